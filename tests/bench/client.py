@@ -1,14 +1,19 @@
 """The clients that generate load, and what they measure."""
 
+import functools
 import json
 import subprocess
-from collections.abc import Sequence
+import threading
+from collections.abc import Callable, Sequence
 from dataclasses import astuple, dataclass
 from pathlib import Path
 from typing import Any, Protocol
 
 from cluster import Cluster, Failed
-from usage import Usage, anonymous_mib, usage
+from usage import Snapshot, Usage, heap_mib, memory_samples
+
+# A client is killed when a command takes this much longer than it should.
+TIMEOUT_SECONDS = 60
 
 
 @dataclass(frozen=True)
@@ -22,6 +27,8 @@ class Command:
     in_flight: int
     seconds: float
     most: int
+    # For FrameLoop.java: the number of connections, groups, topics or tags.
+    spread: int | None = None
 
 
 @dataclass(frozen=True)
@@ -29,50 +36,69 @@ class Sample:
     messages: int
     seconds: float
     p50_ms: float
+    p99_ms: float
     usage: Usage
-    anonymous_mib: float
-
-    @property
-    def rate(self) -> float:
-        return self.messages / self.seconds
+    peak_mib: float
+    heap_mib: int | None
 
 
 class Client(Protocol):
-    def create_topic(self, topic: str) -> None: ...
-
     def measure(self, command: Command) -> Sample: ...
 
 
+class Process:
+    """A client that takes a command a line. It starts on first use, and again if it has ended."""
+
+    def __init__(self, owner: Cluster, name: str, command: Sequence[object]) -> None:
+        self._spawn = functools.partial(owner.spawn, name, command, piped=True)
+        self._process: subprocess.Popen[str] | None = None
+
+    def call(
+        self, cluster: Cluster, words: Sequence[object], seconds: float = 0
+    ) -> tuple[dict[str, Any], list[Snapshot]]:
+        if self._process is None or self._process.poll() is not None:
+            self._process = self._spawn()
+        process = self._process
+        assert process.stdout is not None
+        watchdog = threading.Timer(2 * seconds + TIMEOUT_SECONDS, process.kill)
+        watchdog.start()
+        result, marks = None, list[Snapshot]()
+        try:
+            print(*(word for word in words if word is not None), file=process.stdin, flush=True)
+            for line in process.stdout:
+                if line.startswith("@ {"):
+                    result = json.loads(line[2:])
+                    if "error" in result:
+                        raise Failed(result["error"])
+                    return result, marks
+                if line.startswith("@ "):
+                    marks.append(Snapshot(cluster, process.pid))
+            raise Failed("the client ended or timed out")
+        finally:
+            watchdog.cancel()
+            if result is None:
+                # Its next output would be taken for the result of another command.
+                process.kill()
+                process.wait()
+
+
+@dataclass(frozen=True)
 class Loop:
-    """A process that stays for the whole run, and takes a command a line."""
+    """A client process as one cluster uses it."""
 
-    def __init__(self, cluster: Cluster, name: str, command: Sequence[object]) -> None:
-        self._cluster = cluster
-        self._process = cluster.spawn(name, command, piped=True)
+    cluster: Cluster
+    process: Process
+    # Names the cluster to a Java client, which serves several.
+    address: str | None = None
 
-    def create_topic(self, topic: str) -> None:
-        self.configure("create", topic)
-
-    def configure(self, *words: str) -> None:
-        self._cluster.until(lambda: self._call(*words))
+    def create_topic(self, topic: str, queues: int) -> None:
+        self.process.call(self.cluster, [self.address, "create", topic, queues])
 
     def measure(self, command: Command) -> Sample:
-        result, (begin, end) = self._call(*astuple(command))
-        return _sample(result, result.get("p50_ms", 0), end - begin, self._cluster)
-
-    def _call(self, *words: object) -> tuple[dict[str, Any], list[Usage]]:
-        assert self._process.stdout is not None
-        print(*words, file=self._process.stdin, flush=True)
-        marks: list[Usage] = []
-        for line in self._process.stdout:
-            if line.startswith("@ {"):
-                result = json.loads(line[2:])
-                if "error" in result:
-                    raise Failed(result["error"])
-                return result, marks
-            if line.startswith("@ "):
-                marks.append(usage(self._cluster, self._process.pid))
-        raise Failed("the client ended")
+        words = [self.address, *astuple(command)]
+        with memory_samples(self.cluster) as memory:
+            result, (begin, end) = self.process.call(self.cluster, words, command.seconds)
+        return _sample(result, end.since(begin), max(memory), self.cluster)
 
 
 @dataclass(frozen=True)
@@ -81,18 +107,11 @@ class MqBench:
 
     cluster: Cluster
     binaries: Path
-    address: str
-    # Where topics are created; the echo server needs none.
-    name_server: str | None
-
-    def create_topic(self, topic: str) -> None:
-        if self.name_server:
-            arguments = ["updateTopic", "-n", self.name_server, "-t", topic, "-r", 8, "-w", 8]
-            self.cluster.until(lambda: self._run("mqadmin", *arguments))
+    address: Callable[[], str]
 
     def measure(self, command: Command) -> Sample:
         flags = {
-            "endpoint": self.address,
+            "endpoint": self.address(),
             "topic": command.topic,
             "size": command.size,
             "in-flight": command.in_flight,
@@ -100,23 +119,34 @@ class MqBench:
             # So that the messages and the CPU time belong to the same interval.
             "warm-up": "0s",
         }
-        begin = usage(self.cluster, None)
-        arguments = [f"--{flag}={value}" for flag, value in flags.items()]
-        figure = json.loads(self._run("mqbench", "--json", "produce", *arguments))["figures"][0]
-        if any(figure["failures"].values()):
-            raise Failed(f"sends failed: {figure['failures']}")
-        used = usage(self.cluster, None) - begin
-        return _sample(figure, figure["latency"]["p50_ms"], used, self.cluster)
-
-    def _run(self, binary: str, *arguments: object) -> str:
-        command = [str(word) for word in (self.binaries / binary, *arguments)]
-        done = subprocess.run(command, cwd=self.cluster.directory, text=True, capture_output=True)
-        if done.returncode:
-            raise Failed(done.stderr.strip())
-        return done.stdout
+        words = [self.binaries / "mqbench", "--json", "produce"]
+        words += [f"--{flag}={value}" for flag, value in flags.items()]
+        begin = Snapshot(self.cluster, None)
+        with memory_samples(self.cluster) as memory:
+            output = run_tool(self.cluster, *words, seconds=command.seconds)
+        used = Snapshot(self.cluster, None).since(begin)
+        result = json.loads(output)["figures"][0]
+        if any(result["failures"].values()):
+            raise Failed(f"sends failed: {result['failures']}")
+        return _sample((result["latency"] or {}) | result, used, max(memory), self.cluster)
 
 
-def _sample(result: dict[str, Any], p50_ms: float, used: Usage, cluster: Cluster) -> Sample:
+def run_tool(cluster: Cluster, *words: object, seconds: float = 0) -> str:
+    done = subprocess.run(
+        [str(word) for word in words],
+        cwd=cluster.directory,
+        text=True,
+        capture_output=True,
+        timeout=seconds + TIMEOUT_SECONDS,
+    )
+    if done.returncode:
+        raise Failed(done.stderr.strip())
+    return done.stdout
+
+
+def _sample(result: dict[str, Any], used: Usage, peak_mib: float, cluster: Cluster) -> Sample:
     if not result["messages"]:
         raise Failed("no message in the measured time")
-    return Sample(result["messages"], result["seconds"], p50_ms, used, anonymous_mib(cluster))
+    p50_ms, p99_ms = result.get("p50_ms", 0), result.get("p99_ms", 0)
+    heap = heap_mib(cluster)
+    return Sample(result["messages"], result["seconds"], p50_ms, p99_ms, used, peak_mib, heap)

@@ -1,5 +1,6 @@
 """The processes and files of one system under test."""
 
+import itertools
 import shutil
 import socket
 import subprocess
@@ -14,7 +15,10 @@ REPLICAS = range(3)
 NAME_SERVER = 3
 FIRST_PORT = 21000
 PORTS_PER_NODE = 20
-START_TIMEOUT_SECONDS = 180
+PORTS_PER_CLUSTER = 100
+START_TIMEOUT_SECONDS = 120
+
+_first_ports = itertools.count(FIRST_PORT, PORTS_PER_CLUSTER)
 
 
 class Failed(Exception):
@@ -28,20 +32,24 @@ class Cluster:
         self.logs = work / "logs" / name
         shutil.rmtree(self.logs, ignore_errors=True)
         self.logs.mkdir(parents=True)
-        self.directory = Path(tempfile.mkdtemp(prefix=f"data-{name}-", dir=work))
+        self.directory = Path(tempfile.mkdtemp(prefix="data-", dir=work))
         self.hosts = self.file("hosts", f"{HOST} localhost {socket.gethostname()}\n")
         self.servers: list[int] = []
         self.replicas: list[int] = []
+        self._first_port = next(_first_ports)
         self._processes: list[subprocess.Popen[str]] = []
 
-    def close(self) -> None:
+    def stop(self) -> None:
         for process in self._processes:
             process.kill()
             process.wait()
+
+    def close(self) -> None:
+        self.stop()
         shutil.rmtree(self.directory)
 
     def port(self, node: int, use: int = 0) -> int:
-        return FIRST_PORT + PORTS_PER_NODE * node + use
+        return self._first_port + PORTS_PER_NODE * node + use
 
     def address(self, node: int, use: int = 0) -> str:
         return f"{HOST}:{self.port(node, use)}"
@@ -63,6 +71,7 @@ class Cluster:
             # A compiler thread that ends takes its CPU time out of the measurement.
             "-XX:-UseDynamicNumberOfCompilerThreads",
             "-XX:-UsePerfData",
+            f"-Xlog:gc:file={self.logs / name}.gc",
             f"-Duser.home={self.logs / name}",
             f"-Djava.io.tmpdir={self.directory}",
             f"-Djdk.net.hosts.file={self.hosts}",
@@ -71,7 +80,7 @@ class Cluster:
         ]
 
     def spawn(self, name: str, command: Sequence[object], *, piped: bool) -> subprocess.Popen[str]:
-        with (self.logs / f"{name}.out").open("w") as log:
+        with (self.logs / f"{name}.out").open("a") as log:
             process = subprocess.Popen(
                 [str(word) for word in command],
                 cwd=self.directory,
@@ -93,15 +102,15 @@ class Cluster:
     def until(self, attempt: Callable[[], object]) -> None:
         """Repeats `attempt` while it raises `Failed`."""
         deadline = time.monotonic() + START_TIMEOUT_SECONDS
-        while all(process.poll() is None for process in self._processes):
+        while all(it.poll() is None for it in self._processes if it.pid in self.servers):
             try:
                 attempt()
                 return
             except Failed:
                 if time.monotonic() > deadline:
                     raise
-            time.sleep(0.5)
-        raise Failed("a process ended")
+            time.sleep(0.2)
+        raise Failed("a server ended")
 
     def await_line(self, name: str, text: str) -> None:
         def logged() -> None:

@@ -1,5 +1,6 @@
 """Installs peers and clients from their registries."""
 
+import hashlib
 import os
 import subprocess
 import sys
@@ -10,10 +11,19 @@ TIMEOUT_SECONDS = 1800
 
 
 def build(project: str, work: Path, *goals: str) -> None:
+    """Runs Maven, unless the project is unchanged and its jars are in place."""
     out = work / project
+    sources = [PROJECTS / project / "pom.xml", *sorted((PROJECTS / project).rglob("*.java"))]
+    digest = hashlib.sha256(b"".join(map(Path.read_bytes, sources))).hexdigest()
+    stamp = out / "digest"
+    if stamp.exists() and stamp.read_text() == digest:
+        if all(map(os.path.exists, class_path(project, work).split(":")[1:])):
+            return
+    stamp.unlink(missing_ok=True)
     command = ["mvn", "-q", "-B", "-f", str(PROJECTS / project), f"-Dout={out}", *goals]
     command += ["dependency:build-classpath", f"-Dmdep.outputFile={out / 'classpath'}"]
     subprocess.run(command, check=True, stdout=sys.stderr, timeout=TIMEOUT_SECONDS)
+    stamp.write_text(digest)
 
 
 def go_install(package: str, directory: Path) -> None:

@@ -1,90 +1,52 @@
-"""The loads, their order and their warm-up: the same for every system."""
+"""The loads: the same for every system."""
 
-import itertools
-import os
-import time
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
-
-from client import Client, Command, Sample
+from dataclasses import dataclass
 
 BODY_BYTES = 1024
-# Warming with full bodies would fill the disk.
-WARM_BODY_BYTES = 100
-WARM_SECONDS_PER_LOAD = 3
-# Warm-up ends when JIT compilers take less than this part of the CPU time in every load.
-WARM_COMPILER_SHARE = 0.1
-FILL_TIMEOUT_SECONDS = 60
-UNLIMITED = 2**62
 
 
 @dataclass(frozen=True)
 class Load:
     title: str
     kind: str
-    # Messages in a request. Java consumers have settings of their own.
-    batch: int
-    in_flight: int
+    # Messages in a request. The consumers of the peers' clients have settings of their own.
+    batch: int = 1
+    in_flight: int = 256
+    # The number of connections, groups, topics or tags.
+    spread: int | None = None
+    queues: int = 8
+    # The load that writes the messages which this one reads.
+    backlog: "Load | None" = None
+    # Of a load that writes a backlog: its size as a part of --backlog.
+    share: float = 1
+    cold: bool = False
 
 
-# In the order in which they run: `batch` fills the backlog.
+BATCH = Load("batches of 64, 32 in flight", "produce", 64, 32)
+# A scan of either of the first two delivers the same number of messages.
+ONE_TOPIC = Load("one topic", "fill-topics", spread=1, share=1 / 64)
+TOPICS = Load("32 interleaved topics", "fill-topics", spread=32, share=1 / 2)
+TAGS = Load("20 interleaved tags", "fill-tags", spread=20, share=1 / 2)
+
+# In the order in which they run.
 LOADS = {
-    "single": Load("single sends, 256 in flight", "produce", 1, 256),
-    "latency": Load("one send at a time, p50", "produce", 1, 1),
-    "round-trip": Load("send, receive and ack at once", "round-trip", 1, 256),
-    "batch": Load("batches of 64, 32 in flight", "produce", 64, 32),
-    "receive-32": Load("backlog, each acknowledged, 32 a call", "receive", 32, 64),
-    "receive": Load("backlog, each acknowledged", "receive", 1024, 8),
-    "pull": Load("backlog, pulled", "pull", 1024, 8),
+    "single": Load("async sends, 256 in flight", "produce"),
+    "single-queue": Load("async sends to one queue or partition", "produce", queues=1),
+    "sync": Load("sync sends from 16 threads", "sync", in_flight=16),
+    "latency": Load("one send at a time", "produce", in_flight=1),
+    "round-trip": Load("send, receive and ack at once", "round-trip"),
+    "batch": BATCH,
+    "receive-32": Load("backlog, each acknowledged, 32 a call", "receive", 32, 64, backlog=BATCH),
+    "receive": Load("backlog, each acknowledged", "receive", 1024, 8, backlog=BATCH),
+    "pull-default": Load("backlog, default push consumer", "pull-default", backlog=BATCH),
+    "pull": Load("backlog, large pulls", "pull", 1024, 8, backlog=BATCH),
+    "scan": Load("a topic alone", "scan", backlog=ONE_TOPIC),
+    "scan-shared": Load("one topic among 32", "scan", backlog=TOPICS),
+    "scan-tag": Load("one tag of 20", "scan-tag", backlog=TAGS),
+    "scan-cold": Load("one topic among 32, from disk", "scan", backlog=TOPICS, cold=True),
+    "paced": Load("200 sends/s", "paced", spread=0),
+    "groups": Load("200 sends/s beside 50 groups", "paced", spread=50),
+    "one-connection": Load("async sends on one connection", "produce", spread=1),
+    "connections": Load("async sends on 2,000 connections", "produce", spread=2000),
+    "idle": Load("16,000 idle pulls", "idle", in_flight=400, spread=40, queues=400),
 }
-DRAINS = ("receive", "pull")
-
-_topic_numbers = itertools.count()
-
-
-@dataclass(frozen=True)
-class Plan:
-    loads: Sequence[str]
-    seconds: float
-    rounds: int
-    backlog: int
-    size: int = BODY_BYTES
-
-
-def warm(client: Client, plan: Plan, limit_seconds: float) -> None:
-    """Repeats the loads until the JVMs have compiled them, at least once."""
-    deadline = time.monotonic() + limit_seconds
-    short = Plan(plan.loads, WARM_SECONDS_PER_LOAD, 1, plan.backlog // 2, WARM_BODY_BYTES)
-    while short.loads:
-        samples = [(name, it) for name, it in measure(client, short) if name in short.loads]
-        cold = [name for name, it in samples if compiler_share(it) >= WARM_COMPILER_SHARE]
-        short = replace(short, loads=cold if time.monotonic() < deadline else [])
-
-
-def compiler_share(sample: Sample) -> float:
-    return sample.usage.compiler_cpu / (sample.usage.server_cpu + sample.usage.client_cpu)
-
-
-def measure(client: Client, plan: Plan) -> Iterator[tuple[str, Sample]]:
-    drains = any(LOADS[name].kind in DRAINS for name in plan.loads)
-    topic, backlog = "", 0
-    for name, load in LOADS.items():
-        if name not in plan.loads and not (name == "batch" and drains):
-            continue
-        for number in range(plan.rounds):
-            if load.kind == "round-trip" or (load.kind == "produce" and number == 0):
-                topic, backlog = f"topic-{next(_topic_numbers)}", 0
-                client.create_topic(topic)
-            seconds, most = plan.seconds, UNLIMITED
-            if name == "batch":
-                seconds, most = FILL_TIMEOUT_SECONDS, plan.backlog // plan.rounds
-            elif load.kind in DRAINS:
-                # The last tenth is left: by then some queues are empty.
-                most = backlog * 9 // 10
-            # What one load left unwritten is not the next one's work.
-            os.sync()
-            sample = client.measure(
-                Command(load.kind, topic, plan.size, load.batch, load.in_flight, seconds, most)
-            )
-            backlog += sample.messages if name == "batch" else 0
-            yield name, sample

@@ -1,106 +1,130 @@
-"""Prints the median sample of each load as Markdown, and RaftMQ's ratios beside their targets."""
+"""The results of a run as Markdown."""
 
-import os
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from statistics import mean, median
 
+import metrics
 from client import Sample
-from loads import BODY_BYTES, LOADS, compiler_share
+from loads import LOADS
+from metrics import Metric
+from stages import STAGES, SYSTEMS, Case
+from targets import FURTHER, HEADLINE, Target
+from usage import WARM_COMPILER_SHARE
 
-# The samples of each contender and load.
-Results = Mapping[tuple[str, str], Sequence[Sample]]
+Results = Mapping[Case, Sequence[Sample]]
 
-
-@dataclass(frozen=True)
-class Target:
-    """The least ratio of our rate to a peer's; for latency, the largest ratio of the p50s."""
-
-    ours: tuple[str, str]
-    peer: tuple[str, str]
-    ratio: float
-
-
-def _target(load: str, ours: str, peer: str, ratio: float) -> Target:
-    return Target((ours, load), (peer, load), ratio)
-
-
-TARGETS = (
-    _target("single", "raftmq-sdk", "nats-fsync", 1.3),
-    _target("single", "raftmq-remoting", "nats-fsync", 1.3),
-    _target("single", "raftmq-remoting", "rocketmq", 3),
-    _target("single", "raftmq-unary", "baseline", 1.5),
-    _target("single", "raftmq-unary", "echo", 0.7),
-    _target("single", "raftmq-forwarded", "raftmq-unary", 0.85),
-    _target("latency", "raftmq-sdk", "nats-fsync", 0.8),
-    _target("round-trip", "raftmq-sdk", "nats-fsync", 1.5),
-    _target("batch", "raftmq-sdk", "kafka", 1.5),
-    Target(("raftmq-sdk", "receive-32"), ("kafka-fsync", "receive"), 0.6),
-    _target("receive", "raftmq-sdk", "kafka-fsync", 1),
-    _target("pull", "raftmq-sdk", "kafka-fsync", 0.8),
-    _target("pull", "raftmq-remoting", "rocketmq", 1),
-)
-
-LEGEND = """\
-server us, client us: CPU time per message. JIT %: the compilers' part of both; above 10, raise
---warm. other %: what other processes took of the machine. written: bytes that a replica wrote to
-disk per body byte. MiB: anonymous memory of the largest replica; a JVM's follows its heap flags.
+LEGEND = f"""\
+Values are medians of the rounds. A star marks a value from a load in which JIT compilers still \
+took {100 * WARM_COMPILER_SHARE:.0f} % or more of the CPU time. `us`: CPU time per message, \
+without those compilers. `other %`: the part of the machine that other processes took. `written`, \
+`read`, `from disk`: bytes of one replica per body byte. `peak MiB`: anonymous memory of the \
+largest replica; for a JVM, its largest heap after a collection.
 """
 
 
-def show(results: Results, durability: Mapping[str, str]) -> None:
-    titles = ["msg/s", "lowest", "highest", "p50 ms", "server us", "client us"]
-    titles += ["JIT %", "other %", "written", "MiB"]
-    rows = (
-        [load, name, *_cells(load, results[name, load])]
-        for load in LOADS
-        for name in durability
-        if (name, load) in results
+def markdown(planned: Results, failures: Sequence[str]) -> str:
+    results = {case: samples for case, samples in planned.items() if samples}
+    sections = {"Ratios": _table(_verdicts((*HEADLINE, *FURTHER), results))}
+    for name, stage in STAGES.items():
+        rows = (_row(case, samples) for case, samples in results.items() if case.stage == name)
+        sections[stage.title] = _table(rows)
+    sections["Systems"] = _table(
+        {"system": name, "client; a send is acknowledged when": SYSTEMS[name].description}
+        for name in dict.fromkeys(case.system for case in results)
+        if not name.startswith("baseline")
     )
-    _table(["load", "system", *titles], rows)
-    print(LEGEND)
-    _table(["system", "a send is acknowledged when"], durability.items())
-    targets = [it for it in TARGETS if it.ours in results and it.peer in results]
-    _table(["load", "ours", "peer", "ratio", "target"], (_verdict(it, results) for it in targets))
+    missing = [f"{' '.join(case)}: not measured" for case in planned if case not in results]
+    sections["Failures"] = "".join(f"- {line}\n" for line in (*failures, *missing))
+    parts = (f"### {title}\n\n{text}" for title, text in sections.items() if text)
+    return "\n".join((LEGEND, *parts))
 
 
-def _table(titles: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
-    lines = [titles, *rows]
-    widths = [max(map(len, column)) for column in zip(*lines)]
-    lines.insert(1, ["-" * width for width in widths])
-    for line in lines:
-        print("|", " | ".join(cell.ljust(width) for cell, width in zip(line, widths)), "|")
-    print()
+def progress(case: Case, sample: Sample) -> str:
+    cells = _row(case, [sample])
+    names = [name for name in cells if name not in ("load", "system", "range")]
+    return ", ".join(f"{name} {cells[name]}" for name in names if cells[name])
 
 
-def _cells(load: str, samples: Sequence[Sample]) -> list[str]:
-    sample, rates = _median(load, samples), [sample.rate for sample in samples]
-    used, sends = sample.usage, LOADS[load].kind == "produce"
-    other = max(used.machine_cpu - used.server_cpu - used.client_cpu, 0)
-    bodies = BODY_BYTES * sum(sample.messages for sample in samples)
-    written = sum(sample.usage.bytes_per_replica for sample in samples) / bodies
-    return [
-        *(f"{rate:.0f}" for rate in (sample.rate, min(rates), max(rates))),
-        f"{sample.p50_ms:.2f}" if sends else "",
-        *(f"{1e6 * cpu / sample.messages:.1f}" for cpu in (used.server_cpu, used.client_cpu)),
-        f"{100 * compiler_share(sample):.0f}",
-        f"{100 * other / sample.seconds / (os.cpu_count() or 1):.0f}",
-        f"{written:.2f}" if sends else "",
-        f"{max(sample.anonymous_mib for sample in samples):.0f}",
-    ]
+def _table(rows: Iterable[Mapping[str, str]]) -> str:
+    """Leaves out empty columns."""
+    if not (listed := list(rows)):
+        return ""
+    titles = [title for title in listed[0] if any(row[title] for row in listed)]
+    lines = [titles, ["---"] * len(titles), *([row[title] for title in titles] for row in listed)]
+    return "".join(f"| {' | '.join(line)} |\n" for line in lines)
 
 
-def _value(load: str, sample: Sample) -> float:
-    return sample.p50_ms if load == "latency" else sample.rate
+def _number(value: float) -> str:
+    return f"{value:,.{0 if value >= 100 else 1 if value >= 10 else 2}f}"
 
 
-def _median(load: str, samples: Sequence[Sample]) -> Sample:
-    return sorted(samples, key=lambda sample: _value(load, sample))[len(samples) // 2]
+def _value(metric: Metric, samples: Sequence[Sample]) -> float:
+    values = [metric(sample) for sample in samples]
+    if metric is metrics.peak_mib:
+        return max(values)
+    # Flushes of the state fall into some rounds only.
+    return mean(values) if metric is metrics.written else median(values)
 
 
-def _verdict(target: Target, results: Results) -> list[str]:
-    (name, load), (peer, _) = target.ours, target.peer
-    ours, theirs = (_value(load, _median(load, results[it])) for it in (target.ours, target.peer))
-    ratio = ours / theirs
-    reached = ratio <= target.ratio if load == "latency" else ratio >= target.ratio
-    verdict = f"{target.ratio:g}" if reached else f"{target.ratio:g}: missed"
-    return [LOADS[load].title, name, peer, f"{ratio:.2f}", verdict]
+def _compiler_share(samples: Sequence[Sample]) -> float:
+    return median(sample.usage.compiler_share for sample in samples)
+
+
+def _star(*cases: Sequence[Sample]) -> str:
+    return r"\*" if max(map(_compiler_share, cases)) >= WARM_COMPILER_SHARE else ""
+
+
+def _row(case: Case, samples: Sequence[Sample]) -> dict[str, str]:
+    def cell(metric: Metric, applies: bool = True) -> str:
+        value = _value(metric, samples)
+        return _number(value) if applies and value else ""
+
+    load, heap = LOADS[case.load], samples[-1].heap_mib
+    names = {"load": load.title, "system": case.system}
+    memory = {"peak MiB": cell(metrics.peak_mib) if heap is None else f"heap {heap}"}
+    if load.kind == "idle":
+        return names | {"KiB each": cell(metrics.kib_each)} | memory
+    rates = [metrics.rate(sample) for sample in samples]
+    other = median(sample.usage.other_share for sample in samples)
+    return {
+        **names,
+        "msg/s": cell(metrics.rate) + _star(samples),
+        "range": f"{min(rates):,.0f} to {max(rates):,.0f}",
+        "p50 ms": cell(metrics.p50_ms),
+        "p99 ms": cell(metrics.p99_ms),
+        "servers us": cell(metrics.server_us),
+        "leader us": cell(metrics.leader_us),
+        "client us": cell(metrics.client_us),
+        "JIT %": f"{100 * _compiler_share(samples):.0f}",
+        "other %": f"{100 * other:.0f}",
+        "written": cell(metrics.written, not load.backlog),
+        # RocketMQ reads through memory maps, which no counter shows.
+        "read": cell(metrics.read, load.kind.startswith("scan") and heap is None),
+        "from disk": cell(metrics.read_from_disk, load.cold),
+        **memory,
+    }
+
+
+def _evaluate(metric: Metric, cases: Sequence[Case], results: Results) -> tuple[float, str]:
+    """The value of one case or the ratio of two, and its cell, which is empty without results."""
+    if not all(case in results for case in cases):
+        return 0, ""
+    samples = [results[case] for case in cases]
+    value = _value(metric, samples[0]) / (_value(metric, samples[1]) if samples[1:] else 1)
+    is_size = metric in (metrics.peak_mib, metrics.kib_each, metrics.read, metrics.read_from_disk)
+    return value, _number(value) + ("" if is_size else _star(*samples))
+
+
+def _verdicts(targets: Iterable[Target], results: Results) -> Iterator[dict[str, str]]:
+    for target in targets:
+        cases = [case for case in (target.ours, target.reference) if case]
+        value, ours = _evaluate(target.metric, cases, results)
+        _, older = _evaluate(target.metric, [case.on_baseline() for case in cases], results)
+        verdict = ""
+        if ours and (bound := target.bound):
+            reached = value >= bound if target.metric is metrics.rate else value <= bound
+            # A cold JVM, the peer's or the client's, flatters us.
+            doubt = ": not warm" if ours.endswith("*") else ""
+            verdict = f"{bound:g}{doubt if reached else ': missed'}"
+        if ours or older:
+            yield {"measure": target.title, "RaftMQ": ours, "baseline": older, "target": verdict}

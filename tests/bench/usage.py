@@ -1,73 +1,153 @@
-"""CPU time, memory and disk writes, read from /proc."""
+"""CPU time, memory and I/O of the servers and the client, from the kernel's counters."""
 
 import contextlib
 import os
-from dataclasses import astuple, dataclass
+import re
+import threading
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass
 from pathlib import Path
 from statistics import mean
+from typing import NamedTuple
 
 from cluster import Cluster
+
+MEMORY_INTERVAL_SECONDS = 0.05
+# A load is warm when JIT compilers take less than this part of its CPU time.
+WARM_COMPILER_SHARE = 0.1
+
+
+class Counters(NamedTuple):
+    """Of one process, in seconds and bytes."""
+
+    # Without the JIT compilers.
+    cpu: float
+    compiler_cpu: float = 0
+    # By system calls, not through memory maps.
+    read: float = 0
+    read_from_disk: float = 0
+    written: float = 0
+    memory: float = 0
+
+    def since(self, earlier: "Counters") -> "Counters":
+        return Counters(*(now - then for now, then in zip(self, earlier)))
 
 
 @dataclass(frozen=True)
 class Usage:
-    """CPU times are in seconds."""
+    """CPU times are in seconds; those of the servers and the client exclude JIT compilers."""
 
     server_cpu: float
     client_cpu: float
-    # The part of those two that JIT compilers took.
     compiler_cpu: float
-    # Of the whole machine: what exceeds the servers' and the client's disturbed the measurement.
-    machine_cpu: float
+    # The part of the machine that all other processes took.
+    other_share: float
     bytes_per_replica: float
+    # The replica that took most CPU time.
+    leader: Counters
 
-    def __sub__(self, earlier: "Usage") -> "Usage":
-        return Usage(*(now - then for now, then in zip(astuple(self), astuple(earlier))))
-
-
-def usage(cluster: Cluster, client: int | None) -> Usage:
-    """Without a pid, the client is the child processes that have ended."""
-    clients = [client] if client else []
-    return Usage(
-        server_cpu=sum(_cpu(_read(pid, "stat")) for pid in cluster.servers),
-        compiler_cpu=sum(_compiler_cpu(pid) for pid in cluster.servers + clients),
-        client_cpu=_cpu(_read(client, "stat")) if client else sum(os.times()[2:4]),
-        machine_cpu=_machine_cpu(),
-        bytes_per_replica=mean(_field(pid, "io", "write_bytes") for pid in cluster.replicas),
-    )
+    @property
+    def compiler_share(self) -> float:
+        return self.compiler_cpu / (self.compiler_cpu + self.server_cpu + self.client_cpu)
 
 
-def anonymous_mib(cluster: Cluster) -> float:
-    """Of the replica that has most."""
-    return max(_field(pid, "status", "RssAnon") for pid in cluster.replicas) / 1024
+class Snapshot:
+    def __init__(self, cluster: Cluster, client: int | None) -> None:
+        """Without a pid, the client is the child processes that have ended."""
+        self._replicas = cluster.replicas
+        self._servers = {pid: _counters(pid) for pid in cluster.servers}
+        self._client = _counters(client) if client else Counters(sum(os.times()[2:4]))
+        self._machine = machine_cpu()
+        self._time = time.monotonic()
+
+    def since(self, earlier: "Snapshot") -> Usage:
+        servers = {pid: now.since(earlier._servers[pid]) for pid, now in self._servers.items()}
+        replicas = [servers[pid] for pid in self._replicas]
+        client = self._client.since(earlier._client)
+        server_cpu = sum(it.cpu for it in servers.values())
+        compiler_cpu = sum(it.compiler_cpu for it in (client, *servers.values()))
+        other_cpu = self._machine - earlier._machine - server_cpu - client.cpu - compiler_cpu
+        return Usage(
+            server_cpu=server_cpu,
+            client_cpu=client.cpu,
+            compiler_cpu=compiler_cpu,
+            other_share=max(other_cpu, 0) / (self._time - earlier._time) / (os.cpu_count() or 1),
+            bytes_per_replica=mean(it.written for it in replicas),
+            leader=max(replicas, key=lambda it: it.cpu),
+        )
+
+
+@contextlib.contextmanager
+def memory_samples(cluster: Cluster) -> Iterator[list[float]]:
+    """Anonymous memory of the replicas in MiB. The kernel's own peak includes mapped files."""
+    samples: list[float] = []
+    stop = threading.Event()
+
+    def sample() -> None:
+        samples.extend(_memory(pid) / 2**20 for pid in cluster.replicas)
+
+    def watch() -> None:
+        # A replica that has ended fails the load's own snapshot.
+        with contextlib.suppress(OSError):
+            while not stop.wait(MEMORY_INTERVAL_SECONDS):
+                sample()
+
+    sample()
+    thread = threading.Thread(target=watch)
+    thread.start()
+    try:
+        yield samples
+    finally:
+        stop.set()
+        thread.join()
+
+
+def heap_mib(cluster: Cluster) -> int | None:
+    """The largest heap in use after a collection so far, if the replicas are JVMs."""
+    logs = "".join(log.read_text() for log in cluster.logs.glob("node*.gc"))
+    sizes = re.findall(r"Pause (?:Young|Full).*->(\d+)M", logs)
+    return max(map(int, sizes), default=0) if logs else None
+
+
+def machine_cpu() -> float:
+    user, nice, system = map(int, Path("/proc/stat").read_text().split()[1:4])
+    return (user + nice + system) / os.sysconf("SC_CLK_TCK")
+
+
+def _counters(pid: int) -> Counters:
+    # The clock id that clock_getcpuclockid(3) returns. /proc counts in ticks of 10 ms.
+    cpu = time.clock_gettime(~pid << 3 | 2)
+    io = _fields(pid, "io", "rchar", "read_bytes", "write_bytes")
+    compiler = _compiler_cpu(pid)
+    return Counters(cpu - compiler, compiler, *io)._replace(memory=_memory(pid))
+
+
+def _memory(pid: int) -> int:
+    return 1024 * _fields(pid, "status", "RssAnon")[0]
+
+
+def _compiler_cpu(pid: int) -> float:
+    if _read(pid, "comm") != "java\n":
+        return 0
+    nanoseconds = 0
+    # They are among a JVM's first threads.
+    for thread in os.listdir(f"/proc/{pid}/task")[:64]:
+        try:
+            name = _read(pid, f"task/{thread}/comm")
+        except OSError:
+            continue
+        if "CompilerThre" in name:
+            nanoseconds += int(_read(pid, f"task/{thread}/schedstat").split()[0])
+    return nanoseconds / 1e9
 
 
 def _read(pid: int, name: str) -> str:
     return Path(f"/proc/{pid}/{name}").read_text()
 
 
-def _seconds(*ticks: str) -> float:
-    return sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")
-
-
-def _cpu(stat: str) -> float:
-    return _seconds(*stat.rpartition(")")[2].split()[11:13])
-
-
-def _compiler_cpu(pid: int) -> float:
-    total = 0.0
-    # They are among a JVM's first threads.
-    for thread in os.listdir(f"/proc/{pid}/task")[:64]:
-        with contextlib.suppress(OSError):
-            if "CompilerThre" in (stat := _read(pid, f"task/{thread}/stat")):
-                total += _cpu(stat)
-    return total
-
-
-def _machine_cpu() -> float:
-    user, nice, system = Path("/proc/stat").read_text().split()[1:4]
-    return _seconds(user, nice, system)
-
-
-def _field(pid: int, file: str, name: str) -> int:
-    return int(_read(pid, file).partition(f"\n{name}:")[2].split()[0])
+def _fields(pid: int, file: str, *names: str) -> list[int]:
+    fields = dict(re.findall(r"(\w+):\s+(\d+)", _read(pid, file)))
+    if not fields.keys() >= set(names):
+        raise ProcessLookupError(f"process {pid} has ended")
+    return [int(fields[name]) for name in names]

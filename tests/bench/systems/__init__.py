@@ -1,63 +1,72 @@
 """The systems under test, a module each: three replicas on loopback."""
 
-import functools
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import install
-from client import Client, Loop
+from client import Loop, Process
 from cluster import NAME_SERVER, Cluster
-from loads import LOADS
+from contender import Contender as Contender
 
-# Only the SDK lets the benchmark choose the messages per call.
-JAVA_LOADS = tuple(load for load in LOADS if load != "receive-32")
+PEER_LOADS = ("single", "latency", "round-trip", "batch", "receive", "pull")
+CLASSIC_LOADS = ("single", "sync", "latency", "round-trip", "batch", "pull-default", "pull")
+SCANS = ("scan", "scan-shared", "scan-tag", "scan-cold")
+MANY_CLIENTS = ("paced", "groups", "one-connection", "connections")
 
 
 @dataclass(frozen=True)
-class Paths:
+class Context:
+    """The directories and client JVMs that the systems of one stage share."""
+
     binaries: Path
-    baseline: Path
+    # Of RaftMQ's servers: `binaries`, or those of --baseline.
+    servers: Path
     work: Path
+    # Owns the JVMs.
+    clients: Cluster
+    jvms: dict[Sequence[str], Process] = field(default_factory=dict)
 
-
-@dataclass(frozen=True)
-class Contender:
-    """A running cluster with one client."""
-
-    name: str
-    # What has happened when a send is acknowledged.
-    durability: str
-    client: Client
-    loads: Sequence[str] = JAVA_LOADS
-    needs_warm_up: bool = True
+    def java(self, cluster: Cluster, address: str, main: str, *flags: str) -> Contender:
+        java = self.clients.java(main, install.class_path("bench-load", self.work))
+        command = [*java, "-Xms1g", "-Xmx1g", "-XX:+UseParallelGC", *flags, main]
+        process = self.jvms.setdefault((main, *flags), Process(self.clients, main, command))
+        client = Loop(cluster, process, address)
+        return Contender(cluster, client, client.create_topic)
 
 
 @dataclass(frozen=True)
 class System:
-    # Of the contenders that `start` yields, one after the other.
-    names: Sequence[str]
+    # The client, and what has happened when a send is acknowledged.
+    description: str
+    loads: Sequence[str]
+    start: Callable[[Cluster, Context], Contender]
     # Runs while the network is still there.
-    install: Callable[[Path], None]
-    start: Callable[[Cluster, Paths], Iterator[Contender]]
+    install: Callable[[Path], None] | None = None
 
 
-@functools.cache
+@dataclass(frozen=True)
+class Remoting:
+    """A client that runs against both RaftMQ and RocketMQ."""
+
+    title: str
+    main: str
+    encoding: str
+    loads: Sequence[str]
+
+    @property
+    def encoding_flag(self) -> str:
+        """RocketMQ's servers need it too. RaftMQ responds in the encoding of the request."""
+        return f"-Drocketmq.serialize.type={self.encoding}"
+
+    def connect(self, cluster: Cluster, context: Context) -> Contender:
+        return context.java(cluster, cluster.address(NAME_SERVER), self.main, self.encoding_flag)
+
+
+CLASSIC = Remoting("classic Java client, JSON headers", "RemotingLoop", "JSON", CLASSIC_LOADS)
+BINARY = Remoting("classic Java client, binary headers", "RemotingLoop", "ROCKETMQ", CLASSIC_LOADS)
+FRAMES = Remoting("bare classic requests", "FrameLoop", "JSON", (*SCANS, *MANY_CLIENTS, "idle"))
+
+
 def install_java_clients(work: Path) -> None:
     install.build("bench-load", work, "compile")
-
-
-def java_client(cluster: Cluster, paths: Paths, *arguments: str) -> Loop:
-    java = cluster.java("client", install.class_path("bench-load", paths.work))
-    return Loop(cluster, "client", [*java, "-Xms1g", "-Xmx1g", "-XX:+UseParallelGC", *arguments])
-
-
-def remoting(name: str, durability: str, cluster: Cluster, paths: Paths) -> Contender:
-    arguments = [
-        # Binary headers, as in RocketMQ's own benchmark.
-        "-Drocketmq.serialize.type=ROCKETMQ",
-        f"-Drocketmq.namesrv.addr={cluster.address(NAME_SERVER)}",
-        "RemotingLoop",
-    ]
-    loads = [load for load in JAVA_LOADS if load != "receive"]
-    return Contender(name, durability, java_client(cluster, paths, *arguments), loads)

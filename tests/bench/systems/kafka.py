@@ -1,13 +1,13 @@
-"""Apache Kafka in KRaft mode: without fsync, and then with it on the same warm cluster."""
+"""Apache Kafka in KRaft mode: without fsync, and with an fsync for each write."""
 
+import functools
 import subprocess
-from collections.abc import Iterator
 from pathlib import Path
 
 import install
 from cluster import REPLICAS, Cluster
 
-from . import Contender, Paths, System, install_java_clients, java_client
+from . import PEER_LOADS, Contender, Context, System, install_java_clients
 
 CONTROLLER = 1
 CLUSTER_ID = "c2lkZS1ieS1zaWRlLTAwMQ"
@@ -22,18 +22,16 @@ def _install(work: Path) -> None:
     install_java_clients(work)
 
 
-def _start(cluster: Cluster, paths: Paths) -> Iterator[Contender]:
+def _start(cluster: Cluster, context: Context, *, fsync: bool) -> Contender:
+    flush = {"log.flush.interval.messages": 1} if fsync else {}
     for node in REPLICAS:
         name = f"node{node}"
-        java = cluster.java(name, install.class_path("kafka", paths.work))
-        file = cluster.properties(f"{name}.properties", _broker(cluster, node))
+        java = cluster.java(name, install.class_path("kafka", context.work))
+        file = cluster.properties(f"{name}.properties", {**_broker(cluster, node), **flush})
         storage = [*java, "kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c", file]
         subprocess.run([str(word) for word in storage], check=True, capture_output=True)
         cluster.start_replica(name, [*java, *JVM_FLAGS.split(), "kafka.Kafka", file])
-    client = java_client(cluster, paths, "KafkaLoop", ",".join(map(cluster.address, REPLICAS)))
-    yield Contender("kafka", "all in-sync replicas have it in the page cache", client)
-    client.configure("fsync")
-    yield Contender("kafka-fsync", "all in-sync replicas have fsynced", client)
+    return context.java(cluster, ",".join(map(cluster.address, REPLICAS)), "KafkaLoop")
 
 
 def _broker(cluster: Cluster, node: int) -> dict[str, object]:
@@ -51,12 +49,21 @@ def _broker(cluster: Cluster, node: int) -> dict[str, object]:
         # These only shorten the waits between loads.
         "offsets.topic.num.partitions": 3,
         "share.coordinator.state.topic.num.partitions": 8,
-        "log.segment.delete.delay.ms": 100,
-        "log.initial.task.delay.ms": 1000,
         "group.initial.rebalance.delay.ms": 0,
         "group.share.heartbeat.interval.ms": 500,
         "group.share.min.heartbeat.interval.ms": 500,
     }
 
 
-SYSTEM = System(("kafka", "kafka-fsync"), _install, _start)
+SYSTEMS = {
+    name: System(
+        f"Kafka's Java client; all three replicas have {stored}",
+        (*PEER_LOADS, "single-queue"),
+        functools.partial(_start, fsync=fsync),
+        _install,
+    )
+    for name, fsync, stored in (
+        ("kafka-fsync", True, "fsynced the partition's own file"),
+        ("kafka", False, "it in the page cache"),
+    )
+}

@@ -2,13 +2,12 @@
 
 import functools
 import json
-from collections.abc import Iterator
 from pathlib import Path
 
 import install
 from cluster import REPLICAS, Cluster
 
-from . import Contender, Paths, System, install_java_clients, java_client
+from . import PEER_LOADS, Contender, Context, System, install_java_clients
 
 PACKAGE = "github.com/nats-io/nats-server/v2@v2.15.3"
 ROUTES = 1
@@ -19,7 +18,7 @@ def _install(work: Path) -> None:
     install_java_clients(work)
 
 
-def _start(cluster: Cluster, paths: Paths, *, fsync: bool) -> Iterator[Contender]:
+def _start(cluster: Cluster, context: Context, *, fsync: bool) -> Contender:
     routes = [f"nats://{cluster.address(node, ROUTES)}" for node in REPLICAS]
     for node in REPLICAS:
         store = {"store_dir": str(cluster.directory / f"node{node}")}
@@ -30,17 +29,21 @@ def _start(cluster: Cluster, paths: Paths, *, fsync: bool) -> Iterator[Contender
             "cluster": {"name": "bench", "listen": cluster.address(node, ROUTES), "routes": routes},
         }
         file = cluster.file(f"node{node}.conf", json.dumps(config, indent=1))
-        cluster.start_replica(f"node{node}", [paths.work / "nats" / "nats-server", "-c", file])
+        cluster.start_replica(f"node{node}", [context.work / "nats" / "nats-server", "-c", file])
     cluster.await_line("node0", "metadata leader")
     urls = [f"nats://{cluster.address(node)}" for node in REPLICAS]
-    client = java_client(cluster, paths, "NatsLoop", *urls)
-    if fsync:
-        yield Contender("nats-fsync", "two of three have fsynced their Raft log", client)
-    else:
-        yield Contender("nats", "two of three have it in the page cache", client)
+    return context.java(cluster, ",".join(urls), "NatsLoop")
 
 
-SYSTEMS = (
-    System(("nats-fsync",), _install, functools.partial(_start, fsync=True)),
-    System(("nats",), _install, functools.partial(_start, fsync=False)),
-)
+SYSTEMS = {
+    name: System(
+        f"NATS's Java client; two of three have {stored}",
+        PEER_LOADS,
+        functools.partial(_start, fsync=fsync),
+        _install,
+    )
+    for name, fsync, stored in (
+        ("nats-fsync", True, "fsynced their Raft log"),
+        ("nats", False, "it in the page cache"),
+    )
+}

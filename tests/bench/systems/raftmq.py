@@ -1,20 +1,29 @@
 """RaftMQ with default settings, under each of its clients, and the echo server."""
 
-from collections.abc import Iterator
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
-from client import Loop, MqBench
+from client import Loop, MqBench, Process, run_tool
 from cluster import NAME_SERVER, REPLICAS, Cluster, Failed
-from loads import LOADS
 
-from . import Contender, Paths, System, install_java_clients, remoting
+from . import (
+    BINARY,
+    CLASSIC,
+    FRAMES,
+    PEER_LOADS,
+    Contender,
+    Context,
+    Remoting,
+    System,
+    install_java_clients,
+)
 
 RAFT = 1
-DURABILITY = "two of three replicas have fsynced"
+DURABILITY = "two of three replicas have fsynced their one log"
 
 
-def _start(cluster: Cluster, binaries: Path, *settings: str) -> str:
-    """Returns the NameServer's address."""
+def _start(cluster: Cluster, binaries: Path, *settings: str) -> None:
     name_server = cluster.address(NAME_SERVER)
     cluster.start_server("namesrv", [binaries / "namesrv", "--listen", name_server])
     peers = ",".join(f"{node + 1}={cluster.address(node, RAFT)}" for node in REPLICAS)
@@ -30,7 +39,6 @@ def _start(cluster: Cluster, binaries: Path, *settings: str) -> str:
         arguments = [f"--{flag}={value}" for flag, value in flags.items()]
         cluster.start_replica(f"node{node}", [binaries / "broker", *arguments, *settings])
     cluster.until(lambda: _leader(cluster))
-    return name_server
 
 
 def _leader(cluster: Cluster) -> str:
@@ -41,49 +49,75 @@ def _leader(cluster: Cluster) -> str:
     raise Failed("no leader")
 
 
-def _unary(name: str, client: MqBench, durability: str = DURABILITY) -> Contender:
-    return Contender(name, durability, client, ["single"], needs_warm_up=False)
+def _create_topic(cluster: Cluster, context: Context, topic: str, queues: int) -> None:
+    arguments = ["-n", cluster.address(NAME_SERVER), "-t", topic, "-r", queues, "-w", queues]
+    run_tool(cluster, context.binaries / "mqadmin", "updateTopic", *arguments)
 
 
-def _sdk(cluster: Cluster, paths: Paths) -> Iterator[Contender]:
-    name_server = _start(cluster, paths.binaries)
-    client = Loop(cluster, "client", [paths.binaries / "bench_peers", name_server])
-    yield Contender("raftmq-sdk", DURABILITY, client, list(LOADS), needs_warm_up=False)
+def _sdk(cluster: Cluster, context: Context) -> Contender:
+    _start(cluster, context.servers)
+    binary = context.servers / "bench_peers"
+    if not binary.exists():
+        binary = context.binaries / "bench_peers"
+    client = Loop(cluster, Process(cluster, "client", [binary, cluster.address(NAME_SERVER)]))
+    return Contender(cluster, client, partial(_create_topic, cluster, context))
 
 
-def _grpc(cluster: Cluster, paths: Paths) -> Iterator[Contender]:
-    name_server = _start(cluster, paths.binaries)
-    yield _unary("raftmq-unary", MqBench(cluster, paths.binaries, _leader(cluster), name_server))
-    yield _unary("raftmq-forwarded", MqBench(cluster, paths.binaries, name_server, name_server))
+def _java(cluster: Cluster, context: Context) -> Contender:
+    sdk = _sdk(cluster, context)
+    java = context.java(cluster, _leader(cluster), "GrpcLoop")
+    return replace(sdk, client=java.client, filler=sdk.client)
 
 
-def _baseline(cluster: Cluster, paths: Paths) -> Iterator[Contender]:
-    name_server = _start(cluster, paths.baseline)
-    yield _unary("baseline", MqBench(cluster, paths.binaries, _leader(cluster), name_server))
+def _unary(cluster: Cluster, context: Context, *, forwarded: bool = False) -> Contender:
+    _start(cluster, context.servers)
+    address = partial(cluster.address, NAME_SERVER) if forwarded else partial(_leader, cluster)
+    client = MqBench(cluster, context.binaries, address)
+    return Contender(cluster, client, partial(_create_topic, cluster, context))
 
 
-def _echo(cluster: Cluster, paths: Paths) -> Iterator[Contender]:
+def _echo(cluster: Cluster, context: Context) -> Contender:
     address = cluster.address(0)
-    cluster.start_replica("echo", [paths.binaries / "mqbench", "echo", "--listen", address])
+    cluster.start_replica("echo", [context.binaries / "mqbench", "echo", "--listen", address])
     cluster.await_line("echo", address)
-    client = MqBench(cluster, paths.binaries, address, None)
-    yield _unary("echo", client, "it was validated; nothing is stored")
+    client = MqBench(cluster, context.binaries, lambda: address)
+    return Contender(cluster, client, lambda _topic, _queues: None)
 
 
-def _remoting(cluster: Cluster, paths: Paths) -> Iterator[Contender]:
-    # As for RocketMQ.
-    _start(cluster, paths.binaries, "--set=remoting.max_pull_messages=256")
-    yield remoting("raftmq-remoting", DURABILITY, cluster, paths)
+def _remoting(client: Remoting) -> System:
+    def start(cluster: Cluster, context: Context) -> Contender:
+        # As for RocketMQ. A default consumer still asks for 32.
+        _start(cluster, context.servers, "--set=remoting.max_pull_messages=256")
+        return client.connect(cluster, context)
+
+    return System(f"{client.title}; {DURABILITY}", client.loads, start, install_java_clients)
 
 
-def _nothing_to_install(_work: Path) -> None:
-    pass
-
-
-SYSTEMS = (
-    System(("raftmq-unary", "raftmq-forwarded"), _nothing_to_install, _grpc),
-    System(("baseline",), _nothing_to_install, _baseline),
-    System(("echo",), _nothing_to_install, _echo),
-    System(("raftmq-remoting",), install_java_clients, _remoting),
-    System(("raftmq-sdk",), _nothing_to_install, _sdk),
-)
+SYSTEMS = {
+    "raftmq-remoting": _remoting(CLASSIC),
+    "raftmq-binary": _remoting(BINARY),
+    "raftmq-frames": _remoting(FRAMES),
+    "raftmq-java": System(
+        f"official Java gRPC client; {DURABILITY}",
+        ("single", "sync", "latency", "receive-32"),
+        _java,
+        install_java_clients,
+    ),
+    "raftmq-unary": System(f"mqbench, unary gRPC; {DURABILITY}", ("single",), _unary),
+    "raftmq-forwarded": System(
+        f"mqbench through a NameServer; {DURABILITY}", ("single",), partial(_unary, forwarded=True)
+    ),
+    "raftmq-sdk": System(
+        f"our Rust SDK, which batches; {DURABILITY}",
+        (*PEER_LOADS, "single-queue", "receive-32"),
+        _sdk,
+    ),
+    "echo": System("mqbench, unary gRPC; it was validated, and is not stored", ("single",), _echo),
+}
+# The name of each of our systems when it runs the binaries of --baseline.
+BASELINES = {
+    name: name.replace("raftmq", "baseline").removesuffix("-unary")
+    for name in SYSTEMS
+    if name != "echo"
+}
+SYSTEMS |= {older: SYSTEMS[name] for name, older in BASELINES.items()}

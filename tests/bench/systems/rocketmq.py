@@ -1,12 +1,12 @@
 """Apache RocketMQ in controller mode with SYNC_FLUSH, the controller inside the NameServer."""
 
-from collections.abc import Iterator
+import functools
 from pathlib import Path
 
 import install
 from cluster import HOST, NAME_SERVER, REPLICAS, Cluster
 
-from . import Contender, Paths, System, install_java_clients, remoting
+from . import BINARY, CLASSIC, FRAMES, Contender, Context, Remoting, System, install_java_clients
 
 CONTROLLER = 1
 REPLICATION = 1
@@ -17,9 +17,10 @@ def _install(work: Path) -> None:
     install_java_clients(work)
 
 
-def start(cluster: Cluster, paths: Paths) -> Iterator[Contender]:
+def _start(client: Remoting, cluster: Cluster, context: Context) -> Contender:
     def command(name: str, flags: str, main: str, settings: dict[str, object]) -> list[object]:
-        java = cluster.java(name, install.class_path("rocketmq", paths.work))
+        java = cluster.java(name, install.class_path("rocketmq", context.work))
+        java.append(client.encoding_flag)
         file = cluster.properties(f"{name}.conf", {"bindAddress": HOST, **settings})
         home = f"ROCKETMQ_HOME={cluster.directory}"
         return ["env", home, *java, *flags.split(), f"org.apache.rocketmq.{main}", "-c", file]
@@ -35,8 +36,7 @@ def start(cluster: Cluster, paths: Paths) -> Iterator[Contender]:
         )
     for node in REPLICAS:
         cluster.await_line(f"node{node}", "boot success")
-    durability = "the master has fsynced, and one slave has it in memory"
-    yield remoting("rocketmq", durability, cluster, paths)
+    return client.connect(cluster, context)
 
 
 def _name_server(cluster: Cluster) -> dict[str, object]:
@@ -72,7 +72,22 @@ def _broker(cluster: Cluster, node: int) -> dict[str, object]:
         "osPageCacheBusyTimeOutMills": 5000,
         # Serve pulls of more than 32 messages.
         "maxTransferCountOnMessageInMemory": 256,
+        "maxTransferBytesOnMessageInMemory": 1 << 20,
+        # Otherwise a backlog that is followed by other loads' data is served 8 at a time.
+        "accessMessageInMemoryMaxRatio": 100,
     }
 
 
-SYSTEM = System(("rocketmq",), _install, start)
+SYSTEMS = {
+    name: System(
+        f"{client.title}; the master has fsynced, and one slave has it in memory",
+        client.loads,
+        functools.partial(_start, client),
+        _install,
+    )
+    for name, client in (
+        ("rocketmq", CLASSIC),
+        ("rocketmq-binary", BINARY),
+        ("rocketmq-frames", FRAMES),
+    )
+}

@@ -12,6 +12,12 @@
     <out>${project.basedir}/target</out>
   </properties>
   <dependencies>
+    <!-- First, so that its shaded protocol classes are the ones that load. -->
+    <dependency>
+      <groupId>org.apache.rocketmq</groupId>
+      <artifactId>rocketmq-client-java</artifactId>
+      <version>5.2.2</version>
+    </dependency>
     <dependency>
       <groupId>org.apache.rocketmq</groupId>
       <artifactId>rocketmq-tools</artifactId>

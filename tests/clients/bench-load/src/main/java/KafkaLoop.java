@@ -2,7 +2,6 @@ import java.time.Duration;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Consumer;
 import java.util.function.IntConsumer;
 import org.apache.kafka.clients.admin.Admin;
@@ -18,7 +17,7 @@ import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
-/** The benchmark loads over Kafka's client. The argument is its bootstrap.servers. */
+/** The benchmark loads over Kafka's client. The address is its bootstrap.servers. */
 final class KafkaLoop extends Loop {
   private static final Duration POLL = Duration.ofMillis(100);
   /** 64 records of 1 KiB. */
@@ -29,7 +28,6 @@ final class KafkaLoop extends Loop {
   private final Admin admin;
   private final Producer<byte[], byte[]> eager;
   private final Producer<byte[], byte[]> lingering;
-  private int groups;
 
   private KafkaLoop(String servers) {
     this.servers = servers;
@@ -38,8 +36,8 @@ final class KafkaLoop extends Loop {
     lingering = producer("5");
   }
 
-  public static void main(String[] arguments) throws Exception {
-    new KafkaLoop(arguments[0]).serve();
+  public static void main(String[] none) throws Exception {
+    serve(KafkaLoop::new);
   }
 
   private Map<String, Object> config(Map<String, String> settings) {
@@ -62,15 +60,15 @@ final class KafkaLoop extends Loop {
   }
 
   @Override
-  AutoCloseable consume(String topic, boolean ack, IntConsumer received) throws Exception {
+  AutoCloseable consume(Command command, IntConsumer received) throws Exception {
     var bytes = new ByteArrayDeserializer();
-    String group = "group-" + groups++;
+    String group = newGroup();
     var settings = config(Map.of("group.id", group, "max.poll.records", POLL_RECORDS));
-    if (!ack) {
+    if (!command.acknowledges()) {
       settings.put("auto.offset.reset", "earliest");
       var consumer = new KafkaConsumer<>(settings, bytes, bytes);
-      consumer.subscribe(List.of(topic));
-      return repeat(() -> received.accept(consumer.poll(POLL).count()), consumer);
+      consumer.subscribe(List.of(command.topic()));
+      return repeat(1, () -> received.accept(consumer.poll(POLL).count()), consumer);
     }
     set(new ConfigResource(ConfigResource.Type.GROUP, group), "share.auto.offset.reset", "earliest");
     // Acks wait behind a fetch at a broker that has nothing, 500 ms by default.
@@ -83,53 +81,20 @@ final class KafkaLoop extends Loop {
         fail(error);
       }
     });
-    consumer.subscribe(List.of(topic));
-    return repeat(() -> consumer.poll(POLL), consumer);
-  }
-
-  /** Polls on a thread of its own until the result is closed. */
-  private AutoCloseable repeat(Runnable poll, AutoCloseable consumer) {
-    var stop = new AtomicBoolean();
-    var thread = new Thread(() -> {
-      while (!stop.get()) {
-        poll.run();
-      }
-    });
-    thread.setUncaughtExceptionHandler((ended, error) -> fail(error));
-    thread.start();
-    return () -> {
-      stop.set(true);
-      thread.join();
-      consumer.close();
-    };
+    consumer.subscribe(List.of(command.topic()));
+    return repeat(1, () -> consumer.poll(POLL), consumer);
   }
 
   @Override
-  void createTopic(String topic) throws Exception {
+  void createTopic(String topic, int queues) throws Exception {
     if (admin.describeCluster().nodes().get().size() < REPLICAS) {
       throw new IllegalStateException("not all brokers are up");
     }
     if (!admin.listTopics().names().get().contains(topic)) {
-      admin.createTopics(List.of(new NewTopic(topic, QUEUES, (short) REPLICAS))).all().get();
+      admin.createTopics(List.of(new NewTopic(topic, queues, (short) REPLICAS))).all().get();
     }
-    for (int partition = 0; partition < QUEUES; partition++) {
+    for (int partition = 0; partition < queues; partition++) {
       eager.send(new ProducerRecord<>(topic, partition, null, new byte[1])).get();
-    }
-  }
-
-  /** `fsync` deletes the topics so far, and makes every later write fsync, those of acks too. */
-  @Override
-  void configure(String command) throws Exception {
-    if (!command.equals("fsync")) {
-      super.configure(command);
-    }
-    admin.deleteTopics(admin.listTopics().names().get()).all().get();
-    set(new ConfigResource(ConfigResource.Type.BROKER, ""), "log.flush.interval.messages", "1");
-    createTopic(command);
-    var topic = new ConfigResource(ConfigResource.Type.TOPIC, command);
-    var settings = admin.describeConfigs(List.of(topic)).all().get().get(topic);
-    if (!settings.get("flush.messages").value().equals("1")) {
-      throw new IllegalStateException("flush.messages is not in force yet");
     }
   }
 

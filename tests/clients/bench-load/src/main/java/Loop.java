@@ -2,53 +2,74 @@ import java.io.BufferedReader;
 import java.io.InputStreamReader;
 import java.io.PrintStream;
 import java.nio.charset.StandardCharsets;
-import java.util.Arrays;
-import java.util.Random;
+import java.util.ArrayList;
+import java.util.HashMap;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.concurrent.locks.LockSupport;
 import java.util.function.BooleanSupplier;
 import java.util.function.Consumer;
 import java.util.function.IntConsumer;
 
 /**
- * Closed-loop benchmark loads over any client library. Reads a command a line, prints "@ begin" and
- * "@ end" around the measured time, and then "@ {json}". One JVM serves a whole run, so it stays warm.
- * The binary bench_peers does the same over the Rust SDK.
+ * Benchmark loads over any client library. Reads a command a line, prints "@ begin" and
+ * "@ end" around the measured time, and then "@ {json}". One JVM serves all clusters that are
+ * compared, so it is equally warm for each. The binary bench_peers does the same over the Rust SDK.
  */
 abstract class Loop {
   static final int REPLICAS = 3;
-  static final int QUEUES = 8;
-  private static final long TIMEOUT_NANOS = TimeUnit.SECONDS.toNanos(60);
+  private static final long TIMEOUT_NANOS = TimeUnit.SECONDS.toNanos(30);
   /** Sends pause while the consumer is this many messages behind. */
   private static final int MAX_LAG = 4096;
-  /** The latest sends whose latency is kept. */
-  private static final int LATENCIES = 1 << 16;
+  private static final PrintStream OUT = System.out;
 
-  private final PrintStream out = System.out;
+  interface Factory {
+    Loop connect(String address) throws Exception;
+  }
+
+  interface Step {
+    void run() throws Exception;
+  }
+
   private final AtomicReference<Throwable> failure = new AtomicReference<>();
 
   /** Sends `count` messages together, and calls `done` with null or the error. */
   abstract void send(String topic, byte[] body, int count, Consumer<Throwable> done) throws Exception;
 
-  /**
-   * Consumes the topic from its start as a new group, until the result is closed: with an ack for
-   * each message, or by offset.
-   */
-  abstract AutoCloseable consume(String topic, boolean ack, IntConsumer received) throws Exception;
+  /** The library's blocking send. */
+  void sendSync(String topic, byte[] body) throws Exception {
+    throw new UnsupportedOperationException("this client has no sync load");
+  }
+
+  /** Consumes the topic from its start as a new group, until the result is closed. */
+  AutoCloseable consume(Command command, IntConsumer received) throws Exception {
+    throw new UnsupportedOperationException("this client has no consumer");
+  }
 
   /** Fails until all replicas are up and the topic takes messages. */
-  abstract void createTopic(String topic) throws Exception;
+  void createTopic(String topic, int queues) throws Exception {
+    throw new UnsupportedOperationException("this client cannot create topics");
+  }
 
-  /** Called before each load. */
-  void prepare(String topic) throws Exception {}
+  /** Runs a load, and returns the members of its JSON result. */
+  String run(Command command) throws Exception {
+    return switch (command.kind()) {
+      case "produce" -> produce(command);
+      case "sync" -> produceSync(command);
+      case "round-trip" -> roundTrip(command);
+      case "receive", "pull", "pull-default" -> drain(command);
+      default -> throw new IllegalArgumentException("unknown load " + command.kind());
+    };
+  }
 
-  /** A command of one system alone. */
-  void configure(String command) throws Exception {
-    throw new IllegalArgumentException("unknown command " + command);
+  /** Unique across restarts of the client. */
+  static String newGroup() {
+    return "group-" + System.nanoTime();
   }
 
   /** Makes the current load fail. */
@@ -71,37 +92,61 @@ abstract class Loop {
     };
   }
 
+  /** Repeats the step on each of `count` threads, until the result is closed. */
+  final AutoCloseable repeat(int count, Step step, AutoCloseable resource) {
+    var stop = new AtomicBoolean();
+    var threads = new ArrayList<Thread>();
+    for (int i = 0; i < count; i++) {
+      threads.add(new Thread(() -> {
+        try {
+          while (!stop.get()) {
+            step.run();
+          }
+        } catch (Exception error) {
+          fail(error);
+        }
+      }));
+    }
+    threads.forEach(Thread::start);
+    return () -> {
+      stop.set(true);
+      for (Thread thread : threads) {
+        thread.join();
+      }
+      resource.close();
+    };
+  }
+
   private final class Sender {
-    private final String topic;
-    private final byte[] body;
-    private final int batch;
-    private final int inFlight;
+    private final Command command;
     private final Semaphore free;
-    private final long[] latencies = new long[LATENCIES];
-    private int requests;
+    private final Latencies latencies = new Latencies();
     private long sent;
 
-    Sender(String topic, int size, int batch, int inFlight) {
-      this.topic = topic;
-      this.batch = batch;
-      this.inFlight = inFlight;
-      body = new byte[size];
-      new Random().nextBytes(body);
-      free = new Semaphore(inFlight);
+    Sender(Command command) {
+      this.command = command;
+      free = new Semaphore(command.inFlight());
     }
 
     void sendOne() throws Exception {
       acquire(1);
-      int slot = requests++ % LATENCIES;
-      long began = System.nanoTime();
-      send(topic, body, batch, error -> {
-        latencies[slot] = System.nanoTime() - began;
+      start(System.nanoTime());
+    }
+
+    void start(long began) throws Exception {
+      send(command.topic(), command.body(), command.batch(), error -> {
+        latencies.recordSince(began);
         if (error != null) {
           fail(error);
         }
         free.release();
       });
-      sent += batch;
+      sent += command.batch();
+    }
+
+    String finish(long began) throws Exception {
+      acquire(command.inFlight());
+      return end(sent, began) + latencies.json();
     }
 
     void acquire(int permits) throws Exception {
@@ -109,32 +154,56 @@ abstract class Loop {
         throw new TimeoutException("sends do not complete");
       }
     }
-
-    double p50Millis() {
-      long[] sorted = Arrays.copyOf(latencies, Math.min(requests, LATENCIES));
-      Arrays.sort(sorted);
-      return sorted[sorted.length / 2] / 1e6;
-    }
   }
 
-  private String produce(Sender sender, double seconds, long most) throws Exception {
+  final String produce(Command command) throws Exception {
+    var sender = new Sender(command);
     long began = begin();
-    while (sender.sent < most && isWithin(began, seconds)) {
+    while (sender.sent < command.most() && isWithin(began, command.seconds())) {
       sender.sendOne();
     }
-    sender.acquire(sender.inFlight);
-    return end(sender.sent, began) + ",\"p50_ms\":" + sender.p50Millis();
+    return sender.finish(began);
+  }
+
+  /** An open loop: latency counts from the time at which a send was due. */
+  final String producePaced(Command command, long messages) throws Exception {
+    var sender = new Sender(command);
+    long began = begin();
+    while (sender.sent < messages) {
+      long due = began + (long) (command.seconds() * 1e9 * sender.sent / messages);
+      while (due - System.nanoTime() > 0) {
+        LockSupport.parkNanos(due - System.nanoTime());
+      }
+      sender.acquire(1);
+      sender.start(due);
+    }
+    return sender.finish(began);
+  }
+
+  private String produceSync(Command command) throws Exception {
+    var latencies = new Latencies();
+    long began = begin();
+    AutoCloseable threads = repeat(command.inFlight(), () -> {
+      long sent = System.nanoTime();
+      sendSync(command.topic(), command.body());
+      latencies.recordSince(sent);
+    }, () -> {});
+    Thread.sleep(command.millis());
+    threads.close();
+    return end(latencies.count(), began) + latencies.json();
   }
 
   /** The clock starts at the first message, so joining the group is not counted. */
-  private String drain(String topic, boolean ack, double seconds, long most) throws Exception {
+  private String drain(Command command) throws Exception {
     var received = new AtomicLong();
-    AutoCloseable consumer = consume(topic, ack, received::addAndGet);
+    AutoCloseable consumer = consume(command, received::addAndGet);
     try {
       await(() -> received.get() > 0);
       long began = begin();
       long first = received.get();
-      await(() -> received.get() >= most || !isWithin(began, seconds));
+      while (received.get() < command.most() && isWithin(began, command.seconds())) {
+        Thread.sleep(2);
+      }
       return end(received.get() - first, began);
     } finally {
       consumer.close();
@@ -142,18 +211,19 @@ abstract class Loop {
   }
 
   /** Counts the messages that were sent, received and acknowledged, once the lag has settled. */
-  private String roundTrip(Sender sender, double seconds) throws Exception {
+  private String roundTrip(Command command) throws Exception {
+    var sender = new Sender(command);
     var received = new AtomicLong();
-    AutoCloseable consumer = consume(sender.topic, true, received::addAndGet);
+    AutoCloseable consumer = consume(command, received::addAndGet);
     try {
       sender.sendOne();
       await(() -> received.get() > 0);
-      sendBehind(sender, received, seconds / 3);
+      sendBehind(sender, received, command.seconds() / 3);
       long began = begin();
       long first = received.get();
-      sendBehind(sender, received, seconds);
+      sendBehind(sender, received, command.seconds());
       String result = end(received.get() - first, began);
-      sender.acquire(sender.inFlight);
+      sender.acquire(command.inFlight());
       return result;
     } finally {
       consumer.close();
@@ -174,64 +244,57 @@ abstract class Loop {
     return System.nanoTime() - began < seconds * 1e9;
   }
 
-  private static void await(BooleanSupplier condition) throws Exception {
+  final void await(BooleanSupplier condition) throws Exception {
     for (long began = System.nanoTime(); !condition.getAsBoolean(); Thread.sleep(2)) {
+      checkFailure();
       if (System.nanoTime() - began > TIMEOUT_NANOS) {
         throw new TimeoutException("messages do not arrive");
       }
     }
   }
 
-  private long begin() {
-    out.println("@ begin");
+  final long begin() {
+    OUT.println("@ begin");
     return System.nanoTime();
   }
 
-  private String end(long messages, long began) {
+  final String end(long messages, long began) {
     double seconds = (System.nanoTime() - began) / 1e9;
-    out.println("@ end");
-    if (failure.get() != null) {
-      throw new IllegalStateException("a request failed: " + failure.get());
-    }
+    OUT.println("@ end");
+    checkFailure();
     return "\"messages\":" + messages + ",\"seconds\":" + seconds;
   }
 
-  /** `create TOPIC`, or `LOAD TOPIC SIZE BATCH IN_FLIGHT SECONDS MOST`. */
-  private String run(String[] words) throws Exception {
-    if (words.length == 1) {
-      configure(words[0]);
-      return "";
+  private void checkFailure() {
+    if (failure.get() != null) {
+      throw new IllegalStateException("a request failed: " + failure.get());
     }
-    String topic = words[1];
-    if (words[0].equals("create")) {
-      createTopic(topic);
-      return "";
-    }
-    prepare(topic);
-    failure.set(null);
-    var sender = new Sender(
-        topic, Integer.parseInt(words[2]), Integer.parseInt(words[3]), Integer.parseInt(words[4]));
-    double seconds = Double.parseDouble(words[5]);
-    long most = Long.parseLong(words[6]);
-    return switch (words[0]) {
-      case "produce" -> produce(sender, seconds, most);
-      case "round-trip" -> roundTrip(sender, seconds);
-      case "receive" -> drain(topic, true, seconds, most);
-      case "pull" -> drain(topic, false, seconds, most);
-      default -> throw new IllegalArgumentException("unknown command " + words[0]);
-    };
   }
 
-  /** Runs commands until standard input ends. */
-  final void serve() throws Exception {
+  private String execute(String[] words) throws Exception {
+    failure.set(null);
+    if (words[0].equals("create")) {
+      createTopic(words[1], Integer.parseInt(words[2]));
+      return "";
+    }
+    return run(Command.parse(words));
+  }
+
+  /** Runs `ADDRESS create TOPIC QUEUES` and `ADDRESS COMMAND` until standard input ends. */
+  static void serve(Factory factory) throws Exception {
+    var clusters = new HashMap<String, Loop>();
     System.setOut(System.err);
     var in = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
     for (String line = in.readLine(); line != null; line = in.readLine()) {
       try {
-        out.println("@ {" + run(line.split(" ")) + "}");
+        String[] parts = line.split(" ", 2);
+        if (!clusters.containsKey(parts[0])) {
+          clusters.put(parts[0], factory.connect(parts[0]));
+        }
+        OUT.println("@ {" + clusters.get(parts[0]).execute(parts[1].split(" ")) + "}");
       } catch (Exception error) {
         error.printStackTrace();
-        out.println("@ {\"error\":\"" + error.toString().replaceAll("[\"\\\\\\p{Cntrl}]", " ") + "\"}");
+        OUT.println("@ {\"error\":\"" + error.toString().replaceAll("[\"\\\\\\p{Cntrl}]", " ") + "\"}");
       }
     }
     Runtime.getRuntime().halt(0);

@@ -9,7 +9,7 @@ import io.nats.client.api.StreamConfiguration;
 import java.util.function.Consumer;
 import java.util.function.IntConsumer;
 
-/** The benchmark loads over NATS JetStream. The arguments are the URLs of the servers n0, n1 and n2. */
+/** The benchmark loads over NATS JetStream. The address lists the URLs of the servers n0, n1 and n2. */
 final class NatsLoop extends Loop {
   private static final int PULL_MESSAGES = 1024;
   private static final int MAX_ACK_PENDING = 4096;
@@ -17,14 +17,13 @@ final class NatsLoop extends Loop {
   private final String[] servers;
   private Connection connection;
   private JetStream streams;
-  private int consumers;
 
   private NatsLoop(String[] servers) {
     this.servers = servers;
   }
 
-  public static void main(String[] servers) throws Exception {
-    new NatsLoop(servers).serve();
+  public static void main(String[] none) throws Exception {
+    serve(address -> new NatsLoop(address.split(",")));
   }
 
   private void connect(int node) throws Exception {
@@ -38,9 +37,10 @@ final class NatsLoop extends Loop {
 
   /** Connects to the stream's leader, as the other clients do. */
   @Override
-  void prepare(String topic) throws Exception {
-    String leader = connection.jetStreamManagement().getStreamInfo(topic).getClusterInfo().getLeader();
+  String run(Command command) throws Exception {
+    String leader = connection.jetStreamManagement().getStreamInfo(command.topic()).getClusterInfo().getLeader();
     connect(Integer.parseInt(leader.substring(1)));
+    return super.run(command);
   }
 
   @Override
@@ -53,15 +53,16 @@ final class NatsLoop extends Loop {
 
   /** The server's confirmation of an ack is not awaited. */
   @Override
-  AutoCloseable consume(String topic, boolean ack, IntConsumer received) throws Exception {
-    String name = "consumer-" + consumers++;
+  AutoCloseable consume(Command command, IntConsumer received) throws Exception {
+    boolean ack = command.acknowledges();
+    String name = newGroup();
     var config = ConsumerConfiguration.builder().durable(name);
     if (ack) {
       config.ackPolicy(AckPolicy.Explicit).maxAckPending(MAX_ACK_PENDING);
     } else {
       config.ackPolicy(AckPolicy.None).numReplicas(1).memStorage(true);
     }
-    var stream = connection.getStreamContext(topic);
+    var stream = connection.getStreamContext(command.topic());
     var options = ConsumeOptions.builder().batchSize(PULL_MESSAGES).build();
     var consumer = stream.createOrUpdateConsumer(config.build()).consume(options, message -> {
       if (ack) {
@@ -76,7 +77,7 @@ final class NatsLoop extends Loop {
   }
 
   @Override
-  void createTopic(String topic) throws Exception {
+  void createTopic(String topic, int queues) throws Exception {
     connect(0);
     var stream = StreamConfiguration.builder().name(topic).subjects(topic);
     connection.jetStreamManagement().addStream(stream.replicas(REPLICAS).storageType(StorageType.File).build());

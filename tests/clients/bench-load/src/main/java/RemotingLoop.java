@@ -8,28 +8,30 @@ import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.client.producer.SendCallback;
 import org.apache.rocketmq.client.producer.SendResult;
 import org.apache.rocketmq.client.producer.SendStatus;
-import org.apache.rocketmq.common.TopicConfig;
-import org.apache.rocketmq.common.constant.PermName;
 import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
-import org.apache.rocketmq.tools.admin.DefaultMQAdminExt;
 
-/** The benchmark loads over the classic client. The property rocketmq.namesrv.addr names the cluster. */
+/** The benchmark loads over the classic client. The address is the NameServer's. */
 final class RemotingLoop extends Loop {
   private static final int PULL_MESSAGES = 256;
+  private static final int PULL_BYTES = 1 << 20;
   private static final int CONSUME_THREADS = 4;
   private static final int TIMEOUT_MS = 20_000;
+  /** A starting consumer can skip the heartbeat with its subscription, and stalls until the next. */
+  private static final int HEARTBEAT_MS = 1000;
 
   private final DefaultMQProducer producer = new DefaultMQProducer("bench");
-  private final DefaultMQAdminExt admin = new DefaultMQAdminExt(TIMEOUT_MS);
-  private int groups;
+  private final RemotingAdmin admin;
+
+  private RemotingLoop(String nameServer) throws Exception {
+    admin = new RemotingAdmin(nameServer);
+    producer.setNamesrvAddr(nameServer);
+    producer.setSendMsgTimeout(TIMEOUT_MS);
+    producer.start();
+  }
 
   public static void main(String[] none) throws Exception {
-    var loop = new RemotingLoop();
-    loop.producer.setSendMsgTimeout(TIMEOUT_MS);
-    loop.producer.start();
-    loop.admin.start();
-    loop.serve();
+    serve(RemotingLoop::new);
   }
 
   @Override
@@ -59,14 +61,19 @@ final class RemotingLoop extends Loop {
 
   /** The push consumer pulls by offset, also where the other clients acknowledge each message. */
   @Override
-  AutoCloseable consume(String topic, boolean ack, IntConsumer received) throws Exception {
-    var consumer = new DefaultMQPushConsumer("push-" + groups++);
+  AutoCloseable consume(Command command, IntConsumer received) throws Exception {
+    var consumer = new DefaultMQPushConsumer(newGroup());
+    consumer.setNamesrvAddr(producer.getNamesrvAddr());
     consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
-    consumer.subscribe(topic, "*");
-    consumer.setPullBatchSize(PULL_MESSAGES);
-    consumer.setConsumeMessageBatchMaxSize(PULL_MESSAGES);
-    consumer.setConsumeThreadMin(CONSUME_THREADS);
-    consumer.setConsumeThreadMax(CONSUME_THREADS);
+    consumer.subscribe(command.topic(), "*");
+    consumer.setHeartbeatBrokerInterval(HEARTBEAT_MS);
+    if (!command.kind().equals("pull-default")) {
+      consumer.setPullBatchSize(PULL_MESSAGES);
+      consumer.setPullBatchSizeInBytes(PULL_BYTES);
+      consumer.setConsumeMessageBatchMaxSize(PULL_MESSAGES);
+      consumer.setConsumeThreadMin(CONSUME_THREADS);
+      consumer.setConsumeThreadMax(CONSUME_THREADS);
+    }
     consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
       received.accept(messages.size());
       return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
@@ -76,15 +83,15 @@ final class RemotingLoop extends Loop {
   }
 
   @Override
-  void createTopic(String topic) throws Exception {
-    var brokers = admin.examineBrokerClusterInfo().getBrokerAddrTable().get("broker-a").getBrokerAddrs();
-    if (brokers.size() < REPLICAS || !brokers.containsKey(0L)) {
-      throw new IllegalStateException("only these brokers are up: " + brokers);
-    }
-    int permission = PermName.PERM_READ | PermName.PERM_WRITE;
-    admin.createAndUpdateTopicConfig(brokers.get(0L), new TopicConfig(topic, QUEUES, QUEUES, permission));
+  void createTopic(String topic, int queues) throws Exception {
+    admin.createTopic(topic, queues);
     // RocketMQ refuses sends until a slave is in sync.
-    SendStatus status = producer.send(new Message(topic, new byte[1])).getSendStatus();
+    sendSync(topic, new byte[1]);
+  }
+
+  @Override
+  void sendSync(String topic, byte[] body) throws Exception {
+    SendStatus status = producer.send(new Message(topic, body)).getSendStatus();
     if (status != SendStatus.SEND_OK) {
       throw new IllegalStateException(status.name());
     }

@@ -1,0 +1,29 @@
+import org.apache.rocketmq.common.TopicConfig;
+import org.apache.rocketmq.common.constant.PermName;
+import org.apache.rocketmq.tools.admin.DefaultMQAdminExt;
+
+/** Finds the leader of a classic cluster, and creates topics on it. */
+final class RemotingAdmin {
+  private static final int TIMEOUT_MS = 20_000;
+
+  private final DefaultMQAdminExt admin = new DefaultMQAdminExt(TIMEOUT_MS);
+
+  RemotingAdmin(String nameServer) throws Exception {
+    admin.setNamesrvAddr(nameServer);
+    admin.start();
+  }
+
+  /** Fails until all replicas are up. */
+  String leader() throws Exception {
+    var brokers = admin.examineBrokerClusterInfo().getBrokerAddrTable().get("broker-a").getBrokerAddrs();
+    if (brokers.size() < Loop.REPLICAS || !brokers.containsKey(0L)) {
+      throw new IllegalStateException("only these brokers are up: " + brokers);
+    }
+    return brokers.get(0L);
+  }
+
+  void createTopic(String topic, int queues) throws Exception {
+    int permission = PermName.PERM_READ | PermName.PERM_WRITE;
+    admin.createAndUpdateTopicConfig(leader(), new TopicConfig(topic, queues, queues, permission));
+  }
+}
