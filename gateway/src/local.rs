@@ -1,11 +1,11 @@
 //! The interface from a gateway to the broker in the same process.
 
-use std::pin::Pin;
+use std::{pin::Pin, time::Instant};
 
 use futures::Stream;
 use proto::{
-    BrokerName, ClientId, ConsumerGroup, SendMessageRequest, Topic, admin, classic,
-    session::GroupSettings, v2,
+    BrokerName, ClientId, ConsumerGroup, Queue, QueueOffset, SendMessageRequest, Topic, admin,
+    classic, remoting::PlainMessage, session::GroupSettings, v2,
 };
 use tonic::Status;
 
@@ -38,6 +38,15 @@ pub enum LeaderError {
     NotDone,
     /// Proposed, and the outcome is not known.
     Unknown,
+}
+
+/// Independent plain sends of classic clients to one queue, in order.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct PlainAppend<'a> {
+    pub queue: &'a Queue,
+    /// At least one.
+    pub messages: Vec<&'a PlainMessage>,
 }
 
 /// The operations that only the leader of a broker group can perform, run on this node.
@@ -162,6 +171,27 @@ pub trait Local: Send + Sync + 'static {
         _request: classic::Request,
     ) -> Result<classic::Response, LeaderError> {
         Err(NOT_LEADER)
+    }
+
+    /// Whether [`Self::append_plain`] may take a client's messages for a queue, in place of
+    /// [`Self::classic`].
+    fn accepts_plain(
+        &self,
+        _queue: &Queue,
+        _client_id: &dyn Fn() -> String,
+        _largest_body: usize,
+    ) -> bool {
+        false
+    }
+
+    /// Stores all messages of each append or none, and returns the offset and the ticket of each.
+    /// After an error they are sent again through [`Self::classic`], which names the cause.
+    async fn append_plain(
+        &self,
+        appends: &[PlainAppend<'_>],
+        _deadline: Instant,
+    ) -> Vec<Result<Vec<(QueueOffset, u64)>, LeaderError>> {
+        vec![Err(NOT_LEADER); appends.len()]
     }
 
     /// The read and write counts of this broker group's topics. The default reports none, like a

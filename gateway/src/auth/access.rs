@@ -166,12 +166,16 @@ impl Access {
     /// # Errors
     /// As for [`Self::authorize`].
     pub fn confirm(&self) -> Result<(), Denial> {
-        if !self.enforced
-            || (self.permissions.is_some() && self.generation == self.users().generation())
-        {
+        if self.is_current() {
             return Ok(());
         }
         self.check().or_else(|denial| self.deny(denial))
+    }
+
+    /// Whether the request was authorized, and no user has changed since.
+    pub(crate) fn is_current(&self) -> bool {
+        !self.enforced
+            || (self.permissions.is_some() && self.generation == self.users().generation())
     }
 
     /// Returns when the request is no longer authorized.

@@ -80,11 +80,18 @@ fn is_logical(broker_name: &str) -> bool {
     broker_name.starts_with("__syslo__")
 }
 
+/// Parses the value of the field with this name, if it has one.
+pub(super) fn parse_field<T: FromStr>(
+    (name, value): (&str, Option<&str>),
+) -> Result<Option<T>, Rejection> {
+    let invalid = |text| Rejection::invalid(format!("the field {name} is invalid: {text:?}"));
+    value.map(|text| text.parse().map_err(|_| invalid(text))).transpose()
+}
+
 impl Call {
     /// Parses an optional field.
     pub(super) fn optional<T: FromStr>(&self, name: &str) -> Result<Option<T>, Rejection> {
-        let invalid = |text| Rejection::invalid(format!("the field {name} is invalid: {text:?}"));
-        self.frame.field(name).map(|text| text.parse().map_err(|_| invalid(text))).transpose()
+        parse_field((name, self.frame.field(name)))
     }
 
     pub(super) fn required<T: FromStr>(&self, name: &str) -> Result<T, Rejection> {

@@ -11,18 +11,21 @@ use std::{
     time::{Duration, Instant},
 };
 
+use bytes::Bytes;
 use proto::{BrokerName, ConsumerGroup, Queue, remoting::Frame};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     time::timeout,
 };
 
+use crate::status::remoting::Rejection;
+
 /// Maximum bytes queued for a client that does not read. Above it, the connection is closed.
 const UNWRITTEN_BYTES: usize = 96 << 20;
 /// Above this many queued bytes, pulls return no messages.
 const CONGESTED_BYTES: usize = 32 << 20;
-/// Bytes accounted for a queued frame in addition to its body.
-const FRAME_OVERHEAD: usize = 512;
+/// Bytes accounted for a queued item in addition to its content.
+const ITEM_OVERHEAD: usize = 256;
 /// Maximum cursors per connection. At the limit, all are cleared.
 const CURSORS: usize = 16_384;
 
@@ -41,6 +44,19 @@ pub(super) struct Cursor {
     pub(super) last_commit: Option<(u64, Instant)>,
 }
 
+/// An encoded frame, or several that have no bodies.
+#[derive(Debug)]
+pub(super) struct Outgoing {
+    pub(super) head: Vec<u8>,
+    pub(super) body: Bytes,
+}
+
+impl Outgoing {
+    pub(super) fn bytes(&self) -> usize {
+        self.head.capacity() + self.body.len() + ITEM_OVERHEAD
+    }
+}
+
 /// The commits and unlocks in progress.
 #[derive(Debug, Default)]
 struct Changes {
@@ -55,7 +71,7 @@ pub(super) struct Connection {
     pub(super) peer: SocketAddr,
     pub(super) local: SocketAddr,
     pub(super) listener: usize,
-    outgoing: mpsc::UnboundedSender<Frame>,
+    outgoing: mpsc::UnboundedSender<Outgoing>,
     unwritten: AtomicUsize,
     closed: watch::Sender<bool>,
     next_opaque: AtomicI32,
@@ -96,7 +112,7 @@ impl Connection {
     pub(super) fn new(
         (peer, local): (SocketAddr, SocketAddr),
         listener: usize,
-        outgoing: mpsc::UnboundedSender<Frame>,
+        outgoing: mpsc::UnboundedSender<Outgoing>,
     ) -> Arc<Self> {
         Arc::new(Self {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
@@ -115,16 +131,34 @@ impl Connection {
 
     /// Queues a frame for the client. False if it will not be written.
     pub(super) fn send(&self, frame: Frame) -> bool {
-        let bytes = frame.body.len() + FRAME_OVERHEAD;
-        if self.unwritten.fetch_add(bytes, Ordering::Relaxed) > UNWRITTEN_BYTES {
+        match frame.encode_head() {
+            Ok(head) => self.enqueue(Outgoing { head, body: frame.body }),
+            Err(too_large) if frame.is_response() => {
+                let instead = Frame::from(Rejection::failed(too_large));
+                self.send(instead.responding_to(frame.opaque, frame.serialization))
+            }
+            Err(error) => {
+                tracing::debug!(%error, code = frame.code, "request to a client dropped");
+                false
+            }
+        }
+    }
+
+    /// Queues encoded frames for the client.
+    pub(super) fn send_encoded(&self, frames: Vec<u8>) {
+        self.enqueue(Outgoing { head: frames, body: Bytes::new() });
+    }
+
+    fn enqueue(&self, item: Outgoing) -> bool {
+        if self.unwritten.fetch_add(item.bytes(), Ordering::Relaxed) > UNWRITTEN_BYTES {
             self.close();
             return false;
         }
-        self.outgoing.send(frame).is_ok()
+        self.outgoing.send(item).is_ok()
     }
 
-    pub(super) fn written(&self, frame: &Frame) {
-        self.unwritten.fetch_sub(frame.body.len() + FRAME_OVERHEAD, Ordering::Relaxed);
+    pub(super) fn written(&self, item: &Outgoing) {
+        self.unwritten.fetch_sub(item.bytes(), Ordering::Relaxed);
     }
 
     pub(super) fn is_congested(&self) -> bool {

@@ -6,7 +6,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proto::remoting::{Frame, signature};
+use bytes::Bytes;
+use proto::remoting::{Frame, Header, signature};
 use tokio::sync::OwnedSemaphorePermit;
 use tracing::debug;
 
@@ -19,8 +20,11 @@ use super::{
     connection::{Change, Connection},
     request_code as code,
     requests::{
-        assignment, lanes::Lanes, locks, members, offsets, pop, pull, reply, retry, routes, send,
-        transactions,
+        assignment, locks, members, offsets, pop, pull, recall, reply, retry, routes, transactions,
+    },
+    sends::{
+        lanes::Lanes,
+        prepare::{self, Preparer},
     },
     server::Server,
 };
@@ -38,16 +42,21 @@ const VERSION_5: i32 = 413;
 pub(super) struct Dispatcher {
     server: Arc<Server>,
     connection: Arc<Connection>,
-    lanes: Lanes,
+    lanes: Arc<Lanes>,
+    preparer: Preparer,
     sequence: u64,
     is_trusted: bool,
 }
 
 impl Dispatcher {
-    pub(super) fn new(server: &Arc<Server>, connection: &Arc<Connection>) -> Self {
+    pub(super) fn new(
+        server: &Arc<Server>,
+        lanes: Arc<Lanes>,
+        connection: &Arc<Connection>,
+    ) -> Self {
         let (server, connection) = (Arc::clone(server), Arc::clone(connection));
         let is_trusted = server.authorizer.as_ref().is_none_or(|it| !it.enforces());
-        Self { server, connection, lanes: Lanes::default(), sequence: 0, is_trusted }
+        Self { server, connection, lanes, preparer: Preparer::default(), sequence: 0, is_trusted }
     }
 
     /// Whether a user has signed a request on this connection, or none needs to.
@@ -57,10 +66,17 @@ impl Dispatcher {
 
     /// Returns once the request is ordered relative to the others. The request holds `permit` until
     /// it ends.
-    pub(super) async fn dispatch(&mut self, frame: Frame, permit: OwnedSemaphorePermit) {
+    pub(super) async fn dispatch(
+        &mut self,
+        header: &Header,
+        body: Bytes,
+        permit: OwnedSemaphorePermit,
+    ) {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         let Connection { peer, local, listener, .. } = *self.connection;
-        let access = self.authenticate(&frame).await;
+        let access = self.authenticate(header, &body).await;
+        let is_send = prepare::CODES.contains(&header.code);
+        let frame = if is_send { header.to_bare_frame(body) } else { header.to_frame(body) };
         let caller = Caller { peer, local, listener, access, ..Caller::this_node(deadline) };
         self.sequence += 1;
         let (server, connection) = (Arc::clone(&self.server), Arc::clone(&self.connection));
@@ -71,8 +87,8 @@ impl Dispatcher {
             return finish(&call, Err(denial.into()));
         }
         self.is_trusted = true;
-        if send::CODES.contains(&call.frame.code) {
-            match send::prepare(&mut call).await {
+        if is_send {
+            match self.preparer.prepare(&mut call, header).await {
                 Ok(prepared) => self.lanes.push(call, prepared, permit),
                 Err(rejection) => call.respond(Err(rejection)),
             }
@@ -93,16 +109,18 @@ impl Dispatcher {
         });
     }
 
-    async fn authenticate(&self, frame: &Frame) -> Option<Access> {
+    async fn authenticate(&self, header: &Header, body: &[u8]) -> Option<Access> {
         let authorizer = self.server.authorizer.as_ref()?;
         if !authorizer.is_ready() {
             authorizer.until_ready(HOLD).await;
         }
-        let (code, content) = (signature::code(frame), signature::content(frame));
-        let signature = match (frame.field(signature::ACCESS_KEY), &code) {
+        let signed = signature::of_header(header, body);
+        let signature = match (header.field(signature::ACCESS_KEY), &signed) {
             (None, _) => Err(Denial::NoCredentials),
             (Some(_), None) => Err(Denial::Malformed),
-            (Some(user), Some(code)) => Ok(Signature { user, content: &content, code, time: None }),
+            (Some(user), Some((code, content))) => {
+                Ok(Signature { user, content, code, time: None })
+            }
         };
         Some(authorizer.authenticate(signature, self.connection.peer.ip()))
     }
@@ -137,7 +155,7 @@ async fn handle(call: &mut Call, change: Option<Change>) -> Outcome {
         code::GET_ROUTEINFO_BY_TOPIC => routes::route(call).await,
         code::GET_BROKER_CLUSTER_INFO => routes::cluster(call).await,
         code::SEND_REPLY_MESSAGE | code::SEND_REPLY_MESSAGE_V2 => reply::reply(call).await,
-        code::RECALL_MESSAGE => send::recall(call).await,
+        code::RECALL_MESSAGE => recall::recall(call).await,
         code::QUERY_ASSIGNMENT => assignment::query(call).await,
         code::SET_MESSAGE_REQUEST_MODE => assignment::set_mode(call).await,
         code::POP_MESSAGE => pop::pop(call).await,

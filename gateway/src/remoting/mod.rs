@@ -3,9 +3,10 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `socket` | reads and writes the frames of a connection |
+//! | `socket`, `writer` | read and write the frames of a connection |
 //! | `dispatch`, `request_code` | authenticates a request and chooses its handler |
-//! | `requests`, `admin` | the handlers for clients, and for tools |
+//! | `sends` | the send path |
+//! | `requests`, `admin` | the other handlers for clients, and for tools |
 //! | `call`, `connection`, `server` | the state of one request, one connection, and all of them |
 //! | `clients`, `links` | the clients at this access point, and their reports to leaders |
 
@@ -21,8 +22,10 @@ mod links;
 mod records;
 mod request_code;
 mod requests;
+mod sends;
 mod server;
 mod socket;
+mod writer;
 
 use std::{
     fmt, io,
@@ -33,7 +36,7 @@ use futures::{Stream, StreamExt};
 use proto::{admin::admin_server::Admin, users::users_server::Users};
 use tokio::{sync::Semaphore, task::JoinSet};
 
-use self::{clients::Clients, leaders::Leaders, server::Server};
+use self::{clients::Clients, leaders::Leaders, sends::lanes::Lanes, server::Server};
 pub use self::{
     compression::{Compression, decompress, gunzip},
     config::{ADVERTISE_KEY, ROUTE_KEY, RemotingConfig, RemotingRoute, VIP_KEY},
@@ -43,6 +46,7 @@ use crate::{Directory, Gateway, Io, Local, Protected, access_point::AccessPoint,
 /// Serves classic clients on the ports of a gateway.
 pub struct Remoting {
     server: Arc<Server>,
+    lanes: Arc<Lanes>,
 }
 
 impl Remoting {
@@ -74,7 +78,8 @@ impl Remoting {
             admin,
             users,
         };
-        Self { server: Arc::new(server) }
+        let server = Arc::new(server);
+        Self { lanes: Lanes::new(Arc::clone(&server)), server }
     }
 
     /// Sets what `getNamesrvConfig` shows of a NameServer.
@@ -111,7 +116,7 @@ impl Remoting {
     }
 
     fn spawn_connection(&self, io: Io) {
-        tokio::spawn(socket::serve(Arc::clone(&self.server), io));
+        tokio::spawn(socket::serve(Arc::clone(&self.server), Arc::clone(&self.lanes), io));
     }
 }
 

@@ -96,3 +96,9 @@ pub(super) const TRIGGER_LITE_DISPATCH: i32 = 200_079;
 pub(super) const CHECK_TRANSACTION_STATE: i32 = 39;
 pub(super) const NOTIFY_CONSUMER_IDS_CHANGED: i32 = 40;
 pub(super) const PUSH_REPLY_MESSAGE_TO_CLIENT: i32 = 326;
+
+/// The name of a field of a send: `SEND_MESSAGE` and `SEND_REPLY_MESSAGE` use long names, the others
+/// single letters.
+pub(super) fn field_name<'a>(code: i32, long: &'a str, short: &'a str) -> &'a str {
+    if matches!(code, SEND_MESSAGE | SEND_REPLY_MESSAGE) { long } else { short }
+}

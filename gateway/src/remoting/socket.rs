@@ -1,4 +1,4 @@
-//! Reads the requests of one connection and writes its frames.
+//! Serves one connection, and reads its requests.
 
 use std::{
     io,
@@ -7,23 +7,24 @@ use std::{
     time::Duration,
 };
 
-use bytes::BytesMut;
-use proto::remoting::{FRAME_BYTES, Frame, InvalidFrame};
+use bytes::{Bytes, BytesMut};
+use proto::remoting::{FRAME_BYTES, Header, InvalidFrame};
 use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufWriter},
+    io::{AsyncRead, AsyncReadExt},
     sync::{Semaphore, mpsc, oneshot},
     time::timeout,
 };
 use tonic::transport::server::Connected;
 use tracing::{debug, warn};
 
-use super::{connection::Connection, dispatch::Dispatcher, server::Server};
-use crate::{Io, status::remoting::Rejection};
+use super::{
+    connection::Connection, dispatch::Dispatcher, sends::lanes::Lanes, server::Server,
+    writer::write,
+};
+use crate::Io;
 
 /// As in RocketMQ. Clients send a heartbeat or a route request every 30 s.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
-/// Timeout for writing one frame to a client.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long requests in flight may finish when a connection ends. Pulls end at once.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum bytes of the requests in flight on one connection. At the limit no more are read.
@@ -31,6 +32,9 @@ const IN_FLIGHT_BYTES: u32 = 32 << 20;
 /// Bytes accounted for a request in addition to its body and fields, so at most 8,192 are in
 /// flight.
 const REQUEST_OVERHEAD: usize = 4 << 10;
+/// The room for one read, which doubles whenever a read fills it.
+const MIN_READ_BYTES: usize = 4 << 10;
+const MAX_READ_BYTES: usize = 64 << 10;
 const BUFFER_BYTES: usize = 16 << 10;
 /// A signature covers the body, so a frame must be read before its sender is known. Until a user
 /// has signed a request on a connection, its frames over [`BUFFER_BYTES`] share this many bytes with
@@ -41,7 +45,7 @@ const UNTRUSTED_TIMEOUT: Duration = Duration::from_secs(30);
 const _: () = assert!(FRAME_BYTES + REQUEST_OVERHEAD < IN_FLIGHT_BYTES as usize);
 
 /// Serves a connection until it breaks, sends an invalid frame, or the node stops.
-pub(super) async fn serve(server: Arc<Server>, mut io: Io) {
+pub(super) async fn serve(server: Arc<Server>, lanes: Arc<Lanes>, mut io: Io) {
     let info = io.connect_info();
     let known = |address: Option<SocketAddr>| address.unwrap_or((Ipv4Addr::UNSPECIFIED, 0).into());
     let (outgoing, frames) = mpsc::unbounded_channel();
@@ -57,7 +61,7 @@ pub(super) async fn serve(server: Arc<Server>, mut io: Io) {
     let reading = async {
         let peer = connection.peer;
         tokio::select! {
-            result = read(&server, &connection, &in_flight, reader) => match result {
+            result = read(&server, lanes, &connection, &in_flight, reader) => match result {
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                     warn!(%peer, %error, "invalid remoting frame; closing the connection");
                 }
@@ -85,42 +89,49 @@ pub(super) async fn serve(server: Arc<Server>, mut io: Io) {
 
 async fn read(
     server: &Arc<Server>,
+    lanes: Arc<Lanes>,
     connection: &Arc<Connection>,
     in_flight: &Arc<Semaphore>,
     mut reader: impl AsyncRead + Unpin,
 ) -> io::Result<()> {
-    let mut dispatcher = Dispatcher::new(server, connection);
-    let mut input = BytesMut::new();
+    let mut dispatcher = Dispatcher::new(server, lanes, connection);
+    let (mut input, mut header) = (BytesMut::new(), Header::default());
+    let mut read_bytes = MIN_READ_BYTES;
     loop {
         let mut share = None;
-        let frame = match Frame::decode(&mut input).map_err(invalid)? {
-            Some(frame) => frame,
+        let body = match header.decode(&mut input).map_err(invalid)? {
+            Some(body) => body,
             None => match frame_length(&input) {
                 Some(length) if length as usize > BUFFER_BYTES && !dispatcher.is_trusted() => {
                     let whole = async {
                         share = server.untrusted_bytes.acquire_many(length).await.ok();
-                        read_frame(&mut reader, std::mem::take(&mut input), length).await
+                        read_frame(&mut reader, std::mem::take(&mut input), length, &mut header)
+                            .await
                     };
                     timeout(UNTRUSTED_TIMEOUT, whole).await??
                 }
                 _ => {
-                    input.reserve(BUFFER_BYTES);
+                    input.reserve(read_bytes);
                     if timeout(IDLE_TIMEOUT, reader.read_buf(&mut input)).await?? == 0 {
                         return Ok(());
+                    }
+                    if input.len() == input.capacity() {
+                        let max =
+                            if dispatcher.is_trusted() { MAX_READ_BYTES } else { BUFFER_BYTES };
+                        read_bytes = max.min(2 * read_bytes);
                     }
                     continue;
                 }
             },
         };
-        if frame.is_response() {
-            connection.responded(frame);
+        if header.is_response() {
+            connection.responded(header.to_frame(body));
             continue;
         }
-        let fields = frame.fields.iter().map(|(name, value)| name.len() + value.len());
-        let bytes = frame.body.len() + fields.sum::<usize>() + REQUEST_OVERHEAD;
+        let bytes = body.len() + header.field_bytes() + REQUEST_OVERHEAD;
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(IN_FLIGHT_BYTES);
         let permit = Arc::clone(in_flight).acquire_many_owned(bytes).await;
-        dispatcher.dispatch(frame, permit.expect("never closed")).await;
+        dispatcher.dispatch(&header, body, permit.expect("never closed")).await;
         drop(share);
     }
 }
@@ -134,12 +145,13 @@ fn frame_length(input: &[u8]) -> Option<u32> {
     input.first_chunk().copied().map(u32::from_be_bytes)
 }
 
-/// Reads the rest of the frame that `start` begins, and nothing more.
+/// Reads the rest of the frame that `start` begins, and nothing more. Returns its body.
 async fn read_frame(
     reader: &mut (impl AsyncRead + Unpin),
     mut start: BytesMut,
     length: u32,
-) -> io::Result<Frame> {
+    header: &mut Header,
+) -> io::Result<Bytes> {
     let missing = size_of::<u32>() + length as usize - start.len();
     start.reserve(missing);
     let mut rest = reader.take(missing as u64);
@@ -147,51 +159,8 @@ async fn read_frame(
         if rest.read_buf(&mut start).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        if let Some(frame) = Frame::decode(&mut start).map_err(invalid)? {
-            return Ok(frame);
+        if let Some(body) = header.decode(&mut start).map_err(invalid)? {
+            return Ok(body);
         }
     }
-}
-
-async fn write(
-    connection: &Connection,
-    mut frames: mpsc::UnboundedReceiver<Frame>,
-    mut finish: oneshot::Receiver<()>,
-    writer: impl AsyncWrite + Unpin,
-) -> io::Result<()> {
-    let mut writer = BufWriter::with_capacity(BUFFER_BYTES, writer);
-    let mut finishing = false;
-    loop {
-        let frame = tokio::select! {
-            frame = frames.recv() => frame,
-            _ = &mut finish, if !finishing => {
-                finishing = true;
-                frames.close();
-                continue;
-            }
-        };
-        let Some(frame) = frame else { return timeout(WRITE_TIMEOUT, writer.shutdown()).await? };
-        timeout(WRITE_TIMEOUT, write_frame(&mut writer, &frame, frames.is_empty())).await??;
-        connection.written(&frame);
-    }
-}
-
-async fn write_frame(
-    writer: &mut (impl AsyncWrite + Unpin),
-    frame: &Frame,
-    flush: bool,
-) -> io::Result<()> {
-    match frame.encode_head() {
-        Ok(head) => {
-            writer.write_all(&head).await?;
-            writer.write_all(&frame.body).await?;
-        }
-        Err(too_large) if frame.is_response() => {
-            let instead = Frame::from(Rejection::failed(too_large));
-            let head = instead.responding_to(frame.opaque, frame.serialization).encode_head();
-            writer.write_all(&head.map_err(io::Error::other)?).await?;
-        }
-        Err(error) => debug!(%error, code = frame.code, "request to a client dropped"),
-    }
-    if flush { writer.flush().await } else { Ok(()) }
 }

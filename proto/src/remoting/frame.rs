@@ -9,7 +9,7 @@ use super::{FRAME_BYTES, HEADER_BYTES};
 /// A header's `extFields`, in the order in which they are signed.
 pub type Fields = BTreeMap<String, String>;
 
-const RESPONSE: i32 = 1;
+pub(super) const RESPONSE: i32 = 1;
 const ONE_WAY: i32 = 2;
 /// The ordinal of RocketMQ 5.3.3, which this server reports as its version.
 const VERSION: i32 = 479;

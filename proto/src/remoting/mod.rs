@@ -5,6 +5,7 @@ pub mod delay;
 mod frame;
 mod header;
 pub mod json;
+mod plain;
 pub mod properties;
 mod property_map;
 pub mod recall;
@@ -20,6 +21,8 @@ use std::time::Duration;
 
 pub use self::{
     frame::{Fields, Frame, InvalidFrame, Serialization},
+    header::Header,
+    plain::{PlainEncoder, PlainMessage},
     property_map::PropertyMap,
     search::Search,
     ticket::{EntryTicket, Ticket},

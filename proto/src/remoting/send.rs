@@ -91,6 +91,10 @@ impl Envelope {
         Ok(messages)
     }
 
+    pub(super) fn compression(&self) -> i32 {
+        if self.sys_flag & 1 == 0 { 0 } else { self.sys_flag & COMPRESSION_BITS }
+    }
+
     fn nth(&self, nth: usize, flag: i32, text: &str, body: Bytes) -> Result<Message, InvalidSend> {
         if text.len() > PROPERTIES_BYTES {
             return Err(InvalidSend::PropertiesTooLarge(text.len()));
@@ -104,7 +108,7 @@ impl Envelope {
         };
         let mut classic = Classic {
             flag,
-            compression: if self.sys_flag & 1 == 0 { 0 } else { self.sys_flag & COMPRESSION_BITS },
+            compression: self.compression(),
             reconsume_times: self.reconsume_times,
             ..Classic::default()
         };

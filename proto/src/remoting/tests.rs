@@ -226,3 +226,22 @@ fn a_recall_handle_comes_back() {
     assert_eq!(recall::decode(&recall::encode(&handle)), Some(handle));
     assert_eq!(recall::decode("djEgeA=="), None);
 }
+
+#[test]
+fn the_value_of_a_repeated_field_that_is_signed_is_the_one_that_is_read() {
+    let fields = [("b", "first"), ("Signature", "AQ=="), ("a", "x"), ("b", "last")];
+    let mut header = Header::default();
+    for serialization in [Serialization::Json, Serialization::Binary] {
+        let (frame, mut bytes) = (Frame { serialization, ..Frame::new(310) }, Vec::new());
+        frame.append_head(&fields, &mut bytes).unwrap();
+        frame.append_head(&[], &mut bytes).unwrap();
+        let mut input = BytesMut::from(&bytes[..]);
+        let body = header.decode(&mut input).unwrap().unwrap();
+        let frame = header.to_frame(body);
+        assert_eq!((header.field("b"), frame.field("b")), (Some("last"), Some("last")));
+        assert_eq!(signature::of_header(&header, b""), Some((vec![1], signature::content(&frame))));
+
+        header.decode(&mut input).unwrap().unwrap();
+        assert_eq!(header.field("b"), None, "nothing is left of the frame before");
+    }
+}

@@ -94,11 +94,23 @@ impl Ticket {
 
     /// RocketMQ's `offsetMsgId`: the address of a broker and the bits of a ticket, in hexadecimal.
     pub fn message_id(host: SocketAddr, bits: u64) -> String {
-        let port = u32::from(host.port());
+        let mut id = String::new();
+        Self::push_message_id(&mut id, host, bits);
+        id
+    }
+
+    /// Appends the [`Self::message_id`] to `out`.
+    pub fn push_message_id(out: &mut String, host: SocketAddr, bits: u64) {
+        let mut push = |bytes: &[u8]| {
+            let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+            out.extend(digits.map(|digit| char::from(b"0123456789ABCDEF"[usize::from(digit)])));
+        };
         match host.ip().to_canonical() {
-            IpAddr::V4(ip) => format!("{:08X}{port:08X}{bits:016X}", ip.to_bits()),
-            IpAddr::V6(ip) => format!("{:032X}{port:08X}{bits:016X}", ip.to_bits()),
+            IpAddr::V4(ip) => push(&ip.octets()),
+            IpAddr::V6(ip) => push(&ip.octets()),
         }
+        push(&u32::from(host.port()).to_be_bytes());
+        push(&bits.to_be_bytes());
     }
 
     /// The bits of the ticket in an `offsetMsgId`.

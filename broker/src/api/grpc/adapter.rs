@@ -2,9 +2,11 @@
 
 use std::{sync::Arc, time::Instant};
 
-use gateway::{Caller, LeaderError, Local, PullStream, ReceiveStream, TopicRoute};
+use gateway::{
+    Caller, LeaderError, Local, PullStream, ReceiveStream, TopicRoute, local::PlainAppend,
+};
 use proto::{
-    BrokerName, ClientId, ConsumerGroup, SendMessageRequest, Topic,
+    BrokerName, ClientId, ConsumerGroup, Queue, QueueOffset, SendMessageRequest, Topic,
     admin::{ListQueueConfigsRequest, ListQueueConfigsResponse},
     classic,
     session::GroupSettings,
@@ -24,7 +26,10 @@ use crate::{
     Error,
     api::{admin::queues, status},
     engine::{Broker, broker::LOOKUP_TIMEOUT, error::ErrorOutcome},
-    node::{directory::route, metrics::label::Rpc},
+    node::{
+        directory::route,
+        metrics::label::{REMOTING, Rpc},
+    },
 };
 
 /// Adapts the broker to the gateway.
@@ -217,6 +222,33 @@ impl Local for GrpcAdapter {
         request: classic::Request,
     ) -> Result<classic::Response, LeaderError> {
         self.run_classic(caller, request).await
+    }
+
+    fn accepts_plain(
+        &self,
+        queue: &Queue,
+        client_id: &dyn Fn() -> String,
+        largest_body: usize,
+    ) -> bool {
+        self.broker.accepts_plain(queue, client_id, largest_body)
+    }
+
+    async fn append_plain(
+        &self,
+        appends: &[PlainAppend<'_>],
+        deadline: Instant,
+    ) -> Vec<Result<Vec<(QueueOffset, u64)>, LeaderError>> {
+        let start = Instant::now();
+        let results = self.broker.append_plain(appends, deadline).await;
+        let (ok, took) = (status::ok().code, start.elapsed());
+        for _ in results.iter().flatten() {
+            self.broker.metrics.call_completed(REMOTING, Rpc::Send, ok, took);
+        }
+        let outcome = |error: Error| match error.outcome() {
+            ErrorOutcome::Unknown => LeaderError::Unknown,
+            ErrorOutcome::Rejected | ErrorOutcome::NotDone => LeaderError::NotDone,
+        };
+        results.into_iter().map(|result| result.map_err(outcome)).collect()
     }
 
     async fn queue_configs(

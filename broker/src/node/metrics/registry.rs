@@ -325,6 +325,17 @@ impl Metrics {
     /// Records the stored messages of one call: their total size as received, and each body's size.
     pub fn sent(
         &self,
+        place: (&Topic, MessageType),
+        bytes: usize,
+        bodies: impl ExactSizeIterator<Item = usize>,
+    ) {
+        self.sent_in(1, place, bytes, bodies);
+    }
+
+    /// Like [`Self::sent`], for the messages of several requests.
+    pub(crate) fn sent_in(
+        &self,
+        requests: usize,
         (topic, kind): (&Topic, MessageType),
         bytes: usize,
         bodies: impl ExactSizeIterator<Item = usize>,
@@ -337,8 +348,10 @@ impl Metrics {
             _ => None,
         };
         let series = [Series::Put, Series::Sent(topic.clone())].into_iter().chain(of_kind);
-        self.rates
-            .add(series, Count { messages: count(bodies.len()), bytes: count(bytes), calls: 1 });
+        self.rates.add(
+            series,
+            Count { messages: count(bodies.len()), bytes: count(bytes), calls: count(requests) },
+        );
         self.rocketmq.sent((topic, kind), bytes, bodies);
     }
 

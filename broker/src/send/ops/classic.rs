@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// The prefix of RocketMQ's light message queues.
-const LMQ_PREFIX: &str = "%LMQ%";
+pub(super) const LMQ_PREFIX: &str = "%LMQ%";
 
 impl Broker {
     /// Proposes independent sends in order. Each is stored atomically, in the queue that is returned

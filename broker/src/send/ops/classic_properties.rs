@@ -118,3 +118,34 @@ impl Broker {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use proto::remoting::{PlainEncoder, send::Envelope};
+
+    use super::*;
+
+    #[test]
+    fn a_message_with_a_property_that_is_handled_here_is_not_plain() {
+        let envelope = Envelope {
+            topic: "t".parse().unwrap(),
+            sys_flag: 0,
+            reconsume_times: 0,
+            born: Timestamp(1),
+            born_host: ([127, 0, 0, 1], 1).into(),
+            now: Timestamp(1),
+            nonce: 1,
+        };
+        let is_plain = |name| {
+            let text = format!("UNIQ_KEY\x01id\x02{name}\x011");
+            PlainEncoder::default().encode(&envelope, 0, &text, b"body").is_some()
+        };
+        assert!(is_plain("colour"));
+        let others = [properties::PRIORITY, properties::TRANSACTION, properties::REPLY_TO_CLIENT];
+        for name in
+            UNSUPPORTED.map(|(name, _)| name).into_iter().chain(delay::PROPERTIES).chain(others)
+        {
+            assert!(!is_plain(name), "{name}");
+        }
+    }
+}

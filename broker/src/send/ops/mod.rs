@@ -5,3 +5,4 @@ pub(crate) mod classic;
 mod classic_properties;
 mod grpc;
 pub(crate) mod injected_bugs;
+mod plain;

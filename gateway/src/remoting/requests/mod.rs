@@ -1,15 +1,14 @@
 //! The requests of producers and consumers. Each handler authorizes its request first.
 
 pub(super) mod assignment;
-pub(super) mod lanes;
 pub(super) mod locks;
 pub(super) mod members;
 pub(super) mod offsets;
 pub(super) mod pop;
 pub(super) mod pull;
+pub(super) mod recall;
 pub(super) mod reply;
 pub(super) mod retry;
 pub(super) mod routes;
-pub(super) mod send;
 pub(super) mod tickets;
 pub(super) mod transactions;

@@ -7,11 +7,10 @@ use proto::{
     remoting::{self, Ticket, properties},
 };
 
-use super::send::name;
 use crate::{
     remoting::{
         call::{Call, Outcome, on_topic, success},
-        request_code::PUSH_REPLY_MESSAGE_TO_CLIENT,
+        request_code::{PUSH_REPLY_MESSAGE_TO_CLIENT, field_name},
     },
     status::remoting::{Rejection, SUCCESS},
 };
@@ -31,9 +30,9 @@ const FIELDS: [(&str, &str); 10] = [
 ];
 
 pub(in crate::remoting) async fn reply(call: &mut Call) -> Outcome {
-    let topic = remoting::topic(call.text(name(&call.frame, "topic", "b")))?;
+    let topic = remoting::topic(call.text(field_name(call.frame.code, "topic", "b")))?;
     call.authorize("SendReplyMessage", [on_topic(&topic, Actions::PUB)])?;
-    let field = |long, short| call.text(name(&call.frame, long, short));
+    let field = |long, short| call.text(field_name(call.frame.code, long, short));
     let to = properties::parse(field("properties", "i"))
         .find(|(name, _)| *name == properties::REPLY_TO_CLIENT);
     let (_, to) = to.ok_or_else(|| Rejection::invalid("the reply has no REPLY_TO_CLIENT"))?;
@@ -51,7 +50,7 @@ pub(in crate::remoting) async fn reply(call: &mut Call) -> Outcome {
         properties::push(&mut text, name, value);
     }
     let passed_on = FIELDS.into_iter().filter_map(|(long, short)| {
-        Some((long, call.frame.field(name(&call.frame, long, short))?.to_owned()))
+        Some((long, call.frame.field(field_name(call.frame.code, long, short))?.to_owned()))
     });
     let added = [
         ("properties", text),

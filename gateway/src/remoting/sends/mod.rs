@@ -1,0 +1,8 @@
+//! The send path. `prepare` translates a request, and `lanes` orders and batches the sends. A batch
+//! is stored by `direct` if it is plain and this node leads, and by `forward` in every other case.
+
+mod batch;
+mod direct;
+mod forward;
+pub(super) mod lanes;
+pub(super) mod prepare;
