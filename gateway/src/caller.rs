@@ -168,7 +168,7 @@ fn language(text: &str) -> Language {
 }
 
 /// `grpc-timeout`: one to eight digits and a unit. `None` for anything else.
-fn parse_timeout(text: &str) -> Option<Duration> {
+pub(crate) fn parse_timeout(text: &str) -> Option<Duration> {
     let unit = text.chars().next_back()?;
     let digits = text.strip_suffix(unit)?;
     if digits.is_empty() || digits.len() > 8 || !digits.bytes().all(|b| b.is_ascii_digit()) {

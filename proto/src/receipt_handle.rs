@@ -59,6 +59,15 @@ pub fn group_hash(group: &ConsumerGroup) -> u32 {
 }
 
 impl ReceiptHandle {
+    /// Whether the text names this broker group. It reads no further, so the handle may be invalid.
+    pub fn names_broker(text: &str, broker: &BrokerName) -> bool {
+        let (name, mut bytes) = (broker.as_str().as_bytes(), [0; 192]);
+        let start = text.get(..(FIXED_BYTES + name.len()).div_ceil(3) * 4);
+        start.is_some_and(|start| URL_SAFE_NO_PAD.decode_slice(start, &mut bytes).is_ok())
+            && usize::from(bytes[FIXED_BYTES - 1]) == name.len()
+            && bytes[FIXED_BYTES..].starts_with(name)
+    }
+
     /// Whether the message was delivered to this group.
     pub fn is_of(&self, group: &ConsumerGroup) -> bool {
         self.group_hash == group_hash(group)
@@ -156,6 +165,22 @@ mod tests {
         let text = "AQAAAAMAAAAAAAAAKgAAAAAAABJn7CJMqghicm9rZXItYW9yZGVyc-bfZOg";
         assert_eq!(handle().to_string(), text);
         assert_eq!(text.parse::<ReceiptHandle>().unwrap(), handle());
+    }
+
+    #[test]
+    fn the_broker_of_a_handle_is_read_from_its_start() {
+        let names = [1, 2, 3, limits::BROKER_NAME_CHARS].map(|n| "b".repeat(n).parse().unwrap());
+        for broker in &names {
+            let (broker, topic) = (BrokerName::clone(broker), "b".parse().unwrap());
+            let handle = ReceiptHandle { broker, topic, ..handle() };
+            for name in &names {
+                assert_eq!(
+                    ReceiptHandle::names_broker(&handle.to_string(), name),
+                    *name == handle.broker
+                );
+                assert!(!ReceiptHandle::names_broker(&"é".repeat(200), name));
+            }
+        }
     }
 
     #[test]

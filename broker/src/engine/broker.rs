@@ -28,7 +28,10 @@ use crate::{
     },
     delivery::{
         filter::cache::FilterCache,
-        ops::{cutoffs, reservations::Reservations, unconfirmed::UnconfirmedDeliveries},
+        ops::{
+            ack_merger::AckMerger, cutoffs, reservations::Reservations,
+            unconfirmed::UnconfirmedDeliveries,
+        },
         plan::message_groups::MessageGroupCache,
         polls::{pull_waiters::PullWaiters, receive_waiters::ReceiveWaiters},
     },
@@ -137,6 +140,7 @@ pub struct Broker {
     pub(crate) recorder: Recorder,
     pub(crate) pulled: PullOffsets,
     pub(crate) disk: Disk,
+    pub(crate) ack_merger: Arc<AckMerger>,
     pub(crate) send_budget: Arc<Budget>,
     pub(crate) receive_budget: Arc<Budget>,
     cold_reads: Arc<Semaphore>,
@@ -172,6 +176,7 @@ impl Broker {
     ) -> Arc<Self> {
         Arc::new(Broker {
             disk: Disk::new(settings.disk),
+            ack_merger: Arc::default(),
             send_budget: Budget::new(settings.send_bytes),
             receive_budget: Budget::new(settings.receive_bytes),
             cold_reads: Arc::new(Semaphore::new(COLD_READS)),

@@ -110,7 +110,7 @@ pub(crate) async fn propose(
     }
 }
 
-fn proposal_deadline(deadline: Instant) -> Instant {
+pub(crate) fn proposal_deadline(deadline: Instant) -> Instant {
     let now = Instant::now();
     let left = deadline.saturating_duration_since(now).saturating_sub(RESPONSE_MARGIN);
     now + left.min(MAX_PROPOSAL_WAIT)

@@ -29,6 +29,22 @@ async fn an_acknowledged_message_does_not_come_again_and_a_repeated_ack_is_fine(
 }
 
 #[tokio::test]
+async fn concurrent_acks_each_get_their_own_result() {
+    let node = Node::start().await;
+    let client = node.client("c").await;
+    client.sent(&Vec::from_iter((0..30).map(|id| message("t", &id.to_string(), "b")))).await;
+    let received = client.receive_all("g", "t", 30).await;
+    let acks = received.iter().zip([0, 1, 0].into_iter().cycle()).map(async |(message, stale)| {
+        let mut handle: proto::ReceiptHandle = handle(message).parse().unwrap();
+        handle.delivery += stale;
+        let entry = AckMessageEntry { receipt_handle: handle.to_string(), ..Default::default() };
+        client.ack_entries("g", "t", vec![entry]).await.status.unwrap().code
+    });
+    assert_eq!(futures::future::join_all(acks).await, [OK, 40013, OK].repeat(10));
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn entries_are_answered_one_by_one_and_together() {
     let node = Node::start().await;
     let client = node.client("c").await;

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use hyper::server::conn::http2::Builder;
+use hyper_util::rt::TokioTimer;
 use tonic::transport::Server;
 use tower::layer::util::{Identity, Stack};
 
@@ -31,7 +33,7 @@ pub type AuthorityLayer = tower::util::MapRequestLayer<AuthorityFn>;
 /// The function of [`AuthorityLayer`].
 pub type AuthorityFn = fn(http::Request<tonic::body::Body>) -> http::Request<tonic::body::Body>;
 
-fn record_authority(
+pub(super) fn record_authority(
     mut request: http::Request<tonic::body::Body>,
 ) -> http::Request<tonic::body::Body> {
     let authority = request.uri().authority().map(|authority| authority.as_str().to_owned());
@@ -41,7 +43,25 @@ fn record_authority(
     request
 }
 
-/// A server builder with windows, limits and keep-alive set. Add services, then serve
+/// The windows, limits and keep-alive of a connection.
+pub(super) fn settings<E>(executor: E) -> Builder<E> {
+    let mut builder = Builder::new(executor);
+    builder
+        .timer(TokioTimer::new())
+        .initial_stream_window_size(STREAM_WINDOW)
+        .initial_connection_window_size(CONNECTION_WINDOW)
+        .max_frame_size(FRAME)
+        .max_concurrent_streams(CALLS_PER_CONNECTION)
+        .keep_alive_interval(PING_INTERVAL)
+        .keep_alive_timeout(PING_TIMEOUT)
+        .max_pending_accept_reset_streams(CANCELLED_CALLS)
+        // As in tonic: late frames of refused calls must not end a connection that lives for years.
+        .max_local_error_reset_streams(None)
+        .auto_date_header(false);
+    builder
+}
+
+/// A tonic server builder with the same settings as ours. Add services, then serve
 /// [`crate::listener::incoming`].
 pub fn builder() -> Server<Stack<AuthorityLayer, Identity>> {
     Server::builder()

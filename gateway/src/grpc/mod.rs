@@ -3,6 +3,7 @@
 
 pub(crate) mod admission;
 mod arriving;
+mod connection;
 mod forwarded;
 mod http2;
 pub(crate) mod limits;
@@ -12,3 +13,5 @@ pub(crate) mod rules;
 mod scanner;
 pub mod server;
 mod services;
+mod short_path;
+mod timeout;

@@ -3,7 +3,7 @@
 
 use std::{convert::Infallible, fmt, io, sync::Arc};
 
-use futures::{Stream, future::BoxFuture, stream::BoxStream};
+use futures::{FutureExt, Stream, future::BoxFuture, stream::BoxStream};
 use http::{Request, Response};
 use proto::{
     admin::{
@@ -13,24 +13,26 @@ use proto::{
     users::users_server::UsersServer,
 };
 use tonic::{body::Body, server::NamedService, service::Routes, transport::Error};
-use tower::{
-    Layer, Service,
-    util::{BoxCloneSyncService, MapRequest},
-};
+use tower::{Layer, Service, util::MapRequest};
 
-use super::{admission::Admission, arriving::Arriving, http2, limits};
+use super::{
+    admission::Admission,
+    arriving::Arriving,
+    connection::{self, BoxService},
+    limits,
+    short_path::ShortPath,
+};
 use crate::{
     AdminFanout, Directory, Gateway, Io, Local, LogLevel, OfficialAdmin, Protected,
     access_point::AccessPoint, admin::Fanout, delegate::delegate,
 };
 
-type BoxService = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
 type BoxLayer = Box<dyn FnOnce(BoxService) -> BoxService + Send>;
 
 /// The gRPC services of a server, all behind [`Admission`].
 pub struct Services {
     routes: Routes,
-    admission: Admission,
+    access_point: AccessPoint,
     /// Innermost first.
     layers: Vec<BoxLayer>,
 }
@@ -62,8 +64,7 @@ impl Services {
         if access_point.local().broker_name().is_some() {
             routes = routes.add_service(limits::forward_server(access_point.clone()));
         }
-        let admission = Admission(access_point.inner.authorizer.clone());
-        Self { routes, admission, layers: Vec::new() }
+        Self { routes, access_point: access_point.clone(), layers: Vec::new() }
     }
 
     /// Adds one of the server's own services.
@@ -104,12 +105,12 @@ impl Services {
         shutdown: BoxFuture<'static, ()>,
     ) -> BoxFuture<'static, Result<(), Error>> {
         let arriving = Arriving::default();
-        let limited = MapRequest::new(self.routes.prepare(), move |request| {
-            limits::apply(request, &arriving)
-        });
-        let admitted = BoxService::new(self.admission.layer(limited));
+        let admission = Admission(self.access_point.inner.authorizer.clone());
+        let services = ShortPath { access_point: self.access_point, routes: self.routes.prepare() };
+        let limited = MapRequest::new(services, move |request| limits::apply(request, &arriving));
+        let admitted = BoxService::new(admission.layer(limited));
         let service = self.layers.into_iter().fold(admitted, |inner, layer| layer(inner));
-        Box::pin(http2::builder().serve_with_incoming_shutdown(service, incoming, shutdown))
+        Box::pin(connection::serve_all(service, incoming, shutdown).map(Ok))
     }
 }
 

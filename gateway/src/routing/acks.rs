@@ -30,13 +30,17 @@ pub(crate) struct Split {
     pub(crate) parts: BTreeMap<BrokerName, Part>,
 }
 
-/// The broker group of all entries, if they share one.
-pub(crate) fn only_group(request: &AckMessageRequest) -> Option<BrokerName> {
-    let group = |entry: &AckMessageEntry| {
-        entry.receipt_handle.parse::<ReceiptHandle>().ok().map(|handle| handle.broker)
+/// The broker group of all entries, if they share one. Its leader validates the handles.
+pub(crate) fn only_group(
+    request: &AckMessageRequest,
+    own: Option<&BrokerName>,
+) -> Option<BrokerName> {
+    let has_all = |group: &BrokerName| {
+        request.entries.iter().all(|it| ReceiptHandle::names_broker(&it.receipt_handle, group))
     };
-    let (first, rest) = request.entries.split_first()?;
-    group(first).filter(|first| rest.iter().all(|entry| group(entry).as_ref() == Some(first)))
+    let first = &request.entries.first()?.receipt_handle;
+    let named = || Some(first.parse::<ReceiptHandle>().ok()?.broker).filter(has_all);
+    own.cloned().filter(has_all).or_else(named)
 }
 
 /// Every part gets a copy of the names, so overlong ones are resolved here and not by the leaders.
@@ -170,7 +174,7 @@ mod tests {
 
     #[test]
     fn handles_of_one_group_stay_together() {
-        let group = only_group(&request(&[handle("broker-a", 1), handle("broker-a", 2)]));
+        let group = only_group(&request(&[handle("broker-a", 1), handle("broker-a", 2)]), None);
         assert_eq!(group.expect("one group").as_str(), "broker-a");
     }
 
@@ -178,7 +182,7 @@ mod tests {
     fn answers_come_back_in_the_order_of_the_request() {
         let handles = [handle("broker-b", 1), "garbage".into(), handle("broker-a", 2)];
         let split = split(request(&handles));
-        assert!(only_group(&request(&handles)).is_none());
+        assert!(only_group(&request(&handles), "broker-a".parse().ok().as_ref()).is_none());
         let lost = Refusal::Lost { group: "broker-b".parse().expect("valid") };
         let responses = split
             .parts

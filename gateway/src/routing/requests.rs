@@ -223,7 +223,7 @@ impl AccessPoint {
         if caller.client_id.is_none() {
             return Err(Refusal::ClientIdRequired);
         }
-        if let Some(group) = acks::only_group(&request) {
+        if let Some(group) = acks::only_group(&request, self.local().broker_name()) {
             return self.forward_idempotent::<AckMessage>(caller, metadata, &group, request).await;
         }
         let split = acks::split(acks::with_short_names(request)?);

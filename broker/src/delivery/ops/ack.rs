@@ -11,7 +11,7 @@ use crate::{
         commands::in_flight::{Ack, Handle},
         polls::long_poll::SubscriptionKey,
     },
-    engine::{Broker, Command, Outcome, commands::outcome::AckOutcome, unexpected},
+    engine::{Broker, Command, commands::outcome::AckOutcome},
     send::ops::injected_bugs,
 };
 
@@ -39,16 +39,13 @@ impl Broker {
         if valid.is_empty() {
             return Ok(parsed.into_iter().map(|handle| handle.map(|_| ())).collect());
         }
-        let subscription = SubscriptionKey { group: group.clone(), topic: topic.clone() };
-        let command = Command::Ack(Ack { group, topic, handles: valid });
         if Bug::B15.is_injected() {
+            let command = Command::Ack(Ack { group, topic, handles: valid });
             injected_bugs::propose_later(self, &command, deadline);
             return Ok(parsed.into_iter().map(|handle| handle.map(|_| ())).collect());
         }
-        let outcomes = match self.propose(&command, deadline).await? {
-            Outcome::Acked(outcomes) => outcomes,
-            other => unexpected(&other),
-        };
+        let subscription = SubscriptionKey { group, topic };
+        let outcomes = self.propose_acks(&subscription, valid, deadline).await?;
         let acked = outcomes.iter().filter(|outcome| **outcome == AckOutcome::Acked).count();
         self.metrics.acked(acked);
         self.wake_if_available(&subscription);

@@ -1,6 +1,7 @@
 //! The leader's operations for consumers.
 
 pub(crate) mod ack;
+pub(crate) mod ack_merger;
 pub(crate) mod assemble;
 mod classic_pop;
 mod classic_pull;

@@ -14,6 +14,7 @@ mod operating;
 mod pop;
 mod retries;
 mod routes;
+mod sends;
 mod tenants;
 mod tools;
 

@@ -1,0 +1,129 @@
+//! Accepts HTTP/2 connections and runs their calls. A [short](super::short_path) call runs in the
+//! task of its connection, so that the calls of one socket read are proposed together and their
+//! responses share a write. Every other call has a task of its own.
+
+use std::{
+    convert::Infallible,
+    future::poll_fn,
+    io,
+    pin::pin,
+    sync::{Arc, Mutex, MutexGuard},
+    task::{Context, Poll},
+};
+
+use futures::{
+    FutureExt, StreamExt,
+    future::BoxFuture,
+    stream::{BoxStream, FuturesUnordered},
+};
+use http::{Request, Response};
+use hyper::body::Incoming;
+use hyper_util::rt::TokioIo;
+use tokio::{sync::watch, task::coop::unconstrained};
+use tonic::{Status, body::Body, transport::server::Connected};
+use tower::{Service, ServiceExt, util::BoxCloneSyncService};
+use tracing::debug;
+
+use super::{http2, short_path, timeout};
+use crate::Io;
+
+pub(super) type BoxService = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
+type Call = BoxFuture<'static, ()>;
+
+/// Serves `incoming` until `shutdown` completes, then waits for the calls in flight.
+pub(super) async fn serve_all(
+    service: BoxService,
+    incoming: BoxStream<'static, io::Result<Io>>,
+    shutdown: BoxFuture<'static, ()>,
+) {
+    let stop = watch::Sender::new(());
+    let mut incoming = incoming.take_until(shutdown);
+    while let Some(accepted) = incoming.next().await {
+        match accepted {
+            Ok(io) => drop(tokio::spawn(serve(service.clone(), io, stop.subscribe()))),
+            Err(error) => debug!(%error, "failed to accept a connection"),
+        }
+    }
+    // Closes the ports, so that new clients are refused instead of left waiting.
+    drop(incoming);
+    stop.send_replace(());
+    stop.closed().await;
+}
+
+async fn serve(service: BoxService, io: Io, mut stop: watch::Receiver<()>) {
+    let (info, executor, service) = (io.connect_info(), Executor::default(), Mutex::new(service));
+    let handler = hyper::service::service_fn(|request: Request<Incoming>| {
+        let mut request = request.map(Body::new);
+        request.extensions_mut().insert(info);
+        let is_short = short_path::Rpc::of(&request).is_some();
+        executor.lock().next_is_short = is_short;
+        call(&mut service.lock().expect("no holder panics"), request, is_short)
+    });
+    let connection = http2::settings(executor.clone()).serve_connection(TokioIo::new(io), handler);
+    let mut connection = Box::pin(connection);
+    let mut stopped = pin!(stop.changed().fuse());
+    let mut calls = FuturesUnordered::new();
+    let ended = poll_fn(|context| {
+        if stopped.as_mut().poll(context).is_ready() {
+            connection.as_mut().graceful_shutdown();
+        }
+        advance(&mut calls, context);
+        let ended = connection.as_mut().poll(context);
+        calls.extend(executor.lock().short_calls.drain(..));
+        advance(&mut calls, context);
+        ended
+    });
+    if let Err(error) = ended.await {
+        debug!(%error, peer = ?info.peer, "gRPC connection failed");
+    }
+}
+
+/// Polls each call that was woken. They do not use up the task's budget, which the socket needs.
+fn advance(calls: &mut FuturesUnordered<Call>, context: &mut Context<'_>) {
+    while unconstrained(calls.next()).poll_unpin(context) == Poll::Ready(Some(())) {}
+}
+
+fn call(
+    service: &mut BoxService,
+    request: Request<Body>,
+    is_short: bool,
+) -> BoxFuture<'static, Result<Response<Body>, Infallible>> {
+    // A short call keeps its deadline itself, and needs no clone of a service that is ready.
+    if is_short && service.ready().now_or_never().is_some() {
+        return service.call(request);
+    }
+    let time = timeout::of(request.headers());
+    let response = service.clone().oneshot(http2::record_authority(request));
+    let or_expired = |result: Result<_, Status>| result.unwrap_or_else(|it| Ok(it.into_http()));
+    let response: BoxFuture<'static, _> = Box::pin(response);
+    Box::pin(timeout::within(time, response).map(or_expired))
+}
+
+/// hyper passes each call to its executor right after it has passed the request to the service.
+/// Were that to change, calls would still run, in another task than intended.
+#[derive(Clone, Default)]
+struct Executor(Arc<Mutex<Started>>);
+
+#[derive(Default)]
+struct Started {
+    next_is_short: bool,
+    short_calls: Vec<Call>,
+}
+
+impl Executor {
+    fn lock(&self) -> MutexGuard<'_, Started> {
+        self.0.lock().expect("no holder panics")
+    }
+}
+
+impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Executor {
+    fn execute(&self, call: F) {
+        let mut started = self.lock();
+        if std::mem::take(&mut started.next_is_short) {
+            started.short_calls.push(Box::pin(call));
+        } else {
+            drop(started);
+            tokio::spawn(call);
+        }
+    }
+}
