@@ -40,6 +40,7 @@ pub(super) struct PendingSend {
 pub(super) struct Batch {
     pub(super) lane: Lane,
     /// At least one.
+    #[expect(clippy::vec_box, reason = "a send is large, and was boxed to move through its lane")]
     pub(super) sends: Vec<Box<PendingSend>>,
     pub(super) bytes: usize,
     /// Whether an attempt to store them ended with an unknown outcome.
