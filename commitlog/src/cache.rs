@@ -70,6 +70,9 @@ impl TailCache {
 
     /// A slice of a body; `None` if it is not cached.
     pub(crate) fn slice(&self, offset: LogOffset, len: u64) -> Option<Bytes> {
+        if offset < self.frames.front()?.position {
+            return None;
+        }
         let upper = self.frames.partition_point(|frame| frame.position <= offset);
         let frame = self.frames.get(upper.checked_sub(1)?)?;
         let from = usize::try_from(offset - frame.position).ok()?;

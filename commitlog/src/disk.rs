@@ -121,6 +121,15 @@ pub trait DiskFile: Debug + Send + Sync {
     /// `UnexpectedEof` if the file is shorter, or another I/O error.
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<()>;
 
+    /// Fills `buf` from `position` without waiting for the disk. False if that is not possible, for
+    /// any reason: [`read_at`](Self::read_at) then reads the bytes or reports the error.
+    fn read_cached_at(&self, _buf: &mut [u8], _position: u64) -> bool {
+        false
+    }
+
+    /// Hints that `len` bytes at `position` are about to be read.
+    fn prefetch(&self, _position: u64, _len: u64) {}
+
     /// Writes all parts contiguously from `position`, consuming `parts`. After an error any portion
     /// may have been written.
     ///

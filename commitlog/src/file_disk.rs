@@ -1,14 +1,15 @@
 //! [`Disk`] implemented on a file system directory.
 
 use std::fs::{File, OpenOptions};
-use std::io::{self, IoSlice};
+use std::io::{self, IoSlice, IoSliceMut};
+use std::num::NonZeroU64;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rustix::fs::{FallocateFlags, FlockOperation, fallocate, fdatasync, flock};
-use rustix::io::{Errno, pwritev};
+use rustix::fs::{Advice, FallocateFlags, FlockOperation, fadvise, fallocate, fdatasync, flock};
+use rustix::io::{Errno, ReadWriteFlags, preadv2, pwritev};
 
 use crate::disk::{DirLock, Disk, DiskFile};
 use crate::mmap;
@@ -145,6 +146,17 @@ impl DiskFile for RealFile {
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<()> {
         self.file.read_exact_at(buf, position)
+    }
+
+    fn read_cached_at(&self, buf: &mut [u8], position: u64) -> bool {
+        let len = buf.len();
+        preadv2(&self.file, &mut [IoSliceMut::new(buf)], position, ReadWriteFlags::NOWAIT)
+            == Ok(len)
+    }
+
+    fn prefetch(&self, position: u64, len: u64) {
+        // The read that follows reports any error.
+        let _ = fadvise(&self.file, position, NonZeroU64::new(len), Advice::WillNeed);
     }
 
     fn write_at(&self, mut parts: &mut [IoSlice<'_>], mut position: u64) -> io::Result<()> {

@@ -125,27 +125,36 @@ impl Reader {
             if let Some(bytes) = inner.cache.slice(offset, len) {
                 return Ok(bytes);
             }
-            let start = inner.segments.values().next().map_or(inner.tail.end, |s| s.base());
-            if offset < start {
-                return Err(purged(&inner));
-            }
-            if offset + len > inner.written {
-                return Err(Error::OutOfRange { offset, len, start, end: inner.written });
-            }
-            let end = inner.written;
-            let outside = Error::OutOfRange { offset, len, start, end };
-            (inner.segment_at(offset).ok_or(outside)?, end)
+            (segment_for(&inner, offset, len)?, inner.written)
         };
-        if offset < segment.base() + SEGMENT_HEADER || offset + len > segment.limit() {
-            let (start, end) = (segment.base() + SEGMENT_HEADER, segment.limit());
-            return Err(Error::OutOfRange { offset, len, start, end });
-        }
         self.shared.open_segments.touch(&segment);
         if immutable {
             return segment.mapped_slice(offset, len);
         }
         segment.copied_slice(offset, len, written)
     }
+}
+
+/// The segment that holds `len` written bytes at `offset`, and whether it is immutable.
+pub(crate) fn segment_for(
+    inner: &Inner,
+    offset: LogOffset,
+    len: u64,
+) -> Result<(Arc<Segment>, bool), Error> {
+    let start = inner.segments.values().next().map_or(inner.tail.end, |s| s.base());
+    if offset < start {
+        return Err(purged(inner));
+    }
+    let Some((segment, immutable)) =
+        inner.segment_at(offset).filter(|_| offset + len <= inner.written)
+    else {
+        return Err(Error::OutOfRange { offset, len, start, end: inner.written });
+    };
+    let (start, end) = (segment.base() + SEGMENT_HEADER, segment.limit());
+    if offset < start || offset + len > end {
+        return Err(Error::OutOfRange { offset, len, start, end });
+    }
+    Ok((segment, immutable))
 }
 
 fn purged(inner: &Inner) -> Error {

@@ -110,11 +110,11 @@ impl Segment {
         *self.file.lock().expect("no holder of a segment's file panics") = file;
     }
 
-    fn io(&self, action: &'static str, source: io::Error) -> Error {
+    pub(crate) fn io(&self, action: &'static str, source: io::Error) -> Error {
         Error::io(action, &segment_name(self.base()), source)
     }
 
-    fn file(&self) -> Result<Arc<dyn DiskFile>, Error> {
+    pub(crate) fn file(&self) -> Result<Arc<dyn DiskFile>, Error> {
         let mut file = self.file.lock().expect("no holder of a segment's file panics");
         if let Some(file) = &*file {
             return Ok(file.clone());

@@ -8,6 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use commitlog::ReadMode;
 use proto::{BrokerName, Topic};
 use raft::{Group, LogOffset, Role};
 use tokio::sync::{Semaphore, watch};
@@ -273,7 +274,8 @@ impl Broker {
     /// Reads the messages of a response of at most `max` bytes, which has `stored` bytes in the log
     /// from `first` on, and counts it against `limits.receive_bytes`. That happens inline if they
     /// are small and in memory, else on another thread. `read` must have no effects: it starts
-    /// again on another thread if decompression shows that they are not small.
+    /// again on another thread if they are not in the page cache, or decompression shows that they
+    /// are not small. It must read through a `MessageReader`.
     pub(crate) async fn read_response<T: Send + 'static>(
         &self,
         (first, stored): (Option<LogOffset>, u64),
@@ -290,9 +292,10 @@ impl Broker {
         };
         let read = move |mut size: ResponseSize| (read(&mut size), size);
         let is_cold = first.is_some_and(|position| self.is_cold(position));
-        let inline = match is_cold || stored > INLINE_BYTES {
+        let mode = if is_cold { ReadMode::CachedOnly } else { ReadMode::Blocking };
+        let inline = match stored > INLINE_BYTES {
             true => None,
-            false => Some(read(empty(INLINE_BYTES)?)),
+            false => Some(read(empty(INLINE_BYTES)?.with_read_mode(mode))),
         };
         let inline = inline.filter(|(_, size)| size.reached() != Some(Limit::Inline));
         let (response, size) = if let Some(done) = inline {

@@ -9,6 +9,7 @@ pub(crate) mod fault;
 pub(crate) mod keys;
 pub(crate) mod level_task;
 pub(crate) mod machine;
+pub(crate) mod message_reader;
 pub(crate) mod propose;
 pub(crate) mod response_size;
 pub(crate) mod signals;

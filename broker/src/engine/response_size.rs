@@ -1,5 +1,6 @@
 //! Counts the bytes of a response while it is assembled, with its bodies decompressed.
 
+use commitlog::ReadMode;
 use gateway::remoting::Compression;
 
 use super::budget::Lease;
@@ -29,12 +30,35 @@ pub(crate) struct ResponseSize {
     /// Covers the stored messages from the start, and grows with their decompressed bodies.
     lease: Option<Lease>,
     reached: Option<Limit>,
+    read_mode: ReadMode,
 }
 
 impl ResponseSize {
     /// A response of at most `max` bytes, to which decompression may add `inline` bytes.
     pub(crate) fn new(max: u64, inline: u64, lease: Option<Lease>) -> Self {
-        Self { bytes: 0, max, messages: 0, inline, lease, reached: None }
+        Self {
+            bytes: 0,
+            max,
+            messages: 0,
+            inline,
+            lease,
+            reached: None,
+            read_mode: ReadMode::Blocking,
+        }
+    }
+
+    pub(crate) fn with_read_mode(self, read_mode: ReadMode) -> Self {
+        Self { read_mode, ..self }
+    }
+
+    /// Whether this thread may wait for the disk.
+    pub(crate) fn read_mode(&self) -> ReadMode {
+        self.read_mode
+    }
+
+    /// Ends the response, so that it starts again on a thread that may wait for the disk.
+    pub(crate) fn needs_disk(&mut self) {
+        self.check(Limit::Inline, false);
     }
 
     /// Only counts, for a caller that ends its response itself.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
-use proto::{QueueId, QueueOffset, Timestamp, Topic, v2};
+use proto::{Timestamp, v2};
 use raft::{LogClock, LogIndex, LogOffset, Reader};
 
 use super::{machine::SharedState, signals::Signals, state::replicated::State, store};
@@ -14,7 +14,7 @@ use crate::Error;
 #[derive(Debug, Clone)]
 pub struct View {
     pub(crate) state: SharedState,
-    log: Reader,
+    pub(super) log: Reader,
     pub(crate) signals: Arc<Signals>,
     clock: Arc<LogClock>,
 }
@@ -83,26 +83,6 @@ impl View {
     /// The feature level of the group.
     pub fn level(&self) -> u32 {
         self.state.read().level()
-    }
-
-    /// Reads the encoded message of an entry last seen at `position`, following it if it was
-    /// relocated since. `None` if it is no longer retained.
-    pub fn message_of(
-        &self,
-        (topic, queue, offset): (&Topic, QueueId, QueueOffset),
-        (position, len): (LogOffset, u32),
-    ) -> Result<Option<Bytes>, Error> {
-        let failed = match self.stored_at(position, len) {
-            Ok(message) => return Ok(Some(message)),
-            Err(error) => error,
-        };
-        match self.entry(topic, queue, offset)? {
-            None => Ok(None),
-            Some(now) if now.position != position => {
-                self.stored_at(now.position, now.len).map(Some)
-            }
-            Some(_) => Err(failed),
-        }
     }
 
     /// Whether `position` is below the floor. Nothing refers to it any more, so the caller must

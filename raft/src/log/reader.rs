@@ -3,8 +3,8 @@
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use commitlog::Kind;
 use commitlog::position::{LogIndex, LogOffset};
+use commitlog::{CheckedRange, Kind, ReadMode};
 
 use crate::proposal::batch;
 use crate::repair::{Repairer, corrupt_segment};
@@ -38,18 +38,41 @@ impl Reader {
     /// Reads `len` bytes at `position`, within one committed entry. Does not copy if the data is
     /// mapped or still in memory. Corruption is repaired first, which may block for some seconds.
     pub fn bytes(&self, position: LogOffset, len: u32) -> Result<Bytes, ReadError> {
+        self.read_or_repair(|log| log.bytes(position, len))
+    }
+
+    /// Reads ranges of committed entries, see [`commitlog::Reader::ranges`]. Corruption is repaired
+    /// first, as in [`Reader::bytes`].
+    pub fn ranges(
+        &self,
+        ranges: &[CheckedRange],
+        mode: ReadMode,
+    ) -> Result<Option<Vec<Bytes>>, ReadError> {
+        self.read_or_repair(|log| log.ranges(ranges, mode))
+    }
+
+    /// Repairs each corrupt segment that `read` meets, at most once.
+    fn read_or_repair<T>(
+        &self,
+        read: impl Fn(&commitlog::Reader) -> Result<T, commitlog::Error>,
+    ) -> Result<T, ReadError> {
         let log = self.log.get().ok_or(ReadError::NotFormed)?;
-        let error = match log.bytes(position, len) {
-            Ok(bytes) => return Ok(bytes),
-            Err(error) => error,
-        };
-        match (corrupt_segment(&error), self.repairer.get()) {
-            (Some(base), Some(repairer)) if repairer.repair_blocking(base) => {
-                Ok(log.bytes(position, len)?)
+        let mut repaired = Vec::new();
+        loop {
+            let error = match read(log) {
+                Ok(found) => return Ok(found),
+                Err(error) => error,
+            };
+            let corrupt = corrupt_segment(&error).filter(|base| !repaired.contains(base));
+            match (corrupt, self.repairer.get()) {
+                (Some(base), Some(repairer)) if repairer.repair_blocking(base) => {
+                    repaired.push(base);
+                }
+                _ => return Err(error.into()),
             }
-            _ => Err(error.into()),
         }
     }
+
     /// Reads entries from `from` on, until their bodies total `max_bytes`; at least one if the log
     /// has one. They may be uncommitted. Entries without commands are returned as blank.
     pub fn entries(&self, from: LogIndex, max_bytes: usize) -> Result<Vec<Entry>, ReadError> {

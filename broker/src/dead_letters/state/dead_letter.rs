@@ -132,7 +132,7 @@ impl State {
         entry: Entry,
     ) -> QueueOffset {
         let head = self.topics.get(topic).head(queue).expect("the queue was checked").max;
-        let offset = self.enqueue(topic, queue, entry);
+        let offset = self.enqueue(topic, queue, entry, None);
         self.change.grown.entry((topic, queue)).or_insert(head);
         let name = self.topics.get(topic).name().clone();
         self.change.effects.push(Effect::Appended { topic: name, queue });

@@ -137,14 +137,27 @@ impl Broker {
         let Some(stored) = self.view.message_of((topic, queue, offset), (position, len))? else {
             return Ok(None);
         };
-        let wanted =
-            self.read_matching(filter, (topic, queue, offset), (position, len), &stored)?;
+        self.pack_stored((topic, queue), entry, &stored, filter, body, size)
+    }
+
+    /// Like [`Self::stored`], for a message that has been read.
+    pub(super) fn pack_stored(
+        &self,
+        (topic, queue): (&Topic, QueueId),
+        entry: &QueueEntry,
+        stored: &Bytes,
+        filter: &Filter,
+        body: Body,
+        size: &mut ResponseSize,
+    ) -> Result<Option<Packed>, Error> {
+        let QueueEntry { position, len, offset, .. } = *entry;
+        let wanted = self.read_matching(filter, (topic, queue, offset), (position, len), stored)?;
         let Some(message) = wanted.filter(|_| size.add_message(len)) else { return Ok(None) };
         let known = self.location_properties(queue, offset, Some(entry.visible));
         let packed = pack(&message, topic, known, (crc32, body), size);
         match packed.map_err(|error| Error::unreadable(position, len, &error))? {
             Some(packed) if body == Body::AsSent => {
-                self.with_retry((topic, queue, offset), (position, len), packed, &stored)
+                self.with_retry((topic, queue, offset), (position, len), packed, stored)
             }
             packed => Ok(packed),
         }

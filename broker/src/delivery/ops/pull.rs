@@ -18,12 +18,16 @@ use crate::{
         broker::{CLIENT_RESERVE, RESPONSE_BYTES, RESPONSE_RESERVE},
         budget::Lease,
         error::Bound,
+        message_reader::MessageReader,
         response_size::ResponseSize,
     },
     node::metrics::rates::Tally,
     offsets::{commands::FollowReset, ops::restore_fence::Protocol},
     quotas::ops::buckets::quota_targets,
-    topics::state::{entries::QueueEntry, topics::TopicState},
+    topics::state::{
+        entries::{MessageRef, QueueEntry},
+        topics::TopicState,
+    },
 };
 
 /// Maximum entries scanned per step with a tag filter.
@@ -271,13 +275,15 @@ impl Broker {
         size: &mut ResponseSize,
     ) -> Result<Pulled, Error> {
         let mut pulled = Pulled::nothing(next);
+        let wanted = entries.iter().map(|entry| MessageRef::new(pull.queue, entry));
+        let mut reader = MessageReader::new(&self.view, &pull.topic, wanted)?;
         for entry in entries {
             let is_full = pulled.messages.len() == pull.batch;
+            let stored = if is_full { None } else { reader.read_next(size)? };
             // Tags with equal hashes may still differ.
-            let packed = match is_full {
-                true => None,
-                false => self.stored(&pull.topic, pull.queue, entry, &pull.filter, body, size)?,
-            };
+            let queue = (&pull.topic, pull.queue);
+            let pack = |stored| self.pack_stored(queue, entry, &stored, &pull.filter, body, size);
+            let packed = stored.map_or(Ok(None), pack)?;
             if is_full || size.reached().is_some() {
                 pulled.next = entry.offset;
                 break;

@@ -42,12 +42,14 @@ use crate::{
         budget::Lease,
         commands::outcome::Granted,
         error::{Bound, ErrorOutcome},
+        message_reader::MessageReader,
         response_size::{Limit, ResponseSize},
         unexpected,
     },
     node::metrics::rates::Tally,
     quotas::ops::buckets::quota_targets,
     topics::commands::TopicConfig,
+    topics::state::entries::MessageRef,
 };
 
 /// Delay until messages that could not be sent are visible again.
@@ -458,12 +460,19 @@ impl Broker {
     ) -> Result<Assembled, Error> {
         let mut all = Assembled::default();
         all.messages.reserve(batch.len());
+        let wanted = batch.iter().map(|&Granted { queue, offset, position, len, .. }| MessageRef {
+            queue,
+            offset,
+            position,
+            len,
+        });
+        let mut reader = MessageReader::new(&self.view, &poll.topic, wanted)?;
         for (index, granted) in batch.iter().enumerate() {
             let outgoing = outgoing_of(granted);
             let entry = (&poll.topic, granted.queue, granted.offset);
             let seen = (granted.position, granted.len);
             // It may have expired since, and its delivery with it.
-            let Some(stored) = self.view.message_of(entry, seen)? else { continue };
+            let Some(stored) = reader.read_next(size)? else { continue };
             let unreadable = |error| Error::unreadable(granted.position, granted.len, &error);
             let Some(message) = self.read_matching(&poll.filter, entry, seen, &stored)? else {
                 all.unwanted.push(outgoing.handle);

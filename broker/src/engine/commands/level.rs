@@ -28,6 +28,9 @@ pub(crate) const CLASSIC: u32 = 4;
 /// delay level.
 pub(crate) const CLASSIC_SETTINGS: u32 = 6;
 
+/// From this level on, consume queue entries have the checksum of their message.
+pub(crate) const MESSAGE_CHECKSUMS: u32 = 6;
+
 /// Raises the group's feature level, unless it is already that high. Returns `Done`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RaiseLevel {

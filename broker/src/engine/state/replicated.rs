@@ -34,7 +34,7 @@ use crate::{
     timers::state::timers::Timers,
     topics::{
         self,
-        state::{tails::Tails, topics::Topics},
+        state::{read_ahead::ReadAhead, tails::Tails, topics::Topics},
     },
     traffic::state::Traffic,
     transactions::state::transactions::Transactions,
@@ -68,6 +68,7 @@ pub struct State {
     pub(crate) topics: Topics,
     pub(crate) groups: ConsumerGroups,
     pub(crate) tails: Tails,
+    pub(crate) read_ahead: ReadAhead,
     pub(crate) subscriptions: Subscriptions,
     pub(crate) dedupe: Dedupe,
     pub(crate) keys: MessageKeys,
@@ -181,6 +182,7 @@ impl State {
             topics,
             groups: ConsumerGroups::load(&*kv, next.group)?,
             tails: Tails::default(),
+            read_ahead: ReadAhead::default(),
             subscriptions: Subscriptions::load(&*kv, level, limits)?,
             exclusive: dead_letters::keys::exclusive::load(&*kv)?,
             locks: locks::Locks::load(&*kv)?,
@@ -317,13 +319,16 @@ impl State {
     /// Writes new consume queue entries in runs: the entries that one call of `apply` appended to a
     /// queue form one record.
     fn write_grown_queues(&mut self) {
+        let mut entries = Vec::new();
         for ((topic, queue), before) in std::mem::take(&mut self.change.grown) {
             // The queue may have been closed since, but its head must still be written.
             let head = self.topics.get(topic).any_head(queue);
             let tail = self.tails.of(topic, queue).expect("it grew");
             let fresh = usize::try_from(head.max.0 - before.0).expect("they are in memory");
-            let entries = tail.iter().skip(tail.len() - fresh);
-            topics::keys::consume_queue::put(&mut self.change.batch, topic, queue, before, entries);
+            entries.clear();
+            entries.extend(tail.range(tail.len() - fresh..));
+            let batch = &mut self.change.batch;
+            topics::keys::consume_queue::put_checked(batch, topic, queue, before, &entries);
             self.put_head(topic, queue);
         }
     }

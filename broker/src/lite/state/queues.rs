@@ -91,6 +91,7 @@ impl State {
         self.change.grown.remove(&(topic, queue));
         self.change.moved.retain(|(of, at, _), _| (*of, *at) != (topic, queue));
         topics::keys::consume_queue::delete_all(&*self.kv, &mut self.change.batch, topic, queue)?;
+        self.read_ahead.clear();
         keys::delete_queue(&mut self.change.batch, topic, queue);
         self.topics.remove_lite(topic, queue);
         Ok(())

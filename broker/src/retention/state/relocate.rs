@@ -114,6 +114,9 @@ impl State {
     /// Rewrites relocated entries that are already in the store. The others are written with their
     /// queue's new entries.
     pub(crate) fn write_moved_entries(&mut self) -> Result<(), store::Error> {
+        if !self.change.moved.is_empty() {
+            self.read_ahead.clear();
+        }
         let mut moved: Vec<_> = Vec::with_capacity(self.change.moved.len());
         for ((topic, queue, offset), to) in &self.change.moved {
             // The topic exists, but the queue may have been closed and the entry may have expired.

@@ -1,12 +1,16 @@
 //! Applies `Append`: adds messages to a queue, deduplicating retried sends.
 
+use std::num::NonZeroU32;
+
 use commitlog::{Bug, position::LogOffset};
 use proto::{QueueId, QueueOffset, Timestamp, Topic, v2};
 
 use crate::{
     engine::{
-        ApplyContext, Effect, Outcome, Rejection, State, commands::outcome::AppendResult,
-        state::hasher::DigestHasher, store::TopicId,
+        ApplyContext, Effect, Outcome, Rejection, State,
+        commands::{level, outcome::AppendResult},
+        state::hasher::DigestHasher,
+        store::TopicId,
     },
     queries::keys::key_log::KeyIndexEntry,
     send::{
@@ -14,7 +18,7 @@ use crate::{
         keys::DedupEntry,
     },
     timers::state::append::DELAYED,
-    topics::keys::consume_queue::Entry,
+    topics::keys::consume_queue::{Checksum, Entry},
     transactions::state::append::HALF,
 };
 
@@ -91,7 +95,9 @@ impl State {
         }
         let len = u32::try_from(message.bytes.len()).expect("a message is below 4 GiB");
         let entry = Entry { position, len, tag_hash: message.tag_hash, visible: stamp };
-        let offset = self.enqueue(topic, queue, entry);
+        let checksum =
+            (self.level >= level::MESSAGE_CHECKSUMS).then(|| crc32fast::hash(&message.bytes));
+        let offset = self.enqueue(topic, queue, entry, checksum.and_then(NonZeroU32::new));
         for hash in &message.key_hashes {
             self.keys.add(KeyIndexEntry { topic, hash: *hash, queue, offset });
         }
@@ -102,7 +108,13 @@ impl State {
     }
 
     /// Adds an entry at the end of a queue.
-    pub(crate) fn enqueue(&mut self, topic: TopicId, queue: QueueId, entry: Entry) -> QueueOffset {
+    pub(crate) fn enqueue(
+        &mut self,
+        topic: TopicId,
+        queue: QueueId,
+        entry: Entry,
+        checksum: Checksum,
+    ) -> QueueOffset {
         let known = self.topics.get_mut(topic);
         if let Some(lite) = known.lite_mut(queue) {
             lite.first = if lite.messages() == 0 { entry.visible } else { lite.first };
@@ -113,7 +125,7 @@ impl State {
         head.max = offset.next();
         let fold = DigestHasher(head.digest).word(entry.position.0).word(entry.len.into());
         head.digest = fold.word(entry.tag_hash).word(entry.visible.0).0;
-        self.tails.push(topic, queue, entry);
+        self.tails.push(topic, queue, (entry, checksum));
         offset
     }
 }

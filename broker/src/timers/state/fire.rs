@@ -45,7 +45,7 @@ impl State {
         let name = known.name().clone();
         self.change.grown.entry((topic, queue)).or_insert(before);
         let entry = Entry { position, len, tag_hash, visible: at.stamp };
-        let offset = self.enqueue(topic, queue, entry);
+        let offset = self.enqueue(topic, queue, entry, None);
         for hash in &timer.key_hashes {
             self.keys.add(KeyIndexEntry { topic, hash: *hash, queue, offset });
         }

@@ -3,13 +3,16 @@
 //! ```text
 //! key    topic id 4 | queue 4 | last offset of the run 8
 //! value  entry 28 * n:  position 8 | length 4 | tag hash 8 | visible time 8
+//!    or  01 | entry 32 * n:  the same | CRC-32 of the message 4, or 0
 //! ```
-//! Entries appended together share a record: a run of up to [`RUN_MAX`]. A run is keyed by its last
+//! The second layout (feature level 6) is recognised by its odd length.
+//!
+//! Entries written together share a record: a run of up to [`RUN_MAX`]. A run is keyed by its last
 //! offset, so the first key at or after an offset belongs to the run that contains it. The runs of
 //! a queue are contiguous. Run boundaries depend on how commands were batched, and are not
 //! observable.
 
-use std::ops::ControlFlow;
+use std::{num::NonZeroU32, ops::ControlFlow};
 
 use bytes::{Buf, BufMut};
 use commitlog::position::LogOffset;
@@ -17,10 +20,13 @@ use proto::{QueueId, QueueOffset, Timestamp};
 
 use crate::engine::store::{Batch, Error, Family, Kv, TopicId, corrupt};
 
-/// Maximum entries per record: 3.5 KiB, about one block of the store.
+/// Maximum entries per record: 4 KiB, half a block of the store.
 pub const RUN_MAX: usize = 128;
 
 const ENTRY: usize = 28;
+const CHECKED_ENTRY: usize = ENTRY + 4;
+/// The first byte of a run with checksums.
+const CHECKED: u8 = 1;
 const RECORD: &str = "consume queue";
 
 /// A consume queue entry: the location and metadata of one message.
@@ -35,11 +41,18 @@ pub struct Entry {
     pub visible: Timestamp,
 }
 
+/// The CRC-32 of a stored message. Without one, a read verifies the log entries around the message.
+pub(crate) type Checksum = Option<NonZeroU32>;
+
+/// An entry with the checksum of its message.
+pub(crate) type CheckedEntry = (Entry, Checksum);
+
 /// Entries with consecutive offsets, as they are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Run<'a> {
     first: QueueOffset,
     bytes: &'a [u8],
+    entry_bytes: usize,
 }
 
 impl Run<'_> {
@@ -48,10 +61,19 @@ impl Run<'_> {
         &self,
         offset: QueueOffset,
     ) -> impl Iterator<Item = (QueueOffset, Entry)> + '_ {
+        let offsets = (self.first.max(offset).0..).map(QueueOffset);
+        offsets.zip(self.checked_from(offset).map(|(entry, _)| entry))
+    }
+
+    pub(crate) fn first(&self) -> QueueOffset {
+        self.first
+    }
+
+    /// The entries at `offset` and after, with their checksums.
+    pub(crate) fn checked_from(&self, offset: QueueOffset) -> impl Iterator<Item = CheckedEntry> {
         let skipped = offset.0.saturating_sub(self.first.0);
         let skipped = usize::try_from(skipped).unwrap_or(usize::MAX);
-        let offsets = (self.first.0..).map(QueueOffset);
-        offsets.zip(self.bytes.chunks_exact(ENTRY).map(parse_entry)).skip(skipped)
+        self.bytes.chunks_exact(self.entry_bytes).skip(skipped).map(parse_entry)
     }
 }
 
@@ -63,18 +85,32 @@ pub fn put<'a>(
     first: QueueOffset,
     entries: impl Iterator<Item = &'a Entry>,
 ) {
-    let mut next = first;
-    let mut value = Vec::new();
-    for entry in entries {
-        put_entry(&mut value, entry);
-        if value.len() == RUN_MAX * ENTRY {
-            batch.put(Family::Queue, &key(topic, queue, next), &value);
-            value.clear();
+    let entries: Vec<_> = entries.map(|entry| (*entry, None)).collect();
+    put_checked(batch, topic, queue, first, &entries);
+}
+
+/// Like [`put`]. A run without any checksum has the layout that every release reads.
+pub(crate) fn put_checked(
+    batch: &mut Batch,
+    topic: TopicId,
+    queue: QueueId,
+    first: QueueOffset,
+    entries: &[CheckedEntry],
+) {
+    let mut end = first.0;
+    let mut value = Vec::with_capacity(1 + entries.len().min(RUN_MAX) * CHECKED_ENTRY);
+    for run in entries.chunks(RUN_MAX) {
+        let checked = run.iter().any(|(_, checksum)| checksum.is_some());
+        value.clear();
+        value.extend(checked.then_some(CHECKED));
+        for (entry, checksum) in run {
+            put_entry(&mut value, entry);
+            if checked {
+                value.put_u32(checksum.map_or(0, NonZeroU32::get));
+            }
         }
-        next = next.next();
-    }
-    if !value.is_empty() {
-        batch.put(Family::Queue, &key(topic, queue, QueueOffset(next.0 - 1)), &value);
+        end += run.len() as u64;
+        batch.put(Family::Queue, &key(topic, queue, QueueOffset(end - 1)), &value);
     }
 }
 
@@ -129,7 +165,9 @@ pub fn relocate(
         let mut changed = value.to_vec();
         for (offset, position) in offsets {
             let at = offset.0.checked_sub(run.first.0).and_then(|n| usize::try_from(n).ok());
-            let place = at.map(|at| at * ENTRY).filter(|place| *place < changed.len());
+            let place = at
+                .map(|at| value.len() - run.bytes.len() + at * run.entry_bytes)
+                .filter(|place| *place < changed.len());
             let Some(place) = place else { break };
             changed[place..place + 8].copy_from_slice(&position.0.to_be_bytes());
             done += 1;
@@ -157,12 +195,16 @@ pub(crate) fn key(topic: TopicId, queue: QueueId, last: QueueOffset) -> [u8; 16]
 
 fn parse<'a>(key: &[u8], value: &'a [u8]) -> Result<Run<'a>, &'static str> {
     let last = key.get(8..).and_then(|k| k.try_into().ok()).ok_or("key has a wrong length")?;
-    if value.is_empty() || !value.len().is_multiple_of(ENTRY) {
+    let (bytes, entry_bytes) = match value {
+        [CHECKED, entries @ ..] if value.len() % 2 == 1 => (entries, CHECKED_ENTRY),
+        entries => (entries, ENTRY),
+    };
+    if bytes.is_empty() || !bytes.len().is_multiple_of(entry_bytes) {
         return Err("value is no sequence of entries");
     }
-    let before = (value.len() / ENTRY - 1) as u64;
+    let before = (bytes.len() / entry_bytes - 1) as u64;
     let first = u64::from_be_bytes(last).checked_sub(before).ok_or("more entries than offsets")?;
-    Ok(Run { first: QueueOffset(first), bytes: value })
+    Ok(Run { first: QueueOffset(first), bytes, entry_bytes })
 }
 
 fn put_entry(out: &mut Vec<u8>, entry: &Entry) {
@@ -172,13 +214,14 @@ fn put_entry(out: &mut Vec<u8>, entry: &Entry) {
     out.put_u64(entry.visible.0);
 }
 
-fn parse_entry(mut bytes: &[u8]) -> Entry {
-    Entry {
+fn parse_entry(mut bytes: &[u8]) -> CheckedEntry {
+    let entry = Entry {
         position: LogOffset(bytes.get_u64()),
         len: bytes.get_u32(),
         tag_hash: bytes.get_u64(),
         visible: Timestamp(bytes.get_u64()),
-    }
+    };
+    (entry, bytes.try_get_u32().ok().and_then(NonZeroU32::new))
 }
 
 #[cfg(test)]
@@ -279,5 +322,21 @@ mod tests {
         let mut expected = vec![0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 2];
         expected.extend([0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0, 4]);
         assert_eq!(value, expected);
+    }
+
+    #[test]
+    fn golden_with_checksums() {
+        let entry = Entry { position: LogOffset(1), len: 2, tag_hash: 3, visible: Timestamp(4) };
+        let entries = [(entry, NonZeroU32::new(0xa1b2_c3d4)), (entry, None)];
+        let mut batch = Batch::default();
+        put_checked(&mut batch, TopicId(1), QueueId(2), QueueOffset(3), &entries);
+        let (key, value) = batch.bytes.split_at(16);
+        let fields = "00000000000000010000000200000000000000030000000000000004";
+        assert_eq!(hex::encode(value), format!("01{fields}a1b2c3d4{fields}00000000"));
+        assert!(parse(key, value).unwrap().checked_from(QueueOffset(3)).eq(entries));
+
+        batch.clear();
+        put_checked(&mut batch, TopicId(1), QueueId(2), QueueOffset(3), &entries[1..]);
+        assert_eq!(hex::encode(&batch.bytes[16..]), fields);
     }
 }

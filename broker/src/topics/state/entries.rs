@@ -1,16 +1,16 @@
 //! Reads consume queues: recent entries from the in-memory tails, older ones from the store.
 
-use std::ops::ControlFlow;
+use std::ops::Range;
 
 use commitlog::position::LogOffset;
-use proto::{QueueId, QueueOffset, Timestamp};
+use proto::{QueueId, QueueOffset, Timestamp, Topic};
 
 use crate::{
     engine::{
         State,
         store::{self, TopicId},
     },
-    topics::keys::{self, consume_queue::Entry},
+    topics::keys::consume_queue::{CheckedEntry, Checksum, Entry},
 };
 
 /// One entry of a queue.
@@ -33,6 +33,24 @@ impl QueueEntry {
     }
 }
 
+/// A queue's message, at the log position where it was last seen.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct MessageRef {
+    pub(crate) queue: QueueId,
+    pub(crate) offset: QueueOffset,
+    pub(crate) position: LogOffset,
+    pub(crate) len: u32,
+}
+
+impl MessageRef {
+    pub(crate) fn new(queue: QueueId, entry: &QueueEntry) -> Self {
+        Self { queue, offset: entry.offset, position: entry.position, len: entry.len }
+    }
+}
+
+/// Maximum gap within a scan. Continuing a scan costs 30 ns per entry, and a new one about 5 us.
+const MAX_GAP: u64 = 128;
+
 impl State {
     /// Entries of a queue from `from` on, at most `limit`.
     pub(crate) fn entries(
@@ -48,44 +66,60 @@ impl State {
         let from = from.max(head.min);
         let limit = limit.min(usize::try_from(head.max.0.saturating_sub(from.0)).unwrap_or(limit));
         let mut found = Vec::with_capacity(limit);
-        let tail_from = self.tail_from(topic, queue);
-        if from < tail_from {
-            self.stored_entries(topic, queue, from, tail_from, limit, &mut found)?;
-        }
-        if found.len() < limit {
-            let next = QueueOffset(from.0 + found.len() as u64);
-            let tail = self.tails.of(topic, queue).into_iter().flatten();
-            let skipped = usize::try_from(next.0 - tail_from.0).expect("tails are short");
-            let offsets = (next.0..).map(QueueOffset);
-            let rest = offsets.zip(tail.skip(skipped)).take(limit - found.len());
-            found.extend(rest.map(|(offset, entry)| QueueEntry::new(offset, entry)));
-        }
+        self.visit_entries(topic, queue, from.0..from.0 + limit as u64, |offset, (entry, _)| {
+            found.push(QueueEntry::new(QueueOffset(offset), entry));
+        })?;
         assert_eq!(found.len(), limit, "queue {topic}/{queue} has holes after {from}");
         self.apply_relocations(topic, queue, &mut found);
         Ok(found)
     }
 
-    fn stored_entries(
+    /// The checksum of each message, unless it has been removed or relocated since it was seen.
+    pub(crate) fn checksums(
+        &self,
+        topic: &Topic,
+        messages: &[MessageRef],
+    ) -> Result<Vec<Checksum>, store::Error> {
+        let mut found = vec![None; messages.len()];
+        let Some((id, topic)) = self.topics.find(topic) else { return Ok(found) };
+        let mut rest = &mut found[..];
+        for close in messages.chunk_by(|a, b| {
+            a.queue == b.queue && a.offset < b.offset && b.offset.0 - a.offset.0 <= MAX_GAP
+        }) {
+            let found = rest.split_off_mut(..close.len()).expect("one for each message");
+            let (first, last) = (close[0], close[close.len() - 1]);
+            let Some(head) = topic.head(first.queue) else { continue };
+            let offsets = first.offset.max(head.min).0..last.offset.next().min(head.max).0;
+            let mut next = close.partition_point(|message| message.offset < head.min);
+            self.visit_entries(id, first.queue, offsets, |offset, (entry, checksum)| {
+                if close[next].offset.0 == offset {
+                    found[next] = checksum.filter(|_| close[next].position == entry.position);
+                    next += 1;
+                }
+            })?;
+        }
+        Ok(found)
+    }
+
+    /// Visits entries that the queue holds, without the relocations of the current `apply`.
+    fn visit_entries(
         &self,
         topic: TopicId,
         queue: QueueId,
-        from: QueueOffset,
-        below: QueueOffset,
-        limit: usize,
-        found: &mut Vec<QueueEntry>,
+        offsets: Range<u64>,
+        mut visit: impl FnMut(u64, &CheckedEntry),
     ) -> Result<(), store::Error> {
-        keys::consume_queue::scan(&*self.kv, topic, queue, from, |run| {
-            for (offset, entry) in run.entries_from(from) {
-                if found.len() == limit || offset == below {
-                    return ControlFlow::Break(());
-                }
-                found.push(QueueEntry::new(offset, &entry));
+        let tail = self.tails.of(topic, queue);
+        let max = self.topics.get(topic).any_head(queue).max.0;
+        let tail_from = max - tail.map_or(0, |tail| tail.len() as u64);
+        let stored = offsets.start..offsets.end.min(tail_from);
+        self.read_ahead.visit(&*self.kv, (topic, queue), stored, tail_from, &mut visit)?;
+        if let Some(tail) = tail {
+            for offset in offsets.start.max(tail_from)..offsets.end {
+                visit(offset, &tail[usize::try_from(offset - tail_from).expect("tails are short")]);
             }
-            match found.len() == limit {
-                true => ControlFlow::Break(()),
-                false => ControlFlow::Continue(()),
-            }
-        })
+        }
+        Ok(())
     }
 
     /// The entries at `offsets`, in that order. The queue must contain them. Fast if the offsets
@@ -110,20 +144,10 @@ impl State {
         }
         Ok(found)
     }
-
-    /// The first offset that is in memory; the queue's end when none is.
-    fn tail_from(&self, topic: TopicId, queue: QueueId) -> QueueOffset {
-        let max = self.topics.get(topic).head(queue).map_or(0, |head| head.max.0);
-        let held = self.tails.of(topic, queue).map_or(0, std::collections::VecDeque::len);
-        QueueOffset(max - held as u64)
-    }
 }
 
 /// The length of the prefix of `offsets` that one scan can read: ascending and close together.
 fn scan_prefix_len(offsets: &[QueueOffset]) -> usize {
-    /// Maximum gap within a scan. Continuing a scan costs 30 ns per entry, and a new one about 5
-    /// us.
-    const MAX_GAP: u64 = 128;
     /// Maximum entries loaded at a time.
     const MAX_SPAN: u64 = 4096;
     let continues_scan = |pair: &[QueueOffset]| {

@@ -7,6 +7,7 @@ mod put;
 mod put_queues;
 #[cfg(test)]
 mod queues_test;
+pub(crate) mod read_ahead;
 pub(crate) mod remove;
 mod retire;
 mod subscribe;

@@ -8,15 +8,15 @@ use std::collections::{HashMap, VecDeque};
 use commitlog::position::LogOffset;
 use proto::QueueId;
 
-use crate::{engine::store::TopicId, topics::keys::consume_queue::Entry};
+use crate::{engine::store::TopicId, topics::keys::consume_queue::CheckedEntry};
 
-/// Entries cached after they are written to the store: 1 MiB, or several times that if each is in a
+/// Entries cached after they are written to the store: 1.3 MiB, or several times that if each is in a
 /// different queue.
 const MAX_ENTRIES: usize = 32_768;
 
 #[derive(Debug, Default)]
 pub(crate) struct Tails {
-    queues: HashMap<(TopicId, QueueId), VecDeque<Entry>>,
+    queues: HashMap<(TopicId, QueueId), VecDeque<CheckedEntry>>,
     /// The queues in append order, oldest first, each with its number of consecutive entries.
     order: VecDeque<(TopicId, QueueId, usize)>,
     len: usize,
@@ -24,7 +24,7 @@ pub(crate) struct Tails {
 
 impl Tails {
     /// Adds the next entry of a queue.
-    pub(crate) fn push(&mut self, topic: TopicId, queue: QueueId, entry: Entry) {
+    pub(crate) fn push(&mut self, topic: TopicId, queue: QueueId, entry: CheckedEntry) {
         self.queues.entry((topic, queue)).or_default().push_back(entry);
         self.len += 1;
         match self.order.back_mut() {
@@ -34,7 +34,7 @@ impl Tails {
     }
 
     /// The last entries of a queue, oldest first. They end where the queue ends.
-    pub(crate) fn of(&self, topic: TopicId, queue: QueueId) -> Option<&VecDeque<Entry>> {
+    pub(crate) fn of(&self, topic: TopicId, queue: QueueId) -> Option<&VecDeque<CheckedEntry>> {
         self.queues.get(&(topic, queue))
     }
 
@@ -49,7 +49,7 @@ impl Tails {
         let Some(tail) = self.queues.get_mut(&(topic, queue)) else { return };
         let place = usize::try_from(after).ok().and_then(|after| tail.len().checked_sub(after + 1));
         if let Some(place) = place {
-            tail[place].position = position;
+            tail[place].0.position = position;
         }
     }
 
@@ -64,6 +64,8 @@ impl Tails {
             self.len -= gone;
             if tail.is_empty() {
                 self.queues.remove(&(topic, queue));
+            } else if tail.capacity() > 4 * tail.len() {
+                tail.shrink_to(2 * tail.len());
             }
             if gone < count {
                 self.order.push_front((topic, queue, count - gone));
@@ -77,9 +79,10 @@ mod tests {
     use proto::Timestamp;
 
     use super::*;
+    use crate::topics::keys::consume_queue::Entry;
 
-    fn entry(n: usize) -> Entry {
-        Entry { position: LogOffset(n as u64), len: 1, tag_hash: 0, visible: Timestamp(0) }
+    fn entry(n: usize) -> CheckedEntry {
+        (Entry { position: LogOffset(n as u64), len: 1, tag_hash: 0, visible: Timestamp(0) }, None)
     }
 
     #[test]

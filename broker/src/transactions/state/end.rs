@@ -62,7 +62,7 @@ impl State {
         self.change.grown.entry((topic, queue)).or_insert(before);
         let Half { position, len, tag_hash, .. } = *half;
         let offset =
-            self.enqueue(topic, queue, Entry { position, len, tag_hash, visible: at.stamp });
+            self.enqueue(topic, queue, Entry { position, len, tag_hash, visible: at.stamp }, None);
         for hash in &half.key_hashes {
             self.keys.add(KeyIndexEntry { topic, hash: *hash, queue, offset });
         }
