@@ -2,7 +2,7 @@
 //!
 //! Prints, per message, the time on the apply thread, the CPU time of the whole process (including
 //! flushes and compactions) and the bytes written to disk; then the time to open the state. Message
-//! bodies are irrelevant, because applying never reads them.
+//! bodies are irrelevant, because applying reads them only for the checksums of feature level 6.
 #![allow(clippy::print_stdout, clippy::unwrap_used, reason = "prints its results")]
 
 use std::fs;

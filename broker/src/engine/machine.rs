@@ -124,9 +124,11 @@ impl StateMachine for Machine {
     }
 
     fn checkpoint(&self) -> Checkpoint {
+        let written = self.state.write().write_changes();
         let kv = self.state.read().store();
         let (state, must_flush) = (self.state.clone(), Arc::clone(&self.must_flush));
         Box::new(move |into| {
+            written.map_err(CheckpointError::new)?;
             let was_blocked = must_flush.load(Ordering::Relaxed);
             let mut applied = raft::Applied::default();
             let copied = kv.checkpoint(into, &mut |copy| {

@@ -4,8 +4,8 @@
 //! key    number of the first 8
 //! value  stamp 8 | seen 32 * n:  id 16 | topic id 4 | queue 4 | offset 8
 //! ```
-//! Recorded sends are numbered consecutively within the broker group. A record holds the sends of
-//! one log entry; old records are trimmed.
+//! Recorded sends are numbered consecutively within the broker group. A record holds sends with
+//! one stamp; old records are trimmed.
 
 use std::ops::ControlFlow;
 
@@ -25,7 +25,7 @@ pub struct DedupEntry {
     pub offset: QueueOffset,
 }
 
-/// Writes sends of one log entry, the first of which has the number `first`.
+/// Writes sends with one stamp, the first of which has the number `first`.
 pub fn put(batch: &mut Batch, first: u64, stamp: Timestamp, sends: &[DedupEntry]) {
     batch.put(Family::Dedupe, &first.to_be_bytes(), &value(stamp, sends));
 }
@@ -41,12 +41,27 @@ pub fn load(
     mut visit: impl FnMut(u64, Timestamp, Vec<DedupEntry>),
 ) -> Result<(), Error> {
     kv.scan(Family::Dedupe, &from.to_be_bytes(), &u64::MAX.to_be_bytes(), &mut |key, bytes| {
-        let invalid = |problem| corrupt("dedupe", problem, key);
-        let first = key.try_into().map_err(|_| invalid("key has a wrong length"))?;
-        let (stamp, sends) = parse_value(bytes).ok_or_else(|| invalid("value is not readable"))?;
-        visit(u64::from_be_bytes(first), stamp, sends);
+        let (first, stamp, sends) = parse(key, bytes)?;
+        visit(first, stamp, sends);
         Ok(ControlFlow::Continue(()))
     })
+}
+
+/// The send with this number, and its stamp. Its record starts at `from` or later.
+pub(crate) fn get(kv: &dyn Kv, from: u64, number: u64) -> Result<(DedupEntry, Timestamp), Error> {
+    let mut found = None;
+    kv.scan(
+        Family::Dedupe,
+        &from.to_be_bytes(),
+        &(number + 1).to_be_bytes(),
+        &mut |key, bytes| {
+            let (first, stamp, sends) = parse(key, bytes)?;
+            let send = usize::try_from(number - first).ok().and_then(|index| sends.get(index));
+            found = send.map(|send| (*send, stamp));
+            Ok(ControlFlow::Continue(()))
+        },
+    )?;
+    found.ok_or_else(|| corrupt("dedupe", "a send is missing", &number.to_be_bytes()))
 }
 
 /// Allows the store to drop the sends below `number`.
@@ -67,6 +82,13 @@ fn value(stamp: Timestamp, sends: &[DedupEntry]) -> Vec<u8> {
         out.put_u64(seen.offset.0);
     }
     out
+}
+
+fn parse(key: &[u8], value: &[u8]) -> Result<(u64, Timestamp, Vec<DedupEntry>), Error> {
+    let invalid = |problem| corrupt("dedupe", problem, key);
+    let first = key.try_into().map_err(|_| invalid("key has a wrong length"))?;
+    let (stamp, sends) = parse_value(value).ok_or_else(|| invalid("value is not readable"))?;
+    Ok((u64::from_be_bytes(first), stamp, sends))
 }
 
 fn parse_value(value: &[u8]) -> Option<(Timestamp, Vec<DedupEntry>)> {

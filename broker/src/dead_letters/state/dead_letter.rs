@@ -58,16 +58,20 @@ impl State {
         Ok(Outcome::DeadLettered)
     }
 
-    pub(crate) fn append_dead_letter(&mut self, at: ApplyContext, c: &AppendDeadLetter) -> Outcome {
+    pub(crate) fn append_dead_letter(
+        &mut self,
+        at: ApplyContext,
+        c: &AppendDeadLetter,
+    ) -> Result<Outcome, store::Error> {
         let Some(topic) = self.topics.id(&c.topic) else {
-            return Outcome::Rejected(Rejection::TopicNotFound);
+            return Ok(Outcome::Rejected(Rejection::TopicNotFound));
         };
         let Some(letters) = self.ensure_dead_letter_topic(&c.group, topic) else {
-            return Outcome::Rejected(Rejection::TooManyTopics { max: self.limits.topics });
+            return Ok(Outcome::Rejected(Rejection::TooManyTopics { max: self.limits.topics }));
         };
         let len = c.message.bytes.len() as u64;
         let position = LogOffset(at.end.0 - len);
-        let placed = self.append_once(at.stamp, letters, QUEUE, &c.message, position);
+        let placed = self.append_once(at.stamp, letters, QUEUE, &c.message, position)?;
         if !placed.repeated {
             self.retained.add(letters, position, 1, len);
             self.change.grown.entry((letters, QUEUE)).or_insert(placed.offset);
@@ -82,7 +86,7 @@ impl State {
             );
             self.change.origins.insert((letters, QUEUE, placed.offset), origin);
         }
-        Outcome::Appended { stamp: at.stamp, messages: vec![placed] }
+        Ok(Outcome::Appended { stamp: at.stamp, messages: vec![placed] })
     }
 
     /// Moves an in-flight message to the dead-letter queue. Returns false and changes nothing if

@@ -32,12 +32,12 @@ impl State {
         let retries = remoting::retry_topic(&c.group);
         // A retried request may have the other destination, if the group's limit changed in
         // between.
-        let is_repeat = [&retries, &dead_letter_topic(&c.group)].into_iter().any(|topic| {
-            let seen = c.dedupe.zip(self.topics.id(topic));
-            seen.is_some_and(|(id, topic)| self.dedupe.find(id, topic, at.stamp).is_some())
-        });
-        if is_repeat {
-            return Ok(Outcome::Done);
+        for topic in [&retries, &dead_letter_topic(&c.group)] {
+            if let Some(topic) = self.topics.id(topic)
+                && self.dedupe.find(c.dedupe, topic, at.stamp)?.is_some()
+            {
+                return Ok(Outcome::Done);
+            }
         }
         let entry = match self.check_retained(&c.topic, c.queue, c.offset) {
             Ok(topic) => self.entries_at(topic, c.queue, &[c.offset])?[0],
@@ -48,12 +48,10 @@ impl State {
             Some(ms) => self.schedule_retry(at, &retries, &entry, Duration::from_millis(ms), c),
             None => self.dead_letter_retry(at, &retries, &entry, c),
         };
-        Ok(placed.map_or_else(Outcome::Rejected, |(topic, queue, offset)| {
-            if let Some(id) = dedupe {
-                self.dedupe.remember(DedupEntry { id, topic, queue, offset }, at.stamp);
-            }
-            Outcome::Done
-        }))
+        if let (Ok((topic, queue, offset)), Some(id)) = (placed, dedupe) {
+            self.dedupe.remember(DedupEntry { id, topic, queue, offset }, at.stamp)?;
+        }
+        Ok(placed.map_or_else(Outcome::Rejected, |_| Outcome::Done))
     }
 
     /// The id of the topic, if it holds this entry.

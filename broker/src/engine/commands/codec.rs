@@ -123,14 +123,23 @@ impl Input {
     where
         T: std::str::FromStr<Err = InvalidName>,
     {
-        Ok(self.text(field)?.parse()?)
+        Ok(self.with_text(field, str::parse)??)
     }
 
     pub(crate) fn text(&mut self, field: &'static str) -> Result<String, DecodeError> {
+        self.with_text(field, str::to_owned)
+    }
+
+    fn with_text<T>(
+        &mut self,
+        field: &'static str,
+        convert: impl FnOnce(&str) -> T,
+    ) -> Result<T, DecodeError> {
         let len = usize::from(self.0.try_get_u16()?);
-        let bytes = self.take(len)?;
-        let text = str::from_utf8(&bytes).map_err(|_| DecodeError::NotText { field })?;
-        Ok(text.to_owned())
+        let bytes = self.0.get(..len).ok_or(DecodeError::Short)?;
+        let converted = convert(str::from_utf8(bytes).map_err(|_| DecodeError::NotText { field })?);
+        self.0.advance(len);
+        Ok(converted)
     }
 
     pub(crate) fn take(&mut self, len: usize) -> Result<Bytes, DecodeError> {

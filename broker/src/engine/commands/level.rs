@@ -31,6 +31,9 @@ pub(crate) const CLASSIC_SETTINGS: u32 = 6;
 /// From this level on, consume queue entries have the checksum of their message.
 pub(crate) const MESSAGE_CHECKSUMS: u32 = 6;
 
+/// From this level on, a summary of the key index is written in steps, so the store may hold a part.
+pub(crate) const PARTIAL_SUMMARIES: u32 = 6;
+
 /// Raises the group's feature level, unless it is already that high. Returns `Done`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RaiseLevel {

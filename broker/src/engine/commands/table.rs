@@ -115,7 +115,7 @@ commands! {
     pub enum Command |state, at, c| {
         PutTopic(PutTopic): tag 1, level 1 => state.put_topic(c)?;
         PutGroup(PutGroup): tag 2, level 1 => state.put_group(c);
-        Append(Append): tag 3, level 1 => state.append(at, &c);
+        Append(Append): tag 3, level 1 => state.append(at, &c)?;
         Pop(Pop): tag 4, level 1 => state.pop(at, &c)?;
         Ack(Ack): tag 5, level 1 => state.ack(at, &c);
         ChangeInvisible(ChangeInvisible): tag 6, level 1 => state.change_invisible(at, &c);
@@ -126,10 +126,10 @@ commands! {
         Redrive(Redrive): tag 22, level 1 => state.redrive(at, &c, None)?;
         DeadLetterExpired(DeadLetterExpired): tag 23, level 2 => state.dead_letter_expired(at, &c)?;
         RedriveToGroup(RedriveToGroup): tag 24, level 2 => state.redrive_to_group(at, &c)?;
-        AppendDelayed(AppendDelayed): tag 30, level 1 => state.append_delayed(at, &c);
+        AppendDelayed(AppendDelayed): tag 30, level 1 => state.append_delayed(at, &c)?;
         Fire(Fire): tag 31, level 1 => state.fire(at, c)?;
         Recall(Recall): tag 32, level 1 => state.recall(at, &c)?;
-        AppendHalf(AppendHalf): tag 40, level 1 => state.append_half(at, &c);
+        AppendHalf(AppendHalf): tag 40, level 1 => state.append_half(at, &c)?;
         EndTransaction(EndTransaction): tag 41, level 1 => state.end_transaction(at, c);
         CheckTransactions(CheckTransactions): tag 42, level 1 => state.check_transactions(at, &c);
         ParkTransactions(ParkTransactions): tag 43, level 1 => state.park_transactions(at, &c);
@@ -156,7 +156,7 @@ commands! {
         UnlockQueues(QueueLocks): tag 121, level 4 => state.unlock_queues(c);
         /// A commit that may also move back, like a reset that was already followed.
         RewindOffset(CommitOffset): tag 122, level 4 => state.rewind_offset(at, &c);
-        AppendDeadLetter(AppendDeadLetter): tag 123, level 4 => state.append_dead_letter(at, &c);
+        AppendDeadLetter(AppendDeadLetter): tag 123, level 4 => state.append_dead_letter(at, &c)?;
         SendBack(SendBack): tag 124, level 4 => state.send_back(at, c)?;
         Lite(LiteCommand): tag 130..=134, level 5 => state.apply_lite(at, c)?;
     }
@@ -266,6 +266,26 @@ impl Logged {
             Self::Released(command) => command.work(),
             Self::Added(command) => command.work(),
         }
+    }
+
+    /// Whether the command's changes may stay in memory after `apply` returns. That suits frequent
+    /// commands, if no query needs their changes in the store.
+    pub(crate) fn may_defer_write(&self) -> bool {
+        matches!(
+            self,
+            Self::Released(
+                Command::Append(_)
+                    | Command::Lite(LiteCommand::Append { .. })
+                    | Command::AppendHalf(_)
+                    | Command::EndTransaction(_)
+                    | Command::Pop(_)
+                    | Command::PopFifo(_)
+                    | Command::Ack(_)
+                    | Command::ChangeInvisible(_)
+                    | Command::Renew(_)
+                    | Command::CommitOffset(_)
+            )
+        )
     }
 
     pub(crate) fn apply(

@@ -49,7 +49,9 @@ impl State {
                 self.remember_digest();
             }
         }
-        self.write(None)?;
+        if self.is_write_due() {
+            self.write(None)?;
+        }
         let mut effects = std::mem::take(&mut self.change.effects);
         self.notify_subscribers(&mut effects);
         Ok(Applied { outcomes, effects })
@@ -65,6 +67,7 @@ impl State {
         if Bug::B33.is_injected() {
             self.stamp = self.stamp.max(proto::clock::wall_now());
         }
+        self.change.write_now |= !matches!(entry.payload, Payload::Batch(_));
         let outcomes = match entry.payload {
             Payload::Blank => vec![],
             Payload::Membership(membership) => {
@@ -85,6 +88,7 @@ impl State {
         commands: Vec<raft::Command>,
     ) -> Result<Vec<Outcome>, Error> {
         let mut outcomes = Vec::with_capacity(commands.len());
+        self.change.effects.reserve(commands.len());
         for (number, command) in commands.into_iter().enumerate() {
             let len = command.bytes.len();
             let end = command.position + len as u64;
@@ -102,11 +106,12 @@ impl State {
             })?;
             self.unflushed.log_bytes += len;
             self.unflushed.work += command.work();
+            self.change.work += command.work();
+            self.change.write_now |= !command.may_defer_write();
             outcomes.push(command.apply(self, at)?);
             self.retained.reached(end, self.stamp);
             self.applied_end = Some(end);
         }
-        self.dedupe.write(&mut self.change.batch, self.stamp);
         Ok(outcomes)
     }
 }

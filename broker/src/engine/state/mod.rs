@@ -4,10 +4,12 @@
 //! Unordered maps are looked up, never iterated. So replicas that applied the same entries return
 //! the same outcomes and have equal digests, whatever the batching and the restarts.
 //!
-//! All state is in memory, except consume queues, sealed message keys and distant timers. Each call
-//! of `apply` writes its changes to the store in one batch.
+//! All state is in memory, except consume queues, dedup records, sealed message keys and distant
+//! timers. The changes of one or more calls of `apply` are written to the store in one batch.
 
 pub(crate) mod apply;
+#[cfg(test)]
+mod deferred_test;
 mod digest;
 pub(crate) mod hasher;
 pub(crate) mod limits;

@@ -55,6 +55,14 @@ mod flush_after {
     pub(super) const MAX_STORE_BYTES: usize = 2 * STORE_BYTES;
 }
 
+/// Thresholds at which deferred changes are written to the store. They bound the time of a write.
+mod write_after {
+    /// Messages appended, delivered or acknowledged.
+    pub(super) const WORK: usize = 4096;
+    /// Pending records, and queues that grew.
+    pub(super) const RECORDS: usize = 1024;
+}
+
 /// The state of one broker group as of [`State::applied`].
 #[derive(Debug)]
 pub struct State {
@@ -93,7 +101,7 @@ pub struct State {
     pub(crate) traffic: Traffic,
     /// The end of the last command that this process applied. Only for statistics.
     pub(crate) applied_end: Option<LogOffset>,
-    /// The changes of the current call of `apply` so far.
+    /// The changes that the store does not have yet.
     pub(crate) change: Change,
     /// The amount written since the last flush.
     pub(crate) unflushed: Unflushed,
@@ -103,6 +111,11 @@ pub struct State {
 #[derive(Debug, Default)]
 pub(crate) struct Change {
     pub(crate) batch: Batch,
+    /// Messages appended, delivered or acknowledged.
+    pub(super) work: usize,
+    /// Some change must be in the store when `apply` returns.
+    pub(super) write_now: bool,
+    /// The effects of the current call of `apply`.
     pub(crate) effects: Vec<Effect>,
     /// The id of the command that is being applied.
     pub(crate) command: u64,
@@ -190,7 +203,7 @@ impl State {
             lite: registry::Registry::load(&*kv)?,
             topic_options: TopicTable::load(&*kv)?,
             group_options: GroupTable::load(&*kv)?,
-            dedupe: Dedupe::load(&*kv, &frontier, limits.dedupe_sends)?,
+            dedupe: Dedupe::load(Arc::clone(&kv), &frontier, limits.dedupe_sends)?,
             keys: MessageKeys::load(&*kv, &frontier)?,
             redriven: dead_letters::keys::redrive::load(&*kv)?,
             transactions: Transactions::load(&*kv)?,
@@ -263,11 +276,22 @@ impl State {
         self.write(when)
     }
 
-    /// Writes the changes of this call of `apply` atomically, and flushes if requested or due.
+    /// Whether `apply` must write before it returns. The store has no write-ahead log, so deferring
+    /// a write loses no durability.
+    pub(super) fn is_write_due(&self) -> bool {
+        self.change.write_now
+            || self.change.work >= write_after::WORK
+            || self.change.batch.len() + self.change.grown.len() >= write_after::RECORDS
+            || self.keys.is_full()
+            || self.retained.span_changed()
+            || self.unflushed.needs_flush()
+            || Bug::B07.is_injected()
+    }
+
+    /// Writes the pending changes and a step of key index maintenance atomically, and flushes if
+    /// requested or due.
     pub(crate) fn write(&mut self, flush: Option<Durable>) -> Result<(), store::Error> {
-        self.write_moved_entries()?;
-        self.write_grown_queues();
-        self.subscriptions.write(&mut self.change.batch);
+        self.collect_changes()?;
         if Bug::B07.is_injected() {
             self.inject_early_frontier()?;
         }
@@ -276,23 +300,16 @@ impl State {
         let due = self.unflushed.needs_flush() && self.kv.has_room();
         let flush = flush.or(due.then_some(Durable::Soon));
         let sealed = self.keys.write(&mut self.change.batch, flush.is_some());
-        if sealed {
-            let topics = &self.topics;
-            let kept = |key: &queries::keys::key_log::KeyIndexEntry| {
-                topics.holds(key.topic, key.queue, key.offset)
-            };
-            self.keys.compact(&*self.kv, &mut self.change.batch, kept)?;
+        if self.level < level::PARTIAL_SUMMARIES || flush == Some(Durable::Now) {
+            self.keys.finish_summary(&mut self.change.batch);
         }
-        self.timers.write(&mut self.change.batch);
-        self.retained.write(&mut self.change.batch);
-        self.frontier().put(&mut self.change.batch);
-        self.kv.write(&self.change.batch)?;
-        self.change.batch.clear();
-        self.change.origins.clear();
-        self.change.retries.clear();
-        self.change.moved.clear();
+        let topics = &self.topics;
+        let kept = |key: &queries::keys::key_log::KeyIndexEntry| {
+            topics.holds(key.topic, key.queue, key.offset)
+        };
+        self.keys.maintain(&*self.kv, &mut self.change.batch, kept)?;
+        self.write_batch()?;
 
-        self.tails.shrink();
         self.timers.written(&*self.kv)?;
         if let Some(number) = self.dedupe.forget(self.stamp) {
             send::keys::trim(&*self.kv, number)?;
@@ -307,6 +324,38 @@ impl State {
         Ok(())
     }
 
+    /// Writes what `apply` has deferred. After an error it stays pending, and the state is usable.
+    pub(crate) fn write_changes(&mut self) -> Result<(), store::Error> {
+        self.collect_changes()?;
+        self.keys.write_log(&mut self.change.batch);
+        self.write_batch()
+    }
+
+    /// Adds the changes of queues, deliveries and recent sends to the batch.
+    fn collect_changes(&mut self) -> Result<(), store::Error> {
+        self.write_moved_entries()?;
+        self.write_grown_queues();
+        self.subscriptions.write(&mut self.change.batch);
+        self.dedupe.write(&mut self.change.batch);
+        Ok(())
+    }
+
+    /// Completes the batch with the counters and the frontier, and writes it.
+    fn write_batch(&mut self) -> Result<(), store::Error> {
+        self.timers.write(&mut self.change.batch);
+        self.retained.write(&mut self.change.batch);
+        self.frontier().put(&mut self.change.batch);
+        self.kv.write(&self.change.batch)?;
+        self.change.batch.clear();
+        self.change.origins.clear();
+        self.change.retries.clear();
+        self.change.moved.clear();
+        (self.change.work, self.change.write_now) = (0, false);
+        self.tails.shrink();
+        self.dedupe.written();
+        Ok(())
+    }
+
     /// Only for the injected bug [`Bug::B07`].
     fn inject_early_frontier(&self) -> Result<(), store::Error> {
         let mut early = Batch::default();
@@ -316,8 +365,8 @@ impl State {
         self.kv.flush(Durable::Now)
     }
 
-    /// Writes new consume queue entries in runs: the entries that one call of `apply` appended to a
-    /// queue form one record.
+    /// Writes new consume queue entries in runs: the entries that a queue gained since the last
+    /// write form one record.
     fn write_grown_queues(&mut self) {
         let mut entries = Vec::new();
         for ((topic, queue), before) in std::mem::take(&mut self.change.grown) {

@@ -256,6 +256,11 @@ impl Batch {
         self.changes.push(Change { family, start, key_len: from.len(), op });
     }
 
+    /// Number of changes.
+    pub(crate) fn len(&self) -> usize {
+        self.changes.len()
+    }
+
     /// Bytes of all keys and values.
     #[must_use]
     pub fn size(&self) -> usize {

@@ -1,8 +1,8 @@
 //! The key-value store that holds the derived state.
 //!
 //! The log is the source of truth: everything here can be rebuilt from a checkpoint and the log
-//! after it. One call of `apply` writes one `Batch`, together with the `Frontier` that names its
-//! last entry. After a crash the store is therefore as of some applied entry, and the log is
+//! after it. A `Batch` holds the changes of whole entries, and the `Frontier` that names the
+//! last one. After a crash the store is therefore as of some applied entry, and the log is
 //! applied again from there.
 //!
 //! Each feature's `keys` defines its records, and `docs/protocol/keys.md` shows their bytes.

@@ -21,7 +21,9 @@ impl State {
         command: LiteCommand,
     ) -> Result<Outcome, store::Error> {
         let outcome = match command {
-            LiteCommand::Append { lite_topic, append } => self.append_lite(at, lite_topic, append),
+            LiteCommand::Append { lite_topic, append } => {
+                return self.append_lite(at, lite_topic, append);
+            }
             LiteCommand::Sync(c) => return self.sync_lite(at, &c),
             LiteCommand::Expire { topic, queues, idle_before } => {
                 return self.expire_lite(&topic, &queues, idle_before);

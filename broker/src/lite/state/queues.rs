@@ -18,19 +18,34 @@ impl State {
         at: ApplyContext,
         name: LiteTopic,
         mut append: Append,
-    ) -> Result<Outcome, Rejection> {
+    ) -> Result<Outcome, store::Error> {
+        let (topic, queue) = match self.writable_lite(&append.topic, name, at.stamp) {
+            Ok(found) => found,
+            Err(rejection) => return Ok(Outcome::Rejected(rejection)),
+        };
+        append.queue = queue;
+        let head = self.topics.get(topic).head(queue).expect("it exists").max;
+        self.append_to(at, (topic, head), &append)
+    }
+
+    /// Finds or creates the queue of a lite topic that may be sent to.
+    fn writable_lite(
+        &mut self,
+        parent: &Topic,
+        name: LiteTopic,
+        now: Timestamp,
+    ) -> Result<(TopicId, QueueId), Rejection> {
         // A parent that is closed in this broker group takes no lite messages either.
-        let (topic, _) = self.writable(&append.topic, QueueId(0))?;
+        let (topic, _) = self.writable(parent, QueueId(0))?;
         let parent = self.topics.get(topic);
         if !parent.config().accepts.contains(&MessageType::Lite) {
             return Err(LiteRejection::NotLite.into());
         }
-        append.queue = match parent.lite().id(&name) {
+        let queue = match parent.lite().id(&name) {
             Some(queue) => queue,
-            None => self.create_lite(topic, name, at.stamp)?,
+            None => self.create_lite(topic, name, now)?,
         };
-        let head = self.topics.get(topic).head(append.queue).expect("it exists").max;
-        Ok(self.append_to(at, (topic, head), &append))
+        Ok((topic, queue))
     }
 
     fn create_lite(

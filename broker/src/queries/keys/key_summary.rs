@@ -6,6 +6,9 @@
 //! ```
 //! A summary uses the block number after its run, and its values are padded to a multiple of 20
 //! bytes. A release without summaries reads it as a block of a deleted topic.
+//!
+//! Records are written from the highest entries down, and only the lowest has chunk 0. Without that
+//! one, a summary is incomplete and counts as a block of a deleted topic too.
 
 use std::ops::ControlFlow;
 
@@ -27,11 +30,38 @@ pub(crate) fn entry(topic: TopicId, hash: u64, place: u32) -> u32 {
     u32::try_from(mixed >> 37).expect("27 bits") * RUN + place
 }
 
-/// Writes a summary as this block.
-pub(crate) fn put(batch: &mut Batch, block: u64, mut entries: Vec<u32>) {
+/// The unwritten entries of a summary, partitioned by their first byte so that they can be sorted
+/// and written in steps.
+#[derive(Debug, Default)]
+pub(crate) struct Builder(Vec<Vec<u32>>);
+
+impl Builder {
+    pub(crate) fn add(&mut self, entry: u32) {
+        let part = (entry >> 24) as usize;
+        if self.0.len() <= part {
+            self.0.resize_with(part + 1, Vec::new);
+        }
+        self.0[part].push(entry);
+    }
+
+    /// Writes about `most` more entries of the summary as this block. Returns whether it is complete.
+    pub(crate) fn write(&mut self, batch: &mut Batch, block: u64, most: usize) -> bool {
+        self.0.retain(|part| !part.is_empty());
+        let mut written = 0;
+        while written < most
+            && let Some(part) = self.0.pop()
+        {
+            written += part.len();
+            put(batch, block, part, u32::from(!self.0.is_empty()));
+        }
+        self.0.is_empty()
+    }
+}
+
+fn put(batch: &mut Batch, block: u64, mut entries: Vec<u32>, first_chunk: u32) {
     entries.sort_unstable();
     entries.dedup();
-    for (number, chunk) in (0..).zip(entries.chunks(CHUNK_ENTRIES)) {
+    for (number, chunk) in (first_chunk..).zip(entries.chunks(CHUNK_ENTRIES)) {
         let last = chunk[chunk.len() - 1];
         let padded = chunk.iter().chain(std::iter::repeat(&last));
         let mut value = Vec::with_capacity(4 * CHUNK_ENTRIES);

@@ -63,7 +63,7 @@ pub fn blocks(kv: &dyn Kv) -> Result<BTreeSet<u64>, Error> {
     Ok(blocks_and_summaries(kv)?.into_keys().collect())
 }
 
-/// The numbers of the stored blocks, each with whether it is a summary.
+/// The numbers of the stored blocks, each with whether it is a complete summary.
 pub(crate) fn blocks_and_summaries(kv: &dyn Kv) -> Result<BTreeMap<u64, bool>, Error> {
     let mut found = BTreeMap::new();
     let mut next = Some(0);
@@ -71,7 +71,7 @@ pub(crate) fn blocks_and_summaries(kv: &dyn Kv) -> Result<BTreeMap<u64, bool>, E
         let from = key(block, TopicId(0), 0, 0);
         kv.scan(Family::Keys, &from, &[u8::MAX; 25], &mut |key, _| {
             let (block, topic) = parse_key(key)?;
-            found.insert(block, topic == SUMMARY_TOPIC);
+            found.insert(block, topic == SUMMARY_TOPIC && key.ends_with(&[0; 4]));
             next = Some(block + 1);
             Ok(ControlFlow::Break(()))
         })?;
@@ -84,9 +84,27 @@ pub(crate) fn blocks_and_summaries(kv: &dyn Kv) -> Result<BTreeMap<u64, bool>, E
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
 pub fn load(kv: &dyn Kv, block: u64) -> Result<Vec<KeyIndexEntry>, Error> {
-    let (from, below) = (key(block, TopicId(0), 0, 0), key(block + 1, TopicId(0), 0, 0));
     let mut keys = Vec::new();
-    kv.scan(Family::Keys, &from, &below, &mut |key, value| {
+    load_part(kv, block, None, usize::MAX, &mut keys)?;
+    Ok(keys)
+}
+
+/// Appends about `most` keys of a block to `keys`, from its start or from the record `resume`.
+/// Returns the record to resume at, if there is more.
+pub(crate) fn load_part(
+    kv: &dyn Kv,
+    block: u64,
+    resume: Option<&[u8]>,
+    most: usize,
+    keys: &mut Vec<KeyIndexEntry>,
+) -> Result<Option<Vec<u8>>, Error> {
+    let (from, below) = (key(block, TopicId(0), 0, 0), key(block + 1, TopicId(0), 0, 0));
+    let (before, mut next) = (keys.len(), None);
+    kv.scan(Family::Keys, resume.unwrap_or(&from), &below, &mut |key, value| {
+        if keys.len() - before >= most {
+            next = Some(key.to_vec());
+            return Ok(ControlFlow::Break(()));
+        }
         let (_, topic) = parse_key(key)?;
         if !value.len().is_multiple_of(ENTRY) {
             return Err(corrupt(RECORD, "value has a wrong length", key));
@@ -99,7 +117,7 @@ pub fn load(kv: &dyn Kv, block: u64) -> Result<Vec<KeyIndexEntry>, Error> {
         }));
         Ok(ControlFlow::Continue(()))
     })?;
-    Ok(keys)
+    Ok(next)
 }
 
 fn parse_key(key: &[u8]) -> Result<(u64, TopicId), Error> {

@@ -218,6 +218,12 @@ impl Retained {
         self.starts.range(base..).next().map(|(_, stamp)| *stamp)
     }
 
+    /// Whether the first or the last segment has changed since the last write.
+    pub(crate) fn span_changed(&self) -> bool {
+        self.mark != self.written
+            || self.starts.keys().next().is_some_and(|base| *base < self.floor())
+    }
+
     /// Adds the pending changes to the batch.
     pub(crate) fn write(&mut self, batch: &mut Batch) {
         for (topic, base) in std::mem::take(&mut self.touched) {

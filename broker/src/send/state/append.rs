@@ -10,7 +10,7 @@ use crate::{
         ApplyContext, Effect, Outcome, Rejection, State,
         commands::{level, outcome::AppendResult},
         state::hasher::DigestHasher,
-        store::TopicId,
+        store::{self, TopicId},
     },
     queries::keys::key_log::KeyIndexEntry,
     send::{
@@ -23,10 +23,10 @@ use crate::{
 };
 
 impl State {
-    pub(crate) fn append(&mut self, at: ApplyContext, c: &Append) -> Outcome {
+    pub(crate) fn append(&mut self, at: ApplyContext, c: &Append) -> Result<Outcome, store::Error> {
         match self.writable(&c.topic, c.queue) {
             Ok(found) => self.append_to(at, found, c),
-            Err(rejection) => Outcome::Rejected(rejection),
+            Err(rejection) => Ok(Outcome::Rejected(rejection)),
         }
     }
 
@@ -36,12 +36,12 @@ impl State {
         at: ApplyContext,
         (topic, head): (TopicId, QueueOffset),
         c: &Append,
-    ) -> Outcome {
+    ) -> Result<Outcome, store::Error> {
         let bytes: u64 = c.messages.iter().map(|m| m.bytes.len() as u64).sum();
         let mut position = LogOffset(at.end.0 - bytes);
         let mut messages = Vec::with_capacity(c.messages.len());
         for message in &c.messages {
-            messages.push(self.append_once(at.stamp, topic, c.queue, message, position));
+            messages.push(self.append_once(at.stamp, topic, c.queue, message, position)?);
             position = position + message.bytes.len() as u64;
         }
         let fresh = c.messages.iter().zip(&messages).filter(|(_, placed)| !placed.repeated);
@@ -54,7 +54,7 @@ impl State {
             let effect = Effect::Appended { topic: c.topic.clone(), queue: c.queue };
             self.change.effects.push(effect);
         }
-        Outcome::Appended { stamp: at.stamp, messages }
+        Ok(Outcome::Appended { stamp: at.stamp, messages })
     }
 
     /// Checks that the queue is writable. Returns the topic id and the queue's end offset.
@@ -85,13 +85,13 @@ impl State {
         queue: QueueId,
         message: &NewMessage,
         position: LogOffset,
-    ) -> AppendResult {
-        let earlier = message.dedupe.and_then(|id| self.dedupe.find(id, topic, stamp));
+    ) -> Result<AppendResult, store::Error> {
+        let earlier = self.dedupe.find(message.dedupe, topic, stamp)?;
         if let Some((queue, offset)) = earlier.filter(|(queue, _)| ![HALF, DELAYED].contains(queue))
         {
             let end = self.topics.get(topic).head(queue).map(|head| head.max);
             let offset = end.filter(|_| Bug::B30.is_injected()).unwrap_or(offset);
-            return AppendResult { queue, offset, repeated: true };
+            return Ok(AppendResult { queue, offset, repeated: true });
         }
         let len = u32::try_from(message.bytes.len()).expect("a message is below 4 GiB");
         let entry = Entry { position, len, tag_hash: message.tag_hash, visible: stamp };
@@ -102,9 +102,9 @@ impl State {
             self.keys.add(KeyIndexEntry { topic, hash: *hash, queue, offset });
         }
         if let Some(id) = message.dedupe {
-            self.dedupe.remember(DedupEntry { id, topic, queue, offset }, stamp);
+            self.dedupe.remember(DedupEntry { id, topic, queue, offset }, stamp)?;
         }
-        AppendResult { queue, offset, repeated: false }
+        Ok(AppendResult { queue, offset, repeated: false })
     }
 
     /// Adds an entry at the end of a queue.

@@ -2,3 +2,4 @@
 
 mod append;
 pub(crate) mod dedupe;
+mod fingerprints;

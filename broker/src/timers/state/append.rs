@@ -5,8 +5,10 @@ use proto::{QueueId, QueueOffset, Timestamp};
 
 use crate::{
     engine::{
-        ApplyContext, Effect, Outcome, Rejection, State, commands::outcome::ScheduleResult,
-        state::limits, store::TopicId,
+        ApplyContext, Effect, Outcome, Rejection, State,
+        commands::outcome::ScheduleResult,
+        state::limits,
+        store::{self, TopicId},
     },
     send::keys::DedupEntry,
     timers::{
@@ -23,19 +25,23 @@ pub(crate) const DELAYED: QueueId = QueueId(u32::MAX - 30);
 const _: () = assert!(DELAYED.0 >= limits::QUEUES);
 
 impl State {
-    pub(crate) fn append_delayed(&mut self, at: ApplyContext, c: &AppendDelayed) -> Outcome {
+    pub(crate) fn append_delayed(
+        &mut self,
+        at: ApplyContext,
+        c: &AppendDelayed,
+    ) -> Result<Outcome, store::Error> {
         let (topic, head) = match self.writable(&c.topic, c.queue) {
             Ok(found) => found,
-            Err(rejection) => return Outcome::Rejected(rejection),
+            Err(rejection) => return Ok(Outcome::Rejected(rejection)),
         };
         if self.timers.total() + c.messages.len() as u64 > self.limits.timers {
-            return Outcome::Rejected(Rejection::TooManyTimers { max: self.limits.timers });
+            return Ok(Outcome::Rejected(Rejection::TooManyTimers { max: self.limits.timers }));
         }
         let bytes: u64 = c.messages.iter().map(|m| m.message.bytes.len() as u64).sum();
         let mut position = LogOffset(at.end.0 - bytes);
         let mut messages = Vec::with_capacity(c.messages.len());
         for delayed in &c.messages {
-            messages.push(self.accept(at.stamp, topic, c.queue, delayed, position));
+            messages.push(self.accept(at.stamp, topic, c.queue, delayed, position)?);
             position = position + delayed.message.bytes.len() as u64;
         }
         if messages.iter().any(|m| matches!(m, ScheduleResult::Queued(placed) if !placed.repeated))
@@ -51,7 +57,7 @@ impl State {
         if let Some(due) = messages.iter().filter_map(due).min() {
             self.change.effects.push(Effect::Scheduled { due });
         }
-        Outcome::Delayed { stamp: at.stamp, messages }
+        Ok(Outcome::Delayed { stamp: at.stamp, messages })
     }
 
     fn accept(
@@ -61,20 +67,20 @@ impl State {
         queue: QueueId,
         delayed: &DelayedMessage,
         position: LogOffset,
-    ) -> ScheduleResult {
+    ) -> Result<ScheduleResult, store::Error> {
         let DelayedMessage { due, message } = delayed;
         let due = *due;
-        let earlier = message.dedupe.and_then(|id| self.dedupe.find(id, topic, stamp));
+        let earlier = self.dedupe.find(message.dedupe, topic, stamp)?;
         if let Some((DELAYED, QueueOffset(number))) = earlier {
-            return ScheduleResult::Waits { timer: TimerId { due, number }, repeated: true };
+            return Ok(ScheduleResult::Waits { timer: TimerId { due, number }, repeated: true });
         }
         let queued = earlier.is_some_and(|(queue, _)| queue != HALF);
         if due <= stamp || queued {
-            let placed = self.append_once(stamp, topic, queue, message, position);
+            let placed = self.append_once(stamp, topic, queue, message, position)?;
             if !placed.repeated {
                 self.retained.add(topic, position, 1, message.bytes.len() as u64);
             }
-            return ScheduleResult::Queued(placed);
+            return Ok(ScheduleResult::Queued(placed));
         }
         let timer = Timer {
             topic,
@@ -90,9 +96,9 @@ impl State {
         let timer = self.timers.set(&mut self.change.batch, due, timer);
         if let Some(id) = message.dedupe {
             let offset = QueueOffset(timer.number);
-            self.dedupe.remember(DedupEntry { id, topic, queue: DELAYED, offset }, stamp);
+            self.dedupe.remember(DedupEntry { id, topic, queue: DELAYED, offset }, stamp)?;
         }
-        ScheduleResult::Waits { timer, repeated: false }
+        Ok(ScheduleResult::Waits { timer, repeated: false })
     }
 }
 

@@ -25,7 +25,7 @@ impl State {
         delay: Duration,
     ) -> Result<Timestamp, store::Error> {
         let is_at = |due| Ok(self.timers.find(&*self.kv, TimerId { due, ..timer })?.is_some());
-        let Some(stamp) = self.dedupe.stamp_of(dedupe) else { return Ok(timer.due) };
+        let Some(stamp) = self.dedupe.stamp_of(dedupe)? else { return Ok(timer.due) };
         if is_at(timer.due)? {
             return Ok(timer.due);
         }

@@ -6,7 +6,10 @@ use commitlog::{Bug, position::LogOffset};
 use proto::{QueueId, QueueOffset};
 
 use crate::{
-    engine::{ApplyContext, Effect, Outcome, Rejection, State, store::TopicId},
+    engine::{
+        ApplyContext, Effect, Outcome, Rejection, State,
+        store::{self, TopicId},
+    },
     send::keys::DedupEntry,
     transactions::{
         commands::AppendHalf,
@@ -19,24 +22,28 @@ use crate::{
 pub(crate) const HALF: QueueId = QueueId(u32::MAX - 40);
 
 impl State {
-    pub(crate) fn append_half(&mut self, at: ApplyContext, c: &AppendHalf) -> Outcome {
+    pub(crate) fn append_half(
+        &mut self,
+        at: ApplyContext,
+        c: &AppendHalf,
+    ) -> Result<Outcome, store::Error> {
         let topic = match self.writable(&c.topic, c.queue) {
             Ok((topic, _)) => topic,
-            Err(rejection) => return Outcome::Rejected(rejection),
+            Err(rejection) => return Ok(Outcome::Rejected(rejection)),
         };
         let outcome = |transaction, repeated| Outcome::HalfAppended {
             stamp: at.stamp,
             transaction,
             repeated,
         };
-        let earlier = c.message.dedupe.and_then(|id| self.dedupe.find(id, topic, at.stamp));
+        let earlier = self.dedupe.find(c.message.dedupe, topic, at.stamp)?;
         if let Some((_, number)) = earlier.filter(|(queue, _)| *queue == HALF) {
-            return outcome(number.0, true);
+            return Ok(outcome(number.0, true));
         }
         if self.transactions.len() >= self.limits.transactions as usize {
-            return Outcome::Rejected(Rejection::TooManyTransactions {
+            return Ok(Outcome::Rejected(Rejection::TooManyTransactions {
                 max: self.limits.transactions,
-            });
+            }));
         }
         let transaction = at.delivery;
         let half = half_of(at, topic, c);
@@ -49,9 +56,9 @@ impl State {
         self.transactions.insert(transaction, half);
         if let Some(id) = c.message.dedupe {
             let seen = DedupEntry { id, topic, queue: HALF, offset: QueueOffset(transaction) };
-            self.dedupe.remember(seen, at.stamp);
+            self.dedupe.remember(seen, at.stamp)?;
         }
-        outcome(transaction, false)
+        Ok(outcome(transaction, false))
     }
 }
 
