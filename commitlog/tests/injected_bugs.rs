@@ -7,8 +7,8 @@
 mod node;
 
 use crate::node::{Node, body, records};
-use commitlog::position::LogIndex;
-use commitlog::{Bug, Fault, Loss, SimDisk};
+use commitlog::position::{LogIndex, LogOffset};
+use commitlog::{Bug, CheckedRange, Fault, Loss, ReadMode, Reader, SimDisk};
 
 /// A scenario that ends in a power failure. Returns whether the log kept its guarantees.
 type Scenario = fn() -> bool;
@@ -54,6 +54,17 @@ fn voted() -> bool {
 
 /// A read returns the written bytes or an error.
 fn read_after_a_flip() -> bool {
+    is_intact_after_a_flip(|reader, at, len| reader.bytes(at, len).ok())
+}
+
+fn range_read_after_a_flip() -> bool {
+    is_intact_after_a_flip(|reader, at, len| {
+        let range = CheckedRange::new(at, len, crc32fast::hash(&body(1, 0, LEN)));
+        reader.ranges(&[range], ReadMode::Blocking).ok()??.pop()
+    })
+}
+
+fn is_intact_after_a_flip(read: fn(&Reader, LogOffset, u32) -> Option<bytes::Bytes>) -> bool {
     let disk = SimDisk::new();
     let mut node = Node::open(&disk).unwrap();
     node.append(records(1, 0..30, LEN)).unwrap();
@@ -64,10 +75,8 @@ fn read_after_a_flip() -> bool {
     disk.flip(&segment(&disk), usize::try_from(first.0).unwrap() + 9, 4);
     // The segment has successors, so recovery does not verify it.
     let node = Node::open(&disk).unwrap();
-    match node.log.reader().bytes(first, u32::try_from(LEN).unwrap()) {
-        Ok(read) => read == body(1, 0, LEN),
-        Err(_) => true,
-    }
+    read(&node.log.reader(), first, u32::try_from(LEN).unwrap())
+        .is_none_or(|read| read == body(1, 0, LEN))
 }
 
 /// Corruption in synced data is an error, and truncates nothing.
@@ -106,11 +115,12 @@ fn segment(disk: &SimDisk) -> String {
 /// One test, because a process has one bug at most.
 #[test]
 fn every_bug_that_is_sown_in_the_log_breaks_a_promise() {
-    let scenarios: [(Bug, Scenario); 7] = [
+    let scenarios: [(Bug, Scenario); 8] = [
         (Bug::B02, appended),
         (Bug::B03, rolled),
         (Bug::B04, voted),
         (Bug::B20, read_after_a_flip),
+        (Bug::B20, range_read_after_a_flip),
         (Bug::B21, opened_after_a_flip),
         (Bug::B22, failed_sync),
         (Bug::B25, rolled),

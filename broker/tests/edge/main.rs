@@ -4,6 +4,7 @@
 mod ack;
 mod admin;
 mod admin_changes;
+mod checksums;
 mod client;
 mod clock;
 mod delayed;

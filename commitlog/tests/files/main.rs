@@ -7,6 +7,7 @@ mod log;
 mod manual;
 mod model;
 mod node;
+mod ranges;
 mod repair;
 mod replace;
 mod unsynced;

@@ -4,9 +4,8 @@
 //! Messages are read without holding a lock, and the results are used when the call plans its
 //! batch. A message that has not been evaluated by then is left to the next round.
 
-use commitlog::position::LogOffset;
 use gateway::run_blocking;
-use proto::QueueId;
+use proto::{QueueId, Topic};
 
 use super::{filter_state::Verdicts, properties::Prefilter};
 use crate::{
@@ -17,6 +16,7 @@ use crate::{
         polls::long_poll::SubscriptionKey,
     },
     engine::{Broker, View},
+    topics::state::entries::MessageRef,
 };
 
 /// Maximum messages read per round.
@@ -25,13 +25,6 @@ const MAX_MESSAGES_EVALUATED: usize = 512;
 const MAX_BYTES_EVALUATED: u64 = 8 << 20;
 /// Larger reads run off the request threads.
 const INLINE_BYTES: u64 = 1 << 20;
-
-/// The location of a message in the log.
-#[derive(Debug, Clone, Copy)]
-struct Candidate {
-    position: LogOffset,
-    len: u32,
-}
 
 impl Broker {
     /// Evaluates the expression on the group's next messages, starting at queue `first`. Stops when
@@ -53,10 +46,11 @@ impl Broker {
             found.unwrap_or_default()
         };
         if bytes <= INLINE_BYTES {
-            return read(&self.view, &candidates, expression, poll.batch);
+            return read(&self.view, &poll.topic, &candidates, expression, poll.batch);
         }
         let (view, expression, enough) = (self.view.clone(), expression.clone(), poll.batch);
-        run_blocking(move || read(&view, &candidates, &expression, enough)).await
+        let topic = poll.topic.clone();
+        run_blocking(move || read(&view, &topic, &candidates, &expression, enough)).await
     }
 }
 
@@ -65,7 +59,7 @@ fn candidates(
     queues: &impl Queues,
     reserved: &ReservedOffsets,
     first: QueueId,
-) -> Result<(Vec<Candidate>, u64), Error> {
+) -> Result<(Vec<MessageRef>, u64), Error> {
     let (mut found, mut bytes) = (Vec::new(), 0);
     for queue in queues.backlogged(first) {
         let room = MAX_MESSAGES_EVALUATED - found.len();
@@ -74,7 +68,7 @@ fn candidates(
         }
         let from = reserved.fresh_from(queue, queues.next(queue));
         for entry in queues.entries(queue, queues.skipped_to(queue, from), room)? {
-            found.push(Candidate { position: entry.position, len: entry.len });
+            found.push(entry.message(queue));
             bytes += u64::from(entry.len);
             if bytes >= MAX_BYTES_EVALUATED {
                 return Ok((found, bytes));
@@ -86,17 +80,17 @@ fn candidates(
 
 fn read(
     view: &View,
-    candidates: &[Candidate],
+    topic: &Topic,
+    candidates: &[MessageRef],
     expression: &Prefilter,
     enough: usize,
 ) -> Result<Verdicts, Error> {
     let mut verdicts = Verdicts::default();
     let mut wanted = 0;
-    for Candidate { position, len } in candidates {
-        // The next round sees the new location of a relocated message.
-        let Some(message) = view.message_if_held(*position, *len)? else { continue };
+    for decoded in view.decode_retained(topic, candidates)? {
+        let (position, message) = decoded?;
         let matches = expression.matches(&message);
-        verdicts.add(*position, matches);
+        verdicts.add(position, matches);
         wanted += usize::from(matches);
         if wanted == enough {
             break;

@@ -14,7 +14,8 @@ use crate::{
     Error,
     dead_letters::commands::Retry,
     delivery::ops::request::ReceiveRequest,
-    engine::{Broker, View},
+    engine::{Broker, View, message_reader::MessageReader, response_size::ResponseSize},
+    topics::state::entries::MessageRef,
 };
 
 /// An expression that is evaluated on stored messages, before they are granted.
@@ -31,20 +32,21 @@ impl Prefilter {
 }
 
 impl View {
-    /// The message at a log position, with its classic part; `None` if it has expired or was
-    /// relocated.
-    pub(crate) fn message_if_held(
-        &self,
-        position: LogOffset,
-        len: u32,
-    ) -> Result<Option<Message>, Error> {
-        let decode = |bytes| {
-            Message::decode(bytes).map_err(|error| Error::unreadable(position, len, &error))
-        };
-        match self.stored_at(position, len).and_then(decode) {
-            Err(_) if self.is_gone(position) => Ok(None),
-            read => read.map(Some),
-        }
+    /// Decodes messages with their classic parts, omitting those that have expired. Each comes with
+    /// the position where it was seen.
+    pub(crate) fn decode_retained<'a>(
+        &'a self,
+        topic: &'a Topic,
+        messages: &[MessageRef],
+    ) -> Result<impl Iterator<Item = Result<(LogOffset, Message), Error>>, Error> {
+        let mut reader = MessageReader::new(self, topic, messages.iter().copied())?;
+        Ok(messages.iter().filter_map(move |&MessageRef { position, len, .. }| {
+            let decode = |bytes| {
+                Message::decode(bytes).map_err(|error| Error::unreadable(position, len, &error))
+            };
+            let stored = reader.read_next(&mut ResponseSize::unlimited()).transpose()?;
+            Some(stored.and_then(decode).map(|message| (position, message)))
+        }))
     }
 }
 

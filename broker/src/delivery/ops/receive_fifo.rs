@@ -18,7 +18,7 @@ use crate::{
     Error,
     delivery::{
         commands::pop_fifo::{FifoPick, PopFifo},
-        filter::{filter_state::FilterState, properties::Prefilter},
+        filter::filter_state::FilterState,
         plan::{
             fifo::{InspectedMessages, plan_in_order},
             skipped::Skipped,
@@ -26,7 +26,8 @@ use crate::{
         },
         polls::long_poll::SubscriptionKey,
     },
-    engine::{Broker, Command, View},
+    engine::{Broker, Command},
+    topics::state::entries::MessageRef,
 };
 
 /// Maximum rounds of reading before a call proposes the messages it has found.
@@ -38,24 +39,11 @@ fn block_of(message: &Message) -> u64 {
     tag_hash(system.and_then(|system| system.message_group.as_deref()).unwrap_or_default())
 }
 
-/// Whether a message matches the filter, and its block; `None` if it is gone.
-fn read_block(
-    view: &View,
-    filter: Option<&Prefilter>,
-    position: LogOffset,
-    len: u32,
-) -> Result<Option<(LogOffset, bool, u64)>, Error> {
-    let Some(message) = view.message_if_held(position, len)? else { return Ok(None) };
-    // Every filter is applied again before the message is sent.
-    let wanted = filter.is_none_or(|filter| filter.matches(&message));
-    Ok(Some((position, wanted, block_of(&message))))
-}
-
 enum ScanResult {
     PendingPop(Box<PendingPop>),
     Nothing,
     /// These messages must be read first.
-    Unread(Vec<(LogOffset, u32)>),
+    Unread(Vec<MessageRef>),
 }
 
 impl Broker {
@@ -104,15 +92,18 @@ impl Broker {
     async fn read_blocks(
         &self,
         poll: &ReceiveRequest,
-        unread: Vec<(LogOffset, u32)>,
+        unread: Vec<MessageRef>,
     ) -> Result<Vec<(LogOffset, bool, u64)>, Error> {
-        let cold = unread.first().is_some_and(|(position, _)| self.is_cold(*position));
+        let cold = unread.first().is_some_and(|first| self.is_cold(first.position));
         let (view, filter) = (self.view.clone(), self.prefilter(poll));
+        let topic = poll.topic.clone();
         let read = move || {
-            let blocks = unread.into_iter();
-            let blocks =
-                blocks.map(|(position, len)| read_block(&view, filter.as_ref(), position, len));
-            blocks.filter_map(Result::transpose).collect()
+            let inspect = |(position, message)| {
+                // Every filter is applied again before the message is sent.
+                let wanted = filter.as_ref().is_none_or(|filter| filter.matches(&message));
+                (position, wanted, block_of(&message))
+            };
+            view.decode_retained(&topic, &unread)?.map(|decoded| decoded.map(inspect)).collect()
         };
         if cold { run_blocking(read).await } else { read() }
     }

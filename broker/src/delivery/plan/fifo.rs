@@ -24,6 +24,7 @@ use crate::{
         ops::reservations::{QueueReservation, ReservedOffsets},
         state::view::DueDelivery,
     },
+    topics::state::entries::MessageRef,
 };
 
 /// A message that was delivered before, or deferred behind its block.
@@ -89,7 +90,7 @@ pub(crate) struct OrderedPlan {
     pub(crate) plan: Plan,
     picks: BTreeMap<QueueId, FifoPick>,
     /// Messages that must be read before they can be planned.
-    pub(crate) unread: Vec<(LogOffset, u32)>,
+    pub(crate) unread: Vec<MessageRef>,
     /// Blocks that this plan delivers completely, so that new messages of them may follow.
     open: BTreeSet<(QueueId, u64)>,
     /// Blocks with a message that this plan deferred.
@@ -178,7 +179,7 @@ impl OrderedPlan {
         let Some(first) = ready.messages.first() else { return };
         let known = inspected.get(first.entry.position).map(|(_, block)| block);
         let Some(block) = head.block.or(known) else {
-            self.queue_for_reading(&first.entry);
+            self.queue_for_reading(first.entry.message(queue));
             return;
         };
         if head.block.is_none() && queues.is_held(queue, block) {
@@ -226,7 +227,7 @@ impl OrderedPlan {
                 (Verdict::Unwanted, _) => (false, 0),
                 (Verdict::Wanted | Verdict::Unknown, Some(known)) => known,
                 (Verdict::Wanted | Verdict::Unknown, None) => {
-                    if !self.queue_for_reading(&entry) {
+                    if !self.queue_for_reading(entry.message(queue)) {
                         break;
                     }
                     continue;
@@ -273,8 +274,8 @@ impl OrderedPlan {
     }
 
     /// Queues a message for reading. Returns false once the round is full.
-    fn queue_for_reading(&mut self, entry: &Entry) -> bool {
-        self.unread.push((entry.position, entry.len));
+    fn queue_for_reading(&mut self, message: MessageRef) -> bool {
+        self.unread.push(message);
         self.unread.len() < MAX_READS_PER_ROUND
     }
 
@@ -448,7 +449,7 @@ mod tests {
             plan_in_order(&queues, &ReservedOffsets::default(), &inspected, &pick_request(9))
                 .expect("readable");
         assert_eq!(plan.unread.len(), MAX_READS_PER_ROUND);
-        assert_eq!(plan.unread[0], (LogOffset(1001), 100));
+        assert_eq!((plan.unread[0].position, plan.unread[0].len), (LogOffset(1001), 100));
         assert_eq!(plan.plan.messages, 1, "the first one is known");
     }
 

@@ -20,7 +20,7 @@ use crate::{
         filter::filter_state::{FilterState, Verdict},
         ops::reservations::{QueueReservation, ReservedOffsets},
     },
-    topics::state::entries::QueueEntry,
+    topics::state::entries::{MessageRef, QueueEntry},
 };
 
 /// A message's entry in its queue.
@@ -39,6 +39,10 @@ impl Entry {
     pub(crate) fn of(entry: &QueueEntry) -> Self {
         let QueueEntry { offset, position, len, tag_hash, visible } = *entry;
         Entry { offset, position, len, tag_hash, stamp: visible }
+    }
+
+    pub(crate) fn message(&self, queue: QueueId) -> MessageRef {
+        MessageRef { queue, offset: self.offset, position: self.position, len: self.len }
     }
 }
 

@@ -154,11 +154,12 @@ mod tests {
         dead_letters::commands::DeadLetter,
         engine::{
             Command,
+            commands::level::{MESSAGE_CHECKSUMS, RaiseLevel},
             state::script::{Script, delayed, group, handle, message, topic},
         },
         retention::commands::{Expire, RelocatedMessage},
         send::commands::NewMessage,
-        topics::commands::DeleteTopic,
+        topics::{commands::DeleteTopic, state::entries::MessageRef},
         transactions::commands::Verdict,
     };
 
@@ -287,5 +288,32 @@ mod tests {
             carried(at[1], vec![Reference::Half(9), Reference::Half(0)], "hello"),
         ];
         assert_eq!(relocates(&mut script, plan), (1, 5));
+    }
+
+    #[test]
+    fn checksums_begin_at_their_feature_level_and_move_with_cached_entries() {
+        let checksums = |script: &Script, entries: &[QueueEntry]| -> Vec<_> {
+            let wanted: Vec<_> = entries.iter().map(|it| MessageRef::new(QueueId(0), it)).collect();
+            let found = script.state.checksums(&topic(), &wanted).unwrap();
+            found.into_iter().map(|checksum| checksum.map(u32::from)).collect()
+        };
+        let mut script = Script::with_messages(1);
+        script.execute(Command::RaiseLevel(RaiseLevel { level: MESSAGE_CHECKSUMS }));
+        script.appends(0, &[message("hello"), message("world")]);
+        let [hello, world] = [b"hello", b"world"].map(|bytes| Some(crc32fast::hash(bytes)));
+        let mut script = script.restarted();
+        let before = entries(&script);
+        assert_eq!(checksums(&script, &before), [None, hello, world]);
+
+        relocates(&mut script, vec![carried(before[2].position.0, vec![entry(2)], "world")]);
+        let after = entries(&script);
+        assert_eq!(checksums(&script, &before), [None, hello, None]);
+        assert_eq!(checksums(&script, &after), [None, hello, world]);
+        script.execute(Command::Expire(Expire {
+            topic: topic(),
+            queue: QueueId(0),
+            to: QueueOffset(2),
+        }));
+        assert_eq!(checksums(&script, &after), [None, None, world]);
     }
 }
