@@ -136,6 +136,10 @@ impl StateMachine for Machine {
                 applied.membership = keys::membership::load(copy)?;
                 Ok(())
             });
+            if copied.is_err() {
+                // If the store itself has failed, the next write reports it.
+                state.write().change.write_now = true;
+            }
             copied.map_err(CheckpointError::new)?;
             // A checkpoint flushes the store.
             if was_blocked {

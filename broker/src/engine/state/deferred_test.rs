@@ -17,9 +17,13 @@ fn open(kv: &Arc<Memory>) -> Machine {
 }
 
 fn apply(machine: &mut Machine, index: u64, command: &Command) {
+    apply_at(machine, index, 0, command);
+}
+
+fn apply_at(machine: &mut Machine, index: u64, stamp: u64, command: &Command) {
     let (position, bytes) = (LogOffset(1000 * index), command.encode().concat().into());
     let payload = Payload::Batch(vec![raft::Command { position, bytes }]);
-    machine.apply(vec![Entry { log_id: LogId::new(1, index), stamp: index, payload }]).unwrap();
+    machine.apply(vec![Entry { log_id: LogId::new(1, index), stamp, payload }]).unwrap();
 }
 
 fn send(id: u64) -> Command {
@@ -36,6 +40,18 @@ fn after_sends(count: u64) -> (Arc<Memory>, Machine) {
 
 fn stored_index(kv: &Memory) -> u64 {
     Frontier::load(kv).unwrap().applied.unwrap().index.0
+}
+
+#[test]
+fn the_store_is_written_after_a_second_and_after_a_failed_checkpoint() {
+    let (kv, mut machine) = after_sends(1);
+    apply_at(&mut machine, 2, 1000, &send(2));
+    apply_at(&mut machine, 3, 1999, &send(3));
+    assert_eq!(stored_index(&kv), 2);
+    let exists = tempfile::tempdir().unwrap();
+    machine.checkpoint()(exists.path()).unwrap_err();
+    apply_at(&mut machine, 4, 1999, &send(4));
+    assert_eq!(stored_index(&kv), 4);
 }
 
 #[test]

@@ -61,6 +61,8 @@ mod write_after {
     pub(super) const WORK: usize = 4096;
     /// Pending records, and queues that grew.
     pub(super) const RECORDS: usize = 1024;
+    /// Log time, so that a failed store is noticed under light load too.
+    pub(super) const TIME: std::time::Duration = std::time::Duration::from_secs(1);
 }
 
 /// The state of one broker group as of [`State::applied`].
@@ -114,7 +116,9 @@ pub(crate) struct Change {
     /// Messages appended, delivered or acknowledged.
     pub(super) work: usize,
     /// Some change must be in the store when `apply` returns.
-    pub(super) write_now: bool,
+    pub(crate) write_now: bool,
+    /// The log time of the last write.
+    since: Timestamp,
     /// The effects of the current call of `apply`.
     pub(crate) effects: Vec<Effect>,
     /// The id of the command that is being applied.
@@ -282,6 +286,7 @@ impl State {
         self.change.write_now
             || self.change.work >= write_after::WORK
             || self.change.batch.len() + self.change.grown.len() >= write_after::RECORDS
+            || self.stamp >= self.change.since.plus(write_after::TIME)
             || self.keys.is_full()
             || self.retained.span_changed()
             || self.unflushed.needs_flush()
@@ -351,6 +356,7 @@ impl State {
         self.change.retries.clear();
         self.change.moved.clear();
         (self.change.work, self.change.write_now) = (0, false);
+        self.change.since = self.stamp;
         self.tails.shrink();
         self.dedupe.written();
         Ok(())
