@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
-use proto::{admin, v2};
 use raftmq_client::{ClientConfig, Message, Producer, PullConsumer, SimpleConsumer};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -18,7 +17,6 @@ use tokio::time::sleep;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const QUEUES: u32 = 8;
 const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_secs(5);
 /// Sends pause while the consumer is this many messages behind.
@@ -55,8 +53,7 @@ async fn main() -> Result<()> {
 
 async fn run(name_server: &str, words: &[&str]) -> Result<Value> {
     let &[kind, topic, size, batch, in_flight, seconds, most] = words else {
-        let &["create", topic] = words else { bail!("unknown command {words:?}") };
-        return create(name_server, topic).await;
+        bail!("unknown command {words:?}");
     };
     let load = Arc::new(Load {
         config: ClientConfig::new(name_server)?,
@@ -98,21 +95,6 @@ async fn run(name_server: &str, words: &[&str]) -> Result<Value> {
     result
 }
 
-async fn create(name_server: &str, topic: &str) -> Result<Value> {
-    let config = admin::TopicConfig {
-        topic: topic.to_owned(),
-        queues: QUEUES,
-        permission: v2::Permission::ReadWrite.into(),
-        accepts: vec![v2::MessageType::Normal.into()],
-    };
-    let request = admin::PutTopicRequest { config: Some(config), ..Default::default() };
-    let url = format!("http://{name_server}");
-    let mut admin = admin::admin_client::AdminClient::connect(url).await?;
-    let error = admin.put_topic(request).await?.into_inner().error;
-    ensure!(error.is_none(), "{error:?}");
-    Ok(json!({}))
-}
-
 impl Load {
     async fn producer(&self) -> Result<Producer> {
         Ok(Producer::builder(self.config.clone()).topic(&*self.topic).build().await?)
@@ -135,8 +117,10 @@ impl Load {
             latencies.extend(ended??);
         }
         latencies.sort_unstable();
-        let p50_ms = latencies.get(latencies.len() / 2).map_or(0.0, |it| it.as_secs_f64() * 1e3);
-        Ok(json!({ "messages": messages, "seconds": seconds, "p50_ms": p50_ms }))
+        let [p50_ms, p99_ms] = [50, 99].map(|percent: usize| {
+            latencies.get(latencies.len() * percent / 100).map_or(0.0, |it| it.as_secs_f64() * 1e3)
+        });
+        Ok(json!({ "messages": messages, "seconds": seconds, "p50_ms": p50_ms, "p99_ms": p99_ms }))
     }
 
     fn send(self: &Arc<Self>, producer: &Producer, max_lag: u64, tasks: &mut Tasks) {
