@@ -157,7 +157,7 @@ impl CommitLog {
         inner.check_open()?;
         assert!(!inner.truncating, "appends wait for a truncation");
         let append = inner.accept(geometry, records, &self.shared.disk, done)?;
-        self.shared.enqueue(&mut inner, Job::Append(append));
+        self.shared.enqueue(inner, Job::Append(append));
         Ok(())
     }
 
@@ -190,7 +190,7 @@ impl CommitLog {
             return Err(Error::TruncateCommitted { after, committed });
         }
         inner.truncating = true;
-        self.shared.enqueue(&mut inner, Job::Truncate { after, done });
+        self.shared.enqueue(inner, Job::Truncate { after, done });
         Ok(())
     }
 
@@ -234,7 +234,7 @@ impl CommitLog {
         let mut inner = self.shared.inner();
         inner.check_open()?;
         inner.truncating = true;
-        self.shared.enqueue(&mut inner, Job::Replace { with, done });
+        self.shared.enqueue(inner, Job::Replace { with, done });
         Ok(())
     }
 
@@ -257,9 +257,9 @@ impl CommitLog {
     }
 
     fn queue(&self, job: Job) -> Result<(), Error> {
-        let mut inner = self.shared.inner();
+        let inner = self.shared.inner();
         inner.check_open()?;
-        self.shared.enqueue(&mut inner, job);
+        self.shared.enqueue(inner, job);
         Ok(())
     }
 
@@ -355,7 +355,7 @@ impl CommitLog {
         let open = inner.check_open();
         inner.closed = true;
         match open {
-            Ok(()) => self.shared.enqueue(&mut inner, Job::Close { done }),
+            Ok(()) => self.shared.enqueue(inner, Job::Close { done }),
             Err(error) => {
                 self.shared.queued.notify_one();
                 return Err(error);

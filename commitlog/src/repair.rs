@@ -216,9 +216,9 @@ impl CommitLog {
     /// known to belong to this log. The segment is then unchanged.
     #[expect(clippy::needless_pass_by_value, reason = "a copy is installed once")]
     pub fn repair(&self, verified: VerifiedCopy, done: Done) -> Result<(), Error> {
-        let mut inner = self.shared.inner();
+        let inner = self.shared.inner();
         inner.check_open()?;
-        self.shared.enqueue(&mut inner, Job::Repair { extent: verified.extent, done });
+        self.shared.enqueue(inner, Job::Repair { extent: verified.extent, done });
         Ok(())
     }
 }

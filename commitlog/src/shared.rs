@@ -134,8 +134,10 @@ impl Shared {
         settled.expect("no holder of the log's lock panics").generation
     }
 
-    pub(crate) fn enqueue(&self, inner: &mut Inner, job: Job) {
+    /// Unlocks before it wakes the log thread, which would otherwise block on the lock at once.
+    pub(crate) fn enqueue(&self, mut inner: MutexGuard<'_, Inner>, job: Job) {
         inner.queue.push_back(job);
+        drop(inner);
         self.queued.notify_one();
     }
 }
