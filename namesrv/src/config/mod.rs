@@ -92,7 +92,7 @@ impl Default for Config {
             console: String::new(),
             console_hosts: String::new(),
             addresses: String::new(),
-            workers: server_config::WORKERS_DEFAULT,
+            workers: server_config::default_workers(),
             route: RouteConfig { mode: RouteMode::default().to_string() },
             auth: AuthConfig::default(),
             remoting: RemotingConfig::default(),

@@ -101,7 +101,8 @@ fn settings(binary: &str, arguments: &[&str]) -> String {
             description.push(comment.to_owned());
         } else if let Some((key, value)) = line.split_once(" = ") {
             let value = value.trim_matches('"');
-            let is_default = !value.is_empty() && !arguments.contains(&value);
+            // The default of `workers` depends on the machine.
+            let is_default = key != "workers" && !value.is_empty() && !arguments.contains(&value);
             let default = if is_default { format!("`{value}` ") } else { String::new() };
             let effect = std::mem::take(&mut description).join(" ");
             writeln!(table, "| `{section}{key}` | {default}| {effect} |").expect("a string");

@@ -272,7 +272,7 @@ impl Default for Config {
             console_hosts: String::new(),
             data_dir: "./data".into(),
             flush: Flush::Sync,
-            workers: server_config::WORKERS_DEFAULT,
+            workers: server_config::default_workers(),
             auto_create_topics: false,
             auto_create_queues: AUTO_CREATED_QUEUES,
             max_delay: proto::limits::DELAY,

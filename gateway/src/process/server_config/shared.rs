@@ -21,9 +21,17 @@ pub(super) const TEST_SETTING: super::setting::Setting<u64> =
     super::setting::Setting::new("limits.shared", "4KiB", "Shared.", proto::units::parse_size);
 
 /// The key `workers`.
-pub const WORKERS_KEY: Key = key("workers", "Threads that serve requests.");
-/// The default of `workers`.
+pub const WORKERS_KEY: Key = key(
+    "workers",
+    "Threads that serve requests. By default, one for each CPU that the process may use.",
+);
+/// The default of `workers` if the number of CPUs is unknown.
 pub const WORKERS_DEFAULT: usize = 2;
+
+/// The default of `workers`: the CPUs that the affinity mask and the cgroup quota allow.
+pub fn default_workers() -> usize {
+    std::thread::available_parallelism().map_or(WORKERS_DEFAULT, usize::from)
+}
 
 /// The keys of the `route` table.
 pub const ROUTE_KEYS: &[Key] = &[key(
