@@ -1,8 +1,8 @@
 //! Batches concurrent proposals, so that many share one entry, one write and one fsync.
 //!
-//! Batching is driven by back-pressure, with no linger time: a few entries are in flight, and the
-//! commands that arrive meanwhile form the next one. Fewer small entries are in flight than large
-//! ones, because an entry of any size costs every replica a write, an fsync and several wake-ups.
+//! Batching is driven by back-pressure, with no linger time: the commands that arrive while an
+//! entry is in flight form the next one. Only an entry that is at least half full is sent earlier,
+//! because an entry of any size costs every replica a write, an fsync and several wake-ups.
 //!
 //! Invariants: commands are dequeued in the order in which they were accepted; entries in flight,
 //! unacknowledged bytes, and committed but unapplied bytes are bounded; every accepted command is
@@ -13,9 +13,6 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use crate::Limits;
-
-/// With this many entries in flight, the next one is sent only if it is at least half full.
-const SMALL_IN_FLIGHT: usize = 2;
 
 /// Identifies an accepted command while it is queued.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -118,7 +115,7 @@ impl<A> Batcher<A> {
         let room = self.entries_in_flight < self.limits.entries_in_flight
             && self.unapplied_bytes < self.limits.apply_lag_bytes;
         let large = self.queued_bytes >= self.limits.entry_bytes / 2;
-        room && !self.queue.is_empty() && (large || self.entries_in_flight < SMALL_IN_FLIGHT)
+        room && !self.queue.is_empty() && (large || self.entries_in_flight == 0)
     }
 
     /// The next entry's commands, if there are any and there is room for an entry.
@@ -222,7 +219,7 @@ mod tests {
 
     #[test]
     fn commands_share_an_entry_up_to_its_size() {
-        let mut batcher = holding(&[4, 6, 1]);
+        let mut batcher = holding(&[4, 6, 5]);
         assert_eq!(acks(&batcher.next().unwrap()), [0, 1]);
         assert_eq!(acks(&batcher.next().unwrap()), [2]);
     }
@@ -238,24 +235,21 @@ mod tests {
     fn what_arrives_while_entries_are_in_flight_makes_up_the_next() {
         let mut batcher = holding(&[1]);
         let first = batcher.next().unwrap();
-        batcher.offer(command(1), 1).unwrap();
-        let second = batcher.next().unwrap();
         batcher.offer(command(1), 2).unwrap();
         batcher.offer(command(1), 3).unwrap();
-        assert!(batcher.next().is_none(), "two entries are in flight");
+        assert!(batcher.next().is_none(), "an entry is in flight");
         batcher.committed(first.size);
         assert_eq!(acks(&batcher.next().unwrap()), [2, 3]);
-        batcher.committed(second.size);
     }
 
     #[test]
-    fn only_a_large_entry_follows_two_in_flight() {
+    fn only_a_large_entry_follows_one_in_flight() {
         let mut batcher = Batcher::new(Limits { entries_in_flight: 3, ..limits() });
         let mut leaves_after = |len| {
             batcher.offer(command(len), 0).unwrap();
             batcher.next().is_some()
         };
-        assert_eq!([1, 1, 1, 4, 9].map(&mut leaves_after), [true, true, false, true, false]);
+        assert_eq!([1, 1, 4, 5, 9].map(&mut leaves_after), [true, false, true, true, false]);
     }
 
     #[test]

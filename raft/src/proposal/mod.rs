@@ -34,7 +34,7 @@ type Ack<O> = oneshot::Sender<Result<O, ProposeError>>;
 pub(crate) struct Proposals<O> {
     batcher: Mutex<Batcher<Ack<O>>>,
     command_bytes: usize,
-    /// Notified when a batch may be ready, or an entry has made progress.
+    /// Notified when a batch is ready.
     progress: Notify,
 }
 
@@ -49,6 +49,17 @@ impl<O: Send + 'static> Proposals<O> {
         self.batcher.lock().expect("no holder panics but on a broken invariant")
     }
 
+    /// Changes the batcher, and wakes the submitter if that leaves a batch ready.
+    fn update<T>(&self, change: impl FnOnce(&mut Batcher<Ack<O>>) -> T) -> T {
+        let mut batcher = self.batcher();
+        let (result, is_ready) = (change(&mut batcher), batcher.is_ready());
+        drop(batcher);
+        if is_ready {
+            self.progress.notify_one();
+        }
+        result
+    }
+
     /// Proposes one command and awaits its outcome.
     pub(crate) async fn propose(
         &self,
@@ -58,14 +69,8 @@ impl<O: Send + 'static> Proposals<O> {
         let early_deadline = Instant::now() + Duration::from_millis(300);
         let deadline = if Bug::B26.is_injected() { deadline.min(early_deadline) } else { deadline };
         let (ack, outcome) = oneshot::channel();
-        let (ticket, is_ready) = {
-            let mut batcher = self.batcher();
-            (batcher.offer(parts, ack), batcher.is_ready())
-        };
+        let ticket = self.update(|batcher| batcher.offer(parts, ack));
         let ticket = ticket.map_err(|declined| self.error(declined))?;
-        if is_ready {
-            self.progress.notify_one();
-        }
         match tokio::time::timeout_at(deadline, outcome).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_dropped)) => Err(ProposeError::Unknown),
@@ -214,19 +219,17 @@ impl<O: Send + 'static> InFlightEntry<O> {
         let mut stage = self.stage.lock().expect("no holder panics");
         if matches!(*stage, Stage::Sent(_)) {
             *stage = Stage::Committed;
-            self.proposals.batcher().committed(self.size);
-            self.proposals.progress.notify_one();
+            self.proposals.update(|batcher| batcher.committed(self.size));
         }
     }
 
     fn finish(&self) {
         let mut stage = self.stage.lock().expect("no holder panics");
         match std::mem::replace(&mut *stage, Stage::Finished) {
-            Stage::Sent(_) => self.proposals.batcher().abandoned(self.size),
-            Stage::Committed => self.proposals.batcher().applied(self.size),
-            Stage::Finished => return,
+            Stage::Sent(_) => self.proposals.update(|batcher| batcher.abandoned(self.size)),
+            Stage::Committed => self.proposals.update(|batcher| batcher.applied(self.size)),
+            Stage::Finished => {}
         }
-        self.proposals.progress.notify_one();
     }
 }
 
