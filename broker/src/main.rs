@@ -18,11 +18,15 @@ use broker::{
 };
 use clap::Parser;
 use gateway::{LogLevel, layers, listener, logging};
+use raft::Runtimes;
 use signal_hook::{
     consts::{SIGINT, SIGTERM},
     flag,
 };
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::{
+    runtime::Runtime,
+    signal::unix::{SignalKind, signal},
+};
 
 /// Requests make many small allocations that other threads free: see
 /// docs/decisions/0008-an-allocator-of-its-own.md.
@@ -78,16 +82,15 @@ fn serve(args: &Args) -> anyhow::Result<()> {
         return Ok(io::stdout().write_all(effective.print().as_bytes())?);
     }
     listener::raise_open_file_limit();
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(config.workers)
-        .thread_name("broker")
-        .enable_all()
-        .build()
-        .context("start threads")?;
+    let workers = start_threads("broker", config.workers)?;
+    let (core, control) = (start_threads("raft-core", 1)?, start_threads("raft-control", 1)?);
+    let runtimes = Runtimes::new(core.handle().clone(), control.handle().clone());
     let shutdown_requested = Arc::new(AtomicBool::new(false));
-    let ended = runtime.block_on(run(effective, log, &shutdown_requested));
+    let ended = workers.block_on(run(runtimes, effective, log, &shutdown_requested));
     // Drops the tasks that still use the store, which must be closed before the process exits.
-    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
+    for runtime in [workers, control, core] {
+        runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
+    }
     match ended {
         Err(error) if is_corrupt_state(&error) && shutdown_requested.load(Ordering::Relaxed) => {
             tracing::info!("shutdown requested; the next start discards the corrupt state");
@@ -96,6 +99,11 @@ fn serve(args: &Args) -> anyhow::Result<()> {
         Err(error) if is_corrupt_state(&error) => Err(restart_process(error)),
         ended => ended,
     }
+}
+
+fn start_threads(name: &str, count: usize) -> anyhow::Result<Runtime> {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder.worker_threads(count).thread_name(name).enable_all().build().context("start threads")
 }
 
 fn is_corrupt_state(error: &anyhow::Error) -> bool {
@@ -123,6 +131,7 @@ fn restart_process(error: anyhow::Error) -> anyhow::Error {
 /// Runs the server. Sets `shutdown_requested` on SIGTERM or SIGINT, even while no future awaits the
 /// signal.
 async fn run(
+    runtimes: Runtimes,
     effective: EffectiveConfig,
     log: LogLevel,
     shutdown_requested: &Arc<AtomicBool>,
@@ -135,7 +144,7 @@ async fn run(
     }
     // Startup may wait for other replicas. A signal aborts it, which is equivalent to a kill.
     let started = tokio::select! {
-        started = Server::start_with(effective, log) => Some(started?),
+        started = Server::start_on(runtimes, effective, log) => Some(started?),
         _ = terminate.recv() => None,
         _ = interrupt.recv() => None,
     };

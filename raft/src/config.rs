@@ -179,8 +179,9 @@ impl fmt::Debug for Secret {
 pub struct Timing {
     /// Interval between a leader's heartbeats. Default 200 ms.
     pub heartbeat: Duration,
-    /// Without a heartbeat, a follower waits `election_max` plus a random time between
-    /// `election_min` and `election_max`. Defaults 600 ms and 1000 ms.
+    /// A leader is replaced when its heartbeat is `election_min` overdue and it responds to no
+    /// ping. If it does respond, a follower waits `election_max` plus a random time between the two.
+    /// Defaults 600 ms and 1000 ms.
     pub election_min: Duration,
     pub election_max: Duration,
     /// Response timeout on a replication stream, after which the stream is reopened. Default 5 s.
@@ -227,7 +228,7 @@ pub struct Limits {
     pub entry_bytes: usize,
     /// Maximum size of a command. A large command gets its own entry. Default 8 MiB.
     pub command_bytes: usize,
-    /// Maximum number of proposed, uncommitted entries; at most two if they are small. Default 4.
+    /// Maximum number of proposed, uncommitted entries; only one if they are small. Default 4.
     pub entries_in_flight: usize,
     /// Maximum bytes of unacknowledged proposals; more fail with `Overloaded`. Default 64 MiB.
     pub unacked_bytes: usize,

@@ -19,7 +19,7 @@
 //! | `leadership` | role, failure detection, leadership transfer |
 //! | `bootstrap` | forming or joining a group |
 //! | `membership` | members, their addresses, membership changes |
-//! | `network` | the gRPC client and server between replicas |
+//! | `network` | gRPC and frame connections between replicas |
 //! | `clock` | log time |
 //! | `snapshot`, `repair`, `backup` | snapshots, scrub and repair, backup and restore |
 //!
@@ -52,6 +52,7 @@ mod proposal;
 mod read;
 mod repair;
 mod replica;
+mod runtimes;
 mod snapshot;
 mod state_machine;
 
@@ -79,6 +80,7 @@ pub use replica::health::Health;
 pub use replica::startup::Startup;
 pub use replica::stats::MaintenanceStats;
 pub use replica::status::Status;
+pub use runtimes::Runtimes;
 pub use snapshot::Error as SnapshotError;
 pub use snapshot::progress::SnapshotProgress;
 pub use state_machine::{

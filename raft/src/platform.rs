@@ -18,6 +18,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tonic::transport::server::{Router, TcpIncoming};
 use tonic::transport::{Channel, Endpoint, Error as TransportError};
 
+use crate::connections::{Connection, Counted, FrameAcceptor, Identified, Peer, bounded};
+
 /// The pause after a failed accept, which usually fails again at once.
 const ACCEPT_BACKOFF: std::time::Duration = std::time::Duration::from_millis(100);
 
@@ -31,6 +33,14 @@ pub trait Platform: Debug + Send + Sync + 'static {
 
     /// A channel to a peer, which connects when it is first used and again after it broke.
     fn channel(&self, peer: &Endpoint) -> Channel;
+
+    /// Opens a connection to a peer, secured like a [`Platform::channel`].
+    ///
+    /// # Errors
+    /// Any network error. By default `Unsupported`, and the node then uses only channels.
+    fn connect<'a>(&'a self, _addr: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Connection>>> {
+        async { Err(io::ErrorKind::Unsupported.into()) }.boxed()
+    }
 
     /// Connects to `addr` and disconnects immediately.
     ///
@@ -71,6 +81,17 @@ pub trait Port: Send {
         calls: Router,
         stop: BoxFuture<'static, ()>,
     ) -> BoxFuture<'static, Result<(), TransportError>>;
+
+    /// Like [`Port::serve`], with the connections passed through [`FrameAcceptor::divert`]. By
+    /// default they are not, and peers fall back to gRPC.
+    fn serve_with_frames(
+        self: Box<Self>,
+        calls: Router,
+        _frames: FrameAcceptor,
+        stop: BoxFuture<'static, ()>,
+    ) -> BoxFuture<'static, Result<(), TransportError>> {
+        self.serve(calls, stop)
+    }
 }
 
 /// The operating system.
@@ -84,6 +105,14 @@ impl Platform for System {
 
     fn channel(&self, peer: &Endpoint) -> Channel {
         peer.connect_lazy()
+    }
+
+    fn connect<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Connection>>> {
+        Box::pin(async move {
+            let socket = TcpStream::connect(addr).await?;
+            socket.set_nodelay(true)?;
+            Ok(Box::new(socket) as Box<dyn Connection>)
+        })
     }
 
     fn dial<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<()>> {
@@ -118,6 +147,15 @@ impl Port for TcpListener {
         calls: Router,
         stop: BoxFuture<'static, ()>,
     ) -> BoxFuture<'static, Result<(), TransportError>> {
+        self.serve_with_frames(calls, FrameAcceptor::default(), stop)
+    }
+
+    fn serve_with_frames(
+        self: Box<Self>,
+        calls: Router,
+        frames: FrameAcceptor,
+        stop: BoxFuture<'static, ()>,
+    ) -> BoxFuture<'static, Result<(), TransportError>> {
         let incoming = TcpIncoming::from(*self).with_nodelay(Some(true));
         let incoming = incoming.then(async |accepted| {
             if let Err(error) = &accepted {
@@ -128,8 +166,12 @@ impl Port for TcpListener {
         });
         let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let limit = usize::try_from(descriptors / PEER_DESCRIPTOR_SHARE).unwrap_or(usize::MAX);
-        calls
-            .serve_with_incoming_shutdown(crate::connections::bounded(incoming, limit), stop)
-            .boxed()
+        let identify = |counted: Counted<TcpStream>| {
+            let peer = Peer { address: counted.io.peer_addr().ok(), authenticated: false };
+            Identified::new(counted, peer)
+        };
+        let incoming = bounded(incoming, limit).map(move |io| io.map(identify)).boxed();
+        let incoming = frames.divert(incoming, |counted| Some(&mut counted.io));
+        calls.serve_with_incoming_shutdown(incoming, stop).boxed()
     }
 }

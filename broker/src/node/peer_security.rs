@@ -7,7 +7,7 @@ use futures::{FutureExt, StreamExt, future::BoxFuture};
 use gateway::{Io, Security};
 use raft::{
     Platform, Port,
-    connections::{Identified, Peer},
+    connections::{Connection, FrameAcceptor, Identified, Peer},
 };
 use tokio::net::TcpListener;
 use tonic::transport::{
@@ -32,6 +32,12 @@ impl Platform for SecuredPlatform {
 
     fn channel(&self, peer: &Endpoint) -> Channel {
         self.security.transport().channel(peer)
+    }
+
+    fn connect<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Connection>>> {
+        Box::pin(async move {
+            Ok(Box::new(self.security.transport().stream(addr).await?) as Box<dyn Connection>)
+        })
     }
 
     fn dial<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<()>> {
@@ -67,11 +73,21 @@ impl Port for SecuredPort {
         calls: Router,
         stop: BoxFuture<'static, ()>,
     ) -> BoxFuture<'static, Result<(), TransportError>> {
+        self.serve_with_frames(calls, FrameAcceptor::default(), stop)
+    }
+
+    fn serve_with_frames(
+        self: Box<Self>,
+        calls: Router,
+        frames: FrameAcceptor,
+        stop: BoxFuture<'static, ()>,
+    ) -> BoxFuture<'static, Result<(), TransportError>> {
         let identify = |io: Io| {
             let arrival = io.connect_info();
             Identified::new(io, Peer { address: arrival.peer, authenticated: arrival.node })
         };
         let incoming = self.security.incoming_peers(self.listener).map(move |io| io.map(identify));
+        let incoming = frames.divert(incoming.boxed(), |io| Some(io.socket_mut()));
         calls.serve_with_incoming_shutdown(incoming, stop).boxed()
     }
 }

@@ -10,6 +10,7 @@ use std::{
 
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
+    net::TcpStream,
     sync::OwnedSemaphorePermit,
 };
 use tonic::transport::server::Connected;
@@ -60,6 +61,11 @@ impl Io {
         // Fails only for a connection that is broken already.
         let _ = socket2::SockRef::from(self.stream.socket())
             .set_linger(reset.then_some(Duration::ZERO));
+    }
+
+    /// The socket below TLS, to register it with another runtime. Do not read or write it.
+    pub fn socket_mut(&mut self) -> &mut TcpStream {
+        self.stream.socket_mut()
     }
 
     /// Whether the connection is encrypted.

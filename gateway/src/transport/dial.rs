@@ -9,7 +9,11 @@ use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use proto::address::strip_brackets;
 use rustls::pki_types::ServerName;
-use tokio::{net::TcpStream, time::timeout};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::TcpStream,
+    time::timeout,
+};
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint, Error, Uri};
 use tower::{Service, service_fn};
@@ -33,6 +37,18 @@ impl Transport {
     /// Like [`Self::channel`], but connects now.
     pub(crate) async fn connect(&self, node: &Endpoint) -> Result<Channel, Error> {
         node.connect_with_connector(self.connector()).await
+    }
+
+    /// A byte stream to the node at `address` (`host:port`), secured like a channel.
+    ///
+    /// # Errors
+    /// The node cannot be reached, or a handshake fails.
+    pub async fn stream(
+        &self,
+        address: &str,
+    ) -> io::Result<impl AsyncRead + AsyncWrite + Send + Unpin + use<>> {
+        let uri = format!("http://{address}").parse().map_err(io::Error::other)?;
+        self.connector().call(uri).await.map(TokioIo::into_inner)
     }
 
     fn connector(

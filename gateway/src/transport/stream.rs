@@ -37,6 +37,13 @@ impl Stream {
         }
     }
 
+    pub(crate) fn socket_mut(&mut self) -> &mut TcpStream {
+        match self {
+            Self::Plain(socket) => socket,
+            Self::Tls(stream) => stream.get_mut().0,
+        }
+    }
+
     /// Waits for the next byte, and leaves it unread.
     pub(crate) async fn first_byte(socket: &TcpStream) -> io::Result<u8> {
         let mut first = [0];

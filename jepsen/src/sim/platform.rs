@@ -4,18 +4,16 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io::{self, ErrorKind};
 use std::path::Path;
-use std::pin::Pin;
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use commitlog::{CommitLog, Disk, Identity, Recovered};
 use futures::future::{BoxFuture, FutureExt as _, pending};
-use futures::stream;
+use futures::{StreamExt as _, stream};
 use hyper_util::rt::TokioIo;
+use raft::connections::{Connection, FrameAcceptor, Identified, Peer};
 use raft::{Platform, Port};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tonic::transport::server::{Connected, Router};
+use tonic::transport::server::Router;
 use tonic::transport::{Channel, Endpoint, Error as TransportError};
 use turmoil::net::{TcpListener, TcpStream};
 
@@ -101,6 +99,16 @@ impl Platform for SimPlatform {
         }))
     }
 
+    /// Every third node leads over gRPC alone, as an older release does.
+    fn connect<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Connection>>> {
+        Box::pin(async move {
+            if self.node.id.is_multiple_of(3) {
+                return Err(ErrorKind::Unsupported.into());
+            }
+            Ok(Box::new(reach(&self.cuts, self.node.id, addr).await?) as Box<dyn Connection>)
+        })
+    }
+
     fn dial<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<()>> {
         async move { reach(&self.cuts, self.node.id, addr).await.map(drop) }.boxed()
     }
@@ -142,48 +150,22 @@ impl Port for Bound {
         calls: Router,
         stop: BoxFuture<'static, ()>,
     ) -> BoxFuture<'static, Result<(), TransportError>> {
+        self.serve_with_frames(calls, FrameAcceptor::default(), stop)
+    }
+
+    fn serve_with_frames(
+        self: Box<Self>,
+        calls: Router,
+        frames: FrameAcceptor,
+        stop: BoxFuture<'static, ()>,
+    ) -> BoxFuture<'static, Result<(), TransportError>> {
         let Bound(listener) = *self;
         let incoming = stream::unfold(listener, |listener| async move {
-            let accepted = listener.accept().await.map(|(stream, _)| Accepted(stream));
+            // Peers authenticate with the secret.
+            let peer = Peer { address: None, authenticated: false };
+            let accepted = listener.accept().await.map(|(stream, _)| Identified::new(stream, peer));
             Some((accepted, listener))
         });
-        calls.serve_with_incoming_shutdown(incoming, stop).boxed()
-    }
-}
-
-/// A connection that says nothing of where it comes from: peers prove who they are by the secret.
-struct Accepted(TcpStream);
-
-impl Connected for Accepted {
-    type ConnectInfo = ();
-
-    fn connect_info(&self) {}
-}
-
-impl AsyncRead for Accepted {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_read(cx, buf)
-    }
-}
-
-impl AsyncWrite for Accepted {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write(cx, buf)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_shutdown(cx)
+        calls.serve_with_incoming_shutdown(frames.divert(incoming.boxed(), |_| None), stop).boxed()
     }
 }

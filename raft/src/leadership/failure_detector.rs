@@ -1,10 +1,9 @@
-//! Fast failover: detects that the leader's process has died, and starts an election.
+//! Fast failover: detects that the leader is gone, and starts an election.
 //!
-//! Election timeouts detect a silent failure. This detects the common one, where the operating
-//! system closes the dead process's connections and refuses new ones. A node acts only if a quorum
-//! of voters, including itself, agrees, so one broken link never deposes a leader. Those voters
-//! grant their vote despite the dead leader's lease, which is safe because reads never rely on a
-//! lease.
+//! A leader is gone if its process is dead, so that its connections are closed and new ones
+//! refused, or if a [ping](super::leader_ping) has timed out. A node acts only if a quorum of
+//! voters, including itself, agrees, so one broken link never deposes a leader. Those voters grant
+//! their vote despite the leader's lease, which is safe because reads never rely on a lease.
 //!
 //! After a restart of the entire group, no node has heard from the process that led. But each
 //! process reports the term in which it started, and it cannot be the leader of that term or an
@@ -19,6 +18,7 @@ use futures::future::join_all;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use proto::raft_rpc as rpc;
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::suspect::SuspectFlag;
@@ -54,14 +54,23 @@ struct Leader {
     boot_id: Option<u64>,
 }
 
+/// The last message or ping response from a leader.
+#[derive(Debug, Clone, Copy)]
+struct Contact {
+    leader: Leader,
+    at: Instant,
+    /// A ping has timed out since.
+    timed_out: bool,
+}
+
 #[derive(Debug)]
 pub(crate) struct FailureDetector {
     node: NodeId,
     presence: Arc<Presence>,
     log: Arc<LogView>,
     suspect_flag: Arc<SuspectFlag>,
-    /// The last leader from which a message was received.
-    last_leader: Mutex<Option<Leader>>,
+    contact: Mutex<Option<Contact>>,
+    ping_timed_out: Notify,
     /// When this node last granted its vote to another node.
     voted_at: Mutex<Option<Instant>>,
 }
@@ -73,8 +82,8 @@ impl FailureDetector {
         log: Arc<LogView>,
         suspect_flag: Arc<SuspectFlag>,
     ) -> FailureDetector {
-        let (last_leader, voted_at) = Default::default();
-        FailureDetector { node, presence, log, suspect_flag, last_leader, voted_at }
+        let (contact, ping_timed_out, voted_at) = Default::default();
+        FailureDetector { node, presence, log, suspect_flag, contact, ping_timed_out, voted_at }
     }
 
     /// Records that this node has granted its vote to another node.
@@ -91,7 +100,7 @@ impl FailureDetector {
     fn is_replaced(&self, term: u64, node: NodeId) -> bool {
         self.leader().is_some_and(|now| {
             let other = (now.term, now.node) != (term, node);
-            (1..=now.term).contains(&term) && other && !self.is_dead(now)
+            (1..=now.term).contains(&term) && other && !self.is_gone(now)
         })
     }
 
@@ -102,10 +111,40 @@ impl FailureDetector {
         };
         self.presence.mark_alive(from, boot_id);
         let leader = Leader { term: vote.term, node: from, boot_id: Some(boot_id) };
-        let mut last_leader = self.last_leader.lock().expect("no holder panics");
-        if last_leader.is_none_or(|last| last.term <= leader.term) {
-            *last_leader = Some(leader);
+        let mut contact = self.contact.lock().expect("no holder panics");
+        if contact.is_none_or(|last| last.leader.term <= leader.term) {
+            *contact = Some(Contact { leader, at: Instant::now(), timed_out: false });
         }
+    }
+
+    fn contact_with(&self, term: u64, node: NodeId) -> Option<Contact> {
+        let contact = *self.contact.lock().expect("no holder panics");
+        contact.filter(|contact| (contact.leader.term, contact.leader.node) == (term, node))
+    }
+
+    /// The leader that this node follows, and when it last heard from it.
+    pub(super) fn last_contact(&self) -> Option<(NodeId, Instant)> {
+        let leader = self.leader()?;
+        Some((leader.node, self.contact_with(leader.term, leader.node)?.at))
+    }
+
+    /// Records the outcome of a ping, unless a message has arrived after `heard_at`.
+    pub(super) fn record_ping(&self, heard_at: Instant, responded: bool) {
+        let mut contact = self.contact.lock().expect("no holder panics");
+        let Some(contact) = contact.as_mut().filter(|contact| contact.at == heard_at) else {
+            return;
+        };
+        contact.timed_out = !responded;
+        if responded {
+            contact.at = Instant::now();
+        } else {
+            self.ping_timed_out.notify_one();
+        }
+    }
+
+    fn is_gone(&self, leader: Leader) -> bool {
+        self.is_dead(leader)
+            || self.contact_with(leader.term, leader.node).is_some_and(|contact| contact.timed_out)
     }
 
     /// The leader that this node has accepted, with its process if known. For the term in which
@@ -116,15 +155,12 @@ impl FailureDetector {
         if !vote.is_committed() && term > self.log.born_in_term() {
             return None;
         }
-        let last_leader = *self.last_leader.lock().expect("no holder panics");
-        let boot_id = last_leader
-            .filter(|last_leader| last_leader.term == term && last_leader.node == node)
-            .and_then(|last_leader| last_leader.boot_id);
+        let boot_id = self.contact_with(term, node).and_then(|contact| contact.leader.boot_id);
         Some(Leader { term, node, boot_id })
     }
 
     fn gone(&self) -> Option<Leader> {
-        self.leader().filter(|leader| self.is_dead(*leader))
+        self.leader().filter(|leader| self.is_gone(*leader))
     }
 
     /// Whether that leader's process is certainly dead. It may be an earlier process of this node.
@@ -135,8 +171,8 @@ impl FailureDetector {
         }
     }
 
-    /// Whether this node's leader is certainly dead.
-    pub(crate) fn leader_is_dead(&self) -> bool {
+    /// Whether this node's leader is dead or unresponsive.
+    pub(crate) fn leader_is_gone(&self) -> bool {
         self.gone().is_some()
     }
 
@@ -149,7 +185,7 @@ impl FailureDetector {
         let gone = !self.suspect_flag.is_suspect()
             && !self.has_just_voted()
             && !self.is_replaced(term, node)
-            && self.is_dead(Leader { term, node, boot_id });
+            && self.is_gone(Leader { term, node, boot_id });
         let last_log_id = self.log.last().map(|id| convert::log_id(&to_raft(id)));
         rpc::WitnessResponse { gone, last_log_id }
     }
@@ -177,6 +213,7 @@ impl FailoverTask {
             let alive = tokio::select! {
                 changed = presence.changed() => changed.is_ok(),
                 changed = server.changed() => changed.is_ok(),
+                () = self.detector.ping_timed_out.notified() => true,
             };
             if !alive {
                 return;
@@ -200,7 +237,11 @@ impl FailoverTask {
     /// vote, and one with a shorter log could not win but would raise the term past that of one
     /// that can. If it fails anyway, the election timeout still applies.
     async fn replace(&self, lost: Leader) {
-        tracing::info!(leader = %lost.node, term = lost.term, "leader's process is gone");
+        if self.detector.is_dead(lost) {
+            tracing::info!(leader = %lost.node, term = lost.term, "leader's process is gone");
+        } else {
+            tracing::info!(leader = %lost.node, term = lost.term, "leader does not respond");
+        }
         let mut backoff = ElectionBackoff::default();
         while !self.is_over(lost) {
             let quorum = self.collect_reports(lost).await;
@@ -228,7 +269,7 @@ impl FailoverTask {
         // If a candidate died before it won, another node may lead the same term.
         let is_other = |leader| (term, NodeId(leader)) != (lost.term, lost.node);
         let has_leader = term >= lost.term && metrics.current_leader.is_some_and(is_other);
-        let is_alive = !self.detector.is_dead(lost);
+        let is_alive = !self.detector.is_gone(lost);
         drop(metrics);
         has_leader || is_alive || !self.may_campaign()
     }
@@ -239,7 +280,8 @@ impl FailoverTask {
         let membership = membership.membership();
         let me = self.detector.node;
         // The dead leader's node may run a new process by now, which counts like any other voter.
-        let is_reachable = |node| node != lost.node || self.detector.presence.is_alive(node);
+        let restarted = self.detector.is_dead(lost) && self.detector.presence.is_alive(lost.node);
+        let is_reachable = |node| node != lost.node || restarted;
         let peers = voters(membership).filter(|(node, _)| *node != me && is_reachable(*node));
         let responses =
             join_all(peers.map(|(node, addr)| self.request_report(node, addr, lost))).await;
@@ -352,7 +394,7 @@ mod tests {
 
     fn sees(detector: &FailureDetector, process: Process) -> bool {
         detector.presence.process(LEADER, process);
-        detector.leader_is_dead()
+        detector.leader_is_gone()
     }
 
     #[test]
@@ -369,7 +411,7 @@ mod tests {
         let detector = follower();
         assert!(sees(&detector, Process::Refused), "it has not been started yet");
         heartbeat(&detector, 5, BOOT);
-        assert!(!detector.leader_is_dead());
+        assert!(!detector.leader_is_gone());
         assert!(sees(&detector, Process::Refused), "dialled again");
     }
 
@@ -426,7 +468,7 @@ mod tests {
             let log = LogView::new(marks.clone(), Some(RaftVote::new(5, node)), None, 0);
             FailureDetector::new(NodeId(2), Arc::default(), Arc::new(log), Arc::default())
         };
-        assert!(voted_for(2).leader_is_dead(), "it stood itself, in another process");
+        assert!(voted_for(2).leader_is_gone(), "it stood itself, in another process");
         let detector = voted_for(LEADER.0);
         assert!(sees(&detector, Process::Refused));
         detector.log.set_vote(RaftVote::new(6, LEADER.0));

@@ -2,6 +2,7 @@
 
 pub(crate) mod drain;
 pub(crate) mod failure_detector;
+pub(crate) mod leader_ping;
 pub(crate) mod preference;
 pub(crate) mod role;
 pub(crate) mod stall_monitor;

@@ -14,7 +14,7 @@ use sha2::Sha256;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Status};
 
-use crate::connections::Peer;
+use crate::connections::{Peer, Purpose};
 use crate::{GroupId, NodeId, Secret};
 
 const FROM: &str = "raftmq-from";
@@ -30,7 +30,7 @@ const WIRE: &str = "raftmq-wire";
 /// Bytes of randomness in a nonce.
 pub(crate) const NONCE_LEN: usize = 16;
 
-/// The RPCs of the Raft service.
+/// The RPCs of the Raft service, and the term probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Method {
     Hello,
@@ -46,6 +46,16 @@ pub(crate) enum Method {
     Fetch,
     Refill,
     Witness,
+    Probe,
+}
+
+impl From<Purpose> for Method {
+    fn from(purpose: Purpose) -> Method {
+        match purpose {
+            Purpose::Append => Method::Append,
+            Purpose::Probe => Method::Probe,
+        }
+    }
 }
 
 impl Method {
@@ -64,6 +74,7 @@ impl Method {
             Method::Fetch => "Fetch",
             Method::Refill => "Refill",
             Method::Witness => "Witness",
+            Method::Probe => "Probe",
         }
     }
 
@@ -81,7 +92,8 @@ impl Method {
             | Method::Snapshot
             | Method::Fetch
             | Method::Refill
-            | Method::Witness => false,
+            | Method::Witness
+            | Method::Probe => false,
         }
     }
 }

@@ -3,13 +3,14 @@
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::future::Future;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use commitlog::{Bug, CommitLog};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use futures::{Stream, StreamExt, stream};
+use futures::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
 use openraft::alias::{SnapshotOf, VoteOf};
 use openraft::errors::{
     NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
@@ -26,14 +27,17 @@ use openraft::{OptionalSend, RPCTypes};
 use proto::raft_rpc as rpc;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Status};
 
 use super::auth::Method;
-use super::commit_notices::coalesced;
+use super::commit_notices::paced;
 use super::convert;
+use super::frames::client::FrameClient;
 use super::links::{Link, Links};
+use super::presence::Presence;
 use super::term_acks::{RequestId, TermAcks};
 use crate::NodeId;
+use crate::connections::Purpose;
 use crate::consensus::types::{RaftLogId, TypeConfig};
 use crate::membership::Node;
 use crate::replica::fatal::ErrorChain;
@@ -42,6 +46,7 @@ use crate::snapshot::Snapshot;
 use crate::snapshot::send::{SendError, SnapshotPush, Source};
 
 type RpcError = RPCError<TypeConfig>;
+type ResponseStream = BoxStream<'static, Result<rpc::AppendResponse, Status>>;
 type AppendStream<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>;
 
 /// Creates clients for openraft.
@@ -49,6 +54,7 @@ type AppendStream<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, Rpc
 pub(crate) struct Factory {
     pub(crate) acks: Arc<TermAcks>,
     pub(crate) links: Arc<Links>,
+    pub(crate) presence: Arc<Presence>,
     pub(crate) node: NodeId,
     pub(crate) boot_id: u64,
     /// Response timeout on a replication stream.
@@ -200,8 +206,10 @@ impl Client {
         let sent = OutstandingRequests::default();
         let outstanding = sent.clone();
         let (boot_id, acks) = (self.shared.boot_id, self.shared.acks.clone());
-        let input = coalesced(input, |request| request.entries.is_empty());
-        let outbound = stream::iter([first]).chain(input).map(move |message| {
+        // A single request, as openraft sends to find a replica's position, is not worth a connection.
+        let mut input = input.peekable();
+        let is_single = matches!(Pin::new(&mut input).peek().now_or_never(), Some(None));
+        let outbound = paced(stream::iter([first]).chain(input)).map(move |message| {
             outstanding.push(Outstanding {
                 id: acks.next_request(message.vote.leader_id().term),
                 sent_at: Instant::now(),
@@ -210,15 +218,31 @@ impl Client {
             convert::append_request(message, boot_id)
         });
         let (guard, outbound) = while_held(outbound);
-        let request = self.link().request(Method::Append, outbound);
-        let mut client = self.link().bulk();
-        match timeout(self.shared.append_deadline, client.append(request)).await {
-            Ok(Ok(response)) => {
-                Ok(Some(Responses { stream: response.into_inner(), sent, _guard: guard }))
-            }
+        match timeout(self.shared.append_deadline, self.send(outbound.boxed(), is_single)).await {
+            Ok(Ok(stream)) => Ok(Some(Responses { stream, sent, _guard: guard })),
             Ok(Err(status)) => Err(self.failed(&status)),
             Err(_) => Err(self.timed_out(RPCTypes::AppendEntries, self.shared.append_deadline)),
         }
+    }
+
+    /// Sends `requests` as frames if the peer accepts them, and otherwise over gRPC.
+    fn send(
+        &self,
+        requests: impl Stream<Item = rpc::AppendRequest> + Send + 'static,
+        is_single: bool,
+    ) -> BoxFuture<'_, Result<ResponseStream, Status>> {
+        Box::pin(async move {
+            let link = self.link();
+            let frames =
+                if is_single { Ok(None) } else { FrameClient::open(&link, Purpose::Append).await };
+            if let Some(frames) = frames.map_err(|error| Status::unavailable(error.to_string()))? {
+                // Frames have no keep-alive of their own.
+                let lost = self.shared.presence.clone().lost(self.target);
+                return Ok(frames.append(requests.boxed()).take_until(lost).boxed());
+            }
+            let response = link.bulk().append(link.request(Method::Append, requests)).await?;
+            Ok(response.into_inner().boxed())
+        })
     }
 
     /// The next response. Waits indefinitely while no request is outstanding, but times out on an
@@ -230,7 +254,7 @@ impl Client {
         loop {
             let deadline =
                 responses.sent.oldest().unwrap_or_else(Instant::now) + self.response_timeout();
-            match tokio::time::timeout_at(deadline, responses.stream.message()).await {
+            match tokio::time::timeout_at(deadline, responses.stream.try_next()).await {
                 Ok(Ok(Some(response))) => {
                     return Some(self.append_result(responses.sent.pop()?.id, response));
                 }
@@ -255,7 +279,7 @@ fn malformed(error: &convert::Malformed) -> RpcError {
 
 /// The responses of one stream, in request order.
 struct Responses {
-    stream: Streaming<rpc::AppendResponse>,
+    stream: ResponseStream,
     sent: OutstandingRequests,
     _guard: ResponseGuard,
 }

@@ -1,13 +1,16 @@
 //! Connections to the other replicas.
 //!
-//! Each peer has three: one for entries, one for throttled snapshots, and one for control messages,
-//! which must not wait behind either.
+//! Each peer has three channels: one for entries that do not go as frames, one for throttled
+//! snapshots, and one for control messages, which must not wait behind either.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use proto::raft_rpc::raft_client::RaftClient;
+use tokio::runtime::Handle;
+use tokio::time::timeout;
 use tonic::Request;
 use tonic::transport::{Channel, Endpoint};
 
@@ -15,6 +18,7 @@ use super::auth::{Credentials, Method};
 use super::{
     CONNECTION_WINDOW, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MESSAGE_BYTES_MAX, STREAM_WINDOW,
 };
+use crate::connections::Connection;
 use crate::{NodeId, Platform};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -30,19 +34,27 @@ pub(crate) struct Link {
     bulk: Channel,
     snapshot: Channel,
     credentials: Credentials,
+    platform: Arc<dyn Platform>,
 }
 
 impl Link {
-    fn open(node: NodeId, addr: &str, credentials: Credentials, platform: &dyn Platform) -> Link {
-        let channel = || platform.channel(&endpoint(addr));
+    fn open(node: NodeId, addr: &str, links: &Links) -> Link {
+        let _entered = links.runtime.enter();
+        let channel = || links.platform.channel(&endpoint(addr));
         Link {
             node,
             addr: addr.into(),
             control: channel(),
             bulk: channel(),
             snapshot: channel(),
-            credentials,
+            credentials: links.credentials.clone(),
+            platform: links.platform.clone(),
         }
+    }
+
+    /// Opens a connection of its own, on the caller's runtime.
+    pub(crate) async fn connect(&self) -> io::Result<Box<dyn Connection>> {
+        timeout(CONNECT_TIMEOUT, self.platform.connect(&self.addr)).await?
     }
 
     pub(crate) fn control(&self) -> RaftClient<Channel> {
@@ -91,17 +103,23 @@ fn endpoint(addr: &str) -> Endpoint {
 pub(crate) struct Links {
     credentials: Credentials,
     platform: Arc<dyn Platform>,
+    /// Runs the channels, whichever task opens them.
+    runtime: Handle,
     open: Mutex<BTreeMap<NodeId, Link>>,
 }
 
 impl Links {
-    pub(crate) fn new(credentials: Credentials, platform: Arc<dyn Platform>) -> Links {
-        Links { credentials, platform, open: Mutex::new(BTreeMap::new()) }
+    pub(crate) fn new(
+        credentials: Credentials,
+        platform: Arc<dyn Platform>,
+        runtime: Handle,
+    ) -> Links {
+        Links { credentials, platform, runtime, open: Mutex::new(BTreeMap::new()) }
     }
 
     /// A link to the unidentified node at `addr`, for RPCs that name no recipient.
     pub(crate) fn to_address(&self, addr: &str) -> Link {
-        Link::open(NodeId(0), addr, self.credentials.clone(), &*self.platform)
+        Link::open(NodeId(0), addr, self)
     }
 
     /// The link to `node` at its last known address.
@@ -119,7 +137,7 @@ impl Links {
         match open.get(&node) {
             Some(link) if *link.addr == *addr => link.clone(),
             _ => {
-                let link = Link::open(node, addr, self.credentials.clone(), &*self.platform);
+                let link = Link::open(node, addr, self);
                 open.insert(node, link.clone());
                 link
             }

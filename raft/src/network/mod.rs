@@ -1,9 +1,10 @@
-//! Communication between replicas, over gRPC on the Raft port.
+//! Communication between replicas, over gRPC and plain frames on the Raft port.
 
 pub(crate) mod auth;
 pub(crate) mod client;
 mod commit_notices;
 pub(crate) mod convert;
+pub(crate) mod frames;
 pub(crate) mod hello;
 pub(crate) mod links;
 pub(crate) mod presence;

@@ -108,6 +108,15 @@ impl Presence {
         self.changed.subscribe()
     }
 
+    /// Resolves when the connection to `peer` is next lost.
+    pub(crate) async fn lost(self: Arc<Self>, peer: NodeId) {
+        let mut changed = self.changed();
+        for alive in [true, false] {
+            // The sender lives in `self`.
+            while self.is_alive(peer) != alive && changed.changed().await.is_ok() {}
+        }
+    }
+
     /// The latest report of every peer that has sent one.
     pub(crate) fn reports(&self) -> BTreeMap<NodeId, PeerReport> {
         let peers = self.peers.lock().expect("no holder panics");

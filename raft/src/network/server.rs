@@ -24,6 +24,7 @@ use super::{
     STREAM_WINDOW,
 };
 use crate::bootstrap::adoption::Adoption;
+use crate::connections::FrameAcceptor;
 use crate::consensus::types::TypeConfig;
 use crate::log::space::{Claim, Full, Space};
 use crate::membership::change::join_handler::JoinHandler;
@@ -57,7 +58,7 @@ type Boxed<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 impl Server {
     /// Serves until the node stops, then lets its peers' connections close.
-    pub(crate) async fn run(self, port: Box<dyn Port>) {
+    pub(crate) async fn run(self, port: Box<dyn Port>, frames: FrameAcceptor) {
         let stop = self.stop.clone();
         let service = RaftServer::new(self)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
@@ -69,9 +70,58 @@ impl Server {
             .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
             .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
             .add_service(service);
-        if let Err(error) = port.serve(calls, stopped(stop).boxed()).await {
+        if let Err(error) = port.serve_with_frames(calls, frames, stopped(stop).boxed()).await {
             tracing::error!(%error, "the raft port stopped serving");
         }
+    }
+
+    /// Appends the requests of an authenticated leader, and returns their responses.
+    pub(super) fn append_stream(
+        &self,
+        caller: NodeId,
+        requests: Boxed<rpc::AppendRequest>,
+    ) -> Result<Boxed<rpc::AppendResponse>, Status> {
+        let consensus = self.consensus()?;
+        let detector = consensus.detector.clone();
+        let space = consensus.space.clone();
+        let problem = Arc::new(OnceLock::new());
+        let first_error = problem.clone();
+        // Each request gets one response, in order, and may be appended until then.
+        let claims: Arc<Mutex<VecDeque<Claim>>> = Arc::default();
+        let pending_claims = claims.clone();
+        // A rejected request ends the stream, because no later request may be accepted.
+        let requests = requests.scan((), move |(), message| {
+            let taken = message.and_then(|message| {
+                detector.record_leader(caller, message.vote.as_ref(), message.boot_id);
+                let claim = claim(&space, &message)?;
+                let request =
+                    convert::to_append_request(message).map_err(|error| malformed(&error))?;
+                Ok((request, claim))
+            });
+            std::future::ready(match taken {
+                Ok((request, claim)) => {
+                    pending_claims.lock().expect("no holder panics").push_back(claim);
+                    Some(request)
+                }
+                Err(status) => {
+                    tracing::debug!(%status, peer = %caller, "append stream ends");
+                    // Set only once: the stream ends here.
+                    let _ = first_error.set(status);
+                    None
+                }
+            })
+        });
+        let responses = consensus.raft.stream_append(requests).map(move |result| {
+            claims.lock().expect("no holder panics").pop_front();
+            match result {
+                Ok(result) => Ok(convert::append_response(&result)),
+                Err(error) => Err(fatal(error)),
+            }
+        });
+        let end = stream::once(async move { problem.get().cloned() })
+            .filter_map(|problem| std::future::ready(problem.map(Err)));
+        let responses = responses.chain(end).take_until(stopped(self.stop.clone()));
+        Ok(responses.boxed())
     }
 
     /// Whether the caller is a removed member of this same group.
@@ -215,47 +265,7 @@ impl Raft for Server {
         request: Request<Streaming<rpc::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
         let caller = self.credentials.authenticate(&request, Method::Append)?;
-        let consensus = self.consensus()?;
-        let detector = consensus.detector.clone();
-        let space = consensus.space.clone();
-        let problem = Arc::new(OnceLock::new());
-        let first_error = problem.clone();
-        // Each request gets one response, in order, and may be appended until then.
-        let claims: Arc<Mutex<VecDeque<Claim>>> = Arc::default();
-        let pending_claims = claims.clone();
-        // A rejected request ends the stream, because no later request may be accepted.
-        let requests = request.into_inner().scan((), move |(), message| {
-            let taken = message.and_then(|message| {
-                detector.record_leader(caller, message.vote.as_ref(), message.boot_id);
-                let claim = claim(&space, &message)?;
-                let request =
-                    convert::to_append_request(message).map_err(|error| malformed(&error))?;
-                Ok((request, claim))
-            });
-            std::future::ready(match taken {
-                Ok((request, claim)) => {
-                    pending_claims.lock().expect("no holder panics").push_back(claim);
-                    Some(request)
-                }
-                Err(status) => {
-                    tracing::debug!(%status, peer = %caller, "append stream ends");
-                    // Set only once: the stream ends here.
-                    let _ = first_error.set(status);
-                    None
-                }
-            })
-        });
-        let responses = consensus.raft.stream_append(requests).map(move |result| {
-            claims.lock().expect("no holder panics").pop_front();
-            match result {
-                Ok(result) => Ok(convert::append_response(&result)),
-                Err(error) => Err(fatal(error)),
-            }
-        });
-        let end = stream::once(async move { problem.get().cloned() })
-            .filter_map(|problem| std::future::ready(problem.map(Err)));
-        let responses = responses.chain(end).take_until(stopped(self.stop.clone()));
-        Ok(Response::new(responses.boxed()))
+        self.append_stream(caller, request.into_inner().boxed()).map(Response::new)
     }
 
     async fn heartbeat(
@@ -284,8 +294,8 @@ impl Raft for Server {
         consensus.suspect_flag.may_vote()?;
         let mut message =
             convert::to_vote_request(request.into_inner()).map_err(|error| malformed(&error))?;
-        // The lease of a leader whose process is dead need not be honoured.
-        if consensus.detector.leader_is_dead() {
+        // The lease of a leader that is dead or unresponsive need not be honoured.
+        if consensus.detector.leader_is_gone() {
             message.leadership_transfer = true;
         }
         let result = consensus.raft.vote(message).await.map_err(fatal)?;
@@ -385,6 +395,6 @@ impl Raft for Server {
 }
 
 /// Resolves when `stop` is set, or its sender is dropped.
-async fn stopped(mut stop: watch::Receiver<bool>) {
+pub(super) async fn stopped(mut stop: watch::Receiver<bool>) {
     let _ = stop.wait_for(|stop| *stop).await;
 }

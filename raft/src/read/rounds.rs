@@ -1,19 +1,164 @@
-//! Requests the acknowledgements that waiting reads need.
+//! Probes the followers' terms for the reads that wait. Reads that arrive during a round share the
+//! next one.
+//!
+//! A round asks only as many followers as a quorum needs, the fastest first, and asks the others if
+//! one fails or is late.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use openraft::async_runtime::watch::WatchReceiver as _;
+use tokio::time::{Instant, Sleep, sleep, timeout};
 
 use super::barrier::ReadBarrier;
+use crate::connections::Purpose;
 use crate::consensus::machine::RaftNode;
+use crate::network::frames::client::FrameClient;
+use crate::network::links::Links;
+use crate::{NodeId, membership};
 
-pub(crate) async fn run(barrier: Arc<ReadBarrier>, raft: RaftNode) {
-    loop {
-        barrier.round_requested.notified().await;
-        let wanted = barrier.wanted.load(Ordering::SeqCst);
-        if barrier.leading_term().is_some_and(|term| !barrier.is_acknowledged(term, wanted))
-            && raft.trigger().heartbeat().await.is_err()
-        {
-            return;
+/// A round that takes this long asks every voter.
+const HEDGE_DELAY: Duration = Duration::from_millis(10);
+/// The pause after a failed probe.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// How long a peer that declined probes gets heartbeats instead.
+const RENEGOTIATE_DELAY: Duration = Duration::from_secs(10);
+
+/// The state of the probes to one voter.
+enum Voter {
+    Connected { client: FrameClient, round_trip: Duration },
+    InFlight,
+    Declined { until: Instant },
+    Failed { until: Instant },
+}
+
+pub(crate) struct Rounds {
+    barrier: Arc<ReadBarrier>,
+    raft: RaftNode,
+    links: Arc<Links>,
+    voters: BTreeMap<u64, Voter>,
+    probes: FuturesUnordered<BoxFuture<'static, (u64, Voter)>>,
+}
+
+impl Rounds {
+    pub(crate) fn new(barrier: Arc<ReadBarrier>, raft: RaftNode, links: Arc<Links>) -> Rounds {
+        Rounds { barrier, raft, links, voters: BTreeMap::new(), probes: FuturesUnordered::new() }
+    }
+
+    pub(crate) async fn run(mut self) {
+        // One timer for all rounds: postponing it is free, while a new one costs a system call.
+        let mut hedge = pin!(sleep(HEDGE_DELAY));
+        loop {
+            tokio::select! {
+                biased;
+                Some((node, voter)) = self.probes.next() => { self.voters.insert(node, voter); }
+                () = self.barrier.round_requested.notified() => self.round(hedge.as_mut()).await,
+            }
         }
+    }
+
+    async fn round(&mut self, mut hedge: Pin<&mut Sleep>) {
+        let barrier = self.barrier.clone();
+        let wanted = barrier.wanted.load(Ordering::SeqCst);
+        let deadline = Instant::now() + barrier.quorum_timeout;
+        let (mut due, mut everyone, mut skipped) = (true, false, !self.probes.is_empty());
+        while let Some(term) = barrier.leading_term() {
+            let changed = barrier.acks.changed.notified();
+            let now = Instant::now();
+            if barrier.is_acknowledged(term, wanted) || now >= deadline {
+                return;
+            }
+            if due {
+                self.ask(term, everyone).await;
+                hedge.as_mut().reset(now + HEDGE_DELAY);
+                everyone = true;
+            }
+            due = tokio::select! {
+                            biased;
+                            Some((node, voter)) = self.probes.next() => {
+                                let failed = !matches!(voter, Voter::Connected { .. });
+                                self.voters.insert(node, voter);
+                                // A probe of an earlier round may have kept this one from asking the voter.
+            failed || std::mem::take(&mut skipped)
+                            }
+                            () = changed => false,
+                            () = &mut hedge => true,
+                        };
+        }
+    }
+
+    async fn ask(&mut self, term: u64, everyone: bool) {
+        let (leader, members) = {
+            let server = self.barrier.server.borrow_watched();
+            (server.id, server.membership_config.clone())
+        };
+        let now = Instant::now();
+        let mut others: Vec<u64> = members.voter_ids().filter(|node| *node != leader).collect();
+        self.voters.retain(|node, voter| match voter {
+            Voter::Declined { until } | Voter::Failed { until } => now < *until,
+            Voter::Connected { .. } => others.contains(node),
+            Voter::InFlight => true,
+        });
+        others.sort_by_key(|node| match self.voters.get(node) {
+            Some(Voter::Connected { round_trip, .. }) => *round_trip,
+            None => HEDGE_DELAY,
+            Some(_) => Duration::MAX,
+        });
+        let (mut asked, mut heartbeat) = (BTreeSet::from([leader]), false);
+        for node in others {
+            if !everyone && membership::is_quorum(members.membership(), &asked) {
+                break;
+            }
+            match self.voters.get(&node) {
+                Some(Voter::InFlight | Voter::Failed { .. }) => continue,
+                Some(Voter::Declined { .. }) => heartbeat = true,
+                Some(Voter::Connected { .. }) | None => self.probe(node, term),
+            }
+            asked.insert(node);
+        }
+        if heartbeat {
+            // If Raft has stopped, the role changes and ends the round.
+            let _ = self.raft.trigger().heartbeat().await;
+        }
+    }
+
+    fn probe(&mut self, node: u64, term: u64) {
+        let before = self.voters.insert(node, Voter::InFlight);
+        let (links, acks) = (self.links.clone(), self.barrier.acks.clone());
+        let probe = async move {
+            let client = match before {
+                Some(Voter::Connected { client, .. }) => Some(client),
+                _ => {
+                    let link = links.latest(NodeId(node)).ok_or(io::ErrorKind::NotConnected)?;
+                    Box::pin(FrameClient::open(&link, Purpose::Probe)).await?
+                }
+            };
+            let Some(client) = client else {
+                return Ok(Voter::Declined { until: Instant::now() + RENEGOTIATE_DELAY });
+            };
+            let (request, sent_at) = (acks.next_request(term), Instant::now());
+            let (stored, client) = client.probe().await?;
+            if stored != term {
+                return Err(io::Error::other(format!("the peer is in term {stored}")));
+            }
+            acks.record(NodeId(node), request);
+            Ok(Voter::Connected { client, round_trip: sent_at.elapsed() })
+        };
+        let probe = timeout(self.barrier.quorum_timeout, probe).map(move |result| {
+            let voter =
+                result.unwrap_or_else(|elapsed| Err(elapsed.into())).unwrap_or_else(|error| {
+                    tracing::debug!(%error, peer = node, "term probe failed");
+                    Voter::Failed { until: Instant::now() + RETRY_DELAY }
+                });
+            (node, voter)
+        });
+        self.probes.push(probe.boxed());
     }
 }

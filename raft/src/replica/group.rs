@@ -7,6 +7,7 @@ use bytes::Bytes;
 use commitlog::Checksum;
 use commitlog::position::{LogIndex, LogOffset};
 use openraft::async_runtime::watch::WatchReceiver as _;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -21,13 +22,16 @@ use crate::bootstrap::identity::Identity;
 use crate::bootstrap::mode::BootstrapMode;
 use crate::clock::LogClock;
 use crate::config::SNAPSHOT_RATE_MIN;
+use crate::connections::FrameAcceptor;
 use crate::leadership::transfer::TransferError;
 use crate::log::purge::create_snapshot;
 use crate::membership::{self, members_file};
+use crate::network::frames;
 use crate::network::server::Server;
 use crate::network::watchers::Watchers;
 use crate::proposal::Proposals;
 use crate::read::barrier::{NotConfirmed, ReadTicket};
+use crate::runtimes::{Runtimes, run_on};
 use crate::snapshot::send::PinnedFiles;
 use crate::{
     Change, ChangeError, ChangeOutcome, Config, DiskSpace, DrainError, Error, Member, NodeId, Port,
@@ -80,6 +84,32 @@ impl<O: Send + 'static> Group<O> {
         config: Config,
         state_machine: S,
     ) -> Result<Group<O>, Error> {
+        Group::launch(config, state_machine, Runtimes::current(), Handle::current()).await
+    }
+
+    /// Like [`Group::start`], on threads that the caller's other work cannot delay.
+    ///
+    /// # Errors
+    /// As [`Group::start`].
+    pub async fn start_on<S: StateMachine<Outcome = O>>(
+        runtimes: Runtimes,
+        config: Config,
+        state_machine: S,
+    ) -> Result<Group<O>, Error> {
+        let control = runtimes.control.clone();
+        run_on(
+            &control,
+            Box::pin(Group::launch(config, state_machine, runtimes, Handle::current())),
+        )
+        .await
+    }
+
+    async fn launch<S: StateMachine<Outcome = O>>(
+        config: Config,
+        state_machine: S,
+        runtimes: Runtimes,
+        callers: Handle,
+    ) -> Result<Group<O>, Error> {
         let addr = config.validate()?.to_owned();
         std::fs::create_dir_all(&config.data_dir).map_err(|source| Error::Io {
             action: "create",
@@ -90,7 +120,8 @@ impl<O: Send + 'static> Group<O> {
         let joined = identity.as_ref().is_some_and(|identity| identity.joined);
         let listening = config.platform.listen(&addr).await;
         let port = listening.map_err(|source| Error::Listen { addr: addr.clone(), source })?;
-        let shared = Shared::new(config, identity.map(|identity| identity.group));
+        let shared =
+            Shared::new(config, identity.map(|identity| identity.group), runtimes, callers);
         let proposals = Arc::new(Proposals::new(shared.config.limits.clone()));
         let inner = Arc::new(Inner {
             shared: shared.clone(),
@@ -397,7 +428,10 @@ impl<O: Send + 'static> Inner<O> {
             config: self.shared.config.clone(),
             stop: self.shared.stop.subscribe(),
         };
-        self.spawn(server.run(port));
+        let (acceptor, diverted) = FrameAcceptor::new(self.shared.core.clone());
+        self.spawn(async move {
+            tokio::join!(frames::server::run(server.clone(), diverted), server.run(port, acceptor));
+        });
     }
 
     fn watch_peers(&self) {
@@ -597,7 +631,7 @@ impl<O> Drop for Inner<O> {
     /// shut down in the background.
     fn drop(&mut self) {
         self.shared.stop.send_replace(true);
-        let runtime = tokio::runtime::Handle::try_current();
+        let runtime = Handle::try_current();
         if let (Ok(runtime), Some(consensus)) = (runtime, self.shared.consensus.get()) {
             let raft = consensus.raft.clone();
             runtime.spawn(async move {

@@ -6,12 +6,14 @@ use crate::consensus::machine::RaftNode;
 use crate::leadership::failure_detector::FailureDetector;
 use crate::leadership::suspect::SuspectFlag;
 use crate::log::space::Space;
+use crate::log::view::LogView;
 use crate::membership::change::changer::Changer;
 use crate::snapshot::receive::Receiver;
 
 /// Handles of the running Raft node, available once the node has a group and its log is open.
 pub(crate) struct Consensus {
     pub(crate) raft: RaftNode,
+    pub(crate) log: Arc<LogView>,
     pub(crate) detector: Arc<FailureDetector>,
     pub(crate) suspect_flag: Arc<SuspectFlag>,
     pub(crate) space: Arc<Space>,

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use commitlog::position::LogId;
 use commitlog::{Bug, CommitLog, Disk, FaultDisk, GroupId, Identity, Recovered};
+use futures::{FutureExt as _, TryFutureExt as _};
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::{Config as RaftConfig, SnapshotPolicy};
 
@@ -26,6 +27,7 @@ use crate::proposal::batch;
 use crate::repair::Repairer;
 use crate::repair::closed::{self, OpenOutcome};
 use crate::repair::refill::{self, LogGap};
+use crate::runtimes::run_on;
 use crate::snapshot::install::{self, Installable, Target};
 use crate::snapshot::store::SnapshotStore;
 use crate::snapshot::{self};
@@ -89,6 +91,7 @@ pub(crate) async fn open<S: StateMachine>(
     let log_store = LogStore::new(log.clone(), view.clone()).repaired_by(repairer.clone());
     let factory = Factory {
         links: shared.links.clone(),
+        presence: shared.presence.clone(),
         acks: shared.acks.clone(),
         node: config.node_id,
         boot_id: shared.local.boot_id,
@@ -99,9 +102,9 @@ pub(crate) async fn open<S: StateMachine>(
         stats: shared.stats.clone(),
     };
     let settings = Arc::new(raft_config(config, voters, suspect.is_some())?);
-    let raft = RaftNode::new(config.node_id.0, settings, factory, log_store, machine)
-        .await
-        .map_err(|fatal| Error::Consensus { reason: fatal.to_string() })?;
+    let starting = RaftNode::new(config.node_id.0, settings, factory, log_store, machine)
+        .map_err(|fatal| Error::Consensus { reason: fatal.to_string() });
+    let raft = run_on(&shared.core, starting.boxed()).await?;
     repairer.started();
     shared.local.log_opened(view.clone());
     let space = Arc::new(Space::new(log.clone(), room));

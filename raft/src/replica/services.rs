@@ -19,6 +19,7 @@ use crate::clock::monitor::ClockMonitor;
 use crate::consensus::machine::RaftNode;
 use crate::leadership::drain::DrainMonitor;
 use crate::leadership::failure_detector::{FailoverTask, FailureDetector};
+use crate::leadership::leader_ping;
 use crate::leadership::preference::PreferredLeaderMonitor;
 use crate::leadership::role::RoleMonitor;
 use crate::leadership::stall_monitor::StallMonitor;
@@ -31,7 +32,7 @@ use crate::membership::change::lock::ChangeLock;
 use crate::membership::change::progress::ProgressTracker;
 use crate::proposal::{Proposals, Submitter};
 use crate::read::barrier::ReadBarrier;
-use crate::read::rounds;
+use crate::read::rounds::Rounds;
 use crate::repair::scrub::Scrubber;
 use crate::snapshot::receive::Receiver;
 
@@ -109,8 +110,14 @@ impl Services {
             remover,
             lock: tokio::sync::Mutex::default(),
         });
-        tasks.spawn(submitter.run());
-        tasks.spawn(rounds::run(barrier, raft.clone()));
+        tasks.spawn_on(submitter.run(), &shared.core);
+        let rounds = Rounds::new(barrier, raft.clone(), shared.links.clone());
+        tasks.spawn_on(rounds.run(), &shared.callers);
+        tasks.spawn(leader_ping::run(
+            detector.clone(),
+            shared.links.clone(),
+            shared.config.timing.clone(),
+        ));
         let links = shared.links.clone();
         let drain = shared.local.drain.clone();
         tasks.spawn(
@@ -174,8 +181,11 @@ impl Services {
         };
         tasks.spawn(stalls.run());
         let (clock, local) = (shared.clock.clone(), shared.local.clone());
-        tasks.spawn(ClockMonitor { clock, log, local, transfer: changer.transfer.clone() }.run());
-        let consensus = Consensus { raft, detector, suspect_flag, space, receiver, changer };
+        tasks.spawn(
+            ClockMonitor { clock, log: log.clone(), local, transfer: changer.transfer.clone() }
+                .run(),
+        );
+        let consensus = Consensus { raft, log, detector, suspect_flag, space, receiver, changer };
         assert!(shared.consensus.set(consensus).is_ok(), "started once");
         Services { tasks }
     }

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex, OnceLock};
 
+use tokio::runtime::Handle;
 use tokio::sync::{SetOnce, watch};
 
 use super::fatal::FatalError;
@@ -20,12 +21,16 @@ use crate::network::presence::Presence;
 use crate::network::term_acks::TermAcks;
 use crate::read::barrier::ReadBarrier;
 use crate::repair::Repairer;
-use crate::{Config, Role};
+use crate::{Config, Role, Runtimes};
 
 /// Cheap to clone: every field is shared.
 #[derive(Clone)]
 pub(crate) struct Shared {
     pub config: Arc<Config>,
+    /// The runtime of every step of an entry.
+    pub core: Handle,
+    /// The runtime that started the replica, and waits for reads.
+    pub callers: Handle,
     pub local: Arc<LocalNode>,
     pub credentials: Credentials,
     pub links: Arc<Links>,
@@ -51,7 +56,12 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(config: Config, group: Option<crate::GroupId>) -> Shared {
+    pub(crate) fn new(
+        config: Config,
+        group: Option<crate::GroupId>,
+        runtimes: Runtimes,
+        callers: Handle,
+    ) -> Shared {
         let local = Arc::new(LocalNode::new(&config, group));
         let credentials = Credentials::new(
             config.node_id,
@@ -64,7 +74,8 @@ impl Shared {
         let join_handler =
             JoinHandler::new(local.clone(), role.subscribe(), barrier.clone(), config.segment_size);
         let config = Arc::new(config);
-        let links = Arc::new(Links::new(credentials.clone(), config.platform.clone()));
+        let links =
+            Arc::new(Links::new(credentials.clone(), config.platform.clone(), runtimes.control));
         let consensus: Arc<SetOnce<Consensus>> = Arc::default();
         let peers = Peers {
             config: config.clone(),
@@ -75,6 +86,8 @@ impl Shared {
             known: Mutex::default(),
         };
         Shared {
+            core: runtimes.core,
+            callers,
             links,
             reserve: Arc::new(Reserve::new(config.data_dir.clone())),
             config,

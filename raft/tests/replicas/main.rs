@@ -3,8 +3,10 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod bootstrap;
+mod frames;
 mod membership;
 mod overload;
+mod reads;
 mod snapshots;
 mod stalls;
 mod support;

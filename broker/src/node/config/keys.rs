@@ -125,11 +125,11 @@ const FIELDS: &[&[Key]] = &[
         key("raft.heartbeat_interval", "Time between the leader's heartbeats."),
         key(
             "raft.election_timeout_min",
-            "Minimum time without a heartbeat before a follower starts an election.",
+            "How long a heartbeat may be overdue before an unresponsive leader is replaced.",
         ),
         key(
             "raft.election_timeout_max",
-            "Maximum time without a heartbeat before a follower starts an election.",
+            "A leader that responds but sends no heartbeats is replaced within twice this time.",
         ),
         key(
             "raft.snapshot_rate",

@@ -32,7 +32,7 @@ use proto::{
     backup_rpc::backup_server::BackupServer, classic::operations_server::OperationsServer,
     limits::GRPC_BYTES, operator::OperatorSecret, session::sessions_server::SessionsServer, wire,
 };
-use raft::{Group, NodeId, Secret, Startup};
+use raft::{Group, NodeId, Runtimes, Secret, Startup};
 use raftmq_console::Console;
 use tokio::{
     net::TcpListener,
@@ -130,11 +130,27 @@ impl Server {
         effective: EffectiveConfig,
         log: LogLevel,
     ) -> BoxFuture<'static, Result<Server, ServerError>> {
-        // Boxed, so that it is compiled here and not again in each caller's crate.
-        Box::pin(Server::build(effective, log))
+        Box::pin(async { Server::start_on(Runtimes::current(), effective, log).await })
     }
 
-    async fn build(effective: EffectiveConfig, log: LogLevel) -> Result<Server, ServerError> {
+    /// Like [`Self::start_with`], with consensus on `runtimes`.
+    ///
+    /// # Errors
+    /// See [`ServerError`].
+    pub fn start_on(
+        runtimes: Runtimes,
+        effective: EffectiveConfig,
+        log: LogLevel,
+    ) -> BoxFuture<'static, Result<Server, ServerError>> {
+        // Boxed, so that it is compiled here and not again in each caller's crate.
+        Box::pin(Server::build(runtimes, effective, log))
+    }
+
+    async fn build(
+        runtimes: Runtimes,
+        effective: EffectiveConfig,
+        log: LogLevel,
+    ) -> Result<Server, ServerError> {
         let loaded = effective.startup().clone();
         let config = loaded.config.clone();
         let started = Instant::now();
@@ -196,7 +212,7 @@ impl Server {
         let (system, secured) = (raft_config.platform, security.clone());
         raft_config.platform = Arc::new(SecuredPlatform { system, security: secured });
         let platform = Arc::clone(&raft_config.platform);
-        let group = Group::start(raft_config, machine).await?;
+        let group = Group::start_on(runtimes, raft_config, machine).await?;
         let view = View::new(state, group.reader(), group.clock(), signals);
         let metrics = Arc::new(Metrics::new(NodeLabels {
             cluster: config.cluster.clone(),

@@ -12,14 +12,14 @@ use std::io::Write as _;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::{Arc, Condvar, Mutex, mpsc};
 use std::time::{Duration, Instant};
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use raft::{
     Applied, ApplyError, Change, ChangeError, ChangeOutcome, ChangeRefusal, Checkpoint,
     CheckpointError, Config, DiskSpaceCheck, Entry, Error, Group, LogId, LogOffset, NodeId,
-    Payload, ProposeError, Refusal, Secret, StateMachine, Status, Term,
+    Payload, ProposeError, Refusal, Runtimes, Secret, StateMachine, Status, Term,
 };
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
@@ -234,11 +234,33 @@ pub struct Node {
     pub config: Config,
     pub machine: MockStateMachine,
     running: Option<(Runtime, Group<Number>)>,
+    /// Whether it has a core and a control thread, as a broker does.
+    own_threads: bool,
+    /// Those two, while it runs.
+    threads: Option<[Runtime; 2]>,
+}
+
+fn start_threads(count: usize) -> Runtime {
+    tokio::runtime::Builder::new_multi_thread().worker_threads(count).enable_all().build().unwrap()
+}
+
+/// Blocks a runtime's only thread until the result is dropped.
+fn block(runtime: &Runtime) -> mpsc::SyncSender<()> {
+    let (guard, held) = mpsc::sync_channel(0);
+    runtime.spawn(async move { held.iter().count() });
+    guard.send(()).unwrap();
+    guard
 }
 
 impl Node {
     pub fn new(config: Config) -> Node {
-        Node { config, machine: MockStateMachine::default(), running: None }
+        Node {
+            config,
+            machine: MockStateMachine::default(),
+            running: None,
+            own_threads: false,
+            threads: None,
+        }
     }
 
     pub fn id(&self) -> NodeId {
@@ -247,13 +269,17 @@ impl Node {
 
     pub fn try_start(&mut self) -> Result<(), Error> {
         assert!(self.running.is_none(), "already running");
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(2)
-            .enable_all()
-            .build()
-            .unwrap();
+        let runtime = start_threads(2);
+        self.threads = self.own_threads.then(|| [1, 1].map(start_threads));
         self.machine = MockStateMachine::default();
-        let started = runtime.block_on(Group::start(self.config.clone(), self.machine.clone()));
+        let (config, machine) = (self.config.clone(), self.machine.clone());
+        let started = match &self.threads {
+            None => runtime.block_on(Group::start(config, machine)),
+            Some([core, control]) => {
+                let runtimes = Runtimes::new(core.handle().clone(), control.handle().clone());
+                runtime.block_on(Group::start_on(runtimes, config, machine))
+            }
+        };
         match started {
             Ok(group) => {
                 self.running = Some((runtime, group));
@@ -283,6 +309,14 @@ impl Node {
         &self.running.as_ref().expect("running").0
     }
 
+    pub fn block_core(&self) -> mpsc::SyncSender<()> {
+        block(&self.threads.as_ref().expect("own threads")[0])
+    }
+
+    pub fn block_control(&self) -> mpsc::SyncSender<()> {
+        block(&self.threads.as_ref().expect("own threads")[1])
+    }
+
     pub fn is_running(&self) -> bool {
         self.running.is_some()
     }
@@ -296,6 +330,9 @@ impl Node {
         let (runtime, group) = self.running.take().expect("running");
         // Connections and the listener close with the tasks that own them.
         runtime.shutdown_timeout(TIMEOUT);
+        for thread in self.threads.take().into_iter().flatten().rev() {
+            thread.shutdown_timeout(TIMEOUT);
+        }
         drop(group);
     }
 
@@ -375,6 +412,15 @@ impl Cluster {
             let mut others = members.iter().filter(|one| one.member.node_id != leader);
             others.all(|one| one.connected).then_some(())
         });
+        cluster
+    }
+
+    /// A running group whose nodes have a core and a control thread.
+    pub fn on_own_threads(size: u64) -> Cluster {
+        let mut cluster = Cluster::new(size);
+        cluster.nodes.values_mut().for_each(|node| node.own_threads = true);
+        cluster.start_all();
+        cluster.converged();
         cluster
     }
 

@@ -1,5 +1,7 @@
 //! Incoming connections: a limit on their number, and the identity of the peer.
 
+mod divert;
+
 use std::{
     io,
     net::SocketAddr,
@@ -16,10 +18,18 @@ use tokio::{
 use tonic::transport::server::Connected;
 use tracing::debug;
 
+pub use divert::FrameAcceptor;
+pub(crate) use divert::{Diverted, OPENING_TIMEOUT, Purpose};
+
+/// A byte stream to a peer.
+pub trait Connection: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
+
+impl<I: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection for I {}
+
 /// A connection that counts against the limit while it is open.
 #[derive(Debug)]
 pub struct Counted<I> {
-    io: I,
+    pub(crate) io: I,
     _slot: OwnedSemaphorePermit,
 }
 

@@ -1,0 +1,71 @@
+//! The leader's end of a frame connection.
+
+use std::io::{self, ErrorKind};
+
+use futures::StreamExt;
+use futures::stream::BoxStream;
+use proto::raft_rpc as rpc;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
+use tonic::Status;
+
+use super::codec::{self, AppendReply, FrameReader, Opening, SMALL_FRAME_BYTES};
+use crate::connections::{Connection, Purpose};
+use crate::network::links::Link;
+
+pub(crate) struct FrameClient {
+    reader: FrameReader<ReadHalf<Box<dyn Connection>>>,
+    writer: WriteHalf<Box<dyn Connection>>,
+}
+
+impl FrameClient {
+    /// Connects and authenticates; the caller bounds the wait. `None` if the platform or the peer
+    /// declines: gRPC then works, as with an older release, or reports the reason.
+    pub(crate) async fn open(link: &Link, purpose: Purpose) -> io::Result<Option<FrameClient>> {
+        let mut io = match link.connect().await {
+            Err(error) if error.kind() == ErrorKind::Unsupported => return Ok(None),
+            connected => connected?,
+        };
+        let signed = link.request(purpose.into(), ()).into_parts().0.into_headers();
+        let metadata = signed
+            .iter()
+            .filter_map(|(name, value)| Some((name.to_string(), value.to_str().ok()?.to_owned())));
+        let opening = Opening { metadata: metadata.collect() };
+        let echo = async {
+            io.write_u8(purpose as u8).await?;
+            codec::write(&mut io, &opening).await?;
+            io.read_u8().await
+        };
+        if echo.await.ok() != Some(purpose as u8) {
+            tracing::debug!(peer = %link.node, ?purpose, "the peer declines frames; using gRPC");
+            return Ok(None);
+        }
+        let (reader, writer) = tokio::io::split(io);
+        Ok(Some(FrameClient { reader: FrameReader::new(reader), writer }))
+    }
+
+    /// The term of the peer's stored vote. Takes the connection, so that the response to a
+    /// cancelled probe cannot be mistaken for that of the next.
+    pub(crate) async fn probe(mut self) -> io::Result<(u64, FrameClient)> {
+        codec::write(&mut self.writer, &()).await?;
+        let term = self.reader.read(SMALL_FRAME_BYTES).await?;
+        Ok((term.ok_or(ErrorKind::UnexpectedEof)?, self))
+    }
+
+    /// Sends `requests` while the returned responses are polled, in the caller's task.
+    pub(crate) fn append(
+        self,
+        mut requests: BoxStream<'static, rpc::AppendRequest>,
+    ) -> BoxStream<'static, Result<rpc::AppendResponse, Status>> {
+        let FrameClient { reader, mut writer } = self;
+        let sending = async move {
+            while let Some(request) = requests.next().await
+                && codec::write_append(&mut writer, request).await.is_ok()
+            {}
+            // A failure also ends the responses, whose last one may give the reason.
+            let _ = writer.shutdown().await;
+            std::future::pending::<()>().await;
+        };
+        let replies = reader.into_stream(SMALL_FRAME_BYTES);
+        replies.map(|reply| reply.and_then(AppendReply::into_result)).take_until(sending).boxed()
+    }
+}
