@@ -122,7 +122,9 @@ fn a_key_summary() {
     let keys = [(TopicId(1), 6, 0), (TopicId(1), 6, 31), (TopicId(2), 7, 3)];
     let entries =
         keys.map(|(topic, hash, place)| queries::keys::key_summary::entry(topic, hash, place));
-    let write = |batch: &mut Batch| queries::keys::key_summary::put(batch, 32, entries.into());
+    let mut summary = queries::keys::key_summary::Builder::default();
+    entries.into_iter().for_each(|entry| summary.add(entry));
+    let write = |batch: &mut Batch| assert!(summary.write(batch, 32, usize::MAX));
     let expected = ["0000000000000020 ffffffff 000000005384541f 00000000 = \
                      17156083 53845400 5384541f 5384541f 5384541f"];
     let store = stored(Family::Keys, write, &expected);

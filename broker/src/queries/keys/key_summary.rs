@@ -47,13 +47,13 @@ impl Builder {
     /// Writes about `most` more entries of the summary as this block. Returns whether it is complete.
     pub(crate) fn write(&mut self, batch: &mut Batch, block: u64, most: usize) -> bool {
         self.0.retain(|part| !part.is_empty());
-        let mut written = 0;
-        while written < most
+        let mut entries = Vec::new();
+        while entries.len() < most
             && let Some(part) = self.0.pop()
         {
-            written += part.len();
-            put(batch, block, part, u32::from(!self.0.is_empty()));
+            entries.extend(part);
         }
+        put(batch, block, entries, u32::from(!self.0.is_empty()));
         self.0.is_empty()
     }
 }
