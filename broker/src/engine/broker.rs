@@ -59,8 +59,8 @@ pub(crate) const RESPONSE_BYTES: u64 = (4 << 20) - (128 << 10);
 /// Round-robin counters; a topic uses the one that its name hashes to.
 const TURN_COUNTERS: usize = 1024;
 /// Responses that are larger, or that decompression enlarges by more, are read and digested off the
-/// request threads.
-const INLINE_BYTES: u64 = 1 << 18;
+/// request threads. 256 messages of 1 KiB fit.
+const INLINE_BYTES: u64 = 384 << 10;
 /// Size of the log's tail that is assumed to be in memory.
 const WARM_BYTES: u64 = 64 << 20;
 /// Maximum concurrent reads of responses from older parts of the log. Each occupies a thread, which
