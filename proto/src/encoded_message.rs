@@ -4,6 +4,9 @@
 //! server sets. Decoding and re-encoding would dominate the cost of a response, and would drop
 //! fields that this version does not know.
 
+pub mod batch;
+pub mod borrowed;
+
 use std::str::from_utf8;
 
 use bytes::Bytes;
@@ -30,11 +33,13 @@ mod field {
 /// Fields of [`v2::SystemProperties`].
 mod system {
     pub(super) const TAG: u32 = 1;
+    pub(super) const KEYS: u32 = 2;
     pub(super) const MESSAGE_ID: u32 = 3;
     pub(super) const BODY_DIGEST: u32 = 4;
     pub(super) const BODY_ENCODING: u32 = 5;
     pub(super) const MESSAGE_TYPE: u32 = 6;
     pub(super) const BORN_TIMESTAMP: u32 = 7;
+    pub(super) const BORN_HOST: u32 = 8;
     pub(super) const STORE_TIMESTAMP: u32 = 9;
     pub(super) const STORE_HOST: u32 = 10;
     pub(super) const DELIVERY_TIMESTAMP: u32 = 11;
@@ -44,6 +49,7 @@ mod system {
     pub(super) const INVISIBLE_DURATION: u32 = 15;
     pub(super) const DELIVERY_ATTEMPT: u32 = 16;
     pub(super) const MESSAGE_GROUP: u32 = 17;
+    pub(super) const TRACE_CONTEXT: u32 = 18;
     pub(super) const DEAD_LETTER_QUEUE: u32 = 20;
     pub(super) const LITE_TOPIC: u32 = 21;
     pub(super) const PRIORITY: u32 = 22;
@@ -254,6 +260,14 @@ impl<'a> Field<'a> {
             return Ok(None);
         }
         let start = *rest;
+        // Most fields are length-delimited, with a key and a length of one byte each.
+        if let [key @ ..0x80, len @ ..0x80, ..] = *start
+            && key & 7 == WireType::LengthDelimited as u8
+        {
+            let encoded = rest.split_off(..2 + usize::from(len)).ok_or(Malformed)?;
+            let number = u32::from(key) >> KIND_BITS;
+            return Ok(Some(Field { number, value: &encoded[2..], encoded }));
+        }
         let key = varint(&mut *rest)?;
         let number = u32::try_from(key >> KIND_BITS).map_err(|_| Malformed)?;
         let mut value = *rest;

@@ -17,5 +17,6 @@ pub const SESSION_TOKEN: &str = "x-mq-session-token";
 /// no official client sends it.
 pub const BROKER_NAME: &str = "x-raftmq-broker-name";
 /// On ReceiveMessage, with any value: the client accepts CRC-32 digests instead of MD5, and up to
-/// [`crate::limits::BULK_RECEIVE_BATCH`] messages. No official client sends it.
+/// [`crate::limits::BULK_RECEIVE_BATCH`] messages. On PullMessage: it accepts
+/// [batches of stored messages](crate::encoded_message::batch). No official client sends it.
 pub const BULK_RECEIVE: &str = "x-raftmq-bulk-receive";

@@ -30,7 +30,7 @@ pub const DEFAULT_REGION: &str = "DefaultRegion";
 const AFTER_NAME: char = '\u{1}';
 const AFTER_VALUE: char = '\u{2}';
 /// A record stores the length of its properties as an `i16`.
-const RECORD_BYTES: usize = i16::MAX as usize;
+pub(super) const RECORD_BYTES: usize = i16::MAX as usize;
 
 /// Names and values. As in RocketMQ, those with an empty name or value are skipped.
 pub fn parse(text: &str) -> impl Iterator<Item = (&str, &str)> {
@@ -40,13 +40,31 @@ pub fn parse(text: &str) -> impl Iterator<Item = (&str, &str)> {
 
 /// Appends a property, unless it is empty, would be read as several, or does not fit a record.
 pub fn push(text: &mut String, name: &str, value: &str) {
-    let fits = text.len() + name.len() + value.len() + 2 <= RECORD_BYTES;
-    let splits_name = |byte| [AFTER_NAME, AFTER_VALUE].contains(&char::from(byte));
-    let intact = || !name.bytes().any(splits_name) && !value.contains(AFTER_VALUE);
-    if !value.is_empty() && fits && intact() {
+    if may_follow(text.len(), name.as_bytes(), value.as_bytes()) {
         text.push_str(name);
         text.push(AFTER_NAME);
         text.push_str(value);
         text.push(AFTER_VALUE);
     }
+}
+
+/// Like [`push`]. Returns whether the property was appended.
+pub(super) fn push_bytes(text: &mut Vec<u8>, name: &[u8], value: &[u8]) -> bool {
+    let is_valid = may_follow(text.len(), name, value);
+    if is_valid {
+        text.extend_from_slice(name);
+        text.push(AFTER_NAME as u8);
+        text.extend_from_slice(value);
+        text.push(AFTER_VALUE as u8);
+    }
+    is_valid
+}
+
+/// Whether a property can follow `length` bytes of others in a record.
+fn may_follow(length: usize, name: &[u8], value: &[u8]) -> bool {
+    let splits_name = |byte: &u8| matches!(char::from(*byte), AFTER_NAME | AFTER_VALUE);
+    !value.is_empty()
+        && length + name.len() + value.len() + 2 <= RECORD_BYTES
+        && !name.iter().any(splits_name)
+        && !value.contains(&(AFTER_VALUE as u8))
 }

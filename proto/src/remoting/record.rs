@@ -6,6 +6,8 @@
 //! length 4 | body | length 1 or 2 | topic | length 2 | properties        host: IP 4 or 16 | port 4
 //! ```
 
+pub mod transcoder;
+
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use bytes::BufMut;
@@ -20,6 +22,8 @@ use crate::{
 
 /// In sysFlag: whether the body is compressed, and how.
 pub const COMPRESSION_BITS: i32 = 0x701;
+/// A record is usually at most this much longer than the stored message.
+pub const USUAL_OVERHEAD: usize = 192;
 const COMMITTED: i32 = 0x8;
 const BORN_HOST_V6: i32 = 0x10;
 const STORE_HOST_V6: i32 = 0x20;
@@ -55,42 +59,77 @@ pub fn write(
     let classic = message.classic.as_ref().unwrap_or(&plain);
     let born_host = system.born_host.parse().unwrap_or(UNKNOWN_HOST);
     let text = PropertyMap::new(message, delivery.cluster).to_text();
-    let time = |time: Option<_>| time.map_or(0, |time| Timestamp::from(&time).0);
-    let bit = |set: bool, bit: i32| if set { bit } else { 0 };
+    let time = |time: Option<_>| time.map_or(Timestamp(0), |time| Timestamp::from(&time));
     let transactional = system.message_type == i32::from(MessageType::Transaction);
-    let sys_flag = classic.compression & COMPRESSION_BITS
-        | bit(transactional && !delivery.half, COMMITTED)
-        | bit(born_host.ip().to_canonical().is_ipv6(), BORN_HOST_V6)
-        | bit(delivery.store_host.ip().to_canonical().is_ipv6(), STORE_HOST_V6);
-    let short_topic = i8::try_from(topic.len());
+    let record = Record {
+        topic,
+        queue: system.queue_id,
+        offset: system.queue_offset.unwrap_or_default(),
+        ticket: delivery.ticket,
+        flag: classic.flag,
+        compression: classic.compression,
+        is_committed: transactional && !delivery.half,
+        born: (time(system.born_timestamp), born_host),
+        stored: (time(system.store_timestamp), delivery.store_host),
+        reconsume_times: classic.reconsume_times,
+        body: &message.body,
+        properties: text.as_bytes(),
+    };
+    record.write(out)
+}
 
-    let start = out.len();
-    out.put_u32(0);
-    out.put_u32(if short_topic.is_ok() { MAGIC } else { MAGIC_LONG_TOPIC });
-    out.put_u32(crc32fast::hash(&message.body) & 0x7fff_ffff);
-    out.put_i32(system.queue_id);
-    out.put_i32(classic.flag);
-    out.put_i64(system.queue_offset.unwrap_or_default());
-    out.put_u64(delivery.ticket);
-    out.put_i32(sys_flag);
-    out.put_u64(time(system.born_timestamp));
-    put_host(out, born_host);
-    out.put_u64(time(system.store_timestamp));
-    put_host(out, delivery.store_host);
-    out.put_i32(classic.reconsume_times);
-    out.put_u64(0);
-    out.put_u32(length(message.body.len())?);
-    out.put_slice(&message.body);
-    match short_topic {
-        Ok(length) => out.put_i8(length),
-        Err(_) => out.put_u16(length(topic.len())?),
+struct Record<'a> {
+    topic: &'a str,
+    queue: i32,
+    offset: i64,
+    ticket: u64,
+    flag: i32,
+    compression: i32,
+    is_committed: bool,
+    born: (Timestamp, SocketAddr),
+    stored: (Timestamp, SocketAddr),
+    reconsume_times: i32,
+    body: &'a [u8],
+    properties: &'a [u8],
+}
+
+impl Record<'_> {
+    fn write(&self, out: &mut Vec<u8>) -> Result<(), Malformed> {
+        let bit = |set: bool, bit: i32| if set { bit } else { 0 };
+        let sys_flag = self.compression & COMPRESSION_BITS
+            | bit(self.is_committed, COMMITTED)
+            | bit(self.born.1.ip().to_canonical().is_ipv6(), BORN_HOST_V6)
+            | bit(self.stored.1.ip().to_canonical().is_ipv6(), STORE_HOST_V6);
+        let short_topic = i8::try_from(self.topic.len());
+
+        let start = out.len();
+        out.put_u32(0);
+        out.put_u32(if short_topic.is_ok() { MAGIC } else { MAGIC_LONG_TOPIC });
+        out.put_u32(crc32fast::hash(self.body) & 0x7fff_ffff);
+        out.put_i32(self.queue);
+        out.put_i32(self.flag);
+        out.put_i64(self.offset);
+        out.put_u64(self.ticket);
+        out.put_i32(sys_flag);
+        for (time, host) in [self.born, self.stored] {
+            out.put_u64(time.0);
+            put_host(out, host);
+        }
+        out.put_i32(self.reconsume_times);
+        out.put_u64(0);
+        out.put_u32(length(self.body.len())?);
+        out.put_slice(self.body);
+        match short_topic {
+            Ok(length) => out.put_i8(length),
+            Err(_) => out.put_u16(length(self.topic.len())?),
+        }
+        out.put_slice(self.topic.as_bytes());
+        out.put_u16(length(self.properties.len())?);
+        out.put_slice(self.properties);
+        let size: u32 = length(out.len() - start)?;
+        out[start..start + 4].copy_from_slice(&size.to_be_bytes());
+        Ok(())
     }
-    out.put_slice(topic.as_bytes());
-    out.put_u16(length(text.len())?);
-    out.put_slice(text.as_bytes());
-    let size: u32 = length(out.len() - start)?;
-    out[start..start + 4].copy_from_slice(&size.to_be_bytes());
-    Ok(())
 }
 
 fn length<T: TryFrom<usize>>(length: usize) -> Result<T, Malformed> {
