@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use prost::Message as _;
-use proto::{Timestamp, v2};
+use proto::{Timestamp, encoded_message::batch, v2};
 
 use crate::{Error, MessageQueue, address::Address, compression::Body};
 
@@ -23,7 +23,43 @@ pub struct MessageView {
     pub(crate) address: Address,
 }
 
+/// A [`v2::Message`] without its topic, which is that of the queue.
+#[derive(prost::Message)]
+struct StoredMessage {
+    #[prost(map = "string, string", tag = "2")]
+    properties: HashMap<String, String>,
+    #[prost(message, required, boxed, tag = "3")]
+    system: Box<v2::SystemProperties>,
+    #[prost(bytes = "bytes", tag = "4")]
+    body: Bytes,
+}
+
 impl MessageView {
+    /// Verifies a batch of stored messages of `queue`, and appends them. None is compressed or a
+    /// dead letter.
+    pub(crate) fn decode_batch(
+        wire: &Bytes,
+        queue: &MessageQueue,
+        address: &Address,
+        messages: &mut Vec<Self>,
+    ) -> Result<(), Error> {
+        let malformed =
+            || Error::Malformed { address: address.to_string(), missing: "an intact batch" };
+        for (offset, stored, message) in batch::read(wire).map_err(|_| malformed())? {
+            let StoredMessage { properties, mut system, body } =
+                StoredMessage::decode(message).map_err(|_| malformed())?;
+            // These are the server's to set, whatever the producer sent.
+            system.queue_offset = Some(offset.0.try_into().map_err(|_| malformed())?);
+            system.born_timestamp.get_or_insert_with(|| stored.into());
+            system.receipt_handle = None;
+            system.delivery_attempt = None;
+            system.dead_letter_queue = None;
+            let (body, queue, address) = (Body::Plain(body), queue.clone(), address.clone());
+            messages.push(Self { body, properties, system, queue, address });
+        }
+        Ok(())
+    }
+
     /// Like [`Self::from_wire`], for an encoded message.
     pub(crate) fn decode(wire: Bytes, broker_name: &str, address: &Address) -> Result<Self, Error> {
         let malformed =
@@ -219,6 +255,25 @@ mod tests {
 
     fn view(wire: v2::Message) -> Result<MessageView, Error> {
         MessageView::from_wire(wire, "a", &"h:1".parse().unwrap())
+    }
+
+    #[test]
+    fn a_producer_cannot_set_the_servers_fields_of_a_batched_message() {
+        let mut sent = wire("x".into(), v2::Encoding::Identity);
+        let system = sent.system_properties.as_mut().unwrap();
+        (system.queue_offset, system.delivery_attempt) = (Some(99), Some(5));
+        system.receipt_handle = Some("handle".into());
+        system.dead_letter_queue = Some(v2::DeadLetterQueue::default());
+        let (mut part, mut views) = (Vec::new(), Vec::new());
+        batch::append(&mut part, proto::QueueOffset(7), Timestamp(9), &sent.encode_to_vec());
+        batch::finish(&mut part);
+        let (queue, address) = (MessageQueue::new("t", "a", 2), "h:1".parse().unwrap());
+        MessageView::decode_batch(&part.into(), &queue, &address, &mut views).unwrap();
+        let [view] = &views[..] else { panic!("{views:?}") };
+        assert_eq!((view.message_id(), &view.body()[..], view.queue()), ("m", &b"x"[..], &queue));
+        assert_eq!((view.offset(), view.delivery_attempt()), (7, 1));
+        assert_eq!((view.receipt_handle(), view.dead_letter_of()), ("", None));
+        assert_eq!(view.born_at(), Some(UNIX_EPOCH + Duration::from_millis(9)));
     }
 
     #[test]

@@ -6,8 +6,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use proto::{clock, v2};
+use proto::{Topic, clock, encoded_message::batch, header, v2};
 use tokio::time::timeout;
+use tonic::metadata::MetadataValue;
 
 use super::{
     offset_store::OffsetStore,
@@ -16,8 +17,8 @@ use super::{
     rpc::queue_to_wire,
 };
 use crate::{
-    Code, Error, FilterExpression, MessageView, address::Address, client::Client, error::check,
-    route::RoutedQueue,
+    Code, Error, FilterExpression, MessageQueue, MessageView, address::Address, client::Client,
+    error::check, route::RoutedQueue,
 };
 
 /// Long-poll timeout of a pull: short, so that queues rotate and new assignments take effect.
@@ -84,8 +85,10 @@ impl Reader {
         };
         let wait = LONG_POLL_TIMEOUT + client.config.request_timeout;
         let mut rpc = client.pool.messaging(&address)?;
+        let mut request = client.request(request, wait);
+        request.metadata_mut().insert(header::BULK_RECEIVE, MetadataValue::from_static("1"));
         let response = async {
-            let parts = rpc.pull_message(client.request(request, wait)).await?.into_inner();
+            let parts = rpc.pull_message(request).await?.into_inner();
             PullResponse::collect(parts).await
         };
         let parts = match timeout(wait, response).await {
@@ -106,9 +109,24 @@ impl Reader {
         }
         let missing = || Error::Malformed { address: address.to_string(), missing: "an offset" };
         let next = parts.next.ok_or_else(missing)?;
-        let broker = routed.queue.broker_name();
-        let view = |wire| MessageView::decode(wire, broker, &address);
-        let messages = parts.messages.into_iter().map(view).collect::<Result<_, _>>()?;
+        // The topic as the server names it in a message.
+        let topic = Topic::from_resource(Some(&client.config.resource(routed.queue.topic())));
+        let queue = match topic {
+            Ok(topic) => MessageQueue::new(
+                &topic.to_resource().name,
+                routed.queue.broker_name(),
+                routed.queue.id(),
+            ),
+            Err(_) => routed.queue.clone(),
+        };
+        let mut messages = Vec::new();
+        for part in parts.messages {
+            if batch::is_batch(&part) {
+                MessageView::decode_batch(&part, &queue, &address, &mut messages)?;
+            } else {
+                messages.push(MessageView::decode(part, queue.broker_name(), &address)?);
+            }
+        }
         Ok(PullResult { messages, next, moved })
     }
 
