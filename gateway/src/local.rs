@@ -1,5 +1,7 @@
 //! The interface from a gateway to the broker in the same process.
 
+pub mod pull;
+
 use std::{pin::Pin, time::Instant};
 
 use futures::Stream;
@@ -11,6 +13,7 @@ use tonic::Status;
 
 #[doc(hidden)]
 pub use self::LeaderError as Miss;
+use self::pull::{ClassicPull, LocalPull};
 use crate::{Caller, TopicRoute};
 
 /// The response stream of ReceiveMessage. Dropping it cancels the poll.
@@ -192,6 +195,22 @@ pub trait Local: Send + Sync + 'static {
         _deadline: Instant,
     ) -> Vec<Result<Vec<(QueueOffset, u64)>, LeaderError>> {
         vec![Err(NOT_LEADER); appends.len()]
+    }
+
+    /// Begins a classic pull on this replica; `None` if it must go to the leader. `subscription` is
+    /// the filter in the client's own heartbeat, unless that is outdated.
+    fn begin_classic_pull(
+        &self,
+        _request: &ClassicPull,
+        _subscription: &dyn Fn() -> Option<v2::FilterExpression>,
+    ) -> Option<Box<dyn LocalPull>> {
+        None
+    }
+
+    /// Takes the offset that a pull carries, to commit it soon, and before any later classic commit
+    /// or query of that offset. False if it needs a commit of its own.
+    fn defer_commit(&self, _request: &ClassicPull, _offset: QueueOffset) -> bool {
+        false
     }
 
     /// The read and write counts of this broker group's topics. The default reports none, like a

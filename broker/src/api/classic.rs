@@ -8,6 +8,7 @@ use std::{
 
 use gateway::{
     Caller, LeaderError,
+    local::pull::ClassicPull,
     status::{Refusal, refusal},
 };
 use proto::{
@@ -23,6 +24,7 @@ use super::{grpc::adapter::GrpcAdapter, status};
 use crate::{
     Error,
     clients::commands::QueueLocks,
+    delivery::ops::pull::pulling_time,
     engine::{Broker, error::Failure},
     node::metrics::label::{REMOTING, Rpc},
     offsets::commands::CommitOffset,
@@ -76,12 +78,8 @@ impl GrpcAdapter {
         };
         let response = match result {
             Ok(response) => Ok(Response { status: Some(status::ok()), ..response }),
-            Err(failure) => status::for_client(&failure.to_released()).map(|mut status| {
-                if !matches!(failure, Failure::Released(_)) {
-                    status.message = failure.to_string();
-                }
-                Response { status: Some(status), ..Response::default() }
-            }),
+            Err(failure) => status::of_failure(&failure)
+                .map(|status| Response { status: Some(status), ..Response::default() }),
         };
         if let Some(rpc) = rpc {
             let status = response.as_ref().ok().and_then(|it| it.status.as_ref());
@@ -111,15 +109,9 @@ async fn run(
             }
         }
         Operation::Pull(pull) => {
-            let (group, queue): (ConsumerGroup, _) =
-                (pull.group.parse()?, physical(pull.queue.as_ref())?);
-            if pull.filter.is_none() {
-                broker.check_broadcasting(&group)?;
-            }
-            response = broker.classic_pull(group.clone(), queue.clone(), pull, deadline).await?;
-            if let Some(next) = response.offset {
-                broker.pulled.note(group, queue, next, response.committed);
-            }
+            let left = deadline.saturating_duration_since(Instant::now());
+            let wait = pulling_time(Some(Duration::from_millis(pull.wait_ms)), left);
+            return broker.classic_pull(&ClassicPull::from_wire(pull, wait, deadline)?).await;
         }
         Operation::Pop(pop) => response.messages = broker.classic_pop(pop, deadline).await?,
         Operation::Ack(it) => {

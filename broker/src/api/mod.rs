@@ -3,4 +3,5 @@
 pub(crate) mod admin;
 mod classic;
 pub(crate) mod grpc;
+mod local_pull;
 pub(crate) mod status;

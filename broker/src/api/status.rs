@@ -28,6 +28,13 @@ pub fn for_client(error: &Error) -> Result<v2::Status, LeaderError> {
     Ok(of(error))
 }
 
+/// Like [`for_client`], with the text of the failure.
+pub(super) fn of_failure(
+    failure: &crate::engine::error::Failure,
+) -> Result<v2::Status, LeaderError> {
+    Ok(v2::Status { message: failure.to_string(), ..for_client(&failure.to_released())? })
+}
+
 /// Like [`for_client`], but with a status for every error.
 pub fn of(error: &Error) -> v2::Status {
     v2::Status { code: code(error).into(), message: error.to_string() }

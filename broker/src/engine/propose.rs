@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use commitlog::Bug;
-use raft::Group;
+use raft::{Group, ReadTicket};
 
 use super::{
     broker::Broker,
@@ -83,6 +83,16 @@ impl Broker {
             Outcome::Done => Ok(()),
             other => unexpected(&other),
         }
+    }
+
+    /// Like [`Self::catch_up`], as of the time of the ticket. Returns at once without one.
+    pub(crate) async fn confirm_read(
+        &self,
+        ticket: Option<ReadTicket>,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let Some(ticket) = ticket.filter(|_| !Bug::B05.is_injected()) else { return Ok(()) };
+        Ok(self.group.confirm_read(ticket, proposal_deadline(deadline)).await?)
     }
 
     /// Returns once this node's state holds everything that was committed before the call.

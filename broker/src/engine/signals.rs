@@ -88,6 +88,7 @@ impl Signals {
                     self.topics.send_modify(|count| *count += 1);
                     // The topic may be deleted or no longer readable.
                     self.waiting.appended(topic);
+                    self.readers.wake_topic(topic);
                 }
                 // There may be no receivers.
                 Effect::GroupChanged { group } => drop(self.groups.send(group.clone())),

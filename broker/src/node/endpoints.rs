@@ -92,7 +92,7 @@ impl HttpEndpoints for NodeEndpoints {
             applied: index(status.applied),
             committed: index(status.committed),
             last: index(status.last),
-            long_polls: self.broker.waiting.len(),
+            long_polls: self.broker.waiting.len() + self.broker.readers.len(),
             clients: self.broker.clients().len() + self.broker.classic.len(),
             send_bytes: self.broker.send_budget.used(),
             transactions: self.broker.view.unresolved(),

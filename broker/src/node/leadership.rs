@@ -47,5 +47,6 @@ async fn stop(broker: &Broker, leader_tasks: &mut JoinSet<()>) {
     broker.view().subscribers().clear();
     broker.classic.clear();
     broker.pulled.clear();
+    broker.deferred_commits.clear();
     broker.clear_unconfirmed();
 }

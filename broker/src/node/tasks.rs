@@ -9,7 +9,7 @@ use crate::{
     clients, dead_letters,
     delivery::tasks::{auto_renew, in_flight_limits, lost_responses},
     engine::{Broker, level_task},
-    retention, timers, traffic, transactions,
+    offsets, retention, timers, traffic, transactions,
 };
 
 /// Starts all leader tasks. They end when `leader_tasks` is shut down.
@@ -22,6 +22,7 @@ pub fn start(broker: &Arc<Broker>, leader_tasks: &mut JoinSet<()>) {
     leader_tasks.spawn(in_flight_limits::run(Arc::clone(broker)));
     leader_tasks.spawn(level_task::run(Arc::clone(broker)));
     leader_tasks.spawn(crate::lite::tasks::clients::run(Arc::clone(broker)));
+    leader_tasks.spawn(offsets::task::run(Arc::clone(broker)));
     leader_tasks.spawn(transactions::task::run(Arc::clone(broker)));
     leader_tasks.spawn(timers::task::run(Arc::clone(broker)));
     leader_tasks.spawn(retention::task::run(Arc::clone(broker)));

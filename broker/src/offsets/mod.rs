@@ -4,3 +4,4 @@ pub(crate) mod commands;
 pub(crate) mod keys;
 pub(crate) mod ops;
 pub(crate) mod state;
+pub(crate) mod task;

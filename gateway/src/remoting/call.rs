@@ -11,14 +11,16 @@ use proto::{
     BrokerName, Queue, QueueId, Topic,
     acl::Actions,
     classic::{self, Response, request::Operation},
-    remoting::{self, Frame},
+    remoting::{self, Frame, Serialization},
     users::Permission,
 };
 use serde::de::DeserializeOwned;
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::{config::RemotingRoute, connection::Connection, server::Server};
 use crate::{
     Caller,
+    auth::Access,
     status::remoting::{Rejection, SUCCESS},
 };
 
@@ -233,18 +235,78 @@ impl Call {
 
     /// Sends the response, unless the request is one-way.
     pub(super) fn respond(&self, outcome: Outcome) {
+        ReplyTo::of(&self.frame).respond(&self.connection, self.caller.access.as_ref(), outcome);
+    }
+
+    /// Drops the frame of a request that is parsed and authorized.
+    pub(super) fn detach(self, permit: OwnedSemaphorePermit) -> DetachedCall {
+        let Self { server, connection, frame, caller, .. } = self;
+        let (access, reply_to) = (caller.access.map(Box::new), ReplyTo::of(&frame));
+        DetachedCall { server, connection, access, reply_to, permit }
+    }
+}
+
+/// The small part of a [`Call`] that a long poll keeps while it waits.
+pub(super) struct DetachedCall {
+    pub(super) server: Arc<Server>,
+    pub(super) connection: Arc<Connection>,
+    access: Option<Box<Access>>,
+    reply_to: ReplyTo,
+    /// Its bytes among the connection's requests in flight.
+    permit: OwnedSemaphorePermit,
+}
+
+impl DetachedCall {
+    pub(super) fn caller(&self, deadline: Instant) -> Caller {
+        let Connection { peer, local, listener, .. } = *self.connection;
+        let access = self.access.as_deref().cloned();
+        Caller { peer, local, listener, access, ..Caller::this_node(deadline) }
+    }
+
+    /// Counts as at most this many bytes in flight from now on.
+    pub(super) fn shrink_to(&mut self, bytes: usize) {
+        drop(self.permit.split(self.permit.num_permits().saturating_sub(bytes)));
+    }
+
+    /// Responds and returns true if the request is no longer authorized.
+    pub(super) fn refuse_if_revoked(&self) -> bool {
+        let Some(Err(denial)) = self.access.as_deref().map(Access::confirm) else { return false };
+        self.respond(Err(denial.into()));
+        true
+    }
+
+    /// See [`Call::respond`].
+    pub(super) fn respond(&self, outcome: Outcome) {
+        self.reply_to.respond(&self.connection, self.access.as_deref(), outcome);
+    }
+}
+
+/// The fields of a request that its response depends on.
+struct ReplyTo {
+    code: i32,
+    opaque: i32,
+    serialization: Serialization,
+    is_one_way: bool,
+}
+
+impl ReplyTo {
+    fn of(request: &Frame) -> Self {
+        let Frame { code, opaque, serialization, .. } = *request;
+        Self { code, opaque, serialization, is_one_way: request.is_one_way() }
+    }
+
+    fn respond(&self, connection: &Connection, access: Option<&Access>, outcome: Outcome) {
         // Fails if the request was never authorized, or no longer is.
-        let confirmed = outcome.and_then(|response| match &self.caller.access {
+        let confirmed = outcome.and_then(|response| match access {
             Some(access) => Ok(access.confirm().map(|()| response)?),
             None => Ok(response),
         });
         let response = confirmed.unwrap_or_else(|rejection| {
-            tracing::debug!(code = self.frame.code, peer = %self.caller.peer, ?rejection, "request refused");
+            tracing::debug!(code = self.code, peer = %connection.peer, ?rejection, "request refused");
             rejection.into()
         });
-        if !self.frame.is_one_way() {
-            self.connection
-                .send(response.responding_to(self.frame.opaque, self.frame.serialization));
+        if !self.is_one_way {
+            connection.send(response.responding_to(self.opaque, self.serialization));
         }
     }
 }

@@ -12,9 +12,9 @@ use std::{
 
 use prost::Message as _;
 use proto::{
-    BrokerName,
+    BrokerName, ConsumerGroup, Topic,
     acl::Actions,
-    classic::{Announce, Client, Consumer},
+    classic::{Announce, Client, Consumer, Subscription},
     limits::GRPC_BYTES,
     remoting::{self, Frame},
     users::Permission,
@@ -238,6 +238,19 @@ impl Clients {
         let table = self.lock();
         let entry = table.entries.get(&connection);
         entry.is_some_and(|entry| entry.client.consumers.iter().any(|it| it.group == group))
+    }
+
+    /// A subscription in the last heartbeat on a connection.
+    pub(super) fn subscription(
+        &self,
+        connection: u64,
+        group: &ConsumerGroup,
+        topic: &Topic,
+    ) -> Option<Subscription> {
+        let table = self.lock();
+        let consumers = &table.entries.get(&connection)?.client.consumers;
+        let consumer = consumers.iter().find(|it| it.group == group.as_str())?;
+        consumer.subscriptions.iter().find(|it| it.topic == topic.as_str()).cloned()
     }
 
     pub(super) fn connection(&self, id: u64) -> Option<(Arc<Connection>, Caller)> {

@@ -27,7 +27,7 @@ const CONGESTED_BYTES: usize = 32 << 20;
 /// Bytes accounted for a queued item in addition to its content.
 const ITEM_OVERHEAD: usize = 256;
 /// Maximum cursors per connection. At the limit, all are cleared.
-const CURSORS: usize = 16_384;
+const CURSORS: usize = 32_768;
 
 static NEXT_ID: AtomicU64 = AtomicU64::new(1);
 

@@ -46,6 +46,7 @@ pub(super) struct Dispatcher {
     preparer: Preparer,
     sequence: u64,
     is_trusted: bool,
+    pulls: pull::Pulls,
 }
 
 impl Dispatcher {
@@ -56,7 +57,15 @@ impl Dispatcher {
     ) -> Self {
         let (server, connection) = (Arc::clone(server), Arc::clone(connection));
         let is_trusted = server.authorizer.as_ref().is_none_or(|it| !it.enforces());
-        Self { server, connection, lanes, preparer: Preparer::default(), sequence: 0, is_trusted }
+        Self {
+            server,
+            connection,
+            lanes,
+            preparer: Preparer::default(),
+            sequence: 0,
+            is_trusted,
+            pulls: pull::Pulls::default(),
+        }
     }
 
     /// Whether a user has signed a request on this connection, or none needs to.
@@ -94,13 +103,11 @@ impl Dispatcher {
             }
             return;
         }
-        let changes = matches!(
-            call.frame.code,
-            code::PULL_MESSAGE
-                | code::LITE_PULL_MESSAGE
-                | code::UPDATE_CONSUMER_OFFSET
-                | code::UNLOCK_BATCH_MQ
-        );
+        if matches!(call.frame.code, code::PULL_MESSAGE | code::LITE_PULL_MESSAGE) {
+            return self.pulls.start(call, permit);
+        }
+        let changes =
+            matches!(call.frame.code, code::UPDATE_CONSUMER_OFFSET | code::UNLOCK_BATCH_MQ);
         let change = changes.then(|| call.connection.begin_change(call.sequence, &call.frame));
         tokio::spawn(async move {
             let outcome = handle(&mut call, change).await;
@@ -138,7 +145,6 @@ fn finish(call: &Call, outcome: Outcome) {
 
 async fn handle(call: &mut Call, change: Option<Change>) -> Outcome {
     match call.frame.code {
-        code::PULL_MESSAGE | code::LITE_PULL_MESSAGE => pull::pull(call, change).await,
         code::QUERY_CONSUMER_OFFSET => offsets::query(call).await,
         code::UPDATE_CONSUMER_OFFSET => offsets::update(call, change).await,
         code::SEARCH_OFFSET_BY_TIMESTAMP => offsets::search(call).await,

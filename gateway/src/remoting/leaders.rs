@@ -14,7 +14,7 @@ use proto::{
 use tonic::metadata::MetadataMap;
 
 use crate::{
-    Caller, Directory, TopicRoute,
+    Caller, Directory, Local, TopicRoute,
     access_point::AccessPoint,
     forward::{forwarder::ForwardContext, operation::classic::Classic, retry::Retry},
     status::{Refusal, remoting::Rejection},
@@ -33,6 +33,11 @@ impl Leaders {
 
     pub(super) fn boot_id(&self) -> u64 {
         self.0.inner.config.boot_id
+    }
+
+    /// This node's broker, if it is a replica of the group.
+    pub(super) fn replica_of(&self, group: &BrokerName) -> Option<&dyn Local> {
+        (self.own_group() == Some(group)).then(|| self.0.local())
     }
 
     pub(super) fn view(&self) -> &dyn Directory {

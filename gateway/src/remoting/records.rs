@@ -5,8 +5,10 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use prost::Message as _;
 use proto::{
+    QueueOffset, Topic,
     classic::{Message, Stored},
-    remoting::record::{self, Delivery},
+    encoded_message::borrowed::BorrowedMessage,
+    remoting::record::{self, Delivery, transcoder::Transcoder},
     v2::Encoding,
 };
 
@@ -15,9 +17,6 @@ use crate::status::remoting::Rejection;
 
 /// Bytes of the records of one frame, unless the first alone is larger. A pop has no more.
 const BODY_BYTES: usize = 8 << 20;
-
-/// A record is usually at most this much longer than the stored message.
-const RECORD_OVERHEAD: usize = 192;
 
 /// Decodes a stored message. An older leader leaves a gRPC producer's GZIP body to be decompressed
 /// here.
@@ -36,29 +35,34 @@ pub(super) fn decode(stored: Bytes) -> Result<Message, Rejection> {
 /// was left out.
 pub(super) fn write(
     messages: Vec<Stored>,
+    topic: &Topic,
     store_host: SocketAddr,
     cluster: &str,
-) -> Result<(Vec<u8>, Option<i64>), Rejection> {
-    let bytes = messages.iter().map(|stored| stored.message.len() + RECORD_OVERHEAD);
+) -> Result<(Vec<u8>, Option<QueueOffset>), Rejection> {
+    let bytes = messages.iter().map(|stored| stored.message.len() + record::USUAL_OVERHEAD);
     let mut out = Vec::with_capacity(bytes.sum());
+    let mut transcoder = Transcoder::new(topic, store_host, cluster);
     for Stored { message, ticket } in messages {
-        let message = decode(message)?;
-        if !append(&message, Delivery { ticket, store_host, cluster, half: false }, &mut out)? {
-            return Ok((out, Some(message.system_properties.unwrap_or_default().queue_offset())));
+        let borrowed = BorrowedMessage::read(&message).map_err(Rejection::failed)?;
+        let (start, location @ (_, offset, _)) = (out.len(), borrowed.location());
+        if !transcoder.append(&borrowed, location, ticket, &mut out) {
+            let delivery = Delivery { ticket, store_host, cluster, half: false };
+            record::write(&decode(message)?, delivery, &mut out).map_err(Rejection::failed)?;
+        }
+        if !keep_last(&mut out, start) {
+            return Ok((out, Some(offset)));
         }
     }
     Ok((out, None))
 }
 
-/// Appends a record if it is the first, or fits.
-fn append(message: &Message, delivery: Delivery<'_>, out: &mut Vec<u8>) -> Result<bool, Rejection> {
-    let before = out.len();
-    record::write(message, delivery, out).map_err(Rejection::failed)?;
-    let fits = before == 0 || out.len() <= BODY_BYTES;
+/// Removes the record at `start` and returns false, unless it is the first, or fits.
+fn keep_last(out: &mut Vec<u8>, start: usize) -> bool {
+    let fits = start == 0 || out.len() <= BODY_BYTES;
     if !fits {
-        out.truncate(before);
+        out.truncate(start);
     }
-    Ok(fits)
+    fits
 }
 
 /// The records of popped messages, each changed by `stamp`. Only an older leader grants more than
@@ -73,7 +77,9 @@ pub(super) fn popped(
     for Stored { message, ticket } in messages {
         let mut message = decode(message)?;
         stamp(&mut message).ok_or_else(|| Rejection::failed("a popped message has no handle"))?;
-        if !append(&message, Delivery { ticket, store_host, cluster, half: false }, &mut out)? {
+        let (start, delivery) = (out.len(), Delivery { ticket, store_host, cluster, half: false });
+        record::write(&message, delivery, &mut out).map_err(Rejection::failed)?;
+        if !keep_last(&mut out, start) {
             break;
         }
     }

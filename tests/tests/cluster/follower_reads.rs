@@ -15,7 +15,7 @@ const NO_WAIT: Duration = Duration::ZERO;
 const WAIT: Duration = Duration::from_secs(10);
 
 /// Pulls that this node answered itself.
-async fn pulls(node: &Node) -> u64 {
+pub(super) async fn pulls(node: &Node) -> u64 {
     answered(node, "pull").await
 }
 

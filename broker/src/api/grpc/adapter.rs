@@ -3,7 +3,11 @@
 use std::{sync::Arc, time::Instant};
 
 use gateway::{
-    Caller, LeaderError, Local, PullStream, ReceiveStream, TopicRoute, local::PlainAppend,
+    Caller, LeaderError, Local, PullStream, ReceiveStream, TopicRoute,
+    local::{
+        PlainAppend,
+        pull::{ClassicPull, LocalPull},
+    },
 };
 use proto::{
     BrokerName, ClientId, ConsumerGroup, Queue, QueueOffset, SendMessageRequest, Topic,
@@ -13,18 +17,19 @@ use proto::{
     v2::{
         AckMessageRequest, AckMessageResponse, ChangeInvisibleDurationRequest,
         ChangeInvisibleDurationResponse, EndTransactionRequest, EndTransactionResponse,
-        ForwardMessageToDeadLetterQueueRequest, ForwardMessageToDeadLetterQueueResponse,
-        GetOffsetRequest, GetOffsetResponse, PullMessageRequest, QueryOffsetRequest,
-        QueryOffsetResponse, RecallMessageRequest, RecallMessageResponse, ReceiveMessageRequest,
-        SendMessageResponse, SyncLiteSubscriptionRequest, SyncLiteSubscriptionResponse,
-        UpdateOffsetRequest, UpdateOffsetResponse,
+        FilterExpression, ForwardMessageToDeadLetterQueueRequest,
+        ForwardMessageToDeadLetterQueueResponse, GetOffsetRequest, GetOffsetResponse,
+        PullMessageRequest, QueryOffsetRequest, QueryOffsetResponse, RecallMessageRequest,
+        RecallMessageResponse, ReceiveMessageRequest, SendMessageResponse,
+        SyncLiteSubscriptionRequest, SyncLiteSubscriptionResponse, UpdateOffsetRequest,
+        UpdateOffsetResponse,
     },
 };
 use tracing::error;
 
 use crate::{
     Error,
-    api::{admin::queues, status},
+    api::{admin::queues, local_pull::BrokerPull, status},
     engine::{Broker, broker::LOOKUP_TIMEOUT, error::ErrorOutcome},
     node::{
         directory::route,
@@ -249,6 +254,19 @@ impl Local for GrpcAdapter {
             ErrorOutcome::Rejected | ErrorOutcome::NotDone => LeaderError::NotDone,
         };
         results.into_iter().map(|result| result.map_err(outcome)).collect()
+    }
+
+    fn begin_classic_pull(
+        &self,
+        request: &ClassicPull,
+        subscription: &dyn Fn() -> Option<FilterExpression>,
+    ) -> Option<Box<dyn LocalPull>> {
+        let state = self.broker.begin_classic_pull(request, subscription)?;
+        Some(Box::new(BrokerPull::new(Arc::clone(&self.broker), state)))
+    }
+
+    fn defer_commit(&self, request: &ClassicPull, offset: QueueOffset) -> bool {
+        self.broker.defer_commit(&request.group, &request.queue, offset)
     }
 
     async fn queue_configs(

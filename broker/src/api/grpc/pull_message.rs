@@ -20,6 +20,7 @@ use crate::{
         ops::{
             assemble::Packed,
             pull::{Pulled, pulling_time},
+            pull_output::Format,
             request::Pull,
         },
     },
@@ -37,9 +38,10 @@ impl GrpcAdapter {
         let start = Instant::now();
         let broker = Arc::clone(&self.broker);
         let pull = parse(&broker.filters, caller, request, start);
+        let format = if caller.bulk_receive { Format::Batches } else { Format::Messages };
         let response = stream::once(async move {
             let pulled = match pull {
-                Ok(pull) => broker.pull(pull).await,
+                Ok(pull) => broker.pull_as(pull, format).await,
                 Err(error) => Err(error),
             };
             response(&broker, pulled, start)

@@ -5,118 +5,251 @@ use std::{
     time::{Duration, Instant},
 };
 
+use gateway::local::pull::{ClassicPull, PulledRecords};
 use proto::{
-    ConsumerGroup, Queue, QueueOffset,
-    classic::{self, Response, Stored},
-    v2::{FilterExpression, FilterType},
+    Filter, Queue, QueueId, TagFilter,
+    classic::{Response, Stored},
+    v2::FilterExpression,
 };
 use tokio::time::timeout_at;
 
 use super::{
-    assemble::Body,
-    pull::{InvalidPullOffset, pulling_time},
+    pull::{InvalidPullOffset, OpenPull, Pulled, Step},
+    pull_output::Format,
     request::Pull,
 };
 use crate::{
     Error,
-    engine::{Broker, broker::RESPONSE_BYTES},
+    engine::{Broker, ReadConsistency, broker::RESPONSE_BYTES, commands::level, error::Failure},
     node::config::keys::MAX_PULL_MESSAGES,
 };
 
 /// How long a pull waits for the heartbeat that carries its subscription.
 const SUBSCRIPTION_TIMEOUT: Duration = Duration::from_secs(2);
+/// Clients are not sent to a follower that has not responded for this long.
+const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The state of a classic pull. Empty until the leader has found its topic and its filter.
+#[derive(Debug, Default)]
+pub(crate) struct ClassicPullState(Option<OpenPull>);
 
 impl Broker {
-    /// Waits for messages, and reads them with their bodies as they were sent.
+    /// Waits for messages, and reads them for another access point. Only on the leader.
     pub(crate) async fn classic_pull(
         self: &Arc<Self>,
-        group: ConsumerGroup,
-        queue: Queue,
-        request: classic::Pull,
-        deadline: Instant,
-    ) -> Result<Response, Error> {
-        let now = Instant::now();
-        let asked = Some(Duration::from_millis(request.wait_ms));
-        let wait_until = now + pulling_time(asked, deadline.saturating_duration_since(now));
-        if !self.await_retry_topic(&queue, wait_until, deadline).await? {
-            return Ok(Response {
-                offset: Some(0),
-                moved: request.offset > 0,
-                ..Response::default()
-            });
+        request: &ClassicPull,
+    ) -> Result<Response, Failure> {
+        let mut state = ClassicPullState::default();
+        loop {
+            // Boxed, so that a waiting pull is small.
+            let waiter = match Box::pin(self.advance_classic_pull(
+                request,
+                &mut state,
+                Format::ClassicMessages,
+            ))
+            .await?
+            {
+                Step::Done(pulled) => return Ok(pulled.response),
+                Step::Wait(waiter) => waiter,
+            };
+            waiter.wait(request.wait_until).await;
         }
-        if self.existing_topic(&queue.topic, deadline).await?.queues == 0 {
-            let closed = self.view.read(|it| Some(it.topic(&queue.topic)?.queue_config().closed));
-            let reader = (request.group.clone(), request.client_id.clone(), queue.clone());
-            let offset = QueueOffset(request.offset);
-            self.classic_traffic.pulled(reader, closed.unwrap_or_default(), offset);
+    }
+
+    /// `None` if the pull must go to the leader. A follower does not know the members of groups, so
+    /// it filters by the client's own `subscription`.
+    pub(crate) fn begin_classic_pull(
+        &self,
+        request: &ClassicPull,
+        subscription: &dyn Fn() -> Option<FilterExpression>,
+    ) -> Option<ClassicPullState> {
+        let reading = self.reading().ok().filter(|_| self.view.level() >= level::CLASSIC)?;
+        if reading == ReadConsistency::Latest {
+            return Some(ClassicPullState::default());
         }
-        let Some(filter) = self.filter_for(&queue, &request).await else {
-            self.leading()?;
-            return Ok(Response { no_subscription: true, ..Response::default() });
+        let queue = self.physical_queue(request.queue.clone()).ok()?;
+        // The leader tracks the readers of closed topics, and knows which members broadcast.
+        if self.is_closed(&queue)? || self.has_option(&request.group, |it| it.broadcast_disabled) {
+            return None;
+        }
+        let filter = request.filter.as_deref().cloned().or_else(subscription)?;
+        let filter = self.filters.filter(Some(&filter)).ok()?;
+        Some(ClassicPullState(Some(self.open_classic(request, queue, filter, reading).ok()?)))
+    }
+
+    /// Runs a pull until it responds or must wait for messages.
+    pub(crate) async fn advance_classic_pull(
+        self: &Arc<Self>,
+        request: &ClassicPull,
+        state: &mut ClassicPullState,
+        format: Format,
+    ) -> Result<Step<Box<PulledRecords>>, Failure> {
+        let open = match &mut state.0 {
+            Some(open) => open,
+            None => {
+                self.leading()?;
+                let queue = self.physical_queue(request.queue.clone())?;
+                if request.filter.is_none() {
+                    self.check_broadcasting(&request.group)?;
+                }
+                let is_closed = self.is_closed(&queue);
+                if is_closed.is_none()
+                    && let Some(step) = Box::pin(self.pull_missing_topic(request, &queue)).await?
+                {
+                    return Ok(step);
+                }
+                if is_closed == Some(true) {
+                    self.note_pull_of_closed_topic(request, &queue);
+                }
+                let Some(filter) = self.filter_for(request).await? else {
+                    self.leading()?;
+                    return Ok(Step::Done(without_records(Response {
+                        no_subscription: true,
+                        ..Response::default()
+                    })));
+                };
+                state.0.insert(self.open_classic(
+                    request,
+                    queue,
+                    filter,
+                    ReadConsistency::Latest,
+                )?)
+            }
         };
+        Ok(match self.advance_pull(open, format).await? {
+            Step::Done(pulled) => Step::Done(self.classic_response(&open.pull, pulled, format)?),
+            Step::Wait(waiter) => Step::Wait(waiter),
+        })
+    }
+
+    /// Whether the queue's topic takes no more sends here; `None` if it is unknown.
+    fn is_closed(&self, queue: &Queue) -> Option<bool> {
+        self.view.read(|state| Some(state.topic(&queue.topic)?.config().queues == 0))
+    }
+
+    fn note_pull_of_closed_topic(&self, request: &ClassicPull, queue: &Queue) {
+        let closed = self.view.read(|it| Some(it.topic(&queue.topic)?.queue_config().closed));
+        let client = request.client.as_ref().map(ToString::to_string).unwrap_or_default();
+        let reader = (request.group.to_string(), client, queue.clone());
+        self.classic_traffic.pulled(reader, closed.unwrap_or_default(), request.offset);
+    }
+
+    fn open_classic(
+        &self,
+        request: &ClassicPull,
+        queue: Queue,
+        filter: Filter,
+        reading: ReadConsistency,
+    ) -> Result<OpenPull, Error> {
         let pull = Pull {
-            client: request.client_id.parse().ok(),
-            group: group.clone(),
-            topic: queue.topic.clone(),
+            client: request.client.clone(),
+            group: request.group.clone(),
+            topic: queue.topic,
             queue: queue.id,
-            offset: QueueOffset(request.offset),
-            filter: self.filters.filter(Some(&filter))?,
+            offset: request.offset,
+            filter,
             batch: (request.max_messages as usize)
                 .clamp(1, self.settings.book.values().get(&MAX_PULL_MESSAGES)),
-            wait_until,
-            deadline,
+            wait_until: request.wait_until,
+            deadline: request.deadline,
         };
-        let ticket = self.view.read(|state| state.tickets(&queue.topic, queue.id));
         let max_bytes = match request.max_bytes {
             0 => RESPONSE_BYTES,
             max => max.min(RESPONSE_BYTES),
         };
-        let mut pulled = self.pull_as(pull, Body::AsSent, max_bytes).await?;
-        let held = self.view.queue(&queue.topic, queue.id)?;
-        let committed = self.view.committed_offset(&group, &queue.topic, queue.id);
+        self.open_pull(pull, max_bytes, reading)
+    }
+
+    fn classic_response(
+        &self,
+        pull: &Pull,
+        mut pulled: Pulled,
+        format: Format,
+    ) -> Result<Box<PulledRecords>, Error> {
+        let Pull { group, topic, queue, .. } = pull;
+        let held = self.view.queue(topic, *queue)?;
+        let committed = self.view.committed_offset(group, topic, *queue);
         if let Some(InvalidPullOffset::BeyondEnd { .. }) = pulled.misplaced {
             // The client commits the offset returned here. Its position is from another queue of
             // this name, so returning the end would skip messages that it has not seen.
             pulled.next = committed.unwrap_or(held.start);
         }
-        let messages = std::mem::take(&mut pulled.messages).into_iter().zip(&pulled.offsets);
-        Ok(Response {
-            messages: messages
-                .map(|(packed, offset)| Stored { message: packed.bytes, ticket: ticket(*offset) })
-                .collect(),
+        let committed = committed.map_or(0, |at| at.0);
+        self.pulled.note(
+            group.clone(),
+            Queue { topic: topic.clone(), id: *queue },
+            pulled.next.0,
+            committed,
+        );
+        let mut done = without_records(Response {
             offset: Some(pulled.next.0),
             min_offset: held.start.0,
             max_offset: held.end.0,
             moved: pulled.misplaced.is_some(),
-            committed: committed.map_or(0, |at| at.0),
+            committed,
             ..Response::default()
-        })
-    }
-
-    /// False if the queue is that of a retry topic which still does not exist at `until`.
-    async fn await_retry_topic(
-        &self,
-        queue: &Queue,
-        until: Instant,
-        deadline: Instant,
-    ) -> Result<bool, Error> {
-        let (mut topics, mut role) = (self.view.topics_changed(), self.role());
-        let mut stopping = self.stopping();
-        while self.is_future_retry_queue(queue) {
-            self.leading()?;
-            if self.is_stopping() || Instant::now() >= until {
-                self.catch_up(deadline).await?;
-                return Ok(!self.is_future_retry_queue(queue));
-            }
-            tokio::select! {
-                Ok(()) = topics.changed() => {}
-                Ok(()) = role.changed() => {}
-                Ok(()) = stopping.changed() => {}
-                () = tokio::time::sleep_until(until.into()) => {}
+        });
+        if format == Format::ClassicMessages {
+            let ticket = self.view.read(|state| state.tickets(topic, *queue));
+            let messages = pulled.messages.into_iter().zip(pulled.delivered);
+            done.response.messages = messages
+                .map(|(packed, (offset, _))| Stored {
+                    message: packed.bytes,
+                    ticket: ticket(offset),
+                })
+                .collect();
+        } else if let Some(records) = pulled.messages.pop() {
+            done.records = records.bytes;
+            if pulled.is_cold && self.tunables().follower_reads {
+                done.follower = self.follower_for(*queue);
             }
         }
-        Ok(true)
+        Ok(done)
+    }
+
+    /// The follower that is to serve the old backlog of a queue: this node, or on the leader a
+    /// healthy one.
+    fn follower_for(&self, queue: QueueId) -> Option<u64> {
+        let Some(replication) = self.group.replication() else {
+            let own = self.group.status();
+            return (!own.drained).then_some(own.node_id.0);
+        };
+        let healthy = replication.members.iter().filter(|it| {
+            let is_recent = it.last_contact.is_some_and(|since| since < FOLLOWER_TIMEOUT);
+            it.member.voter && it.connected && is_recent && !it.drained && it.snapshot.is_none()
+        });
+        let mut followers =
+            healthy.map(|it| it.member.node_id).filter(|id| *id != replication.leader);
+        let turn = (queue.0 as usize).checked_rem(followers.clone().count())?;
+        followers.nth(turn).map(|id| id.0)
+    }
+
+    /// A retry topic that does not exist yet counts as empty. `None` if the topic exists after all.
+    async fn pull_missing_topic(
+        &self,
+        request: &ClassicPull,
+        queue: &Queue,
+    ) -> Result<Option<Step<Box<PulledRecords>>>, Error> {
+        if self.is_future_retry_queue(queue) && Instant::now() < request.wait_until {
+            let waiter = self.join_waiters(&queue.topic, queue.id)?;
+            // Checked after joining, so that no wake-up is missed.
+            self.leading()?;
+            if self.is_future_retry_queue(queue) && !self.is_stopping() {
+                return Ok(Some(Step::Wait(waiter)));
+            }
+        }
+        match self.existing_topic(&queue.topic, request.deadline).await {
+            Err(Error::TopicNotFound(_)) if self.is_future_retry_queue(queue) => {
+                let moved = request.offset.0 > 0;
+                Ok(Some(Step::Done(without_records(Response {
+                    offset: Some(0),
+                    moved,
+                    ..Response::default()
+                }))))
+            }
+            Err(Error::TopicNotFound(_)) if self.view.topic(&queue.topic).is_some() => Ok(None),
+            found => found.map(|_| None),
+        }
     }
 
     /// The pull's own filter, else the group's. Never an outdated one: what it skips is lost.
@@ -124,27 +257,31 @@ impl Broker {
     /// A rebalance raises a subscription's version, and Java may not report that until its next
     /// heartbeat, 30 s later. Meanwhile a client that checks tags gets every message. No client
     /// checks SQL.
-    async fn filter_for(&self, queue: &Queue, pull: &classic::Pull) -> Option<FilterExpression> {
+    async fn filter_for(&self, pull: &ClassicPull) -> Result<Option<Filter>, Error> {
         if pull.filter.is_some() {
-            return pull.filter.clone();
+            return Ok(Some(self.filters.filter(pull.filter.as_deref())?));
         }
         let until = Instant::now() + SUBSCRIPTION_TIMEOUT;
         let mut changes = self.classic.changes();
         loop {
-            let newest = self.classic.subscription(&pull.group, queue.topic.as_str());
-            match newest {
+            match self.classic.subscription(pull.group.as_str(), pull.queue.topic.as_str()) {
                 Some(newest) if newest.version >= pull.subscription_version => {
-                    return Some(newest.filter.unwrap_or_default());
+                    return Ok(Some(
+                        self.filters.filter(Some(&newest.filter.unwrap_or_default()))?,
+                    ));
                 }
-                Some(_) if pull.checks_tags => {
-                    return Some(FilterExpression {
-                        r#type: FilterType::Tag.into(),
-                        expression: "*".to_owned(),
-                    });
-                }
+                Some(_) if pull.checks_tags => return Ok(Some(Filter::Tags(TagFilter::ALL))),
                 Some(_) | None => {}
             }
-            timeout_at(until.into(), changes.changed()).await.ok()?.ok()?;
+            if !matches!(timeout_at(until.into(), changes.changed()).await, Ok(Ok(()))) {
+                return Ok(None);
+            }
         }
     }
+}
+
+pub(crate) fn without_records(response: Response) -> Box<PulledRecords> {
+    let mut pulled = Box::<PulledRecords>::default();
+    pulled.response = response;
+    pulled
 }

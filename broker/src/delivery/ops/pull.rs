@@ -5,35 +5,38 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proto::{Filter, QueueOffset, limits, lite::is_lite, v2::Permission};
+use proto::{Filter, QueueId, QueueOffset, Topic, limits, lite::is_lite, v2::Permission};
+use raft::ReadTicket;
 
 use super::{
-    assemble::{Body, Packed},
+    assemble::Packed,
+    pull_output::{Format, Output},
     request::Pull,
 };
 use crate::{
     Error,
+    delivery::polls::pull_waiters::PullWaiter,
     engine::{
-        Broker, Command, ReadConsistency, Rejection,
+        Broker, Command, ReadConsistency, Rejection, State,
         broker::{CLIENT_RESERVE, RESPONSE_BYTES, RESPONSE_RESERVE},
         budget::Lease,
         error::Bound,
-        message_reader::MessageReader,
         response_size::ResponseSize,
     },
     node::metrics::rates::Tally,
     offsets::{commands::FollowReset, ops::restore_fence::Protocol},
     quotas::ops::buckets::quota_targets,
-    topics::state::{
-        entries::{MessageRef, QueueEntry},
-        topics::TopicState,
-    },
+    topics::state::{entries::QueueEntry, topics::TopicState},
 };
 
 /// Maximum entries scanned per step with a tag filter.
 const MAX_ENTRIES_SCANNED: usize = 1024;
 /// Maximum messages read per step when the filter needs the message itself.
 const MAX_MESSAGES_READ: usize = 256;
+/// A pull that would have less time than this left after its wait confirms its read before.
+const CONFIRM_RESERVE: Duration = Duration::from_secs(1);
+/// Responses that wait for a quorum hold about one part in this many of `limits.receive_bytes`.
+const UNCONFIRMED_SHARE: usize = 32;
 
 /// The result of a pull. Its bytes count as in flight until it is dropped.
 #[derive(Debug)]
@@ -44,8 +47,10 @@ pub struct Pulled {
     pub next: QueueOffset,
     /// Set if the requested offset is illegal; `next` is then the nearest legal one.
     pub misplaced: Option<InvalidPullOffset>,
-    /// The offset of each message.
-    pub(crate) offsets: Vec<QueueOffset>,
+    /// The offset of each message, and the bytes of its body.
+    pub(super) delivered: Vec<(QueueOffset, usize)>,
+    /// The messages are far behind the end of the log.
+    pub(super) is_cold: bool,
     _lease: Option<Lease>,
 }
 
@@ -84,93 +89,178 @@ struct ScanResult {
     next: QueueOffset,
 }
 
+/// What this replica's state holds for a pull.
+enum Found {
+    /// At least one entry was scanned.
+    Entries(ScanResult),
+    Nothing,
+    PendingReset,
+    Misplaced(InvalidPullOffset),
+}
+
+/// A pull that has not responded yet.
+#[derive(Debug)]
+pub(super) struct OpenPull {
+    /// Its offset moves past the entries that do not match.
+    pub(super) pull: Pull,
+    /// The offset that was requested.
+    began: QueueOffset,
+    /// Limits the messages, once decompressed, unless the first alone is larger.
+    max_bytes: u64,
+    reading: ReadConsistency,
+    /// On the leader, until a quorum has confirmed that it still led when the pull arrived.
+    unconfirmed: Option<ReadTicket>,
+}
+
+/// A pull's response, or its place among those that wait for the queue.
+pub(crate) enum Step<T> {
+    Done(T),
+    Wait(PullWaiter),
+}
+
 impl Broker {
     /// Waits for messages at or after an offset, and reads them. Linearizable on the leader. A
     /// follower that may serve reads returns what it has applied, and defers to the leader for what
     /// it cannot know. Changes no state, except to record that a reset was followed.
     pub async fn pull(self: &Arc<Self>, pull: Pull) -> Result<Pulled, Error> {
-        self.pull_as(pull, Body::Decompressed, RESPONSE_BYTES).await
+        self.pull_as(pull, Format::Messages).await
     }
 
-    /// Reads at most `max_bytes` of messages, once decompressed, unless the first alone is larger.
-    pub(super) async fn pull_as(
+    pub(crate) async fn pull_as(
         self: &Arc<Self>,
-        mut pull: Pull,
-        body: Body,
-        max_bytes: u64,
+        pull: Pull,
+        format: Format,
     ) -> Result<Pulled, Error> {
         let reading = self.reading()?;
-        let config = match reading {
-            ReadConsistency::Latest => {
-                if let Some(client) = &pull.client {
-                    self.clients().seen(client, Instant::now());
-                }
-                self.topic(&pull.topic, pull.deadline).await?
-            }
-            ReadConsistency::Applied => {
-                self.view.topic(&pull.topic).ok_or_else(|| self.not_leader())?
-            }
-        };
-        if !matches!(config.permission, Permission::Read | Permission::ReadWrite) {
-            return Err(Error::NotReadable(pull.topic.clone()));
-        }
         if reading == ReadConsistency::Latest {
-            self.catch_up(pull.deadline).await?;
+            self.topic(&pull.topic, pull.deadline).await?;
         }
-        if !self.view.may_consume(&pull.group) {
-            return Err(Error::Rejected(Rejection::GroupDisabled));
+        let mut open = self.open_pull(pull, RESPONSE_BYTES, reading)?;
+        loop {
+            // Boxed, so that a waiting pull is small.
+            match Box::pin(self.advance_pull(&mut open, format)).await? {
+                Step::Done(pulled) => return Ok(pulled),
+                Step::Wait(waiter) => waiter.wait(open.pull.wait_until).await,
+            }
+        }
+    }
+
+    pub(super) fn open_pull(
+        &self,
+        pull: Pull,
+        max_bytes: u64,
+        reading: ReadConsistency,
+    ) -> Result<OpenPull, Error> {
+        let is_leader = reading == ReadConsistency::Latest;
+        if let Some(client) = pull.client.as_ref().filter(|_| is_leader) {
+            self.clients().seen(client, Instant::now());
         }
         self.check_quotas(quota_targets(&pull.group, pull.client.as_ref()))?;
-        let protocol =
-            if matches!(body, Body::AsSent) { Protocol::Classic } else { Protocol::Grpc };
-        if let Some(misplaced) = self.follow_reset(&pull, protocol, reading).await? {
-            return Ok(Pulled::misplaced(misplaced));
-        }
-        if let Some(to) = self.resume_after_restore(&pull, protocol, reading)? {
-            return Ok(Pulled::misplaced(InvalidPullOffset::Reset { to }));
-        }
-        let began = pull.offset;
+        let unconfirmed = is_leader.then(|| self.group.read_ticket());
+        Ok(OpenPull { began: pull.offset, pull, max_bytes, reading, unconfirmed })
+    }
+
+    /// Runs a pull until it responds or must wait for messages. Only a response needs the read to be
+    /// confirmed, and is always decided by the state after that.
+    pub(super) async fn advance_pull(
+        self: &Arc<Self>,
+        open: &mut OpenPull,
+        format: Format,
+    ) -> Result<Step<Pulled>, Error> {
+        let (protocol, mut waiter) = (format.protocol(), None);
         loop {
-            let Ok(mut waiter) = self.readers.join(&pull.topic, pull.queue) else {
-                return Err(Error::Overloaded(Bound::LongPolls));
-            };
-            // Earlier offsets were already scanned, and only retention removes entries.
-            let scan = match self.scan_from(&pull, max_bytes)? {
-                Ok(scan) => scan,
+            if self.reading()? != open.reading {
+                return Err(self.not_leader());
+            }
+            let Pull { wait_until, deadline, .. } = open.pull;
+            let may_wait = !self.is_stopping() && Instant::now() < wait_until;
+            let may_park = may_wait
+                && (open.unconfirmed.is_none() || wait_until + CONFIRM_RESERVE <= deadline);
+            let topics_version = self.view.read(State::topics_version);
+            match self.find_entries(open, protocol) {
+                Ok(Found::Entries(scan)) => {
+                    let ticket = open.unconfirmed.take();
+                    let pulled = self.read_confirmed(open, scan, format, ticket).await?;
+                    // Entries never change, but their topic may, and the right to read them.
+                    if ticket.is_some()
+                        && (self.view.read(State::topics_version) != topics_version
+                            || self.admit_pull(open, protocol)?.is_some())
+                    {
+                        continue;
+                    }
+                    if !pulled.messages.is_empty() || !may_wait {
+                        self.count_pulled(&open.pull, &pulled);
+                        return Ok(Step::Done(pulled));
+                    }
+                    open.pull.offset = pulled.next;
+                    tokio::task::consume_budget().await;
+                }
+                Ok(Found::Nothing) if may_park => match waiter {
+                    Some(waiter) => return Ok(Step::Wait(waiter)),
+                    // It scans again, so that it misses no message that arrived meanwhile.
+                    None => waiter = Some(self.join_waiters(&open.pull.topic, open.pull.queue)?),
+                },
+                _ if open.unconfirmed.is_some() => {
+                    self.confirm_read(open.unconfirmed.take(), deadline).await?;
+                }
+                Ok(Found::Nothing) => return Ok(Step::Done(Pulled::nothing(open.pull.offset))),
+                Ok(Found::PendingReset) => {
+                    let asked = Pull { offset: open.began, ..open.pull.clone() };
+                    if let Some(misplaced) =
+                        Box::pin(self.follow_reset(&asked, protocol, open.reading)).await?
+                    {
+                        return Ok(Step::Done(Pulled::misplaced(misplaced)));
+                    }
+                }
                 // This replica may just be lagging.
-                Err(InvalidPullOffset::BeyondEnd { .. }) if reading == ReadConsistency::Applied => {
+                Ok(Found::Misplaced(InvalidPullOffset::BeyondEnd { .. }))
+                | Err(Error::TopicNotFound(_) | Error::Rejected(Rejection::QueueNotFound { .. }))
+                    if open.reading == ReadConsistency::Applied =>
+                {
                     return Err(self.not_leader());
                 }
-                Err(misplaced) => return Ok(Pulled::misplaced(misplaced)),
-            };
-            let found = self.read(&pull, scan, body, max_bytes).await?;
-            if !found.messages.is_empty() {
-                let mut all = Tally::default();
-                found.messages.iter().for_each(|message| all.add(Tally::of(message.body)));
-                self.metrics.delivered((&pull.group, &pull.topic), all, false);
-                let bodies = found.messages.iter().map(|message| message.body);
-                self.charge(quota_targets(&pull.group, pull.client.as_ref()), bodies);
-                return Ok(found);
-            }
-            let moved = found.next > pull.offset;
-            pull.offset = found.next;
-            if self.is_stopping() || Instant::now() >= pull.wait_until {
-                return Ok(Pulled::nothing(pull.offset));
-            }
-            if !moved {
-                let until = pull.wait_until.into();
-                if tokio::time::timeout_at(until, waiter.woken()).await.is_err() {
-                    return Ok(Pulled::nothing(pull.offset));
+                Ok(Found::Misplaced(misplaced)) => {
+                    return Ok(Step::Done(Pulled::misplaced(misplaced)));
                 }
-                if self.reading()? != reading {
-                    return Err(self.not_leader());
-                }
-                let asked = Pull { offset: began, ..pull.clone() };
-                if let Some(misplaced) = self.follow_reset(&asked, protocol, reading).await? {
-                    return Ok(Pulled::misplaced(misplaced));
-                }
+                Err(error) => return Err(error),
             }
         }
+    }
+
+    pub(super) fn join_waiters(&self, topic: &Topic, queue: QueueId) -> Result<PullWaiter, Error> {
+        self.readers.join(topic, queue).map_err(|_| Error::Overloaded(Bound::LongPolls))
+    }
+
+    fn find_entries(&self, open: &OpenPull, protocol: Protocol) -> Result<Found, Error> {
+        match self.admit_pull(open, protocol)? {
+            Some(found) => Ok(found),
+            None => self.scan_from(&open.pull, open.max_bytes),
+        }
+    }
+
+    /// `None` if the group may read the queue from the pull's offset.
+    fn admit_pull(&self, open: &OpenPull, protocol: Protocol) -> Result<Option<Found>, Error> {
+        let Pull { group, topic, queue, .. } = &open.pull;
+        self.view.read(|state| {
+            let known = state.topic(topic).ok_or_else(|| Error::TopicNotFound(topic.clone()))?;
+            if !matches!(known.config().permission, Permission::Read | Permission::ReadWrite) {
+                return Err(Error::NotReadable(topic.clone()));
+            }
+            state.may_consume(group).then_some(()).ok_or(Error::Rejected(Rejection::GroupDisabled))
+        })?;
+        if self.view.pending_reset(group, topic, *queue).is_some() {
+            return Ok(Some(Found::PendingReset));
+        }
+        let resume_at = self.resume_after_restore(&open.pull, protocol, open.reading)?;
+        Ok(resume_at.map(|to| Found::Misplaced(InvalidPullOffset::Reset { to })))
+    }
+
+    /// Counts the messages of a response in the metrics and against the quotas.
+    fn count_pulled(&self, pull: &Pull, pulled: &Pulled) {
+        let (mut all, bodies) = (Tally::default(), pulled.delivered.iter().map(|(_, body)| *body));
+        bodies.clone().for_each(|body| all.add(Tally::of(body)));
+        self.metrics.delivered((&pull.group, &pull.topic), all, false);
+        self.charge(quota_targets(&pull.group, pull.client.as_ref()), bodies);
     }
 
     /// Reports a pending reset on each pull until the group pulls from the reset offset, and then
@@ -193,6 +283,8 @@ impl Broker {
         if !(reset.to..=committed).contains(&pull.offset) {
             return Ok(Some(InvalidPullOffset::Reset { to: committed }));
         }
+        // A commit from before the reset must be refused, which it is only until now.
+        self.await_deferred_commit(group, topic, *queue, pull.deadline).await?;
         let follow = Command::FollowReset(FollowReset {
             group: group.clone(),
             topic: topic.clone(),
@@ -203,11 +295,7 @@ impl Broker {
         Ok((protocol == Protocol::Classic).then_some(InvalidPullOffset::Reset { to: pull.offset }))
     }
 
-    fn scan_from(
-        &self,
-        pull: &Pull,
-        max_bytes: u64,
-    ) -> Result<Result<ScanResult, InvalidPullOffset>, Error> {
+    fn scan_from(&self, pull: &Pull, max_bytes: u64) -> Result<Found, Error> {
         let (hashes, most) = match &pull.filter {
             Filter::Tags(tags) => (tags.hashes(), pull.batch),
             Filter::Sql(_) => (None, MAX_MESSAGES_READ),
@@ -217,22 +305,27 @@ impl Broker {
             self.view.queue_page(&pull.topic, pull.queue, pull.offset, at)?;
         let asked = pull.offset;
         if asked < range.start {
-            return Ok(Err(InvalidPullOffset::BeforeBegin { asked, min: range.start }));
+            return Ok(Found::Misplaced(InvalidPullOffset::BeforeBegin {
+                asked,
+                min: range.start,
+            }));
         }
         if asked > range.end {
-            return Ok(Err(InvalidPullOffset::BeyondEnd { asked, max: range.end }));
+            return Ok(Found::Misplaced(InvalidPullOffset::BeyondEnd { asked, max: range.end }));
         }
         let served = self.view.read(|state| state.topic(&pull.topic).map(TopicState::served));
         if !is_lite(pull.queue) && served.is_some_and(|served| pull.queue.0 >= served) {
             // Beyond the read count, a queue looks as if it had nothing new.
             entries.clear();
         }
-        let next = entries.last().map_or(asked, |entry| entry.offset.next());
+        let Some(next) = entries.last().map(|entry| entry.offset.next()) else {
+            return Ok(Found::Nothing);
+        };
         self.view.read(|state| {
             entries
                 .retain(|entry| state.is_for(&pull.group, &pull.topic, pull.queue, entry.offset));
         });
-        let mut scan = ScanResult { entries: Vec::new(), next };
+        let mut scan = ScanResult { entries: Vec::with_capacity(entries.len().min(most)), next };
         let mut bytes = 0;
         for entry in entries {
             if hashes.as_ref().is_none_or(|hashes| hashes.contains(&entry.tag_hash)) {
@@ -245,61 +338,62 @@ impl Broker {
                 scan.entries.push(entry);
             }
         }
-        Ok(Ok(scan))
+        Ok(Found::Entries(scan))
+    }
+
+    /// Reads while the ticket is being confirmed, unless other responses hold much memory already.
+    async fn read_confirmed(
+        self: &Arc<Self>,
+        open: &OpenPull,
+        scan: ScanResult,
+        format: Format,
+        ticket: Option<ReadTicket>,
+    ) -> Result<Pulled, Error> {
+        let confirm = self.confirm_read(ticket, open.pull.deadline);
+        if self.receive_budget.used() > self.settings.receive_bytes / UNCONFIRMED_SHARE {
+            confirm.await?;
+            return self.read(open, scan, format).await;
+        }
+        Ok(futures::try_join!(confirm, self.read(open, scan, format))?.1)
     }
 
     async fn read(
         self: &Arc<Self>,
-        pull: &Pull,
+        open: &OpenPull,
         scan: ScanResult,
-        body: Body,
-        max_bytes: u64,
+        format: Format,
     ) -> Result<Pulled, Error> {
         let ScanResult { entries, next } = scan;
+        let Some(first) = entries.first().map(|entry| entry.position) else {
+            return Ok(Pulled::nothing(next));
+        };
         let bytes = entries.iter().map(|entry| u64::from(entry.len)).sum::<u64>();
-        let extent = (entries.first().map(|entry| entry.position), bytes);
-        let (broker, pull) = (Arc::clone(self), pull.clone());
+        let (broker, pull) = (Arc::clone(self), open.pull.clone());
         let read =
-            move |size: &mut ResponseSize| broker.read_entries(&pull, &entries, next, body, size);
-        let (pulled, lease) = self.read_response(extent, max_bytes, read).await?;
-        Ok(Pulled { _lease: lease, ..pulled })
-    }
-
-    /// Reads the matching messages of `entries`, which end at `next`, up to the batch limits.
-    fn read_entries(
-        &self,
-        pull: &Pull,
-        entries: &[QueueEntry],
-        next: QueueOffset,
-        body: Body,
-        size: &mut ResponseSize,
-    ) -> Result<Pulled, Error> {
-        let mut pulled = Pulled::nothing(next);
-        let wanted = entries.iter().map(|entry| MessageRef::new(pull.queue, entry));
-        let mut reader = MessageReader::new(&self.view, &pull.topic, wanted)?;
-        for entry in entries {
-            let is_full = pulled.messages.len() == pull.batch;
-            let stored = if is_full { None } else { reader.read_next(size)? };
-            // Tags with equal hashes may still differ.
-            let queue = (&pull.topic, pull.queue);
-            let pack = |stored| self.pack_stored(queue, entry, &stored, &pull.filter, body, size);
-            let packed = stored.map_or(Ok(None), pack)?;
-            if is_full || size.reached().is_some() {
-                pulled.next = entry.offset;
-                break;
-            }
-            if let Some(packed) = packed {
-                pulled.messages.push(packed);
-                pulled.offsets.push(entry.offset);
-            }
-        }
-        Ok(pulled)
+            move |size: &mut ResponseSize| broker.write_output(&pull, &entries, format, size);
+        let (Output { parts, messages, cut }, lease) =
+            self.read_response((Some(first), bytes), open.max_bytes, read).await?;
+        Ok(Pulled {
+            messages: parts,
+            next: cut.unwrap_or(next),
+            misplaced: None,
+            delivered: messages,
+            is_cold: self.is_cold(first),
+            _lease: lease,
+        })
     }
 }
 
 impl Pulled {
     fn nothing(next: QueueOffset) -> Self {
-        Pulled { messages: Vec::new(), next, misplaced: None, offsets: Vec::new(), _lease: None }
+        Pulled {
+            messages: Vec::new(),
+            next,
+            misplaced: None,
+            delivered: Vec::new(),
+            is_cold: false,
+            _lease: None,
+        }
     }
 
     fn misplaced(misplaced: InvalidPullOffset) -> Self {

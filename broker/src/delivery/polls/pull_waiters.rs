@@ -2,12 +2,14 @@
 //! of them to check again.
 
 use std::{
-    collections::HashMap,
+    collections::BTreeMap,
+    future::poll_fn,
     sync::{Arc, Mutex, MutexGuard},
+    task::{Poll, Waker},
+    time::Instant,
 };
 
 use proto::{QueueId, Topic};
-use tokio::sync::watch;
 
 use super::long_poll::TooManyWaiters;
 
@@ -20,15 +22,33 @@ pub struct PullWaiters {
 
 #[derive(Debug, Default)]
 struct Inner {
-    topics: HashMap<Topic, HashMap<QueueId, WaitQueue>>,
+    topics: BTreeMap<Topic, BTreeMap<QueueId, WaitQueue>>,
     waiting: usize,
+    next_id: u64,
 }
 
 /// The waiters of one queue. Removed when the last one leaves.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct WaitQueue {
-    waker: watch::Sender<()>,
+    /// Counts the wake-ups.
+    version: u64,
+    /// By waiter, in arrival order.
+    wakers: BTreeMap<u64, Waker>,
     waiting: usize,
+}
+
+impl WaitQueue {
+    /// Returns the wakers to call, which is done without the lock.
+    fn changed(&mut self) -> impl Iterator<Item = Waker> + use<> {
+        self.version += 1;
+        std::mem::take(&mut self.wakers).into_values()
+    }
+}
+
+impl Inner {
+    fn wait_queue(&mut self, topic: &Topic, queue: QueueId) -> Option<&mut WaitQueue> {
+        self.topics.get_mut(topic)?.get_mut(&queue)
+    }
 }
 
 impl PullWaiters {
@@ -48,30 +68,36 @@ impl PullWaiters {
             return Err(TooManyWaiters);
         }
         inner.waiting += 1;
-        let wait_queues = inner.topics.entry(topic.clone()).or_default();
-        let wait_queue = wait_queues
-            .entry(queue)
-            .or_insert_with(|| WaitQueue { waker: watch::Sender::new(()), waiting: 0 });
+        inner.next_id += 1;
+        let id = inner.next_id;
+        let wait_queue = inner.topics.entry(topic.clone()).or_default().entry(queue).or_default();
         wait_queue.waiting += 1;
-        let woken = wait_queue.waker.subscribe();
-        Ok(PullWaiter { readers: Arc::clone(self), topic: topic.clone(), queue, woken })
+        let seen = wait_queue.version;
+        Ok(PullWaiter { readers: Arc::clone(self), topic: topic.clone(), queue, id, seen })
     }
 
     /// Wakes the waiters of a queue.
     pub fn wake(&self, topic: &Topic, queue: QueueId) {
-        let inner = self.lock();
-        if let Some(wait_queue) =
-            inner.topics.get(topic).and_then(|wait_queues| wait_queues.get(&queue))
-        {
-            wait_queue.waker.send_replace(());
-        }
+        let wakers = self.lock().wait_queue(topic, queue).map(WaitQueue::changed);
+        wakers.into_iter().flatten().for_each(Waker::wake);
+    }
+
+    /// Wakes the waiters of all queues of a topic.
+    pub(crate) fn wake_topic(&self, topic: &Topic) {
+        let wakers = Self::changed(self.lock().topics.get_mut(topic));
+        wakers.into_iter().for_each(Waker::wake);
     }
 
     /// Wakes all waiters.
     pub fn wake_all(&self) {
-        for wait_queue in self.lock().topics.values().flat_map(HashMap::values) {
-            wait_queue.waker.send_replace(());
-        }
+        let wakers = Self::changed(self.lock().topics.values_mut());
+        wakers.into_iter().for_each(Waker::wake);
+    }
+
+    fn changed<'a>(
+        topics: impl IntoIterator<Item = &'a mut BTreeMap<QueueId, WaitQueue>>,
+    ) -> Vec<Waker> {
+        topics.into_iter().flat_map(BTreeMap::values_mut).flat_map(WaitQueue::changed).collect()
     }
 
     /// Number of waiters.
@@ -95,14 +121,31 @@ pub struct PullWaiter {
     readers: Arc<PullWaiters>,
     topic: Topic,
     queue: QueueId,
-    woken: watch::Receiver<()>,
+    id: u64,
+    /// The version of the wait queue at the last wake-up.
+    seen: u64,
 }
 
 impl PullWaiter {
     /// Waits for a wake-up. Returns at once if one arrived since the last call.
     pub async fn woken(&mut self) {
-        // The sender lives as long as the queue has a waiter.
-        let _ = self.woken.changed().await;
+        poll_fn(|context| self.poll_woken(context.waker())).await;
+    }
+
+    /// Waits for a wake-up, at most until `until`.
+    pub(crate) async fn wait(mut self, until: Instant) {
+        let _timed_out = tokio::time::timeout_at(until.into(), self.woken()).await;
+    }
+
+    /// Ready if a wake-up arrived since the last one. Otherwise the next one wakes `waker`.
+    pub(crate) fn poll_woken(&mut self, waker: &Waker) -> Poll<()> {
+        let mut inner = self.readers.lock();
+        let wait_queue = inner.wait_queue(&self.topic, self.queue).expect("it has this waiter");
+        if std::mem::replace(&mut self.seen, wait_queue.version) != wait_queue.version {
+            return Poll::Ready(());
+        }
+        wait_queue.wakers.insert(self.id, waker.clone());
+        Poll::Pending
     }
 }
 
@@ -113,12 +156,16 @@ impl Drop for PullWaiter {
         let wait_queues = inner.topics.get_mut(&self.topic).expect("the line stands");
         let wait_queue = wait_queues.get_mut(&self.queue).expect("the line stands");
         wait_queue.waiting -= 1;
+        let waker = wait_queue.wakers.remove(&self.id);
         if wait_queue.waiting == 0 {
             wait_queues.remove(&self.queue);
         }
         if wait_queues.is_empty() {
             inner.topics.remove(&self.topic);
         }
+        // Dropping a waker may drop other waiters.
+        drop(inner);
+        drop(waker);
     }
 }
 

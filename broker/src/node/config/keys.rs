@@ -168,7 +168,10 @@ const FIELDS: &[&[Key]] = &[
             "limits.connections",
             "Client connections; at the limit, those that have begun no request are closed.",
         ),
-        key("limits.long_polls", "Concurrent long polls; more get TOO_MANY_REQUESTS."),
+        key(
+            "limits.long_polls",
+            "Waiting pulls, and as many waiting receive calls; more get TOO_MANY_REQUESTS.",
+        ),
         key("limits.send_bytes", "Bytes of sends in progress; more get TOO_MANY_REQUESTS."),
         key(
             "limits.receive_bytes",

@@ -304,7 +304,7 @@ impl Default for Config {
             remoting: RemotingConfig::default(),
             limits: Limits {
                 connections: 10_000,
-                long_polls: 20_000,
+                long_polls: 100_000,
                 send_bytes: Size::mib(64),
                 receive_bytes: Size::mib(256),
                 timers_per_second: 20_000,

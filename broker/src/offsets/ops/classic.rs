@@ -3,10 +3,11 @@
 use std::time::Instant;
 
 use proto::{
-    ConsumerGroup, Queue, QueueOffset, Timestamp,
+    ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic,
     classic::{Response, commit::Rewind},
     remoting,
 };
+use tokio::time::timeout_at;
 
 use super::{commit::OffsetSpec, restore_fence::Protocol};
 use crate::{
@@ -25,6 +26,7 @@ impl Broker {
         deadline: Instant,
     ) -> Result<Option<QueueOffset>, Error> {
         let Queue { topic, id } = queue;
+        self.await_deferred_commit(group, topic, *id, deadline).await?;
         self.catch_up(deadline).await?;
         if self.is_future_retry_queue(queue) {
             return Ok(Some(QueueOffset(0)));
@@ -50,8 +52,17 @@ impl Broker {
         let at = |offset: QueueOffset, moved| {
             Ok(Response { offset: Some(offset.0), moved, ..Response::default() })
         };
-        self.catch_up(deadline).await?;
         let CommitOffset { group, topic, queue, offset } = commit.clone();
+        self.await_deferred_commit(&group, &topic, queue, deadline).await?;
+        // Its own entry confirms a commit that advances, and the state machine checks it again.
+        if self.committed_before(&commit).is_some_and(|committed| committed < offset) {
+            match self.propose(&Command::CommitOffset(commit.clone()), deadline).await {
+                Ok(_) => return at(offset, false),
+                Err(Error::Rejected(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        self.catch_up(deadline).await?;
         if self.is_future_retry_queue(&Queue { topic: topic.clone(), id: queue }) {
             let empty = QueueOffset(0);
             if offset > empty {
@@ -89,6 +100,50 @@ impl Broker {
             Err(Error::Rejected(Rejection::OffsetReset { to })) => at(to, true),
             Err(error) => Err(error),
         }
+    }
+
+    /// Leaves the commit that a pull carries to [`crate::offsets::task`]. False if it needs
+    /// [`Self::classic_commit`].
+    pub(crate) fn defer_commit(
+        &self,
+        group: &ConsumerGroup,
+        queue: &Queue,
+        offset: QueueOffset,
+    ) -> bool {
+        let Ok(Queue { topic, id }) = self.physical_queue(queue.clone()) else { return false };
+        let commit = CommitOffset { group: group.clone(), topic, queue: id, offset };
+        self.committed_before(&commit)
+            .is_some_and(|committed| offset <= committed || self.deferred_commits.add(commit))
+    }
+
+    /// The group's offset as this leader has applied it. `None` if there is none, or if the commit
+    /// would be refused.
+    fn committed_before(&self, commit: &CommitOffset) -> Option<QueueOffset> {
+        let CommitOffset { group, topic, queue, offset } = commit;
+        if !self.role.borrow().is_leader()
+            || self.stale_since_restore(commit, Protocol::Classic) != Ok(None)
+        {
+            return None;
+        }
+        self.view.read(|state| {
+            let is_valid = *offset <= state.topic(topic)?.offsets(*queue)?.end
+                && state.pending_reset(group, topic, *queue).is_none();
+            state.committed_offset(group, topic, *queue).filter(|_| is_valid)
+        })
+    }
+
+    /// Has a deferred commit to the queue proposed at once, and waits for it.
+    pub(crate) async fn await_deferred_commit(
+        &self,
+        group: &ConsumerGroup,
+        topic: &Topic,
+        queue: QueueId,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let key = (group.clone(), topic.clone(), queue);
+        timeout_at(deadline.into(), self.deferred_commits.flush(&key))
+            .await
+            .map_err(|_| self.not_leader())
     }
 
     fn check_tools_may_rewind(&self) -> Result<(), Error> {

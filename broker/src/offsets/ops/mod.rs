@@ -3,6 +3,7 @@
 mod classic;
 mod client_reset;
 pub(crate) mod commit;
+pub(crate) mod deferred;
 pub(crate) mod pulled;
 pub(crate) mod restore_fence;
 pub(crate) mod resumed;

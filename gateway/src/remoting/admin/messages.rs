@@ -164,11 +164,12 @@ async fn read(
     broker: &BrokerName,
     query: Query,
 ) -> Result<Option<Vec<u8>>, Rejection> {
+    let topic = query.topic.parse()?;
     let newest_first = call.at(broker, Operation::Query(query)).await?.messages;
     let (host, cluster) = (call.store_host(broker), call.server.cluster_of(broker));
     let (mut found, mut bytes) = (Vec::new(), 0);
     for message in newest_first {
-        let (record, _) = records::write(vec![message], host, &cluster)?;
+        let (record, _) = records::write(vec![message], &topic, host, &cluster)?;
         bytes += record.len();
         if bytes > RESULT_BYTES && !found.is_empty() {
             break;

@@ -21,7 +21,7 @@ use super::{GROUP, TOPIC, send, until_served};
 const MIB: usize = 1 << 20;
 const RESPONSE_BYTES: usize = 4 * MIB;
 /// The sysFlag of each format.
-const ZLIB: i32 = 0x301;
+pub(super) const ZLIB: i32 = 0x301;
 const ZSTD: i32 = 0x201;
 /// Longer than any test, so that a message that stays hidden fails it.
 const INVISIBLE: Duration = Duration::from_secs(600);
@@ -38,7 +38,7 @@ async fn connect(cluster: &Cluster, fifo: bool) -> Connection {
     connection
 }
 
-fn zlib(plain: &[u8]) -> Bytes {
+pub(super) fn zlib(plain: &[u8]) -> Bytes {
     let (mut packed, level) = (Vec::new(), flate2::Compression::default());
     flate2::read::ZlibEncoder::new(plain, level).read_to_end(&mut packed).expect("packed");
     packed.into()

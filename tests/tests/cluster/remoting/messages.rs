@@ -57,11 +57,11 @@ fn text(properties: &str) -> String {
     format!("UNIQ_KEY=ID;{properties}").replace('=', "\u{1}").replace(';', "\u{2}")
 }
 
-fn send_with(properties: &str) -> Frame {
+pub(super) fn send_with(properties: &str) -> Frame {
     send(TOPIC, "x").with("i", text(properties))
 }
 
-fn grpc_message(id: &str, body: Bytes, system: v2::SystemProperties) -> v2::Message {
+pub(super) fn grpc_message(id: &str, body: Bytes, system: v2::SystemProperties) -> v2::Message {
     let system = v2::SystemProperties { message_id: id.into(), ..system };
     let (topic, system_properties) = (Some(resource(TOPIC)), Some(Box::new(system)));
     v2::Message { topic, system_properties, body, ..Default::default() }

@@ -12,6 +12,7 @@ mod metadata;
 mod monitoring;
 mod operating;
 mod pop;
+mod pulls;
 mod retries;
 mod routes;
 mod sends;

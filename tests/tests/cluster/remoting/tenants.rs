@@ -95,9 +95,9 @@ async fn the_polls_and_the_membership_of_a_deleted_user_end() {
     leaver.ok(heartbeat("leaver")).await;
     leaver.send(pull(0).with("sysFlag", 6).with("suspendTimeoutMillis", 20_000)).await;
     leaver.send(pop().with("pollTime", 20_000).with("initMode", 0)).await;
-    eventually("the pop waits", ELECTION, async || {
+    eventually("the pull and the pop wait", ELECTION, async || {
         let polls = secured.cluster.nodes[0].metric("raftmq_long_polls").await;
-        if matches!(polls, Ok(1.0..)) { Ok(()) } else { Err(format!("{polls:?}")) }
+        if matches!(polls, Ok(2.0..)) { Ok(()) } else { Err(format!("{polls:?}")) }
     })
     .await;
 

@@ -1,0 +1,65 @@
+//! Serves the classic pulls of this node's own clients.
+
+use std::{net::SocketAddr, sync::Arc, task::Waker, time::Instant};
+
+use gateway::local::pull::{ClassicPull, LocalPull, PullStep};
+use proto::classic::Response;
+
+use super::status;
+use crate::{
+    delivery::{
+        ops::{
+            classic_pull::{ClassicPullState, without_records},
+            pull::Step,
+            pull_output::Format,
+        },
+        polls::pull_waiters::PullWaiter,
+    },
+    engine::Broker,
+    node::metrics::label::{REMOTING, Rpc},
+};
+
+pub(super) struct BrokerPull {
+    broker: Arc<Broker>,
+    state: ClassicPullState,
+    start: Instant,
+    waiter: Option<PullWaiter>,
+}
+
+/// A waiting pull takes about 1 KiB, with its names and the gateway's part.
+const _: () = assert!(size_of::<BrokerPull>() <= 320);
+
+impl BrokerPull {
+    pub(super) fn new(broker: Arc<Broker>, state: ClassicPullState) -> Self {
+        Self { broker, state, start: Instant::now(), waiter: None }
+    }
+}
+
+#[tonic::async_trait]
+impl LocalPull for BrokerPull {
+    async fn advance(&mut self, request: &ClassicPull, store_host: SocketAddr) -> PullStep {
+        self.waiter = None;
+        let format = Format::Records { store_host };
+        let (mut pulled, status) =
+            match self.broker.advance_classic_pull(request, &mut self.state, format).await {
+                Ok(Step::Wait(waiter)) => {
+                    self.waiter = Some(waiter);
+                    return PullStep::Waiting;
+                }
+                Ok(Step::Done(pulled)) => (pulled, status::ok()),
+                Err(failure) => match status::of_failure(&failure) {
+                    Ok(status) => (without_records(Response::default()), status),
+                    Err(_) => return PullStep::Forward,
+                },
+            };
+        self.broker.metrics.call_completed(REMOTING, Rpc::Pull, status.code, self.start.elapsed());
+        pulled.response.status = Some(status);
+        PullStep::Done(pulled)
+    }
+
+    fn wake_on_change(&mut self, waker: Waker) {
+        if self.waiter.as_mut().is_none_or(|waiter| waiter.poll_woken(&waker).is_ready()) {
+            waker.wake();
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! A parsed pull, from its first read to its response.
+
+use std::{
+    sync::Arc,
+    task::Waker,
+    time::{Duration, Instant},
+};
+
+use proto::{
+    BrokerName,
+    classic::{Response, request::Operation},
+    remoting::Frame,
+};
+use tokio::time::timeout_at;
+
+use crate::{
+    local::pull::{ClassicPull, LocalPull, PullStep, PulledRecords},
+    remoting::{
+        call::{DetachedCall, Outcome, store_host},
+        config::RemotingRoute,
+        connection::CursorKey,
+        records,
+    },
+    status::{
+        Refusal,
+        remoting::{
+            PULL_NOT_FOUND, PULL_OFFSET_MOVED, PULL_RETRY_IMMEDIATELY, Rejection,
+            SUBSCRIPTION_NOT_EXIST, SUCCESS,
+        },
+    },
+};
+
+/// Delay before a client that reads too slowly is asked to pull again.
+const CONGESTION_DELAY: Duration = Duration::from_millis(100);
+/// A pull that fails with less time left has been held as long as possible.
+const DEADLINE_MARGIN: Duration = Duration::from_secs(1);
+const SUGGESTED_BROKER: &str = "suggestWhichBrokerId";
+
+pub(super) struct PendingPull {
+    pub(super) call: DetachedCall,
+    pub(super) request: ClassicPull,
+    broker: BrokerName,
+    may_wait: bool,
+    /// The client was just sent to this offset.
+    was_told: bool,
+    /// Set while this node's broker serves the pull.
+    local: Option<Box<dyn LocalPull>>,
+}
+
+/// A waiting pull takes about 1 KiB, with its names and the broker's part.
+const _: () = assert!(size_of::<PendingPull>() <= 256);
+
+impl PendingPull {
+    pub(super) fn new(call: DetachedCall, broker: BrokerName, request: ClassicPull) -> Box<Self> {
+        let may_wait = Instant::now() < request.wait_until;
+        let mut pull =
+            Box::new(Self { call, request, broker, may_wait, was_told: false, local: None });
+        let told = pull.call.connection.cursor(&pull.cursor_key(), |cursor| cursor.told.take());
+        pull.was_told = told == Some(pull.request.offset.0);
+        pull.begin_locally();
+        pull
+    }
+
+    fn cursor_key(&self) -> CursorKey {
+        (self.request.group.clone(), self.broker.clone(), self.request.queue.clone())
+    }
+
+    fn begin_locally(&mut self) {
+        let Self { call, request, .. } = &*self;
+        let subscription = || {
+            let own = call.server.clients.subscription(
+                call.connection.id,
+                &request.group,
+                &request.queue.topic,
+            )?;
+            own.filter.filter(|_| own.version >= request.subscription_version)
+        };
+        let local = call.server.leaders.replica_of(&self.broker);
+        self.local = local.and_then(|local| local.begin_classic_pull(request, &subscription));
+    }
+
+    /// Responds, or returns the pull if it must wait for messages at this node's broker.
+    pub(super) async fn run(mut self: Box<Self>) -> Option<Box<Self>> {
+        let connection = Arc::clone(&self.call.connection);
+        let read = tokio::select! {
+            biased;
+            read = self.read() => read,
+            () = connection.closed() => {
+                self.cancel();
+                return None;
+            }
+        };
+        let outcome = match read {
+            Ok(None) => return Some(self),
+            Ok(Some(pulled)) if !pulled.records.is_empty() && connection.is_congested() => {
+                drop(pulled);
+                tokio::time::sleep(CONGESTION_DELAY).await;
+                Ok(self.nothing(PULL_RETRY_IMMEDIATELY))
+            }
+            Ok(Some(pulled)) => self.response(*pulled),
+            // The pull waited for a leader until its deadline. An error would only make the client
+            // pause.
+            Err(rejection)
+                if self.may_wait
+                    && rejection.is_transient()
+                    && !rejection.is_busy()
+                    && Instant::now() + DEADLINE_MARGIN > self.request.deadline =>
+            {
+                Ok(self.nothing(PULL_NOT_FOUND))
+            }
+            Err(rejection) => Err(rejection),
+        };
+        self.call.respond(outcome);
+        None
+    }
+
+    /// See [`LocalPull::wake_on_change`].
+    pub(super) fn wake_on_change(&mut self, waker: Waker) {
+        self.local.as_mut().expect("only local pulls wait").wake_on_change(waker);
+    }
+
+    /// Responds without messages, because the connection ends.
+    pub(super) fn cancel(&self) {
+        self.call.respond(Ok(self.nothing(PULL_NOT_FOUND)));
+    }
+
+    /// `None` if the pull must wait at this node's broker.
+    async fn read(&mut self) -> Result<Option<Box<PulledRecords>>, Rejection> {
+        loop {
+            let step = match &mut self.local {
+                Some(local) => {
+                    let host = store_host(&self.call.server, &self.call.connection, &self.broker);
+                    let step = timeout_at(
+                        self.request.deadline.into(),
+                        local.advance(&self.request, host),
+                    );
+                    step.await.map_err(|_| Refusal::Timeout { group: self.broker.clone() })?
+                }
+                None => PullStep::Forward,
+            };
+            let mut pulled = match step {
+                PullStep::Waiting => return Ok(None),
+                PullStep::Done(pulled) => pulled,
+                PullStep::Forward => Box::pin(self.forward()).await?,
+            };
+            Rejection::check(pulled.response.status.take())?;
+            let Response { moved, offset, .. } = pulled.response;
+            // The leader reports a reset even to a pull from its target, so that the client drops
+            // the messages it has prefetched. A client that was just sent to that offset has none,
+            // and Java 4 would pause for 10 s or more.
+            if std::mem::take(&mut self.was_told) && moved && offset == Some(self.request.offset.0)
+            {
+                self.begin_locally();
+                continue;
+            }
+            self.call.connection.cursor(&self.cursor_key(), |cursor| {
+                cursor.has_pulled = true;
+                if moved {
+                    cursor.told = offset;
+                }
+            });
+            return Ok(Some(pulled));
+        }
+    }
+
+    /// Runs the pull at the leader, its wait included.
+    async fn forward(&self) -> Result<Box<PulledRecords>, Rejection> {
+        let Self { call, broker, request, .. } = self;
+        let caller = call.caller(request.deadline);
+        let mut response = tokio::select! {
+            denial = caller.revoked() => return Err(denial.into()),
+            response = call.server.leaders.call(&caller, broker, Operation::Pull(request.to_wire())) => response?,
+        };
+        let (host, cluster) =
+            (store_host(&call.server, &call.connection, broker), call.server.cluster_of(broker));
+        let messages = std::mem::take(&mut response.messages);
+        let (records, cut) = records::write(messages, &request.queue.topic, host, &cluster)?;
+        response.offset = cut.map(|offset| offset.0).or(response.offset);
+        Ok(Box::new(PulledRecords { response, records: records.into(), follower: None }))
+    }
+
+    fn response(&self, PulledRecords { response, records, follower }: PulledRecords) -> Outcome {
+        if response.no_subscription {
+            let remark =
+                "the group's current subscription is not known yet; it comes with a heartbeat";
+            return Err(Rejection::new(SUBSCRIPTION_NOT_EXIST, remark));
+        }
+        let next = response.offset.unwrap_or(self.request.offset.0);
+        let code = match (records.is_empty(), response.moved, next > self.request.offset.0) {
+            (false, ..) => SUCCESS,
+            (true, true, _) => PULL_OFFSET_MOVED,
+            (true, false, true) => PULL_RETRY_IMMEDIATELY,
+            (true, false, false) => PULL_NOT_FOUND,
+        };
+        let frame = header(code, &response, next).with_body(records);
+        let config = &self.call.server.config;
+        let reaches_replicas =
+            config.route == RemotingRoute::Broker && config.group_address().is_none();
+        Ok(match follower.filter(|_| reaches_replicas) {
+            Some(id) => frame.with(SUGGESTED_BROKER, id),
+            None => frame,
+        })
+    }
+
+    fn nothing(&self, code: i32) -> Frame {
+        header(code, &Response::default(), self.request.offset.0)
+    }
+}
+
+pub(super) fn header(code: i32, pulled: &Response, next: u64) -> Frame {
+    Frame::new(code)
+        .with(SUGGESTED_BROKER, 0)
+        .with("nextBeginOffset", next)
+        .with("minOffset", pulled.min_offset)
+        .with("maxOffset", pulled.max_offset.max(next))
+}
