@@ -141,7 +141,7 @@ mod tests {
     fn read(cache: &ReadAhead, kv: &Memory, offsets: Range<u64>) -> Result<(), store::Error> {
         let mut found = Vec::new();
         cache.visit(kv, QUEUE, offsets.clone(), STORED, |offset, (entry, _)| {
-            found.push((offset, entry.position.0))
+            found.push((offset, entry.position.0));
         })?;
         assert!(found.into_iter().eq(offsets.map(|n| (n, n))));
         Ok(())
