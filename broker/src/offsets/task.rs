@@ -14,7 +14,8 @@ pub(crate) async fn run(broker: Arc<Broker>) {
     loop {
         let batch = stream::iter(broker.deferred_commits.next_batch().await);
         let deadline = Instant::now() + MAX_PROPOSAL_WAIT;
-        batch.for_each_concurrent(MAX_IN_FLIGHT, |it| commit(&broker, it, deadline)).await;
+        let commits = batch.for_each_concurrent(MAX_IN_FLIGHT, |it| commit(&broker, it, deadline));
+        broker.group.together(commits).await;
     }
 }
 

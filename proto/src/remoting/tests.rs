@@ -9,6 +9,12 @@ fn bytes_of(frame: &Frame) -> Vec<u8> {
     [&frame.encode_head().unwrap()[..], &frame.body].concat()
 }
 
+fn read_json(bytes: &[u8]) -> Result<Frame, InvalidFrame> {
+    let mut header = Header::default();
+    header.clear();
+    header.read(Serialization::Json, bytes).map(|()| header.to_frame(Bytes::new()))
+}
+
 fn frames() -> impl Strategy<Value = Frame> {
     let serialization = prop::sample::select(vec![Serialization::Json, Serialization::Binary]);
     let fields = prop::collection::btree_map(".{0,8}", "(?s).{0,20}", 0..5);
@@ -138,9 +144,7 @@ fn golden_headers() {
 
 #[test]
 fn a_json_header_may_have_unquoted_values_and_nulls() {
-    let read = header::read_json(
-        br#"{"code":11,"language":9,"remark":null,"extFields":{"a":1,"b":null}}"#,
-    );
+    let read = read_json(br#"{"code":11,"language":9,"remark":null,"extFields":{"a":1,"b":null}}"#);
     let expected = Frame { code: 11, language: "GO".to_owned(), ..Frame::default() };
     assert_eq!(read, Ok(expected.with("a", 1)));
 }

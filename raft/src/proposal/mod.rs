@@ -6,6 +6,7 @@
 pub(crate) mod batch;
 pub(crate) mod batcher;
 
+use std::cell::Cell;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -28,6 +29,11 @@ use crate::log::view::LogView;
 use crate::{Limits, Member, NodeId, ProposeError, membership};
 
 type Ack<O> = oneshot::Sender<Result<O, ProposeError>>;
+
+thread_local! {
+    /// The address of the [`Proposals`] whose [`Proposals::together`] is running on this thread.
+    static TOGETHER: Cell<usize> = const { Cell::new(0) };
+}
 
 /// Pending proposals for a state machine whose outcome type is `O`.
 #[derive(Debug)]
@@ -54,10 +60,22 @@ impl<O: Send + 'static> Proposals<O> {
         let mut batcher = self.batcher();
         let (result, is_ready) = (change(&mut batcher), batcher.is_ready());
         drop(batcher);
-        if is_ready {
+        if is_ready && TOGETHER.get() != self.address() {
             self.progress.notify_one();
         }
         result
+    }
+
+    /// Runs `propose`, and wakes the submitter only afterwards.
+    pub(crate) fn together<T>(&self, propose: impl FnOnce() -> T) -> T {
+        let outer = TOGETHER.replace(self.address());
+        let result = propose();
+        TOGETHER.set(outer);
+        self.update(|_| result)
+    }
+
+    fn address(&self) -> usize {
+        std::ptr::from_ref(self).addr()
     }
 
     /// Proposes one command and awaits its outcome.

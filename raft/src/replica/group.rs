@@ -160,6 +160,14 @@ impl<O: Send + 'static> Group<O> {
         self.inner.proposals.propose(parts, deadline.into()).await
     }
 
+    /// Runs `proposals`. The commands that it proposes in one poll can share an entry, whereas an
+    /// idle group otherwise sends the first one alone.
+    pub async fn together<T>(&self, proposals: impl Future<Output = T>) -> T {
+        let mut proposals = std::pin::pin!(proposals);
+        std::future::poll_fn(|cx| self.inner.proposals.together(|| proposals.as_mut().poll(cx)))
+            .await
+    }
+
     /// Returns once every entry committed before the call is applied here, and a quorum has
     /// confirmed this node's leadership during the call.
     ///

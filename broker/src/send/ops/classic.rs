@@ -69,7 +69,7 @@ impl Broker {
         let client = sends.client_id.parse().ok();
         // Nothing in `classic_send` waits before it proposes, and they are first polled in order.
         let each = |send| self.classic_send(client.as_ref(), (queue, &config), send, deadline);
-        Ok(join_all(sends.sends.into_iter().map(each)).await)
+        Ok(self.group.together(join_all(sends.sends.into_iter().map(each))).await)
     }
 
     /// Redirects a send to a closed queue: it stays there while the queue is still read, and

@@ -56,16 +56,14 @@ impl Broker {
         deadline: Instant,
     ) -> Vec<Result<Vec<(QueueOffset, u64)>, Error>> {
         self.classic_traffic.sent();
-        // All are encoded before the first is proposed, so that they share an entry.
-        let commands = Vec::from_iter(appends.iter().map(|append| self.plain_command(append)));
         let mut stored = Vec::with_capacity(appends.len());
-        for (append, command) in appends.iter().zip(commands) {
+        for append in appends {
             stored.push(async move {
-                let (parts, _lease) = command?;
+                let (parts, _lease) = self.plain_command(append)?;
                 Ok(self.plain_result(append, self.submit(parts, deadline).await?))
             });
         }
-        join_all(stored).await
+        self.group.together(join_all(stored)).await
     }
 
     fn plain_command(&self, append: &PlainAppend<'_>) -> Result<(Vec<bytes::Bytes>, Lease), Error> {
