@@ -11,9 +11,7 @@ use crate::{
 };
 
 fn corrupt(node: &Node, body: &str) {
-    let dirs = fs::read_dir(node.data_dir()).unwrap();
-    let mut paths = dirs.map(|dir| dir.unwrap().path().join(segment_name(LogOffset(0))));
-    let path = paths.find(|path| path.exists()).unwrap();
+    let path = node.data_dir().join("raft/log").join(segment_name(LogOffset(0)));
     let file = fs::File::options().read(true).write(true).open(path).unwrap();
     let mut start = Vec::new();
     (&file).take(64 << 10).read_to_end(&mut start).unwrap();
