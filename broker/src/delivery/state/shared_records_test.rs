@@ -36,7 +36,8 @@ fn with_messages(count: u64) -> Script {
     script
 }
 
-fn stored_records(script: &Script) -> usize {
+fn stored_records(script: &mut Script) -> usize {
+    script.state.write_changes().unwrap();
     let mut count = 0;
     let visit = |_, _, _, _| {
         count += 1;
@@ -90,17 +91,17 @@ fn pop_ordered(
 fn a_batch_is_one_record_once_the_level_allows_it_and_older_handles_stay_valid() {
     let mut script = Script::with_messages(64);
     let mut granted = script.pops_range(0..32);
-    assert_eq!(stored_records(&script), 32, "the released format");
+    assert_eq!(stored_records(&mut script), 32, "the released format");
     raise(&mut script);
     granted.extend(script.pops_range(32..64));
-    assert_eq!(stored_records(&script), 33);
+    assert_eq!(stored_records(&mut script), 33);
     let handles: Vec<_> = granted.iter().map(handle).collect();
     script.acks(&[handles[0], handles[40], handles[63]]);
     let digest = script.state.digest();
     let mut script = script.restarted();
     assert_eq!((script.state.digest(), script.progress()), (digest, (64, 1, 61)));
     assert_eq!(script.acks(&handles), [AckOutcome::Acked; 64]);
-    assert_eq!((stored_records(&script), script.progress()), (0, (64, 64, 0)));
+    assert_eq!((stored_records(&mut script), script.progress()), (0, (64, 64, 0)));
 }
 
 #[test]
@@ -109,7 +110,7 @@ fn a_message_is_delivered_behind_a_million_of_a_blocked_message_group() {
     let mut script = with_messages(LAST);
     let plan = |offset| (u64::from(offset == LAST), offset % LAST == 0);
     assert_eq!(pop_ordered(&mut script, "audit", 0..LAST + 1, plan), [0, LAST]);
-    assert!(stored_records(&script) < 16_000);
+    assert!(stored_records(&mut script) < 16_000);
 }
 
 #[test]
