@@ -81,16 +81,16 @@ impl Rounds {
                 everyone = true;
             }
             due = tokio::select! {
-                            biased;
-                            Some((node, voter)) = self.probes.next() => {
-                                let failed = !matches!(voter, Voter::Connected { .. });
-                                self.voters.insert(node, voter);
-                                // A probe of an earlier round may have kept this one from asking the voter.
-            failed || std::mem::take(&mut skipped)
-                            }
-                            () = changed => false,
-                            () = &mut hedge => true,
-                        };
+                biased;
+                Some((node, voter)) = self.probes.next() => {
+                    let failed = !matches!(voter, Voter::Connected { .. });
+                    self.voters.insert(node, voter);
+                    // An earlier probe may have kept this round from asking the voter.
+                    failed || std::mem::take(&mut skipped)
+                }
+                () = changed => false,
+                () = &mut hedge => true,
+            };
         }
     }
 
