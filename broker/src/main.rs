@@ -18,7 +18,7 @@ use broker::{
 };
 use clap::Parser;
 use gateway::{LogLevel, layers, listener, logging};
-use raft::Runtimes;
+use raft::{Refusal, Runtimes};
 use signal_hook::{
     consts::{SIGINT, SIGTERM},
     flag,
@@ -86,6 +86,7 @@ fn serve(args: &Args) -> anyhow::Result<()> {
     let (core, control) = (start_threads("raft-core", 1)?, start_threads("raft-control", 1)?);
     let runtimes = Runtimes::new(core.handle().clone(), control.handle().clone());
     let shutdown_requested = Arc::new(AtomicBool::new(false));
+    let auto_replaces = effective.auto_replaces();
     let ended = workers.block_on(run(runtimes, effective, log, &shutdown_requested));
     // Drops the tasks that still use the store, which must be closed before the process exits.
     for runtime in [workers, control, core] {
@@ -96,7 +97,18 @@ fn serve(args: &Args) -> anyhow::Result<()> {
             tracing::info!("shutdown requested; the next start discards the corrupt state");
             Ok(())
         }
-        Err(error) if is_corrupt_state(&error) => Err(restart_process(error)),
+        Err(error) if is_corrupt_state(&error) => Err(restart_process(
+            error,
+            "corruption detected: starting over without the damaged state",
+        )),
+        // No peer responded at first, so the node began to bootstrap.
+        Err(error)
+            if auto_replaces
+                && found_group(&error)
+                && !shutdown_requested.load(Ordering::Relaxed) =>
+        {
+            Err(restart_process(error, "the group may exist already: restarting to join it"))
+        }
         ended => ended,
     }
 }
@@ -110,15 +122,26 @@ fn is_corrupt_state(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(ServerError::StateDamaged { .. }))
 }
 
-/// Re-executes the binary, which then discards the corrupt state. Returns only if that fails or the
-/// limit is reached, with the error to exit with.
-fn restart_process(error: anyhow::Error) -> anyhow::Error {
+/// Whether an empty node met a peer that has data, or that has replaced a founder.
+fn found_group(error: &anyhow::Error) -> bool {
+    let Some(ServerError::Failed(error)) = error.downcast_ref() else { return false };
+    matches!(
+        **error,
+        raft::Error::Refused(
+            Refusal::Wiped { .. } | Refusal::SecondGroup { .. } | Refusal::WrongAddress { .. }
+        )
+    )
+}
+
+/// Re-executes the binary. Returns only if that fails or the limit is reached, with the error to
+/// exit with.
+fn restart_process(error: anyhow::Error, reason: &str) -> anyhow::Error {
     let before =
         std::env::var(RESTART_COUNT_VAR).ok().and_then(|times| times.parse().ok()).unwrap_or(0);
     if before >= MAX_RESTARTS {
         return error.context(format!("already restarted {before} times"));
     }
-    tracing::warn!("corruption detected: starting over without the damaged state");
+    tracing::warn!("{reason}");
     let program = match std::env::current_exe() {
         Ok(program) => program,
         Err(why) => return error.context(why),

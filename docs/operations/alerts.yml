@@ -115,7 +115,7 @@ groups:
           - time() > 0 < 21 * 86400
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: a certificate in tls.{{ $labels.file }}_file expires in {{ $value | humanizeDuration }}: replace it and send SIGHUP"
+          summary: "{{ $labels.instance }}: a certificate in tls.{{ $labels.file }}_file expires in {{ $value | humanizeDuration }}: replace the file"
       - alert: CertificateExpired
         expr: (raftmq_tls_expiry_timestamp_seconds or raftmq_namesrv_tls_expiry_timestamp_seconds) <= time()
         labels: {severity: critical}

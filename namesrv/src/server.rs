@@ -321,9 +321,9 @@ impl HttpEndpoints for NameServerEndpoints {
         Some(self.addresses.clone())
     }
 
-    /// Always ready: requests are held until the routes that they need are known.
     fn not_ready(&self) -> Option<String> {
-        None
+        let is_empty = self.state.directory().view().groups.is_empty();
+        is_empty.then(|| "no broker has registered".to_owned())
     }
 }
 

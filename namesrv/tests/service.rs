@@ -223,6 +223,8 @@ async fn brokers_that_follow_it_keep_the_routes_over_its_restart() {
 #[tokio::test]
 async fn the_endpoints_show_groups_and_leaders_and_the_address_list() {
     let server = Running::start("127.0.0.1:0").await;
+    let ready = server.get("/ready").await;
+    assert!(ready.starts_with("HTTP/1.1 503") && ready.contains("no broker has"), "{ready}");
     server.registry().await.register(leader(3)).await.expect("an answer");
     let status = server.get("/status").await;
     let (_, body) = status.split_once("\r\n\r\n").expect("a body");

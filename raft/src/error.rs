@@ -34,7 +34,7 @@ pub enum ProposeError {
 /// Why a node does not start, or has stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("node {node} is not in its own peer list")]
+    #[error("{}", not_in_peers(*.node))]
     NotInPeers { node: NodeId },
     #[error("a node that joins a group has no list of initial voters")]
     JoinWithPeers,
@@ -102,6 +102,15 @@ pub enum Error {
     Consensus { reason: String },
 }
 
+fn not_in_peers(node: NodeId) -> String {
+    match node {
+        NodeId::UNASSIGNED => "cannot tell which entry of raft_peers is this node: set node_id, \
+             or set raft_advertise to that entry's address"
+            .to_owned(),
+        node => format!("node {node} is not in its own peer list"),
+    }
+}
+
 /// A hint for a port that is in use: the Raft port is in the range of Linux's ephemeral ports.
 fn port_hint(source: &io::Error) -> &'static str {
     if source.kind() == io::ErrorKind::AddrInUse {
@@ -139,7 +148,8 @@ pub enum Refusal {
     PeerListsDiffer { peer: NodeId, ours: String, theirs: String },
     #[error(
         "this node's data directory is empty, but peer {peer} knows node {node} as a member of \
-         group {group}; a node that lost its data must come back under a new id"
+         group {group}; a node that lost its data must come back under a new id: set \
+         raft.auto_replace, or use --join"
     )]
     Wiped { node: NodeId, peer: NodeId, group: GroupId },
     #[error(
@@ -161,7 +171,8 @@ pub enum Refusal {
     MustNotJoin { addr: String, reason: String },
     #[error(
         "node {node} was permanently removed from the group; to bring this machine back, delete \
-         its data directory and start it with --join and a node id that was never used"
+         its data directory and start it with raft.auto_replace, or with --join and a node id \
+         that was never used"
     )]
     Removed { node: NodeId },
 }

@@ -61,6 +61,7 @@ pub use commitlog::{BootId, DiskFault, GroupId};
 
 pub use backup::restore::{RestoreError, RestoreStep, RestoreSummary, restore};
 pub use backup::{Backup, BackupContents, BackupError, BackupOptions, BackupTarget};
+pub use bootstrap::node_id::resolve_node_id;
 pub use clock::LogClock;
 pub use compat::*;
 pub use config::{Config, Flush, Limits, Secret, Timing};

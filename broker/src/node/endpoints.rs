@@ -10,7 +10,7 @@ use std::{
 
 use gateway::{Hops, http_endpoints::HttpEndpoints};
 use proto::clock::millis;
-use raft::{Health, LogIndex, Status};
+use raft::{Health, LogIndex, NodeId, Status};
 use serde_json::json;
 
 use super::metrics::registry::Sample;
@@ -72,8 +72,15 @@ fn not_ready_reason(status: &Status, health: &Health, caught_up: bool) -> Option
         Some(_) if !status.role.is_leader() && (!caught_up || status.suspect) => {
             Some(format!("catching up with the leader; entry {} is applied", index(status.applied)))
         }
-        Some(_) => None,
+        Some(_) => predecessor(status).map(|node| format!("replacing node {node}")),
     }
+}
+
+/// An older member at this node's address. Until it is removed, the group tolerates one failure less.
+fn predecessor(status: &Status) -> Option<NodeId> {
+    let own = status.members.iter().find(|member| member.node_id == status.node_id)?;
+    let at_address = status.members.iter().filter(|member| member.raft_addr == own.raft_addr);
+    at_address.map(|member| member.node_id).find(|node| *node < own.node_id)
 }
 
 impl HttpEndpoints for NodeEndpoints {

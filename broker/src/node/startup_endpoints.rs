@@ -1,6 +1,9 @@
 //! HTTP endpoints served during startup, which may have to wait for other replicas.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{
+    Arc, OnceLock,
+    atomic::{AtomicU64, Ordering},
+};
 
 use gateway::http_endpoints::HttpEndpoints;
 use raft::Startup;
@@ -15,7 +18,7 @@ const NO_METRICS: &str = "# EOF\n";
 #[derive(Debug)]
 pub(crate) struct StartupEndpoints {
     broker_name: String,
-    node_id: u64,
+    node_id: AtomicU64,
     startup: Startup,
     node: OnceLock<Arc<NodeEndpoints>>,
 }
@@ -23,8 +26,12 @@ pub(crate) struct StartupEndpoints {
 impl StartupEndpoints {
     /// Reports the progress of `startup`.
     pub(crate) fn new(broker_name: &str, node_id: u64, startup: Startup) -> Arc<Self> {
-        let broker_name = broker_name.to_owned();
+        let (broker_name, node_id) = (broker_name.to_owned(), node_id.into());
         Arc::new(StartupEndpoints { broker_name, node_id, startup, node: OnceLock::new() })
+    }
+
+    pub(crate) fn set_node_id(&self, node_id: u64) {
+        self.node_id.store(node_id, Ordering::Relaxed);
     }
 
     /// Switches to the endpoints of the started node.
@@ -57,7 +64,7 @@ impl HttpEndpoints for StartupEndpoints {
             Some(node) => node.status(),
             None => json!({
                 "broker_name": self.broker_name,
-                "node_id": self.node_id,
+                "node_id": self.node_id.load(Ordering::Relaxed),
                 "starting": self.starting(),
             })
             .to_string(),

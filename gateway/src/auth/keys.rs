@@ -12,7 +12,7 @@ pub const MODE: Key = key(
 );
 pub const SECRET_FILE: Key = key(
     "auth.secret_file",
-    "File with the cluster secret, by which nodes authenticate each other. Needed unless auth.mode\nis off. Further lines are accepted too, for rotation. Reloaded on SIGHUP.",
+    "File with the cluster secret, by which nodes authenticate each other. Needed unless auth.mode\nis off. Further lines are accepted too, for rotation. Reloaded when it changes.",
 );
 pub const INITIAL_USER_FILE: Key = key(
     "auth.initial_user_file",
@@ -34,5 +34,5 @@ pub const TLS_MODE: Key = key(
 );
 pub const TLS_CA_FILE: Key = key(
     "tls.ca_file",
-    "PEM certificates of the CA. With it, other nodes are dialled over TLS and verified.\nCertificates and key are reloaded on SIGHUP.",
+    "PEM certificates of the CA. With it, other nodes are dialled over TLS and verified.\nCertificates and key are reloaded when they change.",
 );

@@ -17,7 +17,11 @@ use proto::{
 use serde::de::DeserializeOwned;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::{config::RemotingRoute, connection::Connection, server::Server};
+use super::{
+    config::{RemotingRoute, address_at},
+    connection::Connection,
+    server::Server,
+};
 use crate::{
     Caller,
     auth::Access,
@@ -67,11 +71,13 @@ pub(super) fn store_host(
     group: &BrokerName,
 ) -> SocketAddr {
     let routed = match server.config.route {
-        RemotingRoute::AccessPoint => server.config.advertise.parse().ok(),
+        RemotingRoute::AccessPoint => {
+            address_at(&server.config.advertise, connection.listener).and_then(|it| it.parse().ok())
+        }
         RemotingRoute::Broker => {
-            server.group_address(group).and_then(|it| it.parse().ok()).or_else(|| {
-                server.leaders.view().group(group)?.leader_at(connection.listener)?.parse().ok()
-            })
+            server.group_address(group, connection.listener).and_then(|it| it.parse().ok()).or_else(
+                || server.leaders.view().group(group)?.leader_at(connection.listener)?.parse().ok(),
+            )
         }
     };
     routed.unwrap_or(connection.local)

@@ -9,6 +9,7 @@ use tracing::warn;
 use crate::{
     auth::InvalidSetting,
     layers::{Key, key},
+    routing::endpoints::parse_address,
 };
 
 pub const ROUTE_KEY: Key = key(
@@ -17,7 +18,7 @@ pub const ROUTE_KEY: Key = key(
 );
 pub const ADVERTISE_KEY: Key = key(
     "remoting.advertise",
-    "HOST:PORT to give classic clients, such as a TCP balancer's. With remoting.route = broker it\nstands for this broker's group: set it on every replica. With access-point it stands for this\nnode. Empty: the leader's address, or the local address of the client's connection.",
+    "HOST:PORT to give classic clients, such as a balancer's or a mapped port; or a list with one for\neach listener. With remoting.route = broker it stands for this broker's group: set it on every\nreplica. With access-point it stands for this node.\nEmpty: the leader's address, or the local address of the client's connection.",
 );
 pub const VIP_KEY: Key = key(
     "remoting.vip",
@@ -59,17 +60,28 @@ impl RemotingConfig {
     pub const KEYS: &[Key] = &[ROUTE_KEY, ADVERTISE_KEY, VIP_KEY, LISTENER_KEY];
 
     /// # Errors
-    /// The advertised address is not `host:port`.
+    /// An advertised address is not `host:port`.
     pub fn validate(&self) -> Result<(), InvalidSetting> {
-        if self.advertise.is_empty()
-            || crate::routing::endpoints::parse_address(&self.advertise).is_some()
-        {
+        let is_valid = |it: &str| it.is_empty() || parse_address(it).is_some();
+        if self.advertise.split(',').map(str::trim).all(is_valid) {
             return Ok(());
         }
         Err(InvalidSetting::new(ADVERTISE_KEY.name, &self.advertise, "expected HOST:PORT"))
     }
 
-    /// On a broker: the address advertised for its broker group, if there is one.
+    /// Like [`Self::validate`], for a server with this many listeners.
+    ///
+    /// # Errors
+    /// Also if several addresses are advertised, but not one for each listener.
+    pub fn validate_for(&self, listeners: usize) -> Result<(), InvalidSetting> {
+        if [1, listeners].contains(&self.advertise.split(',').count()) {
+            return self.validate();
+        }
+        let why = format!("expected one address, or one for each listener; listen has {listeners}");
+        Err(InvalidSetting::new(ADVERTISE_KEY.name, &self.advertise, why))
+    }
+
+    /// On a broker: the address advertised for its broker group, or one for each listener.
     pub fn group_address(&self) -> Option<&str> {
         (self.route == RemotingRoute::Broker && !self.advertise.is_empty())
             .then_some(&self.advertise)
@@ -88,5 +100,26 @@ impl RemotingConfig {
         bound.inspect_err(|error| {
             warn!(address = %first, %error, "failed to listen for remoting.vip; clients with the VIP channel cannot connect");
         }).ok()
+    }
+}
+
+/// The address for a listener in a value of `remoting.advertise`. Falls back to the first.
+pub(super) fn address_at(list: &str, listener: usize) -> Option<&str> {
+    let address = list.split(',').nth(listener).or_else(|| list.split(',').next());
+    address.map(str::trim).filter(|address| !address.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_address_serves_all_listeners_and_a_list_needs_one_for_each() {
+        assert_eq!(address_at("a:1", 1), Some("a:1"));
+        assert_eq!([0, 1].map(|at| address_at(", b:1", at)), [None, Some("b:1")]);
+        let config = |list: &str| RemotingConfig { advertise: list.into(), ..Default::default() };
+        for (list, is_valid) in [("", true), (",b:1", true), ("a:1,b", false), ("a:1,,", false)] {
+            assert_eq!(config(list).validate_for(2).is_ok(), is_valid, "{list}");
+        }
     }
 }

@@ -6,7 +6,7 @@ use std::{
     net::SocketAddr,
     sync::{
         Arc, Mutex, MutexGuard,
-        atomic::{AtomicI32, AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicI32, AtomicU64, AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
 };
@@ -71,6 +71,7 @@ pub(super) struct Connection {
     pub(super) peer: SocketAddr,
     pub(super) local: SocketAddr,
     pub(super) listener: usize,
+    pub(super) follows_go_away: AtomicBool,
     outgoing: mpsc::UnboundedSender<Outgoing>,
     unwritten: AtomicUsize,
     closed: watch::Sender<bool>,
@@ -119,6 +120,7 @@ impl Connection {
             peer,
             local,
             listener,
+            follows_go_away: AtomicBool::new(false),
             outgoing,
             unwritten: AtomicUsize::new(0),
             closed: watch::Sender::new(false),

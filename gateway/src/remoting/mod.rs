@@ -17,6 +17,7 @@ mod compression;
 mod config;
 mod connection;
 mod dispatch;
+mod go_away;
 mod leaders;
 mod links;
 mod records;
@@ -72,6 +73,7 @@ impl Remoting {
             name_server_settings: OnceLock::new(),
             authorizer: state.authorizer.clone(),
             closing: state.closing(),
+            connections: tokio::sync::watch::Sender::new(()),
             clients: Clients::new(state.config.clients_max, Arc::clone(&state.classic_clients)),
             untrusted_bytes: Semaphore::new(socket::UNTRUSTED_BYTES),
             leaders: Leaders(access_point.clone()),
@@ -87,6 +89,12 @@ impl Remoting {
     pub fn with_name_server_settings(self, values: Values) -> Self {
         self.server.name_server_settings.get_or_init(|| values);
         self
+    }
+
+    /// Completes once no remoting connection is open.
+    pub fn connections_closed(&self) -> impl Future<Output = ()> + use<> {
+        let connections = self.server.connections.clone();
+        async move { connections.closed().await }
     }
 
     /// Serves the remoting connections among `incoming`, and passes the others on. They end when

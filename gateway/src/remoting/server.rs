@@ -5,7 +5,11 @@ use std::sync::{Arc, OnceLock};
 use proto::{BrokerName, admin::admin_server::Admin, users::users_server::Users};
 use tokio::sync::{Semaphore, watch};
 
-use super::{clients::Clients, config::RemotingConfig, leaders::Leaders};
+use super::{
+    clients::Clients,
+    config::{RemotingConfig, address_at},
+    leaders::Leaders,
+};
 use crate::{auth::Authorizer, layers::Values};
 
 pub(super) struct Server {
@@ -22,6 +26,8 @@ pub(super) struct Server {
     /// Bytes for large frames on connections where no user has signed a request yet.
     pub(super) untrusted_bytes: Semaphore,
     pub(super) closing: watch::Receiver<bool>,
+    /// Each open connection holds a receiver.
+    pub(super) connections: watch::Sender<()>,
 }
 
 impl Server {
@@ -32,9 +38,17 @@ impl Server {
     }
 
     /// The address that a broker group advertises in place of its leader's.
-    pub(super) fn group_address(&self, group: &BrokerName) -> Option<String> {
+    pub(super) fn group_address(&self, group: &BrokerName, listener: usize) -> Option<String> {
         let own = self.config.group_address().filter(|_| self.leaders.own_group() == Some(group));
-        own.map(str::to_owned).or_else(|| self.leaders.view().remoting_address(group))
+        let list =
+            own.map(str::to_owned).or_else(|| self.leaders.view().remoting_address(group))?;
+        address_at(&list, listener).map(str::to_owned)
+    }
+
+    /// Whether clients of this listener know this broker's group by one address for all replicas.
+    pub(super) fn is_balanced(&self, listener: usize) -> bool {
+        let list = self.config.group_address().filter(|_| self.leaders.own_group().is_some());
+        list.is_some_and(|list| address_at(list, listener).is_some())
     }
 
     /// The name of a broker group's cluster; empty while unknown.

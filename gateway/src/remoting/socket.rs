@@ -18,7 +18,7 @@ use tonic::transport::server::Connected;
 use tracing::{debug, warn};
 
 use super::{
-    connection::Connection, dispatch::Dispatcher, sends::lanes::Lanes, server::Server,
+    connection::Connection, dispatch::Dispatcher, go_away, sends::lanes::Lanes, server::Server,
     writer::write,
 };
 use crate::Io;
@@ -46,7 +46,7 @@ const _: () = assert!(FRAME_BYTES + REQUEST_OVERHEAD < IN_FLIGHT_BYTES as usize)
 
 /// Serves a connection until it breaks, sends an invalid frame, or the node stops.
 pub(super) async fn serve(server: Arc<Server>, lanes: Arc<Lanes>, mut io: Io) {
-    let info = io.connect_info();
+    let (info, _open) = (io.connect_info(), server.connections.subscribe());
     let known = |address: Option<SocketAddr>| address.unwrap_or((Ipv4Addr::UNSPECIFIED, 0).into());
     let (outgoing, frames) = mpsc::unbounded_channel();
     let addresses = (known(info.peer), known(info.local));
@@ -68,7 +68,7 @@ pub(super) async fn serve(server: Arc<Server>, lanes: Arc<Lanes>, mut io: Io) {
                 result => debug!(%peer, ?result, "remoting connection ended"),
             },
             () = connection.closed() => {}
-            () = server.closed() => {}
+            () = go_away::until_closed(&server, &connection) => {}
         }
         connection.close();
         // The client's last commits must complete before its departure makes other consumers take
@@ -126,6 +126,9 @@ async fn read(
         };
         if header.is_response() {
             connection.responded(header.to_frame(body));
+            continue;
+        }
+        if go_away::redirects(server, connection, &header) {
             continue;
         }
         let bytes = body.len() + header.field_bytes() + REQUEST_OVERHEAD;

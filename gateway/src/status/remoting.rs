@@ -34,6 +34,7 @@ pub(crate) const SUBSCRIPTION_NOT_EXIST: i32 = 24;
 pub(crate) const SUBSCRIPTION_GROUP_NOT_EXIST: i32 = 26;
 const INVALID_PARAMETER: i32 = 29;
 pub(crate) const CONSUMER_NOT_ONLINE: i32 = 206;
+pub(crate) const GO_AWAY: i32 = 1500;
 
 /// A response that reports a failure.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -2,6 +2,7 @@
 
 use std::{
     io,
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr},
     time::{Duration, Instant},
 };
 
@@ -29,6 +30,18 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 type Dialling = BoxFuture<'static, io::Result<TokioIo<Stream>>>;
 
 impl Transport {
+    /// Sends this node's connections to its `advertised` address straight to its listener: behind a
+    /// port mapping, that address works only from outside. Later calls have no effect.
+    pub fn set_own_address(&self, advertised: &str, mut listener: SocketAddr) {
+        if listener.ip().is_unspecified() {
+            listener.set_ip(match listener {
+                SocketAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
+                SocketAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
+            });
+        }
+        self.0.own_address.get_or_init(|| (advertised.to_owned(), listener));
+    }
+
     /// A channel to a node that connects when it is first used, and again after it broke.
     pub fn channel(&self, node: &Endpoint) -> Channel {
         node.connect_with_connector_lazy(self.connector())
@@ -92,7 +105,12 @@ impl Transport {
     async fn open(&self, uri: &Uri, keys: &Keys) -> io::Result<Stream> {
         let host = strip_brackets(uri.host().unwrap_or_default());
         let tcp = async || {
-            let socket = TcpStream::connect((host, uri.port_u16().unwrap_or_default())).await?;
+            let socket = match self.0.own_address.get() {
+                Some((own, listener)) if uri.authority().is_some_and(|it| it == own) => {
+                    TcpStream::connect(listener).await?
+                }
+                _ => TcpStream::connect((host, uri.port_u16().unwrap_or_default())).await?,
+            };
             socket.set_nodelay(true).map(|()| socket)
         };
         let socket = tcp().await?;

@@ -81,7 +81,7 @@ impl Expiry {
         for entry in self.0.iter().filter(|entry| entry.status(now) != Status::Valid) {
             warn!(
                 file = %entry.path.display(),
-                "{}; clients and nodes that verify it can connect only while it is valid. Replace it and send SIGHUP",
+                "{}; clients and nodes that verify it can connect only while it is valid. Replace the file",
                 entry.at(now)
             );
         }

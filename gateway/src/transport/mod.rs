@@ -8,34 +8,26 @@ mod dial;
 mod expiry;
 mod handshake;
 mod pem;
+mod reload;
 mod stream;
 mod tls;
 
 use std::{
-    io,
+    net::SocketAddr,
     panic::AssertUnwindSafe,
     path::PathBuf,
-    sync::{Arc, Mutex, RwLock},
-    time::{Duration, Instant},
+    sync::{Arc, Mutex, OnceLock, RwLock},
+    time::Instant,
 };
 
 use prometheus_client::registry::Registry;
-use tokio::{
-    signal::unix::{SignalKind, signal},
-    task::spawn_blocking,
-    time::sleep,
-};
-use tracing::{error, info};
 
-use self::expiry::{Expiry, ExpiryMetric, Warned};
+use self::expiry::{Expiry, ExpiryMetric};
 pub use self::tls::{TlsConfig, TlsError, TlsMode};
 pub(crate) use self::{
     handshake::{ClusterSecret, MAGIC},
     stream::Stream,
 };
-
-/// How often the expiry of certificates is compared with the wall clock, which may jump.
-const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Where certificates and the cluster secret come from, and whether peers must have them.
 #[derive(Debug, Clone, Default)]
@@ -71,6 +63,8 @@ pub struct Transport(Arc<Inner>);
 struct Inner {
     settings: Settings,
     keys: RwLock<Arc<Keys>>,
+    /// See [`Transport::set_own_address`].
+    own_address: OnceLock<(String, SocketAddr)>,
     /// When a failed handshake was last logged.
     warned: Mutex<Option<Instant>>,
     /// Wrapped, so that the types that hold a transport stay unwind safe. No update can panic.
@@ -84,6 +78,8 @@ pub(crate) struct Keys {
     client: Option<Arc<rustls::ClientConfig>>,
     pub(crate) secret: Option<ClusterSecret>,
     expiry: Expiry,
+    /// See [`Settings::fingerprint`].
+    fingerprint: u64,
 }
 
 impl Transport {
@@ -122,42 +118,6 @@ impl Transport {
         *self.0.keys.write().expect("no holder panics") = Arc::new(keys);
     }
 
-    /// A task that reloads on each SIGHUP, and warns of certificates that expire. From this call
-    /// on, the signal does not end the process.
-    ///
-    /// # Errors
-    /// The signal handler cannot be installed.
-    pub fn reload_on_hangup(&self) -> io::Result<impl Future<Output = ()> + use<>> {
-        let (mut hangups, transport) = (signal(SignalKind::hangup())?, self.clone());
-        Ok(async move {
-            let (mut warned, has_files) =
-                (Warned::default(), transport.settings().certificate.is_some());
-            loop {
-                transport.keys().expiry.warn(&mut warned, expiry::now());
-                tokio::select! {
-                    Some(()) = hangups.recv() => {
-                        transport.reload_and_log().await;
-                        warned = Warned::default();
-                    }
-                    () = sleep(EXPIRY_CHECK_INTERVAL), if has_files => {}
-                    else => return,
-                }
-            }
-        })
-    }
-
-    async fn reload_and_log(&self) {
-        let transport = self.clone();
-        let reloaded = spawn_blocking(move || transport.reload()).await;
-        match reloaded.expect("reading files does not panic") {
-            Ok(()) => info!("certificates and cluster secret reloaded"),
-            Err(error) => error!(
-                error = &error as &dyn std::error::Error,
-                "failed to reload certificates and cluster secret; the old ones stay in use"
-            ),
-        }
-    }
-
     pub(crate) fn register_metrics(&self, registry: &mut Registry) {
         let help = "When the certificate chain or its CA expires, in seconds since the epoch";
         registry.register("tls_expiry_timestamp_seconds", help, self.0.expiry_metric.clone());
@@ -174,6 +134,8 @@ impl Transport {
 
 impl Keys {
     fn load(settings: &Settings) -> Result<Self, TransportError> {
+        // Taken first, so that a change during the load is noticed.
+        let fingerprint = settings.fingerprint();
         let identity = match &settings.certificate {
             Some((chain, key)) => tls::Identity::read(chain, key)?,
             None => tls::Identity::self_signed(&tls::host_names(&settings.addresses))?,
@@ -198,6 +160,7 @@ impl Keys {
             client: roots.map(|roots| identity.client(roots)).transpose()?,
             secret: secret.transpose()?,
             expiry,
+            fingerprint,
         })
     }
 }

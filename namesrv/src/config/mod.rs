@@ -174,7 +174,7 @@ impl Config {
             return Err(ConfigError::HalfTls);
         }
         self.security().validate()?;
-        Ok(self.remoting.validate()?)
+        Ok(self.remoting.validate_for(self.listeners().len())?)
     }
 
     pub(crate) fn security(&self) -> SecurityConfig<'_> {

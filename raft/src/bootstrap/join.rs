@@ -22,35 +22,42 @@ use crate::replica::local::LocalNode;
 use crate::{GroupId, NodeId, Refusal};
 
 /// Pause between rounds of join requests.
-const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Timeout of one join request, during which the leader contacts a quorum.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval between log lines of a waiting node.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// How a leader of an older release refuses a node that has no id.
+const NO_ID_ASSIGNMENT: &str = "node id 0 was used before";
 
 /// Joins this node to the group of its seeds.
 pub(crate) struct Joiner {
+    pub(crate) client: JoinClient,
+    pub(crate) adoption: Arc<Adoption>,
+    pub(crate) failure: FatalError,
+}
+
+/// Sends join requests.
+pub(crate) struct JoinClient {
     pub(crate) local: Arc<LocalNode>,
     pub(crate) links: Arc<Links>,
     pub(crate) credentials: Credentials,
-    pub(crate) adoption: Arc<Adoption>,
-    pub(crate) failure: FatalError,
     /// Raft addresses of members.
     pub(crate) seeds: Vec<String>,
     pub(crate) segment_size: u64,
 }
 
 /// The result of one round of join requests.
-enum JoinOutcome {
-    Admitted(GroupId),
+pub(super) enum JoinOutcome {
+    Admitted(GroupId, NodeId),
     Refused(Refusal),
-    /// No member could decide; holds the reason for the last one tried.
+    /// No member could decide; holds the reason for each.
     Undecided(String),
 }
 
 /// One member's response.
 enum JoinReply {
-    Admitted(GroupId),
+    Admitted(GroupId, NodeId),
     Refused(Refusal),
     /// Try these members instead.
     Redirect(Vec<String>),
@@ -62,11 +69,11 @@ impl Joiner {
     pub(crate) async fn find_group(&self) -> Option<GroupId> {
         let mut last_logged = None;
         loop {
-            if let Some(group) = self.local.group.get() {
+            if let Some(group) = self.client.local.group.get() {
                 return Some(*group);
             }
-            match self.try_members().await {
-                JoinOutcome::Admitted(group) => match self.adoption.join(group) {
+            match self.client.try_members().await {
+                JoinOutcome::Admitted(group, _) => match self.adoption.join(group) {
                     Ok(()) => tracing::info!(%group, "found the group to join"),
                     Err(error) => {
                         self.failure.report(error);
@@ -79,7 +86,7 @@ impl Joiner {
                 }
                 JoinOutcome::Undecided(reason) => {
                     log_periodically(&mut last_logged, || {
-                        tracing::info!(join = self.seeds.join(","), %reason, "looking for the group's leader");
+                        tracing::info!(join = self.client.seeds.join(","), %reason, "looking for the group's leader");
                     });
                     sleep(RETRY_INTERVAL).await;
                 }
@@ -91,45 +98,57 @@ impl Joiner {
     /// requests keep it on the leader's list of waiting nodes.
     pub(crate) async fn wait(&self) {
         let mut last_logged = None;
-        while !matches!(self.local.data_state(), DataState::Formed(_)) {
-            if let JoinOutcome::Refused(refusal) = self.try_members().await {
+        let is_added = || matches!(self.client.local.data_state(), DataState::Formed(_));
+        while !is_added() {
+            if let JoinOutcome::Refused(refusal) = self.client.try_members().await {
                 return self.failure.report(refusal.into());
             }
+            sleep(RETRY_INTERVAL).await;
+            if is_added() {
+                break;
+            }
             log_periodically(&mut last_logged, || {
-                let LocalNode { node, broker_name, raft_addr, .. } = &*self.local;
+                let LocalNode { node, broker_name, raft_addr, .. } = &*self.client.local;
                 tracing::info!(%node, %raft_addr, "waiting to be added: mqadmin addLearner -b {broker_name} -i {node}");
             });
-            sleep(RETRY_INTERVAL).await;
         }
-        tracing::info!(node = %self.local.node, "added to the group");
+        tracing::info!(node = %self.client.local.node, "added to the group");
     }
+}
 
+impl JoinClient {
     /// Tries the seeds and the members that they redirect to, until one decides.
-    async fn try_members(&self) -> JoinOutcome {
+    pub(super) async fn try_members(&self) -> JoinOutcome {
         let mut queue: VecDeque<String> = self.seeds.iter().cloned().collect();
-        let mut tried = BTreeSet::new();
-        let mut reason = "no member to ask".to_owned();
+        // A predecessor at this node's address may still be a member.
+        let mut tried = BTreeSet::from([self.local.raft_addr.clone()]);
+        let mut reasons = Vec::new();
         while let Some(addr) = queue.pop_front() {
             if !tried.insert(addr.clone()) {
                 continue;
             }
             match timeout(REQUEST_TIMEOUT, self.try_member(&addr)).await {
-                Ok(Ok(JoinReply::Admitted(group))) => return JoinOutcome::Admitted(group),
+                Ok(Ok(JoinReply::Admitted(group, node))) => {
+                    return JoinOutcome::Admitted(group, node);
+                }
                 Ok(Ok(JoinReply::Refused(refusal))) => return JoinOutcome::Refused(refusal),
                 Ok(Ok(JoinReply::Redirect(others))) => {
-                    reason = format!("{addr} is not the leader");
+                    reasons.push(format!("{addr} is not the leader"));
                     // The leader is listed first.
                     others.into_iter().rev().for_each(|addr| queue.push_front(addr));
                 }
                 Ok(Err(status)) => {
                     let mismatch = auth::mismatch(&status).map(|mismatch| mismatch.to_string());
                     let why = mismatch.unwrap_or_else(|| status.message().to_owned());
-                    reason = format!("{addr}: {why}");
+                    reasons.push(format!("{addr}: {why}"));
                 }
-                Err(_) => reason = format!("{addr} does not respond"),
+                Err(_) => reasons.push(format!("{addr} does not respond")),
             }
         }
-        JoinOutcome::Undecided(reason)
+        if reasons.is_empty() {
+            reasons.push("no member to ask".to_owned());
+        }
+        JoinOutcome::Undecided(reasons.join("; "))
     }
 
     async fn try_member(&self, addr: &str) -> Result<JoinReply, tonic::Status> {
@@ -152,12 +171,18 @@ impl Joiner {
         if !self.credentials.is_valid_token(NodeId(response.node_id), &nonce, &response.proof) {
             return Ok(JoinReply::Refused(wrong_secret()));
         }
+        if response.refused.starts_with(NO_ID_ASSIGNMENT) {
+            return Err(tonic::Status::unimplemented(
+                "its release assigns no node ids; upgrade it",
+            ));
+        }
         if !response.refused.is_empty() {
             let (addr, reason) = (addr.to_owned(), response.refused);
             return Ok(JoinReply::Refused(Refusal::MustNotJoin { addr, reason }));
         }
         if let Some(group) = to_group_id(&response.group_id) {
-            return Ok(JoinReply::Admitted(group));
+            let assigned = response.members.first().map(|peer| NodeId(peer.node_id));
+            return Ok(JoinReply::Admitted(group, assigned.unwrap_or(self.local.node)));
         }
         Ok(JoinReply::Redirect(response.members.into_iter().map(|peer| peer.raft_addr).collect()))
     }
@@ -168,7 +193,7 @@ fn is_auth_error(code: Code) -> bool {
 }
 
 /// Calls `log` at most once per log interval.
-fn log_periodically(last_logged: &mut Option<Instant>, log: impl FnOnce()) {
+pub(super) fn log_periodically(last_logged: &mut Option<Instant>, log: impl FnOnce()) {
     let now = Instant::now();
     if last_logged.is_none_or(|at| now >= at + LOG_INTERVAL) {
         *last_logged = Some(now);

@@ -7,6 +7,7 @@ pub(crate) mod decision;
 pub(crate) mod identity;
 pub(crate) mod join;
 pub(crate) mod mode;
+pub(crate) mod node_id;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::Bootstrap;
 use super::adoption::Adoption;
 use super::decision::DataState;
-use super::join::Joiner;
+use super::join::{JoinClient, Joiner};
 use crate::GroupId;
 use crate::consensus::machine::RaftNode;
 use crate::replica::shared::Shared;
@@ -33,15 +33,14 @@ impl BootstrapMode {
         }
         let others = shared.config.peers.iter().filter(|(node, _)| **node != shared.local.node);
         let seeds = shared.config.join.iter().chain(others.map(|(_, addr)| addr));
-        let joiner = Joiner {
+        let client = JoinClient {
             local: shared.local.clone(),
             links: shared.links.clone(),
             credentials: shared.credentials.clone(),
-            adoption,
-            failure: shared.failure.clone(),
             seeds: seeds.cloned().collect(),
             segment_size: shared.config.segment_size,
         };
+        let joiner = Joiner { client, adoption, failure: shared.failure.clone() };
         BootstrapMode::Join(joiner, bootstrap)
     }
 
@@ -61,7 +60,7 @@ impl BootstrapMode {
             BootstrapMode::Initial(bootstrap) => bootstrap.form(raft).await,
             BootstrapMode::Join(joiner, bootstrap) => {
                 joiner.wait().await;
-                if matches!(joiner.local.data_state(), DataState::Formed(_)) {
+                if matches!(bootstrap.local.data_state(), DataState::Formed(_)) {
                     bootstrap.form(raft).await;
                 }
             }

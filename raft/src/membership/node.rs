@@ -9,6 +9,11 @@ use commitlog::position::Term;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct NodeId(pub u64);
 
+impl NodeId {
+    /// The id of a node that has none yet.
+    pub(crate) const UNASSIGNED: NodeId = NodeId(0);
+}
+
 impl fmt::Display for NodeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)

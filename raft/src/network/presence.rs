@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::Code;
 
 use super::auth::{self, Method};
+use super::convert::to_group_id;
 use super::hello::hello;
 use super::links::Link;
 use crate::bootstrap::decision::PeerReport;
@@ -361,8 +362,14 @@ impl Watcher {
 
     async fn hello(&self) -> Result<u64, tonic::Status> {
         let reply = hello(&self.link, &self.local, &self.credentials).await?;
-        self.presence.introduced(self.link.node, &reply.from);
         self.stop_if_removed(reply.removed);
+        let is_ours = |group| self.local.group.get() == Some(&group);
+        if reply.from.node_id != self.link.node.0
+            && to_group_id(&reply.from.group_id).is_some_and(is_ours)
+        {
+            return Err(tonic::Status::not_found("another node of the group has this address"));
+        }
+        self.presence.introduced(self.link.node, &reply.from);
         Ok(reply.from.boot_id)
     }
 

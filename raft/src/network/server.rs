@@ -212,7 +212,8 @@ impl Raft for Server {
         self.credentials.authenticate(&request, Method::Join)?;
         let message = request.into_inner();
         let proof = self.credentials.token(&message.nonce).into();
-        let result = self.join_handler.receive(message).await?;
+        let changer = self.consensus.get().map(|consensus| &consensus.changer);
+        let result = self.join_handler.receive(message, changer).await?;
         let node_id = self.local.node.0;
         Ok(Response::new(rpc::JoinResponse { proof, node_id, ..result }))
     }

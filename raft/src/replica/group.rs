@@ -315,6 +315,12 @@ impl<O: Send + 'static> Group<O> {
         self.inner.shared.local.set_fit_to_lead(fit);
     }
 
+    /// Sets whether this node, while it leads, replaces a member whose address an empty node has
+    /// taken over; see [`resolve_node_id`](crate::resolve_node_id). Off by default.
+    pub fn set_auto_replace(&self, on: bool) {
+        self.inner.shared.local.set_auto_replace(on);
+    }
+
     /// The disk space that each member, including this node, reported in the last 10 s.
     pub fn disks(&self) -> Vec<(Member, Option<DiskSpace>)> {
         let shared = &self.inner.shared;

@@ -52,6 +52,7 @@ pub(crate) struct LocalNode {
     /// The stall score; `None` while the node is slow or has not caught up.
     stall: Mutex<Option<Duration>>,
     caught_up: AtomicBool,
+    auto_replace: AtomicBool,
 }
 
 impl LocalNode {
@@ -82,6 +83,7 @@ impl LocalNode {
             clock_wrong: AtomicBool::new(false),
             stall: Mutex::new(Some(Duration::ZERO)),
             caught_up: AtomicBool::new(false),
+            auto_replace: AtomicBool::new(false),
         }
     }
 
@@ -123,6 +125,14 @@ impl LocalNode {
 
     pub(crate) fn has_caught_up(&self) -> bool {
         self.caught_up.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_auto_replace(&self, on: bool) {
+        self.auto_replace.store(on, Ordering::Relaxed);
+    }
+
+    pub(crate) fn auto_replaces(&self) -> bool {
+        self.auto_replace.load(Ordering::Relaxed)
     }
 
     pub(crate) fn log_opened(&self, log: Arc<LogView>) {

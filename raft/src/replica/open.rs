@@ -1,6 +1,6 @@
 //! Opens and recovers the log, and starts openraft on it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -353,7 +353,9 @@ fn warn_if_peers_differ(config: &Config, raft: &RaftNode) {
     let membership = raft.server_metrics().borrow_watched().membership_config.clone();
     let members: BTreeMap<NodeId, String> =
         membership.nodes().map(|(id, node)| (NodeId(*id), node.raft_addr.clone())).collect();
-    if !members.is_empty() && config.join.is_empty() && members != config.peers {
+    // A replacement at the same address changes only an id.
+    let differs = BTreeSet::from_iter(members.values()) != config.peers.values().collect();
+    if !members.is_empty() && config.join.is_empty() && differs {
         tracing::warn!(
             configured = format_peers(&config.peers),
             replicated = format_peers(&members),

@@ -157,6 +157,7 @@ impl Services {
         let changer = changer(shared, &raft);
         tasks.spawn(changer.tracker.clone().run());
         tasks.spawn(finish_changes(raft.clone(), changer.change_lock.clone()));
+        tasks.spawn(changer.clone().finish_replacements());
         let drained = DrainMonitor {
             drain,
             transfer: changer.transfer.clone(),

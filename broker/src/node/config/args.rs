@@ -19,7 +19,8 @@ pub struct Args {
     /// Name of the broker group, the same on all its replicas.
     #[arg(long, value_name = "NAME")]
     pub broker_name: Option<String>,
-    /// Node id of this replica within the group.
+    /// Node id of this replica [default: the data directory's, else that of its address in
+    /// --raft-peers, else a new one].
     #[arg(long, value_name = "N")]
     pub node_id: Option<String>,
     /// Initial voters, this node included: 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT, or DLedger's
@@ -32,7 +33,7 @@ pub struct Args {
     /// Raft address to listen on for peers; required with --join.
     #[arg(long, value_name = "HOST:PORT")]
     pub raft_listen: Option<String>,
-    /// Address of --raft-listen that is advertised to peers; only with --join.
+    /// Address of --raft-listen that is advertised to peers; with --raft-peers, this node's entry.
     #[arg(long, value_name = "HOST:PORT")]
     pub raft_advertise: Option<String>,
     /// File with the secret that the group's replicas share.

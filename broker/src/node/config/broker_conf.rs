@@ -292,8 +292,10 @@ impl Translation {
             }
         }
         let bind = self.file.take("bindAddress").map(|entry| entry.value);
-        let host =
-            self.file.take("brokerIP1").map(|entry| entry.value).or(peer_host).or(proxy.host);
+        let host = self.file.take("brokerIP1").map(|entry| entry.value);
+        // As in RocketMQ, it only advertises: behind a port mapping, it is often a loopback address.
+        let bind = bind.or_else(|| host.as_deref().map(|host| all_interfaces(host).to_owned()));
+        let host = host.or(peer_host).or(proxy.host);
         let host = host.or_else(|| bind.clone().filter(|bind| bind != ALL_INTERFACES));
         let host = host.unwrap_or_else(|| {
             self.warnings.push(format!(
@@ -313,10 +315,14 @@ impl Translation {
 fn bind_host(host: &str) -> &str {
     match host.parse::<IpAddr>() {
         Ok(ip) if ip.is_loopback() => host,
-        Ok(IpAddr::V6(_)) => "::",
         _ if host == "localhost" => host,
-        _ => ALL_INTERFACES,
+        _ => all_interfaces(host),
     }
+}
+
+/// The wildcard address of `host`'s address family.
+fn all_interfaces(host: &str) -> &'static str {
+    if host.contains(':') { "::" } else { ALL_INTERFACES }
 }
 
 /// A host that is already in brackets keeps them.

@@ -60,7 +60,12 @@ impl EffectiveConfig {
         !self.startup.config.admin.secret_file.as_os_str().is_empty()
     }
 
-    /// The group's address in the routes of classic clients; may be empty.
+    /// The value of `raft.auto_replace`.
+    pub fn auto_replaces(&self) -> bool {
+        self.values.get(&keys::AUTO_REPLACE)
+    }
+
+    /// The group's address for classic clients, or one for each listener; may be empty.
     pub(crate) fn remoting_address(&self) -> &str {
         self.startup.config.remoting.group_address().unwrap_or_default()
     }

@@ -15,12 +15,20 @@ pub(super) static SCHEMA: LazyLock<Schema> = LazyLock::new(|| Schema::new(FIELDS
 
 /// The settings of this server alone that are not fields of `Config`. New ones go here.
 const SETTINGS: &[&dyn AnySetting] = &[
+    &AUTO_REPLACE,
     &DELAY_LEVELS,
     &MAX_MESSAGE_SIZE,
     &MAX_PULL_MESSAGES,
     #[cfg(test)]
     &TEST_SETTING,
 ];
+
+pub(super) const AUTO_REPLACE: Setting<bool> = Setting::new(
+    "raft.auto_replace",
+    "false",
+    "A replica that starts with an empty data directory gets a new node id from the leader, and\nreplaces the member at its address. Set it on every replica.",
+    |text| text.parse().map_err(|_| "expected true or false".to_owned()),
+);
 
 pub(crate) const DELAY_LEVELS: Setting<DelayLevels> = Setting::new(
     "remoting.delay_levels",
@@ -55,7 +63,10 @@ const FIELDS: &[&[Key]] = &[
     &[
         key("cluster", "The cluster that this broker group belongs to."),
         key("broker_name", "The broker group's name. Equal on all its replicas."),
-        key("node_id", "This replica's number within the group, at least 1."),
+        key(
+            "node_id",
+            "This replica's number within the group. 0: the data directory's; else that of the entry in\nraft_peers with this node's Raft address or advertised host; with join, a new one.",
+        ),
         key(
             "raft_peers",
             "Initial voters, this node included: 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT.\nOnce the group exists, its replicated membership is used instead.",
@@ -70,7 +81,7 @@ const FIELDS: &[&[Key]] = &[
         ),
         key(
             "raft_advertise",
-            "The address of `raft_listen` as the peers reach it. Empty: as `raft_listen`. Only with join.",
+            "The address of `raft_listen` as the peers reach it. Empty: as `raft_listen`. With raft_peers,\nit must be this node's entry there.",
         ),
         key(
             "raft_secret_file",

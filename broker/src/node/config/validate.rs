@@ -28,7 +28,7 @@ impl Config {
         self.check_timing()?;
         self.check_bounds()?;
         server_config::check_otlp(&self.otlp.endpoint, self.otlp.interval)?;
-        self.remoting.validate()?;
+        self.remoting.validate_for(self.listen.0.len())?;
         self.security().validate()?;
         self.disk_fault().map_err(|why| invalid("fault.disk", &self.fault.disk, why))?;
         self.bug().map_err(|why| invalid("fault.bug", &self.fault.bug, why))?;
@@ -58,12 +58,9 @@ impl Config {
         if self.cluster.is_empty() {
             return Err(ConfigError::Missing { key: "cluster", hint: "give --cluster NAME" });
         }
-        if self.node_id == 0 {
-            let hint = "give --node-id, this replica's number in --raft-peers";
-            return Err(ConfigError::Missing { key: "node_id", hint });
-        }
         self.check_bootstrap_or_join()?;
-        if self.join.0.is_empty() && !self.raft_peers.0.contains_key(&self.node_id) {
+        let is_listed = self.node_id == 0 || self.raft_peers.0.contains_key(&self.node_id);
+        if self.join.0.is_empty() && !is_listed {
             return Err(ConfigError::Conflict {
                 left: "node_id",
                 left_value: self.node_id.to_string(),
@@ -150,9 +147,13 @@ impl Config {
         };
         let join = String::from(self.join.clone());
         if self.join.0.is_empty() {
-            if !self.raft_advertise.is_empty() {
+            let is_own = |(id, at): (&u64, &String)| {
+                *at == self.raft_advertise && [0, *id].contains(&self.node_id)
+            };
+            if !self.raft_advertise.is_empty() && !self.raft_peers.0.iter().any(is_own) {
                 let why = "an initial voter advertises its address in raft_peers";
-                return conflict("raft_advertise", self.raft_advertise.clone(), "join", join, why);
+                let (own, peers) = (self.raft_advertise.clone(), self.raft_peers.clone().into());
+                return conflict("raft_advertise", own, "raft_peers", peers, why);
             }
             return Ok(());
         }

@@ -10,10 +10,10 @@
 
 pub(crate) mod error;
 mod listeners;
+mod raft_config;
 
 use std::{
-    collections::BTreeMap,
-    path::{Path, PathBuf},
+    path::Path,
     sync::{Arc, Weak},
     time::{Duration, Instant},
 };
@@ -32,7 +32,7 @@ use proto::{
     backup_rpc::backup_server::BackupServer, classic::operations_server::OperationsServer,
     limits::GRPC_BYTES, operator::OperatorSecret, session::sessions_server::SessionsServer, wire,
 };
-use raft::{Group, NodeId, Runtimes, Secret, Startup};
+use raft::{Group, Runtimes, Startup};
 use raftmq_console::Console;
 use tokio::{
     net::TcpListener,
@@ -68,6 +68,7 @@ use crate::{
 };
 use error::ServerError;
 use listeners::{Listeners, bind, bind_console, local_addr};
+use raft_config::{raft_config, warn_of_byte_order_mark};
 
 /// Where the `raft` crate keeps the log's files.
 const LOG_DIR: &str = "log";
@@ -185,6 +186,7 @@ impl Server {
         let mut tasks = JoinSet::new();
         let security = Security::load(config.security(), client_addresses.clone())?;
         let transport = security.transport();
+        transport.set_own_address(&advertised, client_addr);
         tasks.spawn(transport.reload_on_hangup().map_err(SecurityError::from)?);
         if let Some(listener) = pages_listener {
             let startup_endpoints = Arc::clone(&startup_endpoints) as Arc<dyn HttpEndpoints>;
@@ -212,7 +214,11 @@ impl Server {
         let (system, secured) = (raft_config.platform, security.clone());
         raft_config.platform = Arc::new(SecuredPlatform { system, security: secured });
         let platform = Arc::clone(&raft_config.platform);
+        raft::resolve_node_id(&mut raft_config, effective.auto_replaces()).await?;
+        let node_id = raft_config.node_id.0;
+        startup_endpoints.set_node_id(node_id);
         let group = Group::start_on(runtimes, raft_config, machine).await?;
+        group.set_auto_replace(effective.auto_replaces());
         let view = View::new(state, group.reader(), group.clock(), signals);
         let metrics = Arc::new(Metrics::new(NodeLabels {
             cluster: config.cluster.clone(),
@@ -242,7 +248,7 @@ impl Server {
         let registration = Registration {
             broker: Arc::clone(&broker),
             cluster: config.cluster.clone(),
-            node_id: config.node_id,
+            node_id,
             boot_id,
             client_addresses,
             name_servers: config.namesrv.0.clone(),
@@ -273,7 +279,7 @@ impl Server {
             let node = otlp::Node {
                 service: "raftmq-broker",
                 cluster: config.cluster.clone(),
-                instance: format!("{}-{}", config.broker_name, config.node_id),
+                instance: format!("{}-{node_id}", config.broker_name),
             };
             let endpoints = Arc::clone(&endpoints);
             let page = Arc::new(move || endpoints.metrics());
@@ -465,61 +471,6 @@ fn try_open_state(
     Ok(OpenedState { machine, store, damaged })
 }
 
-fn raft_config(
-    config: &Config,
-    data_dir: &DataDir,
-    advertised: &[String],
-) -> Result<raft::Config, ServerError> {
-    let peers: BTreeMap<NodeId, String> =
-        config.raft_peers.0.iter().map(|(id, at)| (NodeId(*id), at.clone())).collect();
-    let mut raft = raft::Config::new(
-        NodeId(config.node_id),
-        config.broker_name.clone(),
-        peers,
-        &*advertised[0],
-        data_dir.raft(),
-    );
-    raft.client_addrs = advertised.to_vec();
-    let given = |address: &String| (!address.is_empty()).then(|| address.clone());
-    raft.join.clone_from(&config.join.0);
-    raft.listen = given(&config.raft_listen);
-    raft.raft_addr = given(&config.raft_advertise);
-    raft.flush = match config.flush {
-        Flush::Sync => raft::Flush::Sync,
-        Flush::Async => raft::Flush::Async,
-    };
-    raft.secret = secret(&config.raft_secret_file)?;
-    raft.segment_size = config.log.segment_size.0;
-    raft.limits.command_bytes = crate::settings::ops::classic::command_bytes(config);
-    raft.snapshot_rate = config.raft.snapshot_rate.0;
-    raft.scrub_rate = config.raft.scrub_rate.0;
-    raft.scrub_interval = config.raft.scrub_interval;
-    raft.disk_fault = config.disk_fault().expect("validated");
-    raft.preferred_leader = config.raft.preferred_leader;
-    raft.feature_level = level::supported_level();
-    raft.timing.heartbeat = config.raft.heartbeat_interval;
-    raft.timing.election_min = config.raft.election_timeout_min;
-    raft.timing.election_max = config.raft.election_timeout_max;
-    Ok(raft)
-}
-
-fn secret(path: &PathBuf) -> Result<Option<Secret>, ServerError> {
-    if path.as_os_str().is_empty() {
-        return Ok(None);
-    }
-    let bytes =
-        std::fs::read(path).map_err(|source| ServerError::Secret { path: path.clone(), source })?;
-    warn_of_byte_order_mark(path);
-    // Editors add an unintended trailing newline.
-    Ok(Some(Secret::new(bytes.trim_ascii())?))
-}
-
-fn warn_of_byte_order_mark(path: &Path) {
-    if let Some(warning) = proto::operator::byte_order_mark_warning(path) {
-        tracing::warn!("{warning}");
-    }
-}
-
 fn guard(path: &Path) -> Result<Guard, ServerError> {
     if path.as_os_str().is_empty() {
         return Ok(Guard::new(None));
@@ -615,6 +566,7 @@ fn serve(
     let classic = OperationsServer::new(GrpcAdapter::new(Arc::clone(broker)))
         .max_decoding_message_size(GRPC_BYTES);
     let backups = BackupService::new(Arc::clone(broker), config.cluster.clone());
+    let classic_closed = remoting.connections_closed();
     let incoming = remoting.divert(security.incoming(ports, config.limits.connections));
     let services = Services::new(gateway, admin, &users, log)
         .add_service(SessionsServer::new(SessionService::new(Arc::clone(broker))))
@@ -623,10 +575,15 @@ fn serve(
         .add_service(UserRecordService::server(Arc::clone(broker)))
         .add_service(BackupServer::new(backups))
         .layer(guard);
-    tokio::spawn(services.serve(incoming, async {
+    let serving = services.serve(incoming, async {
         // A dropped sender also stops the server.
         let _ = stopped.await;
-    }))
+    });
+    tokio::spawn(async {
+        serving.await?;
+        classic_closed.await;
+        Ok(())
+    })
 }
 
 fn report_start(

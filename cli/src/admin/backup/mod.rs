@@ -16,7 +16,7 @@ use proto::{
 use serde_json::json;
 use tonic::transport::Channel;
 
-use super::session::{Session, operator::Operator};
+use super::session::{Session, nodes::Node, operator::Operator};
 use crate::{failure::Failure, output::Report};
 
 mod directory;
@@ -107,7 +107,7 @@ impl Backup {
                 self.broker
             )));
         };
-        let index = mark(&session.operator, &leader.client_address, &self.broker).await?;
+        let index = mark(&session.operator, &Node::of(group, leader)).await?;
         let candidates: Vec<&NodeStatus> = match self.node_id {
             0 => {
                 let others = group.members.iter();
@@ -124,7 +124,7 @@ impl Backup {
         };
         let mut refusals = Vec::new();
         for node in candidates {
-            match session.operator.connector.dial_one(&node.client_address).await {
+            match Node::of(group, node).dial(&session.operator).await {
                 Ok(channel) => return Ok((channel, node.client_address.clone(), index)),
                 Err(error) => refusals.push(format!("{error:#}")),
             }
@@ -142,11 +142,11 @@ fn member(group: &GroupStatus, id: u64) -> Option<&NodeStatus> {
 }
 
 /// Returns a log index that covers everything acknowledged before this call.
-async fn mark(operator: &Operator, leader: &str, broker: &BrokerName) -> Result<u64> {
-    let channel = operator.connector.dial_one(leader).await?;
-    let request = operator.request(MarkRequest { broker_name: broker.to_string() });
+async fn mark(operator: &Operator, leader: &Node) -> Result<u64> {
+    let channel = leader.dial(operator).await?;
+    let request = operator.request(MarkRequest { broker_name: leader.broker.clone() });
     let response = BackupClient::new(channel).mark(request).await;
-    let response = response.map_err(|status| Failure::of_status(&status, leader));
+    let response = response.map_err(|status| Failure::of_status(&status, &leader.address));
     Ok(response.context("get the backup's target index from the leader")?.into_inner().index)
 }
 

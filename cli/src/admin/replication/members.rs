@@ -18,7 +18,10 @@ use tokio::time::{Instant, sleep};
 use super::{catch_up::CatchUp, raft_status};
 use crate::{
     admin::{
-        session::{Session, nodes::BrokerArg},
+        session::{
+            Session,
+            nodes::{self, BrokerArg},
+        },
         ui::confirmation::Confirmation,
     },
     failure::Failure,
@@ -233,13 +236,13 @@ impl Drain {
         let (broker, node_id, on) = (&self.group.broker, self.node_id, !self.off);
         let groups = session.broker_groups().await?;
         let group = groups.iter().find(|group| group.broker_name == broker.as_str());
-        let member = group.and_then(|g| g.members.iter().find(|node| node.node_id == node_id));
+        let member = group.and_then(|g| nodes::nodes(g).find(|node| node.node_id == node_id));
         let Some(member) = member else {
             bail!(Failure::Rejected(format!("broker {broker} has no node {node_id}")));
         };
         // The drain flag is local to the node, so call it directly.
-        let address = &member.client_address;
-        let channel = session.operator.connector.dial_one(address).await?;
+        let address = &member.address;
+        let channel = member.dial(&session.operator).await?;
         let broker_name = broker.to_string();
         let request = session.operator.request(DrainRequest { broker_name, node_id, on });
         let response = AdminClient::new(channel).drain(request).await;

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 use indicatif::ProgressBar;
 use proto::{
-    admin::{GroupStatus, NodeStatus},
+    admin::GroupStatus,
     replicas::{
         MarkRequest, ReadRequest, Segment, read_response::Part, replicas_client::ReplicasClient,
     },
@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use super::raft_status;
 use crate::{
     admin::{
-        session::{Session, operator::Operator},
+        session::{Session, nodes::Node, operator::Operator},
         ui::progress,
     },
     output::{Report, Rows},
@@ -110,37 +110,38 @@ impl Verify {
     ) -> Result<(u64, Vec<Replica>)> {
         let leader = group.members.iter().find(|node| node.node_id == group.leader_id);
         let leader = leader.with_context(|| format!("{} has no leader", group.broker_name))?;
-        let mut client =
-            ReplicasClient::new(operator.connector.dial_one(&leader.client_address).await?);
+        let mut client = ReplicasClient::new(Node::of(group, leader).dial(operator).await?);
         let request = operator.request(MarkRequest {});
         let index = client.mark(request).await.context("write a mark to the log")?;
         let index = index.into_inner().index;
-        let all = group.members.iter().map(|node| self.read_one(operator, node, index, bar));
+        let all = group
+            .members
+            .iter()
+            .map(|node| self.read_one(operator, Node::of(group, node), index, bar));
         Ok((index, futures::future::join_all(all).await))
     }
 
     async fn read_one(
         &self,
         operator: &Operator,
-        node: &NodeStatus,
+        node: Node,
         index: u64,
         bar: &ProgressBar,
     ) -> Replica {
         let mut segments = BTreeMap::new();
-        let digest = self.read_into(operator, node, index, &mut segments, bar).await;
-        let (node, address) = (node.node_id, node.client_address.clone());
-        Replica { node, address, digest, segments }
+        let digest = self.read_into(operator, &node, index, &mut segments, bar).await;
+        Replica { node: node.node_id, address: node.address, digest, segments }
     }
 
     async fn read_into(
         &self,
         operator: &Operator,
-        node: &NodeStatus,
+        node: &Node,
         index: u64,
         segments: &mut BTreeMap<u64, Segment>,
         bar: &ProgressBar,
     ) -> Result<String> {
-        let channel = operator.connector.dial_one(&node.client_address).await?;
+        let channel = node.dial(operator).await?;
         let request =
             operator.request_without_timeout(ReadRequest { index, digest_only: self.digest_only });
         let call = ReplicasClient::new(channel).read(request).await;

@@ -2,10 +2,18 @@
 
 use anyhow::{Result, bail};
 use clap::Args;
-use proto::{BrokerName, admin::GroupStatus};
+use proto::{
+    BrokerName,
+    admin::{BrokerStatsRequest, GroupStatus, NodeStatus, admin_client::AdminClient},
+};
+use tonic::transport::Channel;
 
-use super::{Session, resolve};
+use super::{Session, operator::Operator, resolve};
 use crate::failure::Failure;
+
+/// Connections through a balancer in search of one node. A random choice among five misses it once
+/// in a million searches.
+const BALANCER_ATTEMPTS: usize = 64;
 
 /// Without either flag, all brokers are selected.
 #[derive(Debug, Default, Args)]
@@ -25,6 +33,8 @@ pub(crate) struct Node {
     pub(crate) node_id: u64,
     pub(crate) address: String,
     pub(crate) leads: bool,
+    /// Other nodes have the same address: it is a balancer's.
+    shares_address: bool,
 }
 
 impl BrokerSelector {
@@ -76,9 +86,43 @@ impl BrokerSelector {
 }
 
 impl Node {
+    pub(crate) fn of(group: &GroupStatus, member: &NodeStatus) -> Self {
+        let address = member.client_address.clone();
+        Self {
+            broker: group.broker_name.clone(),
+            node_id: member.node_id,
+            leads: member.node_id == group.leader_id,
+            shares_address: group.members.iter().filter(|it| it.client_address == address).count()
+                > 1,
+            address,
+        }
+    }
+
+    /// Connects to this node, and to no other one behind the same balancer.
+    pub(crate) async fn dial(&self, operator: &Operator) -> Result<Channel> {
+        let Self { address, node_id, .. } = self;
+        for _ in 0..BALANCER_ATTEMPTS {
+            let channel = operator.connector.dial_one(address).await?;
+            if !self.shares_address {
+                return Ok(channel);
+            }
+            let request = operator.request(BrokerStatsRequest {});
+            let stats = AdminClient::new(channel.clone()).broker_stats(request).await;
+            let stats = stats.map_err(|status| Failure::of_status(&status, address))?.into_inner();
+            Failure::of(stats.error)?;
+            if stats.node_id == *node_id {
+                return Ok(channel);
+            }
+        }
+        bail!(Failure::NotDone(format!(
+            "{BALANCER_ATTEMPTS} connections to {address} reached other nodes than node {node_id}; \
+             run this command in the brokers' network"
+        )))
+    }
+
     /// Opens a session with this node, with the credentials of `through`.
     pub(crate) async fn session(&self, through: &Session) -> Result<Session> {
-        let channel = through.operator.connector.dial_one(&self.address).await?;
+        let channel = self.dial(&through.operator).await?;
         Ok(Session::new(channel, self.address.clone(), through.operator.clone()))
     }
 
@@ -91,12 +135,8 @@ impl Node {
 
 /// The nodes of a broker that have a client address.
 pub(crate) fn nodes(group: &GroupStatus) -> impl Iterator<Item = Node> {
-    group.members.iter().filter(|member| !member.client_address.is_empty()).map(|member| Node {
-        broker: group.broker_name.clone(),
-        node_id: member.node_id,
-        address: member.client_address.clone(),
-        leads: member.node_id == group.leader_id,
-    })
+    let known = group.members.iter().filter(|member| !member.client_address.is_empty());
+    known.map(|member| Node::of(group, member))
 }
 
 /// A broker group.

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use crate::{
     remoting::{
         call::{Call, Outcome, json, on_topic},
-        config::RemotingRoute,
+        config::{RemotingRoute, address_at},
     },
     status::{
         Refusal,
@@ -221,13 +221,13 @@ fn groups_named(call: &Call, topic: &Topic) -> Result<Vec<Share>, Rejection> {
 /// Clients send only to broker id 0. Every replica serves them, and forwards if it does not lead.
 fn broker_data(call: &Call, group: &BrokerName, may_be_this_node: bool) -> Value {
     let (config, listener) = (&call.server.config, call.caller.listener);
-    let this_node = || match config.advertise.as_str() {
-        "" => std::net::SocketAddr::new(
+    let this_node = || match address_at(&config.advertise, listener) {
+        None => std::net::SocketAddr::new(
             call.caller.local.ip().to_canonical(),
             call.caller.local.port(),
         )
         .to_string(),
-        advertised => advertised.to_owned(),
+        Some(advertised) => advertised.to_owned(),
     };
     let mut addresses = BTreeMap::new();
     if config.route == RemotingRoute::AccessPoint && may_be_this_node {
@@ -236,7 +236,8 @@ fn broker_data(call: &Call, group: &BrokerName, may_be_this_node: bool) -> Value
         let alive = view.members.iter().filter(|it| it.alive && !it.client_address.is_empty());
         addresses.extend(alive.map(|it| (it.node_id, it.address_at(listener).to_owned())));
         let leader = view.leader_at(listener);
-        let master = call.server.group_address(group).or_else(|| leader.map(str::to_owned));
+        let master =
+            call.server.group_address(group, listener).or_else(|| leader.map(str::to_owned));
         let master = master.or_else(|| addresses.values().next().cloned());
         addresses
             .retain(|_, address| ![leader, master.as_deref()].contains(&Some(address.as_str())));

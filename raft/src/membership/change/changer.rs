@@ -141,7 +141,7 @@ impl Changer {
 
     /// The leader's view of the group; an error if this node is not the leader or a change is
     /// pending.
-    fn view(&self) -> Result<GroupView, ChangeError> {
+    pub(super) fn view(&self) -> Result<GroupView, ChangeError> {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let stored = &metrics.membership_config;
         if metrics.current_leader != Some(self.local.node.0) || metrics.replication.is_none() {
@@ -186,7 +186,7 @@ impl Changer {
         }
     }
 
-    async fn write(
+    pub(super) async fn write(
         &self,
         members: ChangeMembers<u64, Node>,
         change: &Change,
@@ -209,7 +209,7 @@ impl Changer {
     }
 
     /// Verifies the identity of the node at `addr`, and returns its client address.
-    async fn probe(
+    pub(super) async fn probe(
         &self,
         node: NodeId,
         addr: &str,
@@ -248,7 +248,7 @@ impl Changer {
 
 /// The role that a probed node is expected to have.
 #[derive(Debug, Clone, Copy)]
-enum ExpectedRole {
+pub(super) enum ExpectedRole {
     /// A node to be added.
     Joining,
     /// An existing member.

@@ -1,4 +1,4 @@
-//! Handles join requests from nodes started with `--join`.
+//! Handles join requests from new nodes, and assigns an id to those that have none.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -10,8 +10,10 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::Status;
 
+use super::changer::Changer;
 use super::progress::WaitingNode;
 use crate::bootstrap::decision::{DataState, PeerInfo};
+use crate::membership::Node;
 use crate::membership::applied::AppliedMembers;
 use crate::read::barrier::ReadBarrier;
 use crate::replica::local::{self, LocalNode};
@@ -70,9 +72,10 @@ impl JoinHandler {
     pub(crate) async fn receive(
         &self,
         request: rpc::JoinRequest,
+        changer: Option<&Changer>,
     ) -> Result<rpc::JoinResponse, Status> {
         let from = request.from.ok_or_else(|| Status::invalid_argument("no introduction"))?;
-        let info = local::peer_info(&from)
+        let mut info = local::peer_info(&from)
             .ok_or_else(|| Status::invalid_argument("a group id has 16 bytes"))?;
         if info.broker_name != self.local.broker_name {
             let reason = format!("it belongs to broker {}", self.local.broker_name);
@@ -82,26 +85,39 @@ impl JoinHandler {
             DataState::Formed(group) => group,
             DataState::Empty | DataState::Adopted(_) => return Ok(self.redirect()),
         };
-        if !self.role.borrow().is_leader() {
+        let Some(changer) = changer.filter(|_| self.role.borrow().is_leader()) else {
             return Ok(self.redirect());
-        }
+        };
         // Another leader may have been elected, and have changed the membership.
         let barrier = self.barrier.get().ok_or_else(|| Status::unavailable("not open yet"))?;
         let deadline = Instant::now() + CONFIRM_TIMEOUT;
         barrier.confirm(barrier.ticket(), deadline).await.map_err(|_failed| {
             Status::unavailable("its leadership is not confirmed by a quorum")
         })?;
-        let applicant = Applicant { info: &info, addr: &from.raft_addr, group };
         let applied = self.local.applied_members.get();
         let members = with_applied(self.local.members().borrow().clone(), &applied);
         let waiting = self.pending(|_| true);
-        let known = KnownNodes { members: &members, highest: applied.highest, waiting: &waiting };
+        let is_up = |node: &NodeId| *node == self.local.node || changer.presence.is_alive(*node);
+        let up: Vec<NodeId> = members.keys().copied().filter(is_up).collect();
+        let known =
+            KnownNodes { members: &members, up: &up, highest: applied.highest, waiting: &waiting };
         if request.segment_size != self.segment_size {
             let (ours, theirs) = (self.segment_size, request.segment_size);
             return Ok(refused(format!(
                 "log.segment_size is {ours} bytes in this group, and {theirs} there"
             )));
         }
+        if info.node == NodeId::UNASSIGNED {
+            if self.local.auto_replaces() && members.values().any(|at| *at == from.raft_addr) {
+                let (raft_addr, client_addr) = (from.raft_addr.clone(), from.client_addr);
+                let added = changer.add_successor(Node { raft_addr, client_addr }).await;
+                let node = added.map_err(|error| Status::unavailable(error.to_string()))?;
+                return Ok(admitted(group, node, from.raft_addr));
+            }
+            let reserved = waiting.iter().map(|one| one.node_id.0);
+            info.node = NodeId(reserved.fold(known.highest_used(), u64::max) + 1);
+        }
+        let applicant = Applicant { info: &info, addr: &from.raft_addr, group };
         if let Err(reason) = check_join(&known, &applicant) {
             return Ok(refused(reason));
         }
@@ -116,8 +132,7 @@ impl JoinHandler {
         if ready && before.is_none_or(|before| !before.ready) {
             tracing::info!(node = %info.node, addr = %from.raft_addr, "a node waits to be added");
         }
-        let group_id = Bytes::copy_from_slice(&group.0.to_be_bytes());
-        Ok(rpc::JoinResponse { group_id, ..Default::default() })
+        Ok(admitted(group, info.node, from.raft_addr))
     }
 
     /// A redirect to the other members, the leader first.
@@ -132,6 +147,13 @@ impl JoinHandler {
         let members = members.into_iter().map(peer).collect();
         rpc::JoinResponse { members, ..Default::default() }
     }
+}
+
+/// With a group id, `members` holds the admitted node alone.
+fn admitted(group: GroupId, node: NodeId, raft_addr: String) -> rpc::JoinResponse {
+    let group_id = Bytes::copy_from_slice(&group.0.to_be_bytes());
+    let members = vec![rpc::Peer { node_id: node.0, raft_addr }];
+    rpc::JoinResponse { group_id, members, ..Default::default() }
 }
 
 fn refused(reason: String) -> rpc::JoinResponse {
@@ -150,9 +172,17 @@ struct Applicant<'a> {
 /// The members and pending nodes known to a confirmed leader.
 struct KnownNodes<'a> {
     members: &'a BTreeMap<NodeId, String>,
-    /// The highest node id ever used.
+    /// The members that are connected.
+    up: &'a [NodeId],
+    /// The highest node id ever applied.
     highest: u64,
     waiting: &'a [WaitingNode],
+}
+
+impl KnownNodes<'_> {
+    fn highest_used(&self) -> u64 {
+        self.members.keys().map(|node| node.0).fold(self.highest, u64::max)
+    }
 }
 
 /// Adds the members that were just applied but are not in `members` yet, so that the id of a node
@@ -188,8 +218,7 @@ fn check_join(known: &KnownNodes<'_>, applicant: &Applicant<'_>) -> Result<(), S
         }
         (None, _) => {}
     }
-    let highest = known.members.keys().map(|node| node.0).max();
-    let highest = highest.unwrap_or(0).max(known.highest);
+    let highest = known.highest_used();
     if node.0 <= highest {
         let free = highest + 1;
         return Err(format!(
@@ -197,7 +226,8 @@ fn check_join(known: &KnownNodes<'_>, applicant: &Applicant<'_>) -> Result<(), S
              {free} is free"
         ));
     }
-    if let Some((by, _)) = known.members.iter().find(|(_, at)| at == addr) {
+    if let Some((by, _)) = known.members.iter().find(|(id, at)| at == addr && known.up.contains(id))
+    {
         return Err(format!("{addr} is the address of node {by}"));
     }
     let other = known.waiting.iter().find(|one| one.node_id == node && one.raft_addr != *addr);
@@ -210,7 +240,6 @@ fn check_join(known: &KnownNodes<'_>, applicant: &Applicant<'_>) -> Result<(), S
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::Node;
 
     const OURS: GroupId = GroupId(7);
 
@@ -219,18 +248,24 @@ mod tests {
         PeerInfo { node: NodeId(node), broker_name, peers, data_state, members: [].into() }
     }
 
-    /// Checks a join request against members 1 to 3, with node 5 removed and node 6 pending.
+    /// Checks a join request against members 1 to 3, with node 3 down, 5 removed and 6 pending.
     fn request(node: u64, data_state: DataState, addr: &str) -> Result<(), String> {
         let members = (1..=3).map(|id| (NodeId(id), format!("r{id}"))).collect();
         let (raft_addr, client_addr) = ("r6".into(), String::new());
         let waiting = [WaitingNode { node_id: NodeId(6), raft_addr, client_addr }];
-        let known = KnownNodes { members: &members, highest: 5, waiting: &waiting };
+        let known = KnownNodes {
+            members: &members,
+            up: &[NodeId(1), NodeId(2)],
+            highest: 5,
+            waiting: &waiting,
+        };
         check_join(&known, &Applicant { info: &info(node, data_state), addr, group: OURS })
     }
 
     #[test]
     fn a_fresh_id_may_wait_and_may_ask_again() {
         assert_eq!(request(7, DataState::Empty, "r7"), Ok(()));
+        assert_eq!(request(7, DataState::Empty, "r3"), Ok(()), "at the address of node 3");
         assert_eq!(request(6, DataState::Adopted(OURS), "r6"), Ok(()));
         assert_eq!(request(3, DataState::Adopted(OURS), "r3"), Ok(()), "just added");
         assert_eq!(request(3, DataState::Formed(OURS), "r3"), Ok(()), "just added, and knows it");
@@ -241,7 +276,7 @@ mod tests {
         let node = Node { raft_addr: "r6".into(), client_addr: String::new() };
         let applied = AppliedMembers { nodes: BTreeMap::from([(NodeId(6), node)]), highest: 6 };
         let members = with_applied(BTreeMap::from([(NodeId(1), "r1".into())]), &applied);
-        let known = KnownNodes { members: &members, highest: 6, waiting: &[] };
+        let known = KnownNodes { members: &members, up: &[], highest: 6, waiting: &[] };
         let info = info(6, DataState::Adopted(OURS));
         assert_eq!(check_join(&known, &Applicant { info: &info, addr: "r6", group: OURS }), Ok(()));
     }

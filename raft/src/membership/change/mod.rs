@@ -5,6 +5,7 @@
 //! change interrupted by a crash leaves a working group, and can be retried. If a leader dies in
 //! joint consensus, its successor completes the change ([`finish`]).
 
+mod auto_replace;
 pub(crate) mod changer;
 pub(crate) mod finish;
 pub(crate) mod join_handler;

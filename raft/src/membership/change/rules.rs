@@ -58,7 +58,7 @@ pub(crate) fn steps(view: &GroupView, change: &Change) -> Result<Vec<Step>, Chan
 }
 
 impl GroupView {
-    fn add_learner(&self, node: NodeId, addr: &str) -> Result<Vec<Step>, ChangeRefusal> {
+    pub(super) fn add_learner(&self, node: NodeId, addr: &str) -> Result<Vec<Step>, ChangeRefusal> {
         if let Some(known) = self.membership.get_node(&node.0) {
             if known.raft_addr == addr {
                 return Ok(Vec::new());
@@ -69,7 +69,9 @@ impl GroupView {
         if node.0 <= self.highest {
             return Err(ChangeRefusal::IdUsed { node, free: NodeId(self.highest + 1) });
         }
-        self.address_is_free(node, addr)?;
+        // A replacement may have the address of a member that is down.
+        let is_up = |id| id == self.leader || self.statuses.get(&id).is_some_and(|it| it.connected);
+        self.address_is_free(addr, is_up)?;
         Ok(vec![Step::AddLearner(node, addr.to_owned())])
     }
 
@@ -149,7 +151,7 @@ impl GroupView {
         if now == Some(addr) {
             return Ok(Vec::new());
         }
-        self.address_is_free(node, addr)?;
+        self.address_is_free(addr, |id| id != node)?;
         Ok(vec![Step::UpdateAddress(node, addr.to_owned())])
     }
 
@@ -170,9 +172,15 @@ impl GroupView {
         Err(ChangeRefusal::NotMember { node, members })
     }
 
-    fn address_is_free(&self, node: NodeId, addr: &str) -> Result<(), ChangeRefusal> {
-        let holder =
-            self.membership.nodes().find(|(id, known)| **id != node.0 && known.raft_addr == addr);
+    fn address_is_free(
+        &self,
+        addr: &str,
+        counts: impl Fn(NodeId) -> bool,
+    ) -> Result<(), ChangeRefusal> {
+        let holder = self
+            .membership
+            .nodes()
+            .find(|(id, known)| counts(NodeId(**id)) && known.raft_addr == addr);
         match holder {
             None => Ok(()),
             Some((id, _)) => {
@@ -182,7 +190,7 @@ impl GroupView {
     }
 
     /// Checks that a learner is ready to vote.
-    fn can_vote(&self, node: NodeId) -> Result<(), ChangeRefusal> {
+    pub(super) fn can_vote(&self, node: NodeId) -> Result<(), ChangeRefusal> {
         match self.statuses.get(&node) {
             Some(MemberStatus { connected: true, lag: Some(lag) }) if lag.is_small() => Ok(()),
             Some(MemberStatus { connected: true, lag: Some(lag) }) => {

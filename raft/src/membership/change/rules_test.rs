@@ -64,6 +64,13 @@ fn a_learner_needs_an_id_and_an_address_that_nobody_has() {
 }
 
 #[test]
+fn a_learner_may_take_the_address_of_a_member_that_is_down() {
+    let view = view(&[1, 2, 3], &[]).with(2, DEAD);
+    assert_eq!(steps(&view, &add(4, "r2")), Ok(vec![Step::AddLearner(NodeId(4), "r2".into())]));
+    assert!(steps(&view, &add(4, "r1")).is_err());
+}
+
+#[test]
 fn only_a_connected_learner_that_has_caught_up_is_promoted() {
     let three = view(&[1, 2, 3], &[4]);
     assert_eq!(steps(&three, &promote(4)), Ok(vec![voters(&[1, 2, 3, 4])]));

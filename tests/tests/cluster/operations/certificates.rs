@@ -88,6 +88,10 @@ impl<'a> Files<'a> {
             let pid = Pid::from_raw(pid.expect("it runs").cast_signed()).expect("a pid");
             kill_process(pid, Signal::HUP).expect("a signal");
         }
+        self.until_logged(before, text).await;
+    }
+
+    async fn until_logged(&self, before: [usize; 2], text: &str) {
         eventually(text, ELECTION, async || {
             let logs = self.logs();
             let logged = logs.iter().zip(before).all(|(log, before)| log[before..].contains(text));
@@ -146,6 +150,22 @@ async fn sighup_keeps_the_old_certificate_unless_the_new_chain_is_valid() {
             assert_fire(&healthy, &[(series, value)].into(), &[], 1, &["CertificateExpiresSoon"]);
         }
     }
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn changed_files_are_reloaded_without_a_signal_unless_they_are_invalid() {
+    let cluster = Cluster::of(1).lay_out().await;
+    let files = Files::of(&cluster);
+    let old = files.write([VALID, VALID, VALID]);
+    cluster.heal();
+    cluster.topic("orders", 1).await;
+    files.write([EXPIRED, VALID, VALID]);
+    files.until_logged([0, 0], "the old ones stay in use").await;
+    files.assert_served(&old).await;
+    let new = files.write([VALID, VALID, VALID]);
+    files.until_logged([0, 0], "cluster secret reloaded").await;
+    files.assert_served(&new).await;
     cluster.finish().await;
 }
 

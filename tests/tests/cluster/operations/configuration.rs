@@ -104,6 +104,16 @@ fn an_invalid_value_of_a_key_that_was_ignored_does_not_stop_the_broker() {
 }
 
 #[test]
+fn broker_ip1_only_advertises() {
+    for (more, listen) in [("", "0.0.0.0"), ("bindAddress=127.0.0.2", "127.0.0.2")] {
+        let (_, output) =
+            print_config("broker.conf", format!("brokerName=a\nbrokerIP1=127.0.0.1\n{more}"));
+        let listen = format!("listen = \"{listen}:10911\"");
+        assert_contains(&output, &[&listen, "advertise = \"127.0.0.1:10911\""]);
+    }
+}
+
+#[test]
 fn the_proxys_file_is_read_with_the_broker_conf_beside_it() {
     let directory = tempfile::tempdir().expect("a directory");
     let write =
@@ -246,7 +256,7 @@ async fn three_dledger_files_start_a_group() {
         let lines = [
             format!("brokerName={}\nnamesrvAddr={address}\n{shared}", cluster.broker_name),
             format!(
-                "brokerIP1={}\nlistenPort={}",
+                "brokerIP1={0}\nbindAddress={0}\nlistenPort={1}",
                 node.addresses.client.ip(),
                 node.addresses.client.port()
             ),

@@ -8,6 +8,7 @@ mod configuration;
 mod health;
 mod machine;
 mod prometheus;
+mod replacement;
 mod slow_disk;
 mod unreadable_file;
 

@@ -58,6 +58,47 @@ async fn id_0_is_the_address_that_the_group_advertises() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn each_listener_has_its_own_group_address() {
+    let cluster =
+        Cluster::of(1).set("remoting.advertise", "127.0.0.1:1,127.0.0.1:2").lay_out().await;
+    let second = [cluster.host.free_port(), cluster.host.free_port()];
+    let flags = ["listen", "advertise"].map(|flag| format!("--{flag}={}", second[0]).into());
+    cluster.nodes[0].process().set_extra(flags.into());
+    cluster.nameservers[0].process().set_extra(vec![format!("--listen={}", second[1]).into()]);
+    cluster.heal();
+    cluster.topic(TOPIC, 1).await;
+    for (network, port) in [(cluster.access_points(), 1), (second.into(), 2)] {
+        let expected = json!({ "0": format!("127.0.0.1:{port}") });
+        for at in network {
+            until_route(at, "/brokerDatas/0/brokerAddrs", &expected).await;
+        }
+    }
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopping_broker_behind_a_balancer_sends_go_away_to_clients_that_follow_it() {
+    let cluster = Cluster::of(1).set("remoting.advertise", "127.0.0.1:1").start().await;
+    cluster.topic(TOPIC, 1).await;
+    let node = &cluster.nodes[0];
+    let request = |version| {
+        let mut request = Frame::new(105).with("topic", TOPIC);
+        (request.language, request.version) = ("JAVA".into(), version);
+        request
+    };
+    let mut old = Connection::open(node.addresses.client).await;
+    let mut new = Connection::open(node.addresses.client).await;
+    until_served(&mut new).await;
+    old.ok(request(409)).await;
+    new.ok(request(477)).await;
+    node.process().terminate();
+    assert!(old.next().await.is_none());
+    assert_eq!(new.call(request(477)).await.code, 1500);
+    assert!(node.exit(ELECTION).await.expect("it exits").success());
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_vip_port_serves_a_client_that_mqadmin_lists_and_whose_topic_shrinks() {
     let cluster = Cluster::of(1).set("remoting.vip", "true").start().await;
     cluster.topic(TOPIC, 2).await;

@@ -193,9 +193,9 @@ impl PendingPull {
             (true, false, false) => PULL_NOT_FOUND,
         };
         let frame = header(code, &response, next).with_body(records);
-        let config = &self.call.server.config;
-        let reaches_replicas =
-            config.route == RemotingRoute::Broker && config.group_address().is_none();
+        let DetachedCall { server, connection, .. } = &self.call;
+        let reaches_replicas = server.config.route == RemotingRoute::Broker
+            && !server.is_balanced(connection.listener);
         Ok(match follower.filter(|_| reaches_replicas) {
             Some(id) => frame.with(SUGGESTED_BROKER, id),
             None => frame,

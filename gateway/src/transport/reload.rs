@@ -1,0 +1,94 @@
+//! Reloads certificates and the cluster secret when their files change, and on SIGHUP.
+//!
+//! Contents are polled, because Kubernetes swaps a link to a parent directory, which changes neither
+//! the file that was opened nor its path.
+
+use std::{
+    hash::{DefaultHasher, Hash, Hasher},
+    io,
+    path::PathBuf,
+    time::Duration,
+};
+
+use tokio::{
+    signal::unix::{Signal, SignalKind, signal},
+    task::spawn_blocking,
+    time::sleep,
+};
+use tracing::{error, info};
+
+use super::{
+    Settings, Transport,
+    expiry::{self, Warned},
+};
+
+/// How often the files are read, and the expiry is compared with the wall clock, which may jump.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+impl Settings {
+    fn files(&self) -> impl Iterator<Item = &PathBuf> {
+        let certificate = self.certificate.iter().flat_map(|(chain, key)| [chain, key]);
+        certificate.chain(&self.ca_file).chain(&self.secret_file)
+    }
+
+    /// A hash of the contents of the files. Pipes are left out: they can be read only once.
+    pub(super) fn fingerprint(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        for path in self.files().filter(|path| path.is_file()) {
+            std::fs::read(path).ok().hash(&mut hasher);
+        }
+        hasher.finish()
+    }
+}
+
+impl Transport {
+    /// A task that reloads on each SIGHUP and when the files change, and warns of certificates that
+    /// expire. From this call on, the signal does not end the process.
+    ///
+    /// # Errors
+    /// The signal handler cannot be installed.
+    pub fn reload_on_hangup(&self) -> io::Result<impl Future<Output = ()> + use<>> {
+        Ok(self.clone().watch(signal(SignalKind::hangup())?))
+    }
+
+    async fn watch(self, mut hangups: Signal) {
+        let has_files = self.settings().files().next().is_some();
+        let (mut warned, mut seen, mut refused) = (Warned::default(), None, None);
+        loop {
+            self.keys().expiry.warn(&mut warned, expiry::now());
+            let is_hangup = tokio::select! {
+                Some(()) = hangups.recv() => true,
+                () = sleep(CHECK_INTERVAL), if has_files => false,
+                else => return,
+            };
+            let current = self.blocking(|it| it.settings().fingerprint()).await;
+            // Files that are still being replaced do not match each other.
+            let is_settled = seen.replace(current) == Some(current);
+            let has_changed = is_settled && current != self.keys().fingerprint;
+            if !is_hangup && !has_changed {
+                continue;
+            }
+            match self.blocking(Transport::reload).await {
+                Ok(()) => {
+                    refused = None;
+                    info!("certificates and cluster secret reloaded");
+                }
+                // Tried again without a log line: a certificate may not be valid yet.
+                Err(_) if !is_hangup && refused == Some(current) => continue,
+                Err(error) => {
+                    refused = Some(current);
+                    error!(
+                        error = &error as &dyn std::error::Error,
+                        "failed to reload certificates and cluster secret; the old ones stay in use"
+                    );
+                }
+            }
+            warned = Warned::default();
+        }
+    }
+
+    async fn blocking<T: Send + 'static>(&self, read: fn(&Self) -> T) -> T {
+        let transport = self.clone();
+        spawn_blocking(move || read(&transport)).await.expect("reading files does not panic")
+    }
+}
