@@ -80,7 +80,13 @@ fn the_archive_holds_programs_that_run_and_what_they_are_deployed_with() {
         let version = said(&version.expect("it runs"));
         assert!(version.starts_with(&format!("{program} ")), "{version}");
     }
-    for file in ["LICENSE", "README.md", "deploy/compose.yaml", "docs/operations/deploy.md"] {
+    for file in [
+        "LICENSE",
+        "README.md",
+        "deploy/compose.yaml",
+        "deploy/chart/alerts.yml",
+        "docs/operations/deploy.md",
+    ] {
         assert!(root.join(file).is_file(), "{file} is missing");
     }
 }
@@ -119,39 +125,43 @@ fn the_compose_file_starts_programs_with_flags_that_they_know() {
     let compose = YamlLoader::load_from_str(&text("compose.yaml")).expect("YAML");
     let services = compose[0]["services"].as_hash().expect("services");
     let names: Vec<&str> = services.keys().filter_map(Yaml::as_str).collect();
-    assert_eq!(names, ["namesrv-1", "namesrv-2", "broker-1", "broker-2", "broker-3"]);
-    for (name, service) in services {
-        let name = name.as_str().expect("a name");
-        // A merged key is not one of the service itself for this parser.
-        let merged = match &service["<<"] {
-            Yaml::BadValue => service.clone(),
-            merged => merged.clone(),
-        };
-        let own = &service["command"];
-        let command = if own.is_badvalue() { &merged["command"] } else { own };
-        let words: Vec<&str> =
-            command.as_vec().expect("a command").iter().filter_map(Yaml::as_str).collect();
-        let environment: Vec<(&str, &str)> = [&merged["environment"]["<<"], &merged["environment"]]
+    assert_eq!(names, ["init", "namesrv-1", "namesrv-2", "broker-1", "broker-2", "broker-3"]);
+    let init = &compose[0]["services"]["init"]["command"][2];
+    for name in &names[1..] {
+        let service = &compose[0]["services"][*name];
+        let words = merged(service, "command").as_vec().expect("a command");
+        let words: Vec<&str> = words.iter().filter_map(Yaml::as_str).collect();
+        let environment = merged(service, "environment");
+        let environment: Vec<(&str, &str)> = [&environment["<<"], environment]
             .into_iter()
             .filter_map(Yaml::as_hash)
             .flatten()
-            .filter_map(|(variable, value)| Some((variable.as_str()?, value.as_str()?)))
+            .filter_map(|(variable, value)| {
+                // The default of `${NAME:-default}`.
+                Some((
+                    variable.as_str()?,
+                    value.as_str()?.rsplit(":-").next()?.trim_end_matches('}'),
+                ))
+            })
             .collect();
         for file in environment.iter().filter_map(|(_, value)| value.strip_prefix("/run/secrets/"))
         {
-            let mounted = merged["secrets"].as_vec().expect("secrets");
-            assert!(mounted.iter().any(|secret| secret.as_str() == Some(file)), "{name}: {file}");
-            let source = format!("./security/{file}");
-            assert_eq!(compose[0]["secrets"][file]["file"].as_str(), Some(source.as_str()));
+            assert!(init.as_str().expect("a script").contains(file), "{name}: {file}");
         }
+        assert_eq!(merged(service, "restart").as_str(), Some("unless-stopped"));
         let all = settings_in(&environment, words[0], &words[1..]);
-        if let Some(id) = name.strip_prefix("broker-") {
-            assert!(all.contains(&format!("node_id = {id}")), "{all}");
-            assert!(all.contains(&format!("advertise = \"{name}:8081\"")), "{all}");
+        if name.starts_with("broker-") {
+            assert!(all.contains(&format!("={name}:40911")), "{all}");
+            assert!(all.contains(&format!("advertise = \"{name}:8081,localhost:")), "{all}");
             let volume = format!("{name}:/var/lib/raftmq");
             assert_eq!(service["volumes"][0].as_str(), Some(volume.as_str()));
         }
     }
+}
+
+/// Follows YAML's merge keys, which this parser does not.
+fn merged<'a>(map: &'a Yaml, key: &'a str) -> &'a Yaml {
+    if map[key].is_badvalue() && !map.is_badvalue() { merged(&map["<<"], key) } else { &map[key] }
 }
 
 /// The units with programs that exist here are what systemd takes.
@@ -176,7 +186,7 @@ fn systemd_takes_the_units() {
 }
 
 /// A start that is refused, for want of space say, is tried again for as long as that takes: systemd
-/// gives up after five attempts unless it is told not to, and Docker at the next reboot.
+/// gives up after five attempts unless it is told not to.
 #[test]
 fn what_cannot_start_yet_is_started_again_for_ever() {
     for unit in ["raftmq-broker.service", "raftmq-namesrv.service"] {
@@ -185,20 +195,20 @@ fn what_cannot_start_yet_is_started_again_for_ever() {
             assert!(text.lines().any(|found| found == line), "{unit} lacks {line}");
         }
     }
-    let compose = text("compose.yaml");
-    let policies = compose.lines().filter_map(|line| line.trim().strip_prefix("restart: "));
-    assert_eq!(policies.collect::<Vec<_>>(), ["unless-stopped"; 2]);
 }
 
 #[test]
-fn the_image_starts_a_program_of_the_archive() {
+fn the_image_starts_a_development_broker_that_variables_configure() {
     let image = text("Containerfile");
-    let command = image.lines().find_map(|line| line.strip_prefix("CMD ")).expect("a command");
-    let words: Vec<String> = serde_json::from_str(command).expect("the list form");
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let all = settings(words[0], &words[1..]);
-    assert!(all.contains("listen = \"0.0.0.0:8081\""), "{all}");
-    assert!(image.contains("USER raftmq") && image.contains("STOPSIGNAL SIGTERM"), "{image}");
+    for line in ["CMD [\"dev-broker\"]", "USER 999:999", "STOPSIGNAL SIGTERM"] {
+        assert!(image.contains(line), "{image}");
+    }
+    let mut command = Command::new(deploy("dev-broker"));
+    command.env("PATH", program("broker").with_file_name("")).env("RAFTMQ_ADVERTISE", "host:1");
+    let all = said(&command.arg("--print-config").output().expect("it runs"));
+    for setting in ["dev = true", "listen = \"0.0.0.0:8081\"", "advertise = \"host:1\""] {
+        assert!(all.contains(setting), "{all}");
+    }
 }
 
 /// The generated files and printed settings, with mutual TLS: every way in which the tools connect.

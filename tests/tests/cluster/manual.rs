@@ -240,10 +240,7 @@ fn the_readmes_commands_work() {
         assert!(clients > 0 && !servers.is_empty(), "{:#?}", readme_commands());
         cluster.expect("the README starts a local cluster").stop().await;
 
-        for (mut line, directory) in servers {
-            for port in 20911..20914 {
-                line = line.replacen("HOST:PORT", &format!("127.0.0.1:{port}"), 1);
-            }
+        for (line, directory) in servers {
             let mut shell = Shell::start(&line, &directory);
             let is_replica = line.contains("--raft-peers");
             shell.prints(if is_replica { "waiting for peers" } else { "serving" }).await;

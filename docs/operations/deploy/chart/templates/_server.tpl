@@ -1,0 +1,200 @@
+{{/*
+The StatefulSet, disruption budget and Services of the NameServers or of one broker group. Takes
+root, component, binary (also the section of the values), replicas, settings, ports, servicePorts,
+preStop, preStopSeconds, externalPort and externalAnnotations.
+*/}}
+{{- define "raftmq.server" }}
+{{- $all := .root.Values }}
+{{- $values := get $all .binary }}
+{{- $isBroker := eq .binary "broker" }}
+{{- $selector := include "raftmq.selector" . }}
+{{- if gt (len (print .root.Release.Name .component)) 51 }}
+{{- fail (printf "%s-%s is longer than a StatefulSet's limit of 52 characters" .root.Release.Name .component) }}
+{{- end }}
+{{- $listen := printf "0.0.0.0:%d" .ports.client }}
+{{- $settings := merge .settings (dict
+  "listen" (ternary (printf "%s,0.0.0.0:%d" $listen .ports.external) $listen $all.external.enabled)
+  "metrics" (printf "0.0.0.0:%d" .ports.metrics)
+  "auth.mode" $all.security.authMode
+  "auth.secret_file" "/etc/raftmq/security/cluster.secret"
+  "tls.mode" $all.security.tlsMode
+  "tls.certificate_file" "/etc/raftmq/security/node.pem"
+  "tls.key_file" "/etc/raftmq/security/node.key"
+  "tls.ca_file" "/etc/raftmq/security/ca.pem") }}
+{{- range $key, $value := $values.config }}
+{{- if or (hasKey $settings $key) (has $key (list "node_id" "join" "namesrv")) }}
+{{- fail (printf "%s.config: %s is set by the chart" $.binary $key) }}
+{{- end }}
+{{- $_ := set $settings $key (kindIs "string" $value | ternary $value (toJson $value)) }}
+{{- end }}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {{- include "raftmq.metadata" . | nindent 2 }}
+spec:
+  serviceName: {{ .root.Release.Name }}-nodes
+  replicas: {{ .replicas }}
+  minReadySeconds: {{ $all.minReadySeconds }}
+  ordinals: {start: 1}
+  # No pod is ready before others run.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: {{- $selector | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- $selector | nindent 8 }}
+      annotations: {{ merge (dict) $values.podAnnotations (dict "prometheus.io/scrape" "true" "prometheus.io/port" (toString .ports.metrics)) | toJson }}
+    spec:
+      # A Service whose name starts with raftmq would inject RAFTMQ_* variables.
+      enableServiceLinks: false
+      automountServiceAccountToken: false
+      terminationGracePeriodSeconds: {{ add .preStopSeconds 45 }}
+      securityContext:
+        runAsNonRoot: true
+        fsGroup: 999
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      {{- range $key, $value := pick $values "nodeSelector" "tolerations" "priorityClassName" }}
+      {{- if $value }}
+      {{ $key }}: {{ toJson $value }}
+      {{- end }}
+      {{- end }}
+      {{- with $all.image.pullSecrets }}
+      imagePullSecrets:
+        {{- range . }}
+        - name: {{ quote . }}
+        {{- end }}
+      {{- end }}
+      affinity:
+        podAntiAffinity:
+          {{- if eq $values.antiAffinity "required" }}
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {{- $selector | nindent 18 }}
+          {{- end }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: {{ . }}
+                labelSelector:
+                  matchLabels: {{- $selector | nindent 20 }}
+            {{- end }}
+      containers:
+        - name: {{ .binary }}
+          image: "{{ $all.image.repository }}:{{ $all.image.tag | default .root.Chart.AppVersion }}"
+          imagePullPolicy: {{ $all.image.pullPolicy }}
+          command: [{{ .binary }}]
+          args:
+            {{- range $key, $value := $settings }}
+            - {{ printf "--set=%s=%s" $key $value | quote }}
+            {{- end }}
+          {{- if $isBroker }}
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+            - name: NAMESRV_ADDR
+              value: {{ include "raftmq.nameServers" .root | quote }}
+            # For mqadmin.
+            - {name: RAFTMQ_CREDENTIALS_FILE, value: /etc/raftmq/security/admin.yml}
+            - {name: RAFTMQ_TLS_CA_FILE, value: /etc/raftmq/security/ca.pem}
+            - {name: RAFTMQ_TLS_CERTIFICATE_FILE, value: /etc/raftmq/security/node.pem}
+            - {name: RAFTMQ_TLS_KEY_FILE, value: /etc/raftmq/security/node.key}
+          {{- end }}
+          ports:
+            {{- range $name, $port := .ports }}
+            - {name: {{ $name }}, containerPort: {{ $port }}}
+            {{- end }}
+          # Not /ready, which would kill a replica that is catching up.
+          startupProbe:
+            httpGet: {path: /health, port: metrics}
+            periodSeconds: 1
+            failureThreshold: 300
+          livenessProbe:
+            httpGet: {path: /health, port: metrics}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          # An election is shorter than three periods, so it does not empty the Service.
+          readinessProbe:
+            httpGet: {path: /ready, port: metrics}
+            periodSeconds: 1
+            failureThreshold: 3
+          {{- if .preStopSeconds }}
+          lifecycle:
+            preStop:
+              exec:
+                command: {{ toJson .preStop }}
+          {{- end }}
+          resources: {{ toJson $values.resources }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: security, mountPath: /etc/raftmq/security, readOnly: true}
+            {{- if $isBroker }}
+            - {name: data, mountPath: /var/lib/raftmq}
+            {{- end }}
+      volumes:
+        - name: security
+          secret:
+            secretName: {{ include "raftmq.secret" .root }}
+            defaultMode: 0440
+            items:
+              {{- range list "cluster.secret" "ca.pem" "node.pem" "node.key" (ternary "admin.yml" "" $isBroker) | compact }}
+              - {key: {{ . }}, path: {{ . }}}
+              {{- end }}
+  {{- with $values.storage }}
+  volumeClaimTemplates:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata: {name: data}
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ .size }}}
+  {{- end }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {{- include "raftmq.metadata" . | nindent 2 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{- $selector | nindent 6 }}
+---
+apiVersion: v1
+kind: Service
+metadata: {{- include "raftmq.metadata" . | nindent 2 }}
+spec:
+  selector: {{- $selector | nindent 4 }}
+  ports:
+    {{- range $name, $port := .servicePorts }}
+    - {name: {{ $name }}, port: {{ $port }}, targetPort: client, appProtocol: tcp}
+    {{- end }}
+{{- if $all.external.enabled }}
+---
+apiVersion: v1
+kind: Service
+metadata: {{- include "raftmq.metadata" (dict "root" .root "component" .component "suffix" "external") | nindent 2 }}
+  annotations: {{ merge (dict) (.externalAnnotations | default dict) $all.external.annotations | toJson }}
+spec:
+  type: {{ $all.external.type }}
+  {{- with $all.external.loadBalancerSourceRanges }}
+  loadBalancerSourceRanges: {{ toJson . }}
+  {{- end }}
+  selector: {{- $selector | nindent 4 }}
+  ports:
+    - name: external
+      port: {{ .externalPort }}
+      targetPort: external
+      {{- if eq $all.external.type "NodePort" }}
+      nodePort: {{ .externalPort }}
+      {{- end }}
+{{- end }}
+{{- end }}

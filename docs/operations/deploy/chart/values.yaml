@@ -1,0 +1,90 @@
+image:
+  # Built from deploy/Containerfile.
+  repository: raftmq
+  # Empty: the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # Names of Secrets.
+  pullSecrets: []
+
+# RocketMQ's cluster name.
+cluster: DefaultCluster
+clusterDomain: cluster.local
+# The pause between two pods of a rollout: as long as the cluster's DNS caches an old address.
+minReadySeconds: 30
+
+# The broker groups, by broker name. `broker-a: null` drops the default one.
+groups:
+  broker-a:
+    # 1, 3 or 5; fixed once the group exists.
+    replicas: 3
+    # With external.enabled: HOST:PORT at which outside clients reach this group. PORT becomes the
+    # load balancer's port, or the node port.
+    externalAddress: ""
+    externalAnnotations: {}
+
+security:
+  # The Secret with the files of `mqadmin initSecurity`. Empty: RELEASE-security.
+  secretName: ""
+  # enforce, or audit, which lets in clients without credentials.
+  authMode: enforce
+  # required, mutual, or optional, which also accepts plaintext.
+  tlsMode: required
+
+broker:
+  # Any key of docs/operations/configuration.md, such as `log.retention_time: 7days`.
+  config:
+    # Longer than it takes to withdraw a pod from its Services.
+    shutdown.forward_for: 5s
+    raft.auto_replace: true
+    tracing.format: json
+  storage:
+    size: 50Gi
+    # Empty: the default StorageClass.
+    className: ""
+  # How long a terminating pod keeps running while its group has no ready majority without it.
+  quorumWaitSeconds: 300
+  # required: the replicas of a group are on different nodes. preferred: if possible.
+  antiAffinity: required
+  resources:
+    requests: {cpu: 500m, memory: 1Gi}
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+  podAnnotations: {}
+
+namesrv:
+  replicas: 3
+  config:
+    tracing.format: json
+  antiAffinity: preferred
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+  podAnnotations: {}
+
+console:
+  enabled: true
+  # Further host names by which browsers reach it, such as an Ingress's.
+  hosts: []
+
+# One Service for the NameServers and one for each broker group, for clients outside the cluster.
+external:
+  enabled: false
+  # LoadBalancer or NodePort.
+  type: LoadBalancer
+  # The load balancer's port, or the node port.
+  namesrvPort: 9876
+  namesrvAnnotations: {}
+  # For all of these Services.
+  annotations: {}
+  loadBalancerSourceRanges: []
+
+monitoring:
+  # A PodMonitor and a PrometheusRule: true, false, or auto, if the cluster has these kinds.
+  # Without them the alerts are in a ConfigMap.
+  prometheusOperator: auto
+  # The labels by which Prometheus selects them.
+  labels: {}
