@@ -38,7 +38,7 @@ TEST_FLAGS := --test-threads=$(TEST_THREADS) $(if $(filter 0,$(shell id -u)),--i
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help demo cluster install test test-long test-clients lint fix check bench bench-clients \
+.PHONY: help demo cluster install test test-long test-clients test-deploy lint fix check bench bench-clients \
 	bench-acl bench-long bench-peers jepsen api-baseline doc dist package release build programs \
 	programs-test clients packages packages-clients packages-faults
 
@@ -70,6 +70,10 @@ test-clients: programs ## official clients with large toolchains: Java and Go
 	@.ci/packages large
 	$(TEST) --test large_clients -- --nocapture $(ONLY)
 	$(TEST) --test classic_faults -- --nocapture --test-threads 1 $(ONLY)
+
+test-deploy: release packages-clients ## the Helm chart, the image, Compose and the three-machine set-up; needs root and micromamba (ONLY=NAME)
+	@.ci/packages deploy
+	tests/deploy/run "$(RELEASE)" "$(TARGET)/deploy" $(ONLY:%=-k %)
 
 jepsen: programs packages-faults ## five minutes of fault runs
 	@"$(PROGRAMS)/jepsen" ci --store "$(TARGET)/jepsen"

@@ -2,6 +2,8 @@ import java.nio.charset.StandardCharsets;
 import java.util.List;
 import java.util.concurrent.Semaphore;
 import java.util.function.Consumer;
+import org.apache.rocketmq.acl.common.AclClientRPCHook;
+import org.apache.rocketmq.acl.common.SessionCredentials;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.ConsumeOrderlyStatus;
@@ -20,7 +22,8 @@ import org.apache.rocketmq.remoting.protocol.RemotingCommand;
 /**
  * `FaultLoad NAMESRV TOPIC`: a sync, an async and a selector producer, and a concurrent and an
  * orderly push consumer, all with default settings, until it is killed. The consumer groups are
- * TOPIC-push and TOPIC-orderly.
+ * TOPIC-push and TOPIC-orderly. The system property `clients` selects some of them by name, and
+ * `accessKey` and `secretKey` are the credentials.
  *
  * <p>Prints a line for each event: `MILLISECONDS CLIENT ok BODY BROKER QUEUE OFFSET`,
  * `MILLISECONDS CLIENT commit BROKER QUEUE OFFSET` or `MILLISECONDS CLIENT failed ERROR`.
@@ -31,6 +34,10 @@ final class FaultLoad {
   private static final int START_ATTEMPTS = 3;
   private static final int UPDATE_CONSUMER_OFFSET = 15;
   private static final long START = System.nanoTime();
+  private static final List<String> CLIENTS =
+      List.of(System.getProperty("clients", "sync,async,selector,push,orderly").split(","));
+  private static final RPCHook SIGNER = System.getProperty("accessKey") == null ? null
+      : new AclClientRPCHook(new SessionCredentials(System.getProperty("accessKey"), System.getProperty("secretKey")));
 
   private interface Send {
     void send(DefaultMQProducer producer, Message message, int number, SendCallback done) throws Exception;
@@ -64,6 +71,9 @@ final class FaultLoad {
 
   /** On a busy machine, the first request of a JVM can time out while its classes are loaded. */
   private void consume(String name, Consumer<DefaultMQPushConsumer> addListener) throws Exception {
+    if (!CLIENTS.contains(name)) {
+      return;
+    }
     for (int attempt = 1; ; attempt++) {
       var consumer = new DefaultMQPushConsumer(topic + "-" + name, commitLogger(name), new AllocateMessageQueueAveragely());
       consumer.setNamesrvAddr(nameServers);
@@ -85,6 +95,9 @@ final class FaultLoad {
     return new RPCHook() {
       @Override
       public void doBeforeRequest(String address, RemotingCommand request) {
+        if (SIGNER != null) {
+          SIGNER.doBeforeRequest(address, request);
+        }
         if (request.getCode() == UPDATE_CONSUMER_OFFSET) {
           request.makeCustomHeaderToNet();
           var fields = request.getExtFields();
@@ -100,7 +113,10 @@ final class FaultLoad {
   }
 
   private void produce(String name, Send send) throws Exception {
-    var producer = new DefaultMQProducer(topic + "-" + name);
+    if (!CLIENTS.contains(name)) {
+      return;
+    }
+    var producer = new DefaultMQProducer(topic + "-" + name, SIGNER);
     producer.setNamesrvAddr(nameServers);
     producer.start();
     var free = new Semaphore(ASYNC_IN_FLIGHT);

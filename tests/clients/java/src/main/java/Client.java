@@ -9,6 +9,7 @@ import java.util.Map;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.apache.rocketmq.client.apis.ClientConfiguration;
 import org.apache.rocketmq.client.apis.ClientServiceProvider;
+import org.apache.rocketmq.client.apis.StaticSessionCredentialsProvider;
 import org.apache.rocketmq.client.apis.consumer.ConsumeResult;
 import org.apache.rocketmq.client.apis.consumer.FilterExpression;
 import org.apache.rocketmq.client.apis.consumer.SimpleConsumer;
@@ -66,7 +67,12 @@ public final class Client {
 
     /** Encrypts without verification, which is this client's default. */
     private static ClientConfiguration configuration() {
-        return ClientConfiguration.newBuilder().setEndpoints(option("endpoints", "")).build();
+        var builder = ClientConfiguration.newBuilder().setEndpoints(option("endpoints", ""));
+        if (System.getProperty("accessKey") != null) {
+            builder.setCredentialProvider(new StaticSessionCredentialsProvider(
+                System.getProperty("accessKey"), System.getProperty("secretKey")));
+        }
+        return builder.build();
     }
 
     private static Map<String, FilterExpression> subscription() {

@@ -1,0 +1,168 @@
+"""Stands in for kubelet, kube-proxy and DNS. Each pod runs the shipped image on a host of its own."""
+
+import base64
+import os
+import re
+import tempfile
+import threading
+import time
+import urllib.request
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
+from subprocess import TimeoutExpired
+from typing import Any
+
+from control_plane import CORE, NAMESPACE, api
+from image import shipped_image
+from network import GATEWAY, Address, Host, Names, forward
+from processes import WORK, Process
+
+DOMAIN = f"{NAMESPACE}.svc.cluster.local"
+SYNC_SECONDS = 0.5
+
+
+class Pod:
+    def __init__(self, manifest: Any, names: Names) -> None:
+        self.name, self.spec = manifest["metadata"]["name"], manifest["spec"]
+        self.container = self.spec["containers"][0]
+        self.host, self.deleted, self.restarts = Host(names), threading.Event(), 0
+        self.secrets, self.secret_version = self._directory(f"secret-{manifest['metadata']['uid']}"), ""
+        volumes = {volume["name"]: self._volume(volume) for volume in self.spec["volumes"]}
+        mounts = {mount["mountPath"]: volumes[mount["name"]] for mount in self.container["volumeMounts"]}
+        fields = {"metadata.name": self.name}
+        env = {
+            variable["name"]: variable.get("value") or fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
+            for variable in self.container.get("env", [])
+        }
+        self.enter = shipped_image().enter(self.host, mounts, env)
+        words = self.container["command"] + self.container["args"]
+        self.command = [*self.enter, *(re.sub(r"\$\((\w+)\)", lambda name: env[name[1]], word) for word in words)]
+        self.process = Process(self.name, self.command)
+
+    def _directory(self, name: str) -> Path:
+        path = WORK / name
+        path.mkdir(exist_ok=True)
+        os.chown(path, 0, self.spec["securityContext"]["fsGroup"])
+        path.chmod(0o2775)
+        return path
+
+    def _volume(self, volume: Any) -> Path:
+        if "secret" in volume:
+            self.secret = volume["secret"]
+            self._project_secret()
+            return self.secrets
+        claim = api(f"{CORE}/persistentvolumeclaims/{volume['persistentVolumeClaim']['claimName']}")
+        return self._directory(f"claim-{claim['metadata']['uid']}")
+
+    def _project_secret(self) -> None:
+        """Swaps all files at once through the link `..data`, as kubelet does."""
+        secret = api(f"{CORE}/secrets/{self.secret['secretName']}")
+        if secret["metadata"]["resourceVersion"] == self.secret_version:
+            return
+        self.secret_version = secret["metadata"]["resourceVersion"]
+        files = Path(tempfile.mkdtemp(dir=self.secrets, prefix=".."))
+        files.chmod(0o2755)
+        for item in self.secret["items"]:
+            (files / item["path"]).write_bytes(base64.b64decode(secret["data"][item["key"]]))
+            (files / item["path"]).chmod(self.secret["defaultMode"])
+            with suppress(FileExistsError):
+                (self.secrets / item["path"]).symlink_to(f"..data/{item['path']}")
+        (self.secrets / "..new").symlink_to(files.name)
+        (self.secrets / "..new").replace(self.secrets / "..data")
+
+    def get(self, path: str, port_name: str = "metrics") -> bytes:
+        port = next(port["containerPort"] for port in self.container["ports"] if port["name"] == port_name)
+        with urllib.request.urlopen(f"http://{self.host.ip}:{port}{path}", timeout=1) as response:
+            return bytes(response.read())
+
+    def passes(self, probe: str) -> bool:
+        target = self.container[probe]["httpGet"]
+        with suppress(OSError):
+            return bool(self.get(target["path"], target["port"]))
+        return False
+
+    def _report(self, ready: bool) -> None:
+        now = time.strftime("%FT%TZ", time.gmtime())
+        condition = {"type": "Ready", "status": str(ready), "lastTransitionTime": now}
+        status = {"phase": "Running", "podIP": self.host.ip, "conditions": [condition]}
+        api(f"{CORE}/pods/{self.name}/status", "PATCH", {"status": status})
+
+    def supervise(self) -> None:
+        probe = self.container["readinessProbe"]
+        ready, failures = False, probe["failureThreshold"]
+        self._report(ready)
+        while not self.deleted.wait(probe["periodSeconds"]):
+            self._project_secret()
+            if self.process.poll() is not None:
+                self.process, self.restarts = Process(self.name, self.command), self.restarts + 1
+            failures = 0 if self.passes("readinessProbe") else failures + 1
+            if ready != (failures < probe["failureThreshold"]):
+                self._report(ready := not ready)
+        self._terminate()
+
+    def _terminate(self) -> None:
+        deadline = time.monotonic() + self.spec["terminationGracePeriodSeconds"]
+        with suppress(TimeoutExpired):
+            if "lifecycle" in self.container and self.process.poll() is None:
+                hook = self.container["lifecycle"]["preStop"]["exec"]["command"]
+                Process(self.name, [*self.enter, *hook]).wait(deadline - time.monotonic())
+            self.process.terminate()
+            self.process.wait(deadline - time.monotonic())
+        self.process.stop()
+        self.host.remove()
+        api(f"{CORE}/pods/{self.name}?gracePeriodSeconds=0", "DELETE")
+
+
+class Kubelet:
+    def __init__(self) -> None:
+        self.names, self.stopped = Names("cluster"), threading.Event()
+        # The latest pod of each name.
+        self.pods: dict[str, Pod] = {}
+        self.supervisors: dict[str, Future[None]] = {}
+        self.routing: object = None
+        self.threads = ThreadPoolExecutor(32)
+        self.syncing = self.threads.submit(self._sync)
+
+    def _sync(self) -> None:
+        while not self.stopped.wait(SYNC_SECONDS):
+            for manifest in api(f"{CORE}/pods?fieldSelector=spec.nodeName!=")["items"]:
+                name, uid = manifest["metadata"]["name"], manifest["metadata"]["uid"]
+                if uid not in self.supervisors:
+                    self.pods[name] = Pod(manifest, self.names)
+                    self.supervisors[uid] = self.threads.submit(self.pods[name].supervise)
+                if "deletionTimestamp" in manifest["metadata"]:
+                    self.pods[name].deleted.set()
+            self._route_services()
+
+    def _route_services(self) -> None:
+        slices = api(f"apis/discovery.k8s.io/v1/namespaces/{NAMESPACE}/endpointslices")["items"]
+        names: list[tuple[str, str]] = []
+        targets: dict[Address, list[Address]] = {}
+        for service in api(f"{CORE}/services")["items"]:
+            name, ip = service["metadata"]["name"], service["spec"]["clusterIP"]
+            ready = [
+                (endpoint["addresses"][0], endpoint.get("hostname"), {port["name"]: port["port"] for port in part["ports"] or []})
+                for part in slices if part["metadata"]["labels"]["kubernetes.io/service-name"] == name
+                for endpoint in part["endpoints"] or [] if endpoint["conditions"]["ready"]
+            ]
+            if ip == "None":
+                names += [(pod_ip, f"{host}.{name}.{DOMAIN} {name}.{DOMAIN}") for pod_ip, host, _ in ready]
+                continue
+            names.append((ip, f"{name}.{DOMAIN}"))
+            for port in service["spec"]["ports"]:
+                targets[ip, port["port"]] = [(pod_ip, ports[port["name"]]) for pod_ip, _, ports in ready]
+                if "nodePort" in port:
+                    targets[GATEWAY, port["nodePort"]] = targets[ip, port["port"]]
+        if self.routing != (names, targets):
+            self.routing = (names, targets)
+            self.names.set(names)
+            forward(targets)
+
+    def stop(self) -> None:
+        self.stopped.set()
+        for pod in list(self.pods.values()):
+            pod.process.stop()
+            pod.deleted.set()
+        for task in [self.syncing, *self.supervisors.values()]:
+            task.result(timeout=60)

@@ -1,0 +1,99 @@
+"""Hosts in network namespaces on one bridge, their names, and address translation between them."""
+
+import itertools
+import os
+import signal
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from functools import cache
+
+from processes import WORK, Command, run
+
+SUBNET = "192.0.2"
+# The test's own address.
+GATEWAY = f"{SUBNET}.254"
+# Addresses from 100 on are free for other uses.
+NUMBERS = itertools.cycle(range(1, 100))
+HOSTS_FILE_BYTES = 4096
+
+Address = tuple[str, int]
+
+
+@cache
+def create_bridge() -> None:
+    run("sh", "-e", stdin=f"""
+        mount -t tmpfs tmpfs /run
+        ip link set lo up
+        ip link add name switch address 02:00:00:00:00:01 up type bridge
+        ip address add {GATEWAY}/24 dev switch
+        ip route add default dev switch
+        sysctl net.ipv4.ip_forward=1 net.ipv4.conf.all.route_localnet=1
+    """)
+
+
+class Names:
+    """A hosts file in place of DNS."""
+
+    def __init__(self, name: str, entries: Iterable[tuple[str, str]] = ()) -> None:
+        self.path = WORK / f"{name}.hosts"
+        self.path.touch()
+        self.set(entries)
+
+    def set(self, entries: Iterable[tuple[str, str]]) -> None:
+        text = "".join(f"{ip} {name}\n" for ip, name in [("127.0.0.1", "localhost"), *entries])
+        # In place, because it is mounted; padded, because readers must not see it truncated.
+        with self.path.open("r+") as file:
+            file.write(text.ljust(HOSTS_FILE_BYTES, "\n"))
+
+
+class Host:
+    def __init__(self, names: Names, hostname: str = "localhost") -> None:
+        create_bridge()
+        number = next(NUMBERS)
+        self.names, self.ip, self.namespace = names, f"{SUBNET}.{number}", f"host{number}"
+        run("sh", "-e", stdin=f"""
+            ip netns add {self.namespace}
+            ip link add name {self.namespace} master switch up type veth peer name lan0 netns {self.namespace}
+            ip -n {self.namespace} address add {self.ip}/24 dev lan0
+            ip -n {self.namespace} link set lo up
+            ip -n {self.namespace} link set lan0 up
+            ip -n {self.namespace} route add default via {GATEWAY}
+        """)
+        # The prefix that runs a command on this host.
+        self.enter: Command = [
+            "nsenter", f"--net=/run/netns/{self.namespace}", "unshare", "--mount", "--uts", "sh", "-ec",
+            f'hostname {hostname}; mount --bind "$0" /etc/hosts; exec "$@"', names.path,
+        ]
+
+    def set_connected(self, connected: bool) -> None:
+        """The link stays up, so neither side notices more than silence."""
+        run("ip", "link", "set", self.namespace, *(["master", "switch"] if connected else ["nomaster"]))
+
+    def kill_all(self) -> None:
+        for pid in run("ip", "netns", "pids", self.namespace).split():
+            with suppress(ProcessLookupError):
+                os.kill(int(pid), signal.SIGKILL)
+
+    def remove(self) -> None:
+        run("ip", "link", "delete", self.namespace)
+        run("ip", "netns", "delete", self.namespace)
+
+
+def forward(targets: Mapping[Address, list[Address]]) -> None:
+    """Sends each new connection to a random target, as kube-proxy and published ports do."""
+    rules = "\n".join(
+        f"ip daddr {ip} tcp dport {port} numgen random mod {len(choices) - index} 0 dnat to {to_ip}:{to_port}"
+        for (ip, port), choices in targets.items()
+        for index, (to_ip, to_port) in enumerate(choices)
+    )
+    run("nft", "-f", "-", stdin=f"""
+        table ip services
+        flush table ip services
+        table ip services {{
+            chain arriving {{ type nat hook prerouting priority -100; {rules}
+            }}
+            chain own {{ type nat hook output priority -100; {rules}
+            }}
+            chain leaving {{ type nat hook postrouting priority 100; ct status dnat masquerade; }}
+        }}
+    """)

@@ -1,0 +1,121 @@
+"""The manual's three machines, each a Debian system in a network namespace."""
+
+import json
+import shutil
+import time
+import unittest
+
+from image import chroot
+from java_load import Load, mqadmin
+from manual_blocks import blocks
+from network import Host, Names
+from processes import ARCHIVE, CACHE, WORK, CommandError, eventually, run
+
+NAMES = [f"mq{number}.example.com" for number in (1, 2, 3)]
+FLOATING = "192.0.2.100"
+
+
+class Machine(Host):
+    def __init__(self, names, name):
+        super().__init__(names, name)
+        self.root = WORK / name
+        run("cp", "-a", CACHE / "base", self.root)
+        for part in ["bin", "deploy", "docs"]:
+            shutil.copytree(ARCHIVE / part, self.root / "root" / part)
+        shutil.copy("systemctl", self.root / "usr/local/bin")
+
+    def shell(self, script):
+        return run(*chroot(self, self.root, {}), "env", "-C", "/root", "bash", "-ec", script)
+
+    def get(self, port, path):
+        return run("curl", "-fsS", "--max-time", "2", f"http://{self.ip}:{port}{path}")
+
+    def status(self):
+        return json.loads(self.get(5557, "/status"))
+
+    def holds_address(self):
+        return f" {FLOATING}/" in run("ip", "-n", self.namespace, "address")
+
+
+class Machines(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        names = Names("machines")
+        cls.machines = [Machine(names, name) for name in NAMES]
+        names.set((machine.ip, name) for machine, name in zip(cls.machines, NAMES))
+        once, cls.install, check = blocks("docs/operations/deploy.md", "Three machines")[:3]
+        cls.machines[0].shell(once)
+        security = cls.machines[0].root / "root/security"
+        for machine in cls.machines[1:]:
+            shutil.copytree(security, machine.root / "root/security", ignore=shutil.ignore_patterns("ca.key"))
+        for machine in cls.machines:
+            cls.addClassCleanup(machine.kill_all)
+            machine.shell(cls.install)
+        eventually("the group has formed", lambda: "leader" in cls.machines[0].shell(check))
+        cls.holder()
+
+        clients, address = Host(names), ";".join(f"{name}:9876" for name in NAMES)
+        cls.admin, cls.loads = mqadmin(clients.enter, address, security), []
+        for topic, version in [("java4", "4.9.8"), ("java5", "5.5.0")]:
+            run(*cls.admin, "updateTopic", "-t", topic, "-w", "4")
+            cls.loads.append(load := Load(clients.enter, address, topic, security))
+            cls.addClassCleanup(load.stop)
+            # In processes of their own, so that no send makes a consumer notice a dead connection.
+            load.classic(version, "sync", "async", "selector").settle()
+            load.classic(version, "push", "orderly").settle()
+
+    @classmethod
+    def holder(cls):
+        """The machine with the floating address, once all are ready."""
+        eventually("all brokers are ready", lambda: all(machine.get(5557, "/ready") for machine in cls.machines))
+        eventually("one machine has the address", lambda: sum(map(Machine.holds_address, cls.machines)) == 1)
+        return next(filter(Machine.holds_address, cls.machines))
+
+    def assert_clients_resume(self, what, fault):
+        for load in self.loads:
+            load.settle()
+        start = time.monotonic()
+        fault()
+        for load in self.loads:
+            load.settle()
+            print(f"\n  {what}, {load.topic}: pauses {load.gaps(start)}", end=" ", flush=True)
+
+    def test_brokers_register_with_all_three_name_servers(self):
+        for machine in self.machines:
+            eventually("it knows three brokers", lambda: "raftmq_namesrv_nodes 3\n" in machine.get(5556, "/metrics"))
+            self.assertIn("40911", machine.shell("sysctl net.ipv4.ip_local_reserved_ports"))
+
+    def test_the_readme_has_the_same_commands(self):
+        for block in blocks("docs/operations/deploy.md", "Three machines")[:2]:
+            self.assertIn(block.splitlines()[-1], blocks("README.md", "Deployment")[0])
+
+    def test_the_installer_refuses_mistakes_and_a_second_run(self):
+        for flags, reason in [
+            ("", "broker.toml exists; nothing was changed"),
+            ("--hosts a,b", "three different names"),
+            ("--self mq4", "mq4 is not in --hosts"),
+            ("--security /tmp", "cluster.secret is missing"),
+        ]:
+            with self.subTest(flags), self.assertRaisesRegex(CommandError, reason):
+                self.machines[0].shell(f"{self.install.strip()} {flags}")
+
+    def test_clients_resume_while_any_one_machine_is_cut_off(self):
+        for holds, leads in [(True, True), (True, False), (False, True), (False, False)]:
+            holder = self.holder()
+            other = next(machine for machine in self.machines if machine is not holder)
+            victim, rest = (holder, other) if holds else (other, holder)
+            leader = str((victim if leads else rest).status()["node_id"])
+            eventually("leadership moves", lambda: run(*self.admin, "transferLeader", "-b", "broker-a", "-i", leader))
+            self.addCleanup(victim.set_connected, True)
+            self.assert_clients_resume(f"{holds=} {leads=}", lambda: victim.set_connected(False))
+            self.assertTrue(any(machine.holds_address() for machine in self.machines if machine is not victim))
+            eventually("the machine knows that it is cut off", lambda: not victim.holds_address())
+            victim.set_connected(True)
+
+    def test_the_address_leaves_a_dead_broker_and_its_lost_disk_heals(self):
+        victim = self.holder()
+        self.assert_clients_resume("killed", lambda: victim.shell("kill -9 $(cat /run/raftmq-broker.main)"))
+        victim.shell("rm -r /var/lib/raftmq && systemctl enable --now raftmq-broker")
+        self.assertIsNot(self.holder(), victim)
+        self.assertGreater(victim.status()["node_id"], 3)
+        run(*self.admin, "verifyReplicas")
