@@ -361,6 +361,7 @@ impl Cluster {
         eventually("a topic is created", ELECTION, async || {
             let mut last = String::new();
             for node in self.nodes.iter().filter(|n| n.is_active()) {
+                self.knows_all_groups(node).await?;
                 match node.rpc().admin().put_topic(request.clone()).await {
                     Ok(response) => match response.into_inner().error {
                         None => return Ok(()),
@@ -378,6 +379,18 @@ impl Cluster {
             })
             .await;
         }
+    }
+
+    /// A broker creates a topic only on the broker groups that a NameServer has reported to it.
+    async fn knows_all_groups(&self, node: &Node) -> Result<(), String> {
+        let active = self.groups.iter().filter(|group| group.nodes.iter().any(|n| n.is_active()));
+        let expected = active.count();
+        if expected < 2 || !self.nameservers.iter().any(NameServer::is_running) {
+            return Ok(());
+        }
+        let status = node.rpc().admin().cluster_status(admin::ClusterStatusRequest {}).await;
+        let known = status.map_err(|error| error.to_string())?.into_inner().groups.len();
+        if known < expected { Err(format!("{node:?} knows {known} broker groups")) } else { Ok(()) }
     }
 
     /// Sets a consumer group up, in every broker group.
