@@ -13,10 +13,10 @@ use std::{
 
 use anyhow::Context;
 use broker::{
-    config::{Args, Command, EffectiveConfig, TracingFormat},
+    config::{Args, Command, Convert, EffectiveConfig, TracingFormat},
     server::{Server, ServerError},
 };
-use clap::Parser;
+use clap::{CommandFactory, FromArgMatches};
 use gateway::{LogLevel, layers, listener, logging};
 use raft::{Refusal, Runtimes};
 use signal_hook::{
@@ -42,7 +42,12 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
 
 fn main() -> ExitCode {
     gateway::exit_on_panic();
-    let mut args = Args::parse();
+    // `Command` is a released exhaustive enum.
+    let matches = Args::command().subcommand(Convert::command()).get_matches();
+    if let Some(flags) = matches.subcommand_matches("convert") {
+        end(Convert::from_arg_matches(flags).unwrap_or_else(|error| error.exit()).run());
+    }
+    let mut args = Args::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let ended = match args.command.take() {
         Some(Command::Inspect(inspect)) => inspect.run(),
         Some(Command::Restore(restore)) => restore.run().map(|()| ExitCode::SUCCESS),
@@ -166,8 +171,12 @@ async fn run(
             .context("install signal handlers")?;
     }
     // Startup may wait for other replicas. A signal aborts it, which is equivalent to a kill.
+    let start = async {
+        Server::check_broker_name(&effective).await?;
+        anyhow::Ok(Server::start_on(runtimes, effective, log).await?)
+    };
     let started = tokio::select! {
-        started = Server::start_on(runtimes, effective, log) => Some(started?),
+        started = start => Some(started?),
         _ = terminate.recv() => None,
         _ = interrupt.recv() => None,
     };

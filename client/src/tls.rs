@@ -3,7 +3,7 @@
 use std::{fmt, io, sync::Arc};
 
 use hyper_util::rt::TokioIo;
-use proto::text::without_byte_order_mark;
+use proto::{remoting::client::Connection, text::without_byte_order_mark};
 use rustls::{
     ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
@@ -120,6 +120,14 @@ impl Transport {
         let Some(config) = self.0.clone() else { return endpoint.connect().await };
         let connector = service_fn(move |uri| handshake(Arc::clone(&config), uri));
         endpoint.connect_with_connector(connector).await
+    }
+
+    /// Opens a remoting connection, for `mqadmin`.
+    #[doc(hidden)]
+    pub async fn connect_remoting(&self, address: &str) -> io::Result<Connection> {
+        let Some(config) = self.0.clone() else { return Connection::open(address).await };
+        let uri = format!("http://{address}").parse().map_err(io::Error::other)?;
+        Ok(Connection::over(handshake(config, uri).await?.into_inner()))
     }
 
     /// A channel that connects on first use.

@@ -2,11 +2,15 @@
 
 use std::fmt;
 
+use base64::{Engine, engine::general_purpose::STANDARD};
 use hmac::{Hmac, KeyInit, Mac};
 use sha1::Sha1;
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 
-use crate::{Timestamp, clock, header};
+use crate::{
+    Timestamp, clock, header,
+    remoting::{Frame, signature},
+};
 
 /// An access key and its secret.
 #[derive(Clone, PartialEq, Eq)]
@@ -52,11 +56,23 @@ impl Credentials {
         }
     }
 
+    /// Signs a remoting request.
+    #[must_use]
+    pub fn sign_frame(&self, request: Frame) -> Frame {
+        let request = request.with(signature::ACCESS_KEY, &self.access_key);
+        let code = STANDARD.encode(self.hmac(&signature::content(&request).concat()));
+        request.with(signature::SIGNATURE, code)
+    }
+
     fn signature(&self, text: &str) -> String {
+        hex::encode_upper(self.hmac(text.as_bytes()))
+    }
+
+    fn hmac(&self, content: &[u8]) -> Vec<u8> {
         let mut mac = Hmac::<Sha1>::new_from_slice(self.secret_key.as_bytes())
             .expect("HMAC takes keys of any length");
-        mac.update(text.as_bytes());
-        hex::encode_upper(mac.finalize().into_bytes())
+        mac.update(content);
+        mac.finalize().into_bytes().to_vec()
     }
 }
 

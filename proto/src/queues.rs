@@ -5,7 +5,7 @@ use std::{fmt, time::Duration};
 
 use crate::{
     Topic,
-    admin::{Pending, QueueConfig, TopicOptions, pending::Kind},
+    admin::{Pending, QueueConfig, TopicOptions, pending::Kind, topic_move::Stage},
     remoting::retrying_group,
     v2::Permission,
 };
@@ -72,7 +72,16 @@ impl TopicOptions {
             multi_tag: pick(changes.multi_tag, self.multi_tag),
             write_wiped: pick(changes.write_wiped, self.write_wiped),
             static_queues: pick(changes.static_queues, self.static_queues),
+            migration: pick(changes.migration, self.migration),
         }
+    }
+}
+
+impl Stage {
+    /// Whether RocketMQ's NameServers route sends to RaftMQ in this stage of a move.
+    #[must_use]
+    pub fn sends_to_raftmq(self) -> bool {
+        (Self::SwitchedHeld..=Self::RollingBack).contains(&self)
     }
 }
 

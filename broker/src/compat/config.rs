@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 pub use proto::address::check_address;
 
 pub use crate::node::config::{
-    Addresses, AdminConfig, Args, Command, Config, ConfigError, EffectiveConfig, Entry,
+    Addresses, AdminConfig, Args, Command, Config, ConfigError, Convert, EffectiveConfig, Entry,
     FaultConfig, Flush, Limits, Loaded, LogConfig, MergedConfig, OtlpConfig, Peers, PerListener,
     RaftConfig, ReadConfig, ReadMode, RouteConfig, RouteMode, ShutdownConfig, Size, TlsFiles,
     TracingConfig, TracingFormat, TransactionConfig,

@@ -13,6 +13,7 @@ pub(crate) mod metrics;
 mod peer_security;
 pub(crate) mod registration;
 pub(crate) mod restore;
+mod rocketmq;
 mod runtime;
 pub(crate) mod server;
 mod startup_endpoints;

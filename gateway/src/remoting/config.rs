@@ -87,6 +87,11 @@ impl RemotingConfig {
             .then_some(&self.advertise)
     }
 
+    /// The advertised address for the listener with this index, if there is one.
+    pub fn advertised_at(&self, listener: usize) -> Option<&str> {
+        address_at(&self.advertise, listener)
+    }
+
     /// The index of the listener whose addresses a classic client gets, if it connected to the one
     /// with the index `dialled`.
     pub fn listener_index(&self, dialled: usize) -> usize {

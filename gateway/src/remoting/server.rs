@@ -40,9 +40,8 @@ impl Server {
     /// The address that a broker group advertises in place of its leader's.
     pub(super) fn group_address(&self, group: &BrokerName, listener: usize) -> Option<String> {
         let own = self.config.group_address().filter(|_| self.leaders.own_group() == Some(group));
-        let list =
-            own.map(str::to_owned).or_else(|| self.leaders.view().remoting_address(group))?;
-        address_at(&list, listener).map(str::to_owned)
+        let at = |list: &str| address_at(list, listener).map(str::to_owned);
+        own.map_or_else(|| at(&self.leaders.view().remoting_address(group)?), at)
     }
 
     /// Whether clients of this listener know this broker's group by one address for all replicas.

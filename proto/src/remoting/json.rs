@@ -72,6 +72,15 @@ mod tests {
     }
 
     #[test]
+    fn a_queue_that_is_a_key_becomes_a_string() {
+        let queue = MessageQueue { queue_id: 3, ..MessageQueue::default() };
+        let table: Value = parse(offset_table([(queue.clone(), 7.into())]).as_bytes()).unwrap();
+        assert_eq!(table["offsetTable"][serde_json::to_string(&queue).unwrap()], 7);
+        let nested = format!("{}{}", "{".repeat(100), "}:1".repeat(100));
+        assert!(parse::<Value>(nested.as_bytes()).is_err());
+    }
+
+    #[test]
     fn malformed_bodies_are_refused() {
         let deep = "[".repeat(100_000);
         let queue = r#"{"queues":[{"queueId":"x"}]}"#;

@@ -1,5 +1,7 @@
-//! RocketMQ's classic remoting protocol as bytes, without I/O. See `docs/remoting.md`.
+//! RocketMQ's classic remoting protocol. See `docs/remoting.md`.
 
+#[doc(hidden)]
+pub mod client;
 mod codec;
 pub mod delay;
 mod frame;
@@ -10,6 +12,8 @@ pub mod properties;
 mod property_map;
 pub mod recall;
 pub mod record;
+#[doc(hidden)]
+pub mod routes;
 mod search;
 pub mod send;
 pub mod signature;

@@ -10,7 +10,7 @@ pub mod transcoder;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use bytes::BufMut;
+use bytes::{Buf, BufMut};
 
 use super::PropertyMap;
 use crate::{
@@ -78,6 +78,23 @@ pub fn write(
     record.write(out)
 }
 
+/// Splits the first record off `input`, and returns its queue offset and its properties; `None` if
+/// it is truncated.
+#[doc(hidden)]
+pub fn split_properties<'a>(input: &mut &'a [u8]) -> Option<(u64, &'a [u8])> {
+    let size = input.get(..4)?.get_u32() as usize;
+    let record = input.split_off(..size)?;
+    let (magic, offset) = (record.get(4..8)?.get_u32(), record.get(20..28)?.get_u64());
+    let ipv6_hosts = (record.get(36..40)?.get_i32() & (BORN_HOST_V6 | STORE_HOST_V6)).count_ones();
+    let mut rest = record.get(84 + 12 * ipv6_hosts as usize..)?;
+    let mut field = |length_bytes| {
+        let length = usize::try_from(rest.try_get_uint(length_bytes).ok()?).ok()?;
+        rest.split_off(..length)
+    };
+    let (_body, _topic) = (field(4)?, field(if magic == MAGIC_LONG_TOPIC { 2 } else { 1 })?);
+    Some((offset, field(2)?))
+}
+
 struct Record<'a> {
     topic: &'a str,
     queue: i32,
@@ -142,4 +159,35 @@ fn put_host(out: &mut Vec<u8>, host: SocketAddr) {
         IpAddr::V6(ip) => out.put_slice(&ip.octets()),
     }
     out.put_u32(host.port().into());
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn properties_are_found_behind_hosts_and_topics_of_either_length() {
+        for (host, topic) in [("10.0.0.1:1", "t"), ("[::1]:1", &"t".repeat(200))] {
+            let (at, mut bytes) = ((Timestamp(1), host.parse().unwrap()), Vec::new());
+            let record = Record {
+                topic,
+                queue: 1,
+                offset: 7,
+                ticket: 2,
+                flag: 0,
+                compression: 0,
+                is_committed: true,
+                born: at,
+                stored: at,
+                reconsume_times: 0,
+                body: b"body",
+                properties: b"text",
+            };
+            record.write(&mut bytes).unwrap();
+            let mut input = &bytes[..];
+            assert_eq!(split_properties(&mut input), Some((7, &b"text"[..])));
+            assert!(input.is_empty());
+            assert!((0..bytes.len()).all(|end| split_properties(&mut &bytes[..end]).is_none()));
+        }
+    }
 }

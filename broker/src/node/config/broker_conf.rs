@@ -22,7 +22,7 @@ use super::{
 };
 
 pub(super) const DEFAULT_PORT: u16 = 10911;
-const DEFAULT_METRICS_PORT: u16 = 5557;
+pub(super) const DEFAULT_METRICS_PORT: u16 = 5557;
 const ALL_INTERFACES: &str = "0.0.0.0";
 const LOOPBACK: &str = "127.0.0.1";
 
@@ -35,7 +35,7 @@ const OPTIONAL: [&str; 5] = [
     "diskSpaceWarningLevelRatio",
 ];
 
-const NEEDS_PEERS: &str = "replicas form a Raft group and elect their master. List three nodes in each file, as dLegerPeers=n0-HOST:40911;n1-HOST:40911;n2-HOST:40911, and give each its dLegerSelfId";
+const NEEDS_PEERS: &str = "replicas form a Raft group and elect their master. `broker convert FILE` prints the files of an equivalent group, with dLegerPeers and dLegerSelfId";
 const NEEDS_SECRET: &str = "no raft_secret_file: replicas on other machines will refuse this node. Add raft_secret_file=FILE to each file, with the same secret of at least 16 bytes";
 
 /// The client ports of a proxy, which the broker takes over.
@@ -326,7 +326,7 @@ fn all_interfaces(host: &str) -> &'static str {
 }
 
 /// A host that is already in brackets keeps them.
-fn address(host: &str, port: u16) -> String {
+pub(super) fn address(host: &str, port: u16) -> String {
     join_address(strip_brackets(host), port)
 }
 

@@ -8,7 +8,7 @@ use gateway::{
     remoting::RemotingConfig,
     server_config::{self as shared, AnySetting, Schema, Setting},
 };
-use proto::remoting::delay::DelayLevels;
+use proto::{address::check_address, remoting::delay::DelayLevels};
 
 /// All settings.
 pub(super) static SCHEMA: LazyLock<Schema> = LazyLock::new(|| Schema::new(FIELDS, SETTINGS));
@@ -19,6 +19,7 @@ const SETTINGS: &[&dyn AnySetting] = &[
     &DELAY_LEVELS,
     &MAX_MESSAGE_SIZE,
     &MAX_PULL_MESSAGES,
+    &ROCKETMQ_NAMESRV,
     #[cfg(test)]
     &TEST_SETTING,
 ];
@@ -51,6 +52,16 @@ pub(crate) const MAX_PULL_MESSAGES: Setting<usize> = Setting::new(
     |text| {
         let count = text.parse().ok().filter(|it| (1..=proto::limits::PULL_BATCH).contains(it));
         count.ok_or_else(|| format!("expected 1 to {}", proto::limits::PULL_BATCH))
+    },
+);
+
+pub(crate) const ROCKETMQ_NAMESRV: Setting<Vec<String>> = Setting::new(
+    "rocketmq.namesrv",
+    "",
+    "The NameServers of a RocketMQ cluster that this broker group joins, for mqadmin moveTopic. List\nall of them, with commas or semicolons. Set it on every replica.",
+    |text| {
+        let addresses = text.split([',', ';']).map(str::trim).filter(|it| !it.is_empty());
+        addresses.map(|address| check_address(address).map(|()| address.to_owned())).collect()
     },
 );
 

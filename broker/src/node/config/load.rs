@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use gateway::{
@@ -45,8 +45,24 @@ pub(super) fn load_layers(
     let home = default_dir::home(&environment);
     let given = assignments(environment, "namesrv", &args.set, args.assignments());
     let mut given = given.map_err(LayerError::from)?;
-    let mut files = translate(args.config.as_deref(), &mut given)?;
+    let files = translate(args.config.as_deref(), &mut given)?;
     let toml = args.config.as_ref().filter(|_| files.is_empty());
+    resolve(toml, files, given, home.as_deref())
+}
+
+/// Validates a `broker.conf` that names its data directory, and returns the warnings about it.
+pub(super) fn check_broker_conf(file: Properties) -> Result<Vec<String>, ConfigError> {
+    let mut given = Vec::new();
+    let file = broker_conf::translate(file, &mut given, ProxyListeners::default())?;
+    Ok(resolve(None, vec![file], given, None)?.2)
+}
+
+fn resolve(
+    toml: Option<&PathBuf>,
+    mut files: Vec<Translation>,
+    mut given: Vec<Assignment>,
+    home: Option<&Path>,
+) -> Result<(Loaded, SettingValues, Vec<String>), ConfigError> {
     for node_id in given.iter_mut().filter(|setting| setting.key == "node_id") {
         if let Some(id) = dledger_id(&node_id.value) {
             node_id.value = id.to_string();
@@ -81,7 +97,7 @@ pub(super) fn load_layers(
         }
     }
     if !config.dev && !origins.contains_key("data_dir") {
-        config.data_dir = default_dir::choose(&config.data_dir, home.as_deref(), &mut warnings)?;
+        config.data_dir = default_dir::choose(&config.data_dir, home, &mut warnings)?;
     }
     // On other ports the VIP port may be another broker's: that of 8083 is 8081.
     let rocketmq_port = format!(":{}", broker_conf::DEFAULT_PORT);
@@ -154,7 +170,7 @@ mod tests {
     use std::{collections::BTreeSet, io::Write, time::Duration};
 
     use super::*;
-    use crate::node::config::Size;
+    use crate::node::config::{Size, keys::ROCKETMQ_NAMESRV};
 
     fn args(list: &[&str]) -> Args {
         use clap::Parser;
@@ -266,6 +282,17 @@ mod tests {
         for list in [&["--dev"][..], &["--config", conf], &on_10911] {
             assert!(vip(list), "{list:?}");
             assert!(!vip(&[list, &["--set", "remoting.vip=false"]].concat()), "{list:?}");
+        }
+    }
+
+    #[test]
+    fn rocketmqs_name_servers_are_a_string_or_an_array() {
+        for value in ["'a:1; b:2'", "['a:1', 'b:2']"] {
+            let mut file = tempfile::NamedTempFile::new().expect("a file");
+            write!(file, "[rocketmq]\nnamesrv = {value}").expect("write");
+            let list = ["--dev", "--config", file.path().to_str().expect("a path")];
+            let (_, values, _) = load_layers(&args(&list), []).expect("good settings");
+            assert_eq!(values.get(&ROCKETMQ_NAMESRV), ["a:1", "b:2"]);
         }
     }
 

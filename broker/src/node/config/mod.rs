@@ -6,6 +6,7 @@
 
 mod args;
 mod broker_conf;
+mod convert;
 mod default_dir;
 mod effective;
 mod error;
@@ -17,6 +18,7 @@ mod units;
 mod validate;
 
 pub use args::{Args, Command};
+pub use convert::Convert;
 pub use effective::{EffectiveConfig, Entry, MergedConfig};
 pub use error::ConfigError;
 pub(crate) use keys::{DELAY_LEVELS, MAX_MESSAGE_SIZE};

@@ -51,6 +51,7 @@ use super::{
     metrics::{label::NodeLabels, rates, registry::Metrics},
     peer_security::SecuredPlatform,
     registration::{Registration, Reporters},
+    rocketmq,
     startup_endpoints::StartupEndpoints,
 };
 use crate::{
@@ -145,6 +146,15 @@ impl Server {
     ) -> BoxFuture<'static, Result<Server, ServerError>> {
         // Boxed, so that it is compiled here and not again in each caller's crate.
         Box::pin(Server::build(runtimes, effective, log))
+    }
+
+    /// Checks `broker_name` against the reachable NameServers of `rocketmq.namesrv`. A broker that
+    /// starts with a taken name does not register there.
+    ///
+    /// # Errors
+    /// Another cluster has a broker of this name.
+    pub async fn check_broker_name(effective: &EffectiveConfig) -> anyhow::Result<()> {
+        Ok(rocketmq::check_broker_name(effective).await?)
     }
 
     async fn build(
@@ -295,6 +305,7 @@ impl Server {
             (console, &mut tasks),
             stopped,
         );
+        rocketmq::register(&broker, &registration.client_addresses, &mut tasks);
         report_start(&broker, client_addr, replayed_from, started);
         Ok(Server {
             broker,

@@ -105,7 +105,8 @@ impl Properties {
         self.entries.get(&key.to_lowercase())
     }
 
-    pub(crate) fn into_entries(self) -> Vec<Assignment> {
+    /// The remaining entries, sorted by key.
+    pub fn into_entries(self) -> Vec<Assignment> {
         self.entries.into_values().collect()
     }
 

@@ -84,7 +84,10 @@ impl Schema {
         for (key, value) in flat(&configured) {
             if let Some(setting) = self.settings.iter().find(|setting| setting.key().name == key) {
                 let name = setting.key().name;
-                let text = text(&value);
+                let text = match &value {
+                    Value::Array(items) => Vec::from_iter(items.iter().map(text)).join(","),
+                    value => text(value),
+                };
                 setting.check(&text).map_err(|why| InvalidSetting::new(name, &text, why))?;
                 values.0.insert(name, text);
             } else if !(value.is_object() && self.keys().has_table(&key)) {

@@ -10,17 +10,17 @@ use proto::{
         TopicInfo,
     },
     lite::AttributeMap,
-    remoting,
+    remoting::{
+        self,
+        routes::{READ, WRITE, perm},
+    },
     topic_attributes::{self, HOUR_MS, MESSAGE_TYPE, RESERVE_TIME},
 };
 use serde_json::{Value, json};
 
 use super::{admin, attributes, data_version, static_topics, topics::queue_configs};
 use crate::{
-    remoting::{
-        call::{Call, Outcome, json, on_topic},
-        requests::routes::{READ, WRITE, perm},
-    },
+    remoting::call::{Call, Outcome, json, on_topic},
     status::Refusal,
 };
 

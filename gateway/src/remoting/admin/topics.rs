@@ -10,17 +10,17 @@ use proto::{
         change_request::Change,
     },
     queues::{self, can_read, can_write},
-    remoting,
+    remoting::{
+        self,
+        routes::{READ, TEMPLATE_TOPIC, WRITE},
+    },
     topic_attributes::{self, MIXED},
 };
 use serde::Deserialize;
 
 use super::{admin, attributes};
 use crate::{
-    remoting::{
-        call::{Call, Outcome, on_topic, success},
-        requests::routes::{READ, TEMPLATE_TOPIC, WRITE},
-    },
+    remoting::call::{Call, Outcome, on_topic, success},
     status::{Refusal, remoting::Rejection},
 };
 

@@ -8,8 +8,10 @@ use proto::{
     acl::Actions,
     admin::{QueueConfig, StaticQueues, TopicOptions},
     classic::request::Operation,
-    remoting,
-    v2::Permission,
+    remoting::{
+        self,
+        routes::{INHERIT, READ, REPLY_SUFFIX, TEMPLATE_TOPIC, WRITE, perm},
+    },
 };
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -17,7 +19,7 @@ use tokio::time::timeout;
 use crate::{
     remoting::{
         call::{Call, Outcome, json, on_topic},
-        config::{RemotingRoute, address_at},
+        config::RemotingRoute,
     },
     status::{
         Refusal,
@@ -25,14 +27,6 @@ use crate::{
     },
 };
 
-/// The topic whose route shows producers where a send creates a topic.
-pub(in crate::remoting) const TEMPLATE_TOPIC: &str = "TBW102";
-/// Appended to the cluster name to form the name of the reply topic.
-const REPLY_SUFFIX: &str = "_REPLY_TOPIC";
-/// Bits of `perm`.
-const INHERIT: u32 = 1;
-pub(in crate::remoting) const WRITE: u32 = 2;
-pub(in crate::remoting) const READ: u32 = 4;
 /// The version ordinal of Java 4.9.8, which names the broker in its requests.
 const NAMES_BROKER: i32 = 409;
 /// How long a route waits for the count of queues that are now read-only.
@@ -50,15 +44,6 @@ struct Share {
 impl Share {
     fn plain(group: BrokerName, queues: u32, perm: u32) -> Self {
         Self { group, readable: queues, writable: queues, perm, options: TopicOptions::default() }
-    }
-}
-
-pub(in crate::remoting) fn perm(permission: Permission) -> u32 {
-    match permission {
-        Permission::ReadWrite => READ | WRITE,
-        Permission::Read => READ,
-        Permission::Write => WRITE,
-        Permission::None | Permission::Unspecified => 0,
     }
 }
 
@@ -221,7 +206,7 @@ fn groups_named(call: &Call, topic: &Topic) -> Result<Vec<Share>, Rejection> {
 /// Clients send only to broker id 0. Every replica serves them, and forwards if it does not lead.
 fn broker_data(call: &Call, group: &BrokerName, may_be_this_node: bool) -> Value {
     let (config, listener) = (&call.server.config, call.caller.listener);
-    let this_node = || match address_at(&config.advertise, listener) {
+    let this_node = || match config.advertised_at(listener) {
         None => std::net::SocketAddr::new(
             call.caller.local.ip().to_canonical(),
             call.caller.local.port(),

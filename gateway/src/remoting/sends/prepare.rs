@@ -6,7 +6,10 @@ use proto::{
     BrokerName, Queue, QueueId, Timestamp, Topic,
     acl::Actions,
     classic, clock,
-    remoting::{self, Header, PlainEncoder, PlainMessage, properties, send::Envelope},
+    remoting::{
+        self, Header, PlainEncoder, PlainMessage, properties, routes::TEMPLATE_TOPIC,
+        send::Envelope,
+    },
     v2::MessageType,
 };
 
@@ -15,7 +18,6 @@ use crate::{
         call::{Call, on_topic, parse_field},
         config::RemotingRoute,
         request_code::{SEND_BATCH_MESSAGE, SEND_MESSAGE, SEND_MESSAGE_V2, field_name},
-        requests::routes::TEMPLATE_TOPIC,
     },
     status::remoting::Rejection,
 };

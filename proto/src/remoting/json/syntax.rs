@@ -3,11 +3,13 @@
 use std::{fmt::Write as _, iter::Peekable, str::Chars};
 
 /// Handles single quotes, `\x` escapes, raw control characters, missing and surplus commas,
-/// unquoted keys, type suffixes of numbers, `Set[...]` and NUL padding. Other faults are left for
-/// the parser to report.
+/// unquoted keys, type suffixes of numbers, `Set[...]` and NUL padding. A flat object that is a key
+/// becomes a string. Other faults are left for the parser to report.
 pub(super) fn standardize(text: &str) -> String {
     let (mut out, mut input) = (String::with_capacity(text.len()), text.chars().peekable());
     let mut after_value = false;
+    // Only flat objects are quoted: each level of nesting would double the backslashes.
+    let mut flat_object = None;
     while let Some(first) = input.next() {
         if first == ',' || is_blank(first) {
             continue;
@@ -17,7 +19,19 @@ pub(super) fn standardize(text: &str) -> String {
         }
         after_value = !matches!(first, ':' | '{' | '[');
         match first {
-            ':' | '{' | '[' | '}' | ']' => out.push(first),
+            '{' => {
+                flat_object = Some(out.len());
+                out.push(first);
+            }
+            '}' => {
+                out.push(first);
+                while input.next_if(|next| is_blank(*next)).is_some() {}
+                if let (Some(start), Some(':')) = (flat_object.take(), input.peek()) {
+                    let key = serde_json::Value::from(out.split_off(start));
+                    out += &key.to_string();
+                }
+            }
+            ':' | '[' | ']' => out.push(first),
             '"' | '\'' => copy_string(first, &mut input, &mut out),
             _ => {
                 let mut word = String::from(first);

@@ -32,6 +32,59 @@ fn print_config_in(directory: &Path, server: &str, name: &str) -> (bool, String)
 }
 
 #[test]
+fn files_of_masters_slaves_and_controller_mode_convert_to_a_raft_group() {
+    let shared =
+        "brokerName=a\nnamesrvAddr=old:9876\nstorePathRootDir=/data/\nfileReservedTime=48\n";
+    for own in [
+        "brokerRole=SYNC_MASTER\nbrokerIP1=10.0.0.1",
+        "brokerRole=SLAVE\nbrokerId=1\nstorePathCommitLog=/data/log",
+        "enableControllerMode=true\ncontrollerAddr=c:1\nbrokerId=-1\naclEnable=true\ninitAuthenticationUser=hush",
+    ] {
+        let directory = tempfile::tempdir().expect("a directory");
+        fs::write(directory.path().join("old.conf"), [shared, own].concat()).expect("write");
+        let convert = |flags: &str| {
+            let mut broker = Command::new(binaries::program("broker"));
+            broker.current_dir(&directory).args(["convert", "old.conf"]).args(flags.split(' '));
+            let output = broker.output().expect("it runs");
+            (
+                output.status.success(),
+                String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
+            )
+        };
+        let (ok, printed) = convert("--hosts x,y,y");
+        assert!(ok && !printed.contains("hush") && !printed.contains("warning"), "{printed}");
+        assert!(convert("--hosts x,y,y --out .").0);
+        let written = fs::read_to_string(directory.path().join("a-raft-n2.conf")).expect("a file");
+        assert!(printed.contains(&written));
+
+        let (ok, output) = print_config_in(directory.path(), "broker", "a-raft-n2.conf");
+        assert!(ok, "{output}");
+        assert_contains(
+            &output,
+            &[
+                "broker_name = \"a-raft\"",
+                "node_id = 3",
+                "1=x:40911,2=y:40911,3=y:40921",
+                "y:10921",
+                "data_dir = \"/data-raftmq/a-raft-n2\"",
+                "retention_time = \"2days\"",
+                "namesrv = \"old:9876\"",
+            ],
+        );
+        assert_eq!(output.contains("mode = \"enforce\""), own.contains("aclEnable"));
+        for (flags, reason) in [
+            ("--out .", "exists"),
+            ("--hosts x,y", "1, 3 or 5"),
+            ("--hosts old", "--namesrv"),
+            ("--broker-name a", "must differ"),
+        ] {
+            let (ok, output) = convert(flags);
+            assert!(!ok && output.contains(reason), "{flags}: {output}");
+        }
+    }
+}
+
+#[test]
 fn broker_conf_is_translated_in_any_encoding_without_weakening_durability() {
     let text = "brokerName = broker-a \r\nbrokerRole=ASYNC_MASTER\r\nflushDiskType: ASYNC_FLUSH\r\n\
         fileReservedTime 48\r\ndiskMaxUsedSpaceRatio=50\r\nnamesrvAddr=a:1;\\\r\n  b:2\r\n\

@@ -1,0 +1,8 @@
+//! Registers this node with RocketMQ's NameServers (`rocketmq.namesrv`), so that their clients see
+//! one more broker. See docs/decisions/0024-joining-a-rocketmq-cluster.md.
+
+mod old_brokers;
+mod registrar;
+mod topics;
+
+pub(super) use registrar::{check_broker_name, register};
