@@ -70,6 +70,7 @@ test-clients: programs ## official clients with large toolchains: Java and Go
 	@.ci/packages large
 	$(TEST) --test large_clients -- --nocapture $(ONLY)
 	$(TEST) --test classic_faults -- --nocapture --test-threads 1 $(ONLY)
+	$(TEST) --test migration -- --nocapture --test-threads 1 $(ONLY)
 
 test-deploy: release packages-clients ## the Helm chart, the image, Compose and the three-machine set-up; needs root and micromamba (ONLY=NAME)
 	@.ci/packages deploy

@@ -13,6 +13,7 @@ mod invocation;
 mod local_cluster;
 mod messages;
 mod metadata;
+mod migration;
 mod replication;
 mod security;
 mod session;

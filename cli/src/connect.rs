@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, bail};
+use proto::remoting::Frame;
 use raftmq_client::{ClientCertificate, ClientConfig, Credentials, Tls, Transport};
 use tonic::{
     Request,
@@ -73,6 +74,15 @@ impl Connector {
             credentials.sign(request.metadata_mut());
         }
         request
+    }
+
+    /// Makes one signed remoting request.
+    pub(crate) async fn call_remoting(&self, address: &str, mut request: Frame) -> Result<Frame> {
+        if let Some(credentials) = &self.credentials {
+            request = credentials.sign_frame(request);
+        }
+        let connect = Box::pin(self.transport.connect_remoting(address));
+        Ok(tokio::time::timeout(CONNECT_TIMEOUT, connect).await??.call(request).await?)
     }
 
     /// An SDK configuration with the same credentials and TLS settings.

@@ -76,8 +76,7 @@ impl SecurityArgs {
 
     fn credentials(&self) -> Result<Option<Credentials>> {
         if let Some(path) = &self.credentials_file {
-            let missing = || format!("{} has no accessKey and secretKey", path.display());
-            return read_credentials(path)?.with_context(missing).map(Some);
+            return required_credentials(path).map(Some);
         }
         let variable = |name| env::var(name).unwrap_or_default();
         let of_variables = key_pair(&variable(ACCESS_KEY), &variable(SECRET_KEY))
@@ -91,6 +90,11 @@ impl SecurityArgs {
                 .ok()?
         }))
     }
+}
+
+pub(crate) fn required_credentials(path: &Path) -> Result<Credentials> {
+    let missing = || format!("{} has no accessKey and secretKey", path.display());
+    read_credentials(path)?.with_context(missing)
 }
 
 fn read_credentials(path: &Path) -> Result<Option<Credentials>> {

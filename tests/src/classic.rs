@@ -7,10 +7,9 @@ use std::process::Command;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use base64::Engine as _;
 use bytes::BytesMut;
-use hmac::{KeyInit as _, Mac as _};
-use proto::remoting::{Frame, signature};
+use proto::remoting::Frame;
+use raftmq_client::Credentials;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -81,6 +80,15 @@ pub fn install_exporter() -> String {
 #[must_use]
 pub fn install_streams() -> String {
     build("classic-streams", STREAMS)
+}
+
+/// Builds the Java and Go loads of the migration tests, and returns a class path and a program.
+#[must_use]
+pub fn install_move_loads(java_version: &str) -> (String, PathBuf) {
+    let sources = binaries::repository().join("tests/clients/classic-go/move");
+    let go =
+        crate::official::build_go(&sources, binaries::target().join("clients/classic-go-move"));
+    (build("classic-load", java_version), go.join("client"))
 }
 
 fn build(project: &str, version: &str) -> String {
@@ -160,8 +168,7 @@ pub struct Connection {
     stream: TcpStream,
     input: BytesMut,
     opaque: i32,
-    /// Access key and secret key.
-    user: Option<(String, String)>,
+    user: Option<Credentials>,
 }
 
 impl Connection {
@@ -175,7 +182,7 @@ impl Connection {
 
     #[must_use]
     pub fn signing(self, access_key: &str, secret_key: &str) -> Self {
-        Self { user: Some((access_key.to_owned(), secret_key.to_owned())), ..self }
+        Self { user: Some(Credentials::new(access_key, secret_key)), ..self }
     }
 
     /// # Panics
@@ -189,13 +196,8 @@ impl Connection {
     /// # Panics
     /// When it is too large.
     pub async fn send(&mut self, mut request: Frame) -> i32 {
-        if let Some((access_key, secret_key)) = &self.user {
-            request = request.with(signature::ACCESS_KEY, access_key);
-            let mac = hmac::Hmac::<sha1::Sha1>::new_from_slice(secret_key.as_bytes());
-            let mac = mac.expect("any key").chain_update(signature::content(&request).concat());
-            let code =
-                base64::engine::general_purpose::STANDARD.encode(mac.finalize().into_bytes());
-            request = request.with(signature::SIGNATURE, code);
+        if let Some(user) = &self.user {
+            request = user.sign_frame(request);
         }
         self.opaque += 1;
         request.opaque = self.opaque;

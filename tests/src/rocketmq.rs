@@ -2,7 +2,7 @@
 //! interfaces at fixed ports, so start them in [`on_loopback_only`](crate::network::on_loopback_only).
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -54,7 +54,17 @@ const CLUSTER_PROXY: Launch =
 /// When Maven fails.
 #[must_use]
 pub fn install() -> String {
-    let pom = binaries::repository().join("tests/clients/rocketmq/pom.xml");
+    install_project("rocketmq")
+}
+
+/// The same for RocketMQ 4.9.
+#[must_use]
+pub fn install_4() -> String {
+    install_project("rocketmq-4")
+}
+
+fn install_project(name: &str) -> String {
+    let pom = binaries::repository().join(format!("tests/clients/{name}/pom.xml"));
     let version = crc32fast::hash(&fs::read(&pom).expect("pom.xml"));
     let list = binaries::target().join(format!("clients/rocketmq-{version:08x}.classpath"));
     if !list.exists() {
@@ -101,24 +111,42 @@ impl RocketMq {
     }
 
     async fn launch(class_path: String, broker_conf: &str, servers: &[Launch]) -> Self {
-        let mut this =
-            Self { servers: Vec::new(), class_path, admin: Mutex::new(()), home: Scratch::new() };
-        let hostname = fs::read_to_string("/proc/sys/kernel/hostname").expect("a host name");
-        let hosts = format!("127.0.0.1 localhost {hostname}");
-        for (name, text) in
-            [("broker.conf", broker_conf), ("proxy.json", PROXY_CONF), ("hosts", &hosts)]
-        {
-            fs::write(this.home.path().join(name), text).expect("a configuration file");
-        }
+        let mut this = Self::lay_out(class_path);
+        this.write("broker.conf", broker_conf);
+        this.write("proxy.json", PROXY_CONF);
         for &(name, line, ready) in servers {
-            let server = this.java(name, line);
-            eventually(name, TIMEOUT, async || {
-                if server.log().contains(ready) { Ok(()) } else { Err(server.tail()) }
-            })
-            .await;
+            let server = this.server(name, line, ready).await;
             this.servers.push(server);
         }
         this
+    }
+
+    /// Creates `ROCKETMQ_HOME`, and starts nothing.
+    #[must_use]
+    pub fn lay_out(class_path: String) -> Self {
+        let this =
+            Self { servers: Vec::new(), class_path, admin: Mutex::new(()), home: Scratch::new() };
+        let hostname = fs::read_to_string("/proc/sys/kernel/hostname").expect("a host name");
+        this.write("hosts", &format!("127.0.0.1 localhost {hostname}"));
+        this
+    }
+
+    /// Writes a file below `ROCKETMQ_HOME`, which is the servers' working directory.
+    pub fn write(&self, name: &str, text: &str) -> PathBuf {
+        let path = self.home.path().join(name);
+        fs::create_dir_all(path.parent().expect("it is below the home")).expect("a directory");
+        fs::write(&path, text).expect("a configuration file");
+        path
+    }
+
+    /// Starts a main class with its arguments, and waits until it prints `ready`.
+    pub async fn server(&self, name: &str, line: &str, ready: &str) -> Process {
+        let server = self.java(name, line);
+        eventually(name, TIMEOUT, async || {
+            if server.log().contains(ready) { Ok(()) } else { Err(server.tail()) }
+        })
+        .await;
+        server
     }
 
     /// The system property with which a JVM finds this machine's name on loopback.

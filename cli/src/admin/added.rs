@@ -3,7 +3,7 @@
 use anyhow::Result;
 use clap::Subcommand;
 
-use super::{brokers::retire_broker, session::Session};
+use super::{brokers::retire_broker, migration::MoveTopic, session::Session};
 use crate::output::Report;
 
 #[derive(Debug, Subcommand)]
@@ -12,12 +12,16 @@ pub(super) enum Added {
     /// drained.
     #[command(name = "retireBroker")]
     RetireBroker(retire_broker::Retire),
+    /// Moves topics from a running RocketMQ cluster to this one, or back, without restarting a client.
+    #[command(name = "moveTopic")]
+    MoveTopic(MoveTopic),
 }
 
 impl Added {
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
         match self {
             Self::RetireBroker(command) => command.run(session).await,
+            Self::MoveTopic(command) => Box::pin(command.run(session)).await,
         }
     }
 }

@@ -90,7 +90,7 @@ impl Get {
     }
 }
 
-async fn config(through: &Session, node: &Node) -> Result<GetConfigResponse> {
+pub(crate) async fn config(through: &Session, node: &Node) -> Result<GetConfigResponse> {
     let session = node.session(through).await?;
     let response =
         session.call(GetConfigRequest {}, |mut c, r| async move { c.get_config(r).await }).await?;

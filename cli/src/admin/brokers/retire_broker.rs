@@ -78,7 +78,7 @@ impl Retire {
     }
 }
 
-async fn pending(session: &Session, broker: &str) -> Result<Vec<Pending>, Failure> {
+pub(crate) async fn pending(session: &Session, broker: &str) -> Result<Vec<Pending>, Failure> {
     let mut request = ListPendingRequest::default();
     request.broker_name = broker.to_owned();
     let response = session.call(request, |mut c, r| async move { c.list_pending(r).await }).await?;

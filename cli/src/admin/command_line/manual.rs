@@ -105,6 +105,7 @@ pub(crate) const PAGES: &[Page] = &[
     mutating("localCluster", "localCluster --dataDir data/local-cluster"),
     mutating("completion", "completion bash"),
     mutating("retireBroker", "retireBroker -b broker-b --wait 600 --yes"),
+    mutating("moveTopic", "moveTopic switch -t orders,payments --yes"),
 ];
 
 pub(crate) fn page(name: &str) -> Option<&'static Page> {

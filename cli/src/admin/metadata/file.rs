@@ -12,8 +12,8 @@ const MAX_QUEUES: u64 = 1_000_000;
 const MAX_ERRORS_SHOWN: usize = 20;
 
 #[derive(Debug, Default)]
-pub(super) struct ImportedTopic {
-    pub(super) config: TopicConfig,
+pub(crate) struct ImportedTopic {
+    pub(crate) config: TopicConfig,
     /// 0 means the brokers' default.
     pub(super) retention_ms: u64,
     /// 0 means no limit.
@@ -24,8 +24,8 @@ pub(super) struct ImportedTopic {
 
 /// Sorted by name.
 #[derive(Debug, Default)]
-pub(super) struct Metadata {
-    pub(super) topics: Vec<ImportedTopic>,
+pub(crate) struct Metadata {
+    pub(crate) topics: Vec<ImportedTopic>,
     pub(super) groups: Vec<GroupConfig>,
     pub(super) group_options: Vec<GroupOptions>,
     /// The lite and priority attributes of both.
@@ -35,7 +35,7 @@ pub(super) struct Metadata {
     pub(super) per_broker: bool,
     /// RocketMQ's own topics and groups, and those of retries and dead letters.
     pub(super) system: Vec<String>,
-    pub(super) not_imported: Vec<String>,
+    pub(crate) not_imported: Vec<String>,
 }
 
 impl Metadata {
@@ -70,7 +70,7 @@ impl Metadata {
     }
 
     /// Gives each topic its queues in these broker groups. It keeps its placement if they all exist.
-    pub(super) fn place(&mut self, brokers: &[String]) -> Result<()> {
+    pub(crate) fn place(&mut self, brokers: &[String]) -> Result<()> {
         let divisor = if self.per_broker { 1 } else { u32::try_from(brokers.len())? };
         for ImportedTopic { config, placement, .. } in &mut self.topics {
             if placement.is_empty() || placement.iter().any(|it| !brokers.contains(&it.broker_name))

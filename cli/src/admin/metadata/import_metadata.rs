@@ -101,6 +101,11 @@ impl Import {
     }
 }
 
+/// Creates the topics, groups and settings that the cluster lacks.
+pub(crate) async fn import(session: &Session, metadata: &Metadata) -> Result<()> {
+    Plan::of(session, metadata).await?.apply(session).await
+}
+
 fn parse(text: &str) -> Result<Metadata> {
     ensure!(!text.trim().is_empty(), "the file is empty");
     ensure!(!text.contains('\0'), "the file has a NUL byte; save it as UTF-8");

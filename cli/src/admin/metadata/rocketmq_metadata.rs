@@ -9,6 +9,7 @@ use proto::{
     admin::{GroupConfig, LimitedKind, TopicConfig},
     lite::{AttributeMap, GroupAttributes, TopicAttributes},
     name::{InvalidName, owning_group},
+    remoting::routes::{INHERIT, READ, REPLY_SUFFIX, WRITE},
     text::InvalidText,
     v2::Permission,
 };
@@ -87,7 +88,7 @@ struct RetryPolicy {
 }
 
 impl Metadata {
-    pub(super) fn of_rocketmq(text: &str) -> Result<Self> {
+    pub(crate) fn of_rocketmq(text: &str) -> Result<Self> {
         let file: File = serde_json::from_str(text)?;
         ensure!(
             file.topic_config_table.is_some() || file.subscription_group_table.is_some(),
@@ -117,8 +118,6 @@ impl Metadata {
     }
 
     fn topic(&mut self, name: &str, entry: TopicEntry) -> Result<()> {
-        const READ: u32 = 4;
-        const WRITE: u32 = 2;
         const ALL_BITS: u32 = 15;
         ensure!(entry.topic_name == name, "its topicName is {:?}", entry.topic_name);
         if is_system_topic(name)? {
@@ -172,7 +171,7 @@ impl Metadata {
 
     fn group(&mut self, name: &str, entry: GroupEntry) -> Result<()> {
         ensure!(entry.group_name == name, "its groupName is {:?}", entry.group_name);
-        if SYSTEM_GROUPS.contains(&name) || is_reserved(name.parse::<ConsumerGroup>())? {
+        if is_system_group(name)? {
             self.system.push(name.to_owned());
             return Ok(());
         }
@@ -234,8 +233,12 @@ impl RetryPolicy {
     }
 }
 
+pub(crate) fn is_system_group(name: &str) -> Result<bool> {
+    Ok(SYSTEM_GROUPS.contains(&name) || is_reserved(name.parse::<ConsumerGroup>())?)
+}
+
 /// Whether a topic is one of RocketMQ's own, or holds retries or dead letters.
-pub(super) fn is_system_topic(name: &str) -> Result<bool> {
+pub(crate) fn is_system_topic(name: &str) -> Result<bool> {
     Ok(owning_group(name).is_some()
         || name.starts_with(SYSTEM_TOPIC_PREFIX)
         || SYSTEM_TOPICS.contains(&name)
@@ -245,15 +248,13 @@ pub(super) fn is_system_topic(name: &str) -> Result<bool> {
 /// The topics that a broker creates for its cluster and for itself. The file does not name either,
 /// but other topics do; and only these topics are templates, with the inherit bit in their `perm`.
 fn named_after_servers(topics: &BTreeMap<String, TopicEntry>) -> BTreeSet<String> {
-    const INHERIT: u32 = 1;
-    const REPLY: &str = "_REPLY_TOPIC";
     let has = |name: String| topics.contains_key(&name);
     let templates = || topics.iter().filter(|(_, topic)| topic.perm & INHERIT != 0);
     let mut clusters: BTreeSet<&str> = templates()
         .map(|(name, _)| name.as_str())
         .filter(|name| {
             *name == "DefaultCluster"
-                || has(format!("{name}{REPLY}"))
+                || has(format!("{name}{REPLY_SUFFIX}"))
                 || has(format!("rmq_sys_REVIVE_LOG_{name}"))
         })
         .collect();
@@ -265,7 +266,7 @@ fn named_after_servers(topics: &BTreeMap<String, TopicEntry>) -> BTreeSet<String
     let mut names: BTreeSet<String> = brokers.map(|(name, _)| name.clone()).collect();
     names.extend(clusters.iter().map(|name| (*name).to_owned()));
     clusters.insert("DefaultCluster");
-    names.extend(clusters.iter().map(|name| format!("{name}{REPLY}")));
+    names.extend(clusters.iter().map(|name| format!("{name}{REPLY_SUFFIX}")));
     names
 }
 

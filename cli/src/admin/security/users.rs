@@ -46,7 +46,7 @@ impl Target {
 }
 
 /// The users of one cluster.
-pub(crate) struct Users(Session);
+pub(crate) struct Users(pub(crate) Session);
 
 impl Users {
     fn client(&self) -> UsersClient<tonic::transport::Channel> {

@@ -361,7 +361,10 @@ impl Status {
     }
 }
 
-async fn describe(session: &Session, topic: &Topic) -> Result<DescribeTopicResponse, Failure> {
+pub(crate) async fn describe(
+    session: &Session,
+    topic: &Topic,
+) -> Result<DescribeTopicResponse, Failure> {
     let request = DescribeTopicRequest { topic: topic.to_string() };
     let response =
         session.call(request, |mut c, r| async move { c.describe_topic(r).await }).await?;

@@ -354,6 +354,7 @@ impl Tour {
         assert!(code == 1 && said.contains("payments"), "{code}: {said}");
         self.quietly("addWritePerm -b broker-a").await;
         self.step(&format!("retireBroker -b {name} --wait 60 --yes")).await;
+        self.step("moveTopic status --all").await;
     }
 
     /// That take messages of `orders` at this broker.

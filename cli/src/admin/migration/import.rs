@@ -1,0 +1,128 @@
+//! Creates a topic and its consumer groups in RaftMQ, from their settings in RocketMQ.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result};
+use proto::{
+    admin::{AddSubscriptionsRequest, Subscription, TopicMove, topic_move::Stage},
+    queues::SUBSCRIPTIONS_PER_REQUEST,
+    remoting::routes::REPLY_SUFFIX,
+};
+use serde_json::json;
+
+use super::{
+    raftmq::{NewCluster, Target, recording},
+    rocketmq::cluster::OldCluster,
+    topic::{Access, Topic},
+};
+use crate::{
+    admin::metadata::{file::Metadata, import_metadata::import},
+    failure::Failure,
+};
+
+impl Topic<'_> {
+    /// As in an export of the cluster: queue counts are sums over its brokers.
+    pub(super) async fn metadata(&self) -> Result<Metadata> {
+        let groups = self.old.groups_of(self.name).await?;
+        let configs = self.sources.iter().map(|source| source.config_for(Access::Original));
+        let merged = configs.reduce(|mut all, one| {
+            all.read_queue_nums = all.read_queue_nums.saturating_add(one.read_queue_nums);
+            all.write_queue_nums = all.write_queue_nums.saturating_add(one.write_queue_nums);
+            all.perm |= one.perm;
+            all.attributes.extend(one.attributes);
+            all
+        });
+        let merged = merged.context("no RocketMQ broker has the topic")?;
+        let mut file = json!({ "topicConfigTable": { self.name: merged } });
+        for table in ["subscriptionGroupTable", "forbiddenTable"] {
+            for group in &groups {
+                if let Some(entry) =
+                    self.sources.iter().find_map(|it| it.broker.groups[table].get(&group.name))
+                {
+                    file[table][&group.name] = entry.clone();
+                }
+            }
+        }
+        Metadata::of_rocketmq(&file.to_string())
+    }
+
+    /// Creates the topic together with its record, so that no route ever has it as writable.
+    /// `load` has the number of queues on each broker group.
+    pub(super) async fn create(&self, load: &mut BTreeMap<String, u32>) -> Result<()> {
+        let mut request = recording(self.name, self.record.clone());
+        if self.hosts.is_empty() {
+            let mut brokers: Vec<_> = load.keys().cloned().collect();
+            // Producers drop the queues of a broker group during its election. With several groups,
+            // that would map ordering keys to other queues.
+            if self.record.ordered {
+                brokers.sort_by_key(|name| load[name]);
+                brokers.truncate(1);
+            }
+            let mut metadata = self.metadata().await?;
+            metadata.place(&brokers)?;
+            let config = metadata.topics.pop().context("the topic cannot be imported")?.config;
+            for name in &brokers {
+                *load.entry(name.clone()).or_default() += config.queues;
+            }
+            (request.broker_names, request.accepts) = (brokers, config.accepts);
+            (request.write_queues, request.permission) =
+                (Some(config.queues), Some(config.permission));
+        }
+        self.new.update(request).await
+    }
+
+    /// Whether a consumer group has appeared in RocketMQ since [`Self::import_groups`].
+    pub(super) async fn has_new_groups(&self) -> Result<bool> {
+        let is_known = |name: &str| {
+            self.hosts.iter().all(|host| host.subscriptions.iter().any(|it| it.group == name))
+        };
+        Ok(self
+            .old
+            .groups_of(self.name)
+            .await?
+            .iter()
+            .any(|it| !it.broadcasts() && !is_known(&it.name)))
+    }
+
+    /// Imports the remaining settings, and makes each group start at the topic's first message here,
+    /// also one that is offline.
+    pub(super) async fn import_groups(&self) -> Result<()> {
+        let (session, mut subscriptions) = (self.new.session, Vec::new());
+        import(session, &self.metadata().await?).await?;
+        for group in self.old.groups_of(self.name).await?.iter().filter(|it| !it.broadcasts()) {
+            let mut subscription = Subscription::default();
+            (subscription.topic, subscription.group) = (self.name.to_owned(), group.name.clone());
+            subscriptions.push(subscription);
+        }
+        for host in self.hosts {
+            for chunk in subscriptions.chunks(SUBSCRIPTIONS_PER_REQUEST) {
+                let mut request = AddSubscriptionsRequest::default();
+                (request.broker_name, request.subscriptions) =
+                    (host.broker_name.clone(), chunk.to_vec());
+                let add =
+                    session.call(request, |mut c, r| async move { c.add_subscriptions(r).await });
+                Failure::of(add.await?.error)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Clusters of the same name share their reply topic. RaftMQ joins it once all topics have moved, when
+/// every requester is connected here.
+pub(super) async fn join_reply_topic(
+    target: &Target,
+    old: &OldCluster<'_>,
+    new: &NewCluster<'_>,
+) -> Result<()> {
+    let name = format!("{}{REPLY_SUFFIX}", target.cluster);
+    if old.hosts(&name).is_empty() || new.record(&name).stage() == Stage::Finished {
+        return Ok(());
+    }
+    let mut record = TopicMove::default();
+    record.set_stage(Stage::Finished);
+    let mut request = recording(&name, record);
+    (request.broker_names, request.write_queues) =
+        (target.brokers.keys().cloned().collect(), Some(1));
+    new.update(request).await
+}

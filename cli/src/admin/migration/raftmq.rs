@@ -1,0 +1,160 @@
+//! RaftMQ's side of a move: the joined broker groups, and one reading of their topics.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, Result, anyhow, bail};
+use futures::future::join_all;
+use proto::admin::{ListQueueConfigsRequest, Pending, QueueConfig, TopicMove, UpdateTopicRequest};
+use tokio::sync::Mutex;
+
+use super::rocketmq::consumers::Group;
+use crate::{
+    admin::{
+        brokers::{broker_config, retire_broker},
+        session::{
+            Session,
+            nodes::{BrokerSelector, Node},
+        },
+    },
+    connect,
+    failure::Failure,
+};
+
+/// The broker groups that topics move to.
+#[derive(Default)]
+pub(super) struct Target {
+    pub(super) cluster: String,
+    /// A running node of each, by its name.
+    pub(super) brokers: BTreeMap<String, Node>,
+    /// Their `rocketmq.namesrv`.
+    pub(super) name_servers: BTreeSet<String>,
+}
+
+impl Target {
+    pub(super) async fn find(session: &Session, selector: &BrokerSelector) -> Result<Self> {
+        let nodes = selector.nodes(session).await?;
+        let configs = join_all(nodes.iter().map(|node| broker_config::config(session, node))).await;
+        let (mut target, mut errors) = (Self::default(), BTreeMap::new());
+        for (node, config) in nodes.into_iter().zip(configs) {
+            let entries = match config {
+                Ok(config) => config.entries,
+                Err(error) => {
+                    errors.insert(node.broker, error);
+                    continue;
+                }
+            };
+            let value = |key| entries.iter().find(|it| it.key == key).map_or("", |it| &it.value);
+            let name_servers = connect::addresses(value("rocketmq.namesrv"));
+            let own = (
+                value("cluster").to_owned(),
+                name_servers.into_iter().map(str::to_owned).collect::<BTreeSet<_>>(),
+            );
+            if own.1.is_empty() {
+                bail!(Failure::Rejected(format!(
+                    "{} has no rocketmq.namesrv; set it to RocketMQ's NameServers on every replica",
+                    node.title()
+                )));
+            }
+            if !target.brokers.is_empty() && own != (target.cluster, target.name_servers) {
+                bail!(Failure::Rejected(format!(
+                    "{} has another cluster or rocketmq.namesrv than the other nodes; correct that, \
+                     or choose brokers with -b or -c",
+                    node.title()
+                )));
+            }
+            (target.cluster, target.name_servers) = own;
+            target.brokers.insert(node.broker.clone(), node);
+        }
+        errors.retain(|broker, _| !target.brokers.contains_key(broker));
+        errors.into_values().next().map_or(Ok(target), Err)
+    }
+}
+
+pub(super) struct NewCluster<'a> {
+    pub(super) session: &'a Session,
+    /// Each topic's queues on each of its broker groups.
+    topics: BTreeMap<String, Vec<QueueConfig>>,
+    /// By broker group.
+    pending: Mutex<BTreeMap<String, Vec<Pending>>>,
+}
+
+impl<'a> NewCluster<'a> {
+    pub(super) async fn read(session: &'a Session) -> Result<Self> {
+        let mut topics = BTreeMap::<_, Vec<_>>::new();
+        let mut request = ListQueueConfigsRequest::default();
+        request.with_subscriptions = true;
+        let response =
+            session.call(request, |mut c, r| async move { c.list_queue_configs(r).await }).await?;
+        Failure::of(response.error)?;
+        for host in response.queues {
+            topics.entry(host.topic.clone()).or_default().push(host);
+        }
+        Ok(Self { session, topics, pending: Mutex::default() })
+    }
+
+    pub(super) fn hosts(&self, topic: &str) -> &[QueueConfig] {
+        self.topics.get(topic).map_or(&[], Vec::as_slice)
+    }
+
+    /// The newest record of the topic's move.
+    pub(super) fn record(&self, topic: &str) -> TopicMove {
+        let recorded = self.hosts(topic).iter().filter(|host| record_on(host).is_some());
+        recorded.max_by_key(|host| host.version).and_then(record_on).cloned().unwrap_or_default()
+    }
+
+    /// The topics whose move has begun.
+    pub(super) fn moved_topics(&self) -> BTreeSet<String> {
+        self.topics.keys().filter(|name| !self.record(name).sources.is_empty()).cloned().collect()
+    }
+
+    /// The queues of all topics on a broker group.
+    pub(super) fn queues_on(&self, broker: &str) -> u32 {
+        let hosted = self.topics.values().flatten().filter(|host| host.broker_name == broker);
+        hosted.map(|host| host.write_queues).sum()
+    }
+
+    pub(super) async fn update(&self, request: UpdateTopicRequest) -> Result<()> {
+        let update = self.session.call(request, |mut c, r| async move { c.update_topic(r).await });
+        Ok(Failure::of(update.await?.error)?)
+    }
+
+    pub(super) async fn pending(&self, broker: &str, topic: &str) -> Result<Vec<Pending>> {
+        let mut known = self.pending.lock().await;
+        if !known.contains_key(broker) {
+            known.insert(broker.to_owned(), retire_broker::pending(self.session, broker).await?);
+        }
+        Ok(known[broker].iter().filter(|it| it.topic == topic).cloned().collect())
+    }
+
+    /// A consumer group as one broker group sees it. Any of its nodes asks the leader.
+    pub(super) async fn group(&self, broker: &str, name: &str) -> Result<Group> {
+        let (groups, mut found) =
+            (self.session.broker_groups().await?, Err(anyhow!("no node is known")));
+        let nodes =
+            groups.into_iter().find(|it| it.broker_name == broker).unwrap_or_default().members;
+        for node in nodes {
+            let (connector, address) = (&self.session.operator.connector, &node.client_address);
+            found = Group::parse(
+                name,
+                address,
+                connector.call_remoting(address, Group::request(name)).await,
+            );
+            if found.is_ok() {
+                break;
+            }
+        }
+        found.with_context(|| format!("list the members of {name} on {broker}"))
+    }
+}
+
+pub(super) fn record_on(host: &QueueConfig) -> Option<&TopicMove> {
+    host.options.as_ref()?.migration.as_ref()
+}
+
+/// The request that stores the record on all broker groups of the topic.
+pub(super) fn recording(topic: &str, record: TopicMove) -> UpdateTopicRequest {
+    let mut request = UpdateTopicRequest::default();
+    request.topic = topic.to_owned();
+    request.options.get_or_insert_default().migration = Some(record);
+    request
+}

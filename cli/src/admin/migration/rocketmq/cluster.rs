@@ -1,0 +1,120 @@
+//! One reading of the RocketMQ cluster.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use anyhow::Result;
+use futures::future::join_all;
+use proto::remoting::{
+    Frame,
+    routes::{ClusterInfo, REPLY_SUFFIX},
+};
+use serde::Deserialize;
+use tokio::sync::Mutex;
+
+use super::{
+    broker::{OldBroker, TopicConfig},
+    client::{Client, refusal_code},
+    consumers::Group,
+};
+use crate::admin::metadata::rocketmq_metadata::{is_system_group, is_system_topic};
+
+const QUERY_TOPIC_CONSUME_BY_WHO: i32 = 300;
+
+pub(crate) struct OldCluster<'a> {
+    pub(crate) client: &'a Client,
+    /// From each NameServer, in the client's order.
+    pub(crate) listings: Vec<ClusterInfo>,
+    pub(crate) brokers: Vec<OldBroker<'a>>,
+    /// The listed brokers that could not be read, and why.
+    pub(crate) unavailable: BTreeMap<String, String>,
+    /// By broker and name.
+    groups: Mutex<BTreeMap<(String, String), Arc<Group>>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct GroupList {
+    group_list: BTreeSet<String>,
+}
+
+impl<'a> OldCluster<'a> {
+    pub(crate) async fn read(client: &'a Client) -> Result<Self> {
+        let mut listings = Vec::<ClusterInfo>::new();
+        for address in &client.name_servers {
+            listings.push(client.query(address, ClusterInfo::request()).await?);
+        }
+        let names: BTreeSet<_> = listings.iter().flat_map(ClusterInfo::rocketmq_brokers).collect();
+        let (mut reads, mut brokers, mut unavailable) = (Vec::new(), Vec::new(), BTreeMap::new());
+        for (cluster, name) in names {
+            match listings.iter().find_map(|info| info.address(name, 0)) {
+                Some(address) => reads.push(async move {
+                    (name, OldBroker::read(client, cluster, name, address).await)
+                }),
+                None => drop(unavailable.insert(name.to_owned(), format!("{name} has no master"))),
+            }
+        }
+        for (name, read) in join_all(reads).await {
+            match read {
+                Ok(broker) => brokers.push(broker),
+                Err(error) => {
+                    let hint = refusal_code(&error)
+                        .map_or("", |_| "; with ACLs, --fromCredentials must name an admin");
+                    unavailable.insert(name.to_owned(), format!("{name}: {error:#}{hint}"));
+                }
+            }
+        }
+        Ok(Self { client, listings, brokers, unavailable, groups: Mutex::default() })
+    }
+
+    /// The topics of applications.
+    pub(crate) fn user_topics(&self) -> BTreeSet<String> {
+        let own = self.brokers.iter().flat_map(|broker| {
+            broker.topics().keys().filter(|name| {
+                **name != broker.name
+                    && name.strip_suffix(REPLY_SUFFIX).unwrap_or(name) != broker.cluster
+                    && !is_system_topic(name).unwrap_or(false)
+            })
+        });
+        own.cloned().collect()
+    }
+
+    /// The readable brokers that have the topic.
+    pub(crate) fn hosts(&self, topic: &str) -> Vec<(&OldBroker<'a>, &TopicConfig)> {
+        self.brokers.iter().filter_map(|it| Some((it, it.topics().get(topic)?))).collect()
+    }
+
+    /// The consumer groups that subscribe to the topic or have offsets in it.
+    pub(crate) async fn groups_of(&self, topic: &str) -> Result<Vec<Arc<Group>>> {
+        let (mut known, mut found) = (self.groups.lock().await, BTreeMap::<_, Arc<Group>>::new());
+        for (broker, _) in self.hosts(topic) {
+            let list: GroupList =
+                broker.query(Frame::new(QUERY_TOPIC_CONSUME_BY_WHO).with("topic", topic)).await?;
+            for name in list.group_list {
+                if is_system_group(&name).unwrap_or(false) {
+                    continue;
+                }
+                let key = (broker.name.clone(), name.clone());
+                let group = match known.get(&key) {
+                    Some(group) => Arc::clone(group),
+                    None => {
+                        let response =
+                            self.client.call(&broker.address, Group::request(&name)).await;
+                        Arc::new(Group::parse(&name, &broker.address, response)?)
+                    }
+                };
+                known.insert(key, Arc::clone(&group));
+                // A broker that has just started knows fewer members.
+                if found
+                    .get(&name)
+                    .is_none_or(|it| it.members(topic).len() < group.members(topic).len())
+                {
+                    found.insert(name, group);
+                }
+            }
+        }
+        Ok(found.into_values().collect())
+    }
+}

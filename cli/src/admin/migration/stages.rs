@@ -1,0 +1,368 @@
+//! Takes a topic one step towards the goal of the command.
+//!
+//! The stage is stored with the topic before RocketMQ is changed, and every step can be repeated. Waits
+//! are timed by this process alone, so they start over after an interruption.
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Result, ensure};
+use proto::{
+    admin::topic_move::Stage,
+    remoting::routes::{READ, WRITE, perm},
+};
+
+use super::{
+    drain::total,
+    raftmq::{record_on, recording},
+    rocketmq::pending::Scans,
+    topic::{Access, Order, Side, Topic},
+};
+use crate::failure::Failure;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Goal {
+    Announce,
+    Switch,
+    Finish,
+    Rollback,
+}
+
+pub(super) enum Step {
+    Done,
+    Advanced,
+    Waiting(Vec<String>),
+}
+
+/// The state of a command for all of its topics.
+pub(super) struct Plan {
+    pub(super) goal: Goal,
+    pub(super) ordered: Option<bool>,
+    pub(super) force: bool,
+    /// Within this time, every client has refreshed its routes.
+    pub(super) refresh: Duration,
+    pub(super) scans: Scans,
+    /// The number of queues on each broker group.
+    pub(super) load: BTreeMap<String, u32>,
+}
+
+/// The state of a command for one topic.
+pub(super) struct Progress {
+    pub(super) stage: Stage,
+    /// The stage of an update whose outcome is unknown.
+    attempted: Stage,
+    is_imported: bool,
+    /// Since when the routes are as the stage needs them, and the draining side has this many messages.
+    stable: Option<(Instant, u64)>,
+}
+
+impl Progress {
+    pub(super) fn new(stage: Stage) -> Self {
+        Self { stage, attempted: stage, is_imported: false, stable: None }
+    }
+
+    /// After a change or an error, clients may have missed a route.
+    pub(super) fn restart_wait(&mut self) {
+        self.stable = None;
+    }
+
+    /// The seconds until the topic has been stable for `time`; `None` if it has.
+    fn seconds_left(&mut self, messages: u64, time: Duration) -> Option<u64> {
+        self.stable.take_if(|(_, before)| *before != messages);
+        let (since, _) = self.stable.get_or_insert((Instant::now(), messages));
+        time.checked_sub(since.elapsed()).map(|left| left.as_secs() + 1)
+    }
+}
+
+fn refused(reason: impl Into<String>) -> Failure {
+    Failure::Rejected(reason.into())
+}
+
+/// An error is final only if it is a [`Failure::Rejected`].
+pub(super) async fn step(
+    topic: Topic<'_>,
+    plan: &mut Plan,
+    progress: &mut Progress,
+) -> Result<Step> {
+    let stage = topic.record.stage();
+    let is_expected = [progress.stage, progress.attempted].contains(&stage);
+    progress.stage = stage;
+    ensure!(is_expected, refused("another command has changed the topic's stage"));
+    let step = Mover { topic, plan, progress }.step().await;
+    if !matches!(step, Ok(Step::Waiting(_))) {
+        progress.restart_wait();
+    }
+    step
+}
+
+struct Mover<'a> {
+    topic: Topic<'a>,
+    plan: &'a mut Plan,
+    progress: &'a mut Progress,
+}
+
+impl Mover<'_> {
+    async fn step(mut self) -> Result<Step> {
+        let (stage, goal) = (self.topic.record.stage(), self.plan.goal);
+        if let Some(ordered) = self.plan.ordered.filter(|it| *it != self.topic.record.ordered) {
+            ensure!(
+                stage <= Stage::Announced
+                    || [Stage::Switched, Stage::Finished, Stage::RolledBack].contains(&stage),
+                refused("--ordered cannot change during a switch or a rollback; see --force")
+            );
+            self.topic.record.ordered = ordered;
+        }
+        let is_recorded =
+            self.topic.hosts.iter().all(|it| record_on(it) == Some(&self.topic.record));
+        match (stage, goal) {
+            (Stage::NotStarted, Goal::Rollback) => return Ok(Step::Done),
+            (Stage::NotStarted, _) => return self.begin().await,
+            _ if !is_recorded => return self.enter(stage).await,
+            (Stage::Announcing | Stage::Announced, Goal::Rollback) => return Ok(Step::Done),
+            (_, Goal::Announce) if stage != Stage::Announcing => return Ok(Step::Done),
+            (Stage::Finished, Goal::Switch | Goal::Finish)
+                if self.topic.has_access(Access::Closed) =>
+            {
+                return Ok(Step::Done);
+            }
+            _ if self.plan.force => {}
+            _ => self.topic.require_all_sources()?,
+        }
+        let rolls_back = goal == Goal::Rollback;
+        ensure!(
+            !rolls_back || !self.topic.sources.is_empty(),
+            refused("no RocketMQ broker has the topic")
+        );
+        // A switch or a rollback that has begun is completed first, whatever the goal: the held messages
+        // must be consumed before any later ones.
+        match stage {
+            Stage::NotStarted | Stage::Announcing => self.announce().await,
+            Stage::Announced => self.begin_switch().await,
+            Stage::Switching => self.switch_in_order().await,
+            Stage::SwitchedHeld => self.release_raftmq().await,
+            Stage::Switched if rolls_back => self.begin_rollback().await,
+            Stage::Switched => self.finish().await,
+            Stage::Finished => self.enter(Stage::Reopening).await,
+            Stage::Reopening => {
+                self.route_to_raftmq().await?;
+                let waits = self.clients_ready(Side::RocketMq).await?;
+                self.enter_after(waits, Stage::Switched).await
+            }
+            Stage::RollingBack => self.roll_back().await,
+            Stage::RolledBackHeld => {
+                self.route_to_rocketmq(Access::WriteOnly).await?;
+                let waits = self.drained(Side::RaftMq, false).await?;
+                self.enter_after(waits, Stage::RolledBack).await
+            }
+            Stage::RolledBack => {
+                self.route_to_rocketmq(Access::Original).await?;
+                let waits =
+                    if rolls_back { self.drained(Side::RaftMq, true).await? } else { Vec::new() };
+                self.enter_after(waits, Stage::Announced).await
+            }
+            _ => Err(refused("its stage is unknown to this mqadmin").into()),
+        }
+    }
+
+    async fn enter(&mut self, stage: Stage) -> Result<Step> {
+        self.topic.record.set_stage(stage);
+        self.progress.attempted = stage;
+        self.topic.new.update(recording(self.topic.name, self.topic.record.clone())).await?;
+        self.progress.stage = stage;
+        Ok(Step::Advanced)
+    }
+
+    async fn enter_after(&mut self, waits: Vec<String>, stage: Stage) -> Result<Step> {
+        if waits.is_empty() { self.enter(stage).await } else { Ok(Step::Waiting(waits)) }
+    }
+
+    async fn begin(&mut self) -> Result<Step> {
+        if self.plan.ordered.is_none() && !self.plan.force {
+            self.topic.record.ordered = self.topic.order().await? == Order::Ordered;
+        }
+        self.topic.record.set_stage(Stage::Announcing);
+        self.progress.attempted = Stage::Announcing;
+        self.topic.create(&mut self.plan.load).await?;
+        Ok(Step::Advanced)
+    }
+
+    async fn announce(&mut self) -> Result<Step> {
+        if !self.progress.is_imported {
+            self.topic.import_groups().await?;
+            self.progress.is_imported = true;
+        }
+        self.topic.verify_routes(Side::RaftMq, false).await?;
+        let waits = self.clients_ready(Side::RaftMq).await?;
+        self.enter_after(waits, Stage::Announced).await
+    }
+
+    async fn begin_switch(&mut self) -> Result<Step> {
+        let topic = &self.topic;
+        let needed =
+            topic.sources.iter().fold(0, |all, it| all | it.original.perm) & (READ | WRITE);
+        ensure!(
+            topic.hosts.iter().any(|host| perm(host.allowed()) & needed == needed),
+            refused(format!(
+                "it has fewer permissions here than in RocketMQ; run updateTopicPerm -p {needed}"
+            ))
+        );
+        topic.verify_routes(Side::RaftMq, false).await?;
+        if topic.has_new_groups().await? {
+            topic.import_groups().await?;
+        }
+        if self.plan.force {
+            return self.enter(Stage::Switched).await;
+        }
+        let waits = topic.absent_consumers(Side::RaftMq).await?;
+        if self.plan.ordered.is_none() {
+            self.topic.record.ordered = match topic.order().await? {
+                Order::Unknown(reason) => return Err(refused(reason).into()),
+                order => order == Order::Ordered,
+            };
+        }
+        if !self.topic.record.ordered {
+            return self.enter_after(waits, Stage::Switched).await;
+        }
+        ensure!(
+            self.topic.hosts.iter().filter(|host| host.write_queues > 0).count() == 1,
+            refused(
+                "an ordered topic moves to one broker group; close it on the others with updateTopic -b BROKER -w 0"
+            )
+        );
+        self.require_groups_online().await?;
+        self.enter_after(waits, Stage::Switching).await
+    }
+
+    async fn require_groups_online(&self) -> Result<()> {
+        for group in self.topic.groups().await? {
+            ensure!(
+                !group.members(self.topic.name).is_empty(),
+                refused(format!(
+                    "group {} is offline, and its backlog would hold the reads of all groups; start it, \
+                     or give up its order with --skipGroup",
+                    group.name
+                ))
+            );
+        }
+        Ok(())
+    }
+
+    async fn switch_in_order(&mut self) -> Result<Step> {
+        self.topic.hold_reads(true).await?;
+        self.topic.redirect(Side::RaftMq).await?;
+        self.enter(Stage::SwitchedHeld).await?;
+        self.topic.await_routes(Side::RaftMq, true).await?;
+        self.topic.put_access(Access::ReadOnly).await?;
+        Ok(Step::Advanced)
+    }
+
+    async fn release_raftmq(&mut self) -> Result<Step> {
+        self.route_to_raftmq().await?;
+        let waits = self.drained(Side::RocketMq, false).await?;
+        if waits.is_empty() {
+            self.topic.hold_reads(false).await?;
+        }
+        self.enter_after(waits, Stage::Switched).await
+    }
+
+    async fn finish(&mut self) -> Result<Step> {
+        self.route_to_raftmq().await?;
+        if self.plan.goal == Goal::Switch {
+            return Ok(Step::Done);
+        }
+        let waits = self.drained(Side::RocketMq, true).await?;
+        if waits.is_empty() {
+            self.topic.put_access(Access::Closed).await?;
+            let messages = total(&self.topic.queues(Side::RocketMq).await?);
+            if self.progress.stable.is_some_and(|(_, before)| before != messages) {
+                // A send came first. The next step opens the queues again.
+                return Ok(Step::Advanced);
+            }
+        }
+        self.enter_after(waits, Stage::Finished).await
+    }
+
+    async fn begin_rollback(&mut self) -> Result<Step> {
+        if self.topic.record.ordered && !self.plan.force {
+            self.require_groups_online().await?;
+            for group in self.topic.groups().await? {
+                ensure!(
+                    !group.broadcasts(),
+                    refused(format!(
+                        "the broadcasting group {} would skip the messages that RocketMQ holds back; \
+                         accept that with --skipGroup, or give up the order with --ordered false",
+                        group.name
+                    ))
+                );
+            }
+        }
+        self.enter(Stage::RollingBack).await
+    }
+
+    async fn roll_back(&mut self) -> Result<Step> {
+        let (mut access, mut next) = (Access::Original, Stage::RolledBack);
+        if self.topic.record.ordered && !self.plan.force {
+            (access, next) = (Access::WriteOnly, Stage::RolledBackHeld);
+            if self.topic.sources.iter().any(|source| source.config.perm & READ != 0) {
+                self.topic.put_access(Access::Neither).await?;
+            }
+            self.topic.redirect(Side::RocketMq).await?;
+        }
+        self.topic.put_access(access).await?;
+        self.topic.await_routes(Side::RocketMq, true).await?;
+        self.enter(next).await
+    }
+
+    /// RocketMQ stops being writable only after RaftMQ is, so that producers always have a queue.
+    async fn route_to_raftmq(&mut self) -> Result<()> {
+        self.topic.verify_routes(Side::RaftMq, true).await?;
+        self.set_access(Access::ReadOnly, false).await
+    }
+
+    async fn route_to_rocketmq(&mut self, access: Access) -> Result<()> {
+        self.set_access(access, true).await?;
+        self.topic.verify_routes(Side::RaftMq, false).await
+    }
+
+    /// Checked in every poll, since a new master of RocketMQ may have older settings.
+    async fn set_access(&mut self, access: Access, writable: bool) -> Result<()> {
+        if self.topic.has_access(access) {
+            return self.topic.verify_routes(Side::RocketMq, writable).await;
+        }
+        self.progress.restart_wait();
+        self.topic.put_access(access).await?;
+        self.topic.await_routes(Side::RocketMq, writable).await
+    }
+
+    /// Producers need a route refresh and then a heartbeat before a broker can send them transaction
+    /// checks and replies.
+    async fn clients_ready(&mut self, side: Side) -> Result<Vec<String>> {
+        match self.progress.seconds_left(0, self.plan.refresh * 2) {
+            _ if self.plan.force => Ok(Vec::new()),
+            Some(seconds) => {
+                Ok(vec![format!("{seconds} s for clients to refresh their routes and connect")])
+            }
+            None => self.topic.absent_consumers(side).await,
+        }
+    }
+
+    /// RocketMQ accepts sends by a stale route indefinitely, so only a pause shows that they have ended.
+    async fn drained(&mut self, side: Side, with_pending: bool) -> Result<Vec<String>> {
+        if self.plan.force {
+            return Ok(Vec::new());
+        }
+        let mut waits = match with_pending {
+            true => self.topic.pending(side, &mut self.plan.scans).await?,
+            false => Vec::new(),
+        };
+        let queues = self.topic.queues(side).await?;
+        waits.extend(self.topic.backlog(side, &queues).await?);
+        if let Some(seconds) = self.progress.seconds_left(total(&queues), self.plan.refresh) {
+            let side = if side == Side::RocketMq { "RocketMQ" } else { "RaftMQ" };
+            waits.push(format!("{seconds} s more without a new message in {side}"));
+        }
+        Ok(waits)
+    }
+}

@@ -1,0 +1,189 @@
+//! One topic as both clusters have it now.
+
+use std::sync::Arc;
+
+use anyhow::{Result, anyhow, bail};
+use futures::future::join_all;
+use proto::{
+    admin::{MoveSource, QueueConfig, TopicMove, UpdateTopicRequest, topic_move::Stage},
+    remoting::routes::{READ, WRITE},
+};
+
+use super::{
+    raftmq::NewCluster,
+    rocketmq::{
+        broker::{OldBroker, TopicConfig},
+        cluster::OldCluster,
+        consumers::Group,
+    },
+};
+
+const UNKNOWN_ORDER: &str = "cannot tell whether it is ordered (give --ordered true or false)";
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Order {
+    Ordered,
+    Unordered,
+    /// With the reason.
+    Unknown(String),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Side {
+    RocketMq,
+    RaftMq,
+}
+
+/// What RocketMQ's brokers allow, within the topic's original permission.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Access {
+    Original,
+    ReadOnly,
+    WriteOnly,
+    Neither,
+    /// Without queues. RocketMQ ignores the permission in a send, but refuses an unknown queue.
+    Closed,
+}
+
+pub(super) struct Source<'a> {
+    pub(super) broker: &'a OldBroker<'a>,
+    pub(super) config: &'a TopicConfig,
+    pub(super) original: MoveSource,
+}
+
+impl Source<'_> {
+    pub(super) fn config_for(&self, access: Access) -> TopicConfig {
+        let (mut config, original) = (self.config.clone(), &self.original);
+        config.perm = original.perm
+            & !match access {
+                Access::Original => 0,
+                Access::ReadOnly => WRITE,
+                Access::WriteOnly => READ,
+                Access::Neither | Access::Closed => READ | WRITE,
+            };
+        if access == Access::Closed {
+            (config.read_queue_nums, config.write_queue_nums) = (0, 0);
+        } else if config.queues() == 0 {
+            (config.read_queue_nums, config.write_queue_nums) =
+                (original.read_queues, original.write_queues);
+        }
+        config
+    }
+}
+
+pub(super) struct Topic<'a> {
+    pub(super) name: &'a str,
+    pub(super) old: &'a OldCluster<'a>,
+    pub(super) new: &'a NewCluster<'a>,
+    /// As stored, with the sources brought up to date.
+    pub(super) record: TopicMove,
+    /// The RocketMQ brokers that have it and are available.
+    pub(super) sources: Vec<Source<'a>>,
+    pub(super) hosts: &'a [QueueConfig],
+    /// The consumer groups of `--skipGroup`.
+    pub(super) skipped: &'a [String],
+}
+
+impl<'a> Topic<'a> {
+    pub(super) fn new(
+        name: &'a str,
+        old: &'a OldCluster<'a>,
+        new: &'a NewCluster<'a>,
+        skipped: &'a [String],
+    ) -> Self {
+        let (mut record, mut sources) = (new.record(name), Vec::new());
+        let is_untouched = record.stage() <= Stage::Announced;
+        for (broker, config) in old.hosts(name) {
+            let known = record.sources.iter().find(|it| it.broker_name == broker.name);
+            let original = known.filter(|_| !is_untouched).cloned().unwrap_or_else(|| {
+                let mut source = MoveSource::default();
+                (source.broker_name, source.perm) = (broker.name.clone(), config.perm);
+                (source.read_queues, source.write_queues) =
+                    (config.read_queue_nums, config.write_queue_nums);
+                source
+            });
+            record.sources.retain(|it| it.broker_name != broker.name);
+            record.sources.push(original.clone());
+            sources.push(Source { broker, config, original });
+        }
+        record.sources.sort_by(|a, b| a.broker_name.cmp(&b.broker_name));
+        Self { name, old, new, record, sources, hosts: new.hosts(name), skipped }
+    }
+
+    /// A broker that is down may have messages, and is writable when it returns.
+    pub(super) fn require_all_sources(&self) -> Result<()> {
+        for MoveSource { broker_name: name, .. } in &self.record.sources {
+            if let Some(reason) = self.old.unavailable.get(name) {
+                bail!("{reason}");
+            }
+            if self.old.brokers.iter().all(|broker| broker.name != *name) {
+                bail!("{name} is not registered with RocketMQ's NameServers");
+            }
+        }
+        Ok(())
+    }
+
+    /// Its consumer groups in RocketMQ, without the skipped ones.
+    pub(super) async fn groups(&self) -> Result<Vec<Arc<Group>>> {
+        let mut groups = self.old.groups_of(self.name).await?;
+        groups.retain(|group| !self.skipped.contains(&group.name));
+        Ok(groups)
+    }
+
+    /// Whether its settings or its consumers ask for order. Fails if that depends on a consumer that
+    /// does not report its state, as a Go client may not for some seconds.
+    pub(super) async fn order(&self) -> Result<Order> {
+        let is_fifo = |it: &TopicConfig| {
+            it.order || it.attributes.get("message.type").is_some_and(|kind| kind == "FIFO")
+        };
+        if self.record.ordered || self.sources.iter().any(|source| is_fifo(source.config)) {
+            return Ok(Order::Ordered);
+        }
+        let mut found = Ok(Order::Unordered);
+        for group in self.groups().await? {
+            let mut settings =
+                self.sources.iter().map(|it| &it.broker.groups["subscriptionGroupTable"]);
+            if settings.any(|table| table[&group.name]["consumeMessageOrderly"] == true) {
+                return Ok(Order::Ordered);
+            }
+            let Some(member) = group.members(self.name).first() else {
+                found = found.and(Ok(Order::Unknown(format!(
+                    "{UNKNOWN_ORDER}: group {} is offline",
+                    group.name
+                ))));
+                continue;
+            };
+            match group.running_info(self.old.client, member).await {
+                Ok(info) if info.is_orderly() => return Ok(Order::Ordered),
+                Ok(_) => {}
+                Err(error) => found = Err(anyhow!("{UNKNOWN_ORDER}: {error}")),
+            }
+        }
+        found
+    }
+
+    pub(super) fn has_access(&self, access: Access) -> bool {
+        self.sources.iter().all(|source| source.config_for(access) == *source.config)
+    }
+
+    /// Updates all sources at once, also those that would not change.
+    pub(super) async fn put_access(&self, access: Access) -> Result<()> {
+        let puts = self.sources.iter().map(|it| it.broker.put_topic(it.config_for(access)));
+        join_all(Vec::from_iter(puts)).await.into_iter().collect()
+    }
+
+    /// Holds or releases the reads in RaftMQ. Held queues look empty to consumers.
+    pub(super) async fn hold_reads(&self, hold: bool) -> Result<()> {
+        for host in self.hosts {
+            if host.write_queues > 0 && hold != (host.read_queues == 0) {
+                let mut request = UpdateTopicRequest::default();
+                (request.topic, request.broker_names) =
+                    (self.name.to_owned(), vec![host.broker_name.clone()]);
+                request.read_queues = Some(if hold { 0 } else { host.write_queues });
+                request.write_queues = Some(host.write_queues);
+                self.new.update(request).await?;
+            }
+        }
+        Ok(())
+    }
+}

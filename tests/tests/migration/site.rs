@@ -1,0 +1,90 @@
+//! A RaftMQ cluster that has joined a RocketMQ cluster.
+
+use std::time::Duration;
+
+use serde_json::Value;
+use tests::{
+    Cluster,
+    cluster::Plan,
+    eventually, mqadmin,
+    security::{Secured, secret_key},
+};
+
+use crate::apache::{Apache, Layout, NAME_SERVERS, TIMEOUT, master};
+
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(480);
+
+pub(crate) struct Site {
+    pub(crate) cluster: Cluster,
+    /// mqadmin's credentials for both clusters.
+    flags: String,
+}
+
+impl Site {
+    pub(crate) async fn join(apache: &Apache, layout: Layout, plan: Plan) -> Self {
+        let plan = plan.set("rocketmq.namesrv", &NAME_SERVERS.join(";"));
+        if layout != Layout::MasterSlave {
+            let site = Self { cluster: plan.start().await, flags: String::new() };
+            site.await_masters().await;
+            return site;
+        }
+        let secured = Secured::start(plan, &[]).await;
+        let tools = apache.home.write(
+            "operator.yml",
+            &format!("accessKey: operator\nsecretKey: {}", secret_key("operator")),
+        );
+        let through = secured.cluster.nameservers[0].address;
+        let (code, output) = secured.try_admin(through, "moveTopic check --all").await;
+        assert!(code == 1 && output.contains("--fromCredentials"), "{output}");
+        let flags = format!("--fromCredentials {}", tools.display());
+        let (code, output) =
+            secured.try_admin(through, &format!("moveTopic announce --all {flags}")).await;
+        assert!(code == 1 && output.contains("user application does not exist"), "{output}");
+        for user in ["operator", "application"] {
+            secured.user(user, &["Topic:*", "Group:*"]).await;
+        }
+        let flags = format!("{flags} --credentials-file {}", secured.file("admin.yml").display());
+        Self { cluster: secured.cluster, flags }
+    }
+
+    /// Waits until RocketMQ lists each group's leader as its master.
+    pub(crate) async fn await_masters(&self) {
+        for group in &self.cluster.groups {
+            eventually("the leader is the master", TIMEOUT, async || {
+                let (found, leader) = (master(&group.name).await?, group.leader().await.0);
+                if found == leader.addresses.client.to_string() { Ok(()) } else { Err(found) }
+            })
+            .await;
+        }
+    }
+
+    /// Kills each group's leader, and starts it again once its successor is registered.
+    pub(crate) async fn kill_leaders(&self) {
+        for group in &self.cluster.groups {
+            let (leader, status) = group.leader().await;
+            leader.kill();
+            group.leader_after(status.term).await;
+            self.await_masters().await;
+            leader.start();
+        }
+    }
+
+    /// Runs mqadmin, checks its exit code, and returns its output.
+    pub(crate) async fn mqadmin(&self, command: &str, expected: i32) -> String {
+        let through = self.cluster.nameservers[0].address.to_string();
+        let (code, output) = mqadmin::run(&self.cluster, &through, command, COMMAND_TIMEOUT).await;
+        assert_eq!(code, expected, "{command}: {output}");
+        output
+    }
+
+    pub(crate) async fn move_topic(&self, arguments: &str, expected: i32) -> String {
+        self.mqadmin(&format!("moveTopic {arguments} --yes {}", self.flags), expected).await
+    }
+
+    pub(crate) async fn stage(&self, topic: &str) -> String {
+        let status: Value =
+            serde_json::from_str(&self.move_topic(&format!("status -t {topic} --json"), 0).await)
+                .unwrap();
+        status["topics"][0]["stage"].as_str().unwrap().to_owned()
+    }
+}
