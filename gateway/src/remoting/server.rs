@@ -2,7 +2,12 @@
 
 use std::sync::{Arc, OnceLock};
 
-use proto::{BrokerName, admin::admin_server::Admin, users::users_server::Users};
+use proto::{
+    BrokerName,
+    admin::admin_server::Admin,
+    remoting::routes::{CLUSTER_SUFFIX, REPLY_SUFFIX},
+    users::users_server::Users,
+};
 use tokio::sync::{Semaphore, watch};
 
 use super::{
@@ -48,6 +53,19 @@ impl Server {
     pub(super) fn is_balanced(&self, listener: usize) -> bool {
         let list = self.config.group_address().filter(|_| self.leaders.own_group().is_some());
         list.is_some_and(|list| address_at(list, listener).is_some())
+    }
+
+    /// A cluster that has joined RocketMQ has a second name for its reply topic. Returns the first one
+    /// for it, which policies use, and any other name unchanged.
+    pub(super) fn canonical_topic(&self, name: &str) -> String {
+        let exists = |cluster: &str| {
+            self.leaders.view().groups().iter().any(|it| self.cluster_of(it) == cluster)
+        };
+        let unknown = name.strip_suffix(REPLY_SUFFIX).filter(|cluster| !exists(cluster));
+        match unknown.and_then(|cluster| cluster.strip_suffix(CLUSTER_SUFFIX)) {
+            Some(cluster) if exists(cluster) => format!("{cluster}{REPLY_SUFFIX}"),
+            Some(_) | None => name.to_owned(),
+        }
     }
 
     /// The name of a broker group's cluster; empty while unknown.

@@ -67,7 +67,7 @@ impl<'a> PropertyMap<'a> {
             (properties::TRANSACTION, transactional.then_some("true".into())),
             (properties::TRANSACTION_ID, transactional.then_some(id.into())),
             (properties::RETRY_TOPIC, origin.map(|origin| origin.topic.as_str().into())),
-            (properties::CLUSTER, Some(cluster.into())),
+            (properties::CLUSTER, lacks(properties::CLUSTER).then_some(cluster.into())),
             (properties::REGION, Some(properties::DEFAULT_REGION.into())),
             (properties::TRACE_ON, Some("true".into())),
         ];

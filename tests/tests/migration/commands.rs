@@ -80,7 +80,11 @@ async fn run(servers: String, is_version_5: bool) {
     await_route("later", "broker-a=6").await;
     expect(&site, "finish -t later", 1, &["old-a is not registered"]).await;
     expect(&site, "finish -t later --force", 0, &["finished"]).await;
-    await_route("DefaultCluster_REPLY_TOPIC", "broker-a=6").await;
+    await_route("DefaultCluster-raftmq_REPLY_TOPIC", "broker-a=6").await;
+    let ours = site.cluster.nameservers[0].address.to_string();
+    call(&ours, request(105, "topic=DefaultCluster-raftmq_REPLY_TOPIC")).await.unwrap();
+    site.mqadmin("updateBrokerConfig -b broker-a -k auto_create_topics -v true", 0).await;
+    await_route("TBW102", "broker-a=7").await;
     await_route("imported", "broker-a=4").await;
     site.cluster.no_panics();
 }

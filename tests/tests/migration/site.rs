@@ -10,7 +10,10 @@ use tests::{
     security::{Secured, secret_key},
 };
 
-use crate::apache::{Apache, Layout, NAME_SERVERS, TIMEOUT, master};
+use crate::{
+    apache::{Apache, Layout, NAME_SERVERS, TIMEOUT, master},
+    load::TOPICS,
+};
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(480);
 
@@ -40,8 +43,11 @@ impl Site {
         let (code, output) =
             secured.try_admin(through, &format!("moveTopic announce --all {flags}")).await;
         assert!(code == 1 && output.contains("user application does not exist"), "{output}");
+        let topics = TOPICS.iter().chain(&["DefaultCluster_REPLY_TOPIC", "NewCluster_REPLY_TOPIC"]);
+        let topics: Vec<_> = topics.map(|topic| format!("Topic:{topic}")).collect();
+        let resources: Vec<_> = topics.iter().map(String::as_str).chain(["Group:*"]).collect();
         for user in ["operator", "application"] {
-            secured.user(user, &["Topic:*", "Group:*"]).await;
+            secured.user(user, &resources).await;
         }
         let flags = format!("{flags} --credentials-file {}", secured.file("admin.yml").display());
         Self { cluster: secured.cluster, flags }

@@ -102,13 +102,10 @@ fn run(servers: String, java: &str, layout: Layout, cluster: &str, test: &str) {
         if has_faults {
             site.kill_leaders().await;
         }
-        // As the manual says: a route refresh passes before the old brokers stop. Another one follows.
-        for _ in 0..2 {
-            let until = wall_now().0 + TAKES_EFFECT_MS;
-            while wall_now().0 < until {
-                load.await_sends_to("broker-").await;
-            }
-            apache.brokers.clear();
+        apache.brokers.clear();
+        let until = wall_now().0 + TAKES_EFFECT_MS;
+        while wall_now().0 < until {
+            load.await_sends_to("broker-").await;
         }
         let (summary, failed) = (load.verify().await, load.failed_sends());
         eprintln!("{summary}{test}: {} failed sends", failed.len());

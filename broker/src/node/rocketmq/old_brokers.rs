@@ -28,8 +28,6 @@ pub(super) enum Presence {
 #[derive(Debug, Default)]
 pub(super) struct OldBrokers {
     pub(super) presence: Presence,
-    /// Their clusters, as last listed.
-    pub(super) clusters: BTreeSet<String>,
     /// Their topics, including those of a broker that is down.
     pub(super) topics: BTreeSet<String>,
     /// Every broker that was ever listed.
@@ -48,7 +46,6 @@ impl OldBrokers {
         self.names.extend(info.rocketmq_brokers().map(|(_, name)| name.to_owned()));
         // Only masters register topics.
         if info.rocketmq_brokers().any(|(_, name)| info.address(name, 0).is_some()) {
-            self.clusters = info.rocketmq_brokers().map(|(name, _)| name.to_owned()).collect();
             (self.presence, self.missing_since) = (Presence::Listed, None);
         } else if now < *self.missing_since.get_or_insert(now) + REGISTRATION_TIMEOUT {
             self.presence = Presence::Awaited;

@@ -89,9 +89,10 @@ fn implicit_topics(broker: &Broker, old: &OldBrokers, info: &ClusterInfo) -> Tab
     let queues = |count, perm| Queues { read: count, write: count, perm };
     let cluster = &broker.settings.book.startup().config.cluster;
     let (registered_cluster, name) = (format!("{cluster}{CLUSTER_SUFFIX}"), broker.name().as_str());
-    // Two, since a NameServer refuses a first registration with exactly one topic.
+    // At least two, since a NameServer refuses a first registration with exactly one topic.
     let mut table = Table::from([
         (registered_cluster.clone(), queues(1, INHERIT)),
+        (format!("{registered_cluster}{REPLY_SUFFIX}"), queues(1, READ | WRITE)),
         (name.to_owned(), queues(1, READ | WRITE | INHERIT)),
     ]);
 
@@ -103,16 +104,10 @@ fn implicit_topics(broker: &Broker, old: &OldBrokers, info: &ClusterInfo) -> Tab
     let retry_topics = groups.iter().map(|group| remoting::retry_topic(group).to_string());
     table.extend(retry_topics.map(|topic| (topic, queues(1, READ | WRITE))));
 
-    // A reply fails at a broker that its requester is not connected to. So if the clusters have the
-    // same name, replies stay with RocketMQ until moveTopic creates this topic.
-    let is_alone = old.presence == Presence::Stopped;
-    if is_alone || !old.clusters.is_empty() && !old.clusters.contains(cluster) {
-        table.insert(format!("{cluster}{REPLY_SUFFIX}"), queues(1, READ | WRITE));
-    }
     // As in our own routes, only the first broker group creates topics on use.
     let is_first = !info.brokers().any(|(of, other)| of == registered_cluster && other < name);
     let created = broker.auto_create_queues();
-    if is_alone && is_first && created > 0 {
+    if old.presence == Presence::Stopped && is_first && created > 0 {
         table.insert(TEMPLATE_TOPIC.to_owned(), queues(created, READ | WRITE | INHERIT));
     }
     table

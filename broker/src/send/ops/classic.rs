@@ -119,7 +119,8 @@ impl Broker {
         for (message, bytes) in decoded.iter_mut().zip(&mut encoded) {
             refuse_unsupported(message, queue)?;
             let lost_priority = drop_excluded_priority(message);
-            if self.schedule(message, queue, now)? || lost_priority {
+            let is_request = self.keep_reply_here(message);
+            if self.schedule(message, queue, now)? || lost_priority || is_request {
                 *bytes = message.encode_to_vec().into();
             }
             self.check_stored_size(bytes.len())?;

@@ -13,11 +13,12 @@ use proto::{
         self,
         delay::{self, Delay},
         properties,
+        routes::CLUSTER_SUFFIX,
     },
     v2::{self, MessageType},
 };
 
-use crate::{Error, engine::Broker};
+use crate::{Error, engine::Broker, node::config::keys::ROCKETMQ_NAMESRV};
 
 /// Properties that select a feature which does not exist here, with the name of the refusal.
 const UNSUPPORTED: [(&str, &str); 4] = [
@@ -105,6 +106,24 @@ impl Broker {
             reserved.retain(|name, _| !delay::PROPERTIES[1..].contains(&name.as_str()));
         }
         Ok(true)
+    }
+
+    /// A reply goes to the cluster that its request names. A RocketMQ cluster that this one has joined
+    /// may have the same name, and would not find the requester. Returns whether the message changed.
+    pub(super) fn keep_reply_here(&self, message: &mut Message) -> bool {
+        let settings = &self.settings.book;
+        if !has(message, properties::REPLY_TO_CLIENT)
+            || settings.values().get(&ROCKETMQ_NAMESRV).is_empty()
+        {
+            return false;
+        }
+        let cluster = format!("{}{CLUSTER_SUFFIX}", settings.startup().config.cluster);
+        message
+            .classic
+            .get_or_insert_default()
+            .properties
+            .insert(properties::CLUSTER.to_owned(), cluster);
+        true
     }
 
     /// Lets a half message wait for its first check as long as it asks, which may be longer than

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result};
-use proto::remoting::Frame;
+use proto::remoting::{Frame, routes::REPLY_SUFFIX};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -277,6 +277,9 @@ impl Check {
                     "access",
                     "secret keys and policies are not compared; a Deny always wins here",
                 );
+                if let Some(cluster) = ours.get("cluster").filter(|it| **it != broker.cluster) {
+                    self.note("access", format!("consumers that reply to requests need Pub on {cluster}{REPLY_SUFFIX} here"));
+                }
                 let code = if has_users { AUTH_LIST_USER } else { GET_BROKER_CLUSTER_ACL_CONFIG };
                 match broker.query(Frame::new(code)).await {
                     Ok(listed) => {

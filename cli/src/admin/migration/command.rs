@@ -162,8 +162,7 @@ impl MoveTopic {
             scans,
             load: target.brokers.keys().map(|name| (name.clone(), new.queues_on(name))).collect(),
         };
-        let run =
-            Run { session, client: &client, target, skipped: &self.skipped, plan, moving, status };
+        let run = Run { session, client: &client, skipped: &self.skipped, plan, moving, status };
         Ok(Box::pin(run.until(Instant::now() + Duration::from_secs(self.wait.into()))).await)
     }
 

@@ -4,15 +4,13 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
 use proto::{
-    admin::{AddSubscriptionsRequest, Subscription, TopicMove, topic_move::Stage},
+    admin::{AddSubscriptionsRequest, Subscription},
     queues::SUBSCRIPTIONS_PER_REQUEST,
-    remoting::routes::REPLY_SUFFIX,
 };
 use serde_json::json;
 
 use super::{
-    raftmq::{NewCluster, Target, recording},
-    rocketmq::cluster::OldCluster,
+    raftmq::recording,
     topic::{Access, Topic},
 };
 use crate::{
@@ -106,23 +104,4 @@ impl Topic<'_> {
         }
         Ok(())
     }
-}
-
-/// Clusters of the same name share their reply topic. RaftMQ joins it once all topics have moved, when
-/// every requester is connected here.
-pub(super) async fn join_reply_topic(
-    target: &Target,
-    old: &OldCluster<'_>,
-    new: &NewCluster<'_>,
-) -> Result<()> {
-    let name = format!("{}{REPLY_SUFFIX}", target.cluster);
-    if old.hosts(&name).is_empty() || new.record(&name).stage() == Stage::Finished {
-        return Ok(());
-    }
-    let mut record = TopicMove::default();
-    record.set_stage(Stage::Finished);
-    let mut request = recording(&name, record);
-    (request.broker_names, request.write_queues) =
-        (target.brokers.keys().cloned().collect(), Some(1));
-    new.update(request).await
 }

@@ -23,7 +23,7 @@ use crate::{
 /// The broker groups that topics move to.
 #[derive(Default)]
 pub(super) struct Target {
-    pub(super) cluster: String,
+    cluster: String,
     /// A running node of each, by its name.
     pub(super) brokers: BTreeMap<String, Node>,
     /// Their `rocketmq.namesrv`.

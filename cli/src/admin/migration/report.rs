@@ -95,9 +95,7 @@ impl Status {
             ));
         }
         match self.is_complete {
-            true => report.line(
-                "all topics have moved: RocketMQ's brokers can be stopped after a route refresh",
-            ),
+            true => report.line("all topics have moved: RocketMQ's brokers can be stopped"),
             false => report,
         }
     }

@@ -9,8 +9,7 @@ use anyhow::Result;
 use proto::admin::topic_move::Stage;
 
 use super::{
-    import::join_reply_topic,
-    raftmq::{NewCluster, Target},
+    raftmq::NewCluster,
     report::Status,
     rocketmq::{client::Client, cluster::OldCluster},
     stages::{self, Goal, Plan, Progress, Step},
@@ -43,7 +42,6 @@ pub(super) fn is_complete(old: &OldCluster<'_>, new: &NewCluster<'_>) -> bool {
 pub(super) struct Run<'a> {
     pub(super) session: &'a Session,
     pub(super) client: &'a Client,
-    pub(super) target: Target,
     pub(super) skipped: &'a [String],
     pub(super) plan: Plan,
     /// The topics that are neither done nor refused.
@@ -93,9 +91,6 @@ impl Run<'_> {
         let (old, new) =
             (OldCluster::read(self.client).await?, NewCluster::read(self.session).await?);
         self.status.is_complete = self.plan.goal == Goal::Finish && is_complete(&old, &new);
-        if self.status.is_complete {
-            join_reply_topic(&self.target, &old, &new).await?;
-        }
         self.plan.scans.begin_poll();
         let mut has_advanced = false;
         for (name, status) in &mut self.status.topics {

@@ -30,7 +30,8 @@ const FIELDS: [(&str, &str); 10] = [
 ];
 
 pub(in crate::remoting) async fn reply(call: &mut Call) -> Outcome {
-    let topic = remoting::topic(call.text(field_name(call.frame.code, "topic", "b")))?;
+    let name = call.text(field_name(call.frame.code, "topic", "b"));
+    let topic = remoting::topic(&call.server.canonical_topic(name))?;
     call.authorize("SendReplyMessage", [on_topic(&topic, Actions::PUB)])?;
     let field = |long, short| call.text(field_name(call.frame.code, long, short));
     let to = properties::parse(field("properties", "i"))

@@ -48,7 +48,7 @@ impl Share {
 }
 
 pub(in crate::remoting) async fn route(call: &mut Call) -> Outcome {
-    let mut shares = match call.text("topic").to_owned() {
+    let mut shares = match call.server.canonical_topic(call.text("topic")) {
         name if name == TEMPLATE_TOPIC => template(call).await?,
         name => {
             // An invalid name is a topic that does not exist: producers then try the template.

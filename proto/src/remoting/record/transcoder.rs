@@ -74,9 +74,14 @@ impl<'a> Transcoder<'a> {
         let Self { properties: text, keys, constant, .. } = self;
         text.clear();
         keys.clear();
-        let mut has_own_keys = false;
+        let (mut has_own_keys, mut own_cluster) = (false, None);
         let reserved = message.reserved_properties();
-        let reserved = reserved.inspect(|it| has_own_keys |= it.0 == properties::KEYS.as_bytes());
+        let reserved = reserved.inspect(|(name, value)| {
+            has_own_keys |= *name == properties::KEYS.as_bytes();
+            if *name == properties::CLUSTER.as_bytes() {
+                own_cluster = Some(*value);
+            }
+        });
         let mut stored = message.user_properties().chain(reserved);
         let has_stored = stored.all(|(name, value)| properties::push_bytes(text, name, value));
         drop(stored);
@@ -102,7 +107,10 @@ impl<'a> Transcoder<'a> {
             value.is_empty() || properties::push_bytes(text, name.as_bytes(), value)
         });
         text.extend_from_slice(constant.as_bytes());
-        has_stored && has_derived && text.len() <= properties::RECORD_BYTES
+        // Repeated, since a client keeps the later value.
+        let has_cluster = own_cluster
+            .is_none_or(|it| properties::push_bytes(text, properties::CLUSTER.as_bytes(), it));
+        has_stored && has_derived && has_cluster && text.len() <= properties::RECORD_BYTES
     }
 }
 
