@@ -190,6 +190,8 @@ async fn offline_group(site: &Site) {
         expect(site, "finish -t orders", 0, &["finished"]).await;
     }
     assert!(at("old-a", send("orders", "")).await.unwrap_err().contains("is illegal"));
+    at("old-a", send("%RETRY%billing", "RETRY_TOPIC=orders;DELAY=18;")).await.unwrap();
+    expect(site, "status -t orders", 0, &["finished", "1 delayed messages or retries"]).await;
 
     eventually("the rollback drains", TIMEOUT, async || {
         let output = expect(site, "rollback -t orders", 1, &[]).await;

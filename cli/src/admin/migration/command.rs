@@ -202,7 +202,8 @@ impl MoveTopic {
 async fn left_to_do(topic: &Topic<'_>, scans: &mut Scans) -> Result<Vec<String>> {
     let stage = topic.record.stage();
     if stage == Stage::Finished && topic.has_access(Access::Closed) {
-        return Ok(Vec::new());
+        // A Java consumer whose send-back fails copies the message to the retry topic of any broker.
+        return topic.pending(Side::RocketMq, scans).await;
     }
     topic.require_all_sources()?;
     let side = if stage.sends_to_raftmq() { Side::RocketMq } else { Side::RaftMq };

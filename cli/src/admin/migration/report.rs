@@ -95,7 +95,7 @@ impl Status {
             ));
         }
         match self.is_complete {
-            true => report.line("all topics have moved: RocketMQ's brokers can be stopped"),
+            true => report.line("all topics have moved: stop RocketMQ's brokers once moveTopic status --all waits for nothing"),
             false => report,
         }
     }
