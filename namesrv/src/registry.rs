@@ -4,7 +4,8 @@
 //!   override one that has a leader.
 //! - A node is dead after [`DEAD_AFTER`] without a report. A group without live nodes is kept while
 //!   it has topics: they still exist, so they stay in routes and are never reported as missing.
-//! - A second group under a known broker name is refused while the first one has a live node.
+//! - A second group under a known broker name is refused while the first one has a live node. A
+//!   node is dead at once if another process reports from its addresses, as after a restore.
 //! - A group's topics are taken from its leader.
 
 use std::{
@@ -123,7 +124,8 @@ impl Registry {
         if report.node_id == 0 {
             return Err(RegisterError::NoNode);
         }
-        if let Some(group) = self.groups.get(&name) {
+        if let Some(group) = self.groups.get_mut(&name) {
+            self.nodes -= group.remove_replaced(report);
             group.check(&name, report)?;
         }
         let known = self.groups.get(&name).is_some_and(|g| g.nodes.contains_key(&report.node_id));
@@ -143,7 +145,12 @@ impl Registry {
         }
         group.group_id.clone_from(&report.group_id);
         group.deregistered.remove(&report.node_id);
-        group.nodes.insert(report.node_id, Node::from_report(name, now, report));
+        let before = group.nodes.insert(report.node_id, Node::from_report(name, now, report));
+        // A second restore of the same point keeps the group id, and starts in a lower term.
+        if before.is_none_or(|node| node.boot_id != report.boot_id) {
+            let highest = group.nodes.values().map(|node| node.claim.term).max();
+            group.topics.term = group.topics.term.min(highest.unwrap_or(0));
+        }
         let version = group.topics.version;
         let wanted = group.update_topics(report);
         if group.topics.version != version {
@@ -220,6 +227,21 @@ impl Registry {
 }
 
 impl Group {
+    /// Removes the nodes whose client and Raft addresses now belong to a process of another group,
+    /// and returns their number.
+    fn remove_replaced(&mut self, report: &RegisterRequest) -> usize {
+        let own = report.members.iter().find(|member| member.node_id == report.node_id);
+        let Some(own) = own.filter(|_| self.group_id != report.group_id) else { return 0 };
+        let before = self.nodes.len();
+        self.retain_nodes(|id, node| {
+            let mut members = node.claim.members.iter();
+            node.boot_id == report.boot_id
+                || node.client_address != report.client_address
+                || !members.any(|it| it.node_id == id && it.raft_address == own.raft_address)
+        });
+        before - self.nodes.len()
+    }
+
     fn check(&self, name: &BrokerName, report: &RegisterRequest) -> Result<(), RegisterError> {
         if self.group_id != report.group_id && !self.nodes.is_empty() {
             return Err(RegisterError::SecondGroup {

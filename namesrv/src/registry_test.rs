@@ -218,6 +218,33 @@ fn a_second_group_under_a_known_name_is_refused_while_the_first_lives() {
 }
 
 #[test]
+fn a_restored_group_takes_the_name_once_it_has_all_addresses_of_the_old_one() {
+    let now = Instant::now();
+    let mut registry = Registry::default();
+    let restored =
+        |node| RegisterRequest { group_id: "new".into(), boot_id: 2, ..report(node, 2, 1) };
+    for node in [1, 2] {
+        accepted(&mut registry, now, &report(node, 4, 1));
+    }
+    refused(&mut registry, now, &restored(1));
+    let mut behind_the_same_balancer = restored(2);
+    behind_the_same_balancer.members[1].raft_address = "elsewhere".into();
+    refused(&mut registry, now, &behind_the_same_balancer);
+    accepted(&mut registry, now, &restored(2));
+    assert_eq!((group(&mut registry).group_id.as_str(), registry.nodes()), ("new", 1));
+}
+
+#[test]
+fn a_group_that_is_restored_again_publishes_its_topics_in_a_lower_term() {
+    let now = Instant::now();
+    let mut registry = Registry::default();
+    accepted(&mut registry, now, &with_topics(report(1, 9, 1), 1, &["later"]));
+    let restored = RegisterRequest { boot_id: 2, ..report(1, 3, 1) };
+    accepted(&mut registry, now, &with_topics(restored, 2, &["orders"]));
+    assert_eq!(topics(&mut registry), ["orders"]);
+}
+
+#[test]
 fn reports_that_overtook_each_other_are_refused() {
     let now = Instant::now();
     let mut registry = Registry::default();
