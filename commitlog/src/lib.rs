@@ -23,6 +23,7 @@
 mod adopt;
 mod bug;
 mod cache;
+mod chunk;
 mod compat;
 mod config;
 mod cursor;
@@ -64,6 +65,7 @@ mod writer;
 
 pub use adopt::adopt_segment;
 pub use bug::{Bug, FAULT_INJECTION};
+pub use chunk::{ChunkVerifier, EntryInfo};
 pub use compat::*;
 pub use config::{Config, Flush, InvalidConfig, SEGMENT_SIZE_MAX, SEGMENT_UNIT};
 pub use disk::{DirLock, Disk, DiskFile};

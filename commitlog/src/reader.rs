@@ -157,7 +157,7 @@ pub(crate) fn segment_for(
     Ok((segment, immutable))
 }
 
-fn purged(inner: &Inner) -> Error {
+pub(crate) fn purged(inner: &Inner) -> Error {
     let after_purged = inner.purged.map_or(LogIndex(0), |purged| purged.index.next());
     Error::Purged { first: inner.first_index().unwrap_or(after_purged) }
 }

@@ -59,9 +59,11 @@ mod state_machine;
 pub use commitlog::position::{LogId, LogIndex, LogOffset, Term};
 pub use commitlog::{BootId, DiskFault, GroupId};
 
-pub use backup::restore::{RestoreError, RestoreStep, RestoreSummary, restore};
+pub use backup::replay::replay_restored;
+pub use backup::restore::{RestoreError, RestoreStep, RestoreSummary, StagedRestore, restore};
+pub use backup::snapshot_files::SnapshotFiles;
 pub use backup::{Backup, BackupContents, BackupError, BackupOptions, BackupTarget};
-pub use bootstrap::node_id::resolve_node_id;
+pub use bootstrap::node_id::{bootstrap_node_id, resolve_node_id};
 pub use clock::LogClock;
 pub use compat::*;
 pub use config::{Config, Flush, Limits, Secret, Timing};

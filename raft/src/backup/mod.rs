@@ -1,7 +1,9 @@
 //! Online backup of a replica: a snapshot of the state and the log up to it, read in chunks while
 //! the replica runs.
 
+pub(crate) mod replay;
 pub(crate) mod restore;
+pub(crate) mod snapshot_files;
 
 use std::sync::Arc;
 use std::time::Instant;

@@ -10,8 +10,9 @@
 //! Replicas restored from the same backup with the same peer list are identical and belong to the
 //! same group, whose id is derived from both. Another backup or peer list gives another group, and
 //! the two refuse each other. A restored node lacks the entries that its group has committed since.
-//! So it does not vote until a leader has caught it up, or there has been no leader for a while.
-//! That makes it safe to restore a node of a group that has long since moved on.
+//! So it does not vote until a leader has caught it up, all members prove to be newly restored, or
+//! there has been no leader for a while. That makes it safe to restore a node of a group that has
+//! long since moved on.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -24,12 +25,13 @@ use commitlog::{
     CommitLog, Disk, Extent, FileDisk, GroupId, Identity as LogIdentity, Kind, Record, Replacement,
     adopt_segment, check_segment, incoming_name, segment_name,
 };
+use prost::Message as _;
 use proto::backup as layout;
 use proto::backup_rpc::{Manifest, Segment};
 use proto::framed::InvalidFile;
 use sha2::{Digest as _, Sha256};
 
-use crate::bootstrap::identity::{Identity, LOG_DIR, SyncStatus};
+use crate::bootstrap::identity::{self, Identity, LOG_DIR, RESTORE_DIR, SyncStatus};
 use crate::consensus::types::RaftVote;
 use crate::log::vote;
 use crate::membership::{self, Membership, Node};
@@ -38,8 +40,6 @@ use crate::replica::open::log_config;
 use crate::snapshot::store::SnapshotStore;
 use crate::{Applied, CheckpointError, Config, Error, NodeId, snapshot};
 
-/// Directory for segments that are not verified yet.
-const STAGING: &str = "restoring";
 /// Bytes per read.
 const CHUNK: usize = 1 << 20;
 
@@ -115,6 +115,79 @@ pub fn restore(
     result
 }
 
+/// A restore whose files the caller puts into the data directory, so that they are not copied again.
+/// Dropping it removes them.
+#[derive(Debug)]
+pub struct StagedRestore<'a> {
+    config: &'a Config,
+    finished: bool,
+}
+
+impl<'a> StagedRestore<'a> {
+    /// Prepares the data directory, and removes the remains of an interrupted restore.
+    ///
+    /// # Errors
+    /// The configuration is invalid, or the directory holds anything else.
+    pub fn begin(config: &'a Config) -> Result<Self, RestoreError> {
+        config.validate()?;
+        let (data_dir, staging) = (&config.data_dir, config.data_dir.join(RESTORE_DIR));
+        if staging.exists() && identity::read_either(data_dir)?.is_none() {
+            remove_partial(data_dir).map_err(failed("clear", data_dir))?;
+        }
+        require_empty(data_dir)?;
+        fs::create_dir_all(&staging).map_err(failed("create", &staging))?;
+        Ok(StagedRestore { config, finished: false })
+    }
+
+    /// Where the files go, in the layout of a backup directory.
+    pub fn dir(&self) -> PathBuf {
+        self.config.data_dir.join(RESTORE_DIR).join("backup")
+    }
+
+    /// Makes the files that `manifest` lists a replica. Replicas whose logs end alike belong to the
+    /// same group, whichever snapshots they start from. Blocks.
+    ///
+    /// # Errors
+    /// See [`RestoreError`].
+    pub fn finish(
+        mut self,
+        manifest: Manifest,
+        on_progress: &mut dyn FnMut(RestoreStep),
+    ) -> Result<RestoreSummary, RestoreError> {
+        let (dir, config) = (self.dir(), self.config);
+        layout::check(&manifest)
+            .map_err(|source| RestoreError::Manifest { path: dir.clone(), source })?;
+        let group = to_group_id(&manifest.group_id).expect("it was checked");
+        let end = manifest.segments.last().expect("it was checked").encode_to_vec();
+        let fingerprint = Sha256::digest([&manifest.group_id[..], &end].concat()).into();
+        let source = Source { dir, manifest, fingerprint, group, is_staged: true };
+        let target = Target { source: &source, config, group: source.new_group(config) };
+        target.restore(on_progress).inspect(|_| self.finished = true)
+    }
+}
+
+impl Drop for StagedRestore<'_> {
+    fn drop(&mut self) {
+        if !self.finished {
+            // The next restore removes what is left.
+            let _ = remove_partial(&self.config.data_dir);
+        }
+    }
+}
+
+pub(super) fn open_log(
+    config: &Config,
+    group: GroupId,
+    segment_size: u64,
+) -> Result<CommitLog, RestoreError> {
+    let settings = log_config(&Config { segment_size, ..config.clone() })?;
+    let path = config.data_dir.join(LOG_DIR);
+    let disk = FileDisk::new(&path).map_err(failed("create", &path))?;
+    let identity =
+        LogIdentity { node_id: config.node_id.0, group_id: Some(group), boot_id: config.boot_id };
+    Ok(CommitLog::open(settings, disk, identity)?.0)
+}
+
 fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> RestoreError {
     let path = path.to_owned();
     move |source| RestoreError::Io { action, path, source }
@@ -148,9 +221,11 @@ fn remove_partial(data_dir: &Path) -> io::Result<()> {
 struct Source {
     dir: PathBuf,
     manifest: Manifest,
-    /// SHA-256 of the manifest.
+    /// Identifies the restored data.
     fingerprint: [u8; 32],
     group: GroupId,
+    /// The files may be moved.
+    is_staged: bool,
 }
 
 impl Source {
@@ -161,7 +236,7 @@ impl Source {
             .map_err(|source| RestoreError::Manifest { path, source })?;
         let group = to_group_id(&manifest.group_id).expect("a manifest that was read has one");
         let fingerprint = Sha256::digest(&bytes).into();
-        Ok(Source { dir: dir.to_owned(), manifest, fingerprint, group })
+        Ok(Source { dir: dir.to_owned(), manifest, fingerprint, group, is_staged: false })
     }
 
     /// Every file with its length and its checksum.
@@ -253,15 +328,13 @@ impl Target<'_> {
         let manifest = &self.source.manifest;
         let data_dir = &self.config.data_dir;
         fs::create_dir_all(data_dir).map_err(failed("create", data_dir))?;
-        let mut copier =
-            Copier { done: 0, total: self.source.files().map(|f| f.1).sum(), on_progress };
-        let log = self.open_log()?;
+        let total = self.source.files().map(|(_, len, _)| len).sum();
+        let mut copier = Copier { done: 0, total, moves: self.source.is_staged, on_progress };
+        let log = open_log(self.config, self.group, manifest.segment_size)?;
         self.restore_log(&log, &mut copier)?;
         self.restore_state(&mut copier)?;
         self.add_members(&log)?;
         log.close()?;
-        let staging = data_dir.join(STAGING);
-        fs::remove_dir_all(&staging).map_err(failed("remove", &staging))?;
         let identity = Identity {
             broker_name: self.config.broker_name.clone(),
             group: self.group,
@@ -271,6 +344,8 @@ impl Target<'_> {
             synced: SyncStatus::Unconfirmed,
         };
         identity.store(data_dir)?;
+        let staging = data_dir.join(RESTORE_DIR);
+        fs::remove_dir_all(&staging).map_err(failed("remove", &staging))?;
         Ok(RestoreSummary {
             group: self.group,
             last: self.log_last(),
@@ -292,23 +367,10 @@ impl Target<'_> {
         LogId { term: Term(term), index: LogIndex(index) }
     }
 
-    fn open_log(&self) -> Result<CommitLog, RestoreError> {
-        let segment_size = self.source.manifest.segment_size;
-        let config = log_config(&Config { segment_size, ..self.config.clone() })?;
-        let path = self.config.data_dir.join(LOG_DIR);
-        let disk = FileDisk::new(&path).map_err(failed("create", &path))?;
-        let identity = LogIdentity {
-            node_id: self.config.node_id.0,
-            group_id: Some(self.group),
-            boot_id: self.config.boot_id,
-        };
-        Ok(CommitLog::open(config, disk, identity)?.0)
-    }
-
     /// Copies the segments, checks every frame, and makes them the log.
     fn restore_log(&self, log: &CommitLog, copier: &mut Copier<'_>) -> Result<(), RestoreError> {
         let manifest = &self.source.manifest;
-        let staging = self.config.data_dir.join(STAGING);
+        let staging = self.config.data_dir.join(RESTORE_DIR);
         let disk = FileDisk::new(&staging).map_err(failed("create", &staging))?;
         let disk: Arc<dyn Disk> = Arc::new(disk);
         let log_dir = self.config.data_dir.join(LOG_DIR);
@@ -359,7 +421,7 @@ impl Target<'_> {
     fn restore_state(&self, copier: &mut Copier<'_>) -> Result<(), RestoreError> {
         let manifest = &self.source.manifest;
         let from = self.source.dir.join(layout::STATE);
-        let staging = self.config.data_dir.join(STAGING);
+        let staging = self.config.data_dir.join(RESTORE_DIR);
         for file in &manifest.state {
             copier.copy(
                 &from.join(layout::state_name(file)),
@@ -451,12 +513,20 @@ fn wait(
 struct Copier<'a> {
     done: u64,
     total: u64,
+    /// Renames the files instead.
+    moves: bool,
     on_progress: &'a mut dyn FnMut(RestoreStep),
 }
 
 impl Copier<'_> {
     /// Copies the first `len` bytes. Syncs the file, but not its directory entry.
     fn copy(&mut self, from: &Path, to: &Path, len: u64) -> Result<(), RestoreError> {
+        if self.moves {
+            fs::rename(from, to).map_err(failed("rename to", to))?;
+            self.done += len;
+            (self.on_progress)(RestoreStep::Copying { done: self.done, total: self.total });
+            return File::open(to).and_then(|file| file.sync_all()).map_err(failed("sync", to));
+        }
         let mut file = File::create_new(to).map_err(failed("create", to))?;
         for_each_chunk(from, len, &mut |part| {
             file.write_all(part).map_err(failed("write", to))?;

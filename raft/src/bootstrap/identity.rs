@@ -28,6 +28,8 @@ const HEADING: &str = "raftmq identity 1";
 const VERSION: u32 = 1;
 /// The log's directory within the data directory.
 pub(crate) const LOG_DIR: &str = "log";
+/// Holds the unverified files of a restore in progress.
+pub(crate) const RESTORE_DIR: &str = "restoring";
 /// The only file that the log's directory may hold before the log exists.
 const LOG_LOCK: &str = "LOCK";
 
@@ -78,6 +80,10 @@ impl Identity {
     pub(crate) fn load(config: &Config) -> Result<Option<Identity>, Error> {
         let path = config.data_dir.join(FILE);
         let Some(identity) = read_either(&config.data_dir)? else {
+            let path = config.data_dir.join(RESTORE_DIR);
+            if path.exists() {
+                return Err(Refusal::LogWithoutIdentity { path }.into());
+            }
             let path = config.data_dir.join(LOG_DIR);
             return match holds_files(config, &path)? {
                 true => Err(Refusal::LogWithoutIdentity { path }.into()),

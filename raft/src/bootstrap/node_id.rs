@@ -13,7 +13,7 @@ use super::identity::{self, Identity, SyncStatus};
 use super::join::{JoinClient, JoinOutcome, RETRY_INTERVAL, log_periodically};
 use crate::membership::members_file;
 use crate::network::auth::Credentials;
-use crate::network::hello::hello;
+use crate::network::hello::{HelloReply, hello};
 use crate::network::links::Links;
 use crate::replica::local::LocalNode;
 use crate::{Config, Error, NodeId, Refusal};
@@ -48,7 +48,7 @@ pub async fn resolve_node_id(config: &mut Config, auto_replace: bool) -> Result<
     // Refuses a log that has no identity.
     Identity::load(config)?;
     let needs_id = match config.join.is_empty() {
-        true => auto_replace && group_exists(config).await,
+        true => auto_replace && !peers_with_data(config).await.is_empty(),
         false => !is_given || matches!(ask_leader(config).await, Err(Refusal::MustNotJoin { .. })),
     };
     if !needs_id {
@@ -66,6 +66,24 @@ pub async fn resolve_node_id(config: &mut Config, auto_replace: bool) -> Result<
     tracing::info!(node = %identity.node, "the data directory is empty; joining under a new id");
     config.node_id = identity.node;
     Ok(())
+}
+
+/// The node's id, if it would take part in a new group: it has no data, and no peer that responds
+/// has any, except from a restore that has not been used yet.
+///
+/// # Errors
+/// The configuration or the data directory cannot be used.
+pub async fn bootstrap_node_id(config: &Config) -> Result<Option<NodeId>, Error> {
+    if !config.join.is_empty() || identity::read_either(&config.data_dir)?.is_some() {
+        return Ok(None);
+    }
+    let mut config = config.clone();
+    if config.node_id == NodeId::UNASSIGNED {
+        config.node_id = founder_id(&config).unwrap_or(NodeId::UNASSIGNED);
+    }
+    config.validate()?;
+    let is_new = peers_with_data(&config).await.iter().all(|peer| peer.newly_restored);
+    Ok(is_new.then_some(config.node_id))
 }
 
 /// The only entry of the peer list that has this node's Raft address, or else its client host.
@@ -92,17 +110,17 @@ fn join_as(config: &mut Config, node: NodeId) {
     config.node_id = node;
 }
 
-/// Whether a peer holds the data of a group of this name.
-async fn group_exists(config: &Config) -> bool {
+/// The responses of the peers that hold the data of a group of this name.
+async fn peers_with_data(config: &Config) -> Vec<HelloReply> {
     let mut anonymous = config.clone();
     join_as(&mut anonymous, NodeId::UNASSIGNED);
     let client = client_of(&anonymous);
     let formed = client.seeds.iter().map(async |addr| {
         let link = client.links.to_address(addr);
         let reply = timeout(HELLO_TIMEOUT, hello(&link, &client.local, &client.credentials)).await;
-        matches!(reply, Ok(Ok(it)) if it.from.formed && it.from.broker_name == config.broker_name)
+        reply.ok()?.ok().filter(|it| it.from.formed && it.from.broker_name == config.broker_name)
     });
-    join_all(formed).await.contains(&true)
+    join_all(formed).await.into_iter().flatten().collect()
 }
 
 /// Sends join requests until a leader decides, and returns the identity that it admitted.

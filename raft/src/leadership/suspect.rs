@@ -87,7 +87,7 @@ pub(crate) async fn wait_for_catch_up(
     match recovered {
         Ok(Ok(_)) => tracing::info!(after = ?started.elapsed(), "caught up, voting again"),
         Ok(Err(error)) => tracing::warn!(%error, "stopped before this node had caught up"),
-        // The usual first start of a restored group.
+        // A restored group of which a member has not started.
         Err(_) if flush == crate::Flush::Sync => {
             tracing::warn!(after = ?started.elapsed(), "no leader: voting again with the entries that this node has");
         }

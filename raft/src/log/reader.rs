@@ -51,8 +51,8 @@ impl Reader {
         self.read_or_repair(|log| log.ranges(ranges, mode))
     }
 
-    /// Repairs each corrupt segment that `read` meets, at most once.
-    fn read_or_repair<T>(
+    /// Runs `read` on the log, and repairs each corrupt segment that it meets, at most once.
+    pub fn read_or_repair<T>(
         &self,
         read: impl Fn(&commitlog::Reader) -> Result<T, commitlog::Error>,
     ) -> Result<T, ReadError> {

@@ -12,6 +12,8 @@ use crate::replica::local::LocalNode;
 
 /// Response metadata: the node's stall score in milliseconds.
 pub(super) const STALL_MS: &str = "raftmq-stall-ms";
+/// Response metadata, present if the node has stored no entry since it was restored.
+pub(super) const NEWLY_RESTORED: &str = "raftmq-newly-restored";
 
 /// A node's response to `Hello`.
 #[derive(Debug, Clone)]
@@ -21,6 +23,7 @@ pub(crate) struct HelloReply {
     pub(crate) removed: bool,
     /// Its stall score; `None` if it avoids leadership, or its release reports none.
     pub(crate) stall: Option<Duration>,
+    pub(crate) newly_restored: bool,
 }
 
 /// # Errors
@@ -38,10 +41,16 @@ pub(crate) async fn hello(
     let request = link.request(Method::Hello, message);
     let response = link.control().hello(request).await?;
     let stall = response.metadata().get(STALL_MS).and_then(|ms| ms.to_str().ok()?.parse().ok());
+    let newly_restored = response.metadata().contains_key(NEWLY_RESTORED);
     let response = response.into_inner();
     let from = response.from.ok_or_else(|| Status::internal("no introduction"))?;
     if !credentials.is_valid_token(NodeId(from.node_id), &nonce, &response.proof) {
         return Err(Status::unauthenticated("no valid HMAC token"));
     }
-    Ok(HelloReply { from, removed: response.removed, stall: stall.map(Duration::from_millis) })
+    Ok(HelloReply {
+        from,
+        removed: response.removed,
+        stall: stall.map(Duration::from_millis),
+        newly_restored,
+    })
 }

@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::auth::{Credentials, Method};
 use super::convert::{self, to_group_id};
-use super::hello::STALL_MS;
+use super::hello::{NEWLY_RESTORED, STALL_MS};
 use super::presence::Presence;
 use super::{
     CONNECTION_WINDOW, FRAME_BYTES, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MESSAGE_BYTES_MAX,
@@ -201,6 +201,9 @@ impl Raft for Server {
         let mut response = Response::new(rpc::HelloResponse { from, proof, removed });
         if let Some(score) = self.local.stall_if_fit() {
             response.metadata_mut().insert(STALL_MS, proto::clock::millis(score).into());
+        }
+        if self.local.is_newly_restored() {
+            response.metadata_mut().insert(NEWLY_RESTORED, 1.into());
         }
         Ok(response)
     }

@@ -35,7 +35,7 @@ use crate::runtimes::{Runtimes, run_on};
 use crate::snapshot::send::PinnedFiles;
 use crate::{
     Change, ChangeError, ChangeOutcome, Config, DiskSpace, DrainError, Error, Member, NodeId, Port,
-    ProposeError, Reader, Replication, Role, StateMachine, Status,
+    ProposeError, Reader, Replication, Role, SnapshotFiles, StateMachine, Status,
 };
 
 /// Bytes per read of a segment.
@@ -349,6 +349,11 @@ impl<O: Send + 'static> Group<O> {
     /// # Errors
     /// [`BackupError::NoGroup`] or [`BackupError::Snapshot`].
     pub async fn make_snapshot(&self) -> Result<LogIndex, BackupError> {
+        Ok(self.snapshot_files().await?.0.manifest.last.index)
+    }
+
+    /// Like [`Group::make_snapshot`], and returns the snapshot.
+    pub async fn snapshot_files(&self) -> Result<SnapshotFiles, BackupError> {
         self.inner.make_snapshot().await
     }
 
@@ -556,11 +561,11 @@ impl<O: Send + 'static> Inner<O> {
         Ok(Backup::new(files, receiver.segment_size, rate, one))
     }
 
-    async fn make_snapshot(&self) -> Result<LogIndex, BackupError> {
+    async fn make_snapshot(&self) -> Result<SnapshotFiles, BackupError> {
         let consensus = self.shared.consensus.get().ok_or(BackupError::NoGroup)?;
         let store = &consensus.receiver.store;
         let stored = create_snapshot(&consensus.raft, store, &self.shared.stats, None).await?;
-        Ok(stored.manifest.last.index)
+        Ok(SnapshotFiles(stored))
     }
 
     async fn transfer(&self, to: Option<NodeId>) -> Result<NodeId, TransferError> {

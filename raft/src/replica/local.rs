@@ -53,6 +53,8 @@ pub(crate) struct LocalNode {
     stall: Mutex<Option<Duration>>,
     caught_up: AtomicBool,
     auto_replace: AtomicBool,
+    /// The entry that a restore appended, if the log ended with it when it was opened.
+    restore_entry: OnceLock<crate::LogIndex>,
 }
 
 impl LocalNode {
@@ -84,7 +86,17 @@ impl LocalNode {
             stall: Mutex::new(Some(Duration::ZERO)),
             caught_up: AtomicBool::new(false),
             auto_replace: AtomicBool::new(false),
+            restore_entry: OnceLock::new(),
         }
+    }
+
+    pub(crate) fn set_restore_entry(&self, index: crate::LogIndex) {
+        self.restore_entry.get_or_init(|| index);
+    }
+
+    /// Whether the node was restored from a backup, and has stored no entry since.
+    pub(crate) fn is_newly_restored(&self) -> bool {
+        self.restore_entry.get().is_some_and(|index| self.marks().last == Some(*index))
     }
 
     pub(crate) fn set_leads_quorum(&self, leads: bool) {

@@ -15,6 +15,7 @@ use super::fatal::ErrorChain;
 use super::shared::Shared;
 use crate::bootstrap::decision::format_peers;
 use crate::bootstrap::identity::{LOG_DIR, SyncStatus};
+use crate::bootstrap::restored::restore_entry;
 use crate::consensus::machine::{Context, Machine, RaftNode};
 use crate::leadership::suspect::SuspectReason;
 use crate::log::space::Space;
@@ -106,6 +107,9 @@ pub(crate) async fn open<S: StateMachine>(
         .map_err(|fatal| Error::Consensus { reason: fatal.to_string() });
     let raft = run_on(&shared.core, starting.boxed()).await?;
     repairer.started();
+    if let Some(index) = restore_entry(&reader) {
+        shared.local.set_restore_entry(index);
+    }
     shared.local.log_opened(view.clone());
     let space = Arc::new(Space::new(log.clone(), room));
     shared.log.set(log).expect("a log is opened once");

@@ -15,6 +15,7 @@ use super::health::HealthMonitor;
 use super::open::{Opened, store_sync_status, sync_status};
 use super::shared::Shared;
 use crate::Error;
+use crate::bootstrap::restored::all_restored;
 use crate::clock::monitor::ClockMonitor;
 use crate::consensus::machine::RaftNode;
 use crate::leadership::drain::DrainMonitor;
@@ -134,8 +135,13 @@ impl Services {
             let (config, local) = (shared.config.clone(), shared.local.clone());
             let failure = shared.failure.clone();
             let (suspect_flag, raft) = (suspect_flag.clone(), raft.clone());
+            let (links, credentials) = (shared.links.clone(), shared.credentials.clone());
             tasks.spawn(async move {
-                wait_for_catch_up(&raft, suspect, limit, config.flush).await;
+                tokio::select! {
+                    biased;
+                    () = wait_for_catch_up(&raft, suspect, limit, config.flush) => {}
+                    () = all_restored(&local, &links, &credentials) => {}
+                }
                 let group = *local.group.get().expect("the log of a group was opened");
                 // If this cannot be persisted, the node stays suspect.
                 match store_sync_status(&config, group, sync_status(&config)) {

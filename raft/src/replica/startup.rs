@@ -18,6 +18,12 @@ impl Startup {
         WaitGuard(self)
     }
 
+    /// Reports `reason` as the blocking condition while `work` runs.
+    pub async fn during<T>(&self, reason: &str, work: impl Future<Output = T>) -> T {
+        let _waiting = self.wait_for(reason);
+        work.await
+    }
+
     fn lock(&self) -> MutexGuard<'_, Option<String>> {
         self.0.lock().expect("no holder panics")
     }
