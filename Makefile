@@ -38,8 +38,8 @@ TEST_FLAGS := --test-threads=$(TEST_THREADS) $(if $(filter 0,$(shell id -u)),--i
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help demo cluster install test test-long test-clients test-deploy lint fix check bench bench-clients \
-	bench-acl bench-long bench-peers jepsen api-baseline doc dist package release build programs \
+.PHONY: help demo cluster install test test-long test-clients test-backup test-deploy lint fix check bench bench-clients \
+	bench-acl bench-backup bench-long bench-peers jepsen api-baseline doc dist package release build programs \
 	programs-test clients packages packages-clients packages-faults
 
 help: ## list the targets
@@ -71,6 +71,10 @@ test-clients: programs ## official clients with large toolchains: Java and Go
 	$(TEST) --test large_clients -- --nocapture $(ONLY)
 	$(TEST) --test classic_faults -- --nocapture --test-threads 1 $(ONLY)
 	$(TEST) --test migration -- --nocapture --test-threads 1 $(ONLY)
+
+test-backup: release packages-clients ## continuous backup against MinIO and SeaweedFS; needs micromamba (ONLY=NAME)
+	@.ci/object-stores "$(TARGET)/object-stores"
+	MQTEST_BIN_DIR="$(RELEASE)" .ci/cargo test --locked --workspace --all-features --test object_stores -- $(ONLY)
 
 test-deploy: release packages-clients ## the Helm chart, the image, Compose and the three-machine set-up; needs root and micromamba (ONLY=NAME)
 	@.ci/packages deploy
@@ -110,6 +114,12 @@ bench-peers: packages-clients ## benchmark beside RocketMQ, Kafka and NATS; abou
 bench-long: packages ## benchmark large logs; an hour and 45 GiB of disk (SCENARIO=NAME, SCALE=0.01)
 	$(BUILD_RELEASE) --bin bench_long
 	@MQTEST_BIN_DIR="$(RELEASE)" "$(RELEASE)/bench_long" --scale "$(or $(SCALE),1)" $(SCENARIO)
+
+bench-backup: packages-clients ## benchmark continuous backup against MinIO; needs micromamba and 20 GiB of disk (SCALE=0.1)
+	@.ci/object-stores "$(TARGET)/object-stores"
+	$(BUILD_RELEASE) --bin bench_long
+	@PATH="$$PATH:/usr/sbin:/sbin" MQTEST_BIN_DIR="$(RELEASE)" unshare --net --map-root-user \
+		sh -c 'ip link set lo up && exec "$$@"' sh "$(RELEASE)/bench_long" --scale "$(or $(SCALE),1)" backup
 
 # The protocol crate is not published, and its name is taken on crates.io.
 package: ## package the SDK and its protocol crate, in package/ of the target directory

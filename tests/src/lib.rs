@@ -28,6 +28,7 @@ pub mod mqadmin;
 pub mod nameserver;
 pub mod network;
 pub mod node;
+pub mod object_store;
 pub mod official;
 pub mod official_load;
 pub mod port_mapping;

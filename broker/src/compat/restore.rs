@@ -1,3 +1,3 @@
 //! `broker restore`: creates a replica from a backup.
 
-pub use crate::node::restore::Restore;
+pub use crate::node::backup::command::Restore;

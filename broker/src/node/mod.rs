@@ -1,6 +1,7 @@
-//! The process: settings, start-up and shutdown, the data directory, registration, metrics and HTTP
-//! endpoints.
+//! The process: settings, start-up and shutdown, the data directory, backup, registration, metrics
+//! and HTTP endpoints.
 
+pub(crate) mod backup;
 pub(crate) mod config;
 pub(crate) mod data_dir;
 pub(crate) mod directory;
@@ -12,7 +13,6 @@ pub(crate) mod leadership;
 pub(crate) mod metrics;
 mod peer_security;
 pub(crate) mod registration;
-pub(crate) mod restore;
 mod rocketmq;
 mod runtime;
 pub(crate) mod server;

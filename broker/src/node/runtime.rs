@@ -81,6 +81,7 @@ impl Broker {
         ];
         table.extend(rate_entries(rates));
         table.extend(self.metrics.latency.entries());
+        table.extend(self.metrics.backup.get().into_iter().flat_map(|backup| backup.entries()));
         for (series, names) in DAYS {
             let counts = self.traffic(Some(&series)).days(&series);
             table.extend(names.into_iter().zip(counts.map(|count| count.to_string())));

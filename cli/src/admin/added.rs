@@ -3,7 +3,9 @@
 use anyhow::Result;
 use clap::Subcommand;
 
-use super::{brokers::retire_broker, migration::MoveTopic, session::Session};
+use super::{
+    backup::stored::StoredBackups, brokers::retire_broker, migration::MoveTopic, session::Session,
+};
 use crate::output::Report;
 
 #[derive(Debug, Subcommand)]
@@ -15,13 +17,21 @@ pub(super) enum Added {
     /// Moves topics from a running RocketMQ cluster to this one, or back, without restarting a client.
     #[command(name = "moveTopic")]
     MoveTopic(MoveTopic),
+    #[command(flatten)]
+    StoredBackups(StoredBackups),
 }
 
 impl Added {
-    pub(super) async fn run(self, session: &Session) -> Result<Report> {
+    /// `session` connects to the cluster, for the commands that need one.
+    pub(super) async fn run(
+        self,
+        session: impl Future<Output = Result<Session>>,
+        as_json: bool,
+    ) -> Result<Report> {
         match self {
-            Self::RetireBroker(command) => command.run(session).await,
-            Self::MoveTopic(command) => Box::pin(command.run(session)).await,
+            Self::RetireBroker(command) => command.run(&session.await?).await,
+            Self::MoveTopic(command) => Box::pin(command.run(&session.await?)).await,
+            Self::StoredBackups(command) => Box::pin(command.run(as_json)).await,
         }
     }
 }

@@ -86,8 +86,11 @@ impl Invocation {
                     let namesrv: &String =
                         self.matches.get_one("namesrv").expect("it has a default");
                     let secret_file = self.matches.get_one("secret_file").map(PathBuf::as_path);
-                    let session = Session::open(namesrv, secret_file, Some(&security)).await?;
-                    command.run(&session.within(self.cluster()).await?).await
+                    let session = async {
+                        let session = Session::open(namesrv, secret_file, Some(&security)).await?;
+                        session.within(self.cluster()).await
+                    };
+                    command.run(Box::pin(session), self.as_json()).await
                 }
             }
         };

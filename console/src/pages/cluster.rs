@@ -17,6 +17,9 @@ use crate::{
     view::{Sample, chart},
 };
 
+/// The threshold of the `BackupStale` alert.
+const STALE_BACKUP_SECONDS: u64 = 120;
+
 struct Group {
     status: GroupStatus,
     /// Empty without a leader.
@@ -116,6 +119,7 @@ impl Group {
             voters => self.voters().count(),
             voters_up => self.voters().filter(|replica| replica.is_up()).count(),
             survives => &self.raft.survives,
+            backup => self.leader().and_then(Replica::backup),
             change => &self.raft.change,
             replicas => replicas.collect::<Value>(),
         }
@@ -160,6 +164,21 @@ impl Group {
 }
 
 impl Replica {
+    /// The leader's continuous backup; `None` if the node was not queried.
+    fn backup(&self) -> Option<Value> {
+        self.entry("raftRole").filter(|role| *role == "leader")?;
+        let age = self.number("backupAgeSeconds");
+        let (latest, error) = (self.number("backupTimestamp"), self.entry("backupError"));
+        let health = match age {
+            None => "off",
+            Some(_) if error.is_some_and(|error| !error.is_empty()) => "failing",
+            Some(_) if latest == Some(0) => "starting",
+            Some(age) if age > STALE_BACKUP_SECONDS => "behind",
+            Some(_) => "current",
+        };
+        Some(context! { health, latest, error })
+    }
+
     fn is_up(&self) -> bool {
         self.stats.as_ref().map_or(!self.reported_down, Result::is_ok)
     }

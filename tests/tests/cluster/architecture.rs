@@ -8,16 +8,17 @@ use tests::binaries::repository;
 
 /// Which of our crates each crate may use. `jepsen` judges from outside: it drives the programs and
 /// uses nothing of them but the wire, save for the simulation, which is the product in one process.
-const ARROWS: [(&str, &[&str]); 11] = [
+const ARROWS: [(&str, &[&str]); 12] = [
     ("proto", &[]),
     ("commitlog", &[]),
     ("raft", &["commitlog", "proto"]),
+    ("backup", &["commitlog", "proto"]),
     ("gateway", &["proto"]),
     ("console", &["gateway", "proto"]),
-    ("broker", &["raft", "commitlog", "console", "gateway", "proto"]),
+    ("broker", &["raft", "backup", "commitlog", "console", "gateway", "proto"]),
     ("namesrv", &["console", "gateway", "proto"]),
     ("client", &["proto"]),
-    ("cli", &["client", "proto"]),
+    ("cli", &["backup", "client", "proto"]),
     ("jepsen", &["broker", "namesrv", "gateway", "raft", "commitlog", "proto"]),
     (
         "tests",
@@ -26,7 +27,7 @@ const ARROWS: [(&str, &[&str]); 11] = [
 ];
 
 /// Everything that may lie at the top of the repository.
-const TOP: [&str; 26] = [
+const TOP: [&str; 27] = [
     ".cargo",
     ".ci",
     ".git",
@@ -38,6 +39,7 @@ const TOP: [&str; 26] = [
     "LICENSE",
     "Makefile",
     "README.md",
+    "backup",
     "broker",
     "cli",
     "client",
@@ -76,6 +78,7 @@ const LONGEST: usize = 700;
 /// meant for other people's manifests; `console` is the name of a dependency.
 fn package(krate: &str) -> &str {
     match krate {
+        "backup" => "raftmq-backup",
         "client" => "raftmq-client",
         "console" => "raftmq-console",
         other => other,

@@ -172,6 +172,9 @@ async fn what_cannot_be_restored_is_refused_with_the_file_that_is_wrong() {
     let name = segment.file_name().expect("a name").to_string_lossy().into_owned();
     assert_ne!(code, 0, "{output}");
     assert!(output.contains(&name) && output.contains("corrupt"), "{output}");
+    let verify = format!("verifyBackup --from {}", kept.display());
+    let (code, output) = mqadmin::run(&cluster, "127.0.0.1:1", &verify, TAKEN).await;
+    assert!(code == 1 && output.contains(&format!("{name} is corrupt")), "{output}");
     assert!(!node.directory().join("raft").join("identity").exists(), "half a replica");
 
     // One that is gone.
@@ -185,6 +188,7 @@ async fn what_cannot_be_restored_is_refused_with_the_file_that_is_wrong() {
     let received = mended["received_bytes"].as_u64().expect("a number");
     assert!(received >= 16 << 20, "{first} {mended}");
     assert_eq!(fs::read(&segment).expect("it is back"), good);
+    mqadmin::json(&cluster, "127.0.0.1:1", &verify).await;
     let (code, output) = restore(&cluster, node, &kept).await;
     assert_eq!(code, 0, "{output}");
 

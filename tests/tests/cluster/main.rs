@@ -15,6 +15,7 @@ mod bad_input;
 mod broken_disks;
 mod conformance;
 mod consoles;
+mod continuous_backup;
 mod cut_links;
 mod delayed;
 mod deletions;

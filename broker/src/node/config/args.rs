@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
 
+use crate::node::backup::command::Restore;
 use crate::node::inspect::Inspect;
-use crate::node::restore::Restore;
 
 /// A RocketMQ-compatible broker that stores messages in a Raft log.
 #[derive(Debug, Clone, Default, Parser)]

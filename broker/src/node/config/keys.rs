@@ -10,6 +10,8 @@ use gateway::{
 };
 use proto::{address::check_address, remoting::delay::DelayLevels};
 
+use super::backup;
+
 /// All settings.
 pub(super) static SCHEMA: LazyLock<Schema> = LazyLock::new(|| Schema::new(FIELDS, SETTINGS));
 
@@ -20,6 +22,14 @@ const SETTINGS: &[&dyn AnySetting] = &[
     &MAX_MESSAGE_SIZE,
     &MAX_PULL_MESSAGES,
     &ROCKETMQ_NAMESRV,
+    &backup::URL,
+    &backup::INTERVAL,
+    &backup::SNAPSHOT_INTERVAL,
+    &backup::KEEP,
+    &backup::RESTORE_FROM,
+    &backup::RESTORE_UNTIL,
+    &backup::RESTORE_BACKUP_ID,
+    &backup::RESTORE_ALLOW_PARTIAL,
     #[cfg(test)]
     &TEST_SETTING,
 ];

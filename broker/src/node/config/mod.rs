@@ -5,6 +5,7 @@
 //! An unknown key is an error, except in the environment, where it is a warning.
 
 mod args;
+pub(crate) mod backup;
 mod broker_conf;
 mod convert;
 mod default_dir;

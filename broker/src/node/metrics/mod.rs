@@ -1,5 +1,6 @@
 //! The broker's metrics, under RaftMQ's names and RocketMQ's.
 
+pub(crate) mod backup;
 pub(crate) mod classic_clients;
 mod collect;
 pub(crate) mod evictions;

@@ -4,7 +4,7 @@
 use std::{
     fmt,
     ops::Range,
-    sync::{Mutex, atomic::AtomicI64},
+    sync::{Arc, Mutex, OnceLock, atomic::AtomicI64},
     time::Duration,
 };
 
@@ -18,6 +18,7 @@ use proto::{ConsumerGroup, Timestamp, Topic, clock::millis, v2::MessageType};
 use raft::MaintenanceStats;
 
 use super::{
+    backup::BackupMetrics,
     evictions::Evictions,
     gauges::{BrokerGroupStats, Storage, TypeStats},
     label::{GRPC, NodeLabels, Rpc, count},
@@ -123,6 +124,8 @@ pub struct Metrics {
     pub(crate) latency: Latency,
     rocketmq: Events,
     pub(crate) evictions: Evictions,
+    /// Set if `backup.url` is.
+    pub(crate) backup: OnceLock<Arc<BackupMetrics>>,
     calls: Family<Call, Counter>,
     seconds: Seconds,
     sent_messages: Counter,
@@ -277,6 +280,7 @@ impl Metrics {
             .collect();
         Metrics {
             evictions: Evictions::register(&mut registry),
+            backup: OnceLock::new(),
             registry: Mutex::new(registry),
             rates: Rates::default(),
             latency: Latency::default(),
@@ -458,6 +462,13 @@ impl Metrics {
             .and_then(|()| text::encode_eof(&mut page))
             .expect("a String takes any text");
         page
+    }
+
+    pub(crate) fn add_backup(&self, metrics: BackupMetrics) -> Arc<BackupMetrics> {
+        let metrics = self.backup.get_or_init(|| Arc::new(metrics));
+        let mut registry = self.registry.lock().expect("no holder panics");
+        registry.register_collector(Box::new(Arc::clone(metrics)));
+        Arc::clone(metrics)
     }
 
     /// Adds the counters of the audit log, and the expiry of certificates.

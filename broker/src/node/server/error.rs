@@ -1,6 +1,10 @@
 //! Errors that prevent a broker from starting, or stop it.
 
-use std::{io, path::PathBuf, sync::Arc};
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use gateway::{SecurityError, listener, transport::TransportError};
 use proto::operator::SecretError;
@@ -88,6 +92,12 @@ impl From<SecurityError> for ServerError {
 }
 
 impl ServerError {
+    /// A backup or a restore prevents the start. This enum is released, and can gain no variant.
+    pub(super) fn backup(data_dir: &Path, error: anyhow::Error) -> Self {
+        let (path, source) = (data_dir.to_owned(), io::Error::other(error));
+        Self::DataDir(DataDirError::Io { action: "start in", path, source })
+    }
+
     /// Whether the node stops because it was removed from its group.
     pub fn is_removal(&self) -> bool {
         matches!(self, ServerError::Failed(error)

@@ -43,6 +43,7 @@ use tokio::{
 use tracing::{info, warn};
 
 use super::{
+    backup,
     data_dir::{self, DataDir},
     directory,
     disk::{ReplicaDisk, Space},
@@ -211,6 +212,12 @@ impl Server {
             data_dir::make_private(&config.data_dir)?;
         }
         let guard = guard(&config.admin.secret_file)?;
+        let mut raft_config = raft_config(&config, &data_dir, &client_addresses)?;
+        raft_config.startup = startup;
+        let (system, secured) = (raft_config.platform, security.clone());
+        raft_config.platform = Arc::new(SecuredPlatform { system, security: secured });
+        let uploader = backup::startup::prepare(&effective, &raft_config, &data_dir).await;
+        let uploader = uploader.map_err(|error| ServerError::backup(&config.data_dir, error))?;
 
         let waiting = Arc::new(ReceiveWaiters::new(config.limits.long_polls));
         let readers = PullWaiters::new(config.limits.long_polls);
@@ -219,10 +226,6 @@ impl Server {
             open_state(&data_dir, config.log.segment_size.0, &signals)?;
         let state = machine.state();
         let replayed_from = state.read().applied().map_or(0, |log_id| log_id.index.0);
-        let mut raft_config = raft_config(&config, &data_dir, &client_addresses)?;
-        raft_config.startup = startup;
-        let (system, secured) = (raft_config.platform, security.clone());
-        raft_config.platform = Arc::new(SecuredPlatform { system, security: secured });
         let platform = Arc::clone(&raft_config.platform);
         raft::resolve_node_id(&mut raft_config, effective.auto_replaces()).await?;
         let node_id = raft_config.node_id.0;
@@ -268,6 +271,9 @@ impl Server {
         let leadership = tokio::spawn(leadership::follow(Arc::clone(&broker), broker.role()));
         let endpoints = NodeEndpoints::new(Arc::clone(&broker), gateway.hops().clone());
         startup_endpoints.open(Arc::clone(&endpoints));
+        if let Some(uploader) = uploader {
+            tasks.spawn(uploader.start(&broker));
+        }
         tasks.spawn(watch_disk(Arc::clone(&broker), &data_dir));
         tasks.spawn(Arc::clone(&broker).follow_live_settings());
         tasks.spawn(sample_rates(Arc::clone(&broker)));
@@ -379,6 +385,7 @@ impl Server {
         endpoints.stop();
         reporters.flush(&broker).await;
         broker.record_traffic().await;
+        backup::task::flush(&broker).await;
         let transferred = transfer_leadership(&broker).await;
         drop(reporters);
         registration.unregister().await;

@@ -1,11 +1,10 @@
 //! backup: copies a running broker group into a directory.
 
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use indicatif::{ProgressBar, ProgressStyle};
 use proto::{
     BrokerName,
     admin::{GroupStatus, NodeStatus},
@@ -17,9 +16,11 @@ use serde_json::json;
 use tonic::transport::Channel;
 
 use super::session::{Session, nodes::Node, operator::Operator};
+use super::ui::progress;
 use crate::{failure::Failure, output::Report};
 
 mod directory;
+pub(super) mod stored;
 mod take;
 
 use directory::Directory;
@@ -54,7 +55,7 @@ impl Backup {
         let operator = &session.operator;
         let options =
             take::BackupOptions { operator, broker: self.broker.to_string(), index, rate };
-        let bar = bar(as_json);
+        let bar = progress::bytes(as_json);
         let downloaded = take::take((channel, &address), options, &mut directory, &bar).await;
         bar.finish_and_clear();
         let Downloaded { mut manifest, received, reused } = downloaded?;
@@ -148,17 +149,6 @@ async fn mark(operator: &Operator, leader: &Node) -> Result<u64> {
     let response = BackupClient::new(channel).mark(request).await;
     let response = response.map_err(|status| Failure::of_status(&status, &leader.address));
     Ok(response.context("get the backup's target index from the leader")?.into_inner().index)
-}
-
-fn bar(as_json: bool) -> ProgressBar {
-    if as_json {
-        return ProgressBar::hidden();
-    }
-    let template = "[{bar:30}] {bytes}/{total_bytes} {bytes_per_sec} {eta} {msg}";
-    let style = ProgressStyle::with_template(template).expect("the template is constant");
-    let bar = ProgressBar::new(0).with_style(style.progress_chars("=> "));
-    bar.enable_steady_tick(Duration::from_millis(200));
-    bar
 }
 
 fn mebibytes(bytes: u64) -> String {

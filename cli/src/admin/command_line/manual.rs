@@ -106,6 +106,9 @@ pub(crate) const PAGES: &[Page] = &[
     mutating("completion", "completion bash"),
     mutating("retireBroker", "retireBroker -b broker-b --wait 600 --yes"),
     mutating("moveTopic", "moveTopic switch -t orders,payments --yes"),
+    read_only("listBackups", "listBackups --from s3://backups/mq"),
+    mutating("verifyBackup", "verifyBackup --from s3://backups/mq -b broker-a"),
+    mutating("deleteBackup", "deleteBackup --from s3://backups/mq --backupId ID --yes"),
 ];
 
 pub(crate) fn page(name: &str) -> Option<&'static Page> {

@@ -114,7 +114,7 @@ async fn without_leader(session: &Session, group: &GroupStatus) -> Report {
     }
     let voters = group.members.iter().filter(|member| member.voter).count();
     let advice = format!(
-        "broker {} has no leader: {} of its {voters} voters must be up and reach each other. Start the nodes that are down; if their disks are lost, see docs/operations/backup.md",
+        "broker {} has no leader: {} of its {voters} voters must be up and reach each other. Start the nodes that are down; if their disks are lost, see docs/operations/restore.md",
         group.broker_name,
         voters / 2 + 1
     );

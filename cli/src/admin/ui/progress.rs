@@ -17,6 +17,18 @@ pub(crate) fn bar(what: &'static str, steps: u64) -> ProgressBar {
     bar
 }
 
+/// A bar for a number of bytes that is set later.
+pub(crate) fn bytes(hidden: bool) -> ProgressBar {
+    if hidden {
+        return ProgressBar::hidden();
+    }
+    let template = "[{bar:30}] {bytes}/{total_bytes} {bytes_per_sec} {eta} {msg}";
+    let style = ProgressStyle::with_template(template).expect("the template is constant");
+    let bar = ProgressBar::new(0).with_style(style.progress_chars("=> "));
+    bar.enable_steady_tick(TICK);
+    bar
+}
+
 /// A counter for an unknown number of steps.
 pub(crate) fn counter(what: &'static str) -> ProgressBar {
     let style = ProgressStyle::with_template("{spinner} {pos} {msg}");

@@ -28,6 +28,12 @@ pub(crate) fn parse_zone(text: &str) -> Result<TimeZone> {
     }
 }
 
+/// Formats a time with the offset of `--timeZone`, if that is given.
+pub(crate) fn rfc_3339(time: Timestamp) -> Option<String> {
+    let time = jiff::Timestamp::from_millisecond(time.0.try_into().ok()?).ok()?;
+    Some(format!("{:.3}", time.display_with_offset(chosen_zone()?.to_offset(time))))
+}
+
 /// A time: `now`, milliseconds since 1970, RFC 3339, or `yyyy-MM-dd#HH:mm:ss:SSS`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TimeArg {

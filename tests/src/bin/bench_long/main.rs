@@ -9,6 +9,7 @@
 #![allow(clippy::print_stdout, reason = "a benchmark talks to its user")]
 
 mod backlog;
+mod backup;
 mod empty;
 mod flush;
 mod groups;
@@ -63,6 +64,8 @@ enum Scenario {
     Growth,
     /// A million lite topics in one group.
     Lite,
+    /// Continuous backup; only if named, as `make bench-backup` does in a network namespace.
+    Backup,
 }
 
 /// The parameters of a scenario.
@@ -96,8 +99,9 @@ async fn main() -> ExitCode {
 
 async fn run(args: &Args, table: &mut Table) -> Result<()> {
     let plan = Plan { size: args.scale, seconds: args.seconds };
-    let all = Scenario::value_variants();
-    for scenario in if args.scenarios.is_empty() { all } else { &args.scenarios[..] } {
+    let mut all = Scenario::value_variants().to_vec();
+    all.retain(|scenario| *scenario != Scenario::Backup);
+    for scenario in if args.scenarios.is_empty() { &all } else { &args.scenarios } {
         println!("== {scenario:?}");
         match scenario {
             Scenario::Restart => restart::run(plan, table).await?,
@@ -108,6 +112,7 @@ async fn run(args: &Args, table: &mut Table) -> Result<()> {
             Scenario::Empty => empty::run(table).await?,
             Scenario::Growth => growth::run(plan, table).await?,
             Scenario::Lite => lite::run(plan, table).await?,
+            Scenario::Backup => backup::run(plan, table).await?,
             Scenario::Flush => flush::run(plan, table).await?,
         }
     }

@@ -23,7 +23,7 @@ Names and flags are those of RocketMQ's tool; a command that is renamed or not n
 - Long operations show their progress on a terminal.
 - `mqadmin completion bash > /etc/bash_completion.d/mqadmin` (or zsh, fish, elvish, powershell).
 
-`broker restore` restores a backup, see [backup.md](backup.md). The output below is from a cluster of three nodes.
+`broker restore` restores a backup, see [restore.md](restore.md). The output below is from a cluster of three nodes.
 ";
 /// Lines of one command's output that are shown.
 const LINES: usize = 60;

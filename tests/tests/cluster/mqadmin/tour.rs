@@ -110,6 +110,7 @@ impl Tour {
         self.second_broker().await;
         self.deletions().await;
         self.local_cluster().await;
+        self.continuous_backup().await;
         self = self.secured().await;
         self.users().await;
         match self.purpose {
@@ -122,6 +123,24 @@ impl Tour {
             Purpose::WriteManual => manual::write(&commands(), &self.printed),
         }
         self.cluster.finish().await;
+    }
+
+    async fn continuous_backup(&mut self) {
+        let url = format!("file://{}/mq", self.cluster.scratch.path().display());
+        let node = self.cluster.lay_out_group(1).nodes[0].clone();
+        self.cluster.groups.pop();
+        let peers = format!("raft_peers=1={}", node.addresses.raft);
+        let settings =
+            ["broker_name=broker-a", &peers, &format!("backup.url={url}"), "backup.interval=1s"];
+        node.set_arguments(settings.map(|setting| format!("--set={setting}").into()).into());
+        node.start();
+        node.says(0, "snapshot backed up").await;
+        node.stop().await;
+        let listed = self.quietly(&format!("listBackups --from {url}")).await;
+        let id = listed["backups"][0]["backup_id"].as_str().expect("an id");
+        self.step(&format!("listBackups --from {url}")).await;
+        self.step(&format!("verifyBackup --from {url}")).await;
+        self.step(&format!("deleteBackup --from {url} --backupId {id} --yes")).await;
     }
 
     fn compare(&self) {

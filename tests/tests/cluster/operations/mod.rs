@@ -7,7 +7,7 @@ mod command_lines;
 mod configuration;
 mod health;
 mod machine;
-mod prometheus;
+pub(crate) mod prometheus;
 mod replacement;
 mod slow_disk;
 mod unreadable_file;

@@ -7,9 +7,9 @@ use serde_json::json;
 use tests::{Cluster, binaries, http};
 
 /// The value of every series.
-pub(super) type Scrape = BTreeMap<String, f64>;
+pub(crate) type Scrape = BTreeMap<String, f64>;
 
-pub(super) async fn scrape(cluster: &Cluster) -> Scrape {
+pub(crate) async fn scrape(cluster: &Cluster) -> Scrape {
     let brokers =
         cluster.nodes.iter().filter(|node| node.is_active()).map(|node| node.addresses.metrics);
     let mut series = Scrape::new();
@@ -32,7 +32,7 @@ pub(super) async fn scrape(cluster: &Cluster) -> Scrape {
 
 /// Replays `before` for 20 minutes and then `after`. Metrics named in `growing` repeat their change
 /// every minute. Each alert must be silent at first, and fire `minutes` after the change.
-pub(super) fn assert_fire(
+pub(crate) fn assert_fire(
     before: &Scrape,
     after: &Scrape,
     growing: &[&str],

@@ -1,28 +1,28 @@
 //! `broker restore`: creates a replica of a new group from a backup, offline.
 
 use std::{
-    io::{self, IsTerminal as _, Write as _},
+    io::{self, Write as _},
     path::PathBuf,
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use anyhow::Context as _;
 use clap::Args;
 use proto::BrokerName;
-use raft::{NodeId, RestoreStep};
+use raft::NodeId;
 
-use super::data_dir::{self, DataDir};
-use crate::node::config::{Peers, Size};
-
-/// Interval between progress lines.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+use super::restore::{Note, Selection, restore};
+use crate::node::{
+    config::{Peers, Size},
+    data_dir::{self, DataDir},
+};
 
 /// Restores a backup into the data directory of one replica of a new group. Run it for each node of
 /// --raft-peers, with the same backup and peer list; then start them.
 #[derive(Debug, Clone, Args)]
 pub struct Restore {
-    /// The directory that `mqadmin backup` wrote.
-    #[arg(long, value_name = "DIR")]
+    /// The value of backup.url, or a directory that `mqadmin backup` wrote.
+    #[arg(long, value_name = "URL|DIR")]
     from: PathBuf,
     /// Directory for the replica's log and state; must be missing or empty.
     #[arg(long, value_name = "DIR")]
@@ -36,6 +36,8 @@ pub struct Restore {
     /// The voters of the new group, this node included: 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT
     #[arg(long, value_name = "LIST")]
     raft_peers: Peers,
+    #[command(flatten)]
+    selection: Selection,
 }
 
 impl Restore {
@@ -57,8 +59,7 @@ impl Restore {
         let node = NodeId(self.node_id);
         let name = self.broker_name.as_str();
         let config = raft::Config::new(node, name, peers, "", data_dir.raft());
-        let mut progress = ProgressPrinter { at: started, enabled: io::stderr().is_terminal() };
-        let restored = raft::restore(&self.from, &config, &mut |step| progress.print(step));
+        let restored = restore(&self.from, &self.selection, &config, &data_dir.state(), &print);
         let restored = restored.with_context(|| format!("restore {}", self.from.display()))?;
         let mut out = io::stdout().lock();
         writeln!(
@@ -76,23 +77,10 @@ impl Restore {
     }
 }
 
-/// Prints progress lines if standard error is a terminal.
-struct ProgressPrinter {
-    at: Instant,
-    enabled: bool,
-}
-
-impl ProgressPrinter {
-    fn print(&mut self, step: RestoreStep) {
-        if !self.enabled || self.at.elapsed() < PROGRESS_INTERVAL {
-            return;
-        }
-        self.at = Instant::now();
-        let (what, done, total) = match step {
-            RestoreStep::Checking { done, total } => ("checking", done, total),
-            RestoreStep::Copying { done, total } => ("copying", done, total),
-        };
-        // The terminal may be gone.
-        let _ = writeln!(io::stderr(), "{what}: {} of {} MiB", done >> 20, total >> 20);
-    }
+fn print(note: Note) {
+    // The terminal may be gone.
+    let _ = match note {
+        Note::Progress(text) => writeln!(io::stderr(), "{text}"),
+        Note::Warning(text) => writeln!(io::stderr(), "warning: {text}"),
+    };
 }

@@ -1,0 +1,47 @@
+//! Errors of a backup or its store.
+
+use std::{io, path::PathBuf};
+
+/// Why an operation on a backup failed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The request cannot be met as it is.
+    #[error("{0}")]
+    Refused(String),
+    /// The store is unreachable, or rejected a request.
+    #[error("failed to {action} {url}: {reason}")]
+    Store { action: &'static str, url: String, reason: String },
+    #[error("{url} is missing")]
+    Missing { url: String },
+    #[error("{url} is corrupt: {problem}")]
+    Corrupt { url: String, problem: String },
+    #[error("failed to access {path}: {cause}")]
+    File { path: PathBuf, cause: io::Error },
+    /// The replica cannot supply its data.
+    #[error("{0}")]
+    Replica(String),
+}
+
+impl Error {
+    /// Whether an object is missing or corrupt.
+    pub fn is_damage(&self) -> bool {
+        matches!(self, Error::Missing { .. } | Error::Corrupt { .. })
+    }
+
+    pub(crate) fn file(path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Error {
+        |cause| Error::File { path: path.into(), cause }
+    }
+}
+
+/// An error and those of its causes that it does not quote, on one line.
+pub(crate) fn describe(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    for cause in std::iter::successors(error.source(), |error| error.source()) {
+        let cause = cause.to_string();
+        if !text.contains(&cause) {
+            text = format!("{text}: {cause}");
+        }
+    }
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}

@@ -1,0 +1,168 @@
+//! One backup: its restore points and its objects.
+
+use std::{fmt, ops::RangeInclusive, time::Duration};
+
+use bytes::Bytes;
+use futures::TryStreamExt;
+use proto::{Timestamp, clock::wall_now};
+use tokio::time::{Instant, sleep};
+
+use crate::{
+    error::Error,
+    format::{
+        End, Generation, HEAD, HEAD_KIND, Head, LOG, MANIFEST_KIND, MANIFESTS, Manifest, STATE,
+    },
+    store::Store,
+    time::format_time,
+};
+
+/// Objects downloaded at once.
+pub(super) const PARALLEL_READS: usize = 4;
+/// How long a download waits out a failing store.
+const READ_RETRY_PERIOD: Duration = Duration::from_mins(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How much longer than its interval a leader may take to rewrite the head.
+const UPLOAD_ALLOWANCE: Duration = Duration::from_secs(3);
+
+/// The continuous backup of one broker group, from its bootstrap or restore on.
+#[derive(Debug)]
+pub struct Backup {
+    pub(crate) id: String,
+    pub(crate) store: Store,
+    pub(crate) head: Head,
+    /// Why `head` had to be rebuilt from the manifests.
+    pub(crate) head_damage: Option<String>,
+}
+
+impl Backup {
+    pub(super) async fn open(parent: &Store, id: String) -> Result<Backup, Error> {
+        let store = parent.child(&id);
+        let (head, head_damage) = match store.get_message(HEAD, HEAD_KIND).await {
+            Ok(head) => (head, None),
+            Err(error) if error.is_damage() => {
+                (rebuild_head(&store).await?, Some(error.to_string()))
+            }
+            Err(error) => return Err(error),
+        };
+        Ok(Backup { id, store, head, head_damage })
+    }
+
+    /// The name of its directory in the store.
+    pub fn id(&self) -> &str {
+        &self.id
+    }
+
+    /// Why the end of the backup is unknown, if it is.
+    pub fn damage(&self) -> Option<&str> {
+        self.head_damage.as_deref()
+    }
+
+    /// The number of snapshots.
+    pub fn generations(&self) -> usize {
+        self.head.generations.len()
+    }
+
+    /// The ranges of time that it can be restored to, oldest first.
+    pub fn restore_points(&self) -> Vec<RangeInclusive<Timestamp>> {
+        let time = |first: &Generation| self.head.end_of(first).time;
+        self.runs().map(|first| Timestamp(first.time)..=Timestamp(time(first))).collect()
+    }
+
+    /// The first generation of each contiguous run of the log.
+    pub(super) fn runs(&self) -> impl Iterator<Item = &Generation> {
+        self.head.generations.chunk_by(|a, b| a.gap == b.gap).map(|run| &run[0])
+    }
+
+    /// Whether a broker group still writes to it. Waits until its next upload is overdue.
+    ///
+    /// # Errors
+    /// The store fails.
+    pub async fn is_live(&self) -> Result<bool, Error> {
+        if self.head_damage.is_some() {
+            return Ok(false);
+        }
+        let age = wall_now().since(Timestamp(self.head.end.time));
+        let wait =
+            (Duration::from_millis(self.head.interval) + UPLOAD_ALLOWANCE).saturating_sub(age);
+        // A leader that is catching up reports an old time, but rewrites the head without a pause.
+        let deadline = Instant::now() + wait.max(UPLOAD_ALLOWANCE);
+        while Instant::now() < deadline {
+            sleep(POLL_INTERVAL).await;
+            if self.store.get_message::<Head>(HEAD, HEAD_KIND).await? != self.head {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Deletes all its objects. An interrupted deletion can be repeated.
+    ///
+    /// # Errors
+    /// A broker group still writes to it, or the store fails.
+    pub async fn delete(self) -> Result<(), Error> {
+        if self.is_live().await? {
+            return Err(Error::Refused(format!(
+                "a broker group still writes to backup {}",
+                self.id
+            )));
+        }
+        let emptied = Head { generations: Vec::new(), ..self.head };
+        self.store.put_message(HEAD, HEAD_KIND, &emptied).await?;
+        for dir in [MANIFESTS, STATE, LOG] {
+            self.store.delete_where(dir, |_| true).await?;
+        }
+        self.store.delete(&[HEAD.to_owned()]).await
+    }
+
+    pub(super) async fn read(&self, name: &str, len: u64) -> Result<Bytes, Error> {
+        let deadline = Instant::now() + READ_RETRY_PERIOD;
+        loop {
+            match self.store.get_data(name, len).await {
+                Err(Error::Store { .. }) if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
+                result => return result,
+            }
+        }
+    }
+}
+
+/// The id and the restore points.
+impl fmt::Display for Backup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ranges = self.restore_points().into_iter();
+        let ranges: Vec<String> = ranges
+            .map(|it| format!("{} to {}", format_time(*it.start()), format_time(*it.end())))
+            .collect();
+        match ranges.is_empty() {
+            true => write!(f, "{} (no restore point)", self.id),
+            false => write!(f, "{} ({})", self.id, ranges.join(", ")),
+        }
+    }
+}
+
+/// Reads a manifest. Its file names cannot escape a directory.
+pub(crate) async fn read_manifest(store: &Store, name: &str) -> Result<Manifest, Error> {
+    let manifest: Manifest = store.get_message(name, MANIFEST_KIND).await?;
+    let is_valid = manifest.generation.manifest_name() == name
+        && manifest.snapshot.segment_size > 0
+        && manifest.snapshot.state.iter().all(|file| !file.name.contains('/'));
+    is_valid.then_some(manifest).ok_or_else(|| store.corrupt(name, "its contents are invalid"))
+}
+
+/// A head that lists the intact manifests, and ends with the newest.
+async fn rebuild_head(store: &Store) -> Result<Head, Error> {
+    let mut names: Vec<_> = store.list(MANIFESTS).try_collect().await?;
+    names.sort();
+    let mut head = Head::default();
+    for (name, _) in names {
+        match read_manifest(store, &name).await {
+            Ok(Manifest { generation, .. }) => {
+                head.end = End { entry: generation.entry, time: generation.time };
+                head.generations.push(generation);
+                head.started = head.generations[0].time;
+            }
+            Err(error) if error.is_damage() => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(head)
+}

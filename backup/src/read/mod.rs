@@ -1,0 +1,7 @@
+//! Reads backups, without a broker.
+
+pub(crate) mod backup;
+pub(crate) mod catalog;
+mod chunks;
+pub(crate) mod download;
+pub(crate) mod verify;

@@ -1,0 +1,158 @@
+//! Reads everything that a backup's restore points need, and stores nothing.
+
+use std::{
+    collections::BTreeMap,
+    fs::File,
+    io::{self, Read},
+    path::Path,
+};
+
+use futures::{StreamExt, stream};
+use proto::backup as directory;
+
+use super::{
+    backup::{Backup, PARALLEL_READS, read_manifest},
+    chunks::plan,
+};
+use crate::{
+    error::Error,
+    format::{HEAD, HEAD_KIND, Head},
+};
+
+/// The result of a verification.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Verified {
+    /// Log chunks, segments and parts of state files.
+    pub objects: u64,
+    pub bytes: u64,
+    /// One line for each missing or corrupt object.
+    pub damage: Vec<String>,
+}
+
+impl Verified {
+    fn count(&mut self, bytes: u64) -> u64 {
+        self.objects += 1;
+        self.bytes += bytes;
+        self.bytes
+    }
+}
+
+/// Damage, with the index of the newest generation that it affects.
+#[derive(Default)]
+struct Findings(Vec<(u64, Error)>);
+
+impl Findings {
+    fn check<T>(&mut self, needed_by: u64, result: Result<T, Error>) -> Result<Option<T>, Error> {
+        match result {
+            Err(error) if error.is_damage() => {
+                self.0.push((needed_by, error));
+                Ok(None)
+            }
+            result => result.map(Some),
+        }
+    }
+}
+
+impl Backup {
+    /// Verifies every manifest, state file and log entry. Reports the bytes read, and their total.
+    ///
+    /// # Errors
+    /// The store fails. Damage is part of the result.
+    pub async fn verify(&self, on_progress: &mut dyn FnMut(u64, u64)) -> Result<Verified, Error> {
+        let generations = &self.head.generations;
+        if generations.is_empty() && self.head_damage.is_none() {
+            let damage = vec![format!("{} has no restore point", self.store.url(""))];
+            return Ok(Verified { damage, ..Verified::default() });
+        }
+        let (mut findings, mut parts, mut segment_size) =
+            (Findings::default(), BTreeMap::new(), None);
+        for generation in generations {
+            let index = generation.entry.index;
+            let manifest = read_manifest(&self.store, &generation.manifest_name()).await;
+            let Some(manifest) = findings.check(index, manifest)? else { continue };
+            segment_size = Some(manifest.snapshot.segment_size);
+            let files = manifest.snapshot.state.iter();
+            parts.extend(files.flat_map(|file| generation.parts(file)).map(|part| (part, index)));
+        }
+        let (chunks, mut pieces) = (self.chunks().await?, Vec::new());
+        let mut planned = 0;
+        for first in self.runs() {
+            let required = first.log_start.max(planned)..self.head.end_of(first).entry.end;
+            pieces.extend(plan(&chunks, required));
+            planned = pieces.last().map_or(0, |piece| piece.range.end);
+        }
+        let log_bytes = pieces.iter().map(|piece| piece.range.end - piece.range.start);
+        let total = parts.keys().map(|(_, len)| *len).chain(log_bytes).sum();
+
+        let mut verified = Verified::default();
+        let reads = stream::iter(parts)
+            .map(async |((name, len), index)| (len, index, self.read(&name, len).await));
+        let mut reads = reads.buffered(PARALLEL_READS);
+        while let Some((len, index, data)) = reads.next().await {
+            findings.check(index, data)?;
+            on_progress(verified.count(len), total);
+        }
+        if let Some(segment_size) = segment_size {
+            let mut log = self.read_log(pieces, segment_size);
+            while let Some((range, contents)) = log.next().await {
+                let needed_by = generations.iter().rfind(|it| it.log_start < range.end);
+                findings.check(needed_by.map_or(0, |it| it.entry.index), contents)?;
+                on_progress(verified.count(range.end - range.start), total);
+            }
+        }
+
+        // The leader may have deleted expired generations meanwhile.
+        let head: Head = self.store.get_message(HEAD, HEAD_KIND).await.unwrap_or_default();
+        let oldest = head.generations.first().map_or(0, |it| it.entry.index);
+        let current = findings.0.iter().filter(|(needed_by, _)| *needed_by >= oldest);
+        verified.damage.extend(self.head_damage.clone());
+        verified.damage.extend(current.map(|(_, error)| error.to_string()));
+        Ok(verified)
+    }
+}
+
+/// Like [`Backup::verify`], for a directory that `mqadmin backup` wrote. Also returns its broker
+/// name. Blocks.
+///
+/// # Errors
+/// The manifest cannot be used, or a file cannot be read.
+pub fn verify_directory(
+    dir: &Path,
+    on_progress: &mut dyn FnMut(u64, u64),
+) -> Result<(String, Verified), Error> {
+    let path = dir.join(directory::MANIFEST);
+    let manifest = directory::decode_manifest(&std::fs::read(&path).map_err(Error::file(&path))?)
+        .map_err(|invalid| Error::Refused(format!("{}: {invalid}", path.display())))?;
+    let (state, log) = (dir.join(directory::STATE), dir.join(directory::LOG));
+    let state =
+        manifest.state.iter().map(|it| (state.join(directory::state_name(it)), it.len, it.crc));
+    let log =
+        manifest.segments.iter().map(|it| (log.join(directory::segment_name(it)), it.len, it.crc));
+    let files: Vec<_> = state.chain(log).collect();
+    let (mut verified, total) = (Verified::default(), files.iter().map(|(_, len, _)| len).sum());
+    for (path, len, crc) in files {
+        let url = path.display().to_string();
+        let damage = match checksum(&path, len) {
+            Ok(found) if found == (len, crc) => None,
+            Ok(_) => Some(Error::Corrupt { url, problem: "its checksum does not match".into() }),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Some(Error::Missing { url }),
+            Err(cause) => return Err(Error::File { path, cause }),
+        };
+        verified.damage.extend(damage.map(|error| error.to_string()));
+        on_progress(verified.count(len), total);
+    }
+    Ok((manifest.broker_name, verified))
+}
+
+/// The length and CRC-32 of at most the first `len` bytes of a file. Blocks.
+pub(crate) fn checksum(path: &Path, len: u64) -> io::Result<(u64, u32)> {
+    let (mut file, mut buffer) = (File::open(path)?.take(len), vec![0; 1 << 20]);
+    let mut hasher = crc32fast::Hasher::new();
+    loop {
+        match file.read(&mut buffer)? {
+            0 => return Ok((len - file.limit(), hasher.finalize())),
+            read => hasher.update(&buffer[..read]),
+        }
+    }
+}

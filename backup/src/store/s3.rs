@@ -1,0 +1,167 @@
+//! Configures the S3 client from a URL's options and the `AWS_*` variables.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use object_store::{
+    BackoffConfig, Certificate, ClientOptions, RetryConfig,
+    aws::{AmazonS3Builder, AmazonS3ConfigKey as ConfigKey},
+};
+
+use super::url::{StoreUrl, parse_endpoint};
+
+/// The variable that each option of a URL overrides.
+const OVERRIDES: [(&str, &str); 4] = [
+    ("endpoint", ENDPOINT),
+    ("region", "AWS_REGION"),
+    ("encryption", "AWS_SERVER_SIDE_ENCRYPTION"),
+    ("kms_key_id", "AWS_SSE_KMS_KEY_ID"),
+];
+const ENDPOINT: &str = "AWS_ENDPOINT_URL_S3";
+const VIRTUAL_HOSTED: &str = "AWS_VIRTUAL_HOSTED_STYLE_REQUEST";
+const STATIC_KEYS: &[&str] = &["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"];
+/// Without one of these sets of variables, the client asks the instance metadata service.
+const CREDENTIALS: [&[&str]; 4] = [
+    STATIC_KEYS,
+    &["AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN"],
+    &["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"],
+    &["AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"],
+];
+/// Retries of one request. Each attempt has the client's timeout, `AWS_TIMEOUT`.
+const RETRY: RetryConfig = RetryConfig {
+    backoff: BackoffConfig {
+        init_backoff: Duration::from_millis(100),
+        max_backoff: Duration::from_secs(2),
+        base: 2.0,
+    },
+    max_retries: 5,
+    retry_timeout: Duration::from_secs(10),
+};
+
+pub(super) fn configure(
+    url: &StoreUrl,
+    bucket: &str,
+    environment: impl Iterator<Item = (String, String)>,
+) -> Result<AmazonS3Builder, String> {
+    // Secrets made from files often end with a newline.
+    let mut variables: BTreeMap<String, String> = environment
+        .map(|(name, value)| (name, value.trim().to_owned()))
+        .filter(|(name, value)| name.starts_with("AWS_") && !value.is_empty())
+        .collect();
+    for (option, name) in OVERRIDES {
+        variables.extend(url.option(option).map(|value| (name.to_owned(), value.to_owned())));
+    }
+    check_signature_input(bucket, &variables)?;
+    if url.option("credentials") == Some("instance") {
+        variables.retain(|name, _| !CREDENTIALS.concat().contains(&name.as_str()));
+    } else if !CREDENTIALS.iter().any(|names| has_all(&variables, names)) {
+        return Err("no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or add \
+                    credentials=instance to the URL to use the instance metadata service"
+            .into());
+    }
+
+    let names = [ENDPOINT, "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
+    let endpoint = names.into_iter().find_map(|name| variables.get(name));
+    let endpoint = endpoint.map(|text| parse_endpoint(text)).transpose()?;
+    let is_plaintext = endpoint.as_ref().is_some_and(|endpoint| endpoint.scheme() == "http");
+    let is_virtual = match (url.option("addressing"), variables.get(VIRTUAL_HOSTED)) {
+        (Some(style), _) => style == "virtual",
+        (None, Some(on)) => {
+            on.parse().map_err(|_| format!("{VIRTUAL_HOSTED} must be true or false"))?
+        }
+        (None, None) => false,
+    };
+
+    let mut builder = AmazonS3Builder::new()
+        .with_client_options(client_options(&variables, is_plaintext)?)
+        .with_retry(RETRY)
+        // TLS protects the body already, and hashing it costs more than the rest of an upload.
+        .with_unsigned_payload(!is_plaintext);
+    for (name, value) in &variables {
+        if let Ok(key) = name.to_ascii_lowercase().parse() {
+            builder = builder.with_config(key, value);
+        }
+    }
+    if let Some(mut endpoint) = endpoint {
+        if is_virtual {
+            let host = endpoint.domain().ok_or("virtual addressing needs a host name")?;
+            let prefix = format!("{bucket}.");
+            let host = format!("{prefix}{}", host.strip_prefix(&prefix).unwrap_or(host));
+            endpoint.set_host(Some(&host)).map_err(|error| format!("{host}: {error}"))?;
+        }
+        builder =
+            builder.with_config(ConfigKey::S3Endpoint, endpoint.as_str().trim_end_matches('/'));
+    }
+    Ok(builder.with_bucket_name(bucket).with_virtual_hosted_style_request(is_virtual))
+}
+
+fn has_all(variables: &BTreeMap<String, String>, names: &[&str]) -> bool {
+    names.iter().all(|name| variables.contains_key(*name))
+}
+
+/// The client panics on text that does not fit into a host name or a header.
+fn check_signature_input(bucket: &str, variables: &BTreeMap<String, String>) -> Result<(), String> {
+    let regions = ["AWS_REGION", "AWS_DEFAULT_REGION"].map(|name| variables.get(name));
+    for name in regions.into_iter().flatten().map(String::as_str).chain([bucket]) {
+        if !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte)) {
+            return Err(format!("{name:?} is not the name of a bucket or a region"));
+        }
+    }
+    for name in ["AWS_ACCESS_KEY_ID", "AWS_SESSION_TOKEN", "AWS_TOKEN", "AWS_SSE_KMS_KEY_ID"] {
+        if variables.get(name).is_some_and(|value| !value.bytes().all(|it| it.is_ascii_graphic())) {
+            return Err(format!("{name} must consist of visible ASCII characters"));
+        }
+    }
+    Ok(())
+}
+
+fn client_options(
+    variables: &BTreeMap<String, String>,
+    is_plaintext: bool,
+) -> Result<ClientOptions, String> {
+    let options = ClientOptions::new().with_allow_http(is_plaintext);
+    let Some(path) = variables.get("AWS_CA_BUNDLE") else {
+        // The system may have none.
+        let needs_none = is_plaintext && has_all(variables, STATIC_KEYS);
+        return Ok(options.with_no_system_certificates(needs_none));
+    };
+    let pem = std::fs::read(path).map_err(|error| format!("AWS_CA_BUNDLE {path}: {error}"))?;
+    let pem = pem.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&pem);
+    let certificates = Certificate::from_pem_bundle(pem).ok().filter(|found| !found.is_empty());
+    let certificates = certificates
+        .ok_or_else(|| format!("AWS_CA_BUNDLE {path} holds no valid PEM certificate"))?;
+    let options = options.with_no_system_certificates(true);
+    Ok(certificates.into_iter().fold(options, ClientOptions::with_root_certificate))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const KEYS: &str = "AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=s";
+
+    fn configured(url: &str, variables: &str) -> Result<AmazonS3Builder, String> {
+        let pairs = variables.split(' ').filter_map(|pair| pair.split_once('='));
+        configure(&url.parse()?, "b", pairs.map(|(name, value)| (name.into(), value.into())))
+    }
+
+    #[test]
+    fn the_metadata_service_is_used_only_on_request() {
+        for variables in ["", "AWS_ROLE_ARN=r", "AWS_ACCESS_KEY_ID= AWS_SECRET_ACCESS_KEY="] {
+            assert!(configured("s3://b", variables).unwrap_err().contains("no credentials"));
+        }
+        let builder = configured("s3://b?credentials=instance", KEYS).unwrap();
+        assert_eq!(builder.get_config_value(&ConfigKey::AccessKeyId), None);
+    }
+
+    #[test]
+    fn the_url_overrides_the_environment() {
+        let endpoint = |url| {
+            let builder = configured(url, &format!("{KEYS} AWS_ENDPOINT_URL=https://s3.test/"));
+            builder.unwrap().get_config_value(&ConfigKey::S3Endpoint).unwrap()
+        };
+        assert_eq!(endpoint("s3://b"), "https://s3.test");
+        assert_eq!(endpoint("s3://b?addressing=virtual"), "https://b.s3.test");
+        assert_eq!(endpoint("s3://b?addressing=virtual&endpoint=http://b.test"), "http://b.test");
+        assert!(configured("s3://b?region=eu west", KEYS).unwrap_err().contains("region"));
+    }
+}

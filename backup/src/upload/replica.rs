@@ -1,0 +1,49 @@
+//! What the uploader needs from the leader.
+
+use std::{ops::Range, path::PathBuf};
+
+use bytes::Bytes;
+use commitlog::{
+    EntryInfo, GroupId,
+    position::{LogIndex, LogOffset},
+};
+use futures::future::BoxFuture;
+use proto::{Timestamp, backup_rpc::Manifest};
+
+/// A failure of the replica.
+pub type ReplicaError = Box<dyn std::error::Error + Send + Sync>;
+
+/// The leader of a broker group, during one term.
+pub trait Replica: Send + Sync + 'static {
+    fn broker_name(&self) -> &str;
+    fn group_id(&self) -> GroupId;
+    fn term(&self) -> u64;
+    fn segment_size(&self) -> u64;
+    /// The offsets that its log holds, committed or not.
+    fn log_span(&self) -> Range<LogOffset>;
+    fn applied(&self) -> LogIndex;
+    /// The current log time.
+    fn now(&self) -> Timestamp;
+    /// The time by which data expires, which does not jump forward.
+    fn retention_time(&self) -> Timestamp;
+    /// See [`commitlog::Reader::entry_info`]. May block.
+    fn entry(&self, index: LogIndex) -> Result<Option<EntryInfo>, commitlog::Error>;
+    /// See [`commitlog::Reader::chunk`]. May block.
+    fn chunk(
+        &self,
+        range: &Range<LogOffset>,
+        max_bytes: u64,
+    ) -> Result<(Bytes, Option<EntryInfo>), commitlog::Error>;
+    /// Succeeds if a quorum confirms that it still leads in this term.
+    fn confirm_leadership(&self) -> BoxFuture<'_, Result<(), ReplicaError>>;
+    /// Creates a snapshot of the applied state.
+    fn snapshot(&self) -> BoxFuture<'_, Result<Box<dyn Snapshot>, ReplicaError>>;
+}
+
+/// A snapshot, whose files stay until it is dropped.
+pub trait Snapshot: Send + Sync {
+    /// The directory of the state files.
+    fn dir(&self) -> PathBuf;
+    /// Its description, without segments.
+    fn manifest(&self) -> Manifest;
+}

@@ -1,0 +1,6 @@
+//! Continuous backup and restore. The `raftmq-backup` crate has the format and the uploader.
+
+pub(crate) mod command;
+mod restore;
+pub(super) mod startup;
+pub(super) mod task;

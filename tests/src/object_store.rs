@@ -1,0 +1,87 @@
+//! S3-compatible servers, which `.ci/object-stores` installs. They have fixed ports, and belong in a
+//! network namespace with nothing but loopback.
+
+use std::path::Path;
+use std::time::Duration;
+
+use tokio::process::Command;
+
+use crate::process::Process;
+use crate::scratch::Scratch;
+use crate::{binaries, eventually};
+
+pub const ADDRESS: &str = "127.0.0.1:9000";
+/// A command prefix that replaces the environment with the servers' keys.
+pub const WITH_KEYS: [&str; 4] =
+    ["env", "-i", "AWS_ACCESS_KEY_ID=raftmq", "AWS_SECRET_ACCESS_KEY=raftmq-secret"];
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A running server with the bucket `backups`.
+#[derive(Debug)]
+pub struct ObjectStore {
+    pub process: Process,
+    endpoint: String,
+    _scratch: Scratch,
+}
+
+impl ObjectStore {
+    /// MinIO for the domain `s3.test`, with the KMS key `mq`. It uses TLS if `certificates` holds
+    /// `public.crt` and `private.key`.
+    pub async fn minio(certificates: Option<&Path>) -> Self {
+        let environment = [
+            "MINIO_ROOT_USER=raftmq",
+            "MINIO_ROOT_PASSWORD=raftmq-secret",
+            "MINIO_UPDATE=off",
+            "MINIO_BROWSER=off",
+            "MINIO_DOMAIN=s3.test",
+            &format!("MINIO_KMS_SECRET_KEY=mq:{}=", "A".repeat(43)),
+        ];
+        let mut arguments = vec!["server", "data", "--address", ADDRESS];
+        arguments
+            .extend(certificates.and_then(Path::to_str).into_iter().flat_map(|dir| ["-S", dir]));
+        let scheme = if certificates.is_some() { "https" } else { "http" };
+        Self::start("minio", &arguments, &environment, scheme).await
+    }
+
+    pub async fn seaweedfs() -> Self {
+        let arguments = "server -s3 -s3.port=9000 -s3.port.iceberg=0 -ip=127.0.0.1 -dir=. \
+                         -master.volumeSizeLimitMB=256 -volume.max=100";
+        Self::start("weed", &Vec::from_iter(arguments.split(' ')), &[], "http").await
+    }
+
+    async fn start(name: &str, arguments: &[&str], environment: &[&str], scheme: &str) -> Self {
+        let scratch = Scratch::new();
+        let (dir, log) = (scratch.path().display().to_string(), scratch.path().join("log"));
+        let program = binaries::target().join("object-stores/bin").join(name);
+        let arguments = arguments.iter().map(Into::into).collect();
+        let mut process = Process::new(name.to_owned(), program, arguments, log);
+        let home = format!("HOME={dir}");
+        let prefix = [&["env", "-C", &dir][..], &WITH_KEYS, &[&home], environment].concat();
+        process.set_prefix(prefix.into_iter().map(str::to_owned).collect());
+        process.start();
+        let store = Self { process, endpoint: format!("{scheme}://{ADDRESS}"), _scratch: scratch };
+        let create =
+            async || store.curl("", &["-XPUT"]).await.map_err(|why| why + &store.process.tail());
+        eventually("the bucket is created", START_TIMEOUT, create).await;
+        store
+    }
+
+    /// A signed request for `path` below the bucket, by another client than the one under test.
+    ///
+    /// # Errors
+    /// curl's message.
+    pub async fn curl(&self, path: &str, flags: &[&str]) -> Result<String, String> {
+        let mut curl = Command::new("curl");
+        curl.args(["-fsSk", "-m10", "--noproxy", "*", "-uraftmq:raftmq-secret"]);
+        curl.args([
+            "--aws-sigv4",
+            "aws:amz:us-east-1:s3",
+            "-Hx-amz-content-sha256: UNSIGNED-PAYLOAD",
+        ]);
+        let output =
+            curl.args(flags).arg(format!("{}/backups{path}", self.endpoint)).output().await;
+        let output = output.map_err(|error| format!("curl: {error}"))?;
+        let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
+        if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+    }
+}

@@ -1,0 +1,139 @@
+//! Disasters, mistakes and drills.
+
+use tests::cluster::DRAIN;
+use tests::scratch::Scratch;
+use tests::{Cluster, eventually};
+
+use super::site::{TIMEOUT, assert_has, failed_start};
+use super::{BODY, start};
+use crate::delivery::{admin, stored};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_survives_the_loss_of_all_its_disks_twice() {
+    let store = Scratch::new();
+    let (site, _) = start(Cluster::of(3).groups(2), &store).await;
+    let cluster = &site.cluster;
+    let producer = cluster.producer("orders").with_bodies_of(BODY);
+    assert_eq!(producer.send(600, 8).await, 600);
+    cluster.consumer("billing", "orders").catches_up(DRAIN).await;
+    let (leader, status) = cluster.leader().await;
+    leader.restart();
+    cluster.leader_after(status.term).await;
+    let load = site.load();
+    assert_eq!(producer.send(50, 8).await, 50);
+    site.backed_up().await;
+    site.lose_all_disks();
+    drop(load);
+
+    for node in site.nodes() {
+        assert_has(&failed_start(node).await, &format!("broker restore --from '{}'", site.url));
+    }
+    site.restore("").await;
+    assert_eq!(producer.send(50, 8).await, 50);
+    site.backed_up().await;
+    site.lose_all_disks();
+
+    // By the setting, one node after the other, and over the remains of an interrupted restore.
+    for node in site.nodes() {
+        std::fs::create_dir_all(node.directory().join("raft/restoring/backup/log")).unwrap();
+        let before = node.process().log().len();
+        let flags =
+            [format!("--set=restore.from={}", site.url), "--set=raft.auto_replace=true".into()];
+        node.process().set_extra(flags.map(Into::into).into());
+        node.start();
+        node.says(before, "backup restored").await;
+        node.says(before, "serving").await;
+    }
+    assert_eq!(producer.send(50, 8).await, 50);
+    cluster.replicas_agree().await;
+
+    // One lost disk is neither refused nor restored.
+    let follower = cluster.followers().await.remove(0);
+    follower.kill();
+    follower.wipe();
+    follower.start();
+    eventually("it is replaced", TIMEOUT, async || {
+        follower.is_ready().await.then_some(()).ok_or_else(|| follower.process().tail())
+    })
+    .await;
+    assert_eq!(follower.status().await.unwrap().node_id, 4);
+    follower.kill();
+    let (time, digest) = site.moment().await;
+    site.backed_up().await;
+    assert_has(&site.try_restore(&format!("--until {time}")).await.unwrap(), &digest);
+    assert_has(&site.run("mqadmin", "verifyBackup").await.unwrap(), "broker-b");
+    site.cluster.finish_with_everything_received("orders", &["billing", "audit"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_to_a_time_undoes_the_deletion_of_a_topic() {
+    let store = Scratch::new();
+    let (site, _) = start(Cluster::of(1).set("backup.snapshot_interval", "2s"), &store).await;
+    let cluster = &site.cluster;
+    assert_eq!(cluster.producer("orders").with_bodies_of(BODY).send(600, 8).await, 600);
+    let (time, digest) = site.moment().await;
+    site.backed_up().await;
+    admin(cluster, "deleteTopic -t orders --yes").await;
+    cluster.groups[0].logs_shrink_to(16 << 20).await;
+    site.backed_up().await;
+    let refused = site.try_restore("--until 2999-01-01T00:00:00Z").await.unwrap_err();
+    assert_has(&refused, "is not a restore point");
+    assert_has(&site.try_restore("--until 2020-01-01T00:00:00").await.unwrap_err(), "zone");
+
+    // Both restores get the same group id, but must not share a backup.
+    let mut ids = Vec::new();
+    for count in [7, 9] {
+        site.lose_all_disks();
+        assert_has(&site.restore(&format!("--until {time}")).await, &digest);
+        assert_eq!(cluster.producer("traffic").send(count, 1).await, count);
+        ids.push(site.backed_up().await["backup_id"].as_str().unwrap().to_owned());
+    }
+    assert_eq!(ids[1], format!("{}-2", ids[0]));
+    site.lose_all_disks();
+    assert_has(&site.try_restore("").await.unwrap_err(), "choose one by its backup id");
+    site.restore(&format!("--backup-id {}", ids[0])).await;
+    cluster.topic("another", 1).await;
+    for (topic, count) in [("orders", 600), ("traffic", 7)] {
+        assert_eq!(stored(cluster, topic).await.iter().sum::<u64>(), count);
+    }
+    site.cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_drill_with_the_same_url_leaves_the_backup_alone() {
+    let store = Scratch::new();
+    let (mut site, _) = start(Cluster::of(1), &store).await;
+    let producer = site.cluster.producer("orders");
+    assert_eq!(producer.send(20, 1).await, 20);
+    let production = site.backed_up().await["backup_id"].clone();
+
+    let drill = site.cluster.lay_out_group(1).nodes[0].clone();
+    let peers = format!("1={}", drill.addresses.raft);
+    let two = format!("--node-id 1 --raft-peers {peers},2=127.0.0.1:1");
+    assert_has(&site.restore_into(drill.directory(), &two).await.unwrap_err(), "still writes");
+    let settings = format!(
+        "broker_name=broker-a raft_peers={peers} log.segment_size=16MiB restore.from={0} \
+         backup.url={0} backup.interval=1s backup.snapshot_interval=1s backup.keep=1s",
+        site.url
+    );
+    drill.set_arguments(settings.split(' ').map(|it| format!("--set={it}").into()).collect());
+    drill.start();
+    for _ in 0..2 {
+        let before = drill.process().log().len();
+        drill.says(before, "snapshot backed up").await;
+    }
+    drill.kill();
+    site.cluster.groups.pop();
+    let delete =
+        |id: &serde_json::Value| format!("deleteBackup --yes --backupId {}", id.as_str().unwrap());
+    assert_has(&site.run("mqadmin", &delete(&production)).await.unwrap_err(), "still writes");
+    assert_has(&site.try_restore("").await.unwrap_err(), "different histories");
+    site.run("mqadmin", &delete(&site.backups().await.unwrap()[1]["backup_id"])).await.unwrap();
+
+    // A graceful stop uploads the last entries.
+    assert_eq!(producer.send(20, 1).await, 20);
+    site.nodes()[0].stop().await;
+    site.lose_all_disks();
+    site.restore("").await;
+    site.cluster.finish_with_everything_received("orders", &["billing"]).await;
+}
