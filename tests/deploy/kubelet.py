@@ -35,6 +35,9 @@ class Pod:
             variable["name"]: variable.get("value") or fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
             for variable in self.container.get("env", [])
         }
+        for source in self.container.get("envFrom", []):
+            data = api(f"{CORE}/secrets/{source['secretRef']['name']}")["data"]
+            env |= {name: base64.b64decode(value).decode() for name, value in data.items()}
         self.enter = shipped_image().enter(self.host, mounts, env)
         words = self.container["command"] + self.container["args"]
         self.command = [*self.enter, *(re.sub(r"\$\((\w+)\)", lambda name: env[name[1]], word) for word in words)]

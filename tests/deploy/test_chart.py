@@ -26,6 +26,9 @@ class Chart(unittest.TestCase):
             ("external.enabled=true", "groups.broker-a.externalAddress"),
             (twice, "the same externalAddress"),
             ("broker.config.listen=a:1", "listen is set by the chart"),
+            ("backup.url=file:///backups", "url"),
+            ("restore.allowPartial=true", "need restore.from"),
+            ("restore.from=s3://b,restore.backupIds.pay=a", "no broker group pay"),
         ]:
             with self.subTest(values), self.assertRaisesRegex(CommandError, f"(?s)Error: .*{reason}"):
                 render("--set", values)
@@ -36,6 +39,15 @@ class Chart(unittest.TestCase):
         self.assertNotIn("broker-a", rendered)
         self.assertIn("5=raftmq-pay-5.", rendered)
         self.assertIn("--set=limits.clients=2000000", rendered)
+
+    def test_backup_values_reach_the_brokers_alone(self):
+        backup = "backup.url=s3://b?region=r&encryption=AES256,backup.secretName=keys,backup.serviceAccountName=mq,backup.caKey=s3.pem"
+        rendered = render("--set", backup, "--set", "restore.from=s3://b,restore.until=2026-01-02T10:00:00Z,restore.backupIds.broker-a=a")
+        for text in [
+            "backup.url=s3://b?region=r&encryption=AES256", "restore.until=2026-01-02T10:00:00Z", "restore.backup_id=a",
+            'secretRef: {name: "keys"}', 'serviceAccountName: "mq"', "key: s3.pem", "/etc/raftmq/security/s3.pem",
+        ]:
+            self.assertEqual(rendered.count(text), 1, text)
 
     def test_the_alerts_are_a_rule_or_a_config_map(self):
         for flags, kind in [([], "ConfigMap"), (["-a", "monitoring.coreos.com/v1/PrometheusRule"], "PrometheusRule")]:

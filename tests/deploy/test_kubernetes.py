@@ -15,7 +15,7 @@ from java_load import Load, mqadmin
 from kubelet import DOMAIN, Kubelet
 from manual_blocks import blocks
 from network import GATEWAY, Host, Names
-from processes import ARCHIVE, CommandError, eventually, run
+from processes import ARCHIVE, WORK, CommandError, Process, eventually, run
 
 PAGE = "docs/operations/kubernetes.md"
 SECURITY = ARCHIVE / "security"
@@ -181,3 +181,35 @@ class Kubernetes(unittest.TestCase):
             for pod in list(self.pods.values()):
                 address = (pod.host.ip, 9876 if "namesrv" in pod.name else 8081)
                 eventually(f"{pod.name} reloads", lambda: ssl.get_server_certificate(address, timeout=5) == wanted)
+
+    def test_volumes_of_a_whole_group_are_restored_from_a_bucket(self):
+        # The last test by its name: a restore loses the newest messages of the loads.
+        for load in self.loads:
+            load.stop()
+        (WORK / "minio/backups").mkdir(parents=True)
+        keys = ["MINIO_ROOT_USER=raftmq", "MINIO_ROOT_PASSWORD=raftmq-secret", "MINIO_UPDATE=off", "MINIO_BROWSER=off"]
+        self.addCleanup(Process("minio", ["env", *keys, "minio", "server", WORK / "minio", f"--address={GATEWAY}:9000"]).stop)
+        (ARCHIVE / "backup.env").write_text(
+            f"AWS_ACCESS_KEY_ID=raftmq\nAWS_SECRET_ACCESS_KEY=raftmq-secret\nAWS_ENDPOINT_URL=http://{GATEWAY}:9000\n"
+        )
+        turn_on, restore = blocks(PAGE, "Backup")
+        shell(turn_on)
+        until_rolled_out()
+        run(*self.admin, "updateTopic", "-t", "kept", "-b", "broker-a")
+        run(*self.admin, "sendMessage", "-t", "kept", "-p", "survivor")
+        sent, before = time.time() * 1000, [self.pods[name] for name in GROUP_A]
+        listing = [*before[0].enter, "mqadmin", "listBackups", "--from=s3://backups/mq", "-b", "broker-a", "--json"]
+        eventually("it is backed up", lambda: any(
+            point["latest_ms"] > sent for point in json.loads(run(*listing))["backups"][0]["restore_points"]
+        ))
+
+        run("kubectl", "delete", "--wait=false", "pvc,pod", "-l", "app.kubernetes.io/component=broker-a")
+        for pod in before:
+            pod.deleted.wait(60)
+            pod.process.kill()
+        for pod in before:
+            eventually("it refuses to start empty", lambda: "broker restore --from" in pod.process.log.read_text())
+        shell(restore)
+        until_rolled_out()
+        self.assertIn("survivor", run(*self.admin, "consumeMessage", "-t", "kept"))
+        run(*self.admin, "verifyReplicas")

@@ -53,6 +53,28 @@ broker:
   priorityClassName: ""
   podAnnotations: {}
 
+# Continuous backup: docs/operations/backup.md. Further backup.* settings go in broker.config.
+backup:
+  # s3://BUCKET/PREFIX with its options. Empty: off.
+  url: ""
+  # A Secret whose keys become variables of the brokers, such as AWS_ACCESS_KEY_ID.
+  secretName: ""
+  # An existing ServiceAccount for the brokers, for workload identity instead of keys.
+  serviceAccountName: ""
+  # For a store with a private CA: the key of its certificate in the security Secret.
+  caKey: ""
+
+# Each broker group that has no data restores its backup. Empty these values afterwards.
+restore:
+  # As backup.url.
+  from: ""
+  # Such as "2026-01-02T10:00:00Z". Empty: the latest restore point.
+  until: ""
+  # By broker name, where `mqadmin listBackups` shows several.
+  backupIds: {}
+  # If objects are missing or corrupt, restores the latest point that does not need them.
+  allowPartial: false
+
 namesrv:
   replicas: 3
   config:

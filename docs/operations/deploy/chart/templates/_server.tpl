@@ -7,6 +7,7 @@ preStop, preStopSeconds, externalPort and externalAnnotations.
 {{- $all := .root.Values }}
 {{- $values := get $all .binary }}
 {{- $isBroker := eq .binary "broker" }}
+{{- $backup := and $isBroker $all.backup | default dict }}
 {{- $selector := include "raftmq.selector" . }}
 {{- if gt (len (print .root.Release.Name .component)) 51 }}
 {{- fail (printf "%s-%s is longer than a StatefulSet's limit of 52 characters" .root.Release.Name .component) }}
@@ -48,6 +49,9 @@ spec:
       # A Service whose name starts with raftmq would inject RAFTMQ_* variables.
       enableServiceLinks: false
       automountServiceAccountToken: false
+      {{- with $backup.serviceAccountName }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       terminationGracePeriodSeconds: {{ add .preStopSeconds 45 }}
       securityContext:
         runAsNonRoot: true
@@ -102,6 +106,13 @@ spec:
             - {name: RAFTMQ_TLS_CA_FILE, value: /etc/raftmq/security/ca.pem}
             - {name: RAFTMQ_TLS_CERTIFICATE_FILE, value: /etc/raftmq/security/node.pem}
             - {name: RAFTMQ_TLS_KEY_FILE, value: /etc/raftmq/security/node.key}
+            {{- with $backup.caKey }}
+            - {name: AWS_CA_BUNDLE, value: {{ print "/etc/raftmq/security/" . | quote }}}
+            {{- end }}
+          {{- end }}
+          {{- with $backup.secretName }}
+          envFrom:
+            - secretRef: {name: {{ quote . }}}
           {{- end }}
           ports:
             {{- range $name, $port := .ports }}
@@ -143,7 +154,7 @@ spec:
             secretName: {{ include "raftmq.secret" .root }}
             defaultMode: 0440
             items:
-              {{- range list "cluster.secret" "ca.pem" "node.pem" "node.key" (ternary "admin.yml" "" $isBroker) | compact }}
+              {{- range list "cluster.secret" "ca.pem" "node.pem" "node.key" (ternary "admin.yml" "" $isBroker) $backup.caKey | compact | uniq }}
               - {key: {{ . }}, path: {{ . }}}
               {{- end }}
   {{- with $values.storage }}

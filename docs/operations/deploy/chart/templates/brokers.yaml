@@ -1,5 +1,15 @@
 {{- $podDomain := include "raftmq.podDomain" . }}
 {{- $externalAddresses := dict }}
+{{- $restore := .Values.restore | default dict }}
+{{- $backupIds := $restore.backupIds | default dict }}
+{{- if and (not $restore.from) (or $restore.until $restore.allowPartial $backupIds) }}
+{{- fail "the other restore values need restore.from" }}
+{{- end }}
+{{- range keys $backupIds }}
+{{- if not (hasKey $.Values.groups .) }}
+{{- fail (printf "restore.backupIds: there is no broker group %s" .) }}
+{{- end }}
+{{- end }}
 {{- range $group, $values := .Values.groups }}
 {{- $name := printf "%s-%s" $.Release.Name $group }}
 {{- $replicas := $values.replicas | default 3 | int }}
@@ -38,6 +48,16 @@
   "remoting.advertise" (printf "%s.%s:10911%s" $name (include "raftmq.domain" $) $external)
   "data_dir" "/var/lib/raftmq/data"
   "auth.initial_user_file" "/etc/raftmq/security/admin.yml" }}
+{{- range $key, $value := dict
+  "backup.url" ($.Values.backup).url
+  "restore.from" $restore.from
+  "restore.until" $restore.until
+  "restore.backup_id" (get $backupIds $group)
+  "restore.allow_partial" $restore.allowPartial }}
+{{- if $value }}
+{{- $_ := set $settings $key (toString $value) }}
+{{- end }}
+{{- end }}
 {{- $wait := gt $replicas 1 | ternary (int $.Values.broker.quorumWaitSeconds) 0 }}
 {{- include "raftmq.server" (dict
   "root" $ "component" $group "binary" "broker" "replicas" $replicas "settings" $settings
