@@ -137,9 +137,11 @@ impl UnconfirmedDeliveries {
         self.count == 0
     }
 
-    /// Clears everything on loss of leadership.
+    /// Forgets all responses on a role change. Open sessions stay: they may already belong to the
+    /// new term, and each reports its own end.
     pub fn clear(&mut self) {
-        self.points.clear();
+        self.points.retain(|_, point| !point.sessions.is_empty());
+        self.points.values_mut().for_each(|point| point.batches.clear());
         self.count = 0;
     }
 
@@ -327,6 +329,19 @@ mod tests {
         let mut silent = UnconfirmedDeliveries::new(9);
         silent.send(call(1), batch(1), now);
         assert_eq!(silent.lost(now + FIRST_SESSION_TIMEOUT), [batch(1)]);
+    }
+
+    #[test]
+    fn a_session_that_opens_before_the_role_change_is_handled_stays_open() {
+        let now = Instant::now();
+        let mut out = UnconfirmedDeliveries::new(9);
+        out.open(POINT, session(1), now);
+        out.send(call(1), batch(1), now);
+        out.clear();
+        out.send(call(2), batch(2), now);
+        assert_eq!(out.lost(now + FIRST_SESSION_TIMEOUT), []);
+        out.close(POINT, session(1), now);
+        assert_eq!(out.lost(now + RECONNECT_TIMEOUT), [batch(2)]);
     }
 
     #[test]
