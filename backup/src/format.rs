@@ -17,7 +17,7 @@ pub(crate) const MANIFEST_KIND: Kind = Kind { magic: *b"RMQG", version: 1 };
 /// Size of a state file's parts, and the usual maximum of a log chunk.
 pub(crate) const PART_BYTES: u64 = 8 << 20;
 
-/// What the backup must contain. Times are log time, in ms since the epoch.
+/// The index of a backup's contents. Times are log time, in ms since the epoch.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Head {
     #[prost(uint64, tag = "1")]

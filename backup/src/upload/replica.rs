@@ -1,4 +1,4 @@
-//! What the uploader needs from the leader.
+//! The uploader's interface to the leader.
 
 use std::{ops::Range, path::PathBuf};
 

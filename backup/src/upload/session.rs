@@ -1,4 +1,4 @@
-//! What the upload loops share.
+//! Shared state of the upload loops.
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
