@@ -1,5 +1,5 @@
 //! Translates RocketMQ's `broker.conf` into settings. No translation weakens durability, and an
-//! entry that would be unsafe to ignore is refused. docs/migration.md lists the keys.
+//! entry that would be unsafe to ignore is refused. docs/migration/settings.md lists the keys.
 
 use std::{fmt::Display, net::IpAddr};
 

@@ -1,6 +1,6 @@
 //! Maps the keys of RocketMQ's `broker.conf` and `rmq-proxy.json` to ours, for the error that a
-//! user gets for one of them. Tests check that our keys exist and that `docs/migration.md` lists
-//! them all.
+//! user gets for one of them. Tests check that our keys exist and that `docs/migration/settings.md`
+//! lists them all.
 
 use Equivalent::{Absent, Key};
 
@@ -111,11 +111,11 @@ mod tests {
 
     #[test]
     fn the_page_on_migration_has_all_of_them() {
-        let page = include_str!("../../../../docs/migration.md");
+        let page = include_str!("../../../../docs/migration/settings.md");
         for (theirs, equivalent) in KEYS {
             let name = format!("`{theirs}`");
             let rows: Vec<&str> = page.lines().filter(|line| line.contains(&name)).collect();
-            assert!(!rows.is_empty(), "{theirs} is not in docs/migration.md");
+            assert!(!rows.is_empty(), "{theirs} is not in docs/migration/settings.md");
             if let Key(ours) = equivalent {
                 let leaf = ours.rsplit('.').next().expect("a name");
                 let says = rows.iter().any(|row| row.contains(leaf));

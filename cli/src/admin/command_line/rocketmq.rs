@@ -265,13 +265,13 @@ mod tests {
 
     #[test]
     fn the_page_on_migration_has_all_commands() {
-        let page = include_str!("../../../../docs/migration.md");
+        let page = include_str!("../../../../docs/migration/commands.md");
         let missing: Vec<_> = theirs()
             .into_iter()
             .filter(|(name, _)| !page.contains(&format!("`{name}`")))
             .map(|(name, _)| name)
             .collect();
-        assert!(missing.is_empty(), "not in docs/migration.md: {missing:?}");
+        assert!(missing.is_empty(), "not in docs/migration/commands.md: {missing:?}");
     }
 
     #[test]

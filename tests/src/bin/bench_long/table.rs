@@ -1,4 +1,4 @@
-//! The measurements, as the Markdown table of `docs/performance.md`.
+//! The measurements, as the Markdown table of `docs/performance/scale.md`.
 
 use std::fmt;
 
