@@ -38,9 +38,9 @@ TEST_FLAGS := --test-threads=$(TEST_THREADS) $(if $(filter 0,$(shell id -u)),--i
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help demo cluster install test test-long test-clients test-backup test-deploy lint fix check bench bench-clients \
-	bench-acl bench-backup bench-long bench-peers jepsen api-baseline doc dist package release build programs \
-	programs-test clients packages packages-clients packages-faults
+.PHONY: help demo cluster install test test-long test-clients test-backup test-deploy test-tutorials lint fix check \
+	bench bench-clients bench-acl bench-backup bench-long bench-peers jepsen api-baseline doc dist package \
+	release build programs programs-test clients packages packages-clients packages-faults
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 16
@@ -79,6 +79,10 @@ test-backup: release packages-clients ## continuous backup against MinIO and Sea
 test-deploy: release packages-clients ## the Helm chart, the image, Compose and the three-machine set-up; needs root and micromamba (ONLY=NAME)
 	@.ci/packages deploy
 	tests/deploy/run "$(RELEASE)" "$(TARGET)/deploy" $(ONLY:%=-k %)
+
+test-tutorials: release packages-clients ## the tutorials in docs/develop (ONLY=Java, Spring, Go, Python or part of a test's name)
+	@.ci/packages tutorials
+	tests/tutorials/run "$(RELEASE)" "$(TARGET)/tutorials" $(ONLY:%=-k %)
 
 jepsen: programs packages-faults ## five minutes of fault runs
 	@"$(PROGRAMS)/jepsen" ci --store "$(TARGET)/jepsen"
