@@ -125,22 +125,6 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node_id }}: backup uploads or deletions have been failing for two hours: see the leader's log"
-      - alert: BackupStale
-        # The second part: other replicas have backup.url, but the leader does not.
-        expr: >
-          max by (cluster, node_id) (raftmq_backup_age_seconds) > 120
-          or (count by (cluster, node_id) (raftmq_backup_failures_total)
-            unless count by (cluster, node_id) (raftmq_backup_age_seconds))
-        for: 1m
-        labels: {severity: critical}
-        annotations:
-          summary: "{{ $labels.node_id }} has no recent backup: see backupError in mqadmin brokerStatus, and the leader's backup.url"
-      - alert: BackupErrors
-        expr: sum by (cluster, node_id) (increase(raftmq_backup_failures_total[70m])) > 0
-        for: 2h
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.node_id }}: backup uploads or deletions have been failing for two hours: see the leader's log"
       - alert: CertificateExpiresSoon
         expr: >
           (raftmq_tls_expiry_timestamp_seconds or raftmq_namesrv_tls_expiry_timestamp_seconds)
