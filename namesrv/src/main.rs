@@ -51,7 +51,8 @@ async fn run(effective: EffectiveConfig, log: LogLevel) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("listen for SIGINT")?;
     let server = NameServer::bind_with(effective).await?.logging(log);
-    info!(listen = ?server.addresses()?, metrics = ?server.metrics_address(), "serving");
+    let metrics = server.metrics_address().map(tracing::field::display);
+    info!(listen = ?server.addresses()?, metrics, "serving");
     server
         .run(async {
             tokio::select! {

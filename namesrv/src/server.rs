@@ -181,7 +181,8 @@ impl NameServer {
                 endpoints,
             ));
         }
-        let registry = RegistryServer::new(RegistryService::new(Arc::clone(&state), metrics))
+        let registry = RegistryService::new(Arc::clone(&state), metrics);
+        let registry = RegistryServer::new(registry.with_transport(transport.clone()))
             .max_decoding_message_size(GRPC_BYTES);
         let fanout =
             || AdminFanout::with_transport(transport.clone(), Arc::clone(state.directory()));

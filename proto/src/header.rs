@@ -20,3 +20,5 @@ pub const BROKER_NAME: &str = "x-raftmq-broker-name";
 /// [`crate::limits::BULK_RECEIVE_BATCH`] messages. On PullMessage: it accepts
 /// [batches of stored messages](crate::encoded_message::batch). No official client sends it.
 pub const BULK_RECEIVE: &str = "x-raftmq-bulk-receive";
+/// On a NameServer's response to a registration: when its certificate expires, ms since 1970.
+pub const CERTIFICATE_EXPIRY: &str = "x-raftmq-certificate-expiry";

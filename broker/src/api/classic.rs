@@ -13,11 +13,9 @@ use gateway::{
 };
 use proto::{
     ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic, TransactionId,
-    admin::Connection,
     classic::{
         self, Request, Response, operations_server::Operations, query::By, request::Operation,
     },
-    v2::ClientType,
 };
 
 use super::{grpc::adapter::GrpcAdapter, status};
@@ -286,34 +284,4 @@ fn query(wire: classic::Query) -> Result<Query, Error> {
         most: wire.max_messages as usize,
         reading: None,
     })
-}
-
-/// Classic clients as `ListConnections` shows them: once for each group that they belong to.
-pub(super) fn connections(broker: &Broker) -> Vec<Connection> {
-    let mut all = Vec::new();
-    for (_, client) in broker.classic.find(|_| true) {
-        let member = |kind: ClientType, group: &str| Connection {
-            client_id: client.client_id.clone(),
-            client_type: kind.into(),
-            language: client.language.clone(),
-            version: format!("remoting {}", client.version),
-            address: client.address.clone(),
-            group: group.to_owned(),
-            ..Connection::default()
-        };
-        all.extend(client.producer_groups.iter().map(|group| member(ClientType::Producer, group)));
-        for consumer in &client.consumers {
-            let pushed = consumer.consume_type == "CONSUME_PASSIVELY";
-            let kind = if pushed { ClientType::PushConsumer } else { ClientType::PullConsumer };
-            let topics = consumer
-                .subscriptions
-                .iter()
-                .map(|to| (to.topic.clone(), to.filter.clone().unwrap_or_default().expression));
-            all.push(Connection { topics: topics.collect(), ..member(kind, &consumer.group) });
-        }
-    }
-    let key = |it: &Connection| (it.client_id.clone(), it.client_type, it.group.clone());
-    all.sort_by_key(key);
-    all.dedup_by_key(|it| key(it));
-    all
 }

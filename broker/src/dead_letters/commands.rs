@@ -107,6 +107,29 @@ impl Encoding for RedriveToGroup {
     }
 }
 
+/// Returns chosen dead letters to their queues, for `group` alone. Skips those that were resent or
+/// redriven, or have expired. Returns `Outcome::Redriven`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ResendDeadLetters {
+    pub(crate) group: ConsumerGroup,
+    pub(crate) offsets: Vec<QueueOffset>,
+}
+
+impl Encoding for ResendDeadLetters {
+    fn encode(&self, out: &mut BytesMut) {
+        text(out, self.group.as_str());
+        out.put_u16(count_u16(self.offsets.len()));
+        self.offsets.iter().for_each(|offset| out.put_u64(offset.0));
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        Ok(Self { group: input.name("consumer group")?, offsets: input.list(8, Input::offset)? })
+    }
+}
+
+/// The queue of a dead-letter topic that receives the dead letters of a broker group.
+pub(crate) const DEAD_LETTER_QUEUE: QueueId = QueueId(0);
+
 /// The prefix of dead-letter topic names, followed by the consumer group's name.
 pub const DEAD_LETTER_PREFIX: &str = "%DLQ%";
 

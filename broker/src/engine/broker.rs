@@ -24,8 +24,8 @@ use super::{
 use crate::{
     Error,
     clients::ops::{
-        announce_period, channels::ClientChannels, classic_registry::ClassicClients,
-        registry::Clients,
+        activity::ConsumerActivity, announce_period, channels::ClientChannels,
+        classic_registry::ClassicClients, registry::Clients,
     },
     delivery::{
         filter::cache::FilterCache,
@@ -48,7 +48,7 @@ use crate::{
         tunables::{self, Tunables},
     },
     topics::ops::traffic,
-    traffic::ops::Recorder,
+    traffic::{ops::Recorder, samples::Samples},
 };
 
 /// Timeout of a lookup. Callers have deadlines of a few seconds.
@@ -139,6 +139,8 @@ pub struct Broker {
     pub(crate) reservations: Reservations,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) recorder: Recorder,
+    pub(crate) samples: Samples,
+    pub(crate) activity: ConsumerActivity,
     pub(crate) pulled: PullOffsets,
     pub(crate) deferred_commits: DeferredCommits,
     pub(crate) disk: Disk,
@@ -190,6 +192,8 @@ impl Broker {
             readers: view.readers(),
             reservations: Reservations::default(),
             recorder: Recorder::default(),
+            samples: Samples::default(),
+            activity: ConsumerActivity::default(),
             pulled: PullOffsets::default(),
             deferred_commits: DeferredCommits::default(),
             filters: FilterCache::default(),

@@ -137,6 +137,18 @@ impl Disk {
         }
     }
 
+    /// This node's disk for the runtime table. It is `filling` within a tenth of its size of `high`.
+    pub(crate) fn status(&self) -> &'static str {
+        let space = self.space();
+        let later = Space { free: space.free.saturating_sub(space.total / 10), ..space };
+        match self.usage_of(space) {
+            Usage::Full => "full",
+            Usage::High => "high",
+            Usage::Fine if self.usage_of(later) > Usage::Fine => "filling",
+            Usage::Fine => "ok",
+        }
+    }
+
     /// Usage of the fullest disk among the replicas that have reported.
     pub fn fullest_percent(&self) -> u64 {
         let replicas = self.replicas.lock().expect("no holder panics");

@@ -27,7 +27,7 @@ pub async fn follow(broker: Arc<Broker>, mut role: watch::Receiver<Role>) {
                 broker.start_announce_period(term);
                 node::tasks::start(&broker, &mut leader_tasks);
             } else {
-                info!(term = %now.term, leader = ?now.leader.map(|node| node.0), "following");
+                info!(term = %now.term, leader = now.leader.map(|node| node.0), "following");
             }
             leading_term = term;
         }
@@ -47,6 +47,7 @@ async fn stop(broker: &Broker, leader_tasks: &mut JoinSet<()>) {
     broker.view().subscribers().clear();
     broker.classic.clear();
     broker.pulled.clear();
+    broker.activity.clear();
     broker.deferred_commits.clear();
     broker.clear_unconfirmed();
 }

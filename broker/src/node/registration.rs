@@ -264,7 +264,11 @@ impl Reporter {
         }
         match result {
             Ok(Ok(response)) => {
+                let expiry = response.metadata().get(proto::header::CERTIFICATE_EXPIRY);
+                let expiry = expiry.and_then(|it| it.to_str().ok()?.parse().ok());
                 let response = response.into_inner();
+                let states = &self.registration.broker.metrics.name_servers;
+                states.responded(&self.address, response.refused.is_empty(), expiry);
                 self.sent_version = (!response.topics_wanted).then_some(version);
                 self.note_reachable();
                 self.note_refusal(&response);
@@ -292,6 +296,7 @@ impl Reporter {
 
     fn note_unreachable(&mut self, reason: &str) -> bool {
         self.sent_version = None;
+        self.registration.broker.metrics.name_servers.failed(&self.address);
         if !self.unreachable {
             warn!(name_server = %self.address, %reason, "failed to register with a NameServer");
             self.unreachable = true;

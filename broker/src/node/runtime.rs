@@ -1,5 +1,6 @@
 //! This node's runtime statistics for `brokerStatus`, under RocketMQ's names where they exist.
 
+use gateway::transport::Transport;
 use proto::clock::wall_now;
 
 use super::metrics::rates::{Rates, Windows};
@@ -43,6 +44,7 @@ impl Broker {
             ("commitLogDirCapacity", space.total.to_string()),
             ("commitLogDirFree", space.free.to_string()),
             ("commitLogDiskRatio", percent(space.used_percent())),
+            ("commitLogDiskStatus", self.disk.status().to_owned()),
             ("commitLogMaxOffset", span.end.to_string()),
             ("commitLogMinOffset", span.start.to_string()),
             ("consumerClients", consumers.to_string()),
@@ -79,6 +81,9 @@ impl Broker {
             ("transactionsPending", unresolved.pending.to_string()),
             ("unsyncedBytes", self.group.unsynced_bytes().to_string()),
         ];
+        let expiry = self.metrics.transport.get().and_then(Transport::certificate_expiry);
+        table.extend(expiry.map(|time| ("certificateExpiry", time.0.to_string())));
+        table.extend(self.metrics.name_servers.entries().into_iter().filter(|it| !it.1.is_empty()));
         table.extend(rate_entries(rates));
         table.extend(self.metrics.latency.entries());
         table.extend(self.metrics.backup.get().into_iter().flat_map(|backup| backup.entries()));

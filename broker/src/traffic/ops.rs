@@ -1,12 +1,12 @@
 //! Records the leader's counts in the log, and reads them together with those not yet recorded.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, HashMap, VecDeque},
     sync::{Mutex, MutexGuard},
     time::{Duration, Instant},
 };
 
-use proto::{ConsumerGroup, Queue, QueueOffset, Timestamp, Topic, remoting};
+use proto::{ConsumerGroup, Queue, QueueOffset, Timestamp, remoting};
 
 use super::{
     commands::{Count, RecordTraffic, Series},
@@ -63,6 +63,25 @@ impl Traffic {
         (sum, self.now.since(start))
     }
 
+    /// The messages of each series since an earlier moment of the last half hour.
+    pub(super) fn since(&self, earlier: &Self) -> HashMap<Series, u64> {
+        let sums = |of: &Self| {
+            let mut sums = HashMap::<Series, u64>::new();
+            // The same slots of both, and none that expires before long.
+            let horizon = earlier.now.plus(Duration::from_mins(40));
+            let slots = of.histories.iter().flat_map(|it| it.kept(Span::TenMinutes, horizon));
+            for (series, count) in slots.flat_map(|(_, counts)| counts) {
+                *sums.entry(series.clone()).or_default() += count.messages;
+            }
+            sums
+        };
+        let mut increases = sums(self);
+        for (series, before) in sums(earlier) {
+            increases.entry(series).and_modify(|sum| *sum = sum.saturating_sub(before));
+        }
+        increases
+    }
+
     /// The messages of each series in the last 24 hours.
     pub(crate) fn last_day(&self) -> BTreeMap<&Series, u64> {
         let mut sums = BTreeMap::new();
@@ -89,10 +108,15 @@ impl Broker {
     /// The group's traffic in one series, or in all. Empty unless this node is the leader, so that
     /// a sum over the replicas counts everything once.
     pub(crate) fn traffic(&self, only: Option<&Series>) -> Traffic {
-        let now = self.view.now();
         if self.leading().is_err() {
-            return Traffic { now, histories: Default::default() };
+            return Traffic { now: self.view.now(), histories: Default::default() };
         }
+        self.replica_traffic(only)
+    }
+
+    /// The group's traffic as far as this replica knows it.
+    pub(super) fn replica_traffic(&self, only: Option<&Series>) -> Traffic {
+        let now = self.view.now();
         let pending = self.recorder.pending();
         let (recorded, last_id) =
             self.view.read(|state| (state.traffic.history.clone(), state.traffic.last_id));
@@ -151,16 +175,9 @@ impl Broker {
 
     /// Counts a message that was sent back, under the topic that it was first sent to.
     pub(crate) fn count_send_back(&self, group: ConsumerGroup, queue: &Queue, offset: QueueOffset) {
-        let first_topic = || {
-            remoting::retrying_group(&queue.topic)?;
-            let message = self.classic_message(queue, offset).ok()?;
-            let properties = message.classic.unwrap_or_default().properties;
-            match properties.get(remoting::properties::RETRY_TOPIC) {
-                Some(name) => remoting::topic(name).ok(),
-                None => Topic::from_resource(message.topic.as_ref()).ok(),
-            }
-        };
-        let topic = first_topic().unwrap_or_else(|| queue.topic.clone());
+        let first =
+            remoting::retrying_group(&queue.topic).and_then(|_| self.first_topic(queue, offset));
+        let topic = first.unwrap_or_else(|| queue.topic.clone());
         self.rates().add([Series::SentBack(group, topic)], Count::ONE);
     }
 }
@@ -168,6 +185,25 @@ impl Broker {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_increase_ignores_slots_that_expired_meanwhile() {
+        let mut histories: [History; 3] = Default::default();
+        let mut add = |minute: u64, messages| {
+            let now = Timestamp(minute * 60_000);
+            histories[0].expire(now);
+            histories[0].add(
+                now,
+                &(Series::Put, Count { messages, ..Count::default() }),
+                |_, _| (),
+            );
+            Traffic { now, histories: histories.clone() }
+        };
+        add(0, 1000);
+        let earlier = add(59, 100);
+        add(59, 20);
+        assert_eq!(add(60, 3).since(&earlier), [(Series::Put, 23)].into());
+    }
 
     #[test]
     fn days_begin_at_midnight_and_add_up_all_histories() {

@@ -1,11 +1,11 @@
-//! Admin reads that the leader of a broker group with an earlier release does not have.
+//! Admin calls that the leader of a broker group with an earlier release does not have.
 
 use std::marker::PhantomData;
 
-use proto::admin::Error;
+use proto::{BrokerName, admin::Error};
 use tonic::{Code, Request, Status, transport::Channel};
 
-use super::Fanout;
+use super::{Fanout, fanout::rejected};
 use crate::{
     Caller, Local,
     forward::{
@@ -24,23 +24,40 @@ impl Fanout {
         request: O::Request,
     ) -> Result<O::Response, Error> {
         let group = self.one_group(caller, broker_name).await?;
-        self.call::<OrEmpty<O>>(caller, &group, Retry::Idempotent, request).await
+        let response = self.call::<IfKnown<O>>(caller, &group, Retry::Idempotent, request).await;
+        response.map(Option::unwrap_or_default)
+    }
+
+    /// Like [`Self::call_each`]. A leader that lacks the call rejects it.
+    pub(super) async fn call_each_newer<O: Operation>(
+        &self,
+        caller: &Caller,
+        groups: Vec<BrokerName>,
+        request: O::Request,
+    ) -> Vec<(BrokerName, Result<O::Response, Error>)> {
+        let too_old = || rejected("its leader runs an earlier release without this feature".into());
+        let responses = self.call_each::<IfKnown<O>>(caller, groups, request).await.into_iter();
+        responses.map(|(name, it)| (name, it.and_then(|it| it.ok_or_else(too_old)))).collect()
     }
 }
 
-struct OrEmpty<O>(PhantomData<O>);
+struct IfKnown<O>(PhantomData<O>);
 
-impl<O: Operation<Response: Default>> Operation for OrEmpty<O> {
+impl<O: Operation> Operation for IfKnown<O> {
     type Request = O::Request;
-    type Response = O::Response;
+    type Response = Option<O::Response>;
     const LANE: Lane = O::LANE;
+
+    fn mark_unconfirmed(response: Self::Response) -> Self::Response {
+        response.map(O::mark_unconfirmed)
+    }
 
     async fn local(
         local: &dyn Local,
         caller: &Caller,
         request: Self::Request,
     ) -> Result<Self::Response, Failure> {
-        O::local(local, caller, request).await
+        O::local(local, caller, request).await.map(Some)
     }
 
     async fn remote(
@@ -48,8 +65,8 @@ impl<O: Operation<Response: Default>> Operation for OrEmpty<O> {
         request: Request<Self::Request>,
     ) -> Result<Self::Response, Status> {
         match O::remote(channel, request).await {
-            Err(status) if status.code() == Code::Unimplemented => Ok(O::Response::default()),
-            response => response,
+            Err(status) if status.code() == Code::Unimplemented => Ok(None),
+            response => response.map(Some),
         }
     }
 }

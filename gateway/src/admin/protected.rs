@@ -83,6 +83,11 @@ fn filter(response: &mut dyn Any, access: &Access) {
         list.groups.retain(|config| sees_group(&config.group));
     } else if let Some(list) = response.downcast_mut::<admin::ListGroupOptionsResponse>() {
         list.options.retain(|options| sees_group(&options.group));
+    } else if let Some(list) = response.downcast_mut::<admin::ListStatsResponse>() {
+        // As for DescribeTopic and GroupProgress.
+        let describe = Actions::GET.or(Actions::CREATE).or(Actions::UPDATE);
+        list.topics.retain(|it| access.may(&Permission::topic(&it.topic, describe)));
+        list.groups.retain(|it| access.may(&Permission::group(&it.group, Actions::GET)));
     } else if let Some(list) = response.downcast_mut::<admin::ListConnectionsResponse>()
         && !access.may(&Permission::cluster(Actions::GET))
     {

@@ -144,17 +144,15 @@ impl Fanout {
     }
 
     /// The broker groups that host the topic, or only the named one.
-    async fn owners(
+    pub(super) async fn owners(
         &self,
         caller: &Caller,
         topic: &str,
         named: &str,
     ) -> Result<Vec<BrokerName>, Error> {
         let topic: Topic = topic.parse().map_err(|error| Refusal::from(error).to_admin())?;
-        let groups = self.groups(caller).await?;
-        let route = self.topic(caller, &groups, &topic).await?;
-        let route = route.ok_or_else(|| Refusal::TopicNotFound(topic).to_admin())?;
-        let placed: Vec<BrokerName> = route.placement.into_iter().map(|(name, _)| name).collect();
+        let placed = self.current_hosts(caller, &topic).await?;
+        let placed = placed.ok_or_else(|| Refusal::TopicNotFound(topic).to_admin())?;
         let named = if named.is_empty() { vec![] } else { vec![named.to_owned()] };
         chosen(&placed, &named)
     }

@@ -177,14 +177,21 @@ impl Fanout {
         placement.into_iter().collect()
     }
 
-    /// The topic's route according to its leaders.
-    pub(super) async fn topic(
+    /// The broker groups that may have messages of a topic, according to the leaders. `None` if the
+    /// topic does not exist.
+    pub(super) async fn current_hosts(
         &self,
         caller: &Caller,
-        groups: &[BrokerName],
         topic: &Topic,
-    ) -> Result<Option<TopicRoute>, Error> {
-        Ok(self.versions(caller, groups, topic).await.newest()?.cloned())
+    ) -> Result<Option<Vec<BrokerName>>, Error> {
+        let versions = self.versions(caller, &self.groups(caller).await?, topic).await;
+        let Some(route) = versions.newest()? else { return Ok(None) };
+        if !queues::is_internal(topic) {
+            return Ok(Some(route.placement.iter().map(|(name, _)| name.clone()).collect()));
+        }
+        // Each broker group creates these by itself, so an unreachable one may have it too.
+        let hosts = versions.0.into_iter().filter(|(_, response)| *response != Ok(None));
+        Ok(Some(hosts.map(|(name, _)| name).collect()))
     }
 
     pub(super) async fn put(

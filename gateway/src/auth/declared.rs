@@ -83,6 +83,15 @@ declare! {
         _ => [Permission::topic(&r.topic, GET)],
     };
     admin::TrackMessageRequest, "TrackMessage", |r| [Permission::topic(&r.topic, GET)];
+    admin::TrackRetriesRequest, "TrackRetries", |r| [Permission::topic(&r.topic, GET)];
+    admin::BrowseMessagesRequest, "BrowseMessages", |r| [Permission::topic(&r.topic, GET)];
+    // Also filtered.
+    admin::ListStatsRequest, "ListStats", |r| {
+        let topic = (!r.topic.is_empty()).then(|| Permission::topic(&r.topic, GET.or(PUT)));
+        let group = (!r.group.is_empty()).then(|| Permission::group(&r.group, GET));
+        let of_cluster = r.with_history && topic.is_none() && group.is_none();
+        [topic, group, of_cluster.then(|| Permission::cluster(GET))].into_iter().flatten()
+    };
     admin::ListTransactionsRequest, "ListTransactions", |r| match r.topic.as_str() {
         "" => [Permission::cluster(GET)],
         topic => [Permission::topic(topic, GET)],
@@ -141,6 +150,7 @@ declare! {
         "" => vec![Permission::group(&r.group, UPDATE), Permission::cluster(UPDATE)],
         group => vec![Permission::group(group, UPDATE)],
     };
+    admin::ResendDeadLettersRequest, "ResendDeadLetters", |r| [Permission::group(&r.group, UPDATE)];
     admin::ResolveTransactionRequest, "ResolveTransaction", |_| [Permission::cluster(UPDATE)];
     admin::TransferLeaderRequest, "TransferLeader", |_| [Permission::cluster(UPDATE)];
     admin::ChangeMembershipRequest, "ChangeMembership", |_| [Permission::cluster(UPDATE)];

@@ -87,6 +87,10 @@ impl Expiry {
         }
     }
 
+    pub(super) fn earliest(&self) -> Option<i64> {
+        self.0.iter().map(|entry| entry.certificate.not_after).min()
+    }
+
     pub(super) fn export(&self, metric: &ExpiryMetric) {
         for file in ["certificate", "ca"] {
             let of_file = self.0.iter().filter(|entry| entry.file == file);

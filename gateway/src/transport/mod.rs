@@ -113,6 +113,12 @@ impl Transport {
         Ok(())
     }
 
+    /// When the certificate chain or its CA expires; `None` without such files.
+    pub fn certificate_expiry(&self) -> Option<proto::Timestamp> {
+        let seconds = self.keys().expiry.earliest()?;
+        Some(proto::Timestamp(u64::try_from(seconds).unwrap_or(0).saturating_mul(1000)))
+    }
+
     fn install(&self, keys: Keys) {
         keys.expiry.export(&self.0.expiry_metric);
         *self.0.keys.write().expect("no holder panics") = Arc::new(keys);

@@ -3,12 +3,12 @@
 use std::{pin::Pin, sync::Arc, time::Duration};
 
 use futures::{Stream, stream};
-use gateway::{Caller, Directory};
+use gateway::{Caller, Directory, transport::Transport};
 use proto::registry::{
     RegisterRequest, RegisterResponse, SnapshotRequest, SnapshotResponse, UnregisterRequest,
     UnregisterResponse, registry_server,
 };
-use proto::{acl::Actions, users::Permission};
+use proto::{acl::Actions, header, users::Permission};
 use tokio::{sync::watch, time::timeout};
 use tonic::{Request, Response, Status};
 use tracing::{debug, warn};
@@ -26,12 +26,18 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(4);
 pub struct RegistryService {
     state: Arc<State>,
     metrics: Arc<Metrics>,
+    transport: Transport,
 }
 
 impl RegistryService {
     /// Serves `state`, and counts in `metrics`.
     pub fn new(state: Arc<State>, metrics: Arc<Metrics>) -> Self {
-        Self { state, metrics }
+        Self { state, metrics, transport: Transport::default() }
+    }
+
+    /// Tells brokers when this transport's certificate expires.
+    pub(crate) fn with_transport(self, transport: Transport) -> Self {
+        Self { transport, ..self }
     }
 }
 
@@ -54,7 +60,11 @@ impl registry_server::Registry for RegistryService {
         } else {
             warn!(%broker_name, node_id, %reason, "broker registration refused");
         }
-        Ok(Response::new(response))
+        let mut response = Response::new(response);
+        if let Some(expiry) = self.transport.certificate_expiry() {
+            response.metadata_mut().insert(header::CERTIFICATE_EXPIRY, expiry.0.into());
+        }
+        Ok(response)
     }
 
     async fn unregister(

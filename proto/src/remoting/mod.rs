@@ -20,6 +20,7 @@ pub mod signature;
 #[cfg(test)]
 mod tests;
 mod ticket;
+mod version;
 
 use std::time::Duration;
 
@@ -30,6 +31,7 @@ pub use self::{
     property_map::PropertyMap,
     search::Search,
     ticket::{EntryTicket, Ticket},
+    version::version_name,
 };
 use crate::{ClientId, ConsumerGroup, InvalidName, Topic};
 

@@ -198,7 +198,7 @@ impl Machine {
         self.applied = applied.log_id.map(to_raft);
         self.membership = stored_membership(applied.membership, &self.applied_members)?;
         self.state = Some(state);
-        tracing::info!(applied = ?applied.log_id, took = ?started.elapsed(), "snapshot installed");
+        tracing::info!(applied = applied.log_id.map(|id| id.index.0), took = ?started.elapsed(), "snapshot installed");
         Ok(())
     }
 

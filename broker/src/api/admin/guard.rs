@@ -87,7 +87,8 @@ mod tests {
     use super::*;
 
     /// The calls that the release guards.
-    const GUARDED: [&str; 17] = [
+    const GUARDED: [&str; 18] = [
+        "/raftmq.admin.v1.Admin/ResendDeadLetters",
         "/raftmq.admin.v1.Admin/PutGroupOptions",
         "/raftmq.admin.v1.Admin/UpdateTopic",
         "/raftmq.admin.v1.Admin/PutAttributes",
@@ -108,7 +109,10 @@ mod tests {
     ];
 
     /// Calls of these services that need no token: they only read, or do what any consumer can.
-    const OPEN: [&str; 28] = [
+    const OPEN: [&str; 31] = [
+        "ListStats",
+        "BrowseMessages",
+        "TrackRetries",
         "GetTraffic",
         "DescribeClients",
         "ListGroupOptions",

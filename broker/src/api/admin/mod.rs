@@ -2,6 +2,7 @@
 
 pub(crate) mod backup;
 mod changes;
+mod connections;
 pub(crate) mod guard;
 mod lite;
 pub(crate) mod local;
@@ -12,4 +13,5 @@ mod queries;
 pub(crate) mod queues;
 pub(crate) mod replicas;
 mod service;
+mod stats;
 mod topics;

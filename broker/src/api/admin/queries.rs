@@ -1,12 +1,14 @@
-//! Wire conversions of the admin RPCs for offsets, message queries and timers.
+//! Wire conversions of the admin RPCs for offsets, messages, timers and transactions.
 
 use proto::{
-    BrokerName, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic,
+    BrokerName, ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic,
     admin::{
-        ListTimersRequest, ListTimersResponse, MessageTrack, QueryMessagesRequest,
-        QueryMessagesResponse, QueueProgress, QueueReset, ResetOffsetsRequest,
-        ResetOffsetsResponse, StoredMessage, Timer, TimerPlace, TimerStretch, TrackMessageRequest,
-        TrackMessageResponse, message_track,
+        BrowseMessagesRequest, BrowseMessagesResponse, BrowsedMessage, ListTimersRequest,
+        ListTimersResponse, MessageTrack, QueryMessagesRequest, QueryMessagesResponse,
+        QueueProgress, QueueReset, ResendDeadLettersRequest, ResendDeadLettersResponse,
+        ResetOffsetsRequest, ResetOffsetsResponse, StoredMessage, Timer, TimerPlace, TimerStretch,
+        TrackMessageRequest, TrackMessageResponse, TrackRetriesRequest, TrackRetriesResponse,
+        Transaction, message_track,
         query_messages_request::{By, Reading as WireReading},
         reset_offsets_request::To,
     },
@@ -20,11 +22,15 @@ use crate::{
         ops::commit::OffsetSpec,
         state::view::{Backlog, Consumption},
     },
-    queries::ops::query::{Found, MessageQuery, Query, Track},
+    queries::ops::{
+        browse::Browse,
+        query::{Found, MessageQuery, Query, Track},
+    },
     timers::{
         commands::TimerId,
         ops::list::{ListedTimer, TimerSpan},
     },
+    transactions::ops::end::ListedTransaction,
 };
 
 impl LocalAdmin {
@@ -82,6 +88,56 @@ impl LocalAdmin {
         Ok(QueryMessagesResponse { error: None, messages, truncated: result.truncated })
     }
 
+    pub(super) async fn browse(
+        &self,
+        request: BrowseMessagesRequest,
+    ) -> Result<BrowseMessagesResponse, Error> {
+        let (broker, topic) = (self.broker(), request.topic.parse::<Topic>()?);
+        let given = |text: String| Some(text).filter(|it| !it.is_empty());
+        let id = given(request.message_id).map(MessageQuery::Id);
+        let browse = Browse {
+            topic: topic.clone(),
+            queue: request.queue_id.map(QueueId),
+            stored: Timestamp(request.from_ms)..end(request.until_ms),
+            tags: request.tags.parse()?,
+            body: request.body,
+            identifiers: id.into_iter().chain(given(request.key).map(MessageQuery::Key)).collect(),
+            before: request.before,
+            max: most(request.max),
+        };
+        let page = broker.browse(browse, deadline()).await?;
+        let mut response = BrowseMessagesResponse::default();
+        response.next = page.next;
+        for found in page.found {
+            let queue = Queue { topic: topic.clone(), id: found.queue };
+            let mut message = BrowsedMessage::default();
+            message.dead_letter = broker.dead_letter_info(&queue, found.entry.offset)?;
+            message.stored = Some(stored(broker.name(), found));
+            response.messages.push(message);
+        }
+        Ok(response)
+    }
+
+    pub(super) async fn retries(
+        &self,
+        request: TrackRetriesRequest,
+    ) -> Result<TrackRetriesResponse, Error> {
+        let queue = Queue { topic: request.topic.parse()?, id: QueueId(request.queue_id) };
+        let (mut response, offset) = (TrackRetriesResponse::default(), QueueOffset(request.offset));
+        response.tracks = self.broker().track_retries(queue, offset, deadline()).await?;
+        Ok(response)
+    }
+
+    pub(super) async fn resend(
+        &self,
+        request: ResendDeadLettersRequest,
+    ) -> Result<ResendDeadLettersResponse, Error> {
+        let (mut response, group) = (ResendDeadLettersResponse::default(), request.group.parse()?);
+        response.count =
+            self.broker().resend_dead_letters(group, &request.offsets, deadline()).await?;
+        Ok(response)
+    }
+
     pub(super) async fn timers(
         &self,
         request: ListTimersRequest,
@@ -128,6 +184,22 @@ pub(super) fn progress(name: &BrokerName, topic: &Topic, backlog: &Backlog) -> Q
         last_consumed_ms: backlog.last_consumed.map_or(0, |time| time.0),
         lasting: backlog.in_flight,
         at_limit: backlog.at_limit,
+    }
+}
+
+pub(super) fn transaction_to(listed: ListedTransaction) -> Transaction {
+    let ListedTransaction { id, transaction, message } = listed;
+    let system = message.and_then(|message| message.system_properties);
+    Transaction {
+        transaction_id: id.to_string(),
+        topic: transaction.topic.to_string(),
+        message_id: system.map(|system| system.message_id).unwrap_or_default(),
+        client_id: transaction.client.to_string(),
+        born_ms: transaction.born.0,
+        checks: transaction.checks,
+        next_check_ms: if transaction.parked { 0 } else { transaction.next_check.0 },
+        parked: transaction.parked,
+        message_bytes: transaction.len.into(),
     }
 }
 

@@ -7,27 +7,29 @@ use proto::{
     ConsumerGroup, Topic, TransactionId,
     admin::{
         AddSubscriptionsRequest, AddSubscriptionsResponse, BrokerStatsRequest, BrokerStatsResponse,
-        ChangeMembershipRequest, ChangeMembershipResponse, ChangeRequest, ChangeResponse,
-        ClusterStatusRequest, ClusterStatusResponse, Connection, DescribeClientsRequest,
-        DescribeClientsResponse, DescribeTopicRequest, DescribeTopicResponse, DigestRequest,
-        DigestResponse, DrainRequest, DrainResponse, Error as WireError, ExponentialBackoff,
-        GetConfigRequest, GetConfigResponse, GetTrafficRequest, GetTrafficResponse, GroupConfig,
-        GroupProgressRequest, GroupProgressResponse, GroupStatus, ListAttributesRequest,
-        ListAttributesResponse, ListConnectionsRequest, ListConnectionsResponse,
-        ListGroupOptionsRequest, ListGroupOptionsResponse, ListGroupsRequest, ListGroupsResponse,
-        ListInFlightRequest, ListInFlightResponse, ListLiteTopicsRequest, ListLiteTopicsResponse,
-        ListPendingRequest, ListPendingResponse, ListQueueConfigsRequest, ListQueueConfigsResponse,
-        ListQuotasRequest, ListQuotasResponse, ListTimersRequest, ListTimersResponse,
-        ListTopicsRequest, ListTopicsResponse, ListTransactionsRequest, ListTransactionsResponse,
-        MakeSnapshotRequest, MakeSnapshotResponse, NodeStatus, PutAttributesRequest,
-        PutAttributesResponse, PutGroupOptionsRequest, PutGroupOptionsResponse, PutGroupRequest,
-        PutGroupResponse, PutTopicRequest, PutTopicResponse, QueryMessagesRequest,
-        QueryMessagesResponse, QueueInfo, RaftStatusRequest, RaftStatusResponse,
-        RedriveDeadLettersRequest, RedriveDeadLettersResponse, ResetOffsetsRequest,
-        ResetOffsetsResponse, ResolveTransactionRequest, ResolveTransactionResponse,
-        TrackMessageRequest, TrackMessageResponse, Transaction, TransferLeaderRequest,
-        TransferLeaderResponse, UpdateTopicRequest, UpdateTopicResponse, admin_server::Admin,
-        error::Fate as WireFate,
+        BrowseMessagesRequest, BrowseMessagesResponse, ChangeMembershipRequest,
+        ChangeMembershipResponse, ChangeRequest, ChangeResponse, ClusterStatusRequest,
+        ClusterStatusResponse, DescribeClientsRequest, DescribeClientsResponse,
+        DescribeTopicRequest, DescribeTopicResponse, DigestRequest, DigestResponse, DrainRequest,
+        DrainResponse, Error as WireError, ExponentialBackoff, GetConfigRequest, GetConfigResponse,
+        GetTrafficRequest, GetTrafficResponse, GroupConfig, GroupProgressRequest,
+        GroupProgressResponse, GroupStatus, ListAttributesRequest, ListAttributesResponse,
+        ListConnectionsRequest, ListConnectionsResponse, ListGroupOptionsRequest,
+        ListGroupOptionsResponse, ListGroupsRequest, ListGroupsResponse, ListInFlightRequest,
+        ListInFlightResponse, ListLiteTopicsRequest, ListLiteTopicsResponse, ListPendingRequest,
+        ListPendingResponse, ListQueueConfigsRequest, ListQueueConfigsResponse, ListQuotasRequest,
+        ListQuotasResponse, ListStatsRequest, ListStatsResponse, ListTimersRequest,
+        ListTimersResponse, ListTopicsRequest, ListTopicsResponse, ListTransactionsRequest,
+        ListTransactionsResponse, MakeSnapshotRequest, MakeSnapshotResponse, NodeStatus,
+        PutAttributesRequest, PutAttributesResponse, PutGroupOptionsRequest,
+        PutGroupOptionsResponse, PutGroupRequest, PutGroupResponse, PutTopicRequest,
+        PutTopicResponse, QueryMessagesRequest, QueryMessagesResponse, QueueInfo,
+        RaftStatusRequest, RaftStatusResponse, RedriveDeadLettersRequest,
+        RedriveDeadLettersResponse, ResendDeadLettersRequest, ResendDeadLettersResponse,
+        ResetOffsetsRequest, ResetOffsetsResponse, ResolveTransactionRequest,
+        ResolveTransactionResponse, TrackMessageRequest, TrackMessageResponse, TrackRetriesRequest,
+        TrackRetriesResponse, TransferLeaderRequest, TransferLeaderResponse, UpdateTopicRequest,
+        UpdateTopicResponse, admin_server::Admin, error::Fate as WireFate,
     },
     v2::Code,
 };
@@ -35,50 +37,30 @@ use raft::NodeId;
 use tonic::{Request, Response, Status};
 
 use super::{
-    changes, lite,
+    changes, connections, lite,
     local::{LocalAdmin, deadline, to_wire_error},
-    membership, monitoring, node, queues,
+    membership, monitoring, node,
+    queries::transaction_to,
+    queues, stats,
     topics::{placement_to, spec_of, topic_info},
 };
 use crate::{
-    clients::ops::registry::Client,
     groups::{self, ops::GroupSpec},
     node::{directory, metrics::label::Rpc},
     settings::commands::{SettingKey, SettingKind},
-    transactions::{self, ops::end::ListedTransaction},
+    transactions,
 };
 
-fn connection(id: &proto::ClientId, client: &Client, now: Instant) -> Connection {
-    let topics = client.topics.iter().map(|(topic, filter)| {
-        (topic.to_string(), filter.as_ref().map(ToString::to_string).unwrap_or_default())
-    });
-    let silent = now.saturating_duration_since(client.last_seen);
-    Connection {
-        client_id: id.to_string(),
-        client_type: client.kind.into(),
-        language: client.language.clone(),
-        version: client.version.clone(),
-        address: client.address.clone(),
-        group: client.group.as_ref().map(ToString::to_string).unwrap_or_default(),
-        topics: topics.collect(),
-        last_seen_ms_ago: proto::clock::millis(silent),
-    }
-}
-
-fn transaction_to(listed: ListedTransaction) -> Transaction {
-    let ListedTransaction { id, transaction, message } = listed;
-    let system = message.and_then(|message| message.system_properties);
-    Transaction {
-        transaction_id: id.to_string(),
-        topic: transaction.topic.to_string(),
-        message_id: system.map(|system| system.message_id).unwrap_or_default(),
-        client_id: transaction.client.to_string(),
-        born_ms: transaction.born.0,
-        checks: transaction.checks,
-        next_check_ms: if transaction.parked { 0 } else { transaction.next_check.0 },
-        parked: transaction.parked,
-        message_bytes: transaction.len.into(),
-    }
+/// Puts an error into the `error` field of the response.
+macro_rules! respond {
+    ($response:ident, $result:expr) => {{
+        let mut response = $response::default();
+        match $result {
+            Ok(found) => response = found,
+            Err(error) => response.error = Some(to_wire_error(&error)?),
+        }
+        Ok(Response::new(response))
+    }};
 }
 
 #[tonic::async_trait]
@@ -126,12 +108,10 @@ impl Admin for LocalAdmin {
         request: Request<ListQueueConfigsRequest>,
     ) -> Result<Response<ListQueueConfigsResponse>, Status> {
         self.leading()?;
-        let mut response = ListQueueConfigsResponse::default();
-        match queues::list(&self.broker, request.get_ref(), deadline()).await {
-            Ok(listed) => response = listed,
-            Err(error) => response.error = Some(to_wire_error(&error)?),
-        }
-        Ok(Response::new(response))
+        respond!(
+            ListQueueConfigsResponse,
+            queues::list(&self.broker, request.get_ref(), deadline()).await
+        )
     }
 
     async fn add_subscriptions(
@@ -381,14 +361,7 @@ impl Admin for LocalAdmin {
         _: Request<ListConnectionsRequest>,
     ) -> Result<Response<ListConnectionsResponse>, Status> {
         self.leading()?;
-        let now = Instant::now();
-        let clients = self.broker.clients();
-        let mut connections: Vec<Connection> =
-            clients.iter().map(|(id, client)| connection(id, client, now)).collect();
-        connections.extend(crate::api::classic::connections(&self.broker));
-        connections.sort_by(|a, b| a.client_id.cmp(&b.client_id));
-        let conflicts = clients.conflicts().iter().map(ToString::to_string).collect();
-        Ok(Response::new(ListConnectionsResponse { error: None, connections, conflicts }))
+        Ok(Response::new(connections::list(&self.broker)))
     }
 
     async fn list_transactions(
@@ -565,12 +538,7 @@ impl Admin for LocalAdmin {
         request: Request<GetTrafficRequest>,
     ) -> Result<Response<GetTrafficResponse>, Status> {
         self.leading()?;
-        let mut response = GetTrafficResponse::default();
-        match monitoring::traffic(&self.broker, request.get_ref()) {
-            Ok(found) => response = found,
-            Err(error) => response.error = Some(to_wire_error(&error)?),
-        }
-        Ok(Response::new(response))
+        respond!(GetTrafficResponse, monitoring::traffic(&self.broker, request.get_ref()))
     }
 
     async fn describe_clients(
@@ -578,12 +546,42 @@ impl Admin for LocalAdmin {
         request: Request<DescribeClientsRequest>,
     ) -> Result<Response<DescribeClientsResponse>, Status> {
         self.leading()?;
-        let mut response = DescribeClientsResponse::default();
-        match monitoring::clients(&self.broker, request.get_ref()).await {
-            Ok(found) => response = found,
-            Err(error) => response.error = Some(to_wire_error(&error)?),
-        }
-        Ok(Response::new(response))
+        respond!(
+            DescribeClientsResponse,
+            monitoring::clients(&self.broker, request.get_ref()).await
+        )
+    }
+
+    async fn list_stats(
+        &self,
+        request: Request<ListStatsRequest>,
+    ) -> Result<Response<ListStatsResponse>, Status> {
+        self.leading()?;
+        respond!(ListStatsResponse, stats::list(&self.broker, request.into_inner()).await)
+    }
+
+    async fn browse_messages(
+        &self,
+        request: Request<BrowseMessagesRequest>,
+    ) -> Result<Response<BrowseMessagesResponse>, Status> {
+        self.leading()?;
+        respond!(BrowseMessagesResponse, self.browse(request.into_inner()).await)
+    }
+
+    async fn track_retries(
+        &self,
+        request: Request<TrackRetriesRequest>,
+    ) -> Result<Response<TrackRetriesResponse>, Status> {
+        self.leading()?;
+        respond!(TrackRetriesResponse, self.retries(request.into_inner()).await)
+    }
+
+    async fn resend_dead_letters(
+        &self,
+        request: Request<ResendDeadLettersRequest>,
+    ) -> Result<Response<ResendDeadLettersResponse>, Status> {
+        self.leading()?;
+        respond!(ResendDeadLettersResponse, self.resend(request.into_inner()).await)
     }
 
     async fn get_config(

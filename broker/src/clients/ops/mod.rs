@@ -1,5 +1,6 @@
 //! The leader's registry of clients, and its requests to them.
 
+pub(crate) mod activity;
 pub(crate) mod announce_period;
 mod assignment;
 pub(crate) mod channels;

@@ -239,17 +239,27 @@ impl Clients {
     }
 
     fn conflicts_of(&self, group: &ConsumerGroup) -> Vec<Conflict> {
-        let mut members: Vec<(&ClientId, &Client)> =
-            self.known.iter().filter(|(_, c)| c.group.as_ref() == Some(group)).collect();
-        members.sort_by_key(|(id, _)| *id);
-        let mut topics: Vec<&Topic> = members.iter().flat_map(|(_, c)| c.topics.keys()).collect();
+        let members = self.known.iter().filter(|(_, c)| c.group.as_ref() == Some(group));
+        Conflict::among(group, &members.map(|(id, it)| (id, &it.topics)).collect())
+    }
+}
+
+/// A client's filter for each of its topics.
+pub(crate) type Subscriptions = BTreeMap<Topic, Option<Filter>>;
+
+impl Conflict {
+    pub(crate) fn among(
+        group: &ConsumerGroup,
+        members: &BTreeMap<&ClientId, &Subscriptions>,
+    ) -> Vec<Self> {
+        let mut topics: Vec<&Topic> = members.values().flat_map(|it| it.keys()).collect();
         topics.sort();
         topics.dedup();
         let mut found = Vec::new();
         for topic in topics {
             let mut views: Vec<(Option<Filter>, ClientId)> = Vec::new();
-            for (id, member) in &members {
-                let view = member.topics.get(topic).cloned().flatten();
+            for (id, member) in members {
+                let view = member.get(topic).cloned().flatten();
                 if views.len() < CONFLICT_VIEWS && !views.iter().any(|(known, _)| *known == view) {
                     views.push((view, (*id).clone()));
                 }

@@ -3,4 +3,5 @@
 pub(crate) mod dead_letter;
 pub(crate) mod exclusive;
 pub(crate) mod redrive;
+pub(crate) mod resent;
 pub(crate) mod retry;

@@ -127,10 +127,12 @@ impl Broker {
 
     /// The client's limit, else the group's.
     fn max_reconsume_times(&self, group: &ConsumerGroup, requested: Option<i32>) -> i32 {
-        requested.filter(|max| *max >= 0).unwrap_or_else(|| {
+        let times = requested.filter(|max| *max >= 0).unwrap_or_else(|| {
             let attempts = self.view.consumer_group(group).unwrap_or_default().max_attempts;
             i32::try_from(attempts.saturating_sub(1)).unwrap_or(i32::MAX)
-        })
+        });
+        self.activity.note_max_attempts(group.clone(), times.unsigned_abs() + 1);
+        times
     }
 
     /// Returns the dead letter's ticket. A redrive puts it into the retry topic, which must exist.

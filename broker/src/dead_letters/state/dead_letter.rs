@@ -8,7 +8,10 @@ use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
 
 use crate::{
     dead_letters::{
-        commands::{AppendDeadLetter, DeadLetter, dead_letter_placement, dead_letter_topic},
+        commands::{
+            AppendDeadLetter, DEAD_LETTER_QUEUE as QUEUE, DeadLetter, dead_letter_placement,
+            dead_letter_topic,
+        },
         keys::{self, dead_letter::Origin},
     },
     delivery::keys::in_flight::InFlightKey,
@@ -18,9 +21,6 @@ use crate::{
     },
     topics::{self, commands::TopicConfig, keys::consume_queue::Entry, state::entries::QueueEntry},
 };
-
-/// Dead letters of a broker group are in one queue, unless an administrator adds others.
-const QUEUE: QueueId = QueueId(0);
 
 impl State {
     pub(crate) fn dead_letter(

@@ -4,4 +4,5 @@ mod dead_letter;
 mod exclusive;
 mod expired;
 mod redrive;
+mod resend;
 mod send_back;

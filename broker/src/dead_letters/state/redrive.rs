@@ -45,6 +45,7 @@ impl State {
             count += u32::from(self.redrive_one(at, (topic, c.queue, offset), only)?);
         }
         let end = end.max(next);
+        self.forget_resent(topic, c.queue, end);
         self.redriven.insert((topic, c.queue), end);
         keys::redrive::put(&mut self.change.batch, topic, c.queue, end);
         Ok(Outcome::Redriven { count, next: end })
@@ -79,15 +80,16 @@ impl State {
         Ok(groups.map(|group| self.groups.name(group).clone()).collect())
     }
 
-    /// Re-enqueues one dead letter. Returns false if its topic or lite topic no longer exists. If
-    /// its queue no longer accepts messages, another queue gets it.
-    fn redrive_one(
+    /// Re-enqueues one dead letter. Returns false if it was resent, or its topic or lite topic no
+    /// longer exists. If its queue no longer accepts messages, another queue gets it.
+    pub(super) fn redrive_one(
         &mut self,
         at: ApplyContext,
         place: EntryKey,
         only: Option<ConsumerGroupId>,
     ) -> Result<bool, store::Error> {
-        let Some(Origin { topic, queue, .. }) = self.origin(place)? else {
+        let origin = self.origin(place)?.filter(|_| !self.resent.contains(&place));
+        let Some(Origin { topic, queue, .. }) = origin else {
             return Ok(false);
         };
         let target = |topic: &TopicState| match is_lite(queue) {
@@ -112,7 +114,7 @@ impl State {
         Ok(true)
     }
 
-    fn origin(&self, place: EntryKey) -> Result<Option<Origin>, store::Error> {
+    pub(super) fn origin(&self, place: EntryKey) -> Result<Option<Origin>, store::Error> {
         match self.change.origins.get(&place) {
             Some(origin) => Ok(Some(*origin)),
             None => keys::dead_letter::get(&*self.kv, place),

@@ -154,6 +154,8 @@ impl Broker {
         let is_leader = reading == ReadConsistency::Latest;
         if let Some(client) = pull.client.as_ref().filter(|_| is_leader) {
             self.clients().seen(client, Instant::now());
+            let queue = proto::Queue { topic: pull.topic.clone(), id: pull.queue };
+            self.activity.note_pull(pull.group.clone(), queue, client.clone());
         }
         self.check_quotas(quota_targets(&pull.group, pull.client.as_ref()))?;
         let unconfirmed = is_leader.then(|| self.group.read_ticket());

@@ -17,7 +17,8 @@ use super::{
 use crate::{
     clients::commands::QueueLocks,
     dead_letters::commands::{
-        AppendDeadLetter, DeadLetter, DeadLetterExpired, Redrive, RedriveToGroup, SendBack,
+        AppendDeadLetter, DeadLetter, DeadLetterExpired, Redrive, RedriveToGroup,
+        ResendDeadLetters, SendBack,
     },
     delivery::commands::{
         in_flight::{Ack, ChangeInvisible, Release, Renew, Requeue},
@@ -175,6 +176,7 @@ commands! {
             state.put_topic_options(c).unwrap_or_else(Outcome::Rejected);
         PutGroupOptions(PutGroupOptions): tag 144, level 6 =>
             state.put_group_options(c).unwrap_or_else(Outcome::Rejected);
+        ResendDeadLetters(ResendDeadLetters): tag 145, level 6 => state.resend_dead_letters(at, &c)?;
         RecordTraffic(RecordTraffic): tag 150, level 6 => state.record_traffic(at, &c);
     }
 }

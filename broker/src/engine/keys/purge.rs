@@ -13,7 +13,8 @@ use crate::{
 };
 
 /// Keys `prefix | topic id 4 ..`.
-const BY_TOPIC: [u8; 13] = [
+const BY_TOPIC: [u8; 14] = [
+    store::prefix::RESENT,
     store::prefix::QUEUE_CONFIG,
     store::prefix::RESTORE_POINT,
     store::prefix::LITE_TOPIC,

@@ -23,6 +23,9 @@ impl State {
         for ((topic, queue), next) in &self.redriven {
             fold = fold.word(topic.0.into()).word(queue.0.into()).word(next.0);
         }
+        for (topic, queue, offset) in &self.resent {
+            fold = fold.word(topic.0.into()).word(queue.0.into()).word(offset.0);
+        }
         for ((topic, queue, first), (end, group)) in &self.exclusive {
             fold = fold.word(topic.0.into()).word(queue.0.into()).word(first.0);
             fold = fold.word(end.0).word(group.0.into());

@@ -84,6 +84,8 @@ pub struct State {
     pub(crate) keys: MessageKeys,
     /// The next offset to redrive in each dead-letter queue.
     pub(crate) redriven: BTreeMap<(TopicId, QueueId), QueueOffset>,
+    /// Dead letters at or above those offsets that were resent individually.
+    pub(crate) resent: dead_letters::keys::resent::Resent,
     /// Dead letters that were redriven to one consumer group.
     pub(crate) exclusive: dead_letters::keys::exclusive::Ranges,
     pub(crate) locks: locks::Locks,
@@ -209,6 +211,7 @@ impl State {
             group_options: GroupTable::load(&*kv)?,
             dedupe: Dedupe::load(Arc::clone(&kv), &frontier, limits.dedupe_sends)?,
             keys: MessageKeys::load(&*kv, &frontier)?,
+            resent: dead_letters::keys::resent::load(&*kv)?,
             redriven: dead_letters::keys::redrive::load(&*kv)?,
             transactions: Transactions::load(&*kv)?,
             quotas: Quotas::load(&*kv)?,

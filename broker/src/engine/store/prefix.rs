@@ -30,6 +30,7 @@ prefixes! {
     REDRIVE = 0x11, "redrive";
     EXCLUSIVE = 0x12, "exclusive-range";
     RETRY = 0x13, "retry";
+    RESENT = 0x14, "resent";
     TIMER = 0x18, "timer";
     TIMER_COUNTERS = 0x19, "timer-counters";
     TIMER_COUNT = 0x1a, "timer-count";

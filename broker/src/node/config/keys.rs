@@ -86,15 +86,15 @@ const FIELDS: &[&[Key]] = &[
         key("broker_name", "The broker group's name. Equal on all its replicas."),
         key(
             "node_id",
-            "This replica's number within the group. 0: the data directory's; else that of the entry in\nraft_peers with this node's Raft address or advertised host; with join, a new one.",
+            "This replica's number within the broker group. 0: the data directory's; else that of the entry in\nraft_peers with this node's Raft address or advertised host; with join, a new one.",
         ),
         key(
             "raft_peers",
-            "Initial voters, this node included: 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT.\nOnce the group exists, its replicated membership is used instead.",
+            "Initial voters, this node included: 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT.\nOnce the broker group exists, its replicated membership is used instead.",
         ),
         key(
             "join",
-            "Raft addresses of any members of an existing group: HOST:PORT,HOST:PORT. Replaces raft_peers\nfor a new replica, which waits to be added (mqadmin addLearner).",
+            "Raft addresses of any members of an existing broker group: HOST:PORT,HOST:PORT. Replaces raft_peers\nfor a new replica, which waits to be added (mqadmin addLearner).",
         ),
         key(
             "raft_listen",
@@ -106,7 +106,7 @@ const FIELDS: &[&[Key]] = &[
         ),
         key(
             "raft_secret_file",
-            "File with the secret that the group's replicas share.\nWithout one, and with auth.mode off, only peers on the loopback interface are accepted.",
+            "File with the secret that the broker group's replicas share.\nWithout one, and with auth.mode off, only peers on the loopback interface are accepted.",
         ),
         key("dev", "Run a single broker that needs no NameServer and creates topics on use."),
         key(
@@ -173,7 +173,7 @@ const FIELDS: &[&[Key]] = &[
         ),
         key("raft.scrub_interval", "Time between the starts of two scrubs."),
         key("raft.preferred_leader", "Transfer leadership to this replica once it has caught up."),
-        key("log.segment_size", "Size of a log segment. Fixed when the group is created."),
+        key("log.segment_size", "Size of a log segment. Fixed when the broker group is created."),
         key("log.retention_time", "Retention time of topics without their own. 0s: forever."),
         key("log.dead_letter_retention_time", "Retention time of dead letters."),
         key(

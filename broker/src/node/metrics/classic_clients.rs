@@ -10,10 +10,7 @@ use proto::{
 use super::gauges::ClientLibrary;
 
 /// The producer group that every Java client has for its own use.
-const INNER_PRODUCER: &str = "CLIENT_INNER_PRODUCER";
-/// RocketMQ numbers its versions consecutively, two for each: the snapshot, then the release.
-const FIRST_OF_VERSION_4: i32 = 212;
-const LAST_OF_VERSION_5: i32 = 611;
+pub(crate) const INNER_PRODUCER: &str = "CLIENT_INNER_PRODUCER";
 /// The longest name of a language that becomes a label.
 const LANGUAGE_CHARS: usize = 16;
 
@@ -64,13 +61,9 @@ fn library(client: &Client) -> ClientLibrary {
     let is_plain = (1..=LANGUAGE_CHARS).contains(&client.language.len())
         && client.language.chars().all(|it| it.is_ascii_alphabetic() || it == '_');
     let language = if is_plain { client.language.to_lowercase() } else { "other".to_owned() };
-    let version = match client.version {
-        ordinal @ FIRST_OF_VERSION_4..=LAST_OF_VERSION_5 => {
-            let nth = (ordinal - FIRST_OF_VERSION_4) / 2;
-            let suffix = if ordinal % 2 == 0 { "_snapshot" } else { "" };
-            format!("v{}_{}_{}{suffix}", 4 + nth / 100, nth / 10 % 10, nth % 10)
-        }
-        ordinal => ordinal.to_string(),
+    let version = match proto::remoting::version_name(client.version) {
+        Some(name) => format!("v{}", name.to_lowercase().replace(['.', '-'], "_")),
+        None => client.version.to_string(),
     };
     ClientLibrary { language, version }
 }

@@ -108,7 +108,7 @@ impl Broker {
     }
 
     /// Ms since the first message of a range entered its queue; 0 for an empty range.
-    fn age_of(
+    pub(crate) fn age_of(
         &self,
         topic: &Topic,
         queue: QueueId,

@@ -7,6 +7,7 @@ pub(crate) mod evictions;
 pub(crate) mod gauges;
 pub(crate) mod label;
 mod latency;
+mod name_servers;
 pub(crate) mod rates;
 pub(crate) mod registry;
 mod rocketmq;

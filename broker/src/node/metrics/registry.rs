@@ -23,6 +23,7 @@ use super::{
     gauges::{BrokerGroupStats, Storage, TypeStats},
     label::{GRPC, NodeLabels, Rpc, count},
     latency::Latency,
+    name_servers::NameServerStates,
     rates::{Rates, Tally},
     rocketmq::Events,
 };
@@ -124,6 +125,9 @@ pub struct Metrics {
     pub(crate) latency: Latency,
     rocketmq: Events,
     pub(crate) evictions: Evictions,
+    pub(crate) name_servers: NameServerStates,
+    /// For the expiry of its certificates.
+    pub(crate) transport: OnceLock<gateway::transport::Transport>,
     /// Set if `backup.url` is.
     pub(crate) backup: OnceLock<Arc<BackupMetrics>>,
     calls: Family<Call, Counter>,
@@ -280,6 +284,8 @@ impl Metrics {
             .collect();
         Metrics {
             evictions: Evictions::register(&mut registry),
+            name_servers: NameServerStates::default(),
+            transport: OnceLock::new(),
             backup: OnceLock::new(),
             registry: Mutex::new(registry),
             rates: Rates::default(),
@@ -473,6 +479,7 @@ impl Metrics {
 
     /// Adds the counters of the audit log, and the expiry of certificates.
     pub(crate) fn add_security(&self, security: &gateway::Security) {
+        self.transport.get_or_init(|| security.transport().clone());
         security.register_metrics(&mut self.registry.lock().expect("no holder panics"));
     }
 }

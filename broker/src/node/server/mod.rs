@@ -276,6 +276,7 @@ impl Server {
         }
         tasks.spawn(watch_disk(Arc::clone(&broker), &data_dir));
         tasks.spawn(Arc::clone(&broker).follow_live_settings());
+        tasks.spawn(crate::traffic::samples::run(Arc::clone(&broker)));
         tasks.spawn(sample_rates(Arc::clone(&broker)));
         tasks.spawn(flush_after_replay(Arc::clone(&broker), replayed_from));
         if let Some(authorizer) = security.authorizer().cloned() {

@@ -7,7 +7,7 @@ use std::{
 };
 
 use gateway::run_blocking;
-use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
+use proto::{ConsumerGroup, Filter, QueueId, QueueOffset, Timestamp, Topic, v2};
 use tokio::time::timeout_at;
 
 use super::consumed_at::{SEARCHES, SearchTarget, first_consumed_at};
@@ -259,10 +259,14 @@ impl Broker {
     ) -> Vec<Track> {
         let clients = self.clients();
         let tracks = self.view.consumptions(topic, queue, offset).into_iter();
-        let track = |(group, consumption)| {
+        let track = |(group, consumption): (ConsumerGroup, _)| {
             let members = clients.iter().filter(|(_, c)| c.group.as_ref() == Some(&group));
-            let filters: Vec<_> =
-                members.filter_map(|(_, c)| c.topics.get(topic)?.as_ref()).collect();
+            let classic = self.classic.subscription(group.as_str(), topic.as_str());
+            let classic = classic.and_then(|it| Filter::from_expression(it.filter.as_ref()).ok());
+            let filters: Vec<_> = members
+                .filter_map(|(_, c)| c.topics.get(topic)?.as_ref())
+                .chain(&classic)
+                .collect();
             let unwanted =
                 !filters.is_empty() && !filters.iter().any(|filter| filter.matches(message));
             Track { group, consumption, unwanted, done: None }

@@ -67,6 +67,7 @@ impl State {
             engine::keys::purge::retries(&mut self.change.batch, topic, queue, to);
         }
         if is_dead_letter_topic(self.topics.get(topic).name()) {
+            self.forget_resent(topic, queue, to);
             engine::keys::purge::origins(&mut self.change.batch, topic, queue, to);
             self.change
                 .origins

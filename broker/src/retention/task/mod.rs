@@ -8,7 +8,7 @@
 pub(crate) mod evictions;
 pub(crate) mod expire;
 mod relocate;
-mod rules;
+pub(crate) mod rules;
 
 use std::{
     collections::{HashMap, HashSet},
@@ -98,7 +98,7 @@ impl Task {
         let before = cut.and_then(|base| self.broker.view().segment_started(base));
         if before.is_some() && !self.over_limit {
             warn!(
-                ?cut,
+                below_log_offset = cut.map(|offset| offset.0),
                 "{} exceeded; deleting the oldest messages before they expire",
                 match cause {
                     EvictionCause::Disk => "log.disk_high of a majority",

@@ -32,23 +32,10 @@ pub(super) struct Rules {
 }
 
 impl Rules {
-    /// A topic's retention time in ms; `None` is unlimited.
-    fn time(&self, topic: &Topic, ms: u64) -> Option<u64> {
-        let default = match is_dead_letter_topic(topic) {
-            true => self.settings.dead_letter_time,
-            false => self.settings.time,
-        };
-        match ms {
-            0 => default.map(millis),
-            Retention::FOREVER => None,
-            ms => Some(ms),
-        }
-    }
-
     /// Returns `(since, before)`: messages that entered before `since` expire, in queues whose
     /// first message entered before `before`.
     pub(super) fn bounds(&self, topic: &Topic, ms: u64) -> Option<(Timestamp, Timestamp)> {
-        self.time(topic, ms).map(|ms| {
+        retention_time(&self.settings, topic, ms).map(|ms| {
             let since = self.now.0.saturating_sub(ms);
             let step = (ms / STEP).min(millis(MAX_STEP));
             (Timestamp(since), Timestamp(since.saturating_sub(step)))
@@ -57,7 +44,20 @@ impl Rules {
 
     /// Transactions that were parked before this time expire.
     pub(super) fn parked_until(&self, topic: &Topic, ms: u64) -> Option<Timestamp> {
-        self.time(topic, ms).map(|ms| Timestamp(self.now.0.saturating_sub(ms)))
+        retention_time(&self.settings, topic, ms).map(|ms| Timestamp(self.now.0.saturating_sub(ms)))
+    }
+}
+
+/// A topic's retention time in ms; `None` is unlimited.
+pub(crate) fn retention_time(settings: &RetentionSettings, topic: &Topic, ms: u64) -> Option<u64> {
+    let default = match is_dead_letter_topic(topic) {
+        true => settings.dead_letter_time,
+        false => settings.time,
+    };
+    match ms {
+        0 => default.map(millis),
+        Retention::FOREVER => None,
+        ms => Some(ms),
     }
 }
 

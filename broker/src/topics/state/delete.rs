@@ -28,6 +28,7 @@ impl State {
         self.change.grown.retain(|(topic, _), _| *topic != id);
         self.change.moved.retain(|(topic, ..), _| *topic != id);
         self.change.origins.retain(|(dlq, ..), _| *dlq != id);
+        self.resent.retain(|(dlq, ..)| *dlq != id);
         self.redriven.retain(|(dlq, _), _| *dlq != id);
         self.exclusive.retain(|(topic, ..), _| *topic != id);
         self.restore_points.retain(|(topic, _), _| *topic != id);

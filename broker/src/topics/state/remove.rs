@@ -64,7 +64,7 @@ impl State {
         })
     }
 
-    /// Dead letters that were redriven count as consumed.
+    /// Dead letters that were resent or redriven count as consumed.
     fn unconsumed(&self, id: TopicId, group: Option<ConsumerGroupId>) -> u64 {
         let topic = self.topics.get(id);
         let subscription = group.and_then(|group| self.subscriptions.get(group, id));
@@ -73,7 +73,8 @@ impl State {
             let progress = subscription.map(|it| it.of(queue)).unwrap_or_default();
             let redriven = self.redriven.get(&(id, queue)).copied().unwrap_or_default();
             let next = progress.next.max(head.min).max(redriven);
-            head.max.0.saturating_sub(next.0) + u64::from(progress.in_flight)
+            let resent = self.resent_from(id, queue, next);
+            head.max.0.saturating_sub(next.0 + resent) + u64::from(progress.in_flight)
         };
         topic.queues_from(QueueId(0)).map(in_queue).sum()
     }

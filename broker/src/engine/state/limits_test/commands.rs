@@ -16,7 +16,8 @@ use rand::{RngExt, rngs::StdRng};
 use crate::{
     clients::commands::QueueLocks,
     dead_letters::commands::{
-        AppendDeadLetter, DeadLetter, DeadLetterExpired, Redrive, RedriveToGroup, Retry, SendBack,
+        AppendDeadLetter, DeadLetter, DeadLetterExpired, Redrive, RedriveToGroup,
+        ResendDeadLetters, Retry, SendBack,
     },
     delivery::commands::{
         in_flight::{Ack, ChangeInvisible, Handle, Release, Renew, Requeue, RequeuedDelivery},
@@ -211,6 +212,12 @@ impl Generator<'_> {
             0..4 => self.send().encode(),
             4..8 => self.pop().encode(),
             8..11 => self.in_flight().encode(),
+            11 if self.one_in(6) => {
+                let group = self.one_of(["g", "fifo"]);
+                let letters = name(&format!("%DLQ%{group}"));
+                let offsets = (0..3).map(|_| self.offset(&letters, QueueId(0))).collect();
+                Added::ResendDeadLetters(ResendDeadLetters { group: name(group), offsets }).encode()
+            }
             11..13 => self.offsets().encode(),
             13..15 => self.pending().encode(),
             15..17 => self.lite().encode(),

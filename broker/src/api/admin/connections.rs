@@ -1,0 +1,97 @@
+//! `ListConnections`: the clients of both protocols, and conflicts among their subscriptions.
+
+use std::{collections::BTreeMap, time::Instant};
+
+use proto::{
+    ClientId, ConsumerGroup, Filter, Topic,
+    admin::{Connection, ListConnectionsResponse},
+    classic, remoting,
+    v2::ClientType,
+};
+
+use crate::{
+    clients::ops::registry::{Client, Conflict, Subscriptions},
+    engine::Broker,
+    node::metrics::classic_clients::INNER_PRODUCER,
+};
+
+pub(super) fn list(broker: &Broker) -> ListConnectionsResponse {
+    let (mut connections, classic) = (classic_connections(broker), classic_members(broker));
+    let (clients, now) = (broker.clients(), Instant::now());
+    connections.extend(clients.iter().map(|(id, client)| connection(id, client, now)));
+    connections.sort_by(|a, b| a.client_id.cmp(&b.client_id));
+    let grpc = clients.iter().filter_map(|(id, it)| Some((it.group.as_ref()?, id, &it.topics)));
+    let mut groups = BTreeMap::<_, BTreeMap<_, _>>::new();
+    for (group, id, topics) in grpc.chain(classic.iter().map(|it| (&it.0, &it.1, &it.2))) {
+        groups.entry(group).or_default().insert(id, topics);
+    }
+    let conflicts = groups.iter().flat_map(|(group, members)| Conflict::among(group, members));
+    let conflicts = conflicts.map(|it| it.to_string()).collect();
+    ListConnectionsResponse { error: None, connections, conflicts }
+}
+
+/// Without retry topics, and without pull consumers that choose their queues and name no topic.
+fn classic_members(broker: &Broker) -> Vec<(ConsumerGroup, ClientId, Subscriptions)> {
+    let subscription = |it: &classic::Subscription| {
+        let topic: Topic = it.topic.parse().ok()?;
+        let filter = Filter::from_expression(it.filter.as_ref()).ok();
+        remoting::retrying_group(&topic).is_none().then_some((topic, filter))
+    };
+    let mut members = Vec::new();
+    for (_, client) in broker.classic.find(|client| !client.consumers.is_empty()) {
+        members.extend(client.consumers.iter().filter_map(|it| {
+            let topics: Subscriptions = it.subscriptions.iter().filter_map(subscription).collect();
+            let (group, id) = (it.group.parse().ok()?, client.client_id.parse().ok()?);
+            (!topics.is_empty()).then_some((group, id, topics))
+        }));
+    }
+    members
+}
+
+fn connection(id: &ClientId, client: &Client, now: Instant) -> Connection {
+    let topics = client.topics.iter().map(|(topic, filter)| {
+        (topic.to_string(), filter.as_ref().map(ToString::to_string).unwrap_or_default())
+    });
+    let idle = now.saturating_duration_since(client.last_seen);
+    Connection {
+        client_id: id.to_string(),
+        client_type: client.kind.into(),
+        language: client.language.clone(),
+        version: client.version.clone(),
+        address: client.address.clone(),
+        group: client.group.as_ref().map(ToString::to_string).unwrap_or_default(),
+        topics: topics.collect(),
+        last_seen_ms_ago: proto::clock::millis(idle),
+    }
+}
+
+/// Classic clients as `ListConnections` shows them: once for each group that they belong to.
+fn classic_connections(broker: &Broker) -> Vec<Connection> {
+    let mut all = Vec::new();
+    for (_, client) in broker.classic.find(|_| true) {
+        let member = |kind: ClientType, group: &str| Connection {
+            client_id: client.client_id.clone(),
+            client_type: kind.into(),
+            language: client.language.clone(),
+            version: format!("remoting {}", client.version),
+            address: client.address.clone(),
+            group: group.to_owned(),
+            ..Connection::default()
+        };
+        let groups = client.producer_groups.iter().filter(|it| *it != INNER_PRODUCER);
+        all.extend(groups.map(|group| member(ClientType::Producer, group)));
+        for consumer in &client.consumers {
+            let pushed = consumer.consume_type == "CONSUME_PASSIVELY";
+            let kind = if pushed { ClientType::PushConsumer } else { ClientType::PullConsumer };
+            let topics = consumer
+                .subscriptions
+                .iter()
+                .map(|to| (to.topic.clone(), to.filter.clone().unwrap_or_default().expression));
+            all.push(Connection { topics: topics.collect(), ..member(kind, &consumer.group) });
+        }
+    }
+    let key = |it: &Connection| (it.client_id.clone(), it.client_type, it.group.clone());
+    all.sort_by_key(key);
+    all.dedup_by_key(|it| key(it));
+    all
+}

@@ -1,0 +1,136 @@
+//! `ListStats`: sizes, lags, dead letters and recent rates of this broker group.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use gateway::run_blocking;
+use proto::{
+    ConsumerGroup, Queue, QueueOffset, Topic,
+    admin::{GroupStats, ListStatsRequest, ListStatsResponse, QueueHolder, TopicLag, TopicStats},
+    lite::is_lite,
+    remoting,
+};
+use tokio::sync::Semaphore;
+
+use super::local::deadline;
+use crate::{
+    Error,
+    dead_letters::commands::{DEAD_LETTER_QUEUE, dead_letter_topic},
+    engine::Broker,
+    retention::task::rules::retention_time,
+    traffic::{commands::Series, samples::Subject},
+};
+
+/// Any user can start a walk over all consumer groups, so those take turns. The access point's
+/// timeout bounds the wait.
+static WALKS: Semaphore = Semaphore::const_new(1);
+
+pub(super) async fn list(
+    broker: &Arc<Broker>,
+    request: ListStatsRequest,
+) -> Result<ListStatsResponse, Error> {
+    broker.catch_up(deadline()).await?;
+    let broker = Arc::clone(broker);
+    let walks = request.with_groups && request.group.is_empty();
+    let turn = if walks { Some(WALKS.acquire().await) } else { None };
+    run_blocking(move || {
+        let _turn = turn;
+        collect(&broker, &request)
+    })
+    .await
+}
+
+fn collect(broker: &Broker, request: &ListStatsRequest) -> Result<ListStatsResponse, Error> {
+    let topic = (!request.topic.is_empty()).then(|| request.topic.parse::<Topic>()).transpose()?;
+    let group = (!request.group.is_empty()).then(|| request.group.parse()).transpose()?;
+    let mut response = ListStatsResponse::default();
+    response.requires_operator_secret = broker.settings.book.has_admin_secret();
+    if request.with_topics {
+        let mut topics = broker.view.topic_retentions();
+        topics.retain(|(name, ..)| topic.as_ref().is_none_or(|only| only == name));
+        response.topics =
+            topics.iter().map(|(name, it, _)| topic_stats(broker, name, it.ms)).collect();
+    }
+    if request.with_groups {
+        for name in group.clone().map_or_else(|| all_groups(broker), |only| vec![only]) {
+            let stats = group_stats(broker, &name, topic.as_ref(), group.is_some())?;
+            response
+                .groups
+                .extend(Some(stats).filter(|it| topic.is_none() || !it.topics.is_empty()));
+        }
+    }
+    if request.with_history {
+        let subject = group.map(Subject::Group).or(topic.map(Subject::Topic));
+        response.history = broker.samples.of(&subject.unwrap_or(Subject::All));
+    }
+    Ok(response)
+}
+
+/// Includes deleted consumer groups whose dead-letter queue remains.
+fn all_groups(broker: &Broker) -> Vec<ConsumerGroup> {
+    let mut all: Vec<_> = broker.view.consumer_groups().into_iter().map(|(name, _)| name).collect();
+    broker.view.read(|state| {
+        for topic in state.topics().filter(|it| it.name().is_dead_letters()) {
+            let owner = proto::name::owning_group(topic.name().as_str());
+            all.extend(owner.and_then(|it| it.parse::<ConsumerGroup>().ok()));
+        }
+    });
+    all.sort_unstable();
+    all.dedup();
+    all
+}
+
+fn topic_stats(broker: &Broker, topic: &Topic, retention_ms: u64) -> TopicStats {
+    let (mut stats, retained) = (TopicStats::default(), broker.view.retained_of(topic));
+    let (sent, time) = broker.rates().last_minute(&Series::Sent(topic.clone()));
+    (stats.topic, stats.broker_name) = (topic.to_string(), broker.name().to_string());
+    (stats.bytes, stats.messages) = (retained.bytes, retained.references);
+    stats.retention_ms = retention_time(&broker.tunables().retention, topic, retention_ms);
+    stats.messages_per_second = sent.messages as f64 / time.as_secs_f64();
+    stats
+}
+
+fn group_stats(
+    broker: &Broker,
+    group: &ConsumerGroup,
+    only: Option<&Topic>,
+    with_holders: bool,
+) -> Result<GroupStats, Error> {
+    let (view, mut stats) = (&broker.view, GroupStats::default());
+    (stats.group, stats.broker_name) = (group.to_string(), broker.name().to_string());
+    let (now, mut lags) = (view.now(), BTreeMap::<Topic, TopicLag>::new());
+    let mut backlogs = view.backlog(group, None)?;
+    backlogs.retain(|(topic, _)| only.is_none_or(|only| only == topic));
+    for (topic, backlog) in backlogs {
+        let (sum, at) = (lags.entry(topic.clone()).or_default(), backlog.progress);
+        sum.lag += backlog.lag();
+        sum.in_flight += backlog.in_flight;
+        let unconsumed = at.committed.max(at.min)..at.max;
+        sum.age_ms = sum.age_ms.max(broker.age_of(&topic, at.queue, unconsumed, now)?);
+        if with_holders && !is_lite(at.queue) {
+            stats.holders.extend(holder(broker, group, &Queue { topic, id: at.queue }));
+        }
+    }
+    for (topic, mut lag) in lags {
+        lag.topic = topic.to_string();
+        stats.topics.push(lag);
+    }
+    let letters = dead_letter_topic(group);
+    if let Some(held) = view.queue(&letters, DEAD_LETTER_QUEUE).ok().filter(|it| !it.is_empty()) {
+        let last = view.visible_at(&letters, DEAD_LETTER_QUEUE, QueueOffset(held.end.0 - 1))?;
+        stats.last_dead_letter_ms = last.map_or(0, |time| time.0);
+        stats.dead_letters = held.end.0 - held.start.0;
+        stats.pending_dead_letters = view.read(|state| state.pending_dead_letters(&letters));
+    }
+    stats.has_retry_topic = view.topic(&remoting::retry_topic(group)).is_some();
+    stats.classic_max_attempts = broker.activity.max_attempts(group);
+    Ok(stats)
+}
+
+fn holder(broker: &Broker, group: &ConsumerGroup, queue: &Queue) -> Option<QueueHolder> {
+    let locker = broker.view.read(|state| state.lock_holder(group, queue).cloned());
+    let mut holder = QueueHolder::default();
+    (holder.topic, holder.queue_id) = (queue.topic.to_string(), queue.id.0);
+    holder.locked = locker.is_some();
+    holder.client_id = locker.or_else(|| broker.activity.last_puller(group, queue))?.to_string();
+    Some(holder)
+}

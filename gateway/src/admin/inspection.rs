@@ -1,0 +1,132 @@
+//! Statistics and message pages of all broker groups, merged.
+
+use std::collections::BTreeMap;
+
+use proto::admin::{
+    BrowseMessagesRequest, BrowseMessagesResponse, BrowsedMessage, Error, ListStatsRequest,
+    ListStatsResponse, MessageCursor, TrafficSample,
+};
+
+use super::{Fanout, calls, merge::Responses};
+use crate::Caller;
+
+/// Messages in a page, at most.
+const PAGE_MESSAGES: usize = 1000;
+/// A page takes no further message once its bodies have this many bytes.
+const PAGE_BYTES: usize = 16 << 20;
+
+impl Fanout {
+    pub(super) async fn stats(
+        &self,
+        caller: &Caller,
+        request: ListStatsRequest,
+    ) -> Result<ListStatsResponse, Error> {
+        let groups = self.groups(caller).await?;
+        let responses = self.call_each_newer::<calls::ListStats>(caller, groups, request).await;
+        let responses = Responses::of(responses, |response| response.error.take());
+        let mut merged = ListStatsResponse::default();
+        merged.error = responses.error();
+        if merged.error.is_none() {
+            merged.history = sum_histories(&responses.succeeded);
+        }
+        for part in responses.succeeded {
+            merged.topics.extend(part.topics);
+            merged.groups.extend(part.groups);
+            merged.requires_operator_secret |= part.requires_operator_secret;
+        }
+        Ok(merged)
+    }
+
+    pub(super) async fn browse(
+        &self,
+        caller: &Caller,
+        request: BrowseMessagesRequest,
+    ) -> Result<BrowseMessagesResponse, Error> {
+        let max = if request.max == 0 { PAGE_MESSAGES } else { request.max as usize };
+        let owners = self.owners(caller, &request.topic, &request.broker_name).await?;
+        let pages = self.call_each_newer::<calls::BrowseMessages>(caller, owners, request).await;
+        let pages = Responses::of(pages, |page| page.error.take());
+        // A partial page would look complete.
+        pages.error().map_or(Ok(()), Err)?;
+        Ok(merge_pages(pages.succeeded, max.min(PAGE_MESSAGES)))
+    }
+}
+
+/// The sums at the times for which every broker group has a sample.
+fn sum_histories(parts: &[ListStatsResponse]) -> Vec<TrafficSample> {
+    let mut sums: BTreeMap<u64, (usize, TrafficSample)> = BTreeMap::new();
+    for sample in parts.iter().flat_map(|part| &part.history) {
+        let (count, sum) = sums.entry(sample.time_ms).or_default();
+        *count += 1;
+        sum.time_ms = sample.time_ms;
+        sum.produced_per_second += sample.produced_per_second;
+        sum.delivered_per_second += sample.delivered_per_second;
+        sum.lag += sample.lag;
+    }
+    sums.into_values().filter(|(count, _)| *count == parts.len()).map(|(_, sum)| sum).collect()
+}
+
+/// The fields of a [`MessageCursor`], which order a topic's messages.
+type Position = (u64, String, u32, u64);
+
+fn cursor(position: Position) -> MessageCursor {
+    let mut it = MessageCursor::default();
+    (it.stored_ms, it.broker_name, it.queue_id, it.offset) = position;
+    it
+}
+
+/// Ends where the first scan stopped: that broker group may have matches before the others' next.
+fn merge_pages(pages: Vec<BrowseMessagesResponse>, max: usize) -> BrowseMessagesResponse {
+    let (mut all, mut stop) = (BTreeMap::<Position, (usize, BrowsedMessage)>::new(), None);
+    for page in pages {
+        stop = stop.max(page.next.map(|it| (it.stored_ms, it.broker_name, it.queue_id, it.offset)));
+        for message in page.messages {
+            let Some(it) = &message.stored else { continue };
+            let position = (it.stored_ms, it.broker_name.clone(), it.queue_id, it.offset);
+            all.insert(position, (it.message.as_ref().map_or(0, |it| it.body.len()), message));
+        }
+    }
+    all.retain(|position, _| Some(position) >= stop.as_ref());
+    let (mut merged, mut bytes) = (BrowseMessagesResponse::default(), 0);
+    while let Some((position, (size, message))) = all.pop_last() {
+        merged.messages.push(message);
+        bytes += size;
+        if (merged.messages.len() == max || bytes >= PAGE_BYTES) && !all.is_empty() {
+            stop = Some(position);
+            break;
+        }
+    }
+    merged.next = stop.map(cursor);
+    merged
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::admin::StoredMessage;
+
+    use super::*;
+
+    fn page(broker: &str, times: &[u64], next: Option<u64>) -> BrowseMessagesResponse {
+        let mut page = BrowseMessagesResponse::default();
+        for &stored_ms in times {
+            let (mut message, broker_name) = (BrowsedMessage::default(), broker.to_owned());
+            message.stored = Some(StoredMessage { broker_name, stored_ms, ..Default::default() });
+            page.messages.push(message);
+        }
+        page.next = next.map(|time| cursor((time, broker.into(), 0, 0)));
+        page
+    }
+
+    #[test]
+    fn a_page_ends_at_its_size_or_where_the_first_scan_stopped() {
+        let merged = |next, max| {
+            let page = merge_pages(vec![page("a", &[9, 3], None), page("b", &[7], next)], max);
+            let times = page.messages.into_iter().map(|it| it.stored.unwrap().stored_ms);
+            (times.collect::<Vec<_>>(), page.next.map(|it| it.stored_ms))
+        };
+        assert_eq!(merged(None, 3), (vec![9, 7, 3], None));
+        assert_eq!(merged(None, 2), (vec![9, 7], Some(7)));
+        assert_eq!(merged(Some(5), 3), (vec![9, 7], Some(5)));
+        assert_eq!(merged(Some(7), 3), (vec![9, 7], Some(7)));
+    }
+}
