@@ -15,7 +15,7 @@ pub enum Failure {
     #[error("refused: {0}")]
     Rejected(String),
     /// Not applied; retryable.
-    #[error("not done: {0}; nothing was changed, try again")]
+    #[error("not applied: {}; try again", .0.replace("; nothing was done", ""))]
     NotDone(String),
     #[error("outcome unknown: {0}; it may or may not have happened, check before trying again")]
     Unknown(String),
@@ -90,6 +90,12 @@ mod tests {
     #[test]
     fn an_answer_without_an_error_is_no_failure() {
         assert!(Failure::of(None).is_ok());
+    }
+
+    #[test]
+    fn a_retryable_failure_states_its_outcome_once() {
+        let failure = Failure::NotDone("a has no leader; nothing was done".into());
+        assert_eq!(failure.to_string(), "not applied: a has no leader; try again");
     }
 
     #[test]

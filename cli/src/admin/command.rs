@@ -187,7 +187,7 @@ pub enum Command {
     /// Changes a broker setting at run time, on all replicas.
     #[command(name = "updateBrokerConfig")]
     UpdateBrokerConfig(broker_config::Update),
-    /// Shows the consumers of a group, with their queues and in-flight messages.
+    /// Shows the members of a consumer group, with their queues and in-flight messages.
     #[command(name = "consumerStatus")]
     ConsumerStatus(consumer_status::Status),
     /// Lists in-flight messages: delivered and not acknowledged.

@@ -17,7 +17,7 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub struct Consumers {
-    /// Only this group.
+    /// Only this consumer group.
     #[arg(short = 'g', long = "consumerGroup")]
     group: Option<ConsumerGroup>,
 }
@@ -75,7 +75,7 @@ fn report(
             one.group.clone(),
             one.address.clone(),
             one.language.clone(),
-            one.version.clone(),
+            version(one),
             format!("{} ms ago", one.last_seen_ms_ago),
             topics(one),
         ]);
@@ -89,7 +89,14 @@ fn report(
     report
 }
 
-fn is_producer(one: &Connection) -> bool {
+/// A classic client sends the ordinal of its RocketMQ version.
+fn version(one: &Connection) -> String {
+    let ordinal = one.version.strip_prefix("remoting ").and_then(|it| it.parse().ok());
+    let name = ordinal.and_then(proto::remoting::version_name);
+    name.map_or_else(|| one.version.clone(), |name| format!("remoting {name}"))
+}
+
+pub(super) fn is_producer(one: &Connection) -> bool {
     one.client_type == ClientType::Producer as i32
 }
 

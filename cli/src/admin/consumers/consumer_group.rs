@@ -15,6 +15,7 @@ use proto::{
 };
 use serde_json::{Value, json};
 
+use super::connections::{connections, is_producer};
 use super::{backoff, group_options};
 use crate::{
     admin::{
@@ -164,7 +165,7 @@ pub struct DeleteGroup {
     /// Only in this cluster.
     #[arg(short = 'c', long = "clusterName")]
     cluster: Option<String>,
-    /// false: keep the offsets, for when the group is used again [default: true].
+    /// false: keep the offsets, for when the consumer group is used again [default: true].
     #[arg(short = 'r', long = "removeOffset", action = clap::ArgAction::Set)]
     remove_offset: Option<bool>,
     #[command(flatten)]
@@ -213,7 +214,19 @@ impl Progress {
     }
 
     async fn of_one(&self, session: &Session, group: &ConsumerGroup) -> Result<Report> {
-        let queues = queues(session, group.as_str(), self.topic.as_ref()).await?;
+        // A group whose settings were deleted may still have offsets.
+        let all = queues(session, group.as_str(), None).await?;
+        if all.is_empty() && find(session, group).await?.is_none() {
+            // Broadcasting consumers store neither.
+            let clients = connections(session).await?.connections;
+            if !clients.iter().any(|it| it.group == group.as_str() && !is_producer(it)) {
+                bail!(Failure::Rejected(format!("consumer group {group} does not exist")));
+            }
+        }
+        let queues = match &self.topic {
+            Some(topic) => queues(session, group.as_str(), Some(topic)).await?,
+            None => all,
+        };
         let mut rows = Rows::new([
             "topic",
             "broker",

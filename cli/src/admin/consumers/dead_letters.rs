@@ -15,7 +15,7 @@ pub struct Redrive {
     /// Maximum number of messages per broker group [default: all].
     #[arg(short = 'm', long = "maxCount", default_value_t = 0, hide_default_value = true)]
     max: u64,
-    /// Delivers them to this group alone, not to every group that consumes their topics.
+    /// Delivers them to this consumer group alone, not to every one that consumes their topics.
     #[arg(long = "groupOnly")]
     group_only: bool,
 }

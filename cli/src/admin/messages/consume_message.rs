@@ -30,7 +30,7 @@ const PREVIEW_CHARS: usize = 60;
 pub struct Consume {
     #[arg(short = 't', long = "topic")]
     topic: Topic,
-    /// Reads as this group, without creating it or changing its offsets.
+    /// Reads as this consumer group, without creating it or changing its offsets.
     #[arg(short = 'g', long = "consumerGroup", default_value = "TOOLS_CONSUMER")]
     group: ConsumerGroup,
     /// Only queues of this broker.

@@ -5,4 +5,5 @@ pub(super) mod query;
 pub(super) mod send_message;
 pub(super) mod send_time;
 pub(super) mod timers;
+mod tracks;
 pub(super) mod transaction;

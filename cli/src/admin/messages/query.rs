@@ -6,14 +6,13 @@ use futures::future::join_all;
 use proto::{
     BrokerName, TagFilter, Topic,
     admin::{
-        MessageTrack, QueryMessagesRequest, QueryMessagesResponse, QueueChoice, QueuePlace,
-        StoredMessage, TrackMessageRequest,
-        message_track::State,
+        QueryMessagesRequest, QueryMessagesResponse, QueueChoice, QueuePlace, StoredMessage,
         query_messages_request::{By, Reading},
     },
 };
 use serde_json::{Value, json};
 
+use super::tracks;
 use crate::{
     admin::{
         session::Session,
@@ -256,19 +255,11 @@ async fn details(
     let mut json = Vec::new();
     let mut facts = Vec::new();
     for (topic, stored) in found {
-        let request = TrackMessageRequest {
-            topic: topic.clone(),
-            broker_name: stored.broker_name.clone(),
-            queue_id: stored.queue_id,
-            offset: stored.offset,
-        };
-        let response =
-            session.call(request, |mut c, r| async move { c.track_message(r).await }).await?;
-        Failure::of(response.error)?;
+        let tracks = tracks::read(session, topic, stored).await?;
         let mut message = message_json(stored);
         message["topic"] = topic.as_str().into();
-        message["tracks"] = response.tracks.iter().map(track_json).collect();
-        facts.push((message.clone(), response.tracks));
+        message["tracks"] = tracks.iter().map(tracks::Track::json).collect();
+        facts.push((message.clone(), tracks));
         json.push(message);
     }
     let mut report = Report::new(json!({ "messages": json }));
@@ -283,7 +274,7 @@ async fn details(
         }
         report = report.rows(rows);
         if !tracks.is_empty() {
-            report = report.rows(track_rows(&tracks));
+            report = report.rows(tracks::rows(&tracks));
         }
     }
     Ok(report)
@@ -340,61 +331,4 @@ fn message_json(stored: &StoredMessage) -> Value {
         "body_bytes": message.body.len(),
         "body": String::from_utf8_lossy(&message.body),
     })
-}
-
-fn state(track: &MessageTrack) -> &'static str {
-    match track.state() {
-        State::Consumed => "CONSUMED",
-        State::InFlight => "IN_FLIGHT",
-        State::NotConsumed => "NOT_CONSUME_YET",
-        State::Filtered => "CONSUMED_BUT_FILTERED",
-        State::Unspecified => "UNKNOWN",
-    }
-}
-
-fn track_json(track: &MessageTrack) -> Value {
-    let mut json = json!({ "group": track.group, "state": state(track) });
-    if track.state() == State::InFlight {
-        json["since_ms"] = track.since_ms.into();
-        json["due_ms"] = track.due_ms.into();
-        json["attempt"] = track.attempt.into();
-    }
-    if track.done_ms > 0 {
-        json["done_ms"] = track.done_ms.into();
-    }
-    json
-}
-
-fn track_rows(tracks: &[MessageTrack]) -> Rows {
-    let header = ["group", "state", "attempt", "since (UTC)", "due (UTC)", "done (UTC)"];
-    let mut rows = Rows::new(header.map(heading));
-    for track in tracks {
-        let attempt = if track.attempt == 0 { "-".to_owned() } else { track.attempt.to_string() };
-        let times = [track.since_ms, track.due_ms, track.done_ms].map(format_time);
-        let [since, due, done] = times;
-        rows.push([track.group.clone(), state(track).to_owned(), attempt, since, due, done]);
-    }
-    rows
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_track_says_what_is_known() {
-        let track = MessageTrack { group: "g".into(), ..Default::default() };
-        let consumed = MessageTrack { state: State::Consumed.into(), ..track.clone() };
-        assert_eq!(track_json(&consumed), json!({ "group": "g", "state": "CONSUMED" }));
-        let known = MessageTrack { done_ms: 9, ..consumed };
-        assert_eq!(track_json(&known)["done_ms"], 9);
-        let held = MessageTrack {
-            state: State::InFlight.into(),
-            since_ms: 1,
-            due_ms: 2,
-            attempt: 3,
-            ..track
-        };
-        assert_eq!(track_json(&held)["attempt"], 3);
-    }
 }

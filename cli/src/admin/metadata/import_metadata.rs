@@ -29,7 +29,7 @@ use crate::{
 #[derive(Debug, Args)]
 pub struct Import {
     /// The metadata.json, topic.json or subscriptionGroup.json. All of it is validated before anything
-    /// is changed. Topics and groups that exist keep their settings.
+    /// is changed. Topics and consumer groups that exist keep their settings.
     file: PathBuf,
     /// Into this cluster; required if the NameServers know several.
     #[arg(short = 'c', long = "clusterName")]

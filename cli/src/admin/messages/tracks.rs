@@ -1,0 +1,112 @@
+//! The state of a message in each consumer group.
+
+use proto::admin::{
+    MessageTrack, RetryTrack, StoredMessage, TrackMessageRequest, TrackRetriesRequest,
+    TrackRetriesResponse, message_track::State, retry_track,
+};
+use serde_json::{Value, json};
+use tonic::{Code, Response};
+
+use crate::{
+    admin::{
+        session::Session,
+        ui::time::{format_time, heading},
+    },
+    failure::Failure,
+    output::Rows,
+};
+
+pub(super) struct Track {
+    state: &'static str,
+    /// 0 where a number or a time does not apply.
+    fields: MessageTrack,
+}
+
+pub(super) async fn read(
+    session: &Session,
+    topic: &str,
+    stored: &StoredMessage,
+) -> Result<Vec<Track>, Failure> {
+    let (topic, broker_name) = (topic.to_owned(), stored.broker_name.clone());
+    let (queue_id, offset) = (stored.queue_id, stored.offset);
+    let mut retries = TrackRetriesRequest::default();
+    (retries.topic, retries.broker_name) = (topic.clone(), broker_name.clone());
+    (retries.queue_id, retries.offset) = (queue_id, offset);
+    let request = TrackMessageRequest { topic, broker_name, queue_id, offset };
+    let found = session.call(request, |mut c, r| async move { c.track_message(r).await }).await?;
+    Failure::of(found.error)?;
+    let retries = session.call(retries, |mut c, r| async move {
+        match c.track_retries(r).await {
+            // An earlier release.
+            Err(status) if status.code() == Code::Unimplemented => {
+                Ok(Response::new(TrackRetriesResponse::default()))
+            }
+            response => response,
+        }
+    });
+    let retries = retries.await?;
+    Failure::of(retries.error)?;
+    Ok(found.tracks.into_iter().map(|track| Track::new(track, &retries.tracks)).collect())
+}
+
+impl Track {
+    fn new(track: MessageTrack, retries: &[RetryTrack]) -> Self {
+        let Some(retry) = retries.iter().find(|it| it.group == track.group) else {
+            let state = match track.state() {
+                State::Consumed => "CONSUMED",
+                State::InFlight => "IN_FLIGHT",
+                State::NotConsumed => "NOT_CONSUME_YET",
+                State::Filtered => "CONSUMED_BUT_FILTERED",
+                State::Unspecified => "UNKNOWN",
+            };
+            return Self { state, fields: track };
+        };
+        let mut fields =
+            MessageTrack { group: track.group, attempt: retry.attempts, ..Default::default() };
+        let is_pending = retry.state() == retry_track::State::Retrying;
+        *if is_pending { &mut fields.due_ms } else { &mut fields.done_ms } = retry.time_ms;
+        Self { state: retry.state().as_str_name(), fields }
+    }
+
+    pub(super) fn json(&self) -> Value {
+        let it = &self.fields;
+        let mut json = json!({ "group": it.group, "state": self.state });
+        let numbers = [
+            ("since_ms", it.since_ms),
+            ("due_ms", it.due_ms),
+            ("attempt", it.attempt.into()),
+            ("done_ms", it.done_ms),
+        ];
+        for (name, number) in numbers.into_iter().filter(|(_, number)| *number > 0) {
+            json[name] = number.into();
+        }
+        json
+    }
+}
+
+pub(super) fn rows(tracks: &[Track]) -> Rows {
+    let header = ["group", "state", "attempt", "since (UTC)", "due (UTC)", "done (UTC)"];
+    let mut rows = Rows::new(header.map(heading));
+    for Track { state, fields: it } in tracks {
+        let attempt = if it.attempt == 0 { "-".to_owned() } else { it.attempt.to_string() };
+        let [since, due, done] = [it.since_ms, it.due_ms, it.done_ms].map(format_time);
+        rows.push([it.group.clone(), (*state).to_owned(), attempt, since, due, done]);
+    }
+    rows
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_track_has_only_the_fields_that_apply() {
+        let json = |track: &MessageTrack| Track::new(track.clone(), &[]).json();
+        let mut track = MessageTrack { group: "g".into(), ..Default::default() };
+        track.set_state(State::Consumed);
+        assert_eq!(json(&track), json!({ "group": "g", "state": "CONSUMED" }));
+        assert_eq!(json(&MessageTrack { done_ms: 9, ..track.clone() })["done_ms"], 9);
+        track.set_state(State::InFlight);
+        assert_eq!(json(&MessageTrack { attempt: 3, ..track })["attempt"], 3);
+    }
+}
