@@ -1,11 +1,13 @@
 //! The manual: its links, its index, the README's commands, and the generated page.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use broker::config::{Config, EffectiveConfig};
 use rustix::process::{Pid, WaitOptions, waitpid};
 use tests::binaries::{self, repository};
 use tests::cluster::CATCH_UP;
@@ -19,8 +21,11 @@ const CONFIGURATION_HEAD: &str = "\
 # Configuration reference
 
 Set a key in a TOML file (`--config`) or with `--set KEY=VALUE`; common ones also have flags. \
-`--print-config` shows the effective values, and `mqadmin getBrokerConfig` their origins and which \
-can be [changed at run time](deploy.md#settings-of-a-running-cluster).
+`--print-config` shows the effective values, and `mqadmin getBrokerConfig` their origins.
+
+Keys marked **Live** can be [changed at run time](settings.md#live-settings); the others take a \
+restart. `tls.certificate_file` and `tls.certificates` are one setting on both servers, and so are \
+`tls.key_file` and `tls.key`.
 
 This page is generated: `MANUAL_WRITE=1 make test ONLY=manual::`.
 ";
@@ -88,7 +93,7 @@ fn the_readme_links_to_every_page() {
 }
 
 /// The output of `--print-config` as a table.
-fn settings(binary: &str, arguments: &[&str]) -> String {
+fn settings(binary: &str, arguments: &[&str], live: &[&str]) -> String {
     let mut command = Command::new(binaries::program(binary));
     let output =
         command.env_clear().env("HOME", "~").arg("--print-config").args(arguments).output();
@@ -105,7 +110,9 @@ fn settings(binary: &str, arguments: &[&str]) -> String {
             let is_default = key != "workers" && !value.is_empty() && !arguments.contains(&value);
             let default = if is_default { format!("`{value}` ") } else { String::new() };
             let effect = std::mem::take(&mut description).join(" ");
-            writeln!(table, "| `{section}{key}` | {default}| {effect} |").expect("a string");
+            let key = format!("{section}{key}");
+            let live = if live.contains(&&*key) { "**Live.** " } else { "" };
+            writeln!(table, "| `{key}` | {default}| {live}{effect} |").expect("a string");
         } else if let Some(name) = line.strip_prefix('[') {
             section = name.replace(']', ".");
         }
@@ -116,8 +123,10 @@ fn settings(binary: &str, arguments: &[&str]) -> String {
 #[test]
 fn the_configuration_reference_is_current() {
     let required = ["--broker-name", "a", "--node-id", "7", "--raft-peers", "7=127.0.0.1:40911"];
-    let broker = settings("broker", &required);
-    let current = [CONFIGURATION_HEAD, &broker, &settings("namesrv", &[])].concat();
+    let entries = EffectiveConfig::new(Config::dev().into()).entries(&BTreeMap::new());
+    let live: Vec<&str> = entries.iter().filter(|it| it.live).map(|it| it.key).collect();
+    let broker = settings("broker", &required, &live);
+    let current = [CONFIGURATION_HEAD, &broker, &settings("namesrv", &[], &[])].concat();
     let page = repository().join(CONFIGURATION);
     if std::env::var_os("MANUAL_WRITE").is_some() {
         fs::write(&page, &current).expect("the page can be written");

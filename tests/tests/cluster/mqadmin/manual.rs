@@ -1,4 +1,4 @@
-//! `docs/operations/mqadmin.md`: what each command is for and what it prints.
+//! Generates `docs/operations/mqadmin.md` and its pages from the help texts and the tour's output.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,56 +10,176 @@ use tests::binaries::{self, repository};
 const HEAD: &str = "\
 # mqadmin
 
-Names and flags are those of RocketMQ's tool; a command that is renamed or not needed here says so. `mqadmin help COMMAND` shows the flags and an example.
+Names and flags are those of RocketMQ's tool; a command that is [renamed or not needed](../migration/commands.md) here says so. `mqadmin help COMMAND` shows the flags and an example. Backups are [restored](restore.md) by `broker restore`.
 
-- `-n` takes any NameServers or brokers (`NAMESRV_ADDR`, 127.0.0.1:9876).
-- `-c` limits a command to one cluster, and `--timeZone` sets the time zone (UTC by default).
-- `--credentials-file` signs requests and `--tls-ca-file` turns TLS on: see [deploy.md](deploy.md#credentials-and-tls-for-the-tools) and [security.md](security.md).
-- Tables show control characters as escapes; `--json` is exact.
-- `--json` prints one JSON document. Its keys are stable; new ones may be added.
+- Tables show control characters as escapes. `--json` prints one exact JSON document; its keys are stable, and new ones may be added.
 - `--watch [SECONDS]` repeats a read-only command.
 - Irreversible commands ask for confirmation; `--yes` skips it, and is required without a terminal.
 - Exit codes: 0 success, 1 rejected, 2 usage error, 3 not applied (retryable), 4 outcome unknown (check before retrying).
 - Long operations show their progress on a terminal.
-- `mqadmin completion bash > /etc/bash_completion.d/mqadmin` (or zsh, fish, elvish, powershell).
+- For shell completion: `mqadmin completion bash > /etc/bash_completion.d/mqadmin`.
 
-`broker restore` restores a backup, see [restore.md](restore.md). The output below is from a cluster of three nodes.
+These pages are generated, with output from a cluster of three nodes: `MQADMIN_WRITE=manual make test ONLY=every_command_does`.
+";
+const COMMON_HEAD: &str = "
+## Flags of every command
+
+See also [credentials and TLS](security.md#credentials-and-tls-for-the-tools).
 ";
 /// Lines of one command's output that are shown.
-const LINES: usize = 60;
+const LINES: usize = 14;
 
-fn path() -> PathBuf {
-    repository().join("docs/operations/mqadmin.md")
+/// The file, the title and the commands of each page.
+const PAGES: [(&str, &str, &str); 8] = [
+    (
+        "topics",
+        "Topics and quotas",
+        "updateTopic deleteTopic topicList topicStatus topicRoute topicClusterList updateTopicPerm listLiteTopics updateQuota quotaList",
+    ),
+    (
+        "messages",
+        "Messages",
+        "sendMessage consumeMessage printMsg queryMsgById queryMsgByKey queryMsgByOffset timerList txList txResolve",
+    ),
+    (
+        "consumers",
+        "Consumer groups",
+        "updateSubGroup deleteSubGroup getConsumerConfig consumerProgress resetOffsetByTime skipAccumulatedMessage cloneGroupOffset dlqRedrive popInflight",
+    ),
+    (
+        "monitoring",
+        "Status and clients",
+        "clusterList brokerStatus statsAll brokerConsumeStats checkMsgSendRT consumerConnection consumerStatus producerConnection allocateMQ",
+    ),
+    (
+        "replicas",
+        "Replicas",
+        "raftStatus transferLeader balanceLeaders drain addLearner promote demote removePeer replacePeer updatePeer verifyReplicas snapshotNow",
+    ),
+    (
+        "brokers",
+        "Brokers and local tools",
+        "getBrokerConfig updateBrokerConfig exportConfigs changeLogLevel wipeWritePerm addWritePerm retireBroker localCluster completion",
+    ),
+    (
+        "backup",
+        "Backup and migration",
+        "backup listBackups verifyBackup deleteBackup exportMetadata importMetadata moveTopic",
+    ),
+    (
+        "security",
+        "Security",
+        "initSecurity issueCertificate createUser updateUser deleteUser getUser listUser createAcl updateAcl deleteAcl getAcl listAcl importAcl",
+    ),
+];
+
+/// A command line and its output, by command.
+type Examples = BTreeMap<String, (String, String)>;
+
+fn path(page: &str) -> PathBuf {
+    repository().join(format!("docs/operations/{page}.md"))
 }
 
-/// The commands that have a section.
-pub(crate) fn shown() -> Vec<String> {
-    let text = fs::read_to_string(path()).expect("the manual");
-    let titles = text.lines().filter_map(|line| line.strip_prefix("## "));
-    titles.map(|title| title.trim_matches('`').to_owned()).collect()
-}
-
-/// One section for each command, in the order of the help.
-pub(crate) fn write(commands: &[String], printed: &BTreeMap<String, (String, String)>) {
-    let mut text = HEAD.to_owned();
-    for name in commands {
-        let (line, output) = printed.get(name).unwrap_or_else(|| panic!("{name} was not tried"));
-        text.push_str(&format!("\n## `{name}`\n\n{}\n\n```\n$ mqadmin {line}\n", about(name)));
-        for line in output.lines().take(LINES) {
-            text.push_str(line.trim_end());
-            text.push('\n');
+/// The examples that the pages have.
+pub(crate) fn examples() -> Examples {
+    let mut examples = Examples::new();
+    for (file, ..) in PAGES {
+        let text = fs::read_to_string(path(&format!("mqadmin/{file}"))).expect("a page");
+        for block in text.split("```").filter_map(|block| block.strip_prefix("\n$ mqadmin ")) {
+            let (line, output) = block.split_once('\n').expect("a command line");
+            let name = line.split(' ').next().expect("a command");
+            examples.insert(name.to_owned(), (line.to_owned(), output.to_owned()));
         }
-        if output.lines().count() > LINES {
-            text.push_str("...\n");
-        }
-        text.push_str("```\n");
     }
-    fs::write(path(), text).expect("the manual can be written");
+    examples
 }
 
-/// What the command says of itself.
-fn about(name: &str) -> String {
-    let help = Command::new(binaries::program("mqadmin")).args([name, "--help"]).output();
-    let help = String::from_utf8(help.expect("it runs").stdout).expect("text");
-    help.lines().take_while(|line| !line.is_empty()).collect::<Vec<_>>().join(" ")
+pub(crate) fn write(examples: &Examples) {
+    for (path, text) in render(examples) {
+        fs::create_dir_all(path.with_file_name("")).expect("a directory");
+        fs::write(path, text).expect("the manual can be written");
+    }
+}
+
+fn render(examples: &Examples) -> Vec<(PathBuf, String)> {
+    let (common, mut pages) = (Help::of(&[]).flags, Vec::new());
+    let mut index = [HEAD, COMMON_HEAD, &table(&common)].concat();
+    for (file, title, commands) in PAGES {
+        index += &format!("\n## {title}\n\n| command | purpose |\n|---|---|\n");
+        let mut text = format!(
+            "# mqadmin: {}\n\nThe [index](../mqadmin.md) has the other commands, and the flags that all share.\n",
+            title.to_lowercase()
+        );
+        for name in commands.split(' ') {
+            let Help { about, mut flags } = Help::of(&[name]);
+            flags.retain(|flag| !common.contains(flag));
+            index +=
+                &format!("| [`{name}`](mqadmin/{file}.md#{}) | {about} |\n", name.to_lowercase());
+            let (line, output) =
+                examples.get(name).unwrap_or_else(|| panic!("{name} was not tried"));
+            text +=
+                &format!("\n## `{name}`\n\n{about}.\n{}\n```\n$ mqadmin {line}\n", table(&flags));
+            let more = output.lines().nth(LINES).map(|_| "...");
+            for line in output.lines().take(LINES).chain(more).chain(["```"]) {
+                text.extend([line.trim_end(), "\n"]);
+            }
+        }
+        pages.push((path(&format!("mqadmin/{file}")), text));
+    }
+    pages.push((path("mqadmin"), index));
+    pages
+}
+
+fn table(flags: &[(String, String)]) -> String {
+    let mut text =
+        String::from(if flags.is_empty() { "" } else { "\n| flag | effect |\n|---|---|\n" });
+    for (flag, effect) in flags {
+        text += &format!("| `{flag}` |{} |\n", effect.replace('|', "\\|").replace("=]", "]"));
+    }
+    text
+}
+
+struct Help {
+    about: String,
+    /// Each effect begins with a space, unless it is empty.
+    flags: Vec<(String, String)>,
+}
+
+impl Help {
+    fn of(command: &[&str]) -> Self {
+        let help =
+            Command::new(binaries::program("mqadmin")).env_clear().args(command).arg("-h").output();
+        let help = String::from_utf8(help.expect("it runs").stdout).expect("text");
+        let about = help.lines().take_while(|line| !line.is_empty()).collect::<Vec<_>>().join(" ");
+        let usage = help.lines().find(|line| line.starts_with("Usage:")).expect("a usage line");
+        let lines = help.lines().skip_while(|line| !matches!(*line, "Arguments:" | "Options:"));
+        let mut flags: Vec<(String, String)> = Vec::new();
+        for line in
+            lines.take_while(|line| *line != "Example:").filter(|line| line.starts_with(' '))
+        {
+            let mut effect = line.trim();
+            if !line.starts_with("        ") {
+                let (flag, rest) = effect.split_once("  ").unwrap_or((effect, ""));
+                let long = flag.rsplit(", ").next().expect("a name");
+                let required = if usage.contains(&format!(" {long}")) { " Required." } else { "" };
+                flags.push((flag.replace(['<', '>'], ""), required.to_owned()));
+                effect = rest;
+            }
+            let (_, text) = flags.last_mut().expect("a flag");
+            text.extend(effect.split_whitespace().flat_map(|word| [" ", word]));
+        }
+        // The index explains these.
+        flags.retain(|(flag, _)| {
+            !["--help", "--version", "--watch", "--yes"].iter().any(|it| flag.contains(it))
+        });
+        Self { about, flags }
+    }
+}
+
+#[test]
+fn the_pages_have_the_current_flags() {
+    for (path, text) in render(&examples()) {
+        let is_current = fs::read_to_string(&path).is_ok_and(|written| written == text);
+        assert!(is_current, "{} is outdated; mqadmin.md says how to generate it", path.display());
+    }
 }

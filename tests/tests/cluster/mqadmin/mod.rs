@@ -3,7 +3,7 @@
 //!
 //! `schema.txt` holds the keys of each command's JSON. Removing or renaming a key breaks scripts:
 //! change the file on purpose. `MQADMIN_WRITE=schema` rewrites it, and `MQADMIN_WRITE=manual`
-//! writes `docs/operations/mqadmin.md` with the commands' output.
+//! writes `docs/operations/mqadmin.md` and its pages with the commands' output.
 
 mod import_metadata;
 mod local_cluster;
@@ -35,10 +35,10 @@ fn every_command_is_tried_and_shown() {
     let commands = commands();
     assert!(commands.len() > 50, "{commands:?}");
     let schema = tour::schema();
-    let shown: BTreeSet<String> = manual::shown().into_iter().collect();
+    let shown: BTreeSet<String> = manual::examples().into_keys().collect();
     for name in &commands {
         assert!(schema.contains_key(name), "{name} has no line in schema.txt: add it to tour.rs");
-        assert!(shown.contains(name), "{name} is not in docs/operations/mqadmin.md");
+        assert!(shown.contains(name), "{name} is not in the manual: add it to manual.rs");
     }
     for name in schema.keys().chain(&shown) {
         assert!(commands.contains(name), "there is no command {name}");

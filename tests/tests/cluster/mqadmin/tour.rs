@@ -14,7 +14,7 @@ use tests::mqadmin::{self, SOON, TIMEOUT};
 use tests::security::Secured;
 use tests::{Cluster, eventually};
 
-use super::{commands, local_cluster::LocalCluster, manual, terminal};
+use super::{local_cluster::LocalCluster, manual, terminal};
 
 /// What the run is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -120,7 +120,7 @@ impl Tour {
                 let text: String = self.schema.iter().map(line).collect();
                 fs::write(schema_path(), text).expect("the schema can be written");
             }
-            Purpose::WriteManual => manual::write(&commands(), &self.printed),
+            Purpose::WriteManual => manual::write(&self.printed),
         }
         self.cluster.finish().await;
     }
