@@ -1,4 +1,5 @@
-// Keeps a page live: fetches it again, and applies the differences to its <main>.
+// Keeps a page live: fetches it again, and applies the differences to its <main>. Also reports the
+// browser's time zone, and operates the checkbox that selects all rows.
 "use strict";
 
 /** A refresh that takes longer counts as failed. */
@@ -49,4 +50,18 @@ function keepLive(main) {
   }, 1000 * Number(main.dataset.refresh));
 }
 
+/** The server renders times in the zone of this cookie. A page that was rendered without it is reloaded. */
+function reportTimeZone() {
+  const zone = Intl.DateTimeFormat().resolvedOptions().timeZone;
+  const isReported = () => document.cookie.split("; ").includes(`raftmq_zone=${zone}`);
+  if (isReported()) return;
+  document.cookie = `raftmq_zone=${zone}; Path=/; Max-Age=31536000; SameSite=Lax`;
+  const rendered = document.body.dataset.zone;
+  if (isReported() && rendered && rendered !== zone) location.reload();
+}
+
+document.getElementById("select-all")?.addEventListener("change", ({ target }) => {
+  for (const box of target.form.querySelectorAll("tbody [type=checkbox]")) box.checked = target.checked;
+});
+reportTimeZone();
 keepLive(document.querySelector("main"));

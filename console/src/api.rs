@@ -2,17 +2,23 @@
 
 use std::{
     fmt::Display,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
 use axum::http::StatusCode;
 use futures::{StreamExt, future::BoxFuture, stream};
-use gateway::{admin::NodeAdmin, auth::Access};
+use gateway::{admin::NodeAdmin, auth::Access, transport::Transport};
 use proto::{
-    SendMessageRequest,
+    SendMessageRequest, Timestamp,
     acl::Actions,
-    admin::{self, BrokerStatsRequest, BrokerStatsResponse, admin_server::Admin, error::Fate},
+    admin::{
+        self, BrokerStatsRequest, BrokerStatsResponse, ListStatsRequest, ListStatsResponse,
+        admin_server::Admin, error::Fate,
+    },
     header,
     scope::Scope,
     users::{self, Permission, users_server::Users},
@@ -21,9 +27,9 @@ use proto::{
 use tonic::{Code, Request, Response, Status, metadata::MetadataValue};
 
 /// For reads that only a leader serves. Longer than the gateway waits for an election.
-const READ_TIMEOUT: Duration = Duration::from_secs(3);
-/// For reads of a node's status, which must not stall the cluster page.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(3);
+/// For reads of a node's status, which must not stall the overview.
+pub(crate) const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 /// For changes, and for searches in the log.
 const LONG_TIMEOUT: Duration = Duration::from_secs(10);
 /// Concurrent calls for the rows of one table.
@@ -39,6 +45,7 @@ pub(crate) struct Services {
     pub(crate) users: Arc<dyn Users>,
     pub(crate) nodes: NodeAdmin,
     pub(crate) send: Box<SendMessage>,
+    pub(crate) transport: Transport,
 }
 
 /// A failure to show to the user.
@@ -116,6 +123,11 @@ rpcs! {
     admin.list_connections(ListConnectionsRequest) -> ListConnectionsResponse, READ_TIMEOUT;
     admin.list_timers(ListTimersRequest) -> ListTimersResponse, READ_TIMEOUT;
     admin.list_transactions(ListTransactionsRequest) -> ListTransactionsResponse, READ_TIMEOUT;
+    admin.list_stats(ListStatsRequest) -> ListStatsResponse, READ_TIMEOUT;
+    admin.list_lite_topics(ListLiteTopicsRequest) -> ListLiteTopicsResponse, READ_TIMEOUT;
+    admin.browse_messages(BrowseMessagesRequest) -> BrowseMessagesResponse, LONG_TIMEOUT;
+    admin.track_retries(TrackRetriesRequest) -> TrackRetriesResponse, LONG_TIMEOUT;
+    admin.resend_dead_letters(ResendDeadLettersRequest) -> ResendDeadLettersResponse, LONG_TIMEOUT;
     users.list_users(ListUsersRequest) -> ListUsersResponse, READ_TIMEOUT;
     admin.query_messages(QueryMessagesRequest) -> QueryMessagesResponse, LONG_TIMEOUT;
     admin.track_message(TrackMessageRequest) -> TrackMessageResponse, LONG_TIMEOUT;
@@ -136,11 +148,18 @@ pub(crate) struct Api {
     access: Option<Access>,
     pub(crate) scope: Scope,
     problems: Mutex<Vec<Problem>>,
+    requires_operator_secret: AtomicBool,
 }
 
 impl Api {
     pub(crate) fn new(services: Arc<Services>, access: Option<Access>) -> Self {
-        Self { services, access, scope: Scope::default(), problems: Mutex::default() }
+        Self {
+            services,
+            access,
+            scope: Scope::default(),
+            problems: Mutex::default(),
+            requires_operator_secret: AtomicBool::new(false),
+        }
     }
 
     /// Empty while `auth.mode` is off.
@@ -160,19 +179,59 @@ impl Api {
 
     /// The response, unless any part of the call failed.
     pub(crate) async fn call<R: Rpc>(&self, message: R) -> Result<R::Response, Problem> {
-        let (response, problem) = self.partial(message).await;
+        let (response, problem) = self.partial(message, R::TIMEOUT).await;
         problem.map_or(Ok(response), Err)
     }
 
     /// The response, even if partial. A failure is reported on the page.
     pub(crate) async fn read<R: Rpc>(&self, message: R) -> R::Response {
-        let (response, problem) = self.partial(message).await;
+        let (response, problem) = self.partial(message, R::TIMEOUT).await;
         problem.into_iter().for_each(|problem| self.report(problem));
         response
     }
 
-    async fn partial<R: Rpc>(&self, message: R) -> (R::Response, Option<Problem>) {
-        match R::call(&self.services, self.request(message, R::TIMEOUT)).await {
+    /// Like [`Self::read`].
+    pub(crate) async fn stats(&self, request: ListStatsRequest) -> ListStatsResponse {
+        let (response, problem) = self.partial_stats(request, READ_TIMEOUT).await;
+        problem.into_iter().for_each(|problem| self.report(problem));
+        response
+    }
+
+    pub(crate) async fn partial_stats(
+        &self,
+        request: ListStatsRequest,
+        timeout: Duration,
+    ) -> (ListStatsResponse, Option<Problem>) {
+        let (response, problem) = self.partial(request, timeout).await;
+        self.requires_operator_secret.store(response.requires_operator_secret, Ordering::Relaxed);
+        (response, problem)
+    }
+
+    /// Whether a leader has `admin.secret_file`, and so refuses the console's changes. Known once
+    /// statistics were read.
+    pub(crate) fn requires_operator_secret(&self) -> bool {
+        self.requires_operator_secret.load(Ordering::Relaxed)
+    }
+
+    /// Finds that out for a page that reads no statistics.
+    pub(crate) async fn check_operator_secret(&self) -> bool {
+        self.partial_stats(ListStatsRequest::default(), STATUS_TIMEOUT)
+            .await
+            .0
+            .requires_operator_secret
+    }
+
+    /// Of this server.
+    pub(crate) fn certificate_expiry(&self) -> Option<Timestamp> {
+        self.services.transport.certificate_expiry()
+    }
+
+    pub(crate) async fn partial<R: Rpc>(
+        &self,
+        message: R,
+        timeout: Duration,
+    ) -> (R::Response, Option<Problem>) {
+        match R::call(&self.services, self.request(message, timeout)).await {
             Ok(response) => {
                 let mut response = response.into_inner();
                 let error = R::take_error(&mut response);

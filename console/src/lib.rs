@@ -11,6 +11,7 @@
 //! | `api` | calls the admin API for one user |
 //! | `pages` | the handlers that only read |
 //! | `actions`, `plan` | changes: form, confirmation, execution |
+//! | `locale` | translations and the time zone |
 //! | `view` | templates, formatting and charts |
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 
@@ -18,6 +19,7 @@ mod actions;
 mod api;
 mod config;
 mod http;
+mod locale;
 mod pages;
 mod plan;
 mod routes;

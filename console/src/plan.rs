@@ -6,14 +6,17 @@ use minijinja::{Value, context};
 use proto::{
     admin::{
         ChangeRequest, PutGroupRequest, PutTopicRequest, RedriveDeadLettersRequest,
-        ResetOffsetsRequest, ResolveTransactionRequest, TransferLeaderRequest,
-        change_request::Change,
+        ResendDeadLettersRequest, ResetOffsetsRequest, ResolveTransactionRequest,
+        TransferLeaderRequest, change_request::Change,
     },
     users::ChangeUserRequest,
     v2,
 };
 
-use crate::api::{Api, Problem};
+use crate::{
+    api::{Api, Problem},
+    locale::{Text, text, tr},
+};
 
 pub(crate) enum Step {
     PutTopic(PutTopicRequest),
@@ -21,6 +24,7 @@ pub(crate) enum Step {
     Change(Change),
     Reset(ResetOffsetsRequest),
     Redrive(RedriveDeadLettersRequest),
+    Resend(ResendDeadLettersRequest),
     Resolve(ResolveTransactionRequest),
     Transfer(TransferLeaderRequest),
     ChangeUser(ChangeUserRequest),
@@ -30,7 +34,7 @@ pub(crate) enum Step {
 #[derive(Default)]
 pub(crate) struct Plan {
     /// Also written to the audit log.
-    pub(crate) title: String,
+    pub(crate) title: Text,
     /// The cluster that the calls are limited to.
     pub(crate) cluster: Option<String>,
     /// A preview of the queues that a reset moves.
@@ -45,12 +49,12 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    pub(crate) fn new(title: String, back: String, step: Step) -> Self {
+    pub(crate) fn new(title: Text, back: String, step: Step) -> Self {
         Self { title, next: back.clone(), back, steps: vec![step], ..Self::default() }
     }
 
-    pub(crate) fn then(mut self, step: Option<Step>) -> Self {
-        self.steps.extend(step);
+    pub(crate) fn then(mut self, steps: impl IntoIterator<Item = Step>) -> Self {
+        self.steps.extend(steps);
         self
     }
 
@@ -72,7 +76,7 @@ impl Plan {
     pub(crate) fn to_value(&self) -> Value {
         let details = self.details.iter().filter(|(_, value)| !value.is_empty());
         context! {
-            title => &self.title,
+            title => self.title.to_string(),
             back => &self.back,
             next => &self.next,
             warning => self.warning,
@@ -86,7 +90,7 @@ impl Plan {
         let mut results = Vec::new();
         for step in self.steps {
             match step.execute(api).await {
-                Ok(result) => results.push(result),
+                Ok(result) => results.push(tr(&result).to_owned()),
                 Err(problem) => return (results, Some(problem)),
             }
         }
@@ -98,7 +102,9 @@ impl Step {
     async fn execute(self, api: &Api) -> Result<String, Problem> {
         Ok(match self {
             Self::PutTopic(request) => api.call(request).await.map(|_| "Topic saved.")?.into(),
-            Self::PutGroup(request) => api.call(request).await.map(|_| "Group saved.")?.into(),
+            Self::PutGroup(request) => {
+                api.call(request).await.map(|_| "Consumer group saved.")?.into()
+            }
             Self::Change(change) => {
                 let done = match &change {
                     Change::PutRetention(_) => "Retention saved.",
@@ -110,22 +116,38 @@ impl Step {
                 if absent { "It does not exist." } else { done }.into()
             }
             Self::Reset(request) => {
-                format!("Queues reset: {}.", api.call(request).await?.queues.len())
+                let queues = api.call(request).await?.queues;
+                text("Queues reset: {0}.", &[&queues.len()]).to_string()
             }
             Self::Redrive(request) => {
                 let response = api.call(request).await?;
-                let mut result = format!("Dead letters redriven: {}.", response.count);
+                let mut result =
+                    text("Dead letters redriven: {0}.", &[&response.count]).to_string();
                 let others = Vec::from_iter(BTreeSet::from_iter(response.other_groups));
                 if !others.is_empty() {
-                    result += &format!(" These groups receive them too: {}.", others.join(", "));
+                    let others =
+                        text("These consumer groups receive them too: {0}.", &[&others.join(", ")]);
+                    result = format!("{result} {others}");
                 }
                 result
+            }
+            Self::Resend(request) => {
+                let (broker, chosen) = (request.broker_name.clone(), request.offsets.len() as u64);
+                let count = api.call(request).await?.count;
+                let result = match count == chosen {
+                    true => "Dead letters resent on {0}: {1}.",
+                    false => {
+                        "Dead letters resent on {0}: {1} of {2}. The others were resent before, have expired, or their topic was deleted."
+                    }
+                };
+                text(result, &[&broker, &count, &chosen]).to_string()
             }
             Self::Resolve(request) => {
                 api.call(request).await.map(|_| "Transaction resolved.")?.into()
             }
             Self::Transfer(request) => {
-                format!("Node {} is the leader.", api.call(request).await?.leader_id)
+                let leader = api.call(request).await?.leader_id;
+                text("Node {0} is the leader.", &[&leader]).to_string()
             }
             Self::ChangeUser(request) => {
                 if api.call(request).await?.unchanged { "Nothing to change." } else { "Saved." }

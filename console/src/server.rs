@@ -62,8 +62,9 @@ impl Console {
             let gateway = gateway.clone();
             Box::pin(async move { gateway.send_message(request).await }) as _
         });
-        let nodes = NodeAdmin::with_transport(security.transport().clone());
-        self.run_boxed(security.clone(), Services { admin, users, nodes, send })
+        let transport = security.transport().clone();
+        let nodes = NodeAdmin::with_transport(transport.clone());
+        self.run_boxed(security.clone(), Services { admin, users, nodes, send, transport })
     }
 
     /// Not generic and boxed, so that the HTTP server is compiled here and not in each server.

@@ -10,6 +10,7 @@ use proto::{
 use crate::{
     api::Problem,
     http::{Params, RequestContext, link},
+    locale::{text, tr},
     plan::{Plan, Step},
     view::format,
 };
@@ -30,7 +31,9 @@ fn steps(config: &GroupConfig) -> String {
 
 pub(super) async fn fill(ctx: &mut RequestContext) -> Result<(), Problem> {
     let config = match ctx.params.has("edit") {
-        true => find(ctx).await?.ok_or_else(|| Problem::invalid("there is no such group"))?,
+        true => find(ctx)
+            .await?
+            .ok_or_else(|| Problem::invalid(tr("there is no such consumer group")))?,
         false => GroupConfig { max_attempts: DEFAULT_ATTEMPTS, ..GroupConfig::default() },
     };
     let form = &mut ctx.params;
@@ -45,10 +48,10 @@ pub(super) async fn put(ctx: &mut RequestContext) -> Result<Plan, Problem> {
     let (existing, form) = (find(ctx).await?, &ctx.params);
     let name = form.text("name").to_owned();
     let page = link("/group", &[("name", &name)]);
-    let (verb, back) = match existing {
-        Some(_) if form.has("edit") => ("Change", page.clone()),
-        Some(_) => return Err(Problem::invalid(format!("consumer group {name} exists"))),
-        None => ("Create", "/groups".to_owned()),
+    let (title, back) = match existing {
+        Some(_) if form.has("edit") => ("Change consumer group {0}", page.clone()),
+        Some(_) => return Err(Problem::invalid(text("consumer group {0} exists", &[&name]))),
+        None => ("Create consumer group {0}", "/groups".to_owned()),
     };
     let before = existing.unwrap_or_default();
     let enabled = !form.has("disabled");
@@ -70,18 +73,18 @@ pub(super) async fn put(ctx: &mut RequestContext) -> Result<Plan, Problem> {
         config.exponential_backoff = None;
     }
     let step = Step::PutGroup(PutGroupRequest { config: Some(config.clone()) });
-    Ok(Plan::new(format!("{verb} consumer group {name}"), back, step)
+    Ok(Plan::new(text(title, &[&name]), back, step)
         .then(switch.map(Step::Change))
         .leading_to(page)
-        .detail("Delivery order", if config.fifo { "FIFO" } else { "concurrent" })
+        .detail("Delivery order", if config.fifo { "FIFO" } else { tr("concurrent") })
         .detail("Maximum attempts", config.max_attempts)
         .detail("Retry backoff", steps(&config))
-        .detail("Delivery", if enabled { "enabled" } else { "disabled" }))
+        .detail("Delivery", if enabled { tr("enabled") } else { tr("disabled") }))
 }
 
 pub(super) fn delete(form: &Params) -> Result<Plan, Problem> {
     let name = form.required::<ConsumerGroup>("name")?.to_string();
-    let title = format!("Delete consumer group {name}");
+    let title = text("Delete consumer group {0}", &[&name]);
     Ok(Plan::new(
         title,
         link("/group", &[("name", &name)]),

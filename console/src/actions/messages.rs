@@ -1,10 +1,10 @@
-//! Sends a test message, redrives dead letters, and resolves a transaction.
+//! Sends a test message, redrives and resends dead letters, and resolves a transaction.
 
 use std::num::NonZeroU64;
 
 use proto::{
     ConsumerGroup, Topic, TransactionId,
-    admin::{RedriveDeadLettersRequest, ResolveTransactionRequest},
+    admin::{RedriveDeadLettersRequest, ResendDeadLettersRequest, ResolveTransactionRequest},
     clock::wall_now,
     message::message_type,
     v2::{self, Encoding, SystemProperties},
@@ -13,6 +13,8 @@ use proto::{
 use crate::{
     api::Problem,
     http::{Params, RequestContext, link},
+    locale::{text, tr},
+    pages::{dead_letters::selection, stats::DEAD_LETTER_PREFIX},
     plan::{Plan, Step},
     view::{body, format},
 };
@@ -24,14 +26,14 @@ pub(super) fn send(ctx: &RequestContext) -> Result<Plan, Problem> {
     let form = &ctx.params;
     let topic: Topic = form.required("topic")?;
     // Browsers send the line breaks of a text area as CRLF.
-    let text = form.raw("body").replace("\r\n", "\n");
-    if text.is_empty() {
-        return Err(Problem::invalid("body: a value is required"));
+    let content = form.raw("body").replace("\r\n", "\n");
+    if content.is_empty() {
+        return Err(Problem::invalid(tr("body: a value is required")));
     }
     let properties = form.text("properties").lines().filter(|line| !line.trim().is_empty());
     let properties = properties.map(|line| match line.split_once('=') {
         Some((name, value)) => Ok((name.trim().to_owned(), value.trim().to_owned())),
-        None => Err(Problem::invalid("properties: write NAME=VALUE on each line")),
+        None => Err(Problem::invalid(tr("properties: write NAME=VALUE on each line"))),
     });
     let (now, id) = (wall_now(), hex::encode_upper(rand::random::<[u8; 16]>()));
     let due = form.duration("delay")?.map(|delay| now.plus(delay));
@@ -52,7 +54,7 @@ pub(super) fn send(ctx: &RequestContext) -> Result<Plan, Problem> {
         topic: Some(topic.to_resource()),
         user_properties: properties.collect::<Result<_, _>>()?,
         system_properties: Some(system.into()),
-        body: text.clone().into(),
+        body: content.clone().into(),
     };
     let kind = message_type(&message);
     message.system_properties.iter_mut().for_each(|system| system.set_message_type(kind));
@@ -61,7 +63,7 @@ pub(super) fn send(ctx: &RequestContext) -> Result<Plan, Problem> {
         None => link("/messages", &[("topic", topic.as_str()), ("id", &id)]),
     };
     let back = link("/topic", &[("name", topic.as_str())]);
-    Ok(Plan::new(format!("Send a message to {topic}"), back, Step::Send(message))
+    Ok(Plan::new(text("Send a message to {0}", &[&topic]), back, Step::Send(message))
         .leading_to(next)
         .detail("Message id", id)
         .detail("Type", kind.as_str_name())
@@ -70,9 +72,9 @@ pub(super) fn send(ctx: &RequestContext) -> Result<Plan, Problem> {
         .detail("Message group", form.text("message_group"))
         .detail("Priority", form.text("priority"))
         .detail("Lite topic", form.text("lite_topic"))
-        .detail("Due (UTC)", due.map(|due| format::time(due.0)).unwrap_or_default())
+        .detail("Due", due.map(|due| format::time_with_zone(due.0)).unwrap_or_default())
         .detail("Properties", form.text("properties"))
-        .detail("Body", body::text(text.as_bytes(), PREVIEW_BYTES)))
+        .detail("Body", body::text(content.as_bytes(), PREVIEW_BYTES)))
 }
 
 pub(super) fn redrive(form: &Params) -> Result<Plan, Problem> {
@@ -81,33 +83,59 @@ pub(super) fn redrive(form: &Params) -> Result<Plan, Problem> {
     let to_all = form.has("all_groups");
     let mut request = RedriveDeadLettersRequest { max: max.unwrap_or(0), ..Default::default() };
     if to_all { &mut request.group } else { &mut request.only_group }.clone_from(&group);
-    let title = format!("Redrive the dead letters of {group}");
+    let title = text("Redrive the dead letters of {0}", &[&group]);
     Ok(Plan::new(title, "/dead-letters".to_owned(), Step::Redrive(request))
         .leading_to(link("/group", &[("name", &group)]))
         .detail(
             "Messages",
-            max.map_or("all that were not redriven before".to_owned(), |max| {
-                format!("at most {max} in each broker group")
+            max.map_or(tr("all that were not resent or redriven before").to_owned(), |max| {
+                text("at most {0} in each broker group", &[&max]).to_string()
             }),
         )
         .detail(
             "Delivered to",
-            if to_all { "every group that consumes their topics" } else { &group },
+            if to_all { tr("every consumer group of their topics") } else { &group },
         ))
+}
+
+pub(super) fn resend(form: &Params) -> Result<Plan, Problem> {
+    let (group, selected) =
+        (form.required::<ConsumerGroup>("group")?.to_string(), selection(form)?);
+    let count: usize = selected.values().map(Vec::len).sum();
+    let lines = selected.iter().map(|(broker, offsets)| {
+        format!("{broker}: {}", offsets.iter().map(u64::to_string).collect::<Vec<_>>().join(", "))
+    });
+    let lines = lines.collect::<Vec<_>>().join("\n");
+    let mut steps = selected.into_iter().map(|(broker, offsets)| {
+        let mut request = ResendDeadLettersRequest::default();
+        (request.group, request.broker_name, request.offsets) =
+            (group.clone(), broker.into(), offsets);
+        Step::Resend(request)
+    });
+    let back = link("/messages", &[("topic", &format!("{DEAD_LETTER_PREFIX}{group}"))]);
+    let title = text("Resend {0} of the dead letters of {1}", &[&count, &group]);
+    Ok(Plan::new(title, back, steps.next().expect("a selection is not empty"))
+        .then(steps)
+        .detail("Offsets", lines)
+        .detail("Delivered to", &group))
 }
 
 pub(super) fn resolve(form: &Params) -> Result<Plan, Problem> {
     let id = form.required::<TransactionId>("id")?.to_string();
-    let (commit, verb, warning) = match form.text("outcome") {
-        "commit" => {
-            (true, "Commit", "Consumers receive the message, whatever its producer decided.")
-        }
-        "rollback" => {
-            (false, "Roll back", "The message is discarded, whatever its producer decided.")
-        }
-        _ => return Err(Problem::invalid("outcome: expected commit or rollback")),
+    let (commit, title, warning) = match form.text("outcome") {
+        "commit" => (
+            true,
+            "Commit transaction {0}",
+            "Consumers receive the message, whatever its producer decided.",
+        ),
+        "rollback" => (
+            false,
+            "Roll back transaction {0}",
+            "The message is discarded, whatever its producer decided.",
+        ),
+        _ => return Err(Problem::invalid(tr("outcome: expected commit or rollback"))),
     };
-    let title = format!("{verb} transaction {id}");
+    let title = text(title, &[&id]);
     let step = Step::Resolve(ResolveTransactionRequest { transaction_id: id, commit });
     Ok(Plan::new(title, "/transactions".to_owned(), step).warning(warning))
 }

@@ -13,13 +13,15 @@ mod users;
 use axum::{extract::Path, http::StatusCode, response::Response};
 use minijinja::{Value, context};
 
-use crate::{api::Problem, http::RequestContext, plan::Pending};
+use crate::{api::Problem, http::RequestContext, locale::tr, plan::Pending};
 
 /// The actions that have a form. The others start from a button.
 const FORMS: [&str; 7] = ["topic", "group", "send", "reset", "redrive", "user", "policy"];
+/// The actions that `admin.secret_file` does not cover.
+const WITHOUT_SECRET: [&str; 5] = ["send", "user", "delete-user", "policy", "delete-policy"];
 
 pub(crate) async fn form(Path(action): Path<String>, mut ctx: RequestContext) -> Response {
-    let filled = match (writable(&ctx), action.as_str()) {
+    let filled = match (permitted(&ctx, &action).await, action.as_str()) {
         (Err(problem), _) => Err(problem),
         (_, "topic") => topics::fill(&mut ctx).await,
         (_, "group") => groups::fill(&mut ctx).await,
@@ -40,7 +42,7 @@ fn render_form(ctx: &RequestContext, action: &str) -> Response {
 }
 
 pub(crate) async fn preview(Path(action): Path<String>, mut ctx: RequestContext) -> Response {
-    if let Err(problem) = writable(&ctx) {
+    if let Err(problem) = permitted(&ctx, &action).await {
         return ctx.fail(problem);
     }
     let params = &ctx.params;
@@ -52,6 +54,7 @@ pub(crate) async fn preview(Path(action): Path<String>, mut ctx: RequestContext)
         "reset" => offsets::reset(&ctx).await,
         "send" => messages::send(&ctx),
         "redrive" => messages::redrive(params),
+        "resend" => messages::resend(params),
         "resolve" => messages::resolve(params),
         "transfer" => leadership::transfer(params),
         "user" => users::put(params),
@@ -80,11 +83,11 @@ pub(crate) async fn confirm(mut ctx: RequestContext) -> Response {
     }
     let pending = ctx.app.pending.remove(ctx.params.text("token"));
     let Some(Pending { user, plan }) = pending.filter(|it| it.user == ctx.api.user()) else {
-        let why = "this confirmation has expired or was already used; nothing was changed now";
+        let why = tr("this confirmation has expired or was already used; nothing was changed now");
         return ctx.fail(Problem::new(StatusCode::GONE, why));
     };
     ctx.api.scope.cluster.clone_from(&plan.cluster);
-    let (shown, action) = (plan.to_value(), plan.title.clone());
+    let (shown, action) = (plan.to_value(), plan.title.english());
     let (results, failure) = plan.execute(&ctx.api).await;
     // The gateway audits neither sends nor anything while auth.mode is off.
     let outcome = failure.as_ref().map_or("done", |problem| &problem.message);
@@ -94,11 +97,20 @@ pub(crate) async fn confirm(mut ctx: RequestContext) -> Response {
     ctx.render("done.html", context! { plan => shown, results })
 }
 
+async fn permitted(ctx: &RequestContext, action: &str) -> Result<(), Problem> {
+    writable(ctx)?;
+    if !WITHOUT_SECRET.contains(&action) && ctx.api.check_operator_secret().await {
+        let why = tr("admin.secret_file is set; make this change with mqadmin --secret-file");
+        return Err(Problem::new(StatusCode::FORBIDDEN, why));
+    }
+    Ok(())
+}
+
 fn writable(ctx: &RequestContext) -> Result<(), Problem> {
-    let why = "the console is read-only: auth.mode is off and it is not bound to loopback";
+    let why = tr("the console is read-only: auth.mode is off and it is not bound to loopback");
     if ctx.app.read_only { Err(Problem::new(StatusCode::FORBIDDEN, why)) } else { Ok(()) }
 }
 
 fn unknown() -> Problem {
-    Problem::new(StatusCode::NOT_FOUND, "there is no such action")
+    Problem::new(StatusCode::NOT_FOUND, tr("there is no such action"))
 }

@@ -13,6 +13,7 @@ use proto::{
 use crate::{
     api::{Api, Problem, for_rows},
     http::{RequestContext, link},
+    locale::{text, tr},
     plan::{Plan, Step},
     view::format,
 };
@@ -25,14 +26,21 @@ pub(super) async fn reset(ctx: &RequestContext) -> Result<Plan, Problem> {
     let group = form.required::<ConsumerGroup>("group")?.to_string();
     let topic = form.required::<Topic>("topic")?.to_string();
     let (broker, queue_id) = (form.text("broker"), form.optional::<u32>("queue")?);
-    let (to, target) = match (form.text("to"), form.time("time")?, form.optional("offset")?) {
-        ("begin", ..) => (To::Begin(true), "the oldest retained message".to_owned()),
-        ("end", ..) => (To::End(true), "the end".to_owned()),
-        ("time", Some(ms), _) => (To::TimeMs(ms), format!("{} UTC", format::time(ms))),
-        ("offset", _, Some(offset)) => (To::Offset(offset), format!("offset {offset}")),
-        ("time", ..) => return Err(Problem::invalid("time: a value is required")),
-        ("offset", ..) => return Err(Problem::invalid("offset: a value is required")),
-        _ => return Err(Problem::invalid("choose where to reset to")),
+    let (to, title, target) = match (form.text("to"), form.time("time")?, form.optional("offset")?)
+    {
+        ("begin", ..) => {
+            (To::Begin(true), "Reset {0} in {1} to the oldest retained message", String::new())
+        }
+        ("end", ..) => (To::End(true), "Reset {0} in {1} to the end", String::new()),
+        ("time", Some(ms), _) => {
+            (To::TimeMs(ms), "Reset {0} in {1} to {2}", format::time_with_zone(ms))
+        }
+        ("offset", _, Some(offset)) => {
+            (To::Offset(offset), "Reset {0} in {1} to offset {2}", format!("{offset}"))
+        }
+        ("time", ..) => return Err(Problem::invalid(tr("time: a value is required"))),
+        ("offset", ..) => return Err(Problem::invalid(tr("offset: a value is required"))),
+        _ => return Err(Problem::invalid(tr("choose where to reset to"))),
     };
     let (mut described, progress) = try_join!(
         api.call(DescribeTopicRequest { topic: topic.clone() }),
@@ -43,7 +51,7 @@ pub(super) async fn reset(ctx: &RequestContext) -> Result<Plan, Problem> {
             && queue_id.is_none_or(|id| id == queue.queue_id)
     });
     if described.queues.is_empty() {
-        return Err(Problem::invalid(format!("topic {topic} has no such queue")));
+        return Err(Problem::invalid(text("topic {0} has no such queue", &[&topic])));
     }
     let (topic_name, progress) = (&topic, &progress.queues);
     let rows = for_rows(described.queues.iter().take(PREVIEWED).map(|queue| async move {
@@ -58,7 +66,7 @@ pub(super) async fn reset(ctx: &RequestContext) -> Result<Plan, Problem> {
     }));
     let rows = rows.await.into_iter().collect::<Result<Value, Problem>>()?;
 
-    let title = format!("Reset {group} in {topic} to {target}");
+    let title = text(title, &[&group, &topic, &target]);
     let back = link("/group", &[("name", &group)]);
     let request = ResetOffsetsRequest {
         group,
@@ -80,9 +88,9 @@ async fn new_offset(api: &Api, topic: &str, queue: &QueueInfo, to: To) -> Result
         To::Begin(_) => Ok(min),
         To::End(_) => Ok(max),
         To::Offset(offset) if (min..=max).contains(&offset) => Ok(offset),
-        To::Offset(_) => Err(Problem::invalid(format!(
-            "offset: queue {queue_id} of {} has the offsets {min} to {max}",
-            queue.broker_name
+        To::Offset(_) => Err(Problem::invalid(text(
+            "offset: queue {0} of {1} has the offsets {2} to {3}",
+            &[&queue_id, &queue.broker_name, &min, &max],
         ))),
         To::TimeMs(from_ms) => {
             let request = QueryMessagesRequest {

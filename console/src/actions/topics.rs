@@ -10,6 +10,7 @@ use proto::{
 use crate::{
     api::Problem,
     http::{RequestContext, link},
+    locale::{text, tr},
     pages::topics::retained,
     plan::{Plan, Step},
     view::format,
@@ -59,11 +60,11 @@ pub(super) async fn put(ctx: &RequestContext) -> Result<Plan, Problem> {
     let form = &ctx.params;
     let name = form.required::<Topic>("name")?.to_string();
     let permission = Permission::from_str_name(form.text("permission"));
-    let permission = permission.ok_or_else(|| Problem::invalid("permission: choose one"))?;
+    let permission = permission.ok_or_else(|| Problem::invalid(tr("permission: choose one")))?;
     let types = message_types().filter(|kind| form.has(kind.as_str_name()));
     let types: Vec<i32> = types.map(Into::into).collect();
     if types.is_empty() {
-        return Err(Problem::invalid("message types: choose at least one"));
+        return Err(Problem::invalid(tr("message types: choose at least one")));
     }
     let ms = match form.text("retention") {
         "forever" => u64::MAX,
@@ -82,28 +83,35 @@ pub(super) async fn put(ctx: &RequestContext) -> Result<Plan, Problem> {
     config.accepts.clone_from(&types);
 
     let page = link("/topic", &[("name", &name)]);
-    let (verb, back) =
-        if create_only { ("Create", "/topics".to_owned()) } else { ("Change", page.clone()) };
-    let brokers = if broker_names.is_empty() { "all".to_owned() } else { broker_names.join(", ") };
+    let (title, back) = if create_only {
+        ("Create topic {0}", "/topics".to_owned())
+    } else {
+        ("Change topic {0}", page.clone())
+    };
+    let brokers =
+        if broker_names.is_empty() { tr("all").to_owned() } else { broker_names.join(", ") };
     let request =
         PutTopicRequest { config: Some(config), broker_names, create_only, ..Default::default() };
-    Ok(Plan::new(format!("{verb} topic {name}"), back, Step::PutTopic(request))
+    Ok(Plan::new(text(title, &[&name]), back, Step::PutTopic(request))
         .then(retention.map(|retention| Step::Change(Change::PutRetention(retention))))
         .leading_to(page)
         .detail("Broker groups", brokers)
         .detail("Queues in each", queues)
         .detail("Message types", format::message_types(&types).join(", "))
         .detail("Permission", format::permission(permission.into()))
-        .detail("Retention", if ms == 0 { "broker default".into() } else { format::retention(ms) })
-        .detail("Size limit", if bytes == 0 { "none".into() } else { format::bytes(bytes) }))
+        .detail(
+            "Retention",
+            if ms == 0 { tr("broker default").into() } else { format::retention(ms) },
+        )
+        .detail("Size limit", if bytes == 0 { tr("none").into() } else { format::bytes(bytes) }))
 }
 
 pub(super) async fn delete(ctx: &RequestContext) -> Result<Plan, Problem> {
     let name = ctx.params.required::<Topic>("name")?.to_string();
     let queues = ctx.api.call(DescribeTopicRequest { topic: name.clone() }).await?.queues;
-    let (title, back) = (format!("Delete topic {name}"), link("/topic", &[("name", &name)]));
+    let (title, back) = (text("Delete topic {0}", &[&name]), link("/topic", &[("name", &name)]));
     Ok(Plan::new(title, back, Step::Change(Change::DeleteTopic(name)))
         .leading_to("/topics".to_owned())
-        .warning("Its messages and every group's offsets in it are deleted. This cannot be undone.")
+        .warning("Its messages and every consumer group's offsets in it are deleted. This cannot be undone.")
         .detail("Messages", format::number(retained(&queues))))
 }

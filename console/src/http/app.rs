@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use gateway::auth::Authorizer;
 
 use super::{session::Session, throttle::Throttle, tokens::Tokens};
-use crate::{api::Services, plan::Pending, view::History};
+use crate::{api::Services, plan::Pending};
 
 const SESSIONS: usize = 1024;
 const SESSION_LIFETIME: Duration = Duration::from_hours(8);
@@ -25,7 +25,6 @@ pub(crate) struct App {
     pub(super) throttle: Throttle,
     pub(crate) read_only: bool,
     pub(crate) pending: Tokens<Pending>,
-    pub(crate) history: History,
 }
 
 impl App {
@@ -45,7 +44,6 @@ impl App {
             throttle: Throttle::default(),
             read_only,
             pending: Tokens::new(PENDING_ACTIONS, CONFIRMATION_TIMEOUT),
-            history: History::default(),
         })
     }
 }

@@ -12,11 +12,11 @@ use gateway::{HOLD, auth::Access};
 use minijinja::context;
 
 use super::{App, Params, Peer, session::Session};
-use crate::view;
+use crate::{locale::text, view};
 
 /// The user of the request's session, if it has a valid one.
 pub(super) fn access(app: &App, headers: &HeaderMap, peer: Peer) -> Option<Access> {
-    let token = token(app, headers)?;
+    let token = cookie(headers, &app.cookie_name)?;
     let (mut session, authorizer) = (app.sessions.get(token)?, app.authorizer.as_ref()?);
     let access = session.verify(authorizer, peer).ok();
     let access = access.filter(|_| session.refresh(authorizer.users()));
@@ -37,10 +37,10 @@ pub(crate) async fn end_revoked_sessions(app: Arc<App>) {
     }
 }
 
-fn token<'a>(app: &App, headers: &'a HeaderMap) -> Option<&'a str> {
+pub(super) fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     let lines = headers.get_all(header::COOKIE).iter().filter_map(|line| line.to_str().ok());
     let mut cookies = lines.flat_map(|line| line.split(';'));
-    cookies.find_map(|cookie| cookie.trim().strip_prefix(&app.cookie_name)?.strip_prefix('='))
+    cookies.find_map(|cookie| cookie.trim().strip_prefix(name)?.strip_prefix('='))
 }
 
 pub(crate) async fn form(State(app): State<Arc<App>>, request: Request) -> Response {
@@ -74,7 +74,9 @@ pub(crate) async fn log_in(
         Ok(Err(denial)) => return refuse(StatusCode::FORBIDDEN, denial.to_string()),
         Err(wait) => {
             let seconds = wait.as_secs() + 1;
-            let error = format!("too many failed logins from this address; retry in {seconds} s");
+            let error =
+                text("too many failed logins from this address; retry in {0} s", &[&seconds])
+                    .to_string();
             let page = refuse(StatusCode::TOO_MANY_REQUESTS, error);
             return ([(header::RETRY_AFTER, seconds.to_string())], page).into_response();
         }
@@ -88,14 +90,14 @@ pub(crate) async fn log_in(
 }
 
 /// Browsers read `//host` and `/\host` as another site.
-fn is_local_path(path: &str) -> bool {
+pub(super) fn is_local_path(path: &str) -> bool {
     path.starts_with('/')
         && !path.starts_with("//")
         && path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\')
 }
 
 pub(crate) async fn log_out(State(app): State<Arc<App>>, headers: HeaderMap) -> Response {
-    if let Some(token) = token(&app, &headers) {
+    if let Some(token) = cookie(&headers, &app.cookie_name) {
         app.sessions.remove(token);
     }
     let cookie = format!("{}=; Path=/; Max-Age=0", app.cookie_name);

@@ -4,6 +4,7 @@ mod app;
 pub(crate) mod guard;
 pub(crate) mod login;
 mod params;
+pub(crate) mod preferences;
 mod request;
 mod session;
 mod throttle;
@@ -13,6 +14,6 @@ pub(crate) use self::{
     app::App,
     guard::REQUEST_TIMEOUT,
     params::{Params, link},
-    request::RequestContext,
+    request::{PAGE_ROWS, RequestContext},
     session::Peer,
 };

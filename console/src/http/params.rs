@@ -7,7 +7,10 @@ use humantime_serde::re::humantime;
 use jiff::{civil::DateTime, tz::TimeZone};
 use minijinja::Value;
 
-use crate::api::Problem;
+use crate::{
+    api::Problem,
+    locale::{text, tr, zone_named},
+};
 
 /// Bytes of a submitted form.
 const FORM_BYTES: usize = 256 << 10;
@@ -29,7 +32,7 @@ impl Params {
     pub(super) async fn read(request: Request) -> Result<Self, Problem> {
         let (head, body) = request.into_parts();
         let body = body::to_bytes(body, FORM_BYTES).await.map_err(|_| {
-            let why = format!("the form is incomplete or larger than {FORM_BYTES} bytes");
+            let why = text("the form is incomplete or larger than {0} bytes", &[&FORM_BYTES]);
             Problem::new(StatusCode::PAYLOAD_TOO_LARGE, why)
         })?;
         let query = form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes());
@@ -45,6 +48,10 @@ impl Params {
     /// Sets a checkbox.
     pub(crate) fn check(&mut self, name: &str, checked: bool) {
         self.set(name, if checked { "on" } else { "" });
+    }
+
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
     }
 
     /// As sent; empty if absent.
@@ -76,7 +83,7 @@ impl Params {
     }
 
     pub(crate) fn required<T: FromStr<Err: Display>>(&self, name: &str) -> Result<T, Problem> {
-        self.optional(name)?.ok_or_else(|| invalid(name, "a value is required"))
+        self.optional(name)?.ok_or_else(|| invalid(name, tr("a value is required")))
     }
 
     /// Such as `90s` or `3days`.
@@ -84,12 +91,16 @@ impl Params {
         Ok(self.optional::<humantime::Duration>(name)?.map(Into::into))
     }
 
-    /// A date and time in UTC, as milliseconds since 1970.
+    /// A date and time, as milliseconds since 1970. It is in UTC unless the field `zone` names another
+    /// zone, so that a link means the same in every browser.
     pub(crate) fn time(&self, name: &str) -> Result<Option<u64>, Problem> {
         let millis = |time: DateTime| {
-            let time = TimeZone::UTC.to_timestamp(time).ok();
+            let zone =
+                if self.has("zone") { zone_named(self.text("zone")) } else { Some(TimeZone::UTC) };
+            let zone = zone.ok_or_else(|| invalid("zone", tr("unknown time zone")))?;
+            let time = zone.to_timestamp(time).ok();
             let millis = time.and_then(|time| u64::try_from(time.as_millisecond()).ok());
-            millis.ok_or_else(|| invalid(name, "the year must be from 1970 to 9998"))
+            millis.ok_or_else(|| invalid(name, tr("the year must be from 1970 to 9998")))
         };
         self.optional(name)?.map(millis).transpose()
     }

@@ -1,6 +1,6 @@
 //! The context of a logged-in user's request: its parameters, its API handle, and page rendering.
 
-use std::sync::Arc;
+use std::{cmp::Reverse, sync::Arc};
 
 use axum::{
     extract::{FromRequest, Request},
@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Rows on one page of a table.
-const PAGE_ROWS: usize = 50;
+pub(crate) const PAGE_ROWS: u16 = 50;
 
 pub(crate) struct RequestContext {
     pub(crate) app: Arc<App>,
@@ -25,6 +25,8 @@ pub(crate) struct RequestContext {
     pub(crate) params: Params,
     pub(crate) peer: Peer,
     path: String,
+    /// The page can be loaded again from its URL.
+    is_get: bool,
 }
 
 impl FromRequest<Arc<App>> for RequestContext {
@@ -40,7 +42,14 @@ impl FromRequest<Arc<App>> for RequestContext {
         }
         let (api, path) =
             (Api::new(Arc::clone(&app.services), access), request.uri().path().into());
-        let mut ctx = Self { app: Arc::clone(app), api, params: Params::default(), peer, path };
+        let mut ctx = Self {
+            app: Arc::clone(app),
+            api,
+            params: Params::default(),
+            peer,
+            path,
+            is_get: request.method() == Method::GET,
+        };
         ctx.params = Params::read(request).await.map_err(|problem| ctx.fail(problem))?;
         let cluster = ctx.params.text("cluster");
         ctx.api.scope.cluster = (!cluster.is_empty()).then(|| cluster.to_owned());
@@ -61,6 +70,9 @@ impl RequestContext {
             form => self.params.to_value(),
             user => self.api.user(),
             read_only => self.app.read_only,
+            requires_operator_secret => self.api.requires_operator_secret(),
+            may_administer => !self.app.read_only && !self.api.requires_operator_secret(),
+            here => self.is_get.then(|| self.link_with("", "")),
             may_update_cluster => self.api.may(&Permission::cluster(Actions::UPDATE)),
             is_super_user => self.api.may(&Permission::super_user()),
             ..page
@@ -85,13 +97,38 @@ impl RequestContext {
         move |text| wanted.is_empty() || text.to_ascii_lowercase().contains(&wanted)
     }
 
-    /// The rows of the page whose number is in the field `name`, and the pager for the template.
-    pub(crate) fn paged<T>(&self, name: &str, mut rows: Vec<T>) -> (Vec<T>, Value) {
-        let total = rows.len();
-        let pages = total.div_ceil(PAGE_ROWS).max(1);
+    /// A link to this page with one field replaced.
+    pub(crate) fn link_with(&self, name: &str, value: &str) -> String {
+        self.params.link_with(&self.path, name, value)
+    }
+
+    /// One page of a table, for the template: its `rows`, `pager` and `order`. The field `name` has
+    /// the page's number. `NAME_sort`, or `sort` for the table named `page`, has the attribute to sort
+    /// all rows by, after a `-` for descending order.
+    pub(crate) fn table<T>(&self, name: &str, rows: Vec<T>, row: impl Fn(&T) -> Value) -> Value {
+        let field = if name == "page" { "sort".to_owned() } else { format!("{name}_sort") };
+        let (mut rows, by) = (rows, self.params.text(&field));
+        let attribute = by.trim_start_matches('-');
+        if !attribute.is_empty() {
+            let key = |it: &T| row(it).get_attr(attribute).unwrap_or_default();
+            // Rows without a value come last.
+            let lacks = |key: &Value| key.is_none() || key.is_undefined();
+            match by.starts_with('-') {
+                true => rows.sort_by_cached_key(|it| {
+                    let key = key(it);
+                    (lacks(&key), Reverse(key))
+                }),
+                false => rows.sort_by_cached_key(|it| {
+                    let key = key(it);
+                    (lacks(&key), key)
+                }),
+            }
+        }
+        let (total, size) = (rows.len(), usize::from(PAGE_ROWS));
+        let pages = total.div_ceil(size).max(1);
         let number = self.or_report(self.params.optional(name)).unwrap_or(1).clamp(1, pages);
-        let (start, end) = ((number - 1) * PAGE_ROWS, total.min(number * PAGE_ROWS));
-        let to = |number: usize| self.params.link_with(&self.path, name, &number.to_string());
+        let (start, end) = ((number - 1) * size, total.min(number * size));
+        let to = |number: usize| self.link_with(name, &number.to_string());
         let pager = context! {
             total,
             first => start + 1,
@@ -99,12 +136,11 @@ impl RequestContext {
             previous => (number > 1).then(|| to(number - 1)),
             next => (number < pages).then(|| to(number + 1)),
         };
-        (rows.drain(start..end).collect(), pager)
-    }
-
-    /// One page of a table, for the template: its `rows` and its `pager`.
-    pub(crate) fn table<T>(&self, name: &str, rows: Vec<T>, row: impl Fn(&T) -> Value) -> Value {
-        let (rows, pager) = self.paged(name, rows);
-        context! { rows => rows.iter().map(row).collect::<Value>(), pager }
+        let mut first_page = self.params.clone();
+        first_page.set(name, "");
+        // The template appends the new order.
+        let link = first_page.link_with(&self.path, &field, "-");
+        let order = context! { by, link => link.trim_end_matches('-') };
+        context! { rows => rows[start..end].iter().map(row).collect::<Value>(), pager, order }
     }
 }

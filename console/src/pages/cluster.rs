@@ -1,70 +1,35 @@
 //! Broker groups and their replicas. Each node is queried directly, so the page needs no quorum.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
-
-use axum::response::Response;
 use futures::{future::join_all, join};
 use minijinja::{Value, context};
 use proto::admin::{
-    BrokerStatsResponse, ClusterStatusRequest, GroupStatus, NodeStatus, RaftStatusRequest,
-    RaftStatusResponse,
+    BrokerStatsResponse, GroupStatus, NodeStatus, RaftStatusRequest, RaftStatusResponse,
 };
 
-use super::FULL_WIDTH;
 use crate::{
     api::{Api, Problem},
-    http::RequestContext,
-    view::{Sample, chart},
+    locale::msgid,
 };
 
 /// The threshold of the `BackupStale` alert.
 const STALE_BACKUP_SECONDS: u64 = 120;
 
-struct Group {
+pub(super) struct Group {
     status: GroupStatus,
     /// Empty without a leader.
     raft: RaftStatusResponse,
-    replicas: Vec<Replica>,
+    pub(super) replicas: Vec<Replica>,
 }
 
-struct Replica {
-    node: NodeStatus,
+pub(super) struct Replica {
+    pub(super) node: NodeStatus,
     /// `None` if the node was not queried.
     stats: Option<Result<BrokerStatsResponse, Problem>>,
     reported_down: bool,
 }
 
-pub(crate) async fn show(ctx: RequestContext) -> Response {
-    let api = &ctx.api;
-    let statuses = api.read(ClusterStatusRequest {}).await.groups;
-    let groups = join_all(statuses.into_iter().map(|status| Group::read(api, status))).await;
-    let traffic = api.may_read_cluster().then(|| {
-        let trend = ctx.app.history.record(api.user(), "cluster", Some(sample(&groups)));
-        chart(FULL_WIDTH, &[("Produced", &trend.produced), ("Delivered", &trend.consumed)])
-    });
-    let replicas = || groups.iter().flat_map(|group| &group.replicas);
-    let page = context! {
-        groups => groups.iter().map(Group::to_value).collect::<Value>(),
-        writable_groups => groups.iter().filter(|group| group.leader().is_some()).count(),
-        replicas => replicas().count(),
-        replicas_up => replicas().filter(|replica| replica.is_up()).count(),
-        traffic,
-    };
-    ctx.render("cluster.html", page)
-}
-
-fn sample(groups: &[Group]) -> Sample {
-    let (mut sources, mut produced, mut consumed) = (DefaultHasher::new(), 0, 0);
-    for leader in groups.iter().filter_map(Group::leader) {
-        (&leader.node.client_address, leader.entry("bootTimestamp")).hash(&mut sources);
-        produced += leader.number("putMessageTimesTotal").unwrap_or(0);
-        consumed += leader.number("getMessageTimesTotal").unwrap_or(0);
-    }
-    Sample { sources: sources.finish(), produced, consumed, lag: 0 }
-}
-
 impl Group {
-    async fn read(api: &Api, status: GroupStatus) -> Self {
+    pub(super) async fn read(api: &Api, status: GroupStatus) -> Self {
         let permitted = api.may_read_cluster();
         let raft = async {
             if !permitted || status.leader_id == 0 {
@@ -86,6 +51,26 @@ impl Group {
         Self { status, raft, replicas }
     }
 
+    pub(super) fn name(&self) -> &str {
+        &self.status.broker_name
+    }
+
+    /// Whether every replica is up, and connected to the leader.
+    pub(super) fn is_complete(&self) -> bool {
+        let is_leader = |node: &NodeStatus| node.node_id == self.raft.leader_id;
+        self.replicas.iter().all(|it| it.is_up() && !it.reported_down)
+            && self
+                .raft
+                .members
+                .iter()
+                .all(|it| it.connected || it.node.as_ref().is_some_and(is_leader))
+    }
+
+    /// Bytes that the slowest replica is behind.
+    pub(super) fn replication_lag(&self) -> u64 {
+        self.raft.members.iter().filter_map(|peer| peer.lag_bytes).max().unwrap_or(0)
+    }
+
     fn voters(&self) -> impl Iterator<Item = &Replica> {
         self.replicas.iter().filter(|replica| replica.node.voter)
     }
@@ -95,19 +80,18 @@ impl Group {
     }
 
     /// The directory may still name a leader that has just died.
-    fn leader(&self) -> Option<&Replica> {
+    pub(super) fn leader(&self) -> Option<&Replica> {
         let named = self.replicas.iter().find(|it| it.node.node_id == self.status.leader_id);
         named.filter(|leader| leader.is_up() && self.has_quorum())
     }
 
-    fn to_value(&self) -> Value {
+    pub(super) fn to_value(&self) -> Value {
         let leader = self.leader().map(|leader| leader.node.node_id);
-        let all_up = self.replicas.iter().all(|it| it.is_up() && !it.reported_down);
         let health = match leader {
-            Some(_) if all_up => "healthy",
-            Some(_) => "degraded",
-            None if self.has_quorum() => "no leader",
-            None => "no quorum",
+            Some(_) if self.is_complete() => msgid("healthy"),
+            Some(_) => msgid("degraded"),
+            None if self.has_quorum() => msgid("no leader"),
+            None => msgid("no quorum"),
         };
         let replicas = self.replicas.iter().map(|replica| self.row(replica, leader));
         context! {
@@ -118,7 +102,7 @@ impl Group {
             health,
             voters => self.voters().count(),
             voters_up => self.voters().filter(|replica| replica.is_up()).count(),
-            survives => &self.raft.survives,
+            survives => self.voters().count().saturating_sub(1) / 2,
             backup => self.leader().and_then(Replica::backup),
             change => &self.raft.change,
             replicas => replicas.collect::<Value>(),
@@ -131,20 +115,20 @@ impl Group {
         let peer = peers.find(|peer| peer.node.as_ref().is_some_and(|node| node.node_id == id));
         let role = match replica.entry("raftRole") {
             _ if !replica.is_up() => "",
+            Some("candidate") => msgid("candidate"),
             Some(role) => role,
-            None if leader == Some(id) => "leader",
-            None if replica.node.voter => "follower",
-            None => "learner",
+            None if leader == Some(id) => msgid("leader"),
+            None if replica.node.voter => msgid("follower"),
+            None => msgid("learner"),
         };
         let health = match peer {
-            _ if !replica.is_up() => "down",
-            Some(peer) if !peer.connected && leader != Some(id) => "disconnected",
-            Some(peer) if peer.snapshot.is_some() => "installing snapshot",
-            Some(peer) if peer.drained => "drained",
-            _ => "up",
+            _ if !replica.is_up() => msgid("down"),
+            Some(peer) if !peer.connected && leader != Some(id) => msgid("disconnected"),
+            Some(peer) if peer.snapshot.is_some() => msgid("installing snapshot"),
+            Some(peer) if peer.drained => msgid("drained"),
+            _ => msgid("up"),
         };
         let failure = replica.stats.as_ref().and_then(|stats| stats.as_ref().err());
-        let disk = replica.entry("commitLogDiskRatio").and_then(|ratio| ratio.parse::<f64>().ok());
         context! {
             id,
             role,
@@ -156,7 +140,7 @@ impl Group {
             applied => replica.number("raftApplied"),
             lag_entries => peer.and_then(|peer| peer.lag_entries),
             lag_bytes => peer.and_then(|peer| peer.lag_bytes),
-            disk,
+            disk => replica.disk_ratio(),
             disk_bytes => replica.number("commitLogDirCapacity"),
             started => replica.number("bootTimestamp"),
         }
@@ -164,45 +148,45 @@ impl Group {
 }
 
 impl Replica {
-    /// The leader's continuous backup; `None` if the node was not queried.
-    fn backup(&self) -> Option<Value> {
+    /// Of the leader's continuous backup; `None` if the node was not queried.
+    pub(super) fn backup_health(&self) -> Option<&'static str> {
         self.entry("raftRole").filter(|role| *role == "leader")?;
-        let age = self.number("backupAgeSeconds");
-        let (latest, error) = (self.number("backupTimestamp"), self.entry("backupError"));
-        let health = match age {
-            None => "off",
-            Some(_) if error.is_some_and(|error| !error.is_empty()) => "failing",
-            Some(_) if latest == Some(0) => "starting",
-            Some(age) if age > STALE_BACKUP_SECONDS => "behind",
-            Some(_) => "current",
-        };
-        Some(context! { health, latest, error })
+        Some(match self.number("backupAgeSeconds") {
+            None => msgid("off"),
+            Some(_) if self.entry("backupError").is_some_and(|it| !it.is_empty()) => {
+                msgid("failing")
+            }
+            Some(_) if self.number("backupTimestamp") == Some(0) => msgid("starting"),
+            Some(age) if age > STALE_BACKUP_SECONDS => msgid("behind"),
+            Some(_) => msgid("current"),
+        })
     }
 
-    fn is_up(&self) -> bool {
+    fn backup(&self) -> Option<Value> {
+        let (latest, error) = (self.number("backupTimestamp"), self.entry("backupError"));
+        self.backup_health().map(|health| context! { health, latest, error })
+    }
+
+    pub(super) fn disk_ratio(&self) -> Option<f64> {
+        self.entry("commitLogDiskRatio")?.parse().ok()
+    }
+
+    /// An entry of the form `NAME=VALUE,NAME=VALUE`.
+    pub(super) fn pairs(&self, key: &str) -> impl Iterator<Item = (&str, &str)> {
+        self.entry(key).unwrap_or_default().split(',').filter_map(|pair| pair.split_once('='))
+    }
+
+    pub(super) fn is_up(&self) -> bool {
         self.stats.as_ref().map_or(!self.reported_down, Result::is_ok)
     }
 
     /// From the node's runtime table.
-    fn entry(&self, key: &str) -> Option<&str> {
+    pub(super) fn entry(&self, key: &str) -> Option<&str> {
         let table = &self.stats.as_ref()?.as_ref().ok()?.runtime;
         table.iter().find(|entry| entry.key == key).map(|entry| entry.value.as_str())
     }
 
-    fn number(&self, key: &str) -> Option<u64> {
+    pub(super) fn number(&self, key: &str) -> Option<u64> {
         self.entry(key)?.parse().ok()
     }
-}
-
-/// The statistics of the leaders that respond; none without the permission.
-pub(super) async fn leader_stats(api: &Api) -> Vec<BrokerStatsResponse> {
-    if !api.may_read_cluster() {
-        return Vec::new();
-    }
-    let groups = api.read(ClusterStatusRequest {}).await.groups;
-    let leaders = groups.iter().flat_map(|group| {
-        let leader = group.members.iter().find(|node| node.node_id == group.leader_id);
-        leader.map(|leader| api.broker_stats(&leader.client_address))
-    });
-    join_all(leaders).await.into_iter().flatten().collect()
 }

@@ -1,27 +1,35 @@
 //! The list of consumer groups, and one group.
 
+use std::collections::{BTreeSet, HashMap};
+
 use axum::response::Response;
 use futures::join;
 use minijinja::{Value, context};
 use proto::{
     ConsumerGroup,
+    acl::Actions,
     admin::{
-        GroupConfig, GroupProgressRequest, ListConnectionsRequest, ListGroupsRequest,
-        ListInFlightRequest, QueueProgress,
+        BrowseMessagesRequest, Connection, GroupConfig, GroupProgressRequest, GroupStats,
+        ListConnectionsRequest, ListGroupsRequest, ListInFlightRequest, QueueProgress,
+        TrafficSample,
     },
+    clock::wall_now,
+    users::Permission,
 };
 
 use super::{
-    HALF_WIDTH, clients,
-    progress::{lag, progress, totals},
-    stuck,
+    HALF_WIDTH, clients, message,
+    stats::{self, DEAD_LETTER_PREFIX, GroupTotals},
+    stuck::{self, lag},
 };
 use crate::{
-    api::for_rows,
+    api::Api,
     http::RequestContext,
-    view::{Sample, chart},
+    view::chart::{DELIVERED, LAG, PRODUCED, chart},
 };
 
+/// Dead letters on a consumer group's page.
+const LATEST_DEAD_LETTERS: u32 = 5;
 /// Unacknowledged messages that are read from each broker group.
 const IN_FLIGHT_READ: u32 = 2000;
 
@@ -36,22 +44,32 @@ fn settings(config: &GroupConfig) -> Value {
 
 pub(crate) async fn list(ctx: RequestContext) -> Response {
     let api = &ctx.api;
-    let (listed, connected) =
-        join!(api.read(ListGroupsRequest {}), api.read(ListConnectionsRequest {}));
+    let (listed, connected, measured) = join!(
+        api.read(ListGroupsRequest {}),
+        api.read(ListConnectionsRequest {}),
+        api.stats(stats::of_groups()),
+    );
     let (mut groups, matches) = (listed.groups, ctx.search());
-    groups.retain(|config| matches(&config.group));
-    let (groups, pager) = ctx.paged("page", groups);
-    let connected = &connected;
-    let rows = for_rows(groups.iter().map(|config| async move {
-        let name = &config.group;
-        let totals = progress(api, name).await.map_or(context! {}, |queues| totals(&queues));
+    let (totals, mut members) = (stats::by_group(&measured.groups), HashMap::<&str, usize>::new());
+    for client in connected.connections.iter().filter(|it| clients::is_member(it, &it.group)) {
+        *members.entry(&client.group).or_default() += 1;
+    }
+    // Broadcasting consumers store neither settings nor offsets.
+    groups.extend(
+        members.keys().map(|name| GroupConfig { group: (*name).to_owned(), ..Default::default() }),
+    );
+    groups.sort_by(|a, b| a.group.cmp(&b.group));
+    groups.dedup_by(|a, b| a.group == b.group);
+    groups.retain(|config| !config.group.is_empty() && matches(&config.group));
+    let groups = ctx.table("page", groups, |config| {
+        let name = &*config.group;
+        let totals = totals.get(name).map_or(context! {}, GroupTotals::to_value);
         context! {
-            consumers => connected.connections.iter().filter(|it| clients::is_member(it, name)).count(),
+            consumers => members.get(name).copied().unwrap_or(0),
             conflict => clients::conflicts(&connected.conflicts, name).next().is_some(),
             ..context! { ..settings(config), ..totals }
         }
-    }));
-    let groups = context! { rows => rows.await.into_iter().collect::<Value>(), pager };
+    });
     ctx.render("groups.html", context! { groups })
 }
 
@@ -61,50 +79,99 @@ pub(crate) async fn show(mut ctx: RequestContext) -> Response {
         Err(problem) => return ctx.fail(problem),
     };
     let api = &ctx.api;
-    let (listed, progress, mut in_flight, mut connected) = join!(
+    let mut request = stats::of_groups();
+    (request.group, request.with_history) = (name.clone(), true);
+    let (measured, listed, progress, in_flight, mut connected) = join!(
+        api.stats(request),
         api.read(ListGroupsRequest {}),
         api.read(GroupProgressRequest { group: name.clone(), topic: String::new() }),
-        api.read(ListInFlightRequest {
+        // Rejected for a consumer group that no broker has stored.
+        api.call(ListInFlightRequest {
             group: name.clone(),
             max: IN_FLIGHT_READ,
             ..Default::default()
         }),
         api.read(ListConnectionsRequest {}),
     );
-    let Some(config) = listed.groups.iter().find(|config| config.group == name) else {
-        return ctx.render("group.html", context! { name });
-    };
     connected.connections.retain(|client| clients::is_member(client, &name));
+    let Some(config) = listed.groups.iter().find(|config| config.group == name) else {
+        let clients = ctx.table("clients", connected.connections, clients::row);
+        return ctx.render("group.html", context! { name, clients });
+    };
+    let mut in_flight = ctx.or_report(in_flight);
     in_flight.messages.retain(|message| !message.waits);
     in_flight.messages.sort_by_key(|message| message.since_ms);
     let queues = progress.queues;
-    let sample = api.is_complete().then(|| sample(&queues));
-    let trend = ctx.app.history.record(api.user(), &format!("group {name}"), sample);
+    let totals = stats::by_group(&measured.groups).remove(&*name);
+    let mut lags = measured.history.clone();
+    if let Some(totals) = totals.as_ref().filter(|_| api.is_complete()) {
+        let mut now = TrafficSample::default();
+        (now.time_ms, now.lag) = (wall_now().0, totals.lag);
+        lags.push(now);
+    }
+    let dead_letters = match totals.as_ref().is_some_and(|it| it.dead_letters > 0) {
+        true => latest_dead_letters(api, &name).await,
+        false => None,
+    };
+    let members = connected.connections;
     let findings = stuck::findings(api, &queues, &in_flight.messages).await;
     let page = context! {
         name => &name,
         group => settings(config),
-        totals => totals(&queues),
+        totals => totals.map_or(context! {}, |it| it.to_value()),
+        attempts => attempt_limits(&measured.groups, &members),
+        dead_letters,
         findings,
         conflicts => clients::conflicts(&connected.conflicts, &name).collect::<Value>(),
-        traffic => chart(HALF_WIDTH, &[("Produced", &trend.produced), ("Consumed", &trend.consumed)]),
-        backlog => chart(HALF_WIDTH, &[("Lag", &trend.lag)]),
-        clients => ctx.table("clients", connected.connections, clients::row),
+        traffic => chart(HALF_WIDTH, &measured.history, &[PRODUCED, DELIVERED]),
+        backlog => chart(HALF_WIDTH, &lags, &[LAG]),
         in_flight => ctx.table("in_flight", in_flight.messages, stuck::delivery),
         in_flight_read => in_flight.truncated.then_some(IN_FLIGHT_READ),
-        queues => ctx.table("queues", queues, queue_row),
+        queues => ctx.table("queues", queues, |it| queue_row(it, &measured.groups, &members)),
+        clients => ctx.table("clients", members, clients::row),
     };
     ctx.render("group.html", page)
 }
 
-fn sample(queues: &[QueueProgress]) -> Sample {
-    let produced: u64 = queues.iter().map(|queue| queue.max_offset).sum();
-    let lag = queues.iter().map(lag).sum();
-    Sample { sources: queues.len() as u64, produced, consumed: produced.saturating_sub(lag), lag }
+/// Which limits apply: the consumer group's setting, that of its classic push consumers, or both.
+fn attempt_limits(parts: &[GroupStats], members: &[Connection]) -> Value {
+    let classic = members.iter().filter(|it| clients::is_classic_push(it)).count();
+    let by_client =
+        classic > 0 || (members.is_empty() && parts.iter().any(|it| it.has_retry_topic));
+    let limits: BTreeSet<u32> = parts.iter().filter_map(|it| it.classic_max_attempts).collect();
+    context! {
+        by_client,
+        by_setting => !by_client || classic < members.len(),
+        of_clients => limits.into_iter().collect::<Value>(),
+    }
 }
 
-fn queue_row(queue: &QueueProgress) -> Value {
+/// `None` without the permission.
+async fn latest_dead_letters(api: &Api, group: &str) -> Option<Value> {
+    let topic = format!("{DEAD_LETTER_PREFIX}{group}");
+    if !api.is_complete() || !api.may(&Permission::topic(&topic, Actions::GET)) {
+        return None;
+    }
+    let mut request = BrowseMessagesRequest::default();
+    (request.topic, request.max) = (topic.clone(), LATEST_DEAD_LETTERS);
+    let letters = api.read(request).await.messages;
+    Some(
+        context! { rows => letters.iter().map(|it| message::browsed_row(&topic, it)).collect::<Value>() },
+    )
+}
+
+fn queue_row(queue: &QueueProgress, parts: &[GroupStats], members: &[Connection]) -> Value {
+    let of_broker = parts.iter().filter(|it| it.broker_name == queue.broker_name);
+    let mut holders = of_broker.flat_map(|it| &it.holders);
+    let holder = holders.find(|it| it.queue_id == queue.queue_id && it.topic == queue.topic);
+    // A lock outlasts its client.
+    let holder =
+        holder.filter(|it| it.locked || members.iter().any(|m| m.client_id == it.client_id));
+    let is_shared = queue.lasting > 0 || members.iter().any(|it| clients::pops(it, &queue.topic));
     context! {
+        holder => holder.map(|it| &*it.client_id),
+        locked => holder.is_some_and(|it| it.locked),
+        is_shared,
         topic => &queue.topic,
         broker => &queue.broker_name,
         queue => queue.queue_id,

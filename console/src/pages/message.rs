@@ -7,14 +7,17 @@ use minijinja::{Value, context};
 use proto::{
     Timestamp, Topic,
     admin::{
-        MessageTrack, QueryMessagesRequest, QueuePlace, StoredMessage, TrackMessageRequest,
-        message_track::State, query_messages_request::By,
+        BrowseMessagesRequest, BrowsedMessage, MessageCursor, MessageTrack, QueryMessagesRequest,
+        QueuePlace, RetryTrack, StoredMessage, TrackMessageRequest, TrackRetriesRequest,
+        message_track::State, query_messages_request::By, retry_track,
     },
 };
 
+use super::stats::DEAD_LETTER_PREFIX;
 use crate::{
     api::{Api, Problem},
     http::RequestContext,
+    locale::{msgid, text},
     view::body,
 };
 
@@ -37,6 +40,30 @@ pub(super) async fn at(
     Ok(api.call(request).await?.messages.pop())
 }
 
+/// Like [`at`], with the details of a dead letter.
+pub(super) async fn browsed_at(
+    api: &Api,
+    topic: &str,
+    broker: &str,
+    queue_id: u32,
+    offset: u64,
+) -> Result<Option<BrowsedMessage>, Problem> {
+    let (mut request, mut end) = (BrowseMessagesRequest::default(), MessageCursor::default());
+    (end.broker_name, end.queue_id, end.offset) =
+        (broker.into(), queue_id, offset.saturating_add(1));
+    (request.topic, request.broker_name) = (topic.into(), broker.into());
+    (request.queue_id, request.before, request.max) = (Some(queue_id), Some(end), 1);
+    let found = api.call(request).await?.messages.pop();
+    Ok(found.filter(|it| it.stored.as_ref().is_some_and(|stored| stored.offset == offset)))
+}
+
+pub(super) fn browsed_row(topic: &str, browsed: &BrowsedMessage) -> Value {
+    let letter = browsed.dead_letter.as_ref().map(|it| {
+        context! { origin => &it.origin_topic, attempts => it.attempts, resent => it.resent }
+    });
+    context! { letter, ..browsed.stored.as_ref().map_or(context! {}, |it| row(topic, it)) }
+}
+
 pub(super) fn row(topic: &str, stored: &StoredMessage) -> Value {
     let message = stored.message.clone().unwrap_or_default();
     let system = message.system_properties.clone().unwrap_or_default();
@@ -49,6 +76,7 @@ pub(super) fn row(topic: &str, stored: &StoredMessage) -> Value {
         stored => stored.stored_ms,
         id => &system.message_id,
         tag => system.tag(),
+        lite_topic => proto::lite::is_lite(proto::QueueId(stored.queue_id)).then(|| system.lite_topic()),
         keys => system.keys.join(" "),
         bytes => body.len(),
         preview => str::from_utf8(&body).is_ok().then(|| body::text(&body, PREVIEW_BYTES)),
@@ -67,20 +95,35 @@ async fn details(ctx: &RequestContext) -> Result<Value, Problem> {
     let (topic, broker) = (params.required::<Topic>("topic")?.to_string(), params.text("broker"));
     let (queue_id, offset) = (params.required("queue")?, params.required("offset")?);
     let Some(stored) = at(&ctx.api, &topic, broker, queue_id, offset).await? else {
-        let why = format!(
-            "queue {queue_id} of {topic} has no message at offset {offset}; it may have expired"
+        let why = text(
+            "queue {0} of {1} has no message at offset {2}; it may have expired",
+            &[&queue_id, &topic, &offset],
         );
         return Err(Problem::new(StatusCode::NOT_FOUND, why));
     };
     let broker_name = stored.broker_name.clone();
     let request = TrackMessageRequest { topic: topic.clone(), broker_name, queue_id, offset };
     let tracks = ctx.api.read(request).await.tracks;
+    let mut request = TrackRetriesRequest::default();
+    (request.topic, request.broker_name) = (topic.clone(), stored.broker_name.clone());
+    (request.queue_id, request.offset) = (queue_id, offset);
+    let retries = ctx.api.read(request).await.tracks;
+    let (group, mut letter) = (topic.strip_prefix(DEAD_LETTER_PREFIX), None);
+    if group.is_some() {
+        ctx.api.check_operator_secret().await;
+        letter = ctx
+            .or_report(browsed_at(&ctx.api, &topic, &stored.broker_name, queue_id, offset).await);
+    }
+    let track = |it: &MessageTrack| {
+        retries.iter().find(|retry| retry.group == it.group).map_or_else(|| track(it), retry)
+    };
     let message = stored.message.clone().unwrap_or_default();
     let system = message.system_properties.clone().unwrap_or_default();
     let properties: BTreeMap<_, _> = message.user_properties.iter().collect();
     let properties = properties.into_iter().map(|(name, value)| context! { name, value });
     Ok(context! {
-        message => row(&topic, &stored),
+        message => letter.map_or_else(|| row(&topic, &stored), |it| browsed_row(&topic, &it)),
+        group,
         kind => system.message_type().as_str_name(),
         message_group => system.message_group(),
         lite_topic => system.lite_topic(),
@@ -88,9 +131,6 @@ async fn details(ctx: &RequestContext) -> Result<Value, Problem> {
         born => system.born_timestamp.as_ref().map(|time| Timestamp::from(time).0),
         born_host => &system.born_host,
         due => system.delivery_timestamp.as_ref().map(|time| Timestamp::from(time).0),
-        origin => system.dead_letter_queue.as_ref().map(|origin| {
-            context! { topic => &origin.topic, id => &origin.message_id }
-        }),
         properties => properties.collect::<Value>(),
         body => shown_body(&body::plain(&message), params.text("view")),
         tracks => ctx.table("page", tracks, track),
@@ -113,11 +153,11 @@ fn shown_body(bytes: &[u8], wanted: &str) -> Value {
 
 fn track(track: &MessageTrack) -> Value {
     let state = match track.state() {
-        State::Consumed => "consumed",
-        State::InFlight => "in flight",
-        State::NotConsumed => "not consumed",
-        State::Filtered => "filtered",
-        State::Unspecified => "unknown",
+        State::Consumed => msgid("consumed"),
+        State::InFlight => msgid("in flight"),
+        State::NotConsumed => msgid("not consumed"),
+        State::Filtered => msgid("filtered"),
+        State::Unspecified => msgid("unknown"),
     };
     context! {
         state,
@@ -126,5 +166,22 @@ fn track(track: &MessageTrack) -> Value {
         since => track.since_ms,
         due => track.due_ms,
         done => track.done_ms,
+    }
+}
+
+fn retry(track: &RetryTrack) -> Value {
+    let state = match track.state() {
+        retry_track::State::Retrying => msgid("retrying"),
+        retry_track::State::DeadLettered => msgid("dead-lettered"),
+        retry_track::State::Resent => msgid("resent"),
+        _ => msgid("unknown"),
+    };
+    context! {
+        state,
+        group => &track.group,
+        attempt => track.attempts,
+        time => track.time_ms,
+        letter_topic => format!("{DEAD_LETTER_PREFIX}{}", track.group),
+        letter_offset => track.dead_letter_offset,
     }
 }

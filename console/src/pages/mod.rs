@@ -1,12 +1,15 @@
 //! The read-only pages. Each shows the data that it could fetch, below any failures.
 
+mod checks;
 pub(crate) mod clients;
-pub(crate) mod cluster;
+mod cluster;
 pub(crate) mod dead_letters;
 pub(crate) mod groups;
+pub(crate) mod lite_topics;
 pub(crate) mod message;
-mod progress;
+pub(crate) mod overview;
 pub(crate) mod search;
+pub(crate) mod stats;
 mod stuck;
 pub(crate) mod timers;
 pub(crate) mod topics;

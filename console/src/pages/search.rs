@@ -1,79 +1,113 @@
-//! Finds the messages of a topic by id, key or time; without any of these, the latest.
-
-use std::cmp::Reverse;
+//! Browses the messages of a topic, or looks them up by id or key.
 
 use axum::response::Response;
 use minijinja::{Value, context};
-use proto::admin::{
-    DescribeTopicRequest, QueryMessagesRequest, QueueChoice, query_messages_request::By,
+use proto::{
+    TagFilter,
+    admin::{
+        BrowseMessagesRequest, MessageCursor, QueryMessagesRequest, query_messages_request::By,
+    },
 };
 
-use super::message;
+use super::{message, stats::DEAD_LETTER_PREFIX};
 use crate::{
-    api::{Problem, for_rows},
-    http::RequestContext,
+    api::Problem,
+    http::{PAGE_ROWS, Params, RequestContext},
+    locale::tr,
+    view::body,
 };
 
-/// Messages that one search finds.
+/// Messages that a lookup by id or key finds.
 const FOUND: u32 = 500;
-/// Messages that are shown without a search.
-const LATEST: usize = 32;
 
 pub(crate) async fn show(ctx: RequestContext) -> Response {
-    let is_search = ["id", "key", "from", "until"].iter().any(|name| ctx.params.has(name));
-    let found = match ctx.params.text("topic") {
+    let (params, topic) = (&ctx.params, ctx.params.text("topic"));
+    let is_search = ["id", "key", "tag", "body", "from", "until"].iter().any(|it| params.has(it));
+    let group = topic.strip_prefix(DEAD_LETTER_PREFIX);
+    if group.is_some() {
+        ctx.api.check_operator_secret().await;
+    }
+    let found = match topic {
         "" => Ok(context! {}),
-        topic if is_search => search(&ctx, topic).await,
-        topic => latest(&ctx, topic).await,
+        // Dead letters are in no index.
+        _ if group.is_none() && (params.has("id") || params.has("key")) => {
+            look_up(&ctx, topic).await
+        }
+        _ => browse(&ctx, topic).await,
     };
     let found = ctx.or_report(found);
-    ctx.render("search.html", context! { is_search, found })
+    ctx.render("search.html", context! { is_search, found, group })
 }
 
-async fn search(ctx: &RequestContext, topic: &str) -> Result<Value, Problem> {
-    let params = &ctx.params;
-    let queue_id = params.optional("queue")?;
-    let by = match (params.text("id"), params.text("key")) {
-        ("", "") => By::Any(QueueChoice { queue_id }),
+pub(super) fn filters(params: &Params, topic: &str) -> Result<BrowseMessagesRequest, Problem> {
+    let mut request = BrowseMessagesRequest::default();
+    params.optional::<TagFilter>("tag")?;
+    [request.broker_name, request.tags, request.message_id, request.key] =
+        ["broker", "tag", "id", "key"].map(|name| params.text(name).to_owned());
+    (request.topic, request.body) = (topic.to_owned(), params.raw("body").to_owned());
+    request.queue_id = params.optional("queue")?;
+    request.from_ms = params.time("from")?.unwrap_or(0);
+    // 0 would mean no bound.
+    request.until_ms = params.time("until")?.map_or(0, |until| until.max(1));
+    Ok(request)
+}
+
+async fn browse(ctx: &RequestContext, topic: &str) -> Result<Value, Problem> {
+    let mut request = filters(&ctx.params, topic)?;
+    request.max = PAGE_ROWS.into();
+    if ctx.params.has("before") {
+        let invalid = || Problem::invalid(tr("before: this is not a position in a topic"));
+        request.before = Some(parse_cursor(ctx.params.text("before")).ok_or_else(invalid)?);
+    }
+    let page = ctx.api.call(request).await?;
+    let rows = page.messages.iter().map(|it| message::browsed_row(topic, it));
+    let next = page.next.map(|it| {
+        let cursor = format!("{}:{}:{}:{}", it.stored_ms, it.queue_id, it.offset, it.broker_name);
+        context! { link => ctx.link_with("before", &cursor), time => it.stored_ms }
+    });
+    Ok(context! {
+        messages => context! { rows => rows.collect::<Value>() },
+        total => page.messages.len(),
+        next,
+        first => ctx.params.has("before").then(|| ctx.link_with("before", "")),
+    })
+}
+
+fn parse_cursor(text: &str) -> Option<MessageCursor> {
+    let (mut parts, mut cursor) = (text.splitn(4, ':'), MessageCursor::default());
+    cursor.stored_ms = parts.next()?.parse().ok()?;
+    cursor.queue_id = parts.next()?.parse().ok()?;
+    cursor.offset = parts.next()?.parse().ok()?;
+    parts.next()?.clone_into(&mut cursor.broker_name);
+    Some(cursor)
+}
+
+async fn look_up(ctx: &RequestContext, topic: &str) -> Result<Value, Problem> {
+    let wanted = filters(&ctx.params, topic)?;
+    let tags = ctx.params.optional("tag")?.unwrap_or(TagFilter::ALL);
+    let by = match (&*wanted.message_id, &*wanted.key) {
         (id, "") => By::MessageId(id.to_owned()),
         ("", key) => By::Key(key.to_owned()),
-        _ => return Err(Problem::invalid("search by id or by key, not by both")),
+        _ => return Err(Problem::invalid(tr("search by id or by key, not by both"))),
     };
     let request = QueryMessagesRequest {
-        topic: topic.to_owned(),
-        broker_name: params.text("broker").to_owned(),
+        topic: wanted.topic,
+        broker_name: wanted.broker_name,
         by: Some(by),
-        from_ms: params.time("from")?.unwrap_or(0),
-        until_ms: params.time("until")?.unwrap_or(0),
+        from_ms: wanted.from_ms,
+        until_ms: wanted.until_ms,
         max: FOUND,
         ..Default::default()
     };
     let mut found = ctx.api.call(request).await?;
-    found.messages.retain(|stored| queue_id.is_none_or(|id| id == stored.queue_id));
-    found.messages.sort_by_key(|stored| Reverse((stored.stored_ms, stored.offset)));
+    found.messages.retain(|stored| {
+        let Some(message) = &stored.message else { return false };
+        wanted.queue_id.is_none_or(|id| id == stored.queue_id)
+            && tags.matches(message.system_properties.as_ref().and_then(|it| it.tag.as_deref()))
+            && (wanted.body.is_empty()
+                || String::from_utf8_lossy(&body::plain(message)).contains(&wanted.body))
+    });
+    let total = found.messages.len();
     let messages = ctx.table("page", found.messages, |stored| message::row(topic, stored));
-    Ok(context! { messages, truncated => found.truncated })
-}
-
-/// The last messages of each queue, in equal shares.
-async fn latest(ctx: &RequestContext, topic: &str) -> Result<Value, Problem> {
-    let (api, broker) = (&ctx.api, ctx.params.text("broker"));
-    let queue_id: Option<u32> = ctx.params.optional("queue")?;
-    let mut queues = api.call(DescribeTopicRequest { topic: topic.to_owned() }).await?.queues;
-    queues.retain(|queue| {
-        (broker.is_empty() || broker == queue.broker_name)
-            && queue_id.is_none_or(|id| id == queue.queue_id)
-    });
-    let places = (1..=LATEST as u64).flat_map(|back| {
-        let long_enough = queues.iter().filter(move |it| it.max_offset >= it.min_offset + back);
-        long_enough.map(move |queue| (queue, queue.max_offset - back))
-    });
-    let rows = for_rows(places.take(LATEST).map(|(queue, offset)| async move {
-        let found = message::at(api, topic, &queue.broker_name, queue.queue_id, offset).await;
-        let stored = ctx.or_report(found)?;
-        Some((stored.stored_ms, message::row(topic, &stored)))
-    }));
-    let mut rows: Vec<_> = rows.await.into_iter().flatten().collect();
-    rows.sort_by_key(|(stored, _)| Reverse(*stored));
-    Ok(context! { messages => ctx.table("page", rows, |(_, row)| row.clone()) })
+    Ok(context! { messages, total, truncated => found.truncated })
 }

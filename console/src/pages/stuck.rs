@@ -1,23 +1,23 @@
 //! Why a consumer group does not advance.
 
-use std::time::Duration;
-
 use minijinja::{Value, context};
 use proto::{
-    Timestamp,
     acl::Actions,
     admin::{InFlight, QueueProgress},
     clock::wall_now,
     users::Permission,
 };
 
-use super::{message, progress::lag};
+use super::{message, stats::LATE_MS};
 use crate::api::Api;
 
-/// A message that is unacknowledged or unconsumed for longer is reported as stuck.
-const STUCK_AFTER: Duration = Duration::from_secs(30);
 /// Maximum number of stuck messages shown.
 const MESSAGES_SHOWN: usize = 3;
+
+/// Messages that the consumer group has yet to finish, those in flight included.
+pub(super) fn lag(queue: &QueueProgress) -> u64 {
+    queue.ready + queue.lasting
+}
 
 pub(super) fn delivery(message: &InFlight) -> Value {
     context! {
@@ -56,7 +56,7 @@ pub(super) async fn findings(api: &Api, queues: &[QueueProgress], in_flight: &[I
 }
 
 fn is_old(millis: u64) -> bool {
-    wall_now().since(Timestamp(millis)) > STUCK_AFTER
+    wall_now().0.saturating_sub(millis) > LATE_MS
 }
 
 /// The next message of the lagging queue whose last consumed message is the oldest.

@@ -7,6 +7,7 @@ use minijinja::{Value, context};
 use proto::{
     TransactionId,
     admin::{ListTransactionsRequest, Transaction},
+    remoting,
 };
 
 use crate::http::RequestContext;
@@ -22,6 +23,9 @@ pub(crate) async fn list(ctx: RequestContext) -> Response {
     };
     let needs_topic = request.topic.is_empty() && !ctx.api.may_read_cluster();
     let mut open = if needs_topic { Vec::new() } else { ctx.api.read(request).await.transactions };
+    if !open.is_empty() {
+        ctx.api.check_operator_secret().await;
+    }
     let (more, matches) = (continuations(&open), ctx.search());
     open.retain(|it| {
         [&it.transaction_id, &it.message_id, &it.client_id].iter().any(|it| matches(it))
@@ -43,11 +47,14 @@ fn continuations(transactions: &[Transaction]) -> Value {
 }
 
 fn row(transaction: &Transaction) -> Value {
+    let sender = transaction.client_id.parse().ok();
+    let producer_group = sender.as_ref().and_then(remoting::producer_group);
     context! {
         id => &transaction.transaction_id,
         topic => &transaction.topic,
         message_id => &transaction.message_id,
-        client => &transaction.client_id,
+        client => producer_group.unwrap_or(&transaction.client_id),
+        is_producer_group => producer_group.is_some(),
         born => transaction.born_ms,
         checks => transaction.checks,
         next_check => transaction.next_check_ms,

@@ -1,11 +1,15 @@
 //! Line charts as inline SVG.
 
-use std::error::Error;
+use std::{error::Error, time::Duration};
 
 use minijinja::{Value, context};
 use plotters::prelude::*;
+use proto::{
+    admin::TrafficSample,
+    clock::{millis, wall_now},
+};
 
-use super::{format, history::Points};
+use super::format;
 
 /// The style sheet has the same colours for the legend.
 const COLOURS: [RGBColor; 2] = [RGBColor(0x3b, 0x74, 0xe8), RGBColor(0x14, 0xa3, 0x7f)];
@@ -15,12 +19,25 @@ const SHORTEST_SPAN: f64 = 60.0;
 /// Seconds without a sample that interrupt a line.
 const GAP: f64 = 15.0;
 /// Seconds after which the legend no longer shows a value as current.
-const STALE_AFTER: f64 = 3.0;
+const STALE_AFTER: f64 = 70.0;
+
+/// Seconds relative to now, and a value.
+type Points = Vec<(f64, f64)>;
+/// A line's name, and its value in a sample.
+type Line = (&'static str, fn(&TrafficSample) -> f64);
+
+pub(crate) const PRODUCED: Line = ("Produced", |it| it.produced_per_second);
+pub(crate) const DELIVERED: Line = ("Delivered", |it| it.delivered_per_second);
+pub(crate) const LAG: Line = ("Lag", |it| it.lag as f64);
 
 /// A chart for the template: its `svg`, and its `legend` with the latest values.
-pub(crate) fn chart(width: u32, lines: &[(&str, &Points)]) -> Value {
+pub(crate) fn chart(width: u32, history: &[TrafficSample], lines: &[Line]) -> Value {
+    let now = wall_now().0;
+    let x = |it: &TrafficSample| -(now.saturating_sub(it.time_ms) as f64) / 1000.0;
+    let points = |(name, y): &Line| (*name, history.iter().map(|it| (x(it), y(it))).collect());
+    let lines: &[(&str, Points)] = &lines.iter().map(points).collect::<Vec<_>>();
     let mut svg = String::new();
-    if let Err(error) = draw(&mut svg, width, lines) {
+    if let Err(error) = draw(&mut svg, width, now, lines) {
         tracing::error!(%error, "failed to draw a console chart");
         svg.clear();
     }
@@ -32,25 +49,31 @@ pub(crate) fn chart(width: u32, lines: &[(&str, &Points)]) -> Value {
     context! { svg => Value::from_safe_string(svg), legend => legend.collect::<Value>() }
 }
 
-fn draw(svg: &mut String, width: u32, lines: &[(&str, &Points)]) -> Result<(), Box<dyn Error>> {
+fn draw(
+    svg: &mut String,
+    width: u32,
+    now: u64,
+    lines: &[(&str, Points)],
+) -> Result<(), Box<dyn Error>> {
     let points = || lines.iter().flat_map(|(_, points)| points.iter());
     let start = points().map(|(x, _)| *x).fold(-SHORTEST_SPAN, f64::min);
     let top = points().map(|(_, y)| *y).fold(1.0, f64::max) * 1.1;
     let area = SVGBackend::with_string(svg, (width, HEIGHT)).into_drawing_area();
     let mut chart = ChartBuilder::on(&area)
         .margin(8)
-        .margin_right(16)
+        .margin_right(26)
         .x_label_area_size(20)
         .y_label_area_size(42)
         .build_cartesian_2d(start..0.0, 0.0..top)?;
-    let ago = |x: &f64| if *x < -0.5 { format!("{x:.0}s") } else { "now".to_owned() };
+    let time =
+        |x: &f64| format::time_of_day(now.saturating_sub(millis(Duration::from_secs_f64(x.abs()))));
     chart
         .configure_mesh()
         .disable_x_mesh()
         .max_light_lines(0)
-        .x_labels(8)
+        .x_labels(7)
         .y_labels(5)
-        .x_label_formatter(&ago)
+        .x_label_formatter(&time)
         .y_label_formatter(&|y| format::rate(*y))
         .draw()?;
     for ((_, points), colour) in lines.iter().zip(COLOURS) {

@@ -8,6 +8,8 @@ use proto::{
     v2::{MessageType, Permission},
 };
 
+use crate::locale::{self, msgid, text, tr};
+
 /// `1,234,567`
 pub(crate) fn number(number: u64) -> String {
     match number {
@@ -38,27 +40,44 @@ pub(crate) fn bytes(bytes: u64) -> String {
     }
 }
 
-/// Milliseconds since 1970, in UTC.
+/// Milliseconds since 1970, in the browser's time zone.
 pub(crate) fn time(millis: u64) -> String {
+    local_time(millis, "%Y-%m-%d %H:%M:%S")
+}
+
+pub(crate) fn time_with_zone(millis: u64) -> String {
+    format!("{} {}", time(millis), locale::zone_name())
+}
+
+pub(super) fn time_of_day(millis: u64) -> String {
+    local_time(millis, "%H:%M:%S")
+}
+
+fn local_time(millis: u64, format: &str) -> String {
     let time = i64::try_from(millis).ok().and_then(|it| jiff::Timestamp::from_millisecond(it).ok());
-    time.map_or_else(|| format!("{millis} ms"), |it| it.strftime("%Y-%m-%d %H:%M:%S").to_string())
+    let time = time.map(|it| locale::zone().to_datetime(it));
+    time.map_or_else(|| format!("{millis} ms"), |it| it.strftime(format).to_string())
 }
 
 /// `5s ago`, `in 2h 10m`
 pub(crate) fn relative(millis: u64) -> String {
     let now = wall_now().0;
     let span = span(now.abs_diff(millis));
-    if millis > now { format!("in {span}") } else { format!("{span} ago") }
+    if millis > now { text("in {0}", &[&span]) } else { text("{0} ago", &[&span]) }.to_string()
 }
 
 /// Milliseconds, in their two largest units.
-fn span(millis: u64) -> String {
-    match millis / 1000 {
-        seconds @ 0..60 => format!("{seconds}s"),
-        seconds @ 60..3600 => format!("{}m {}s", seconds / 60, seconds % 60),
-        seconds @ 3600..86_400 => format!("{}h {}m", seconds / 3600, seconds / 60 % 60),
-        seconds => format!("{}d {}h", seconds / 86_400, seconds / 3600 % 24),
-    }
+pub(crate) fn span(millis: u64) -> String {
+    let seconds = millis / 1000;
+    let parts = [
+        (seconds / 86_400, msgid("{0}d")),
+        (seconds / 3600 % 24, msgid("{0}h")),
+        (seconds / 60 % 60, msgid("{0}m")),
+        (seconds % 60, msgid("{0}s")),
+    ];
+    let first = parts.iter().position(|(count, _)| *count > 0).unwrap_or(parts.len() - 1);
+    let shown = parts[first..].iter().take(2).filter(|(count, _)| *count > 0 || seconds == 0);
+    shown.map(|(count, unit)| text(unit, &[count]).to_string()).collect::<Vec<_>>().join(" ")
 }
 
 /// Milliseconds, exactly, as a form reads them back.
@@ -77,10 +96,10 @@ pub(crate) fn retention(millis: u64) -> String {
 
 pub(crate) fn permission(permission: i32) -> &'static str {
     match Permission::try_from(permission).unwrap_or_default() {
-        Permission::ReadWrite => "read and write",
-        Permission::Read => "read only",
-        Permission::Write => "write only",
-        Permission::None | Permission::Unspecified => "none",
+        Permission::ReadWrite => tr("read and write"),
+        Permission::Read => tr("read only"),
+        Permission::Write => tr("write only"),
+        Permission::None | Permission::Unspecified => tr("none"),
     }
 }
 

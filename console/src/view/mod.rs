@@ -1,9 +1,9 @@
-//! Turns data into HTML. Templates escape every value; the only markup from Rust is a chart's SVG.
+//! Turns data into HTML. Templates escape every value; the only markup from Rust is a chart's SVG
+//! and the emphasis in a translation.
 
 pub(crate) mod body;
-mod chart;
+pub(crate) mod chart;
 pub(crate) mod format;
-mod history;
 
 use std::sync::LazyLock;
 
@@ -11,13 +11,15 @@ use axum::{
     http::StatusCode,
     response::{Html, IntoResponse, Response},
 };
-use minijinja::{AutoEscape, Environment, Error, Value, value::Kwargs};
-
-pub(crate) use self::{
-    chart::chart,
-    history::{History, Sample},
+use minijinja::{
+    AutoEscape, Environment, Error, Value,
+    value::{Kwargs, Rest},
 };
-use crate::http::link;
+
+use crate::{
+    http::link,
+    locale::{self, Language},
+};
 
 macro_rules! templates {
     ($($name:literal),* $(,)?) => {
@@ -32,7 +34,9 @@ const TEMPLATES: &[(&str, &str)] = &templates![
     "error",
     "confirm",
     "done",
-    "cluster",
+    "overview",
+    "broker_groups",
+    "lite_topics",
     "topics",
     "topic",
     "groups",
@@ -61,6 +65,10 @@ static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
         environment.add_template(name, source).expect("a test parses the templates");
     }
     environment.add_function("url", url);
+    environment.add_function("_", translate);
+    environment.add_function("language", || Language::current().tag());
+    environment.add_function("zone", locale::zone_name);
+    environment.add_filter("span", format::span);
     environment.add_filter("number", format::number);
     environment.add_filter("rate", format::rate);
     environment.add_filter("bytes", format::bytes);
@@ -78,6 +86,12 @@ pub(crate) fn render(status: StatusCode, template: &str, page: Value) -> Respons
             (StatusCode::INTERNAL_SERVER_ERROR, "failed to render the page\n").into_response()
         }
     }
+}
+
+/// `_(text, arguments)` in a template. A text that is already translated passes unchanged.
+#[expect(clippy::needless_pass_by_value, reason = "minijinja passes it so")]
+fn translate(text: Value, arguments: Rest<Value>) -> Value {
+    if text.is_safe() { text } else { locale::html(&text.to_string(), &arguments) }
 }
 
 /// `url("/topic", name=topic)` in a template.

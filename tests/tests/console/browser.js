@@ -5,7 +5,7 @@
 'use strict';
 
 const assert = require('node:assert/strict');
-const { existsSync } = require('node:fs');
+const { existsSync, readFileSync } = require('node:fs');
 const { chromium } = require('playwright-core');
 const { Producer, SimpleConsumer } = require('rocketmq-client-nodejs');
 
@@ -74,6 +74,7 @@ const hold = (client, invisibleMs) => eventually(async () => assert.equal((await
 async function emptyCluster() {
   await open('/');
   await see('healthy');
+  await see('No problem found.');
   for (const list of LISTS) {
     await open(`/${list}`);
     await page.locator('.empty').waitFor();
@@ -86,7 +87,7 @@ async function createAndSend() {
   await click('Create topic');
   await review({ name: 'orders', queues: '1' });
   await confirm('Topic saved.');
-  await see('No group consumes this topic.');
+  await see('No consumer group reads this topic.');
   await screenshot('empty-topic');
   await click('Send message');
   await review({ body: BODY, keys: 'order-1001', tag: 'paid', properties: 'region=eu' });
@@ -94,10 +95,10 @@ async function createAndSend() {
   await confirm('Message sent.');
   await see('1 found');
   await open('/groups');
-  await click('Create group');
+  await click('Create consumer group');
   await review({ name: 'shipping', max_attempts: '1' });
-  await confirm('Group saved.');
-  await see('The group has not consumed anything yet.');
+  await confirm('Consumer group saved.');
+  await see('The consumer group has not consumed anything yet.');
   await screenshot('empty-group');
 }
 
@@ -129,7 +130,7 @@ async function search() {
   await open('/messages?topic=orders');
   await see('second');
   await screenshot('messages');
-  for (const [name, value, found] of [['key', 'order-1001', 1], ['from', '2001-01-01T00:00', 2], ['until', '2001-01-01T00:00', 0]]) {
+  for (const [name, value, found] of [['tag', 'paid', 1], ['body', 'second', 1], ['key', 'order-1001', 1], ['from', '2001-01-01T00:00', 2], ['until', '2001-01-01T00:00', 0]]) {
     await open('/messages?topic=orders');
     await field(name).fill(value);
     await click('Search');
@@ -164,6 +165,54 @@ async function resetAndRedrive() {
     await see('orders');
     await screenshot(list);
   }
+}
+
+async function resendAndExport() {
+  const shipping = await consumer('shipping');
+  await hold(shipping, 1000);
+  await http.shows('/dead-letters', /%DLQ%shipping 2 1 /);
+  await http.shows('/message?topic=orders&queue=0&offset=1', /shipping dead-lettered/);
+  await open('/dead-letters');
+  await click('%DLQ%shipping');
+  await page.waitForURL(/messages/);
+  await page.locator('#select-all').check();
+  await screenshot('dead-letter-queue');
+  for (const button of ['Export selected', 'Export all matches']) {
+    const [download] = await Promise.all([page.waitForEvent('download'), click(button)]);
+    const bodies = readFileSync(await download.path(), 'utf8').trim().split('\n').map(line => JSON.parse(line).body);
+    assert.deepEqual(bodies.sort(), ['second', BODY]);
+  }
+  await click('Resend selected');
+  await screenshot('confirm-resend');
+  await confirm('Dead letters resent on broker-a: 1 of 2.');
+  const received = [];
+  await eventually(async () => {
+    received.push(...await shipping.receive(9, HOUR_MS));
+    assert.deepEqual(received.map(message => String(message.body)), [BODY, 'second']);
+  });
+
+  await open('/groups');
+  for (const [order, first] of [['descending', 'shipping'], ['ascending', 'billing']]) {
+    await click('In flight');
+    await page.locator(`[aria-sort=${order}]`).waitFor();
+    assert.match(await page.locator('tbody tr').first().innerText(), new RegExp(first));
+  }
+}
+
+async function inShanghai() {
+  const english = page;
+  page = await page.context().browser().newPage({ locale: 'zh-CN', timezoneId: 'Asia/Shanghai' });
+  page.setDefaultTimeout(WAIT_MS);
+  const path = '/message?topic=orders&queue=0&offset=0';
+  const [stored] = (await http.page(path)).match(/\d{4}-\d\d-\d\d [\d:]{8}/);
+  await open(path);
+  await see(new Date(Date.parse(`${stored}Z`) + 8 * HOUR_MS).toISOString().slice(0, 19).replace('T', ' '));
+  await see('存储时间');
+  await screenshot('chinese');
+  await page.getByText('English').click();
+  await see('State in each consumer group');
+  await page.close();
+  page = english;
 }
 
 async function timersAndTransactions() {
@@ -232,12 +281,12 @@ async function main() {
   assert.ok(executablePath, 'chromium is not in PATH');
   const browser = await chromium.launch({ executablePath, args: ['--disable-gpu', '--disable-quic'] });
   try {
-    page = await browser.newPage({ viewport: { width: 1280, height: 720 } });
+    page = await browser.newPage({ locale: 'en-US', timezoneId: 'UTC', viewport: { width: 1280, height: 720 } });
     page.setDefaultTimeout(WAIT_MS);
     const errors = [];
     page.on('pageerror', error => errors.push(error.message));
     page.on('console', message => /Content.Security.Policy/.test(message.text()) && errors.push(message.text()));
-    for (const step of [emptyCluster, createAndSend, stuckGroup, search, resetAndRedrive, timersAndTransactions, failover]) {
+    for (const step of [emptyCluster, createAndSend, stuckGroup, search, resetAndRedrive, resendAndExport, inShanghai, timersAndTransactions, failover]) {
       await step();
       console.log(`${step.name} passed after ${Math.round(performance.now())} ms`);
     }

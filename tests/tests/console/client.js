@@ -69,6 +69,27 @@ class Client {
   }
 
   /**
+   * Waits until the visible text of a page matches all patterns.
+   * @param {string} path
+   * @param {RegExp[]} patterns
+   */
+  shows(path, ...patterns) {
+    return eventually(async () => {
+      const text = plain(await this.page(path));
+      for (const pattern of patterns) assert.match(text, pattern);
+    });
+  }
+
+  /**
+   * The number of points in the first line of a page's first chart.
+   * @param {string} path
+   */
+  async chartPoints(path) {
+    const [chart] = (await this.page(path)).split('</figure>');
+    return [...chart.matchAll(/stroke="#3B74E8"[^>]*points="([^"]*)"/g)].flatMap(match => match[1].match(/,/g)).length;
+  }
+
+  /**
    * Submits an action's form, and returns the token that confirms it.
    * @param {string} action
    * @param {Fields} fields
@@ -117,10 +138,16 @@ async function eventually(probe) {
 }
 
 /**
+ * HTML without its tags, on one line.
+ * @param {string} html
+ */
+const plain = html => html.replace(/(<[^>]*>|\s)+/g, ' ').replaceAll('&#x2f;', '/').replaceAll('&quot;', '"').replaceAll('&amp;', '&');
+
+/**
  * The fields of the topic form.
  * @param {string} name
  * @returns {Fields}
  */
 const topicForm = name => ({ name, queues: 1, permission: 'READ_WRITE', NORMAL: 'on' });
 
-module.exports = { Client, WAIT_MS, eventually, expect, topicForm };
+module.exports = { Client, WAIT_MS, eventually, expect, plain, topicForm };

@@ -3,6 +3,8 @@
 
 #![allow(clippy::tests_outside_test_module, reason = "an integration test is one")]
 
+mod working_day;
+
 use std::net::TcpListener;
 use std::path::Path;
 use std::time::Duration;

@@ -53,6 +53,7 @@ test('text from users is never markup', async () => {
     await client.get('/message?topic=markup&queue=0&offset=0'),
     await client.get('/message?topic=markup&queue=0&offset=0&view=hex'),
     await client.get(`/topics?q=${query}`),
+    await client.get(`/messages?topic=markup&body=${query}&zone=${query}`, { 'accept-language': 'zh' }),
     await client.get(`/actions/reset?group=${query}`),
   ];
   for (const { text: html, headers } of replies) {
@@ -71,6 +72,7 @@ test('lists are paged and searchable', async () => {
   assert.deepEqual(await listed('q=paged&page=2'), names.slice(50));
   assert.deepEqual(await listed('q=paged&page=999'), names.slice(50));
   assert.deepEqual(await listed('q=ged-07'), ['paged-07']);
+  assert.deepEqual(await listed('q=paged&sort=-name&page=2'), names.slice(0, 3).reverse());
 });
 
 test('editing a topic or a group starts from its settings', async () => {
@@ -89,6 +91,25 @@ test('editing a topic or a group starts from its settings', async () => {
   expect(await client.post('/actions/group', { name: 'edited', max_attempts: 3 }), 400, /exists/);
   await client.act('delete-group', { name: 'edited' });
   assert.match(await client.page('/groups'), /No consumer groups yet/);
+});
+
+test('lite topics are listed and browsed', async () => {
+  await client.act('topic', { ...topicForm('chat'), NORMAL: '', LITE: 'on' });
+  for (const name of ['ann', 'bob', 'bob']) await client.act('send', { topic: 'chat', lite_topic: name, body: `to ${name}` });
+  await client.shows('/topic?name=chat', /Lite topics/, /Messages retained 3 /, /Retention 3d broker default/);
+  await client.shows('/lite-topics?topic=chat', /2 in all .* ann \S+ 1 .* bob \S+ 2 /);
+  assert.doesNotMatch(await client.page('/lite-topics?topic=chat&prefix=b'), />ann</);
+  await client.shows('/messages?topic=chat&body=bob', /2 found .* \/ bob 1 to bob/);
+});
+
+test('a time in a link is UTC unless the link names its zone', async () => {
+  const inAnHour = new Date(Date.now() + 3600000).toISOString().slice(0, 19);
+  const [path, headers] = [`/messages?topic=markup&from=${inAnHour}`, { cookie: 'raftmq_zone=Asia/Calcutta' }];
+  expect(await client.get(path, headers), 200, /Calcutta[^]*Stored from \(UTC\)[^]*0 found/);
+  expect(await client.get(`${path}&zone=Asia/Shanghai`, headers), 200, /1 found/);
+  expect(await client.get(`${path}&zone=Mars`), 400, /unknown time zone/);
+  expect(await client.get('/', { cookie: 'raftmq_zone=Mars' }), 200, /Time zone: UTC/);
+  assert.equal((await new Client().get('/language?to=en&next=//other.raftmq.test')).headers.location, '/');
 });
 
 test('bad input gets a clear error', async () => {

@@ -17,7 +17,7 @@ const logIn = password => eventually(async () => expect(await tenant.post('/logi
 
 test('nothing is shown or changed without a login', async () => {
   const paths = ['/', '/topics', '/topic?name=t', '/groups', '/group?name=g', '/clients', '/messages', '/message',
-    '/dead-letters', '/timers', '/transactions', '/users', '/actions/topic'];
+    '/dead-letters', '/dead-letters/export', '/lite-topics', '/timers', '/transactions', '/users', '/actions/topic'];
   for (const path of paths) assert.match(expect(await admin.get(path), 303).headers.location, /^\/login/);
   expect(await admin.post('/actions/topic', topicForm('t')), 303);
   expect(await admin.post('/confirm', { token: '0' }), 303);
@@ -53,6 +53,9 @@ test('a user sees and changes only what its policies allow', async () => {
   await admin.act('policy', { name, resource: `Topic:${name}-*`, actions: 'All' });
   await admin.act('topic', topicForm(other));
   await admin.act('send', { topic: other, body: 'confidential' });
+  await admin.act('group', { name: other, max_attempts: 1 });
+  await admin.act('reset', { group: other, topic: other, to: 'begin' });
+  await admin.shows('/', new RegExp(`${other} 1 `));
   await logIn('tenant-password');
   await eventually(() => tenant.act('topic', topicForm(own)));
   await tenant.act('send', { topic: own, body: 'hello' });
@@ -60,13 +63,15 @@ test('a user sees and changes only what its policies allow', async () => {
   assert.match(await tenant.page(`/topic?name=${own}`), /Messages retained/);
   assert.match(await tenant.page('/topics'), new RegExp(own));
   assert.doesNotMatch(await tenant.page('/topics'), new RegExp(other));
-  assert.doesNotMatch(await tenant.page('/'), /<meter|Make leader/);
+  assert.doesNotMatch(await tenant.page('/'), new RegExp(`<meter|Make leader|incomplete|${other}`));
 
-  for (const path of [`/topic?name=${other}`, `/messages?topic=${other}`, `/message?topic=${other}&queue=0&offset=0`, '/users']) {
+  for (const path of [`/topic?name=${other}`, `/messages?topic=${other}`, `/message?topic=${other}&queue=0&offset=0`, '/users',
+    `/dead-letters/export?group=${other}&all=1`, `/lite-topics?topic=${other}`, `/group?name=${other}`]) {
     assert.doesNotMatch(expect(await tenant.get(path), 403, /no permission/).text, /confidential/);
   }
   await tenant.act('send', { topic: other, body: 'hello' }, 403);
   await tenant.act('topic', topicForm('foreign'), 403);
+  await tenant.act('resend', { group: other, 'letter:0:broker-a': 'on' }, 403);
   await tenant.act('transfer', { broker: 'broker-a', node: 1 }, 403);
   await tenant.act('user', { name, edit: 1, super_user: 'on' }, 403);
   const token = await admin.preview('delete-topic', { name: own });

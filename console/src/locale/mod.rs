@@ -1,0 +1,145 @@
+//! The language and time zone of the request that is being served.
+//!
+//! English texts are the keys of `locales/zh-CN.json`. In a text, `{0}` stands for an argument,
+//! `**` encloses bold text and a backquote encloses code.
+
+#[cfg(test)]
+mod tests;
+
+use std::{collections::HashMap, fmt::Display, sync::LazyLock};
+
+use jiff::tz::{TimeZone, TimeZoneDatabase};
+use minijinja::{HtmlEscape, Value};
+
+static CHINESE: LazyLock<HashMap<String, String>> = LazyLock::new(|| {
+    serde_json::from_str(include_str!("../../locales/zh-CN.json")).expect("a test parses it")
+});
+
+tokio::task_local! {
+    static CURRENT: Locale;
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Language {
+    #[default]
+    English,
+    Chinese,
+}
+
+impl Language {
+    /// The first supported language of an `Accept-Language` list, which browsers sort by preference.
+    pub(crate) fn first_of(list: &str) -> Option<Self> {
+        list.split(',').find_map(|tag| {
+            match &*tag.trim().split(['-', ';']).next()?.to_lowercase() {
+                "en" => Some(Self::English),
+                "zh" => Some(Self::Chinese),
+                _ => None,
+            }
+        })
+    }
+
+    pub(crate) fn current() -> Self {
+        CURRENT.try_with(|locale| locale.language).unwrap_or_default()
+    }
+
+    pub(crate) fn tag(self) -> &'static str {
+        match self {
+            Self::English => "en",
+            Self::Chinese => "zh-CN",
+        }
+    }
+}
+
+pub(crate) struct Locale {
+    pub(crate) language: Language,
+    pub(crate) zone: TimeZone,
+}
+
+impl Locale {
+    pub(crate) fn scope<F: Future>(self, request: F) -> impl Future<Output = F::Output> {
+        CURRENT.scope(self, request)
+    }
+}
+
+/// From the bundled database: a container may have none, and browsers use legacy names.
+pub(crate) fn zone_named(name: &str) -> Option<TimeZone> {
+    TimeZoneDatabase::bundled().get(name).ok().filter(|zone| zone.iana_name().is_some())
+}
+
+pub(crate) fn zone() -> TimeZone {
+    CURRENT.try_with(|locale| locale.zone.clone()).unwrap_or(TimeZone::UTC)
+}
+
+pub(crate) fn zone_name() -> String {
+    zone().iana_name().unwrap_or("UTC").to_owned()
+}
+
+/// Translates a text into the request's language.
+pub(crate) fn tr(text: &str) -> &str {
+    match Language::current() {
+        Language::English => text,
+        Language::Chinese => CHINESE.get(text).map_or(text, String::as_str),
+    }
+}
+
+/// Marks a text that a template translates, for the test of the translations.
+pub(crate) const fn msgid(text: &'static str) -> &'static str {
+    text
+}
+
+/// A text with its arguments. It is displayed in the request's language.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Text {
+    pattern: &'static str,
+    arguments: Vec<String>,
+}
+
+pub(crate) fn text(pattern: &'static str, arguments: &[&dyn Display]) -> Text {
+    Text { pattern, arguments: arguments.iter().map(ToString::to_string).collect() }
+}
+
+impl Text {
+    pub(crate) fn english(&self) -> String {
+        fill(self.pattern, &self.arguments)
+    }
+
+    pub(crate) fn to_html(&self) -> Value {
+        html(self.pattern, &self.arguments.iter().map(Value::from).collect::<Vec<_>>())
+    }
+}
+
+impl Display for Text {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&fill(tr(self.pattern), &self.arguments))
+    }
+}
+
+/// Translates and escapes a text. Its arguments are escaped too, unless a template rendered them.
+pub(crate) fn html(pattern: &str, arguments: &[Value]) -> Value {
+    let mut pattern = HtmlEscape(tr(pattern)).to_string();
+    for (mark, tag) in [("**", "b"), ("`", "code")] {
+        let parts = pattern.split(mark).enumerate();
+        let enclose = |(at, part)| {
+            if at % 2 == 1 { format!("<{tag}>{part}</{tag}>") } else { String::from(part) }
+        };
+        pattern = parts.map(enclose).collect();
+    }
+    let escaped = arguments.iter().map(|it| match it.is_safe() {
+        true => it.to_string(),
+        false => HtmlEscape(&it.to_string()).to_string(),
+    });
+    Value::from_safe_string(fill(&pattern, &escaped.collect::<Vec<_>>()))
+}
+
+/// In one pass, so that braces in an argument stay as they are.
+fn fill(pattern: &str, arguments: &[String]) -> String {
+    let mut parts = pattern.split('{');
+    let mut out = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let filled = part.split_once('}').and_then(|(number, rest)| {
+            Some([arguments.get(number.parse::<usize>().ok()?)?.as_str(), rest])
+        });
+        out.extend(filled.unwrap_or(["{", part]));
+    }
+    out
+}

@@ -1,0 +1,60 @@
+//! The first page: the result of each health check, then the broker groups.
+
+use std::cmp::Reverse;
+
+use axum::response::Response;
+use futures::{future::join_all, join};
+use minijinja::{Value, context};
+use proto::admin::{ClusterStatusRequest, ListConnectionsRequest};
+
+use super::{
+    FULL_WIDTH, checks,
+    cluster::Group,
+    stats::{self, GroupTotals},
+};
+use crate::{
+    api::{READ_TIMEOUT, STATUS_TIMEOUT},
+    http::RequestContext,
+    view::chart::{DELIVERED, PRODUCED, chart},
+};
+
+/// Consumer groups in the tables of lags and dead letters.
+const WORST_GROUPS: usize = 5;
+
+pub(crate) async fn show(ctx: RequestContext) -> Response {
+    let api = &ctx.api;
+    let statuses = api.read(ClusterStatusRequest {}).await.groups;
+    if statuses.is_empty() {
+        return ctx.render("overview.html", context! {});
+    }
+    let mut request = stats::of_groups();
+    request.with_history = api.may_read_cluster();
+    // A broker group without a leader must not stall the page.
+    let timeout =
+        if statuses.iter().all(|it| it.leader_id != 0) { READ_TIMEOUT } else { STATUS_TIMEOUT };
+    let (groups, (listed, failure), (connected, _)) = join!(
+        join_all(statuses.into_iter().map(|status| Group::read(api, status))),
+        api.partial_stats(request, timeout),
+        api.partial(ListConnectionsRequest {}, timeout),
+    );
+    let mut consumers: Vec<_> = stats::by_group(&listed.groups).into_values().collect();
+    let mut checks = vec![checks::broker_groups(&groups)];
+    checks.extend(checks::consumers(&consumers, connected.conflicts.len(), failure.as_ref()));
+    if api.may_read_cluster() {
+        checks.extend(checks::nodes(&groups, api.certificate_expiry()));
+    }
+    let mut worst = |key: fn(&GroupTotals<'_>) -> Option<u64>| {
+        consumers.sort_by_key(|it| Reverse(key(it)));
+        let rows = consumers.iter().filter(|it| key(it).is_some()).take(WORST_GROUPS);
+        context! { rows => rows.map(GroupTotals::to_value).collect::<Value>() }
+    };
+    let page = context! {
+        incomplete => failure.is_some(),
+        lagging => worst(|it| (it.lag > 0).then_some(it.age_ms)),
+        failing => worst(|it| (it.pending > 0).then_some(it.last_dead_letter_ms)),
+        groups => groups.iter().map(Group::to_value).collect::<Value>(),
+        traffic => api.may_read_cluster().then(|| chart(FULL_WIDTH, &listed.history, &[PRODUCED, DELIVERED])),
+        ..checks::to_value(&checks)
+    };
+    ctx.render("overview.html", page)
+}
