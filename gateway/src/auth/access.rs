@@ -8,7 +8,10 @@ use proto::{
     users::{Grant, Permission, permission::Kind},
 };
 
-use super::{Authorizer, Denial, Signature, UserStore, principal::Principal, store::User};
+use super::{
+    Authorizer, Denial, Signature, UserStore, authorizer::UnmatchedSignature, principal::Principal,
+    store::User,
+};
 use crate::audit::{Reason, Subject};
 
 /// Characters of a request or a response in the audit log.
@@ -19,6 +22,8 @@ const AUDIT_TEXT_CHARS: usize = 2000;
 pub struct Access {
     authorizer: Arc<Authorizer>,
     principal: Principal,
+    /// Only in audit mode, while the principal is unknown.
+    unmatched: Option<Arc<UnmatchedSignature>>,
     source: IpAddr,
     operation: Cow<'static, str>,
     /// `None` until the request was authorized.
@@ -39,14 +44,16 @@ impl Authorizer {
         signature: Result<Signature<'_>, Denial>,
         source: IpAddr,
     ) -> Access {
+        let mut unmatched = None;
         let principal = match signature {
             Ok(signature) => self.verify(signature).unwrap_or_else(|why| {
+                unmatched = self.keep_unmatched(signature);
                 let claimed = signature.user.chars().take(limits::USER_NAME_CHARS).collect();
                 Principal::Unknown { claimed, why }
             }),
             Err(why) => Principal::Unknown { claimed: String::new(), why },
         };
-        Access::new(self, principal, source)
+        Access { unmatched, ..Access::new(self, principal, source) }
     }
 
     /// Whether the user of an effective client id (see [`Access::client_id`]) has a permission at
@@ -89,6 +96,7 @@ impl Access {
         Self {
             authorizer: Arc::clone(authorizer),
             principal,
+            unmatched: None,
             source: source.to_canonical(),
             operation: Cow::Borrowed(""),
             permissions: None,
@@ -124,6 +132,12 @@ impl Access {
     ) -> Result<(), Denial> {
         if self.forwarded {
             return Ok(());
+        }
+        if !self.enforced
+            && let Some(user) =
+                self.unmatched.as_ref().and_then(|it| self.authorizer.verify_again(it))
+        {
+            (self.principal, self.unmatched) = (user, None);
         }
         // The names travel to the leader in a header. A longer one is invalid, and stays so.
         for permission in &mut permissions {
@@ -378,5 +392,42 @@ fn decide_for(
 impl fmt::Debug for Access {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.subject().fmt(f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use hmac::{Hmac, KeyInit, Mac};
+    use proto::users::{Account, Record, Secret};
+
+    use super::*;
+    use crate::auth::clock::ClockRule;
+
+    /// The user that a leader is told of, for a request on a stream that is older than the user.
+    fn forwarded_user(enforce: bool, key: &str, signed_at: u64) -> String {
+        let clock = ClockRule::new(Duration::from_mins(5), "+00:00").unwrap();
+        let authorizer = Authorizer::new(enforce, clock, Arc::default());
+        let time = jiff::Timestamp::from_millisecond(signed_at.cast_signed()).unwrap().to_string();
+        let mac = Hmac::<sha1::Sha1>::new_from_slice(key.as_bytes()).unwrap().chain_update(&time);
+        let (content, code) = (&[time.as_bytes()], &mac.finalize().into_bytes());
+        let signature = Signature { user: "app", content, code, time: Some(&time) };
+        let mut access = authorizer.authenticate(Ok(signature), [127, 0, 0, 1].into());
+
+        let account = Account { secret: Some(Secret { key: "key".into() }), ..Account::default() };
+        let record = Record { name: "app".into(), version: 1, account: Some(account) };
+        authorizer.users().set_own("cluster", vec![Arc::new(record)]);
+        assert_eq!(access.authorize("SendMessage", Vec::new()).is_err(), enforce);
+        access.grant().unwrap().user
+    }
+
+    #[test]
+    fn in_audit_mode_a_stream_gets_its_user_once_that_exists() {
+        let now = proto::clock::wall_now().0;
+        assert_eq!(forwarded_user(false, "key", now), "app");
+        assert_eq!(forwarded_user(false, "wrong", now), "");
+        assert_eq!(forwarded_user(false, "key", 0), "");
+        assert_eq!(forwarded_user(true, "key", now), "");
     }
 }

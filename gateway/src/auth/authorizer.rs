@@ -27,6 +27,13 @@ pub struct Signature<'a> {
     pub time: Option<&'a str>,
 }
 
+/// A signature that matched no user, and whose time was accepted when it arrived.
+pub(super) struct UnmatchedSignature {
+    user: String,
+    content: Vec<u8>,
+    code: Vec<u8>,
+}
+
 /// The access control of one process, in mode `audit` or `enforce`.
 #[derive(Debug)]
 pub struct Authorizer {
@@ -60,6 +67,27 @@ impl Authorizer {
     pub async fn until_ready(&self, within: Duration) {
         let mut table = self.users.table.subscribe();
         drop(tokio::time::timeout(within, table.wait_for(|table| table.confirmed)).await);
+    }
+
+    /// A gRPC stream is signed once. Audit mode admits it before its user is created, and its requests
+    /// must name that user by the time that a leader enforces.
+    pub(super) fn keep_unmatched(
+        &self,
+        signature: Signature<'_>,
+    ) -> Option<Arc<UnmatchedSignature>> {
+        let Signature { user, content, code, time } = signature;
+        (!self.enforce && self.clock.accepts(time?, clock::wall_now())).then(|| {
+            Arc::new(UnmatchedSignature {
+                user: user.into(),
+                content: content.concat(),
+                code: code.into(),
+            })
+        })
+    }
+
+    pub(super) fn verify_again(&self, kept: &UnmatchedSignature) -> Option<Principal> {
+        let UnmatchedSignature { user, content, code } = kept;
+        self.verify(Signature { user, content: &[content], code, time: None }).ok()
     }
 
     pub(super) fn verify(&self, signature: Signature<'_>) -> Result<Principal, Denial> {
