@@ -121,7 +121,7 @@ async fn a_dead_leader_fails_no_send_through_an_access_point() {
 
 /// Debian's HAProxy with the shipped configuration.
 fn start_haproxy(cluster: &Cluster, bind: SocketAddr) -> Process {
-    let file = binaries::repository().join("docs/operations/deploy/haproxy.cfg");
+    let file = binaries::repository().join("deploy/haproxy.cfg");
     let arguments = vec!["-db".into(), "-f".into(), file.into()];
     let log = cluster.scratch.path().join("haproxy.log");
     let mut haproxy = Process::new("haproxy".into(), "/usr/sbin/haproxy".into(), arguments, log);

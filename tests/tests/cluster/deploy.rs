@@ -13,7 +13,7 @@ use tests::scratch::Scratch;
 use yaml_rust2::{Yaml, YamlLoader};
 
 fn deploy(file: &str) -> PathBuf {
-    repository().join("docs/operations/deploy").join(file)
+    repository().join("deploy").join(file)
 }
 
 fn text(file: &str) -> String {
@@ -86,6 +86,7 @@ fn the_archive_holds_programs_that_run_and_what_they_are_deployed_with() {
         "deploy/compose.yaml",
         "deploy/chart/alerts.yml",
         "docs/operations/deploy.md",
+        "docs/operations/deploy/chart/alerts.yml",
     ] {
         assert!(root.join(file).is_file(), "{file} is missing");
     }

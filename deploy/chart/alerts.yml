@@ -1,0 +1,1 @@
+../../docs/operations/alerts.yml
