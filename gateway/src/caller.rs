@@ -15,7 +15,7 @@ use proto::{
     v2::Language,
 };
 use tonic::{
-    Request,
+    Extensions, Request,
     metadata::{AsciiMetadataValue, MetadataMap},
 };
 
@@ -70,10 +70,14 @@ impl Caller {
     /// Reads a request's metadata and connection info. Never fails: a missing or malformed header
     /// is treated as absent, because clients differ in what they send.
     pub fn of<T>(request: &Request<T>) -> Self {
-        let metadata = request.metadata();
+        Self::from_parts(request.metadata(), request.extensions())
+    }
+
+    /// Not generic, so that it is compiled once and not for each RPC.
+    fn from_parts(metadata: &MetadataMap, extensions: &Extensions) -> Self {
         let timeout = text(metadata, "grpc-timeout").and_then(parse_timeout);
-        let info = request.extensions().get::<ConnectionInfo>();
-        let access = request.extensions().get::<Access>();
+        let info = extensions.get::<ConnectionInfo>();
+        let access = extensions.get::<Access>();
         let client_id = |id| access.map_or(Cow::Borrowed(id), |it| it.client_id(id)).parse().ok();
         Self {
             client_id: text(metadata, header::CLIENT_ID).and_then(client_id),

@@ -1,5 +1,7 @@
 //! Runs disk I/O without blocking the async runtime.
 
+use std::any::Any;
+
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::spawn_blocking;
 
@@ -13,8 +15,10 @@ pub(crate) async fn run_blocking<T: Send + 'static>(
     if Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread {
         return work();
     }
+    // One type for all callers, so that tokio's task code is not compiled for each.
+    let work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send> = Box::new(|| Box::new(work()));
     match spawn_blocking(work).await {
-        Ok(result) => result,
+        Ok(result) => *result.downcast().expect("the result of `work`"),
         Err(ended) => match ended.try_into_panic() {
             Ok(panic) => std::panic::resume_unwind(panic),
             // The runtime is shutting down.

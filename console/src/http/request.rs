@@ -106,11 +106,16 @@ impl RequestContext {
     /// the page's number. `NAME_sort`, or `sort` for the table named `page`, has the attribute to sort
     /// all rows by, after a `-` for descending order.
     pub(crate) fn table<T>(&self, name: &str, rows: Vec<T>, row: impl Fn(&T) -> Value) -> Value {
+        self.indexed_table(name, rows.len(), &move |index| row(&rows[index]))
+    }
+
+    /// Not generic, so that the sorting is compiled once.
+    fn indexed_table(&self, name: &str, total: usize, row: &dyn Fn(usize) -> Value) -> Value {
         let field = if name == "page" { "sort".to_owned() } else { format!("{name}_sort") };
-        let (mut rows, by) = (rows, self.params.text(&field));
+        let (mut rows, by) = (Vec::from_iter(0..total), self.params.text(&field));
         let attribute = by.trim_start_matches('-');
         if !attribute.is_empty() {
-            let key = |it: &T| row(it).get_attr(attribute).unwrap_or_default();
+            let key = |it: &usize| row(*it).get_attr(attribute).unwrap_or_default();
             // Rows without a value come last.
             let lacks = |key: &Value| key.is_none() || key.is_undefined();
             match by.starts_with('-') {
@@ -124,7 +129,7 @@ impl RequestContext {
                 }),
             }
         }
-        let (total, size) = (rows.len(), usize::from(PAGE_ROWS));
+        let size = usize::from(PAGE_ROWS);
         let pages = total.div_ceil(size).max(1);
         let number = self.or_report(self.params.optional(name)).unwrap_or(1).clamp(1, pages);
         let (start, end) = ((number - 1) * size, total.min(number * size));
@@ -141,6 +146,6 @@ impl RequestContext {
         // The template appends the new order.
         let link = first_page.link_with(&self.path, &field, "-");
         let order = context! { by, link => link.trim_end_matches('-') };
-        context! { rows => rows[start..end].iter().map(row).collect::<Value>(), pager, order }
+        context! { rows => rows[start..end].iter().copied().map(row).collect::<Value>(), pager, order }
     }
 }

@@ -18,6 +18,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use gateway::{
     AdminFanout, AdminSwitch, Gateway, LogLevel, Protected, RemoteDirectory, Security,
@@ -198,14 +199,17 @@ impl Server {
         let security = Security::load(config.security(), client_addresses.clone())?;
         let transport = security.transport();
         transport.set_own_address(&advertised, client_addr);
-        tasks.spawn(transport.reload_on_hangup().map_err(SecurityError::from)?);
+        tasks.spawn(transport.reload_on_hangup().map_err(SecurityError::from)?.boxed());
         if let Some(listener) = pages_listener {
             let startup_endpoints = Arc::clone(&startup_endpoints) as Arc<dyn HttpEndpoints>;
-            tasks.spawn(http_endpoints::serve_with_transport(
-                transport.clone(),
-                listener,
-                startup_endpoints,
-            ));
+            tasks.spawn(
+                http_endpoints::serve_with_transport(
+                    transport.clone(),
+                    listener,
+                    startup_endpoints,
+                )
+                .boxed(),
+            );
         }
         let initial_user = publish::initial_user(&config).map_err(SecurityError::from)?;
         if security.authorizer().is_some() {
@@ -272,26 +276,27 @@ impl Server {
         let endpoints = NodeEndpoints::new(Arc::clone(&broker), gateway.hops().clone());
         startup_endpoints.open(Arc::clone(&endpoints));
         if let Some(uploader) = uploader {
-            tasks.spawn(uploader.start(&broker));
+            tasks.spawn(uploader.start(&broker).boxed());
         }
-        tasks.spawn(watch_disk(Arc::clone(&broker), &data_dir));
-        tasks.spawn(Arc::clone(&broker).follow_live_settings());
-        tasks.spawn(crate::traffic::samples::run(Arc::clone(&broker)));
-        tasks.spawn(sample_rates(Arc::clone(&broker)));
-        tasks.spawn(flush_after_replay(Arc::clone(&broker), replayed_from));
+        tasks.spawn(watch_disk(Arc::clone(&broker), &data_dir).boxed());
+        tasks.spawn(Arc::clone(&broker).follow_live_settings().boxed());
+        tasks.spawn(crate::traffic::samples::run(Arc::clone(&broker)).boxed());
+        tasks.spawn(sample_rates(Arc::clone(&broker)).boxed());
+        tasks.spawn(flush_after_replay(Arc::clone(&broker), replayed_from).boxed());
         if let Some(authorizer) = security.authorizer().cloned() {
             broker.authorizer.get_or_init(|| Arc::clone(&authorizer));
             let (broker, directory) = (Arc::clone(&broker), Arc::clone(&directory));
             let cluster = config.cluster.clone();
-            tasks.spawn(UserSync { broker, authorizer, directory, cluster, initial_user }.run());
+            tasks.spawn(
+                UserSync { broker, authorizer, directory, cluster, initial_user }.run().boxed(),
+            );
         }
         let admin = AdminFanout::with_transport(transport.clone(), Arc::clone(&directory));
-        tasks.spawn(topics::task::run(Arc::clone(&broker), Arc::clone(&directory), admin));
-        tasks.spawn(directory::publish_group(
-            Arc::clone(&broker),
-            config.cluster.clone(),
-            directory,
-        ));
+        tasks.spawn(topics::task::run(Arc::clone(&broker), Arc::clone(&directory), admin).boxed());
+        tasks.spawn(
+            directory::publish_group(Arc::clone(&broker), config.cluster.clone(), directory)
+                .boxed(),
+        );
         if let Some(endpoint) = config.otlp_endpoint().expect("validated") {
             let node = otlp::Node {
                 service: "raftmq-broker",
@@ -300,7 +305,7 @@ impl Server {
             };
             let endpoints = Arc::clone(&endpoints);
             let page = Arc::new(move || endpoints.metrics());
-            tasks.spawn(otlp::run(endpoint, config.otlp.interval, node, page));
+            tasks.spawn(otlp::run(endpoint, config.otlp.interval, node, page).boxed());
         }
         let (stop_serving, stopped) = oneshot::channel();
         let serving = serve(
@@ -578,7 +583,7 @@ fn serve(
     )));
     let users = Arc::new(AdminFanout::with_transport(transport.clone(), Arc::clone(directory)));
     if let Some(console) = console {
-        tasks.spawn(console.serve(security, gateway, Arc::clone(&admin), users.clone()));
+        tasks.spawn(console.serve(security, gateway, Arc::clone(&admin), users.clone()).boxed());
     }
     let remoting =
         Remoting::new(config.remoting.clone(), gateway, Arc::clone(&admin), Arc::clone(&users));
