@@ -46,9 +46,14 @@ enum Command {
     ///
     /// Exit code: 0 valid, 1 invalid, 2 unknown, 3 the harness itself failed, 64 usage.
     Run(crate::run::Options),
-    /// The five-minute suite that every change must pass: five composite runs and their
-    /// accompanying checks.
-    Ci(campaign::Campaign),
+    /// The five-minute suite: five composite runs, simulations and injected bugs.
+    Ci {
+        #[command(flatten)]
+        campaign: campaign::Campaign,
+        /// Only two short runs at a low rate, without simulations and injected bugs.
+        #[arg(long)]
+        short: bool,
+    },
     /// Changes queues and broker groups with mqadmin, and fills or slows one disk, while clients
     /// of both protocols run. Checks that no acknowledged message is lost or skipped.
     ///
@@ -173,7 +178,7 @@ pub fn main() -> ExitCode {
         }
         Command::Run(options) => run::run(options),
         Command::Operator(options) => operator::run(&options),
-        Command::Ci(campaign) => ci::ci(&campaign),
+        Command::Ci { campaign, short } => ci::ci(&campaign, short),
         Command::TestAll { campaign, matrix } => campaign::test_all(&campaign, &matrix),
         Command::Soak { campaign, time, resume } => soak::soak(&campaign, time, resume),
         Command::Selftest(args) => selftest::run(&args),

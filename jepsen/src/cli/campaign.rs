@@ -202,6 +202,7 @@ pub(super) fn run(campaign: &Campaign, leg: Leg, until: Instant) -> Result<Done>
     let earlier = campaign.prev_bin.as_ref().filter(|_| upgrades);
     options.extend(earlier.map(|bin| ("--prev-bin", bin.display().to_string())));
     let options = options.into_iter().flat_map(|(name, value)| [name.to_owned(), value]);
+    let command = options.clone().collect::<Vec<_>>().join(" ");
     let Ended { code, took, judgement } = run_apart(options, &store, &output)?;
     let timing = fs::read_to_string(store.join("latest").join(TIMING)).ok();
     let timing: Timing =
@@ -210,6 +211,8 @@ pub(super) fn run(campaign: &Campaign, leg: Leg, until: Instant) -> Result<Done>
     println!("{}", done.line());
     if done.code != 0 {
         println!("{}", tail(&log));
+        println!("  repeat: {} run {command}", std::env::current_exe()?.display());
+        println!("  logs:   {}", store.join("latest/nodes").display());
     }
     Ok(done)
 }

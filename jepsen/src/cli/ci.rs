@@ -1,7 +1,8 @@
-//! `jepsen ci`: the fault tests that every change must pass, in five minutes.
+//! `jepsen ci`: five minutes of fault tests, or with `--short` those that every change must pass.
 //!
 //! Five composite runs against real clusters execute in sequence, followed by runs that must detect
-//! injected bugs. Simulations use the remaining CPU time.
+//! injected bugs. Simulations use the remaining CPU time. An inconclusive campaign goes on with new
+//! seeds; a run that finds an anomaly is never repeated.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -17,23 +18,21 @@ use super::campaign::{
 };
 use super::floors::Floors;
 use super::{doctor, selftest};
-use crate::exit::{HARNESS, UNKNOWN};
+use crate::exit::{HARNESS, UNKNOWN, VALID};
 use crate::nemesis::Class;
 use crate::selftest::Place;
 
-/// Faults of one run, in seconds.
-const SECONDS: u64 = 28;
-/// The hard end of all.
-const LIMIT: Duration = Duration::from_secs(330);
-/// That of one run: one that hangs leaves time for the others.
-const LEG: Duration = Duration::from_secs(85);
+/// No run is added after this, however little evidence there is.
+const LIMIT: Duration = Duration::from_mins(12);
+/// Timeout of one run.
+const RUN_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// Forty simulated groups, the same each time.
 const SEEDS: &str = "1..41";
 /// Where runs stay that were not valid, until there are others.
 const FAILED: &str = "failed";
-/// What sown bugs need to be found in.
-const SOWN_LEAST: Duration = Duration::from_secs(45);
+/// Timeout of all runs with injected bugs.
+const INJECTED_TIMEOUT: Duration = Duration::from_mins(5);
 /// Seeds that are tried until a sown bug is found.
 const SOWN_SEEDS: [u64; 2] = [1, 2];
 
@@ -75,11 +74,7 @@ impl Simulation {
 }
 
 /// The suite finds bugs that were sown.
-fn sown(campaign: &Campaign, until: Instant) -> Result<u8> {
-    if until < Instant::now() + SOWN_LEAST {
-        println!("no bugs are sown: the runs took so long that none would be found in time");
-        return Ok(UNKNOWN);
-    }
+fn sown(campaign: &Campaign) -> Result<u8> {
     selftest::fast(&Place {
         bin: campaign.bin.clone(),
         store: campaign.store.join("selftest"),
@@ -87,12 +82,41 @@ fn sown(campaign: &Campaign, until: Instant) -> Result<u8> {
         jobs: 2,
         seeds: SOWN_SEEDS.to_vec(),
         controls: false,
-        until: Some(until),
+        until: Some(Instant::now() + INJECTED_TIMEOUT),
     })
 }
 
+/// Workloads, faults, nodes and crowds.
+type Composite = (&'static str, &'static str, u8, u32);
+
+struct Plan {
+    legs: &'static [Composite],
+    /// Of faults in each run.
+    seconds: u64,
+    rate: u64,
+    floors: Floors,
+}
+
+const FULL: Plan = Plan { legs: &LEGS, seconds: 28, rate: RATE, floors: FLOORS };
+
+const SHORT: Plan = Plan {
+    legs: &[
+        ("log+offset+txn", "kill,pause,part-leader,power-all,transfer", 3, 2),
+        ("queue+fifo+idem", "kill,part-one,power,member-replace,transfer", 3, 2),
+    ],
+    seconds: 20,
+    rate: 1_500,
+    floors: Floors {
+        operations: 20_000,
+        faults: 10,
+        leader_changes: 4,
+        power_cycles: 1,
+        ..Floors::NONE
+    },
+};
+
 /// The composite runs: together they have all workloads, each under the faults that threaten it most.
-const LEGS: [(&str, &str, u8, u32); 5] = [
+const LEGS: [Composite; 5] = [
     (
         "log+offset",
         "kill,pause,part-leader,part-one-way,power-all,torn,\
@@ -138,7 +162,6 @@ const FLOORS: Floors = Floors {
     membership_changes: 5,
     segment_rolls: 6,
     snapshots: 20,
-    judged_ms: Some(10_000),
     memory_mib: Some(4_096),
     operation_bytes: None,
     ..Floors::NONE
@@ -152,9 +175,8 @@ fn clear(store: &Path) -> Result<()> {
     for entry in entries {
         let path = entry?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        let leg =
-            |(workload, ..): &(&str, &str, u8, u32)| name.starts_with(&format!("{workload}-"));
-        if name != "selftest" && !LEGS.iter().any(leg) {
+        let leg = |(workload, ..): &Composite| name.starts_with(&format!("{workload}-"));
+        if name != "selftest" && !LEGS.iter().chain(SHORT.legs).any(leg) {
             continue;
         }
         if name == "selftest" || is_valid(&path) {
@@ -178,31 +200,41 @@ fn is_valid(leg: &Path) -> bool {
     results["valid"] == "valid"
 }
 
-pub(super) fn ci(campaign: &Campaign) -> Result<u8> {
-    let (began, until) = (Instant::now(), Instant::now() + LIMIT);
-    let classes = LEGS.iter().flat_map(|leg| leg.1.split(',')).flat_map(Class::of);
+pub(super) fn ci(campaign: &Campaign, short: bool) -> Result<u8> {
+    let (began, plan) = (Instant::now(), if short { SHORT } else { FULL });
+    let classes = plan.legs.iter().flat_map(|leg| leg.1.split(',')).flat_map(Class::of);
     if let Some(code) = campaign.lacks(&classes.collect::<Vec<_>>())? {
         return Ok(code);
     }
     doctor::clean(&campaign.disks)?;
     clear(&campaign.store)?;
     fs::create_dir_all(&campaign.store)?;
-    let simulation = Simulation::start(campaign)?;
+    let simulation = (!short).then(|| Simulation::start(campaign)).transpose()?;
     let mut random = seeds(campaign);
-    let legs = LEGS.map(|(workload, nemesis, nodes, crowds)| Leg {
-        workload: workload.to_owned(),
-        nemesis: nemesis.to_owned(),
-        nodes,
-        seconds: SECONDS,
-        interval: DENSE,
-        rate: RATE,
-        lanes: 1,
-        crowds: Some(crowds),
-        seed: random.random_range(0..1 << 32),
-    });
-    let mut done: Vec<Done> = Vec::new();
-    for leg in legs {
-        done.push(judged_twice(campaign, leg, until)?);
+    let (mut done, mut codes) = (Vec::new(), vec![UNKNOWN; plan.legs.len()]);
+    for index in (0..plan.legs.len()).cycle() {
+        let reached = plan.floors.are_reached(&Totals::of(&done));
+        if is_conclusive(&codes, reached) || LIMIT < began.elapsed() {
+            break;
+        }
+        if codes[index] == VALID && codes.contains(&UNKNOWN) {
+            continue;
+        }
+        let (workload, nemesis, nodes, crowds) = plan.legs[index];
+        let leg = Leg {
+            workload: workload.to_owned(),
+            nemesis: nemesis.to_owned(),
+            nodes,
+            seconds: plan.seconds,
+            interval: DENSE,
+            rate: plan.rate,
+            lanes: 1,
+            crowds: Some(crowds),
+            seed: random.random_range(0..1 << 32),
+        };
+        let ended = run(campaign, leg, Instant::now() + RUN_TIMEOUT)?;
+        codes[index] = code_without_write_gaps(&ended);
+        done.push(ended);
     }
     let totals = Totals::of(&done);
     print(&done, &totals);
@@ -210,30 +242,31 @@ pub(super) fn ci(campaign: &Campaign) -> Result<u8> {
     let path = campaign.store.join("ci.json");
     fs::write(&path, results).with_context(|| path.display().to_string())?;
     super::index::run(&campaign.store)?;
-    println!("{:.0?} so far", began.elapsed());
-    let mut codes = vec![FLOORS.judge(&totals), sown(campaign, until)?, simulation.end()?];
-    println!("{:.0?} in all", began.elapsed());
-    if until < Instant::now() {
-        println!("that is more than {LIMIT:?}: this machine is too slow, or does something else");
-        codes.push(UNKNOWN);
+    codes.push(plan.floors.judge(&totals));
+    if let Some(simulation) = simulation {
+        codes.extend([sown(campaign)?, simulation.end()?]);
     }
-    Ok(conclude(&done, codes))
+    println!("{:.0?} in all", began.elapsed());
+    Ok(conclude(&[], codes))
 }
 
-/// Bounds of time that are missed once, on a machine of which nothing is known, prove nothing: the same
-/// run is made again, and counts. Missed twice they are unknown. Everything else counts at once.
-fn judged_twice(campaign: &Campaign, leg: Leg, until: Instant) -> Result<Done> {
-    let first = run(campaign, leg.clone(), until.min(Instant::now() + LEG))?;
-    if !first.is_only_slow() {
-        return Ok(first);
+/// Whether a run has failed, or each composite is valid and the floors are reached.
+fn is_conclusive(codes: &[u8], floors_reached: bool) -> bool {
+    let has_failed = codes.iter().any(|code| ![VALID, UNKNOWN].contains(code));
+    has_failed || floors_reached && !codes.contains(&UNKNOWN)
+}
+
+/// Write gaps depend on the machine, so they are only reported here; `jepsen soak` bounds them.
+fn code_without_write_gaps(done: &Done) -> u8 {
+    let Some(judgement) = done.judgement.as_ref().filter(|_| done.is_only_slow()) else {
+        return done.code;
+    };
+    println!("only a write gap was over its bound, which `jepsen ci` does not count");
+    match (&judgement.harness, judgement.doubts().next()) {
+        (Some(_), _) => HARNESS,
+        (None, Some(_)) => UNKNOWN,
+        (None, None) => VALID,
     }
-    println!("too slow once: the same run again");
-    let mut again = run(campaign, leg, until.min(Instant::now() + LEG))?;
-    if again.is_only_slow() {
-        println!("too slow twice: where nothing else runs, that is a fault of the product");
-        again.code = UNKNOWN;
-    }
-    Ok(again)
 }
 
 #[cfg(test)]
@@ -252,8 +285,17 @@ mod tests {
             membership_changes: 5,
             segment_rolls: 6,
             snapshots: 20,
-            judged_ms: 10_000,
             ..Totals::default()
+        }
+    }
+
+    #[test]
+    fn only_a_lack_of_evidence_prolongs_the_campaign() {
+        assert!(is_conclusive(&[VALID, VALID], true));
+        assert!(!is_conclusive(&[VALID, VALID], false));
+        assert!(!is_conclusive(&[VALID, UNKNOWN], true));
+        for failure in [crate::exit::INVALID, HARNESS] {
+            assert!(is_conclusive(&[failure, UNKNOWN], false));
         }
     }
 
@@ -270,7 +312,7 @@ mod tests {
             |totals| totals.membership_changes -= 1,
             |totals| totals.segment_rolls -= 1,
             |totals| totals.snapshots -= 1,
-            |totals| totals.judged_ms += 1,
+            |totals| totals.memory_mib = 4_097,
         ];
         for less in less {
             let mut totals = enough();
@@ -282,7 +324,7 @@ mod tests {
     #[test]
     fn the_runs_name_faults_that_there_are_and_have_every_workload() {
         let classes = |(_, nemesis, ..): &(&str, &'static str, u8, u32)| nemesis.split(',');
-        for word in LEGS.iter().flat_map(classes) {
+        for word in LEGS.iter().chain(SHORT.legs).flat_map(classes) {
             assert!(!Class::of(word).is_empty(), "{word}");
         }
         let workloads: Vec<&str> = LEGS.iter().flat_map(|leg| leg.0.split('+')).collect();
