@@ -1,6 +1,6 @@
-//! Uses every public item of the latest release, so that a break of its API does not compile.
+//! Uses every public item of 7ab3c98 and d5a7a05, so that a break of their API does not compile.
 //!
-//! An error here means that the change breaks programs written against that release: undo the
+//! An error here means that the change breaks programs written against a release: undo the
 //! break, and leave the generated files as they are. See CONTRIBUTING.md.
 
 #![allow(warnings, clippy::all, reason = "generated code that is never run")]
@@ -19,6 +19,7 @@ mod generated {
     mod namesrv;
     mod proto;
     mod raft;
+    mod raftmq_backup;
     mod raftmq_client;
     mod raftmq_console;
     mod tests;

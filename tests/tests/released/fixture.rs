@@ -1,17 +1,21 @@
-//! Has the released broker write a data directory and a backup with every kind of state.
+//! Has the released broker write a data directory, a backup and a continuous backup with every kind
+//! of state.
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 use prost::Message as _;
 use proto::clock::wall_now;
 use proto::v2::{MessageType, TransactionResolution};
-use tests::Cluster;
+use tests::cluster::CATCH_UP;
+use tests::scratch::Scratch;
+use tests::{Cluster, eventually};
 
 use crate::check::level_5::auth_arguments;
-use crate::check::{Expected, ack, plan, receive};
-use crate::level_5;
-use crate::steps::{admin, message, released, send, wait_for};
+use crate::check::{Expected, ack, backups, bucket_url, plan, receive};
+use crate::steps::{LATEST, admin, message, released, send, wait_for};
+use crate::{level_5, level_6};
 
 const LISTINGS: [&str; 14] = [
     "exportMetadata",
@@ -31,9 +35,11 @@ const LISTINGS: [&str; 14] = [
 ];
 
 pub(crate) async fn write(fixture: &Path) {
-    let cluster = plan().lay_out().await;
-    let node = &cluster.nodes[0];
-    node.process().set_program(released("bin/broker"));
+    let store = Scratch::new();
+    let url = bucket_url(store.path());
+    let mut cluster = plan().set("backup.url", &url).set("backup.interval", "1s").lay_out().await;
+    let node = cluster.nodes[0].clone();
+    node.process().set_program(released(LATEST, "bin/broker"));
     node.process().set_extra(auth_arguments(&cluster, "audit"));
     node.start();
     cluster.leader().await;
@@ -67,17 +73,24 @@ pub(crate) async fn write(fixture: &Path) {
     admin(&cluster, "snapshotNow -b broker-a").await;
     deliveries(&cluster, &mut expected).await;
     wait_for(&cluster, "topicStatus -t trimmed", "\"min_offset\":1").await;
+    level_6::write(&mut cluster).await;
+    expected.has_level_6 = true;
     expected.level_5 = Some(level_5::write(&cluster).await);
-    for line in LISTINGS.into_iter().chain(level_5::LISTINGS) {
+    for line in LISTINGS.into_iter().chain(level_5::LISTINGS).chain(level_6::LISTINGS) {
         expected.listings.insert(line.into(), admin(&cluster, line).await);
     }
+    let now = wall_now().0;
+    eventually("the continuous backup is current", CATCH_UP, async || {
+        let backups = backups(store.path()).await;
+        let latest = backups[0]["restore_points"][0]["latest_ms"].as_u64();
+        if latest > Some(now) { Ok(()) } else { Err(format!("{backups:?}")) }
+    })
+    .await;
     node.kill();
-    let copy = std::process::Command::new("cp")
-        .arg("-a")
-        .arg(node.directory())
-        .arg(fixture.join("data"))
-        .status();
-    assert!(copy.expect("cp runs").success());
+    for (from, to) in [(node.directory(), "data"), (&store.path().join("bucket"), "bucket")] {
+        let copy = Command::new("cp").arg("-a").arg(from).arg(fixture.join(to)).status();
+        assert!(copy.expect("cp runs").success());
+    }
     node.start();
     cluster.leader().await;
     admin(&cluster, &format!("backup -b broker-a --to {}", fixture.join("backup").display())).await;

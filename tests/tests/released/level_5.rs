@@ -16,7 +16,7 @@ use crate::check::level_5::{
     CLASSIC, Expected, KEY_BLOCKS, USERS, classic_send, connect, lock, receive_lite, retried,
 };
 use crate::check::{CLIENT_ID, ack, receive};
-use crate::steps::{admin, message, send, wait_for};
+use crate::steps::{admin, message, send};
 
 pub(crate) const LISTINGS: [&str; 6] = [
     "listLiteTopics -p chat -g gateway",
@@ -117,8 +117,6 @@ async fn shrunk_topic(cluster: &Cluster) {
     connection.ok(classic_send("shrunk", 2, "queue-2")).await;
     admin(cluster, "updateTopic -t shrunk -w 2").await;
     ack(cluster, ("packers", "shrunk"), &held[0].handle).await;
-    // Queue 2 is the last one that is listed.
-    wait_for(cluster, "topicStatus -t shrunk", "\"queue\":2}]").await;
 }
 
 async fn lite(cluster: &Cluster) -> String {

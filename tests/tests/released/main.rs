@@ -1,10 +1,11 @@
-//! The release promises, tested with the sources and binaries of the released commit, which
+//! The release promises, tested with the sources and binaries of the released commits, which
 //! `.ci/released` builds. `make test-long` runs this.
 
 #[path = "../cluster/fixture/check.rs"]
 mod check;
 mod fixture;
 mod level_5;
+mod level_6;
 mod operator;
 mod steps;
 
@@ -18,7 +19,7 @@ use tests::process::run_to_end;
 use tests::scratch::Scratch;
 use tests::{Cluster, eventually};
 
-use crate::steps::released;
+use crate::steps::{LATEST, released};
 
 /// `MQTEST_WRITE_FIXTURE=FILE` keeps the result as an archive for `tests/fixtures`.
 #[tokio::test(flavor = "multi_thread")]
@@ -31,12 +32,29 @@ async fn state_written_by_the_release_opens_intact() {
         tar.args(["--sparse", "--numeric-owner", "--exclude=LOG*", "-czf"]).arg(archive);
         assert!(tar.arg("-C").arg(scratch.path()).arg(".").status().expect("tar runs").success());
     }
+    check::bucket(scratch.path()).await;
+    check::continued_bucket(scratch.path()).await;
     check::data_directory(scratch.path()).await;
     check::backup(scratch.path()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_released_cluster_is_upgraded_node_by_node_under_load() {
+async fn a_cluster_of_d1f92c2_is_upgraded_node_by_node_under_load() {
+    upgrade_from("d1f92c2").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_of_7ab3c98_is_upgraded_node_by_node_under_load() {
+    upgrade_from("7ab3c98").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_of_d5a7a05_is_upgraded_node_by_node_under_load() {
+    upgrade_from("d5a7a05").await;
+}
+
+async fn upgrade_from(commit: &str) {
+    let released = |path| released(commit, path);
     let cluster = Cluster::of(3).nameservers(2).lay_out().await;
     cluster.nameservers.iter().for_each(|one| one.process().set_program(released("bin/namesrv")));
     cluster.nodes.iter().for_each(|one| one.process().set_program(released("bin/broker")));
@@ -105,10 +123,16 @@ async fn the_released_sdk_examples_compile_against_this_sdk() {
     let path = |name| project.path().join(name);
     fs::write(path("Cargo.toml"), manifest).expect("a manifest");
     fs::copy(repository().join("Cargo.lock"), path("Cargo.lock")).expect("a lock file");
-    std::os::unix::fs::symlink(released("source/client/examples"), path("examples"))
-        .expect("a link");
+    fs::create_dir(path("examples")).expect("a directory");
+    for commit in ["d1f92c2", "7ab3c98", "d5a7a05"] {
+        for file in fs::read_dir(released(commit, "source/client/examples")).expect("examples") {
+            let file = file.expect("an example");
+            let name = format!("of_{commit}_{}", file.file_name().display());
+            fs::copy(file.path(), path("examples").join(name)).expect("a copy");
+        }
+    }
     let mut cargo = Command::new(env!("CARGO"));
-    cargo.args(["check", "--examples", "--target-dir"]).arg(released("examples"));
+    cargo.args(["check", "--examples", "--target-dir"]).arg(released(LATEST, "examples"));
     let output = cargo.current_dir(project.path()).output().expect("cargo runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }

@@ -1,4 +1,4 @@
-//! The operator run passes on today's binaries, and finds the messages that the release loses.
+//! The operator run passes on today's binaries, and finds the messages that 7ab3c98 loses.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -40,12 +40,15 @@ async fn no_operation_and_no_single_disk_costs_a_message() {
 
 #[tokio::test]
 async fn the_release_loses_skips_and_refuses_messages_when_queues_change() {
-    let found = anomalies(&released("bin/broker"), "queues", INVALID).await;
+    let found = anomalies(&released("7ab3c98", "bin/broker"), "queues", INVALID).await;
     assert_eq!(found, ["lost", "refused-send", "skipped"]);
 }
 
 #[tokio::test]
 #[ignore = "needs root to mount file systems"]
 async fn the_release_loses_messages_when_one_disk_is_full() {
-    assert_eq!(anomalies(&released("bin/broker"), "disks", INVALID).await, ["lost", "skipped"]);
+    assert_eq!(
+        anomalies(&released("7ab3c98", "bin/broker"), "disks", INVALID).await,
+        ["lost", "skipped"]
+    );
 }

@@ -14,9 +14,13 @@ use tests::{Cluster, eventually};
 
 use crate::check::{CLIENT_ID, HOUR};
 
-/// A path in the directory that `.ci/released` builds.
-pub(crate) fn released(path: &str) -> PathBuf {
-    PathBuf::from(std::env::var_os("MQTEST_RELEASED").expect("run `make test-long`")).join(path)
+/// The newest released commit.
+pub(crate) const LATEST: &str = "latest";
+
+/// A path in the directory that `.ci/released` builds for a released commit.
+pub(crate) fn released(commit: &str, path: &str) -> PathBuf {
+    let all = PathBuf::from(std::env::var_os("MQTEST_RELEASED").expect("run `make test-long`"));
+    all.join(commit).join(path)
 }
 
 /// The JSON output of a command that must succeed.
@@ -24,7 +28,8 @@ pub(crate) async fn admin(cluster: &Cluster, line: &str) -> Value {
     let line = format!("{line} --json -n {}", cluster.nodes[0].addresses.client);
     let arguments: Vec<&str> = line.split(' ').collect();
     let (status, output) =
-        run_to_end(&released("bin/mqadmin"), &arguments, cluster.scratch.path(), CATCH_UP).await;
+        run_to_end(&released(LATEST, "bin/mqadmin"), &arguments, cluster.scratch.path(), CATCH_UP)
+            .await;
     assert!(status.success(), "{line}: {output}");
     serde_json::from_str(&output).unwrap_or_else(|error| panic!("{line}: {error}: {output}"))
 }
