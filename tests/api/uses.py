@@ -205,6 +205,11 @@ class Uses:
             predicates = [*predicates, f"Self: {self.syntax.bounds(it['bounds'])}"]
         if it["is_dyn_compatible"] and all(kind == "function" for _, kind, _ in items):
             yield function(self.syntax.generics(it["generics"]), [f"&dyn {own}"], "", "")
+        impls = [one["inner"]["impl"] for one in map(self.crate.item, it["implementations"]) if one]
+        if not items and any("generic" in one["for"] for one in impls):
+            # An alias of its bounds: every type that has them must implement it.
+            yield function(([f"Any: {caller.bounds(it['bounds'])}"], []), ["Any"], f"impl {own}", "a0")
+            return
         required = [
             (name, kind, member) for name, kind, member in items if not is_provided(kind, member)
         ]

@@ -404,7 +404,7 @@ use raft::Wish as _;
 const _: () = { fn f(a0: &raft::Config) -> impl Future<Output = Result<Option<raft::NodeId>, raft::Error>> { raft::bootstrap_node_id(a0) } };
 const _: () = { fn f<Any: raft::connections::Connection>(a0: Any) -> impl tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin + 'static { a0 } };
 const _: () = { fn f(a0: &dyn raft::connections::Connection) {  } };
-const _: () = { struct Mine<T>(*const T); impl<Any: raft::connections::Connection> raft::connections::Connection for Mine<Any> where Self: tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin + 'static {  } };
+const _: () = { fn f<Any: tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin + 'static>(a0: Any) -> impl raft::connections::Connection { a0 } };
 const _: () = { fn f<I: tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin + 'static>(a0: *const I) -> *const (impl ?Sized + raft::connections::Connection) { a0 } };
 const _: () = { fn f(a0: &raft::connections::FrameAcceptor) { if let raft::connections::FrameAcceptor { .. } = a0 { } } };
 const _: () = { fn f(a0: *const raft::connections::FrameAcceptor) -> *const (impl ?Sized + Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe) { a0 } };
