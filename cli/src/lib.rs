@@ -8,7 +8,11 @@ pub mod bench;
 pub mod connect;
 pub mod failure;
 pub mod output;
+mod panic;
 mod security;
 pub mod terminal;
 mod text_file;
 mod yaml;
+
+#[doc(hidden)]
+pub use panic::exit_on_panic;

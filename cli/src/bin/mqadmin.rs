@@ -3,5 +3,6 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    cli::exit_on_panic();
     cli::admin::main()
 }

@@ -43,6 +43,7 @@ const LOADS: [(&str, &[&str]); 8] = [
 
 #[tokio::main]
 async fn main() -> ExitCode {
+    cli::exit_on_panic();
     match run(&Args::parse()).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

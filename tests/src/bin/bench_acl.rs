@@ -32,6 +32,7 @@ struct Args {
 
 #[tokio::main]
 async fn main() -> Result<()> {
+    cli::exit_on_panic();
     let args = Args::parse();
     let open = Cluster::of(3).start().await;
     open.topic(TOPIC, 8).await;

@@ -43,6 +43,7 @@ type Tasks = JoinSet<Result<Vec<Duration>>>;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
+    cli::exit_on_panic();
     let name_server = std::env::args().nth(1).context("usage: bench_peers NAMESRV")?;
     for line in std::io::stdin().lines() {
         let result = run(&name_server, &line?.split(' ').collect::<Vec<_>>()).await;

@@ -85,6 +85,7 @@ impl Measured {
 
 #[tokio::main]
 async fn main() -> ExitCode {
+    cli::exit_on_panic();
     // With arguments, this is the child process that runs a load.
     let ended = match std::env::args().len() {
         1 => compare().await,

@@ -84,6 +84,7 @@ impl Plan {
 
 #[tokio::main]
 async fn main() -> ExitCode {
+    cli::exit_on_panic();
     let args = Args::parse();
     let mut table = Table::new(args.scale);
     let ended = run(&args, &mut table).await;

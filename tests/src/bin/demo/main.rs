@@ -35,6 +35,7 @@ const DRAIN: Duration = Duration::from_secs(120);
 
 #[tokio::main]
 async fn main() -> ExitCode {
+    cli::exit_on_panic();
     match run(&Args::parse()).await {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
