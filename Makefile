@@ -7,16 +7,16 @@ SHELL := /bin/bash
 export CARGO ?= cargo
 export RUST_BACKTRACE ?= 1
 PREFIX ?= /usr/local
-# Most tests wait for processes; the harness limits how many clusters run at once.
-TEST_THREADS ?= 6
+# The most tests at a time. Fewer run while the CPUs are busy.
+TEST_THREADS ?= 16
 
 TARGET := $(shell $(CARGO) metadata --format-version 1 --no-deps | sed 's/.*"target_directory":"\([^"]*\)".*/\1/')
 RELEASE := $(TARGET)/release
-# The binaries under test: the shipped ones, the fault suite and broker-faults.
+# The shipped binaries, with the fault suite and broker-faults of the test build.
 PROGRAMS := $(TARGET)/programs
 SHIPPED := broker namesrv mqadmin mqbench
-# The profile of the binaries that `make test` starts. With ONLY it is `test`, which is incremental.
-PROFILE := $(if $(ONLY),test,release)
+# The profile of the servers and tools that `make test` starts. `release` is a second build.
+PROFILE := test
 ifeq ($(filter release test,$(PROFILE)),)
 $(error PROFILE must be release or test)
 endif
@@ -26,20 +26,20 @@ endif
 BUILD_RELEASE := .ci/cargo build --locked --release -p broker -p namesrv -p cli -p tests $(SHIPPED:%=--bin %)
 # `--examples` makes cargo select the features of dev-dependencies, so `cargo test` reuses this build.
 BUILD_TEST := .ci/cargo build --locked --workspace --all-features --profile test --examples
-ENV_release := MQTEST_BIN_DIR="$(PROGRAMS)"
-ENV_test := MQTEST_BIN_DIR="$(PROGRAMS)-test" MQTEST_UNOPTIMISED=1
-ENV_PYTHON := MQTEST_PYTHON="$(TARGET)/clients/python/bin/python"
-TEST := $(ENV_release) $(ENV_PYTHON) .ci/cargo test --locked --workspace --all-features --no-fail-fast
+# $(call RUN_TESTS,PROFILE) runs tests against the binaries of that profile.
+RUN_TESTS = MQTEST_BIN_DIR="$(PROGRAMS)$(filter -test,-$1)" MQTEST_PYTHON="$(TARGET)/clients/python/bin/python" .ci/test.py \
+	--scratch="$(or $(MQTEST_DIR),$(TARGET)/scratch)" --jobs=$(TEST_THREADS) \
+	--repeat="make $@$(if $(filter release,$(PROFILE)), PROFILE=release)"
+# The modules of the cluster tests that have a time limit.
+TIMED = $(shell cd tests/tests/cluster && grep -rlE 'assert_timing|time_limit|is_timed' | sed -E 's,(/scenarios/.*)?\.rs,::,; s,/,::,g' | sort -u)
 # `--all-targets` leaves out the tests with `test = false`, the API check among them, even beside
 # `--test '*'`. So lint runs it twice; the second run compiles only those.
 CLIPPY := .ci/cargo clippy --locked --workspace --all-features
-# Tests that need root are reported as ignored, with their reason, for any other user.
-TEST_FLAGS := --test-threads=$(TEST_THREADS) $(if $(filter 0,$(shell id -u)),--include-ignored)
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help demo cluster install test test-long test-clients test-backup test-deploy test-tutorials lint fix check \
-	bench bench-clients bench-acl bench-backup bench-long bench-peers jepsen api-baseline doc dist package \
+.PHONY: help demo cluster install test test-all test-long test-clients test-backup test-deploy test-tutorials lint fix check \
+	bench bench-clients bench-acl bench-backup bench-long bench-peers bench-timing jepsen jepsen-short api-baseline doc dist package \
 	release build programs programs-test clients packages packages-clients packages-faults
 
 help: ## list the targets
@@ -59,22 +59,25 @@ dist: release ## build the release archive, in dist/ of the target directory
 	@.ci/dist check "$(RELEASE)"
 	@.ci/dist pack "$(RELEASE)" "$(TARGET)/dist"
 
-test: $(if $(filter test,$(PROFILE)),programs-test,programs) clients ## unit, property, crash and cluster tests (ONLY=part of a test's name, PROFILE=release|test)
-	$(ENV_$(PROFILE)) $(ENV_PYTHON) .ci/test.py $(TEST_FLAGS) $(ONLY)
+test: programs$(filter -test,-$(PROFILE)) clients ## unit, property, crash and cluster tests (ONLY=part of a test's name, PROFILE=test|release)
+	@$(call RUN_TESTS,$(PROFILE)) $(if $(filter test,$(PROFILE)),--skip=shipped::) $(ONLY)
 
-test-long: programs clients ## cluster tests at full volume with their time limits, the upgrade from the release, and operator runs
-	MQTEST_RELEASED="$$(.ci/released "$(TARGET)/released")"; export MQTEST_RELEASED; \
-	MQTEST_LONG=1 $(TEST) --test released --test cluster -- $(TEST_FLAGS) $(ONLY)
+test-all: ## every suite, and a table of results; needs root and micromamba
+	@.ci/suites lint test test-long test-clients test-tutorials test-backup test-deploy jepsen
 
-test-clients: programs ## official clients with large toolchains: Java and Go
+test-long: programs clients ## cluster tests at full volume, upgrades from the releases, and operator runs
+	@MQTEST_RELEASED="$$(.ci/released "$(TARGET)/released")"; export MQTEST_RELEASED; \
+	MQTEST_LONG=1 $(call RUN_TESTS,release) --test=released --test=cluster $(ONLY)
+
+# Each of these tests runs several JVMs.
+test-clients: TEST_THREADS = 2
+test-clients: programs clients ## official clients with large toolchains: Java and Go
 	@.ci/packages large
-	$(TEST) --test large_clients -- --nocapture $(ONLY)
-	$(TEST) --test classic_faults -- --nocapture --test-threads 1 $(ONLY)
-	$(TEST) --test migration -- --nocapture --test-threads 1 $(ONLY)
+	@$(call RUN_TESTS,release) --show-output --test=large_clients --test=classic_faults --test=migration $(ONLY)
 
-test-backup: release packages-clients ## continuous backup against MinIO and SeaweedFS; needs micromamba (ONLY=NAME)
+test-backup: programs packages-clients ## continuous backup against MinIO and SeaweedFS; needs micromamba (ONLY=NAME)
 	@.ci/object-stores "$(TARGET)/object-stores"
-	MQTEST_BIN_DIR="$(RELEASE)" .ci/cargo test --locked --workspace --all-features --test object_stores -- $(ONLY)
+	@$(call RUN_TESTS,release) --test=object_stores $(ONLY)
 
 test-deploy: release packages-clients ## the Helm chart, the image, Compose and the three-machine set-up; needs root and micromamba (ONLY=NAME)
 	@.ci/packages deploy
@@ -86,6 +89,9 @@ test-tutorials: release packages-clients ## the tutorials in docs/develop (ONLY=
 
 jepsen: programs packages-faults ## five minutes of fault runs
 	@"$(PROGRAMS)/jepsen" ci --store "$(TARGET)/jepsen"
+
+jepsen-short: programs packages-faults ## two short fault runs, as in CI
+	@"$(PROGRAMS)/jepsen" ci --short --store "$(TARGET)/jepsen"
 
 lint: packages ## formatting, linters and type checkers of every language, and the released Rust API
 	$(CARGO) fmt --all --check
@@ -115,6 +121,9 @@ bench-peers: packages-clients ## benchmark beside RocketMQ, Kafka and NATS; abou
 	$(BUILD_RELEASE) --bin bench_peers
 	@PATH="$$PATH:/usr/sbin:/sbin" python3 -B tests/bench/run.py "$(RELEASE)" "$(TARGET)/bench" $(ARGS)
 
+bench-timing: programs clients ## the cluster tests that have time limits, one at a time; needs an idle machine (ONLY=NAME)
+	@MQTEST_LONG=1 MQTEST_TIMED=1 $(call RUN_TESTS,release) --jobs=1 --show-output --test=cluster $(or $(ONLY),$(TIMED))
+
 bench-long: packages ## benchmark large logs; an hour and 45 GiB of disk (SCENARIO=NAME, SCALE=0.01)
 	$(BUILD_RELEASE) --bin bench_long
 	@MQTEST_BIN_DIR="$(RELEASE)" "$(RELEASE)/bench_long" --scale "$(or $(SCALE),1)" $(SCENARIO)
@@ -129,9 +138,9 @@ bench-backup: packages-clients ## benchmark continuous backup against MinIO; nee
 package: ## package the SDK and its protocol crate, in package/ of the target directory
 	$(CARGO) package -p proto -p raftmq-client --config 'patch.crates-io.proto.path="$(CURDIR)/proto"'
 
-api-baseline: packages ## regenerate tests/api from the release that .ci/released names
+api-baseline: packages ## add the last release of .ci/released to tests/api
 	cd tests/api && python3 -B -m unittest test_generate
-	python3 -B tests/api/generate.py "$$(.ci/released "$(TARGET)/released")/source"
+	python3 -B tests/api/generate.py "$$(.ci/released "$(TARGET)/released")/latest/source"
 
 doc: packages ## API documentation of all crates
 	RUSTDOCFLAGS="-D warnings" .ci/cargo doc --workspace --no-deps
@@ -145,21 +154,20 @@ build: programs ## all binaries: shipped, fault suite, demo and benchmarks
 	@cd "$(RELEASE)" && cp --remove-destination $(SHIPPED) demo bench bench_clients bench_long \
 		"$(PROGRAMS)/broker-faults" ../debug
 
-programs: release
-	.ci/cargo build --locked --workspace --all-features --bin broker --bin jepsen --bin jepsen-sim
+programs: release programs-test
+	$(BUILD_TEST) --bin jepsen --bin jepsen-sim
 	@install -CDt "$(PROGRAMS)" $(SHIPPED:%="$(RELEASE)/%") "$(TARGET)"/debug/{jepsen,jepsen-sim}
-	@install -C "$(TARGET)/debug/broker" "$(PROGRAMS)/broker-faults"
+	@install -C "$(PROGRAMS)-test/broker" "$(PROGRAMS)/broker-faults"
 
-# Links in a directory of their own, because the dev profile writes to debug/ too.
+# Links in a directory of their own, because `make build` puts the shipped binaries into debug/.
 programs-test: packages
-	$(BUILD_TEST) $(SHIPPED:%=--bin %)
+	$(BUILD_TEST) $(SHIPPED:%=--bin %) --bin install_clients
 	@mkdir -p "$(PROGRAMS)-test"
-	@cd "$(TARGET)/debug" && ln -f $(SHIPPED) "$(PROGRAMS)-test"
+	@cd "$(TARGET)/debug" && ln -f $(SHIPPED) install_clients "$(PROGRAMS)-test"
 
-clients: packages-faults
-	$(BUILD_TEST) --bin install_clients
+clients: programs-test packages-faults
 	@.ci/packages browser
-	@"$(TARGET)/debug/install_clients"
+	@"$(PROGRAMS)-test/install_clients"
 	@.ci/promtool "$(TARGET)/clients"
 
 packages:

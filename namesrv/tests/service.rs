@@ -1,7 +1,10 @@
 //! An in-process NameServer: broker reports, client routes and watch streams.
 #![allow(clippy::tests_outside_test_module, reason = "an integration test is one")]
 
-use std::time::{Duration, Instant};
+use std::{
+    error::Error,
+    time::{Duration, Instant},
+};
 
 use gateway::{Directory, RemoteDirectory, directory::RemoteDirectoryConfig};
 use namesrv::{config::Config, server::NameServer};
@@ -242,14 +245,23 @@ async fn the_endpoints_show_groups_and_leaders_and_the_address_list() {
 async fn a_stop_does_not_wait_for_open_streams() {
     let server = Running::start("127.0.0.1:0").await;
     let watch = server.registry().await.watch(SnapshotRequest::default()).await;
-    let _watch = watch.expect("an answer").into_inner();
+    let watch = watch.expect("an answer").into_inner();
     let mut client = MessagingServiceClient::connect(format!("http://{}", server.address))
         .await
         .expect("it listens");
     let mut request = tonic::Request::new(futures::stream::pending());
     request.metadata_mut().insert("x-mq-client-id", "c".parse().expect("ascii"));
-    let _telemetry = client.telemetry(request).await.expect("an answer");
-    let start = Instant::now();
-    server.stop().await;
-    assert!(start.elapsed() < Duration::from_secs(2), "{:?}", start.elapsed());
+    let telemetry = client.telemetry(request).await.expect("an answer").into_inner();
+    tokio::join!(server.stop(), assert_closed_by_server(watch), assert_closed_by_server(telemetry));
+}
+
+/// A stream that the shutdown's timeout aborts ends with a transport error instead.
+async fn assert_closed_by_server<T>(mut stream: tonic::Streaming<T>) {
+    loop {
+        match timeout(TIMEOUT, stream.message()).await.expect("the stream ends") {
+            Ok(Some(_)) => {}
+            Ok(None) => return,
+            Err(status) => return assert!(status.source().is_none(), "{status:?}"),
+        }
+    }
 }

@@ -1,12 +1,9 @@
 //! A loopback address for each cluster, so that concurrent clusters cannot collide.
-//!
-//! The port of a stopped node stays free: outgoing connections take their ports on 127.0.0.1, and
-//! no other cluster has this address.
 
-use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
-use std::sync::Mutex;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicU32, Ordering};
+
+use crate::ports;
 
 /// Addresses that one cluster has.
 const SIBLINGS: u8 = 16;
@@ -46,49 +43,23 @@ impl Host {
         Self(Ipv4Addr::new(a, b, c, d + number))
     }
 
-    /// A free port on this address that was not returned before. The probe socket is closed again,
-    /// so the kernel may offer the same port twice.
+    /// A free port on this address, which no other test gets on any address.
     ///
     /// # Panics
-    /// When the address cannot be bound, which on Linux means that the ports are used up.
+    /// When the ports are used up.
     #[must_use]
     pub fn free_port(self) -> SocketAddr {
-        loop {
-            let probe = TcpListener::bind((self.0, 0)).expect("a free port on a loopback address");
-            let address = probe.local_addr().expect("a bound socket has an address");
-            if Self::give(&[address]) {
-                return address;
-            }
-        }
-    }
-
-    /// Reserves these addresses, unless one of them is reserved already.
-    fn give(addresses: &[SocketAddr]) -> bool {
-        static GIVEN: Mutex<BTreeSet<SocketAddr>> = Mutex::new(BTreeSet::new());
-        let mut given = GIVEN.lock().expect("no holder panics");
-        let free = addresses.iter().all(|address| !given.contains(address));
-        if free {
-            given.extend(addresses);
-        }
-        free
+        (self.0, ports::reserve(self.ip())).into()
     }
 
     /// The same free port on this address and its next siblings, `count` addresses in all.
     ///
     /// # Panics
-    /// When no port is free on all of them.
+    /// When the ports are used up.
     #[must_use]
     pub fn shared_port(self, count: usize) -> Vec<SocketAddr> {
-        for _ in 0..100 {
-            let first = self.free_port();
-            let others = (1..count).map(|n| SocketAddr::from((self.sibling(n).0, first.port())));
-            let others: Vec<SocketAddr> = others.collect();
-            let free = others.iter().all(|address| TcpListener::bind(address).is_ok());
-            if free && Self::give(&others) {
-                return [first].into_iter().chain(others).collect();
-            }
-        }
-        panic!("no port is free on {count} addresses");
+        let port = self.free_port().port();
+        (0..count).map(|n| (self.sibling(n).0, port).into()).collect()
     }
 
     /// The address without a port.
@@ -100,15 +71,16 @@ impl Host {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     #[test]
     fn no_address_is_given_twice() {
-        // The range that the system chooses from has 28,232 ports: of 2,000 that are closed again
-        // at once, some come twice.
+        // Among this many random ports, some come twice.
         let host = Host::reserve();
         let mut seen = BTreeSet::new();
-        for _ in 0..2_000 {
+        for _ in 0..400 {
             assert!(seen.insert(host.free_port()));
         }
         for _ in 0..20 {

@@ -7,13 +7,11 @@ use std::sync::OnceLock;
 /// Names a directory with `broker`, `namesrv`, `mqadmin` and `mqbench`, and keeps the tests from
 /// building them.
 const DIRECTORY: &str = "MQTEST_BIN_DIR";
-/// Set by `make test ONLY=NAME`, whose binaries in [`DIRECTORY`] are not the shipped build.
-const UNOPTIMISED: &str = "MQTEST_UNOPTIMISED";
 
 /// The path of the binary `name`.
 ///
 /// Builds the workspace's binaries once per test process, so that `cargo test` never runs stale
-/// ones; after `make test` has built them this takes a fraction of a second.
+/// ones; after `make test PROFILE=release` has built them this takes a fraction of a second.
 ///
 /// # Panics
 /// When they do not build, or when the named directory does not hold the binary.
@@ -28,12 +26,8 @@ pub fn program(name: &str) -> PathBuf {
     path
 }
 
-/// Like [`program`], for a test that only holds for the shipped build. Builds that if the other
-/// tests run unoptimised binaries.
-#[must_use]
-pub fn shipped(name: &str) -> PathBuf {
-    if std::env::var_os(UNOPTIMISED).is_some() { built().join(name) } else { program(name) }
-}
+#[doc(hidden)]
+pub use self::program as shipped;
 
 /// The root of the repository.
 #[must_use]

@@ -3,8 +3,6 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -13,9 +11,9 @@ use raftmq_client::Credentials;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::binaries;
 use crate::process::run_to_end;
 use crate::scratch::Scratch;
+use crate::{binaries, installation};
 
 /// The client version of `make test`.
 pub const CURRENT: &str = "5.5.0";
@@ -82,29 +80,25 @@ pub fn install_streams() -> String {
     build("classic-streams", STREAMS)
 }
 
+/// Builds the Java loads against this version of the client, and returns their class path.
+#[must_use]
+pub fn install_load(version: &str) -> String {
+    build("classic-load", version)
+}
+
 /// Builds the Java and Go loads of the migration tests, and returns a class path and a program.
 #[must_use]
 pub fn install_move_loads(java_version: &str) -> (String, PathBuf) {
     let sources = binaries::repository().join("tests/clients/classic-go/move");
     let go =
         crate::official::build_go(&sources, binaries::target().join("clients/classic-go-move"));
-    (build("classic-load", java_version), go.join("client"))
+    (install_load(java_version), go.join("client"))
 }
 
 fn build(project: &str, version: &str) -> String {
-    static BUILT: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
     let out = binaries::target().join(format!("clients/{project}-{version}"));
-    let mut built = BUILT.lock().expect("no other installation failed");
-    // A test in a network namespace has built it before it went there.
-    if !built.contains(&out) && std::env::var_os(crate::network::INSIDE).is_none() {
-        let mut maven = Command::new("mvn");
-        maven.current_dir(binaries::repository().join("tests/clients").join(project));
-        maven.args([format!("-Dout={}", out.display()), format!("-Drocketmq.version={version}")]);
-        let output = maven.args(["-q", "-B", "compile", "dependency:copy-dependencies"]).output();
-        let output = output.expect("a JDK of 17 or later and maven are needed");
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
-        built.push(out.clone());
-    }
+    let sources = binaries::repository().join("tests/clients").join(project);
+    installation::maven(&sources, &out, &[format!("-Drocketmq.version={version}")]);
     format!("{0}/classes:{0}/dependency/*", out.display())
 }
 

@@ -22,7 +22,7 @@ use crate::node::{Addresses, Node};
 use crate::producer::Producer;
 use crate::scratch::Scratch;
 use crate::status::Status;
-use crate::{eventually, slots};
+use crate::{eventually, http, slots};
 
 pub use crate::slots::alone;
 pub use crate::timeouts::{CATCH_UP, DRAIN, ELECTION};
@@ -59,7 +59,7 @@ impl Plan {
         self
     }
 
-    /// For a test that loads or measures the machine; see [`alone`].
+    /// For a test that loads the machine; see [`alone`].
     #[must_use]
     pub fn alone(mut self) -> Self {
         self.alone = true;
@@ -104,13 +104,31 @@ impl Plan {
         Cluster::new(self, permit)
     }
 
-    /// Starts everything and waits for a leader of each broker group.
+    /// Starts everything, and waits until every server is ready and knows every broker group.
     pub async fn start(self) -> Cluster {
         let cluster = self.lay_out().await;
         cluster.nameservers.iter().for_each(NameServer::start);
         cluster.groups.iter().for_each(BrokerGroup::start);
         for group in &cluster.groups {
             group.leader().await;
+        }
+        for node in &cluster.nodes {
+            eventually("every replica is ready", CATCH_UP, async || {
+                let ready = http::get_async(node.addresses.metrics, "/ready").await;
+                ready.map_err(|error| format!("{node:?}: {error:#}"))?;
+                cluster.knows_all_groups(node).await
+            })
+            .await;
+        }
+        for nameserver in &cluster.nameservers {
+            eventually("every NameServer knows every leader", CATCH_UP, async || match nameserver
+                .metric("raftmq_namesrv_leaders")
+                .await
+            {
+                Ok(leaders) if leaders >= cluster.groups.len() as f64 => Ok(()),
+                other => Err(format!("{other:?}")),
+            })
+            .await;
         }
         cluster
     }

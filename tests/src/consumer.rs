@@ -247,7 +247,7 @@ impl Consumer {
         self.drain(budget, true).await;
     }
 
-    /// Like [`Self::receives_everything`] without the final empty poll, which takes 5 s.
+    /// Like [`Self::receives_everything`] without the final empty poll, which takes 1.5 s.
     ///
     /// # Panics
     /// If that takes longer than `budget`.
@@ -263,7 +263,7 @@ impl Consumer {
             if complete && !until_empty {
                 return;
             }
-            let poll = if complete { Duration::from_secs(5) } else { Duration::from_secs(6) };
+            let poll = if complete { Duration::ZERO } else { Duration::from_secs(6) };
             assert!(
                 start.elapsed() < budget,
                 "{} misses {} messages after {budget:?}, the first is {:?}; last failure: {last_failure:?}",

@@ -120,7 +120,7 @@ impl Library {
         let mut command = language.command();
         command.args(["serve", "--endpoints", access_point]).env("HOME", &home);
         command.envs(environment.iter().copied());
-        let file = fs::File::create(&errors).expect("a log file");
+        let file = fs::File::options().create(true).append(true).open(&errors).expect("a log file");
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(file);
         let mut child = command.kill_on_drop(true).spawn().expect("the client starts");
         let input = AsyncMutex::new(child.stdin.take().expect("standard input is piped"));

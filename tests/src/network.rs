@@ -17,7 +17,7 @@ use rustix::process::geteuid;
 use crate::slots::alone;
 
 /// Set in the process that has the network.
-pub(crate) const INSIDE: &str = "MQTEST_IN_NETWORK";
+const INSIDE: &str = "MQTEST_IN_NETWORK";
 /// The subnet of all hosts.
 const NETWORK: [u8; 3] = [10, 99, 0];
 
@@ -65,7 +65,7 @@ fn run_inside(test: &str) {
     }
     let status = command
         .arg(std::env::current_exe().expect("a process knows its program"))
-        .args([test, "--exact", "--nocapture", "--test-threads=1"])
+        .args([test, "--exact", "--include-ignored", "--nocapture", "--test-threads=1"])
         .env(INSIDE, "1")
         .stdin(Stdio::null())
         .status();

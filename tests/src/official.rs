@@ -13,6 +13,7 @@ use jepsen::{Action, Event, Fate, History, Message};
 use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
+use crate::installation::{maven, once, run};
 use crate::{binaries, eventually};
 
 /// Interpreters start slowly on a loaded machine.
@@ -73,7 +74,11 @@ impl Language {
                 command
             }
             Self::Rust => {
-                tokio::process::Command::new(installed.join("debug/official-rust-client"))
+                let mut command =
+                    tokio::process::Command::new(installed.join("debug/official-rust-client"));
+                // Each Telemetry stream that the server ends keeps one of its threads busy for good.
+                command.env("TOKIO_WORKER_THREADS", "16");
+                command
             }
             Self::Java => {
                 let mut command = tokio::process::Command::new("java");
@@ -112,42 +117,20 @@ pub fn java_class_path() -> String {
     format!("{0}/classes:{0}/dependency/*", Language::Java.installed().display())
 }
 
-/// A test in a network namespace installs its clients before it enters the namespace.
-fn in_network_namespace() -> bool {
-    std::env::var_os(crate::network::INSIDE).is_some()
-}
-
-/// Runs a step of an installation.
-fn run(command: &mut Command, hint: &str) {
-    let output = command.stdin(Stdio::null()).output();
-    let output = output.unwrap_or_else(|e| panic!("{command:?}: {e}; {hint}"));
-    let text = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{command:?} failed; {hint}\n{text}");
-}
-
-/// Whether the installation in `directory` was made from the requirements `wanted`.
-fn is_current(directory: &Path, wanted: &str) -> bool {
-    fs::read_to_string(directory.join("installed")).is_ok_and(|text| text == wanted)
-}
-
 pub(crate) fn install_python(sources: &Path, directory: PathBuf) -> PathBuf {
     let requirements = sources.join("requirements.txt");
-    let wanted = fs::read_to_string(&requirements).expect("requirements.txt");
-    if !is_current(&directory, &wanted) {
+    once(&directory, &requirements, || {
         let hint = "install python3-venv and python3-pip (make test does on Debian)";
-        run(Command::new("python3").args(["-m", "venv", "--clear"]).arg(&directory), hint);
+        run(Command::new("python3").args(["-m", "venv"]).arg(&directory), hint);
         let mut pip = Command::new(directory.join("bin/python"));
         pip.args(["-m", "pip", "install", "--quiet", "-r"]).arg(&requirements);
         run(&mut pip, "the Python package index must be reachable");
-        fs::write(directory.join("installed"), wanted).expect("a note of what is installed");
-    }
+    });
     directory
 }
 
 pub(crate) fn install_node(sources: &Path, directory: PathBuf) -> PathBuf {
-    let wanted = fs::read_to_string(sources.join("package-lock.json")).expect("package-lock.json");
-    if !is_current(&directory, &wanted) {
-        fs::create_dir_all(&directory).expect("a directory for the Node client");
+    once(&directory, &sources.join("package-lock.json"), || {
         for file in ["package.json", "package-lock.json"] {
             fs::copy(sources.join(file), directory.join(file)).expect("a copy of the package file");
         }
@@ -157,8 +140,7 @@ pub(crate) fn install_node(sources: &Path, directory: PathBuf) -> PathBuf {
             &mut npm,
             "install nodejs and npm (make test does on Debian); the npm registry must be reachable",
         );
-        fs::write(directory.join("installed"), wanted).expect("a note of what is installed");
-    }
+    });
     directory
 }
 
@@ -169,7 +151,7 @@ pub(crate) fn install_node(sources: &Path, directory: PathBuf) -> PathBuf {
 /// When it cannot be built, with what is missing.
 #[must_use]
 pub fn fast_rust_client() -> PathBuf {
-    let directory = binaries::target().join("clients").join(Language::Rust.name());
+    let directory = binaries::target().join("clients/rust-release");
     build_rust(&Language::Rust.sources(), directory, &["--release"])
         .join("release/official-rust-client")
 }
@@ -179,36 +161,22 @@ fn build_rust(sources: &Path, directory: PathBuf, profile: &[&str]) -> PathBuf {
     let mut build = Command::new(cargo);
     build.args(["build", "--locked", "--quiet"]).args(profile).current_dir(sources);
     build.env("CARGO_TARGET_DIR", &directory);
-    run(&mut build, "the crate registry must be reachable");
+    once(&directory, sources, || run(&mut build, "the crate registry must be reachable"));
     directory
 }
 
 fn build_java(sources: &Path, directory: PathBuf) -> PathBuf {
-    if in_network_namespace() {
-        return directory;
-    }
-    let wanted = fs::read_to_string(sources.join("pom.xml")).expect("pom.xml");
-    if directory.exists() && !is_current(&directory, &wanted) {
-        // Maven would leave the jars of other versions on the class path.
-        fs::remove_dir_all(&directory).expect("an outdated installation can be removed");
-    }
-    let mut maven = Command::new("mvn");
-    maven.args(["-q", "-B"]).arg(format!("-Dout={}", directory.display()));
-    maven.args(["compile", "dependency:copy-dependencies"]).current_dir(sources);
-    run(&mut maven, "a JDK of 17 or later and maven are needed; Maven Central must be reachable");
-    fs::write(directory.join("installed"), wanted).expect("a note of what is installed");
+    maven(sources, &directory, &[]);
     directory
 }
 
 pub(crate) fn build_go(sources: &Path, directory: PathBuf) -> PathBuf {
-    if in_network_namespace() {
-        return directory;
-    }
-    fs::create_dir_all(&directory).expect("a directory for the Go client");
+    let module = sources.ancestors().find(|it| it.join("go.mod").exists()).expect("a Go module");
     let mut build = Command::new("go");
     build.args(["build", "-o"]).arg(directory.join("client")).arg(".").current_dir(sources);
     build.env("CGO_ENABLED", "0");
-    run(&mut build, "Go 1.24 or later is needed; the Go module proxy must be reachable");
+    let hint = "Go 1.24 or later is needed; the Go module proxy must be reachable";
+    once(&directory, module, || run(&mut build, hint));
     directory
 }
 
@@ -292,7 +260,8 @@ impl Official {
     /// The lines of one kind.
     #[must_use]
     pub fn of(&self, event: &str) -> Vec<Line> {
-        self.lines().into_iter().filter(|l| l.event == event).collect()
+        let lines = self.lines.lock().expect("no holder panics");
+        lines.iter().filter(|l| l.event == event).cloned().collect()
     }
 
     /// SIGKILL, and waits until all that it reported is read.
@@ -332,19 +301,19 @@ impl Official {
                 // Its last lines may still be in the pipe.
                 self.read_to_end().await;
             }
-            let have = self.of(event).len();
+            let lines = self.lines.lock().expect("no holder panics");
+            let have = lines.iter().filter(|l| l.event == event).count();
             if have >= count {
                 return Ok(());
             }
             if let Some(status) = ended
-                && self.of("done").is_empty()
+                && lines.iter().all(|l| l.event != "done")
             {
                 let text = fs::read_to_string(&errors).unwrap_or_default();
                 panic!("{what}: ended with {status}; {have} seen\n{}", tail(&text));
             }
-            let problems: Vec<Line> =
-                self.lines().into_iter().filter(|l| l.error.is_some()).collect();
-            let last = problems.last().and_then(|l| l.error.clone());
+            let problems: Vec<_> = lines.iter().filter_map(|l| l.error.as_ref()).collect();
+            let last = problems.last();
             Err(format!("{have} seen, {} problems, the last: {last:?}", problems.len()))
         })
         .await;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use jepsen::{Anomaly, History};
 
 use crate::official::{Language, Official};
-use crate::{Cluster, eventually};
+use crate::{Cluster, eventually, scaled};
 
 const SENDERS: [Language; 2] = [Language::Python, Language::Node];
 /// Their consumer group.
@@ -30,7 +30,11 @@ impl Load {
             Official::start(language, mode, cluster.scratch.path(), &options, &[], None)
         };
         let producer = |language: Language| {
-            start(language, "produce", &[("prefix", language.name()), ("interval-ms", "10")])
+            start(
+                language,
+                "produce",
+                &[("prefix", language.name()), ("interval-ms", scaled("40", "10"))],
+            )
         };
         let producers = SENDERS.map(producer).into_iter().collect();
         let consumer = start(Language::Python, "simple", &[("group", GROUP)]);

@@ -12,7 +12,7 @@ use tokio::sync::Mutex;
 use crate::process::Process;
 use crate::rpc::Rpc;
 use crate::scratch::Scratch;
-use crate::{binaries, eventually};
+use crate::{binaries, eventually, installation};
 
 /// The gRPC address.
 pub const PROXY: &str = "127.0.0.1:8081";
@@ -65,14 +65,14 @@ pub fn install_4() -> String {
 
 fn install_project(name: &str) -> String {
     let pom = binaries::repository().join(format!("tests/clients/{name}/pom.xml"));
-    let version = crc32fast::hash(&fs::read(&pom).expect("pom.xml"));
-    let list = binaries::target().join(format!("clients/rocketmq-{version:08x}.classpath"));
-    if !list.exists() {
+    let directory = binaries::target().join("clients").join(name);
+    let list = directory.join("classpath");
+    installation::once(&directory, &pom, || {
         let mut maven = Command::new("mvn");
-        maven.args(["-q", "-B", "dependency:build-classpath", "-f"]).arg(pom);
-        let status = maven.arg(format!("-Dmdep.outputFile={}", list.display())).status();
-        assert!(status.is_ok_and(|status| status.success()), "Maven Central must be reachable");
-    }
+        maven.args(["-q", "-B", "dependency:build-classpath", "-f"]).arg(&pom);
+        maven.arg(format!("-Dmdep.outputFile={}", list.display()));
+        installation::run(&mut maven, "Maven Central must be reachable");
+    });
     fs::read_to_string(list).expect("a class path")
 }
 

@@ -1,5 +1,7 @@
 //! The two sizes of the cluster tests: `make test` checks each behaviour in a short form, and
-//! `make test-long` adds repetitions, volume and time limits.
+//! `make test-long` adds repetitions and volume. Only `make bench-timing` checks time limits.
+
+use std::time::Duration;
 
 /// Whether this is the long run (`MQTEST_LONG`).
 #[must_use]
@@ -12,12 +14,23 @@ pub fn scaled<T>(short: T, long: T) -> T {
     if is_long() { long } else { short }
 }
 
-/// Asserts a time limit in the long run, where [`Plan::alone`](crate::cluster::Plan::alone) gives
-/// the test the whole machine.
+/// Whether time limits are checked (`MQTEST_TIMED`). Each test then has the machine to itself.
+#[must_use]
+pub fn is_timed() -> bool {
+    std::env::var_os("MQTEST_TIMED").is_some()
+}
+
+/// The timeout of a wait for something that is promised within `limit`.
+#[must_use]
+pub fn time_limit(limit: Duration) -> Duration {
+    if is_timed() { limit } else { limit + crate::timeouts::ELECTION }
+}
+
+/// Asserts a time limit or a rate, if the run [`is_timed`].
 #[macro_export]
 macro_rules! assert_timing {
     ($($assertion:tt)+) => {
-        if $crate::scale::is_long() {
+        if $crate::scale::is_timed() {
             assert!($($assertion)+);
         }
     };

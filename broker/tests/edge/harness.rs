@@ -2,9 +2,7 @@
 
 use std::{
     future::Future,
-    net::Ipv4Addr,
     path::{Path, PathBuf},
-    sync::atomic::{AtomicU16, Ordering},
     time::{Duration, Instant},
 };
 
@@ -22,7 +20,7 @@ use tokio::{
 use crate::client::Client;
 
 /// Timeout for anything that a test waits for.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 /// Poll interval for a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -121,19 +119,9 @@ pub(crate) fn config(dir: &Path) -> Config {
     config
 }
 
-/// An address that stays free until its node listens, and while the node is down: each is returned
-/// once, and its port is below the ephemeral range.
+/// An address that stays free until its node listens, and while the node is down.
 pub(crate) fn free_addr() -> String {
-    static NEXT: AtomicU16 = AtomicU16::new(10_000);
-    // Unique to this process, whose id has at most 22 bits.
-    let [_, a, b, c] = std::process::id().to_be_bytes();
-    let own = Ipv4Addr::new(127, a + 1, b, c);
-    // Three apart: a node also listens two below its port, for the VIP channel.
-    let addrs =
-        std::iter::repeat_with(|| format!("{own}:{}", NEXT.fetch_add(3, Ordering::Relaxed)));
-    // Not probed by binding: a child process that another test spawns just then would hold it
-    // briefly.
-    addrs.take(100).find(|addr| std::net::TcpStream::connect(addr).is_err()).expect("a free port")
+    tests::address::Host::reserve().free_port().to_string()
 }
 
 /// Awaits `future` with a timeout.

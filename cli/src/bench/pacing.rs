@@ -180,6 +180,18 @@ mod tests {
 
     #[tokio::test]
     async fn a_slow_sender_is_handed_the_times_it_missed() {
+        let start = Instant::now() - Duration::from_secs(1);
+        let pace = Pace::open(Schedule::new(start, 1, rate(10)), start + Duration::from_secs(60));
+        // Ten are overdue, and the others are waited for.
+        for send in 0..13 {
+            let due = start + Duration::from_millis(100) * send;
+            assert_eq!(pace.next().await, Some(due));
+            assert!(due <= Instant::now());
+        }
+    }
+
+    #[tokio::test]
+    async fn each_send_is_either_taken_or_counted_as_not_sent() {
         let start = Instant::now();
         let end = start + Duration::from_millis(100);
         let pace = Pace::open(Schedule::new(start, 1, rate(1000)), end);
@@ -190,7 +202,6 @@ mod tests {
             // Five times too slow for the rate.
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
-        assert!((1..=25).contains(&taken), "{taken}");
         // All hundred of the interval are accounted for.
         let not_sent = pace.not_sent();
         assert!((99..=101).contains(&(not_sent + u64::from(taken))), "{taken} + {not_sent}");

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::mocks::{
-    LoopbackServer, Poll, Script, ScriptedBroker, access_point, client, code, eventually,
-    from_client, group, name, poll, publish, send, start_broker, topic,
+    LoopbackServer, Poll, Script, ScriptedBroker, access_point, access_point_holding, client, code,
+    eventually, from_client, group, name, poll, publish, send, start_broker, topic,
 };
 use futures::StreamExt;
 use gateway::{LeaderError, SharedDirectory};
@@ -16,9 +16,11 @@ use proto::{
     session::{Answer, up},
     v2::{self, Language, receive_message_response::Content},
 };
+use tokio::time::timeout;
 use tonic::Code;
 
 const ORDERS: &str = "orders";
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A broker that leads its group, which hosts the topic, and an access point that knows it.
 fn led_by(leader: &ScriptedBroker) -> (LoopbackServer, LoopbackServer) {
@@ -71,7 +73,7 @@ fn two_groups(
     hosts: &[&str],
 ) -> (LoopbackServer, LoopbackServer, LoopbackServer) {
     let (node_a, node_b) = (start_broker(a), start_broker(b));
-    let (access, directory) = access_point();
+    let (access, directory) = access_point_holding(2 * TIMEOUT);
     publish(
         &directory,
         vec![
@@ -144,11 +146,10 @@ async fn a_leader_that_is_cut_off_is_left_as_soon_as_another_leads() {
         tokio::spawn(async move { producer.send_message(from_client(send(ORDERS, "m1"))).await });
     eventually("the old leader has the request", || (!old.state().sends.is_empty()).then_some(()))
         .await;
-    let start = Instant::now();
     failover.elect_new_leader();
     let response = sent.await.expect("no panic").expect("a response");
     assert_eq!(code(response.get_ref().status.as_ref()), 20000);
-    assert!(start.elapsed() < Duration::from_secs(2), "it did not wait for the old leader");
+    assert_eq!(new.state().sends.len(), 1, "the old leader never responds");
 }
 
 #[tokio::test]
@@ -156,11 +157,13 @@ async fn without_a_leader_a_send_ends_as_not_done_after_the_hold() {
     let (access, directory) = access_point();
     publish(&directory, vec![group("broker-a", 1, None, &[])], vec![topic(ORDERS, &["broker-a"])]);
     let start = Instant::now();
-    let request = from_client(send(ORDERS, "m1"));
-    let response = client(&access.address).await.send_message(request).await.expect("a response");
+    let mut request = from_client(send(ORDERS, "m1"));
+    request.set_timeout(2 * TIMEOUT);
+    let response = timeout(TIMEOUT, client(&access.address).await.send_message(request)).await;
+    let response = response.expect("the hold ends it, not its deadline").expect("a response");
     assert_eq!(code(response.get_ref().status.as_ref()), 50002);
     let took = start.elapsed();
-    assert!(took >= Duration::from_millis(600) && took < Duration::from_secs(3), "{took:?}");
+    assert!(took >= Duration::from_millis(600), "{took:?}");
 }
 
 #[tokio::test]
@@ -393,11 +396,11 @@ async fn a_group_that_just_lost_its_leader_is_passed_over() {
     node_a.kill();
     let mut producer = client(&access.address).await;
     for n in 0..4 {
-        let start = Instant::now();
-        let request = from_client(send(ORDERS, &format!("m{n}")));
-        let response = producer.send_message(request).await.expect("a response");
+        let mut request = from_client(send(ORDERS, &format!("m{n}")));
+        request.set_timeout(2 * TIMEOUT);
+        let response = timeout(TIMEOUT, producer.send_message(request)).await;
+        let response = response.expect("it is not held").expect("a response");
         assert_eq!(code(response.get_ref().status.as_ref()), 20000);
-        assert!(start.elapsed() < Duration::from_millis(500), "it was not held");
     }
     assert_eq!(b.state().sends.len(), 4);
 }

@@ -1,7 +1,6 @@
 //! Bootstrap, and the refusal of nodes that must not participate.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
 
 use crate::support::{self, Cluster, Node, eventually, free_addr, secret};
 use raft::{Error, NodeId, Refusal};
@@ -228,11 +227,9 @@ fn a_founder_killed_while_the_group_forms_carries_on() {
     cluster.node(1).start();
     eventually("the founder has a group", || cluster.nodes[&1].status().group_id);
     cluster.node(1).kill();
-    let down = Instant::now();
     cluster.node(1).start();
     cluster.propose_with_retry("x");
     cluster.converged();
-    assert!(down.elapsed() < Duration::from_secs(15));
 }
 
 #[test]

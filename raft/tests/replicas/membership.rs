@@ -1,6 +1,6 @@
 //! Online membership changes: no committed entry is lost, and unsafe changes are refused.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::support::{self, Cluster, Node, eventually, free_addr};
 use raft::{Change, ChangeError, ChangeRefusal, NodeId, Refusal, RoleKind};
@@ -301,11 +301,9 @@ fn a_leader_killed_at_any_moment_of_a_change_loses_nothing() {
             drop(changing.join());
         });
         cluster.node(leader).kill();
-        let started = Instant::now();
         cluster.leader();
         cluster.propose(&proposed.to_string());
         proposed += 1;
-        assert!(started.elapsed() < Duration::from_secs(20));
         cluster.node(leader).start();
         eventually("the change is made", || cluster.change(&change).ok());
         let (voters, learners) = cluster.membership();

@@ -1,29 +1,17 @@
 //! A JVM that runs `FaultLoad.java`, and the events that it prints.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::process::Command;
 use std::sync::LazyLock;
 
 use tests::process::Process;
-use tests::{Cluster, binaries};
+use tests::{Cluster, classic};
 
 pub(crate) const PRODUCERS: [&str; 3] = ["sync", "async", "selector"];
 pub(crate) const CONSUMERS: [&str; 2] = ["push", "orderly"];
 
 /// Client versions, with their class paths.
 pub(crate) static VERSIONS: LazyLock<[(&str, String); 2]> =
-    LazyLock::new(|| ["4.9.8", "5.5.0"].map(|version| (version, install(version))));
-
-fn install(version: &str) -> String {
-    let out = binaries::target().join(format!("clients/classic-load-{version}"));
-    let mut maven = Command::new("mvn");
-    maven.current_dir(binaries::repository().join("tests/clients/classic-load"));
-    maven.args([format!("-Dout={}", out.display()), format!("-Drocketmq.version={version}")]);
-    let output = maven.args(["-q", "-B", "compile", "dependency:copy-dependencies"]).output();
-    let output = output.expect("a JDK of 17 or later and maven are needed");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
-    format!("{0}/classes:{0}/dependency/*", out.display())
-}
+    LazyLock::new(|| ["4.9.8", "5.5.0"].map(|version| (version, classic::install_load(version))));
 
 /// A message that a producer got acknowledged, or that a consumer received.
 #[derive(Debug)]

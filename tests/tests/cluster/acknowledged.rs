@@ -184,7 +184,10 @@ async fn what_is_not_acked_comes_again() {
     .await;
     let after = taken.elapsed();
     assert!(after >= invisible, "redelivered after {after:?}");
-    assert!(after <= invisible + Duration::from_secs(3), "redelivered after {after:?}");
+    tests::assert_timing!(
+        after <= invisible + Duration::from_secs(3),
+        "redelivered after {after:?}"
+    );
     assert_eq!((second[0].id.as_str(), second[0].attempt), (first[0].id.as_str(), 2));
 
     let late = consumer.ack(&first).await.expect("an answer");
@@ -213,7 +216,7 @@ async fn what_is_given_back_comes_at_once() {
         consumer.receive(BATCH, INVISIBLE, Duration::from_secs(10)).await.expect("received");
     assert_eq!(second.len(), 1);
     assert_eq!(second[0].attempt, 2);
-    assert!(start.elapsed() < Duration::from_secs(3), "{:?}", start.elapsed());
+    tests::assert_timing!(start.elapsed() < Duration::from_secs(3), "{:?}", start.elapsed());
     assert_all_ok(&consumer.ack(&second).await.expect("acks"));
     cluster.finish().await;
 }
@@ -235,7 +238,7 @@ async fn a_waiting_consumer_is_woken_by_a_send() {
     let (got, at) = waiting.await.expect("the poll ends");
     assert_eq!(got.len(), 1);
     let lag = at.saturating_duration_since(sent);
-    assert!(lag < Duration::from_millis(1000), "woken {lag:?} after the send");
+    tests::assert_timing!(lag < Duration::from_millis(1000), "woken {lag:?} after the send");
     cluster.finish().await;
 }
 

@@ -27,8 +27,17 @@ const ARROWS: [(&str, &[&str]); 12] = [
 ];
 
 /// The names that the top level of the repository must have.
-const TOP: [&str; 9] =
-    ["Cargo.toml", "raft", "commitlog", "namesrv", "broker", "proto", "jepsen", "tests", "README.md"];
+const TOP: [&str; 9] = [
+    "Cargo.toml",
+    "raft",
+    "commitlog",
+    "namesrv",
+    "broker",
+    "proto",
+    "jepsen",
+    "tests",
+    "README.md",
+];
 
 /// Who uses the packages that this project is built on.
 const AT_WORK: [(&str, &[&str]); 9] = [

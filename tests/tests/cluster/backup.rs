@@ -277,9 +277,13 @@ async fn what_was_acknowledged_comes_back_from_the_only_disk_that_is_left() {
     let producer = cluster.producer("orders").with_bodies_of(BODY);
     assert_eq!(producer.send(20, 4).await, 20);
     cluster.consumer("billing", "orders").receives_everything(DRAIN).await;
+    let [other, left] = cluster.followers().await.try_into().expect("two followers");
+    // A backup needs a commit index on disk, which a new group that was never idle may lack.
+    left.stop().await;
+    left.start();
+    cluster.replicas_agree().await;
     // From now on both of the others have to store what is acknowledged.
-    cluster.followers().await[0].kill();
-    let left = cluster.followers().await.remove(0);
+    other.kill();
     assert_eq!(producer.send(100, 8).await, 100);
     cluster.groups[0].kill();
     for lost in cluster.nodes.iter().filter(|node| node.id != left.id) {

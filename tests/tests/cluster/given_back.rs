@@ -50,7 +50,7 @@ async fn an_answer_that_dies_with_its_access_point_is_taken_back() {
     let took = start.elapsed();
     eprintln!("taken back and delivered again within {took:?}");
     // Two seconds to come back, and a machine that is busy; not the 60 s of a renewed delivery.
-    assert!(took < Duration::from_secs(10), "{took:?}");
+    tests::assert_timing!(took < Duration::from_secs(10), "{took:?}");
     let more = other.receive(BATCH, INVISIBLE, POLL).await.expect("an answer");
     assert!(more.is_empty() && again.len() == COUNT, "the first message is still held");
     cluster.nameservers[0].start();

@@ -1,7 +1,6 @@
 //! The cluster tests: real processes, real clients and injected faults.
 //!
-//! They are one binary, because separate ones would each be linked with everything again, and
-//! because several clusters then keep running until the last test.
+//! They are one binary, because separate ones would each be linked with everything again.
 
 #![allow(clippy::print_stderr, reason = "measured figures are printed for the reader")]
 #![allow(clippy::print_stdout, reason = "the figures are what a reader wants to see")]
@@ -24,7 +23,6 @@ mod deploy;
 mod disk_full;
 mod exchange;
 mod extremes;
-mod fault_runs;
 mod fixture;
 mod flipped_bits;
 mod follower_reads;
@@ -54,6 +52,7 @@ mod sdk_examples;
 mod sdk_features;
 mod security;
 mod several_groups;
+mod shipped;
 mod short_polls;
 mod snapshots;
 mod startup;

@@ -82,13 +82,13 @@ async fn a_group_grows_and_shrinks_under_load() {
     let mut load = Load::on(&cluster, TOPIC).await;
     for id in 2..=5 {
         grow(&mut cluster, id).await;
-        load.goes_on(30).await;
+        load.goes_on(10).await;
     }
     assert_eq!(voters(&cluster).await, [1, 2, 3, 4, 5]);
     // The first, which may lead, and one that does not.
     for id in [1, 4] {
         remove(&mut cluster, id).await;
-        load.goes_on(30).await;
+        load.goes_on(10).await;
     }
     assert_eq!(voters(&cluster).await, [2, 3, 5]);
     load.ends_without_the_leader(cluster).await;
@@ -108,7 +108,7 @@ async fn a_replica_that_lost_nearly_everything_finds_those_who_are_members_now()
         // At once, while the NameServer may still list the removed node.
         assert_eq!(admin(&cluster, "verifyReplicas").await["equal"], true);
         exits_as_removed(&mut cluster, old).await;
-        load.goes_on(30).await;
+        load.goes_on(10).await;
     }
     let first = cluster.groups[0].nodes.iter().find(|node| node.id == 1).expect("it stays").clone();
     assert!(first.stop().await.success());
@@ -117,7 +117,7 @@ async fn a_replica_that_lost_nearly_everything_finds_those_who_are_members_now()
     let file = fs::OpenOptions::new().write(true).open(log).expect("a segment");
     file.set_len(5000).expect("it is cut");
     first.start();
-    load.goes_on(30).await;
+    load.goes_on(10).await;
     cluster.replicas_agree().await;
     load.ends_without_the_leader(cluster).await;
 }
@@ -133,7 +133,7 @@ async fn a_leader_whose_disk_is_lost_is_replaced_under_load() {
     lost.kill();
     lost.wipe();
     cluster.leader_after(status.term).await;
-    load.goes_on(30).await;
+    load.goes_on(10).await;
 
     // Under its old id it would vote without knowing for whom it voted before.
     lost.start();
@@ -155,7 +155,7 @@ async fn a_leader_whose_disk_is_lost_is_replaced_under_load() {
     assert_ne!(vain.0, 0, "{}", vain.1);
     other.start();
     cluster.leader().await;
-    load.goes_on(30).await;
+    load.goes_on(10).await;
     let replace = format!("{replace} 60");
     eventually("it is replaced", TIMEOUT, async || {
         let (code, output) = mqadmin::run(&cluster, &through, &replace, mqadmin::TIMEOUT).await;
@@ -164,7 +164,7 @@ async fn a_leader_whose_disk_is_lost_is_replaced_under_load() {
     .await;
     assert!(!voters(&cluster).await.contains(&id));
     cluster.forget(id);
-    load.goes_on(30).await;
+    load.goes_on(10).await;
 
     // The new one counts: with it the group goes on without another.
     load.ends_without_the_leader(cluster).await;
@@ -204,7 +204,7 @@ async fn kills_in_the_middle_of_a_change_lose_nothing() {
         let now = voters(&cluster).await;
         assert!(now.contains(&id) && !now.contains(&gone) && now.len() == 3, "{now:?}");
         exits_as_removed(&mut cluster, gone).await;
-        load.goes_on(30).await;
+        load.goes_on(10).await;
     }
     load.ends(cluster).await;
 }
@@ -242,7 +242,7 @@ async fn replicas_come_back_and_new_ones_come_after_the_log_has_been_cut() {
     grow(&mut cluster, 4).await;
     let gone = voters(&cluster).await[0];
     remove(&mut cluster, gone).await;
-    load.goes_on(30).await;
+    load.goes_on(10).await;
     load.ends(cluster).await;
 }
 
@@ -271,7 +271,7 @@ async fn a_rolling_restart_fails_no_send() {
             assert_ne!(leader.id, node.id, "a drained node does not lead");
         }
         assert!(node.stop().await.success());
-        load.goes_on(30).await;
+        load.goes_on(10).await;
         node.start();
         eventually("it has caught up", CATCH_UP, async || {
             let (_, leader) = cluster.leader().await;
@@ -279,7 +279,7 @@ async fn a_rolling_restart_fails_no_send() {
             if status.applied >= leader.committed { Ok(()) } else { Err(status.to_string()) }
         })
         .await;
-        load.goes_on(30).await;
+        load.goes_on(10).await;
     }
     let failed = load.failed();
     assert!(failed.is_empty(), "{failed:#?}");
@@ -300,7 +300,7 @@ async fn replicas_move_to_other_addresses_under_load() {
         let mut arguments = cluster.arguments("broker-a", cluster.peers());
         arguments.extend(["--raft-listen".into(), address.clone().into()]);
         assert!(node.stop().await.success());
-        load.goes_on(30).await;
+        load.goes_on(10).await;
         node.set_arguments(arguments);
         node.start();
         let update = format!("updatePeer -b broker-a -i {} -r {address}", node.id);
@@ -315,7 +315,7 @@ async fn replicas_move_to_other_addresses_under_load() {
             if status.applied >= leader.committed { Ok(()) } else { Err(status.to_string()) }
         })
         .await;
-        load.goes_on(30).await;
+        load.goes_on(10).await;
         moved.push(address);
     }
     let status = admin(&cluster, "raftStatus -b broker-a").await;

@@ -55,7 +55,10 @@ async fn routes_are_back_within_a_heartbeat() {
     })
     .await;
     let took = start.elapsed();
-    assert!(took < HEARTBEAT + Duration::from_secs(2), "the route was back after {took:?}");
+    tests::assert_timing!(
+        took < HEARTBEAT + Duration::from_secs(2),
+        "the route was back after {took:?}"
+    );
     assert_eq!(queues.len(), 4);
     cluster.finish().await;
 }

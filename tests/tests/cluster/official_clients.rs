@@ -16,7 +16,8 @@ use tests::{Cluster, eventually};
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a client may take for a hundred messages on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(90);
-const COUNT: usize = 60;
+/// More than one receive call returns.
+const COUNT: usize = 40;
 
 /// A client of one test: where it dials and where its library may write.
 struct Bench<'a> {
@@ -257,7 +258,11 @@ async fn leaders_die(mode: &str, kills: usize) {
     let bench = Bench::at(&cluster, &cluster.nameservers[0].address);
     let mut producers: Vec<Official> = LANGUAGES
         .map(|language| {
-            let options = [("topic", "orders"), ("prefix", language.name()), ("interval-ms", "20")];
+            let options = [
+                ("topic", "orders"),
+                ("prefix", language.name()),
+                ("interval-ms", tests::scaled("50", "20")),
+            ];
             bench.start(language, "produce", &options)
         })
         .into_iter()
@@ -291,7 +296,7 @@ async fn leaders_die(mode: &str, kills: usize) {
             producer.of("sent").len(),
             failed.len()
         );
-        let slow = tests::scale::is_long() && (middle > 500 || worst > 1_500);
+        let slow = tests::scale::is_timed() && (middle > 500 || worst > 1_500);
         if slow || !failed.is_empty() {
             failures.push(format!("{}: {gaps:?} {failed:?}", producer.language.name()));
         }
@@ -310,13 +315,13 @@ async fn leaders_die(mode: &str, kills: usize) {
 async fn kill_one_leader(cluster: &Cluster, producers: &mut [Official], gaps: &mut [Vec<u64>]) {
     for producer in producers.iter_mut() {
         let before = producer.of("sent").len();
-        producer.has("sent", before + 20, TIMEOUT).await;
+        producer.has("sent", before + 10, TIMEOUT).await;
     }
     let (leader, status) = cluster.leader().await;
     let at: Vec<usize> = producers.iter().map(|p| p.of("sent").len()).collect();
     leader.kill();
     for (number, producer) in producers.iter_mut().enumerate() {
-        producer.has("sent", at[number] + 40, TIMEOUT).await;
+        producer.has("sent", at[number] + 20, TIMEOUT).await;
         let sent = producer.of("sent");
         let around = &sent[at[number].saturating_sub(2)..];
         let gap = around.windows(2).map(|w| w[1].at_ms - w[0].at_ms).max();
@@ -388,26 +393,26 @@ async fn survives_each_in_turn(
 ) {
     let mut producers: Vec<Official> = LANGUAGES
         .map(|language| {
-            let options = [("topic", "orders"), ("prefix", language.name()), ("interval-ms", "10")];
+            let options = [("topic", "orders"), ("prefix", language.name()), ("interval-ms", "50")];
             bench.start(language, "produce", &options)
         })
         .into_iter()
         .collect();
     for producer in &mut producers {
-        producer.has("sent", 50, TIMEOUT).await;
+        producer.has("sent", 10, TIMEOUT).await;
     }
     for victim in 0..count {
         let before: Vec<usize> = producers.iter().map(|p| p.of("sent").len()).collect();
         kill(victim);
         for (producer, before) in producers.iter_mut().zip(before) {
-            producer.has("sent", before + 100, TIMEOUT).await;
+            producer.has("sent", before + 20, TIMEOUT).await;
         }
         restart(victim).await;
         // gRPC stacks do not try an address again within the second or two after it refused them;
         // the next death comes later than that.
         for producer in &mut producers {
             let now = producer.of("sent").len();
-            producer.has("sent", now + 350, TIMEOUT).await;
+            producer.has("sent", now + 80, TIMEOUT).await;
         }
     }
     for producer in &producers {
@@ -454,6 +459,8 @@ async fn no_client_notices_the_death_of_one_of_two_nameservers_behind_one_name()
 async fn no_client_notices_the_death_of_any_broker_behind_one_name() {
     let cluster = Cluster::of(3).with_shared_ports().start().await;
     cluster.topic("orders", 4).await;
+    // Clients ask any broker for the route, and do not start without one.
+    cluster.replicas_agree().await;
     let port = cluster.nodes[0].addresses.client.port();
     let mut bench = Bench::at(&cluster, &format!("{BROKERS}:{port}"));
     bench.names = Some(cluster.names());

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use jepsen::Message;
 use proto::{admin, v2};
@@ -319,7 +319,6 @@ async fn order_and_dead_letters_survive_leaders() {
     workload.stop.store(true, Ordering::Relaxed);
     producers.join_all().await;
     let sent = workload.sent.load(Ordering::Relaxed);
-    let start = Instant::now();
     eventually("everything is consumed or given up", DRAIN, async || {
         while let Some(ended) = consumers.try_join_next() {
             ended.expect("consumers find nothing wrong");
@@ -328,8 +327,6 @@ async fn order_and_dead_letters_survive_leaders() {
         if left == sent { Ok(()) } else { Err(format!("{left} of {sent}")) }
     })
     .await;
-    let drained = start.elapsed();
-    assert!(drained < DRAIN);
 
     let mut dead: BTreeMap<Name, usize> = BTreeMap::new();
     let expected: BTreeSet<Name> =

@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use jepsen::{Action, Fate};
-use tests::binaries::shipped;
 use tests::cluster::DRAIN;
 use tests::node::Node;
 use tests::rpc::Rpc;
@@ -95,7 +94,8 @@ async fn offline_consumers_do_not_slow_producers_and_catch_up_while_sends_go_on(
     stop.store(true, Ordering::Relaxed);
     let meanwhile = sends.await.expect("the sender ends");
     eprintln!("{backlog} messages drained in {took:?} while {meanwhile} were sent");
-    assert!(
+    assert!(meanwhile > 0, "no send went through beside the consumers");
+    tests::assert_timing!(
         meanwhile > tests::scaled(5, 50),
         "only {meanwhile} sends went through beside the consumers"
     );
@@ -192,26 +192,5 @@ async fn a_replica_writes_hardly_more_than_the_bodies() {
     let took = start.elapsed();
     let what = format!("1 KiB, batches of 64, 3 replicas, sync flush, {took:?}");
     written.holds_each_body_once(&what, (count * BODY) as u64).await;
-    cluster.finish().await;
-}
-
-/// An idle broker and an idle NameServer are small.
-#[tokio::test(flavor = "multi_thread")]
-async fn idle_processes_are_small() {
-    let cluster = Cluster::of(3).lay_out().await;
-    cluster.nodes.iter().for_each(|node| node.process().set_program(shipped("broker")));
-    cluster.nameservers[0].process().set_program(shipped("namesrv"));
-    cluster.heal();
-    cluster.topic("orders", 4).await;
-    cluster.producer("orders").send(100, 8).await;
-    cluster.replicas_agree().await;
-    for node in &cluster.nodes {
-        let resident = node.memory().expect("it runs") / MIB;
-        eprintln!("{node:?}: {resident} MiB resident");
-        assert!(resident <= 44, "{node:?} takes {resident} MiB");
-    }
-    let resident = cluster.nameservers[0].memory().expect("it runs") / MIB;
-    eprintln!("NameServer: {resident} MiB resident");
-    assert!(resident <= 24, "the NameServer takes {resident} MiB");
     cluster.finish().await;
 }

@@ -18,6 +18,7 @@ use tests::cluster::{DRAIN, ELECTION};
 use tests::consumer::{BATCH, INVISIBLE};
 use tests::faults::seed;
 use tests::rpc::{DEADLINE, Rpc, resource};
+use tests::scale::time_limit;
 use tests::{Cluster, Producer, eventually, puller};
 
 const ILLEGAL_OFFSET: i32 = 40019;
@@ -270,9 +271,10 @@ async fn queues_are_shared_among_those_who_pull() {
     };
 
     let _stream = first.telemetry(puller("audit", &["orders".to_owned()])).await.expect("settings");
-    eventually("alone it has all", REBALANCE, async || is(&all, share(&first).await?)).await;
+    eventually("alone it has all", time_limit(REBALANCE), async || is(&all, share(&first).await?))
+        .await;
     let _other = second.telemetry(puller("audit", &["orders".to_owned()])).await.expect("settings");
-    eventually("both have a half", REBALANCE, async || {
+    eventually("both have a half", time_limit(REBALANCE), async || {
         is(&halves.0, share(&first).await?)?;
         is(&halves.1, share(&second).await?)
     })
@@ -293,8 +295,10 @@ async fn queues_are_shared_among_those_who_pull() {
     }
 
     first.notify_client_termination(Some("audit")).await.expect("an answer");
-    eventually("the one that is left has all", REBALANCE, async || is(&all, share(&second).await?))
-        .await;
+    eventually("the one that is left has all", time_limit(REBALANCE), async || {
+        is(&all, share(&second).await?)
+    })
+    .await;
     cluster.finish().await;
 }
 
@@ -327,13 +331,15 @@ async fn the_share_of_a_member_that_crashed_goes_to_the_others() {
     leader.start();
     while start.elapsed() < SESSION - REBALANCE {
         // While nobody leads there is no answer.
-        if let Ok(found) = share(&stays).await {
+        if let Ok(found) = share(&stays).await
+            && start.elapsed() < SESSION - REBALANCE
+        {
             assert!(found.iter().eq(&[2, 3]), "{found:?} after {:?}", start.elapsed());
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let left = (SESSION + REPORT_INTERVAL + REBALANCE).saturating_sub(start.elapsed());
-    eventually("it has all", left, async || has(&[0, 1, 2, 3]).await).await;
+    eventually("it has all", time_limit(left), async || has(&[0, 1, 2, 3]).await).await;
     cluster.finish().await;
 }
 

@@ -10,6 +10,7 @@ use proto::{admin, v2};
 use tests::cluster::{DRAIN, ELECTION};
 use tests::producer::normal_message;
 use tests::rpc::{DEADLINE, Rpc, duration, resource};
+use tests::scale::time_limit;
 use tests::{Cluster, Failure, eventually, puller};
 
 const TOPIC: &str = "orders";
@@ -317,7 +318,7 @@ async fn the_queues_of_all_groups_are_shared() {
     let _stream = first.telemetry(puller(AUDIT, &[TOPIC.to_owned()])).await.expect("settings");
     eventually("alone it has all", ELECTION, async || is(&all, share(&first).await?)).await;
     let other = second.telemetry(puller(AUDIT, &[TOPIC.to_owned()])).await.expect("settings");
-    eventually("each has a half", REBALANCE, async || {
+    eventually("each has a half", time_limit(REBALANCE), async || {
         is(&queues(&["broker-a"]), share(&first).await?)?;
         is(&queues(&["broker-b"]), share(&second).await?)
     })
@@ -326,13 +327,16 @@ async fn the_queues_of_all_groups_are_shared() {
     let start = Instant::now();
     is(&queues(&["broker-b"]), share(&second).await.expect("another leader knows"))
         .expect("a half");
-    assert!(start.elapsed() < REBALANCE, "{:?}", start.elapsed());
+    tests::assert_timing!(start.elapsed() < REBALANCE, "{:?}", start.elapsed());
     drop(other);
     second.notify_client_termination(Some(AUDIT)).await.expect("an answer");
-    eventually("who is left has all", 3 * REBALANCE, async || is(&all, share(&first).await?)).await;
+    eventually("who is left has all", time_limit(3 * REBALANCE), async || {
+        is(&all, share(&first).await?)
+    })
+    .await;
     cluster.groups[0].start();
     cluster.groups[0].leader().await;
-    eventually("and still", REBALANCE, async || is(&all, share(&first).await?)).await;
+    eventually("and still", time_limit(REBALANCE), async || is(&all, share(&first).await?)).await;
     cluster.finish().await;
 }
 

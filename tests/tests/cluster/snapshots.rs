@@ -203,7 +203,8 @@ async fn an_operator_sees_a_snapshot_come() {
     let (sent, total) = (of(last, "sent_bytes"), of(last, "total_bytes"));
     let rate = of(last, "bytes_per_second");
     assert!(sent < total && total > SEGMENT, "{last}");
-    assert!((RATE / 4..=RATE * 3 / 2).contains(&rate), "{last}");
+    assert!((1..=RATE * 3 / 2).contains(&rate), "{last}");
+    tests::assert_timing!(rate >= RATE / 4, "{last}");
     let eta = (total - sent) * 1000 / rate;
     assert!(of(last, "eta_ms").abs_diff(eta) <= 1, "{last}: {eta}");
 

@@ -96,7 +96,7 @@ fn run(servers: String, java: &str, layout: Layout, cluster: &str, test: &str) {
             let took = wall_now().0 - began;
             let effect = load.await_sends_to(sends_to).await.saturating_sub(began);
             eprintln!("{output}{test}: {action} took {took} ms; sends followed within {effect} ms");
-            assert!(has_faults || effect < TAKES_EFFECT_MS, "{action}: {effect} ms");
+            tests::assert_timing!(has_faults || effect < TAKES_EFFECT_MS, "{action}: {effect} ms");
             assert_eq!(output.contains("all topics have moved"), action == "finish");
         }
         if has_faults {

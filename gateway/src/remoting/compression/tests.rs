@@ -1,7 +1,4 @@
-use std::{
-    io::Write,
-    time::{Duration, Instant},
-};
+use std::{io::Write, time::Duration};
 
 use flate2::bufread::{GzEncoder, ZlibEncoder};
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
@@ -145,7 +142,10 @@ fn empty_deflate_blocks_cost_little() {
     // Four empty blocks with the fixed codes, whose tables a decoder may build for each of them.
     let blocks = [0x02, 0x08, 0x20, 0x80, 0x00].repeat(CLASSIC_BODY_BYTES / 5);
     let body = [&[0x78, 0x9C][..], &blocks, &[0x03, 0, 0, 0, 0, 1]].concat();
-    let start = Instant::now();
     assert_eq!(plain(Zlib, &body), Some(Vec::new()));
-    assert!(start.elapsed() < Duration::from_secs(10), "{:?}", start.elapsed());
+    // This thread's CPU time, in ticks of 10 ms: other load does not add to it.
+    let stat = std::fs::read_to_string("/proc/thread-self/stat").unwrap();
+    let ticks = stat.rsplit(')').next().unwrap().split_whitespace().nth(11).unwrap();
+    let used = Duration::from_millis(10) * ticks.parse().unwrap();
+    assert!(used < Duration::from_secs(10), "{used:?}");
 }

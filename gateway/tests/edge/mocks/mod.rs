@@ -104,9 +104,14 @@ pub(crate) fn config() -> Config {
 
 /// An access point without a broker, and its directory.
 pub(crate) fn access_point() -> (LoopbackServer, Arc<SharedDirectory>) {
+    access_point_holding(config().hold)
+}
+
+/// The same with this wait for a leader.
+pub(crate) fn access_point_holding(hold: Duration) -> (LoopbackServer, Arc<SharedDirectory>) {
     let directory = Arc::new(SharedDirectory::default());
     let seen = Arc::clone(&directory);
-    let node = start_node(move || Gateway::start(config(), NoLocal, seen), None);
+    let node = start_node(move || Gateway::start(Config { hold, ..config() }, NoLocal, seen), None);
     (node, directory)
 }
 

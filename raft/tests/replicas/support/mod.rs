@@ -7,9 +7,12 @@
     reason = "each test file uses a part of this, and speaks to whoever runs it"
 )]
 
-use std::collections::{BTreeMap, BTreeSet};
+#[path = "../../../../tests/src/ports.rs"]
+mod ports;
+
+use std::collections::BTreeMap;
 use std::io::Write as _;
-use std::net::TcpListener;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, mpsc};
@@ -595,20 +598,9 @@ impl Cluster {
     }
 }
 
-/// An unused address. The port is below the ephemeral range, so that no outgoing connection can
-/// take it while a node is down.
+/// An address that stays free until its node listens, and while the node is down.
 pub fn free_addr() -> String {
-    const PORTS: std::ops::Range<u16> = 10_000..32_000;
-    static TAKEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
-    loop {
-        let port = rand::random_range(PORTS);
-        let addr = format!("127.0.0.1:{port}");
-        // Unused both in this process, where its node may not have started yet, and by other
-        // processes.
-        if TAKEN.lock().unwrap().insert(port) && TcpListener::bind(&addr).is_ok() {
-            return addr;
-        }
-    }
+    format!("127.0.0.1:{}", ports::reserve(Ipv4Addr::LOCALHOST.into()))
 }
 
 pub fn remove(dir: &Path) {

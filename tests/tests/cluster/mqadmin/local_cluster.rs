@@ -2,13 +2,12 @@
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use proto::remoting::Frame;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use serde_json::Value;
 use tests::address::Host;
-use tests::binaries::{program, repository};
+use tests::binaries::program;
 use tests::classic::Connection;
 use tests::cluster::{CATCH_UP, alone};
 use tests::eventually;
@@ -121,9 +120,10 @@ async fn an_installed_cluster_survives_a_kill_and_keeps_its_data_across_restarts
     let _alone = alone().await;
     let (scratch, host) = (Scratch::new(), Host::reserve());
     let directory = scratch.path();
-    let mut install = Command::new(repository().join(".ci/dist"));
-    install.arg("install").arg(program("broker").with_file_name("")).arg(directory);
-    assert!(install.output().expect("it runs").status.success());
+    std::fs::create_dir(directory.join("bin")).expect("a directory");
+    for name in ["broker", "namesrv", "mqadmin"] {
+        std::fs::copy(program(name), directory.join("bin").join(name)).expect("a copy");
+    }
     let mqadmin = directory.join("bin/mqadmin");
     let (cluster, printed) = LocalCluster::start(mqadmin.clone(), directory, host, true).await;
     let report: Value = serde_json::from_str(&printed).expect("JSON");

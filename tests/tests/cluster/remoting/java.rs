@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use tests::cluster::DRAIN;
 use tests::security::Secured;
-use tests::{Cluster, classic};
+use tests::{Cluster, classic, eventually};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_classic_java_client_and_apaches_mqadmin_work() {
@@ -33,4 +34,29 @@ async fn the_classic_java_client_signs_encrypts_and_manages_users() {
     classic::run(&class_path, &name_server, &properties, &["users", "sends", "retries", "reply"])
         .await;
     secured.cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_classic_java_client_works_across_a_leader_kill() {
+    let class_path = classic::install(classic::CURRENT);
+    let plan =
+        Cluster::of(3).set("transaction.timeout", "1s").set("transaction.check_interval", "2s");
+    let cluster = plan.set("transaction.check_max", "1000").start().await;
+    let barrier = cluster.scratch.path();
+    let scenarios = ["Failover.push", "Failover.orderly", "Failover.transaction", "Failover.retry"];
+    let kill = async {
+        for scenario in scenarios {
+            eventually(scenario, DRAIN, async || {
+                let file = barrier.join(scenario.trim_start_matches("Failover."));
+                file.exists().then_some(()).ok_or_else(|| "not ready for the kill".to_owned())
+            })
+            .await;
+        }
+        cluster.leader().await.0.kill();
+        std::fs::write(barrier.join("killed"), "").expect("a file");
+    };
+    let name_server = cluster.nameservers[0].address.to_string();
+    let properties = ["refreshMs=1000", &format!("barrier={}", barrier.display())];
+    tokio::join!(classic::run(&class_path, &name_server, &properties, &scenarios), kill);
+    cluster.finish().await;
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tests::Cluster;
-use tests::library::{Keys, Library, Options, Outgoing, Subscription};
+use tests::library::{Keys, Library, Options, Outgoing, Refusal, Subscription};
 use tests::official::Language;
 use tests::security::{Secured, secret_key};
 
@@ -35,7 +35,7 @@ pub(crate) async fn sign_and_are_refused(languages: &[Language]) {
 
         secured.admin(&format!("deleteAcl -s User:{name}")).await;
         let refused = producer.send(&Outgoing::to(name, "revoked")).await;
-        assert!(refused.is_err(), "{name}: {refused:?}");
+        assert!(refused.as_ref().is_err_and(|it| *it != Refusal::Hangs), "{name}: {refused:?}");
         let stored = secured.admin(&format!("printMsg -t {name}")).await;
         assert!(stored.contains("signed") && !stored.contains("revoked"), "{stored}");
     }

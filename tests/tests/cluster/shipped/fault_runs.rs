@@ -9,7 +9,7 @@ use jepsen::cli::RunDir;
 use jepsen::history::Observation;
 use jepsen::judge::{Validity, judge};
 use jepsen::nemesis::{Class, Schedule, missing};
-use tests::binaries::shipped;
+use tests::binaries::program;
 use tests::cluster::alone;
 use tests::process::run_to_end;
 use tests::{eventually, scratch::Scratch};
@@ -19,7 +19,7 @@ const BUDGET: Duration = Duration::from_secs(150);
 
 /// Paths of the binaries under test.
 fn programs() -> PathBuf {
-    shipped("broker").parent().expect("a directory").to_owned()
+    program("broker").parent().expect("a directory").to_owned()
 }
 
 fn arguments<'a>(more: &[&'a str], store: &'a str) -> Vec<&'a str> {
@@ -36,7 +36,7 @@ async fn a_run_breaks_a_cluster_records_it_and_judges_it() {
     let store = scratch.path().join("store");
     let at = store.display().to_string();
     let asked = arguments(&["--workload", "log+offset", "--nemesis", "kill", "--seed", "11"], &at);
-    let (status, said) = run_to_end(&shipped("jepsen"), &asked, scratch.path(), BUDGET).await;
+    let (status, said) = run_to_end(&program("jepsen"), &asked, scratch.path(), BUDGET).await;
     let run = RunDir::open(&store.join("latest")).expect("a record");
     let judgement = judge(&run.plan, &run.record);
     assert!(judgement.kinds().is_empty(), "{judgement}\n{said}");
@@ -74,7 +74,7 @@ async fn a_scenario_is_played_and_says_whether_it_came_about() {
     let at = store.display().to_string();
     let asked = ["--workload", "log+offset", "--nemesis", "scenario:reconf-storm", "--seed", "5"];
     let asked = arguments(&asked, &at);
-    let (status, said) = run_to_end(&shipped("jepsen"), &asked, scratch.path(), BUDGET).await;
+    let (status, said) = run_to_end(&program("jepsen"), &asked, scratch.path(), BUDGET).await;
     let run = RunDir::open(&store.join("latest")).expect("a record");
     let judgement = judge(&run.plan, &run.record);
     assert!(judgement.kinds().is_empty(), "{judgement}\n{said}");
@@ -96,7 +96,7 @@ async fn disks_that_tear_writes_cost_nothing_that_was_acknowledged() {
     let store = scratch.path().join("store");
     let at = store.display().to_string();
     let asked = arguments(&["--workload", "log+offset", "--nemesis", "torn", "--seed", "3"], &at);
-    let (status, said) = run_to_end(&shipped("jepsen"), &asked, scratch.path(), BUDGET).await;
+    let (status, said) = run_to_end(&program("jepsen"), &asked, scratch.path(), BUDGET).await;
     let run = RunDir::open(&store.join("latest")).expect("a record");
     let judgement = judge(&run.plan, &run.record);
     assert!(judgement.kinds().is_empty(), "{judgement}\n{said}");
@@ -115,12 +115,12 @@ async fn an_upgrade_under_load_costs_nothing_that_was_acknowledged() {
     let earlier = scratch.path().join("earlier");
     fs::create_dir(&earlier).expect("a directory");
     for name in ["broker", "namesrv"] {
-        fs::copy(shipped(name), earlier.join(name)).expect("a copy");
+        fs::copy(program(name), earlier.join(name)).expect("a copy");
     }
     let (at, earlier) = (store.display().to_string(), earlier.display().to_string());
     let asked = ["--workload", "log+offset", "--nemesis", "upgrade", "--prev-bin", &earlier];
     let (status, said) =
-        run_to_end(&shipped("jepsen"), &arguments(&asked, &at), scratch.path(), BUDGET).await;
+        run_to_end(&program("jepsen"), &arguments(&asked, &at), scratch.path(), BUDGET).await;
     let run = RunDir::open(&store.join("latest")).expect("a record");
     let judgement = judge(&run.plan, &run.record);
     assert!(judgement.kinds().is_empty(), "{judgement}\n{said}");
@@ -138,7 +138,7 @@ async fn a_fault_that_cannot_be_made_is_unknown_and_not_skipped() {
     for earlier in [&[][..], &["--prev-bin", &same]] {
         let mut asked = arguments(&["--workload", "log", "--nemesis", "kill,upgrade"], &store);
         asked.extend(earlier);
-        let (status, said) = run_to_end(&shipped("jepsen"), &asked, scratch.path(), BUDGET).await;
+        let (status, said) = run_to_end(&program("jepsen"), &asked, scratch.path(), BUDGET).await;
         assert_eq!(status.code(), Some(2), "{said}");
         assert!(said.contains("--prev-bin") && said.contains("0 passed, 1 failed"), "{said}");
     }
@@ -159,7 +159,7 @@ async fn what_makes_no_sense_is_refused_before_anything_starts() {
         (["--workload", "log", "--nemesis", "kill,scenario:fsyncgate"], "without other faults"),
     ] {
         let asked = arguments(&asked, &store);
-        let (status, said) = run_to_end(&shipped("jepsen"), &asked, scratch.path(), BUDGET).await;
+        let (status, said) = run_to_end(&program("jepsen"), &asked, scratch.path(), BUDGET).await;
         assert_eq!(status.code(), Some(64), "{said}");
         assert!(said.contains(word), "{said}");
     }
@@ -186,7 +186,7 @@ async fn a_run_that_is_killed_leaves_nothing_that_runs() {
         (disks.display().to_string(), scratch.path().join("store").display().to_string());
     let asked =
         arguments(&["--workload", "log", "--nemesis", "none", "--disks", &disks_at], &store);
-    let mut run = Command::new(shipped("jepsen"))
+    let mut run = Command::new(program("jepsen"))
         .args(asked)
         .stdin(Stdio::null())
         .stdout(Stdio::null())

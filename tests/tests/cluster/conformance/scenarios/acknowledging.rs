@@ -80,7 +80,8 @@ pub(super) async fn a_changed_duration_counts_from_its_change(stage: &Stage<'_>)
         assert_eq!((again.text(), again.attempt), (body, 2));
         // One of the round trips is on either side of the clock.
         let soonest = then - Duration::from_millis(200);
-        assert!((soonest..then + LATE).contains(&after), "{body}: after {after:?}");
+        assert!(soonest <= after, "{body}: after {after:?}");
+        tests::assert_timing!(after < then + LATE, "{body}: after {after:?}");
         consumer.ack(&again).await.expect("in time");
     }
 }

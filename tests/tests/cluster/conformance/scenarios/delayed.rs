@@ -41,7 +41,8 @@ pub(super) async fn messages_arrive_at_their_time(stage: &Stage<'_>) {
     let due = (now_ms() / 1000 + 7) * 1000;
     sends(&producer, &Outgoing::to(&topic, "timed").deliver_at(due)).await;
     let (message, at) = next(stage, &stage.own("timed"), &topic).await;
-    assert!((due..due + 5_000).contains(&at), "due at {due}, came at {at}");
+    assert!(due <= at, "due at {due}, came at {at}");
+    tests::assert_timing!(at < due + 5_000, "due at {due}, came at {at}");
     assert_eq!((message.text(), message.deliver_at_ms), ("timed", Some(due)));
     assert_eq!(message.attempt, 1);
     if let Some(push) = push {
@@ -60,7 +61,7 @@ pub(super) async fn a_time_that_has_passed_means_now(stage: &Stage<'_>) {
     sends(&producer, &Outgoing::to(&topic, "past").deliver_at(past)).await;
     let (message, at) = next(stage, &stage.own("past"), &topic).await;
     // Starting the consumer is in it.
-    assert!(at < sent + 10_000, "it took {} ms", at - sent);
+    tests::assert_timing!(at < sent + 10_000, "it took {} ms", at - sent);
     assert_eq!(message.deliver_at_ms, Some(past), "the time is told nevertheless");
 }
 

@@ -127,6 +127,7 @@ pub(super) async fn properties_choose_messages(stage: &Stage<'_>) {
 }
 
 pub(super) async fn a_wrong_expression_is_refused(stage: &Stage<'_>) {
+    let stage = &stage.in_own_process().await;
     let topic = stage.topic("wrong-sql", MessageType::Normal).await;
     let wanted = Subscription::of(&stage.own("wrong-sql"), &topic).sql("price >");
     if !has(stage.language(), Ability::SurvivesWrongFilters) {

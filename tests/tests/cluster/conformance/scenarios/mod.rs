@@ -47,6 +47,8 @@ macro_rules! scenarios {
 /// The slow ones first: they set the time that everything takes.
 fn all<'a>(stage: &'a Stage<'a>) -> Vec<Scenario<'a>> {
     scenarios![stage:
+        filters::a_wrong_expression_is_refused,
+        starting::names_that_cannot_be_are_refused,
         acknowledging::a_changed_duration_counts_from_its_change,
         transactions::a_producer_that_is_asked_commits,
         transactions::a_producer_that_is_asked_rolls_back,
@@ -68,18 +70,15 @@ fn all<'a>(stage: &'a Stage<'a>) -> Vec<Scenario<'a>> {
         sharing::groups_retry_on_their_own,
         filters::tags_choose_messages,
         filters::properties_choose_messages,
-        filters::a_wrong_expression_is_refused,
         messages::limits_hold_to_the_byte,
         messages::what_is_wrong_is_refused_with_its_code,
         messages::reserved_property_names_are_refused,
         messages::any_script_comes_back_as_it_was,
-        sizes::the_largest_bodies_of_every_type_are_taken,
         missing::a_producer_needs_a_configuration,
         missing::a_simple_consumer_needs_its_parts,
         missing::a_push_consumer_needs_its_parts,
         starting::producers_start,
         starting::calls_that_do_not_wait_end_alike,
-        starting::names_that_cannot_be_are_refused,
         starting::invisible_durations_have_bounds,
         starting::answers_have_a_bound,
         acknowledging::what_is_acknowledged_does_not_come_again,
@@ -108,7 +107,15 @@ pub(crate) async fn run(languages: &[Language]) {
             .buffer_unordered(AT_ONCE);
         failed.filter_map(std::future::ready).collect::<Vec<String>>().await
     });
-    let failed: Vec<String> = futures::future::join_all(runs).await.into_iter().flatten().collect();
+    let mut failed: Vec<String> =
+        futures::future::join_all(runs).await.into_iter().flatten().collect();
+    // Alone, because the libraries allow 3 s for a send, also of 4 MiB.
+    for stage in &stages {
+        let large = scenarios![stage: sizes::the_largest_bodies_of_every_type_are_taken];
+        for scenario in large.into_iter().filter(|s| chosen("MQTEST_SCENARIO", s.name)) {
+            failed.extend(perform(stage, scenario).await);
+        }
+    }
     drop(stages);
     assert!(failed.is_empty(), "{} failed:\n{}", failed.len(), failed.join("\n"));
     cluster.finish().await;

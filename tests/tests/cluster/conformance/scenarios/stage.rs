@@ -31,6 +31,11 @@ impl<'a> Stage<'a> {
         Self { cluster, library }
     }
 
+    /// For a scenario whose refused clients go on using CPU time until their process ends.
+    pub(super) async fn in_own_process(&self) -> Self {
+        Self::new(self.cluster, self.language()).await
+    }
+
     pub(super) fn language(&self) -> Language {
         self.library.language
     }

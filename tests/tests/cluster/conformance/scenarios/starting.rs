@@ -105,6 +105,7 @@ pub(super) async fn calls_that_do_not_wait_end_alike(stage: &Stage<'_>) {
 
 /// Names of topics and groups that cannot be, with the reference's codes.
 pub(super) async fn names_that_cannot_be_are_refused(stage: &Stage<'_>) {
+    let stage = &stage.in_own_process().await;
     let topic = stage.topic("names", MessageType::Normal).await;
     let producer = producer_of_any_topic(stage, &topic).await;
     let told = |what: &str, check: Check, result: Result<(), Refusal>, code: Code| {
@@ -254,12 +255,17 @@ pub(super) async fn an_empty_poll_waits_as_long_as_it_should(stage: &Stage<'_>) 
     let start = Instant::now();
     assert_eq!(patient.receive(BATCH, INVISIBLE).await.expect("nothing is no error").len(), 0);
     let waited = start.elapsed();
-    assert!((9_900..20_000).contains(&waited.as_millis()), "it waited {waited:?}");
+    assert!(waited.as_millis() >= 9_900, "it waited {waited:?}");
+    tests::assert_timing!(waited.as_millis() < 20_000, "it waited {waited:?}");
 
     let hurried = stage.simple(&wanted.waiting(0)).await;
     let start = Instant::now();
     let nothing = hurried.receive(BATCH, INVISIBLE).await;
-    assert!(start.elapsed() < Duration::from_secs(10), "it waited {:?}", start.elapsed());
+    tests::assert_timing!(
+        start.elapsed() < Duration::from_secs(10),
+        "it waited {:?}",
+        start.elapsed()
+    );
     if has(stage.language(), Ability::PollsWithoutWaiting) {
         assert_eq!(nothing.expect("nothing is no error").len(), 0);
     } else {

@@ -96,7 +96,8 @@ final class Resuming {
     consumer.commitSync();
     Stage.until("committed", () -> committed(stage, queue), 100L);
 
-    stage.admin().resetOffsetByTimestamp(stage.name, stage.name, 1, true);
+    // The other broker group refuses it until it has learned of the new consumer group.
+    Stage.until("the reset", () -> stage.admin().resetOffsetByTimestamp(stage.name, stage.name, 1, true).get(queue), 0L);
     poll(consumer, 0, 10);
     Stage.until("the timer resends the old offset", () -> committed(stage, queue), 100L);
     consumer.commitSync();

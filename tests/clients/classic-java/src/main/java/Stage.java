@@ -53,13 +53,15 @@ final class Stage {
     this.name = name;
   }
 
-  /** Gives a client connections of its own. */
+  /** Gives a client connections of its own. The property refreshMs times its route refreshes and heartbeats. */
   <T extends ClientConfig> T configure(T client, Runnable shutdown) {
     if (!nameServer.equals(UNSET)) {
       client.setNamesrvAddr(nameServer);
     }
     client.setInstanceName(name + clients.incrementAndGet());
     client.setMqClientApiTimeout(SEND_TIMEOUT_MS);
+    client.setPollNameServerInterval(Integer.getInteger("refreshMs", client.getPollNameServerInterval()));
+    client.setHeartbeatBrokerInterval(Integer.getInteger("refreshMs", client.getHeartbeatBrokerInterval()));
     shutdowns.add(shutdown);
     return client;
   }

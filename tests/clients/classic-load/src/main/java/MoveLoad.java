@@ -97,6 +97,8 @@ public final class MoveLoad {
 
     private static void consume(String topic, int member, DefaultMQProducer replier) throws Exception {
         DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(topic, signer, new AllocateMessageQueueAveragely());
+        // Its start fails if a JVM that is still loading classes needs over 3 s for the first route.
+        consumer.setMqClientApiTimeout(20_000);
         consumer.setInstanceName(topic + member);
         consumer.subscribe(topic, "*");
         String got = "got " + topic + " " + member + " ";

@@ -1,0 +1,88 @@
+//! The release archive and its binaries.
+
+use std::path::Path;
+use std::process::{Command, Output};
+
+use tests::binaries::{program, repository};
+
+use crate::deploy::said;
+
+fn dist(arguments: &[&Path]) -> Output {
+    Command::new(repository().join(".ci/dist")).args(arguments).output().expect("bash runs it")
+}
+
+#[test]
+fn the_tested_build_can_be_shipped_and_one_with_fault_hooks_cannot() {
+    let programs = program("broker").parent().expect("a directory").to_owned();
+    let output = dist(&[Path::new("check"), &programs]);
+    assert!(output.status.success(), "{}", said(&output));
+    for text in ["held by fault.hold", "sown as asked for"] {
+        let contains = |name| {
+            let grep = Command::new("grep").args(["-qF", text]).arg(program(name)).status();
+            grep.expect("grep runs").success()
+        };
+        assert!(contains("broker-faults") && !contains("broker"), "{text}");
+    }
+    let faulty = tempfile::tempdir().expect("a directory");
+    for name in ["broker-faults", "namesrv", "mqadmin", "mqbench"] {
+        let link = faulty.path().join(name.trim_end_matches("-faults"));
+        std::os::unix::fs::symlink(program(name), link).expect("a link");
+    }
+    let output = dist(&[Path::new("check"), faulty.path()]);
+    let said = said(&output);
+    assert!(!output.status.success() && said.contains("no release build"), "{said}");
+    let scratch = tempfile::tempdir().expect("a directory");
+    let output = dist(&[Path::new("check"), scratch.path()]);
+    assert!(!output.status.success(), "programs are missing");
+}
+
+#[test]
+fn the_archive_holds_programs_that_run_and_what_they_are_deployed_with() {
+    let programs = program("broker").parent().expect("a directory").to_owned();
+    let scratch = tempfile::tempdir().expect("a directory");
+    let output = dist(&[Path::new("pack"), &programs, scratch.path()]);
+    assert!(output.status.success(), "{}", said(&output));
+    let archive = said(&output).lines().last().expect("its name").to_owned();
+    let sum = Command::new("sha256sum")
+        .args(["-c", &format!("{archive}.sha256")])
+        .current_dir(scratch.path())
+        .output()
+        .expect("coreutils");
+    assert!(sum.status.success(), "{}", said(&sum));
+    let unpacked = Command::new("tar")
+        .args(["-xzf", &archive, "-C"])
+        .arg(scratch.path())
+        .status()
+        .expect("tar");
+    assert!(unpacked.success());
+    let name = Path::new(&archive).file_name().and_then(|name| name.to_str()).expect("a name");
+    let root = scratch.path().join(name.strip_suffix(".tar.gz").expect("an archive"));
+    assert_binaries_run(&root);
+    for file in [
+        "LICENSE",
+        "README.md",
+        "deploy/compose.yaml",
+        "deploy/chart/alerts.yml",
+        "docs/operations/deploy.md",
+        "docs/operations/deploy/chart/alerts.yml",
+    ] {
+        assert!(root.join(file).is_file(), "{file} is missing");
+    }
+}
+
+#[test]
+fn installed_binaries_run() {
+    let prefix = tempfile::tempdir().expect("a directory");
+    let output =
+        dist(&[Path::new("install"), &program("broker").with_file_name(""), prefix.path()]);
+    assert!(output.status.success(), "{}", said(&output));
+    assert_binaries_run(prefix.path());
+}
+
+fn assert_binaries_run(root: &Path) {
+    for program in ["broker", "namesrv", "mqadmin", "mqbench"] {
+        let version = Command::new(root.join("bin").join(program)).arg("--version").output();
+        let version = said(&version.expect("it runs"));
+        assert!(version.starts_with(&format!("{program} ")), "{version}");
+    }
+}
