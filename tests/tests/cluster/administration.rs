@@ -150,8 +150,13 @@ async fn a_setting_that_is_changed_outlives_leaders_and_restarts() {
     })
     .await;
     json(&cluster, &at, &format!("updateBrokerConfig -b broker-a -k {KEY} --own")).await;
-    let (_, said) = mqadmin(&cluster, &at, &listed).await;
-    assert!(!said.contains("replicated"), "{said}");
+    eventually("every replica has its own value again", ELECTION, async || {
+        match mqadmin(&cluster, &at, &listed).await {
+            (0, said) if !said.contains("replicated") => Ok(()),
+            (_, said) => Err(said),
+        }
+    })
+    .await;
     cluster.finish().await;
 }
 
