@@ -52,8 +52,6 @@ var (
 	intervalMs = flags.Float64("interval-ms", 0, "")
 	awaitS     = flags.Int("await-s", 10, "")
 	invisibleS = flags.Int("invisible-s", 30, "")
-	leaveFirst = flags.Int("leave-first", 0, "")
-	failFirst  = flags.Int("fail-first", 0, "")
 	// This client encrypts unless an environment variable says otherwise, and never verifies.
 	_ = flags.Bool("tls", true, "")
 )
@@ -112,7 +110,7 @@ func simple() {
 	must(consumer.Start())
 	started = time.Now()
 	report("ready", nil)
-	deliveries, acked := 0, 0
+	acked := 0
 	for acked < *count && !expired() {
 		messages, err := consumer.Receive(context.Background(), 32, time.Duration(*invisibleS)*time.Second)
 		if err != nil {
@@ -124,11 +122,7 @@ func simple() {
 			continue
 		}
 		for _, message := range messages {
-			deliveries++
 			received(message)
-			if deliveries <= *leaveFirst {
-				continue
-			}
 			if err := consumer.Ack(context.Background(), message); err != nil {
 				report("ack_failed", map[string]interface{}{"id": message.GetMessageId(), "error": err.Error()})
 			} else {
@@ -141,12 +135,9 @@ func simple() {
 }
 
 func push() {
-	var deliveries, consumed atomic.Int64
+	var consumed atomic.Int64
 	listener := func(message *mq.MessageView) mq.ConsumerResult {
 		received(message)
-		if deliveries.Add(1) <= int64(*failFirst) {
-			return mq.FAILURE
-		}
 		consumed.Add(1)
 		return mq.SUCCESS
 	}

@@ -29,8 +29,7 @@ function parse() {
     allowPositionals: true,
     options: Object.assign({}, ...[
       'endpoints', 'topic', 'group', 'prefix', 'tag', 'filter', 'count', 'seconds', 'interval-ms',
-      'await-s', 'invisible-s', 'leave-first', 'fail-first', 'tls', 'message-groups',
-      'fail-body',
+      'await-s', 'invisible-s', 'tls', 'message-groups', 'fail-body',
     ].map(text)),
   });
   const number = (name, otherwise) => (values[name] === undefined ? otherwise : Number(values[name]));
@@ -47,8 +46,6 @@ function parse() {
     intervalMs: number('interval-ms', 0),
     awaitMs: number('await-s', 10) * 1000,
     invisibleMs: number('invisible-s', 30) * 1000,
-    leaveFirst: number('leave-first', 0),
-    failFirst: number('fail-first', 0),
     tls: values.tls === 'true',
     messageGroups: number('message-groups', 0),
     failBody: values['fail-body'],
@@ -146,7 +143,6 @@ async function simple(options) {
   });
   await consumer.startup();
   report('ready');
-  let deliveries = 0;
   let acked = 0;
   while (acked < options.count && !expired(options)) {
     let messages;
@@ -159,7 +155,6 @@ async function simple(options) {
     }
     for (const message of messages) {
       received(message);
-      if (++deliveries <= options.leaveFirst) continue;
       try {
         await consumer.ack(message);
         acked++;
@@ -173,7 +168,6 @@ async function simple(options) {
 }
 
 async function push(options) {
-  let deliveries = 0;
   let consumed = 0;
   const consumer = new PushConsumer({
     ...basics(options),
@@ -182,7 +176,6 @@ async function push(options) {
     messageListener: {
       async consume(message) {
         received(message);
-        if (++deliveries <= options.failFirst) return ConsumeResult.FAILURE;
         if (message.body.toString() === options.failBody) return ConsumeResult.FAILURE;
         consumed++;
         return ConsumeResult.SUCCESS;

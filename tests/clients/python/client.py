@@ -124,7 +124,7 @@ def simple(options, configuration):
                               await_duration=options.await_s, tls_enable=options.tls)
     consumer.startup()
     report("ready")
-    deliveries, acked = 0, 0
+    acked = 0
     while acked < options.count and not expired(options):
         try:
             messages = consumer.receive(32, options.invisible_s)
@@ -133,10 +133,7 @@ def simple(options, configuration):
             time.sleep(0.1)
             continue
         for message in messages or []:
-            deliveries += 1
             received(message)
-            if deliveries <= options.leave_first:
-                continue
             try:
                 consumer.ack(message)
                 acked += 1
@@ -150,14 +147,11 @@ class Listener(MessageListener):
     def __init__(self, options):
         self.options = options
         self.lock = threading.Lock()
-        self.deliveries = 0
         self.consumed = 0
 
     def consume(self, message):
         with self.lock:
-            self.deliveries += 1
-            fail = (self.deliveries <= self.options.fail_first
-                    or message.body.decode() == self.options.fail_body)
+            fail = message.body.decode() == self.options.fail_body
             self.consumed += not fail
         received(message)
         return ConsumeResult.FAILURE if fail else ConsumeResult.SUCCESS
@@ -193,8 +187,6 @@ def main():
     parser.add_argument("--interval-ms", type=float, default=0)
     parser.add_argument("--await-s", type=int, default=10)
     parser.add_argument("--invisible-s", type=int, default=30)
-    parser.add_argument("--leave-first", type=int, default=0)
-    parser.add_argument("--fail-first", type=int, default=0)
     parser.add_argument("--message-groups", type=int, default=0)
     parser.add_argument("--fail-body")
     parser.add_argument("--tls", type=lambda text: text == "true", default=False)

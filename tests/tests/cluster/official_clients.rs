@@ -1,7 +1,7 @@
 //! Unmodified official clients against a real cluster.
 //!
-//! Each stack sends, receives, filters and retries through its own library; then the leader is
-//! killed under all of them again and again.
+//! Each library sends and receives, through every kind of access point and across leader kills.
+//! Filters and retries are in `conformance`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -47,9 +47,9 @@ impl<'a> Bench<'a> {
     }
 
     /// Sends `COUNT` messages, all of which must be acknowledged.
-    async fn produces(&self, language: Language, topic: &str, prefix: &str, tag: &str) -> Official {
+    async fn produces(&self, language: Language, topic: &str, prefix: &str) -> Official {
         let count = COUNT.to_string();
-        let options = [("topic", topic), ("prefix", prefix), ("tag", tag), ("count", &count)];
+        let options = [("topic", topic), ("prefix", prefix), ("tag", "t"), ("count", &count)];
         let mut producer = self.start(language, "produce", &options);
         producer.done(TIMEOUT).await;
         let failed = producer.of("failed");
@@ -66,12 +66,10 @@ impl<'a> Bench<'a> {
         topic: &str,
         group: &str,
         count: usize,
-        more: &[(&str, &str)],
     ) -> Official {
         let (count, seconds) = (count.to_string(), TIMEOUT.as_secs().to_string());
-        let mut options =
-            vec![("topic", topic), ("group", group), ("count", &count), ("seconds", &seconds)];
-        options.extend(more);
+        let options =
+            [("topic", topic), ("group", group), ("count", &count), ("seconds", &seconds)];
         let mut consumer = self.start(language, mode, &options);
         consumer.done(TIMEOUT + Duration::from_secs(40)).await;
         consumer
@@ -95,17 +93,15 @@ async fn every_client_sends_and_receives() {
     let names = LANGUAGES.map(Language::name);
     let mut clients = Vec::new();
     for language in LANGUAGES {
-        clients
-            .push((bench.produces(language, "orders", language.name(), "t").await, String::new()));
+        clients.push((bench.produces(language, "orders", language.name()).await, String::new()));
     }
     let all = COUNT * LANGUAGES.len();
     for language in LANGUAGES {
         let group = format!("{}-simple", language.name());
-        clients.push((bench.receives(language, "simple", "orders", &group, all, &[]).await, group));
+        clients.push((bench.receives(language, "simple", "orders", &group, all).await, group));
         if language.has_push_consumer() {
             let group = format!("{}-push", language.name());
-            clients
-                .push((bench.receives(language, "push", "orders", &group, all, &[]).await, group));
+            clients.push((bench.receives(language, "push", "orders", &group, all).await, group));
         }
     }
     let groups: Vec<&str> =
@@ -117,71 +113,6 @@ async fn every_client_sends_and_receives() {
     assert_eq!(verdict.acknowledged, all as u64);
     assert_eq!(verdict.received, (all * groups.len()) as u64);
     cluster.finish().await;
-}
-
-/// A tag filter of any stack gets its tags and no others.
-#[tokio::test(flavor = "multi_thread")]
-async fn every_client_filters_by_tag() {
-    let cluster = Cluster::of(1).start().await;
-    cluster.topic("orders", 2).await;
-    let bench = Bench::at(&cluster, &cluster.nameservers[0].address);
-    bench.produces(Language::Python, "orders", "python", "red").await;
-    bench.produces(Language::Node, "orders", "node", "green").await;
-    bench.produces(Language::Rust, "orders", "rust", "blue").await;
-    for language in LANGUAGES {
-        for mode in ["simple", "push"] {
-            if mode == "push" && !language.has_push_consumer() {
-                continue;
-            }
-            let group = format!("{}-{mode}", language.name());
-            let filter = [("filter", "red || blue")];
-            let consumer =
-                bench.receives(language, mode, "orders", &group, 2 * COUNT, &filter).await;
-            let received = consumer.of("received");
-            let wrong: Vec<_> = received
-                .iter()
-                .filter(|l| !matches!(l.tag.as_deref(), Some("red" | "blue")))
-                .collect();
-            assert!(wrong.is_empty(), "{group}: {wrong:?}");
-            assert_eq!(received.len(), 2 * COUNT, "{group}");
-        }
-    }
-    cluster.finish().await;
-}
-
-/// What a client does not ack, or fails to consume, comes again and says that it does.
-#[tokio::test(flavor = "multi_thread")]
-async fn every_client_is_redelivered_what_it_did_not_consume() {
-    let cluster = Cluster::of(1).start().await;
-    cluster.topic("orders", 2).await;
-    let bench = Bench::at(&cluster, &cluster.nameservers[0].address);
-    bench.produces(Language::Python, "orders", "python", "t").await;
-    let redeliveries = LANGUAGES.map(async |language| {
-        let group = format!("{}-simple", language.name());
-        let options = [("leave-first", "3"), ("invisible-s", "10")];
-        let consumer = bench.receives(language, "simple", "orders", &group, COUNT, &options).await;
-        redelivered(&consumer, &group, 3);
-        if language.has_push_consumer() {
-            let group = format!("{}-push", language.name());
-            let options = [("fail-first", "3")];
-            let consumer =
-                bench.receives(language, "push", "orders", &group, COUNT, &options).await;
-            redelivered(&consumer, &group, 3);
-        }
-    });
-    futures::future::join_all(redeliveries).await;
-    cluster.finish().await;
-}
-
-fn redelivered(consumer: &Official, group: &str, expected: usize) {
-    let received = consumer.of("received");
-    let again: Vec<_> = received.iter().filter(|l| l.attempt == Some(2)).collect();
-    assert_eq!(again.len(), expected, "{group}: {received:#?}");
-    for line in again {
-        let first = received.iter().find(|l| l.id == line.id).expect("the first delivery");
-        assert_eq!(first.attempt, Some(1), "{group}: {line:?}");
-    }
-    assert_eq!(received.len(), COUNT + expected, "{group}");
 }
 
 /// Any broker is an access point, leader or not.
@@ -196,8 +127,8 @@ async fn every_client_works_through_a_leader_and_through_a_follower() {
         for language in LANGUAGES {
             let topic = format!("through-{role}-{}", language.name());
             cluster.topic(&topic, 2).await;
-            bench.produces(language, &topic, "p", "t").await;
-            bench.receives(language, "simple", &topic, "audit", COUNT, &[]).await;
+            bench.produces(language, &topic, "p").await;
+            bench.receives(language, "simple", &topic, "audit", COUNT).await;
         }
     }
     cluster.finish().await;
@@ -222,8 +153,8 @@ async fn every_client_works_over_tls() {
     for language in LANGUAGES {
         let topic = format!("tls-{}", language.name());
         cluster.topic(&topic, 2).await;
-        bench.produces(language, &topic, "p", "t").await;
-        bench.receives(language, "simple", &topic, "audit", COUNT, &[]).await;
+        bench.produces(language, &topic, "p").await;
+        bench.receives(language, "simple", &topic, "audit", COUNT).await;
     }
     cluster.finish().await;
 }
@@ -501,12 +432,12 @@ async fn every_client_works_with_routes_that_name_brokers() {
         }
         let bench = Bench::at(&cluster, &follower.addresses.client);
         for language in LANGUAGES {
-            bench.produces(language, "orders", language.name(), "t").await;
+            bench.produces(language, "orders", language.name()).await;
         }
         let all = COUNT * LANGUAGES.len();
         for language in LANGUAGES {
             let group = format!("{}-simple", language.name());
-            let consumer = bench.receives(language, "simple", "orders", &group, all, &[]).await;
+            let consumer = bench.receives(language, "simple", "orders", &group, all).await;
             assert_eq!(consumer.of("received").len(), all, "{mode}: {group}");
         }
         cluster.finish().await;

@@ -244,13 +244,12 @@ async fn receive(options: &Options) -> Result<(), Failure> {
     let filter = options.0.get("filter").map_or("*", String::as_str);
     let filter = FilterExpression::new(FilterType::Tag, filter);
     let invisible = Duration::from_secs(options.number("invisible-s", 30));
-    let leave = options.number("leave-first", 0);
     let wanted = options.number("count", u64::MAX);
     let deadline = Duration::from_secs(options.number("seconds", 3600));
 
     let started = Instant::now();
     report(started, json!({"event": "ready"}));
-    let (mut deliveries, mut acked) = (0, 0);
+    let mut acked = 0;
     while acked < wanted && started.elapsed() < deadline {
         let messages = match consumer.receive_with(&topic, &filter, 32, invisible).await {
             Ok(messages) => messages,
@@ -264,7 +263,6 @@ async fn receive(options: &Options) -> Result<(), Failure> {
             }
         };
         for message in messages {
-            deliveries += 1;
             report(
                 started,
                 json!({
@@ -275,9 +273,6 @@ async fn receive(options: &Options) -> Result<(), Failure> {
                     "attempt": message.delivery_attempt(),
                 }),
             );
-            if deliveries <= leave {
-                continue;
-            }
             match consumer.ack(&message).await {
                 Ok(()) => {
                     acked += 1;

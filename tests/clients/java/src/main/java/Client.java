@@ -117,15 +117,11 @@ public final class Client {
             .setAwaitDuration(Duration.ofSeconds(number("await-s", 10)))
             .setSubscriptionExpressions(subscription()).build();
         ready();
-        int deliveries = 0;
         int acked = 0;
         while (acked < number("count", Integer.MAX_VALUE) && !expired()) {
             try {
                 for (var message : consumer.receive(32, Duration.ofSeconds(number("invisible-s", 30)))) {
                     received(message);
-                    if (++deliveries <= number("leave-first", 0)) {
-                        continue;
-                    }
                     consumer.ack(message);
                     acked++;
                     report("acked", "id", message.getMessageId());
@@ -138,16 +134,12 @@ public final class Client {
     }
 
     private static void push() throws Exception {
-        AtomicInteger deliveries = new AtomicInteger();
         AtomicInteger consumed = new AtomicInteger();
         PROVIDER.newPushConsumerBuilder()
             .setClientConfiguration(configuration()).setConsumerGroup(option("group", "java"))
             .setSubscriptionExpressions(subscription())
             .setMessageListener(message -> {
                 received(message);
-                if (deliveries.incrementAndGet() <= number("fail-first", 0)) {
-                    return ConsumeResult.FAILURE;
-                }
                 consumed.incrementAndGet();
                 return ConsumeResult.SUCCESS;
             }).build();
