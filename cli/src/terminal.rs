@@ -45,13 +45,11 @@ where
 }
 
 /// Prints a warning on standard error.
-#[expect(clippy::print_stderr, reason = "a command line tool talks to the terminal")]
 pub(crate) fn warn(text: &str) {
-    eprintln!("warning: {}", proto::text::escaped(text));
+    let _ = writeln!(io::stderr(), "warning: {}", proto::text::escaped(text));
 }
 
 /// Prints the result and returns the code to exit with.
-#[expect(clippy::print_stderr, reason = "a command line tool talks to the terminal")]
 pub fn finish(program: &str, result: anyhow::Result<Report>, as_json: bool) -> ExitCode {
     let error = match result {
         Ok(report) => {
@@ -73,6 +71,7 @@ pub fn finish(program: &str, result: anyhow::Result<Report>, as_json: bool) -> E
         }
         Err(error) => error,
     };
-    eprintln!("{program}: {}", escaped_lines(&format!("{error:#}")));
+    // The exit code must not depend on whether the message can be written.
+    let _ = writeln!(io::stderr(), "{program}: {}", escaped_lines(&format!("{error:#}")));
     failure::exit_code(&error)
 }

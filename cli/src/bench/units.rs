@@ -2,17 +2,21 @@
 
 use std::time::Duration;
 
+/// Longer durations mean the same, and would overflow a deadline.
+const FOREVER: Duration = Duration::from_hours(100 * 365 * 24);
+
 /// `250ms`, `10s`, `2m`.
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
     let (number, unit) = split(text);
     let wrong = || format!("{text:?} is not a duration such as 250ms, 10s or 2m");
     let number: u64 = number.parse().map_err(|_| wrong())?;
-    match unit {
-        "ms" => Ok(Duration::from_millis(number)),
-        "s" => Ok(Duration::from_secs(number)),
-        "m" => number.checked_mul(60).map(Duration::from_secs).ok_or_else(wrong),
-        _ => Err(wrong()),
-    }
+    let duration = match unit {
+        "ms" => Duration::from_millis(number),
+        "s" => Duration::from_secs(number),
+        "m" => Duration::from_secs(number.saturating_mul(60)),
+        _ => return Err(wrong()),
+    };
+    Ok(duration.min(FOREVER))
 }
 
 fn split(text: &str) -> (&str, &str) {

@@ -167,3 +167,17 @@ fn mistakes_are_said_in_words() {
     assert_eq!(consume.status.code(), Some(1));
     assert!(stderr(&consume).contains("Unimplemented"), "{}", stderr(&consume));
 }
+
+#[test]
+fn the_largest_timeout_is_accepted() {
+    let echo = Echo::start();
+    let output = mqbench(&format!("produce -e {} {SHORT} --timeout {}s", echo.address, u64::MAX));
+    assert!(output.status.success(), "{}", stderr(&output));
+}
+
+#[test]
+fn an_unwritable_standard_error_does_not_change_the_exit_code() {
+    let full = std::fs::File::create("/dev/full").unwrap();
+    let status = program("produce --batch 0").stderr(full).status().unwrap();
+    assert_eq!(status.code(), Some(1));
+}

@@ -12,6 +12,8 @@ const HEARTBEATS_PER_ELECTION: u32 = 2;
 const WORKERS_MAX: usize = 1024;
 /// A longer delay is assumed to be a typo.
 const DELAY_MAX: Duration = Duration::from_hours(10 * 365 * 24);
+/// Leaves room for any spelling of "never", without overflowing a deadline.
+const RAFT_TIME_MAX: Duration = Duration::from_hours(1_000_000 * 365 * 24);
 const QUEUES_MAX: u32 = 1024;
 /// At a lower rate a recovering replica would hardly ever catch up.
 const SNAPSHOT_RATE_MIN: Size = Size(64 << 10);
@@ -206,6 +208,15 @@ impl Config {
                 why: "election timeouts are randomized, so minimum and maximum must differ",
             });
         }
+        for (key, time) in [
+            ("raft.election_timeout_max", raft.election_timeout_max),
+            ("raft.scrub_interval", raft.scrub_interval),
+        ] {
+            if time > RAFT_TIME_MAX {
+                let why = format!("must be at most {RAFT_TIME_MAX:?}");
+                return Err(invalid(key, &format!("{time:?}"), why));
+            }
+        }
         Ok(())
     }
 
@@ -332,6 +343,15 @@ mod tests {
             ..Config::dev().raft
         };
         assert!(refused(&Config { raft, ..Config::dev() }).contains("differ"));
+    }
+
+    #[test]
+    fn raft_times_that_overflow_a_deadline_are_refused() {
+        let mut config = Config::dev();
+        config.raft.scrub_interval = Duration::MAX;
+        assert!(refused(&config).contains("raft.scrub_interval"));
+        config.raft.election_timeout_max = Duration::MAX;
+        assert!(refused(&config).contains("raft.election_timeout_max"));
     }
 
     #[test]

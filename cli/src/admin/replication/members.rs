@@ -257,7 +257,7 @@ impl Drain {
 
 impl CatchUpTimeout {
     fn deadline(&self) -> Instant {
-        Instant::now() + Duration::from_secs(self.timeout)
+        Instant::now() + Duration::from_secs(self.timeout.min(u32::MAX.into()))
     }
 }
 
