@@ -108,8 +108,11 @@ class Pod:
         deadline = time.monotonic() + self.spec["terminationGracePeriodSeconds"]
         with suppress(TimeoutExpired):
             if "lifecycle" in self.container and self.process.poll() is None:
-                hook = self.container["lifecycle"]["preStop"]["exec"]["command"]
-                Process(self.name, [*self.enter, *hook]).wait(deadline - time.monotonic())
+                hook = Process(self.name, [*self.enter, *self.container["lifecycle"]["preStop"]["exec"]["command"]])
+                # A hook ends with its container.
+                while hook.poll() is None and self.process.poll() is None and time.monotonic() < deadline:
+                    time.sleep(SYNC_SECONDS)
+                hook.stop()
             self.process.terminate()
             self.process.wait(deadline - time.monotonic())
         self.process.stop()
