@@ -31,6 +31,8 @@ SLOW = re.compile(r"conformance|java|official|shipped|state_model|jepsen/suite|t
 MIN_JOBS = 4
 SAMPLE_SECONDS = 0.3
 MIN_IDLE_SHARE = 0.15
+# They also need this much disk: brokers preallocate their logs, and refuse sends on a full one.
+MIN_FREE_BYTES = 16 << 30
 POLL_SECONDS = 0.02
 JOB_TIMEOUT_SECONDS = 1800
 MAX_KEPT_DIRECTORIES = 50
@@ -128,6 +130,10 @@ def prune(scratch: Path) -> None:
                     file.unlink()
 
 
+def has_disk_space(directory: Path) -> bool:
+    return shutil.disk_usage(directory).free >= MIN_FREE_BYTES
+
+
 class Run:
     """A running job. Its directory has its output, and the data and logs of its servers."""
 
@@ -186,6 +192,8 @@ class Report:
         cause = panic[1].replace("\n", " ") if panic else f"exit status {status}"
         if run.seconds() > JOB_TIMEOUT_SECONDS:
             cause = f"killed after JOB_TIMEOUT_SECONDS ({JOB_TIMEOUT_SECONDS})"
+        if not has_disk_space(run.directory.parent):
+            cause += f" (the disk has less than {MIN_FREE_BYTES >> 30} GiB free)"
         self.failures.append(
             f"FAILED {run.job}\n  cause:  {cause}\n  repeat: {seed}{self.repeat} ONLY='{tests}'\n  logs:   {run.directory}"
         )
@@ -221,7 +229,7 @@ def run_all(jobs: deque[Job], max_jobs: int, scratch: Path, report: Report) -> N
                     run.kill()
                     running.remove(run)
                     report.add(run, children_cpu_seconds() - before)
-            has_room = cpus.have_room() or len(running) < MIN_JOBS
+            has_room = (cpus.have_room() and has_disk_space(scratch)) or len(running) < MIN_JOBS
             if jobs and has_room and len(running) < max_jobs:
                 running.append(Run(jobs.popleft(), scratch))
             time.sleep(POLL_SECONDS)
