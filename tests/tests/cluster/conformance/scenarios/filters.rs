@@ -2,18 +2,21 @@
 
 use std::collections::BTreeSet;
 
+use futures::StreamExt;
 use proto::v2::{Code, MessageType};
 use tests::library::{Incoming, Outgoing, Refusal, Subscription};
 
 use super::abilities::{Ability, has};
 use super::stage::{BATCH, INVISIBLE, Stage, each_once, refused, sends};
 
+/// With dozens starting in one process, the Python client misses its own request timeout.
+const MAX_CONSUMERS: usize = 6;
+
 fn bodies(messages: &[Incoming]) -> BTreeSet<&str> {
     messages.iter().map(Incoming::text).collect()
 }
 
-/// Every consumer of these, with a group of its own, gets exactly these bodies. All of them run at
-/// once.
+/// Every consumer of these, with a group of its own, gets exactly these bodies.
 async fn choose(stage: &Stage<'_>, wanted: Vec<(Subscription, BTreeSet<&str>)>) {
     let checks = wanted.iter().map(|(subscription, expected)| async move {
         let received = stage.drain(subscription).await;
@@ -31,7 +34,7 @@ async fn choose(stage: &Stage<'_>, wanted: Vec<(Subscription, BTreeSet<&str>)>) 
             assert_eq!(&bodies(&received), expected, "{:?} by push", subscription.filter);
         }
     });
-    futures::future::join_all(checks).await;
+    futures::stream::iter(checks).for_each_concurrent(MAX_CONSUMERS, |check| check).await;
 }
 
 pub(super) async fn tags_choose_messages(stage: &Stage<'_>) {
