@@ -1,7 +1,9 @@
 //! Classic clients: Apache's Java client with our scenarios, and a connection that sends single
 //! frames.
 
+use std::fs::{self, Permissions};
 use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -145,6 +147,12 @@ pub async fn java(
     properties: &[&str],
     main_and_arguments: &[&str],
 ) -> String {
+    // Apache's mqadmin writes bodies to this fixed path, whichever user runs the tests.
+    for shared in ["/tmp/rocketmq", "/tmp/rocketmq/msgbodys"] {
+        if fs::create_dir(shared).is_ok() {
+            drop(fs::set_permissions(shared, Permissions::from_mode(0o1777)));
+        }
+    }
     let home = Scratch::new();
     let own = ["user.home", "java.io.tmpdir"].map(|it| format!("{it}={}", home.path().display()));
     let properties = properties.iter().copied().chain(own.iter().map(String::as_str));
