@@ -6,7 +6,11 @@ use std::{
 };
 
 use bytes::Bytes;
-use flate2::{Compression, bufread::MultiGzDecoder, write::GzEncoder};
+use flate2::{
+    Compression,
+    bufread::{MultiGzDecoder, ZlibDecoder},
+    write::GzEncoder,
+};
 use proto::limits;
 
 /// Maximum size of a decompressed body, against decompression bombs.
@@ -24,6 +28,15 @@ pub(crate) fn compress(body: &[u8]) -> Bytes {
     packed.finish().expect("writing to a Vec cannot fail").into()
 }
 
+/// Some official clients mark a zlib stream as GZIP.
+fn decoder(body: &[u8]) -> Box<dyn Read + '_> {
+    if body.starts_with(&[0x1f, 0x8b]) {
+        Box::new(MultiGzDecoder::new(body))
+    } else {
+        Box::new(ZlibDecoder::new(body))
+    }
+}
+
 /// The body of a received message.
 #[derive(Clone)]
 pub(crate) enum Body {
@@ -39,13 +52,14 @@ impl Body {
     /// `None` if `gzip` is corrupt, is truncated, has trailing bytes, or is too large.
     pub(crate) fn from_gzip(gzip: Bytes) -> Option<Self> {
         let eager = EAGER_BYTES.max(EAGER_RATIO * gzip.len() as u64);
-        let mut decoder = MultiGzDecoder::new(&gzip[..]).take(MAX_DECOMPRESSED_BYTES + 1);
+        let mut decoder = decoder(&gzip).take(MAX_DECOMPRESSED_BYTES + 1);
         let mut plain = Vec::with_capacity(gzip.len() * 2);
         decoder.by_ref().take(eager).read_to_end(&mut plain).ok()?;
         let rest = io::copy(&mut decoder, &mut io::sink()).ok()?;
         if decoder.limit() == 0 {
             return None;
         }
+        drop(decoder);
         Some(match rest {
             0 => Self::Plain(plain.into()),
             _ => Self::Deferred { gzip, plain: Arc::default() },
@@ -57,7 +71,7 @@ impl Body {
             Self::Plain(plain) => plain,
             Self::Deferred { gzip, plain } => plain.get_or_init(|| {
                 let mut plain = Vec::new();
-                MultiGzDecoder::new(&gzip[..]).read_to_end(&mut plain).expect("it was verified");
+                decoder(gzip).read_to_end(&mut plain).expect("it was verified");
                 plain.into()
             }),
         }
@@ -73,6 +87,13 @@ impl PartialEq for Body {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn zlib_that_is_marked_as_gzip_is_read() {
+        let mut zlib = flate2::write::ZlibEncoder::new(Vec::new(), Compression::fast());
+        zlib.write_all(b"plain").unwrap();
+        assert_eq!(Body::from_gzip(zlib.finish().unwrap().into()).unwrap().get(), "plain");
+    }
 
     #[test]
     fn all_members_are_read_and_nothing_else_is_accepted() {

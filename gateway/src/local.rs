@@ -221,6 +221,14 @@ pub trait Local: Send + Sync + 'static {
     ) -> Result<admin::ListQueueConfigsResponse, LeaderError> {
         Ok(admin::ListQueueConfigsResponse::default())
     }
+
+    /// The options of consumer groups. The default reports none.
+    async fn group_options(
+        &self,
+        _request: admin::ListGroupOptionsRequest,
+    ) -> Result<admin::ListGroupOptionsResponse, LeaderError> {
+        Ok(admin::ListGroupOptionsResponse::default())
+    }
 }
 
 /// The [`Local`] of a node without data: every request is forwarded.

@@ -28,6 +28,11 @@ pub const OUTCOME: &str = "x-raftmq-fate";
 /// Error metadata: `host:port` of the leader's client port.
 pub const LEADER: &str = "x-raftmq-leader";
 
+/// In a report's call number, marks the other bits as the delivery id of a response that a push
+/// consumer has read completely. Unlike a call number, every leader knows it.
+#[doc(hidden)]
+pub const DELIVERY_REPORT: u64 = 1 << 63;
+
 /// Identifies a receive call, so that its access point can report whether the response was
 /// delivered. A retry at another node is a different call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

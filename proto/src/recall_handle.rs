@@ -7,11 +7,15 @@
 //! version 1 | due 8 | number 8 | broker length 1 | broker | topic length 1 | topic | message id | CRC-32 4
 //! ```
 //!
-//! with big-endian numbers; the checksum covers everything before it.
+//! with big-endian numbers; the checksum covers everything before it. Parsing also accepts the
+//! [form of classic clients](crate::remoting::recall).
 
 use std::{fmt, str::FromStr};
 
-use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use base64::{
+    Engine,
+    engine::general_purpose::{URL_SAFE, URL_SAFE_NO_PAD},
+};
 use thiserror::Error;
 
 use crate::{BrokerName, InvalidName, MessageId, Timestamp, Topic, limits};
@@ -83,6 +87,9 @@ impl FromStr for RecallHandle {
         if found > max {
             return Err(InvalidRecallHandle::TooLong { found, max });
         }
+        if let Some(handle) = parse_classic(text) {
+            return Ok(handle);
+        }
         let bytes = URL_SAFE_NO_PAD.decode(text).map_err(|_| InvalidRecallHandle::Base64)?;
         // Check the version first, because another version may use another checksum.
         match bytes.first() {
@@ -97,6 +104,15 @@ impl FromStr for RecallHandle {
         }
         parse(&content[1..])
     }
+}
+
+pub(crate) fn parse_classic(text: &str) -> Option<RecallHandle> {
+    let text = String::from_utf8(URL_SAFE.decode(text).ok()?).ok()?;
+    let mut words = text.strip_prefix("v1 ")?.splitn(4, ' ');
+    let (topic, broker) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+    let (due, number) = words.next()?.split_once('.')?;
+    let (due, number) = (Timestamp(due.parse().ok()?), number.parse().ok()?);
+    Some(RecallHandle { broker, topic, due, number, message_id: words.next()?.parse().ok()? })
 }
 
 /// Everything between version and checksum.

@@ -125,6 +125,11 @@ async fn run(
         }
         Operation::QueryOffset(query) => {
             let (group, queue) = (query.group.parse()?, physical(query.queue.as_ref())?);
+            match Box::pin(broker.move_to_retry_topic(&group, &queue, deadline)).await {
+                // At a limit, the consumer starts at the first unacknowledged message instead.
+                Ok(()) | Err(Error::Rejected(_)) => {}
+                Err(error) => return Err(error.into()),
+            }
             let offset =
                 broker.classic_offset(&group, &queue, query.zero_if_young, deadline).await?;
             response.offset = offset.map(|offset| offset.0);
@@ -178,8 +183,7 @@ async fn run(
             broker.unlock_queues(locks(broker, &request)?, deadline).await?;
         }
         Operation::Announce(announce) => {
-            let known = broker.classic.announce(announce, broker.settings.clients, Instant::now());
-            response.unknown_access_point = !known;
+            response.unknown_access_point = !broker.announce_classic(announce);
         }
         Operation::Watch(boot_id) => match broker.classic_pushes(boot_id, deadline).await? {
             Some(pushes) => response.pushes = broker.without_disabled_notifications(pushes),

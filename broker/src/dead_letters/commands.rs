@@ -237,6 +237,47 @@ impl Encoding for SendBack {
     }
 }
 
+/// Moves entries of a consumer group's retry topic to the topics that they came from, for that
+/// group alone, and marks them as consumed. Returns `Outcome::Redriven`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct MoveRetries {
+    pub(crate) group: ConsumerGroup,
+    /// Must be the group's next offset in its retry topic, so that each entry moves once.
+    pub(crate) from: QueueOffset,
+    /// For consecutive entries.
+    pub(crate) retries: Vec<MovedRetry>,
+}
+
+/// The destination of a retry.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct MovedRetry {
+    pub(crate) topic: Topic,
+    pub(crate) queue: QueueId,
+    /// Number of delivery attempts made.
+    pub(crate) attempts: u32,
+}
+
+impl Encoding for MoveRetries {
+    fn encode(&self, out: &mut BytesMut) {
+        text(out, self.group.as_str());
+        out.put_u64(self.from.0);
+        out.put_u16(count_u16(self.retries.len()));
+        for retry in &self.retries {
+            text(out, retry.topic.as_str());
+            out.put_u32(retry.queue.0);
+            out.put_u32(retry.attempts);
+        }
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        let (group, from) = (input.name("consumer group")?, input.offset()?);
+        let retries = input.list(11, |it| {
+            Ok(MovedRetry { topic: it.name("topic")?, queue: it.queue()?, attempts: it.u32()? })
+        })?;
+        Ok(Self { group, from, retries })
+    }
+}
+
 /// Retry metadata that is delivered with a sent-back message, in addition to its stored bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Retry {

@@ -1,4 +1,5 @@
-//! Moves messages whose last attempt has ended to the dead-letter queue.
+//! Moves messages whose last attempt has ended to the dead-letter queue, and the retries that no
+//! consumer reads to their topics.
 
 use std::{
     sync::Arc,
@@ -38,4 +39,21 @@ async fn round(broker: &Broker) -> bool {
             && full
     });
     proposals.buffer_unordered(CONCURRENT_PROPOSALS).collect::<Vec<_>>().await.contains(&true)
+}
+
+/// Runs until dropped. Consumer groups take turns, a batch each.
+pub(crate) async fn move_retries(broker: Arc<Broker>) {
+    let mut has_more = false;
+    loop {
+        // First, so that a new leader knows the classic members.
+        if !std::mem::take(&mut has_more) {
+            tokio::time::sleep(INTERVAL).await;
+        }
+        for group in broker.groups_without_retry_reader() {
+            match broker.move_from_retry_topic(group, Instant::now() + PROPOSAL_TIMEOUT).await {
+                Ok(more) => has_more |= more,
+                Err(error) => debug!(%error, "failed to move retries; will retry"),
+            }
+        }
+    }
 }

@@ -30,11 +30,14 @@ use crate::{
     delivery::{
         filter::cache::FilterCache,
         ops::{
-            ack_merger::AckMerger, cutoffs, reservations::Reservations,
+            ack_merger::AckMerger, cutoffs, receipts::Receipts, reservations::Reservations,
             unconfirmed::UnconfirmedDeliveries,
         },
         plan::message_groups::MessageGroupCache,
-        polls::{pull_waiters::PullWaiters, receive_waiters::ReceiveWaiters},
+        polls::{
+            current_filters::CurrentFilters, pull_waiters::PullWaiters,
+            receive_waiters::ReceiveWaiters,
+        },
     },
     node::{
         config::{EffectiveConfig, Loaded},
@@ -149,6 +152,8 @@ pub struct Broker {
     pub(crate) receive_budget: Arc<Budget>,
     cold_reads: Arc<Semaphore>,
     pub(crate) filters: FilterCache,
+    pub(crate) current_filters: CurrentFilters,
+    pub(crate) receipts: Mutex<Receipts>,
     pub(crate) buckets: buckets::Buckets,
     pub(crate) client_channels: ClientChannels,
     pub(crate) classic: ClassicClients,
@@ -197,6 +202,8 @@ impl Broker {
             pulled: PullOffsets::default(),
             deferred_commits: DeferredCommits::default(),
             filters: FilterCache::default(),
+            current_filters: CurrentFilters::default(),
+            receipts: Mutex::default(),
             buckets: buckets::Buckets::default(),
             client_channels: ClientChannels::default(),
             classic: ClassicClients::default(),

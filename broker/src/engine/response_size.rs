@@ -21,6 +21,8 @@ pub(crate) enum Limit {
 #[derive(Debug)]
 pub(crate) struct ResponseSize {
     bytes: u64,
+    /// The part of `bytes` that only the client will hold.
+    declared: u64,
     /// The first message may exceed it.
     max: u64,
     /// Messages so far, including the current one.
@@ -38,6 +40,7 @@ impl ResponseSize {
     pub(crate) fn new(max: u64, inline: u64, lease: Option<Lease>) -> Self {
         Self {
             bytes: 0,
+            declared: 0,
             max,
             messages: 0,
             inline,
@@ -89,8 +92,19 @@ impl ResponseSize {
         self.add(stored.into())
     }
 
-    /// Adds bytes to the current message that this broker does not hold. False if it no longer fits.
-    pub(crate) fn add(&mut self, bytes: u64) -> bool {
+    /// Adds the bytes by which the client will decompress the current message.
+    pub(crate) fn add_declared(&mut self, bytes: u64) {
+        self.declared += bytes;
+        self.add(bytes);
+    }
+
+    /// The bytes without those that bodies only declare.
+    pub(crate) fn held_bytes(&self) -> u64 {
+        self.bytes - self.declared
+    }
+
+    /// False if the current message no longer fits.
+    fn add(&mut self, bytes: u64) -> bool {
         self.bytes += bytes;
         self.check(Limit::Response, self.messages == 1 || self.bytes <= self.max)
     }

@@ -5,16 +5,17 @@ use std::time::Instant;
 use bytes::Bytes;
 use proto::{
     ConsumerGroup, Queue, QueueId, Topic,
-    admin::{GroupOptions, TopicOptions},
+    admin::{GroupOptions, ListGroupOptionsResponse, TopicOptions},
     classic::{Push, push::Content},
-    queues,
+    queues, remoting,
 };
 
 use super::commands::{OPTIONS_BYTES, PutGroupOptions};
 use crate::{
     Error,
     clients::ops::classic_registry::{broadcasts, consumer},
-    engine::{Added, Broker, error::Failure},
+    engine::{Added, Broker, commands::level, error::Failure},
+    node::config::keys::POPS_BY_DEFAULT,
 };
 
 impl Broker {
@@ -34,7 +35,8 @@ impl Broker {
         options: &GroupOptions,
         deadline: Instant,
     ) -> Result<(), Error> {
-        self.await_level(queues::LEVEL).await?;
+        let has_modes = !options.pop_topics.is_empty() || !options.pull_topics.is_empty();
+        self.await_level(if has_modes { level::REQUEST_MODES } else { queues::LEVEL }).await?;
         let put = PutGroupOptions { group: options.group.parse()?, options: encode(options)? };
         self.submit(Added::PutGroupOptions(put).encode(), deadline).await?;
         tracing::info!(?options, "consumer group options set");
@@ -46,10 +48,27 @@ impl Broker {
         &self,
         group: &str,
         deadline: Instant,
-    ) -> Result<Vec<GroupOptions>, Error> {
+    ) -> Result<ListGroupOptionsResponse, Error> {
         self.catch_up(deadline).await?;
         let is_wanted = |it: &&GroupOptions| !it.deleted && (group.is_empty() || it.group == group);
-        Ok(self.view.read(|it| it.group_options.values().filter(is_wanted).cloned().collect()))
+        let mut response = ListGroupOptionsResponse::default();
+        response.options =
+            self.view.read(|it| it.group_options.values().filter(is_wanted).cloned().collect());
+        response.pulls_by_default = !self.pops_by_default();
+        Ok(response)
+    }
+
+    /// Earlier releases always pop, so the mode does not change with each leader of an upgrade.
+    fn pops_by_default(&self) -> bool {
+        self.view.level() < level::REQUEST_MODES
+            || self.settings.book.values().get(&POPS_BY_DEFAULT)
+    }
+
+    /// See [`remoting::is_pop_mode`].
+    pub(crate) fn is_pop_mode(&self, group: &ConsumerGroup, topic: &Topic) -> bool {
+        let by_default = self.pops_by_default();
+        self.view
+            .read(|state| remoting::is_pop_mode(state.options_of_group(group), topic, by_default))
     }
 
     /// Whether a consumer group has an option.

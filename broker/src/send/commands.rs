@@ -57,6 +57,39 @@ impl Encoding for Append {
     }
 }
 
+/// An [`Append`] whose messages have up to 65,535 key hashes each.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct AppendManyKeys(pub(crate) Append);
+
+impl Encoding for AppendManyKeys {
+    fn encode(&self, out: &mut BytesMut) {
+        let mut append = self.0.clone();
+        out.put_u16(count_u16(append.messages.len()));
+        for message in &mut append.messages {
+            out.put_u16(count_u16(message.key_hashes.len()));
+            message.key_hashes.drain(..).for_each(|hash| out.put_u64(hash));
+        }
+        append.encode(out);
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        let hashes = input.list(2, |input| input.list(8, Input::u64))?;
+        let mut append = Append::decode(input)?;
+        for (message, hashes) in append.messages.iter_mut().zip(hashes) {
+            message.key_hashes = hashes;
+        }
+        Ok(Self(append))
+    }
+
+    fn messages(&self) -> impl ExactSizeIterator<Item = &Bytes> {
+        self.0.messages()
+    }
+
+    fn work(&self) -> usize {
+        self.0.work()
+    }
+}
+
 /// A message to be appended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewMessage {
@@ -108,5 +141,24 @@ impl Input {
         };
         let key_hashes = (0..self.u8()?).map(|_| self.u64()).collect::<Result<_, _>>()?;
         Ok((dedupe, key_hashes))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::Added;
+
+    #[test]
+    fn golden_append_many_keys() {
+        let message =
+            NewMessage { tag_hash: 3, key_hashes: vec![7], dedupe: None, bytes: "m".into() };
+        let append =
+            Append { topic: "t".parse().unwrap(), queue: QueueId(2), messages: vec![message] };
+        let command = Added::AppendManyKeys(AppendManyKeys(append));
+        let bytes = b"\xa2\0\x01\0\x01\0\0\0\0\0\0\0\x07\0\x01t\0\0\0\x02\0\x01\
+                      \0\0\0\x01\0\0\0\0\0\0\0\x03\0\0m";
+        assert_eq!(command.encode().concat(), bytes);
+        assert_eq!(Added::decode(bytes[..].into()), Ok(command));
     }
 }

@@ -1,24 +1,30 @@
 //! The leader task that sends transaction checks when they are due.
 //!
-//! It sleeps until the next check is due. If no producer is connected, nothing is recorded, and the
-//! task tries again when one appears.
+//! The senders of half messages take turns, a batch each, so the backlog of one does not delay
+//! another. If no producer is connected, nothing is recorded, and the task tries again later.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use commitlog::Bug;
-use proto::{Timestamp, Topic};
+use futures::{StreamExt, stream::FuturesUnordered};
+use proto::{ClientId, Timestamp, Topic, remoting::producer_group};
 use tracing::debug;
 
 use super::{ops::check::CheckFailure, state::view::Transaction};
-use crate::{Error, engine::Broker};
+use crate::{
+    Error,
+    engine::{Broker, State},
+};
 
-/// Maximum transactions per round. The remainder comes first in the next round.
-const MAX_PER_ROUND: usize = 256;
-/// Backoff for a topic whose producers are unreachable; they may reconnect soon.
+/// Maximum transactions in one turn of a sender.
+const BATCH_SIZE: usize = 256;
+/// Maximum senders that are checked at a time.
+const MAX_CONCURRENT: usize = 8;
+/// Backoff for producers that are unreachable; they may reconnect soon.
 const UNREACHABLE_BACKOFF: Duration = Duration::from_secs(2);
 /// Backoff for a topic without producers, where only age can change anything. A new producer ends
 /// it at once.
@@ -26,78 +32,117 @@ const NO_PRODUCER_BACKOFF: Duration = Duration::from_secs(60);
 /// Delay before retrying after a failed proposal.
 const FAILURE_PAUSE: Duration = Duration::from_millis(500);
 
+/// A gRPC client or a classic producer group, with the topic that it sent to.
+type Sender = (Topic, ClientId);
+
 /// Sends checks until dropped.
 pub(crate) async fn run(broker: Arc<Broker>) {
     if Bug::B34.is_injected() && broker.view().next_check(|_| true).is_some() {
         return;
     }
-    let mut paused = PausedTopics::default();
+    let (view, alarm) = (broker.view(), broker.view().check_alarm());
+    let (mut backoffs, mut busy) = (Backoffs::default(), HashSet::new());
+    let mut turns = FuturesUnordered::new();
     loop {
-        let alarm = broker.view().check_alarm();
         alarm.arm();
-        paused.end(&broker, Instant::now());
-        if let Err(error) = round(&broker, &mut paused).await {
-            debug!(%error, "checks not recorded");
-            tokio::time::sleep(FAILURE_PAUSE).await;
+        backoffs.expire(&broker, Instant::now());
+        let mut senders = view.read(State::first_checks);
+        senders.retain(|(sender, _)| !busy.contains(sender) && !backoffs.holds(sender));
+        let now = view.now();
+        let next = senders.iter().map(|(_, at)| *at).filter(|at| *at > now).min();
+        senders.retain(|(_, at)| *at <= now);
+        senders
+            .sort_by_cached_key(|((_, client), at)| (!broker.clients().is_producer(client), *at));
+
+        let mut has_waited = false;
+        for (sender, _) in senders {
+            if turns.len() == MAX_CONCURRENT
+                && let Some((done, failure)) = turns.next().await
+            {
+                busy.remove(&done);
+                backoffs.note(&done, failure);
+                has_waited = true;
+            }
+            if !backoffs.holds(&sender) {
+                busy.insert(sender.clone());
+                turns.push(turn(&broker, sender));
+            }
+        }
+        if has_waited {
+            tokio::task::yield_now().await;
             continue;
         }
-        let next = broker.view().next_check(|topic| !paused.is(topic));
-        let now = broker.view().now();
-        alarm.sleep(earlier(next, paused.ends(now)), now).await;
+        tokio::select! {
+            biased;
+            Some((done, failure)) = turns.next() => {
+                busy.remove(&done);
+                backoffs.note(&done, failure);
+            }
+            () = alarm.sleep(next.into_iter().chain(backoffs.first_end(now)).min(), now) => {}
+        }
     }
 }
 
-async fn round(broker: &Broker, paused: &mut PausedTopics) -> Result<(), Error> {
+async fn turn(broker: &Broker, sender: Sender) -> (Sender, Option<CheckFailure>) {
+    let result = check_batch(broker, &sender).await;
+    if let Err(error) = &result {
+        debug!(%error, "checks not recorded");
+        tokio::time::sleep(FAILURE_PAUSE).await;
+    }
+    (sender, result.ok().flatten())
+}
+
+async fn check_batch(broker: &Broker, sender: &Sender) -> Result<Option<CheckFailure>, Error> {
     let now = broker.view().now();
-    let due = broker.view().checks_due(now, MAX_PER_ROUND, |topic| !paused.is(topic));
+    let due = broker.view().read(|state| state.checks_due_of(sender, now, BATCH_SIZE));
     let settings = broker.tunables().transactions;
-    let given_up = |orphan: &Transaction| {
+    let is_exhausted = |orphan: &Transaction| {
         orphan.checks >= settings.check_max || now.since(orphan.born) >= settings.max_age
     };
-    let (given_up, to_ask): (Vec<_>, Vec<_>) = due.into_iter().partition(given_up);
-    if !given_up.is_empty() {
-        broker.park(&given_up).await?;
+    let (exhausted, open): (Vec<_>, Vec<_>) = due.into_iter().partition(is_exhausted);
+    if !exhausted.is_empty() {
+        broker.park(&exhausted).await?;
     }
-    if !to_ask.is_empty() {
-        paused.begin(broker.check_transactions(to_ask).await?.unheard, Instant::now());
-    }
-    Ok(())
+    Ok(broker.check_transactions(open).await?.unheard.into_values().next())
 }
 
-/// Topics whose checks are paused, because no producer can be reached.
+/// The producers that get a sender's checks: its classic producer group, or any gRPC producer of
+/// the topic.
+type Recipients = (Topic, Option<ClientId>);
+
+fn recipients((topic, client): &Sender) -> Recipients {
+    (topic.clone(), producer_group(client).map(|_| client.clone()))
+}
+
+/// The recipients that could not be reached, with the time of the next attempt.
 #[derive(Debug, Default)]
-struct PausedTopics {
-    topics: HashMap<Topic, (CheckFailure, Instant)>,
-}
+struct Backoffs(HashMap<Recipients, (CheckFailure, Instant)>);
 
-impl PausedTopics {
-    fn is(&self, topic: &Topic) -> bool {
-        self.topics.contains_key(topic)
+impl Backoffs {
+    fn holds(&self, sender: &Sender) -> bool {
+        self.0.contains_key(&recipients(sender))
     }
 
-    fn begin(&mut self, unheard: impl IntoIterator<Item = (Topic, CheckFailure)>, now: Instant) {
-        let until = |why| match why {
-            CheckFailure::Nobody => now + NO_PRODUCER_BACKOFF,
-            CheckFailure::Deaf => now + UNREACHABLE_BACKOFF,
+    fn note(&mut self, sender: &Sender, failure: Option<CheckFailure>) {
+        let Some(failure) = failure else { return };
+        let backoff = match failure {
+            CheckFailure::Nobody => NO_PRODUCER_BACKOFF,
+            CheckFailure::Deaf => UNREACHABLE_BACKOFF,
         };
-        self.topics.extend(unheard.into_iter().map(|(topic, why)| (topic, (why, until(why)))));
+        self.0.insert(recipients(sender), (failure, Instant::now() + backoff));
     }
 
-    /// Resumes the topics whose pause is over, or whose first producer has appeared.
-    fn end(&mut self, broker: &Broker, now: Instant) {
-        self.topics.retain(|topic, (why, until)| {
+    /// Ends the backoffs that are over, or whose topic has its first producer.
+    fn expire(&mut self, broker: &Broker, now: Instant) {
+        self.0.retain(|(topic, _), (why, until)| {
             let appeared = *why == CheckFailure::Nobody && !broker.producers(topic).is_empty();
             now < *until && !appeared
         });
     }
 
-    /// The log time at which the first pause ends, given the current log time `now`.
-    fn ends(&self, now: Timestamp) -> Option<Timestamp> {
-        let first = self.topics.values().map(|(_, until)| *until).min()?;
+    /// The log time at which the first backoff ends, given the current log time `now`.
+    fn first_end(&self, now: Timestamp) -> Option<Timestamp> {
+        let first = self.0.values().map(|(_, until)| *until).min()?;
         Some(now.plus(first.saturating_duration_since(Instant::now())))
     }
-}
-
-fn earlier(one: Option<Timestamp>, other: Option<Timestamp>) -> Option<Timestamp> {
-    one.into_iter().chain(other).min()
 }

@@ -84,7 +84,7 @@ async fn a_message_at_a_limit_arrives_as_it_was() {
         ("tag", tag(&"t".repeat(16 * KIB))),
         ("key", key(&"k".repeat(16 * KIB))),
         ("words", property("中文🙂", "值")),
-        ("254 keys", keys(254)),
+        ("2,000 keys", keys(2000)),
         ("message id", system(|s| s.message_id = "i".repeat(255))),
     ];
     for (number, (name, message)) in cases.into_iter().enumerate() {
@@ -129,7 +129,7 @@ async fn one_over_a_limit_has_its_code() {
         ("properties, many", properties(128, 16 * KIB + 1), 43101),
         ("tag size", tag(&"t".repeat(16 * KIB + 1)), 43101),
         ("key size", key(&"k".repeat(16 * KIB + 1)), 43101),
-        ("255 keys", keys(255), 43101),
+        ("keys of over 16 KiB", keys(16 * KIB + 1), 43101),
         ("reserved key", property("UNIQ_KEY", "v"), 40007),
         ("control in a key", property("a\u{0}b", "v"), 40007),
         ("control in a value", property("a", "\u{0}"), 40007),

@@ -250,7 +250,7 @@ impl Operation for ReceiveMessage {
         caller: &Caller,
         request: Self::Request,
     ) -> Result<Self::Response, Failure> {
-        let call = ReceiveCall::begin(&request.reports, &request.group);
+        let call = ReceiveCall::begin(&request.reports, &request.group, request.message.auto_renew);
         let caller = Caller { call: Some(call.id), ..caller.clone() };
         let stream = match local.receive_message(&caller, request.message).await {
             Ok(stream) => await_first(stream).await.map_err(|status| classify(&status)),
@@ -264,7 +264,7 @@ impl Operation for ReceiveMessage {
         request: Request<Self::Request>,
     ) -> Result<Self::Response, Status> {
         let (mut metadata, extensions, request) = request.into_parts();
-        let call = ReceiveCall::begin(&request.reports, &request.group);
+        let call = ReceiveCall::begin(&request.reports, &request.group, request.message.auto_renew);
         hop::put_call_id(&mut metadata, call.id);
         let request = Request::from_parts(metadata, extensions, request.message);
         let stream = match messaging(channel).receive_message(request).await {

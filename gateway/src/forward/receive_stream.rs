@@ -6,13 +6,15 @@ use std::{
     task::{Context, Poll},
 };
 
+use bytes::Bytes;
 use futures::Stream;
+use prost::Message as _;
 use proto::{
-    BrokerName,
+    BrokerName, ReceiptHandle,
     clock::wall_now,
-    hop::CallId,
+    hop::{CallId, DELIVERY_REPORT},
     session,
-    v2::{ReceiveMessageResponse, receive_message_response::Content},
+    v2::{self, ReceiveMessageResponse, receive_message_response::Content},
 };
 use tonic::Status;
 use tracing::debug;
@@ -30,12 +32,17 @@ pub(crate) struct ReceiveCall {
     read: bool,
     /// There is nothing to report.
     settled: bool,
+    auto_renew: bool,
 }
 
 impl ReceiveCall {
-    pub(crate) fn begin(reports: &Arc<DeliveryReports>, group: &BrokerName) -> Self {
+    pub(crate) fn begin(
+        reports: &Arc<DeliveryReports>,
+        group: &BrokerName,
+        auto_renew: bool,
+    ) -> Self {
         let (reports, group, id) = (Arc::clone(reports), group.clone(), reports.next_call_id());
-        Self { reports, group, id, passed: 0, read: false, settled: false }
+        Self { reports, group, id, passed: 0, read: false, settled: false, auto_renew }
     }
 
     /// Skips the report: the call is known not to have been applied.
@@ -59,12 +66,14 @@ pub(crate) struct TrackedStream {
     parts: ReceiveStream,
     started: bool,
     truncated: bool,
+    /// Of a response to a push consumer.
+    delivery_id: Option<u64>,
 }
 
 impl TrackedStream {
     /// Wraps the response stream of `call`.
     pub(crate) fn new(call: ReceiveCall, parts: ReceiveStream) -> Self {
-        Self { call, parts, started: false, truncated: false }
+        Self { call, parts, started: false, truncated: false, delivery_id: None }
     }
 
     /// Ends the stream normally when the leader fails mid-response, since on an error clients would
@@ -77,6 +86,11 @@ impl TrackedStream {
     }
 }
 
+fn delivery_id(message: &Bytes) -> Option<u64> {
+    let handle = v2::Message::decode(message.clone()).ok()?.system_properties?.receipt_handle?;
+    Some(handle.parse::<ReceiptHandle>().ok()?.delivery)
+}
+
 impl Stream for TrackedStream {
     type Item = Result<ReceiveMessageResponse, Status>;
 
@@ -86,14 +100,24 @@ impl Stream for TrackedStream {
             Some(Err(status)) if self.started => Some(Ok(self.end_truncated(&status))),
             Some(part) => {
                 self.started = true;
-                let is_message = |part: &ReceiveMessageResponse| {
-                    matches!(part.content, Some(Content::Message(_)))
-                };
-                self.call.passed += u32::from(part.as_ref().is_ok_and(is_message));
+                if let Ok(ReceiveMessageResponse { content: Some(Content::Message(message)) }) =
+                    &part
+                {
+                    if self.call.auto_renew && self.call.passed == 0 {
+                        self.delivery_id = delivery_id(message);
+                    }
+                    self.call.passed += 1;
+                }
                 Some(part)
             }
             None => {
                 self.call.read = true;
+                if let Some(id) = self.delivery_id.take().filter(|_| !self.truncated) {
+                    let (call, passed) = (id | DELIVERY_REPORT, self.call.passed);
+                    self.call
+                        .reports
+                        .push(&self.call.group, session::Answer { call, passed, read: true });
+                }
                 // A response without messages needs no report, unless it was truncated.
                 self.call.settled = self.call.passed == 0 && !self.truncated;
                 None
@@ -118,7 +142,7 @@ mod tests {
     }
 
     fn message() -> Result<ReceiveMessageResponse, Status> {
-        part(Content::Message(bytes::Bytes::new()))
+        part(Content::Message(Bytes::new()))
     }
 
     /// The reports for a response with these parts, of which the client reads `taken`.
@@ -128,8 +152,10 @@ mod tests {
     ) -> Vec<session::Answer> {
         let reports = Arc::new(DeliveryReports::new(1));
         let group: BrokerName = "broker-a".parse().expect("valid");
-        let mut response =
-            TrackedStream::new(ReceiveCall::begin(&reports, &group), Box::pin(stream::iter(parts)));
+        let mut response = TrackedStream::new(
+            ReceiveCall::begin(&reports, &group, false),
+            Box::pin(stream::iter(parts)),
+        );
         for _ in 0..taken {
             response.next().now_or_never().expect("at once");
         }

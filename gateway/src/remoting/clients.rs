@@ -18,6 +18,7 @@ use proto::{
     limits::GRPC_BYTES,
     remoting::{self, Frame},
     users::Permission,
+    v2::FilterExpression,
 };
 use tokio::{sync::watch, time::timeout};
 use tracing::warn;
@@ -47,6 +48,13 @@ pub(super) fn membership(consumer: &Consumer) -> impl Iterator<Item = Permission
         }
     });
     [Permission::group(&consumer.group, Actions::SUB)].into_iter().chain(topics)
+}
+
+/// The consumer group, topic and filter of each subscription.
+fn filters(client: &Client) -> HashSet<(&str, &str, Option<&FilterExpression>)> {
+    let all =
+        client.consumers.iter().flat_map(|it| it.subscriptions.iter().map(move |to| (it, to)));
+    all.map(|(consumer, to)| (&*consumer.group, &*to.topic, to.filter.as_ref())).collect()
 }
 
 #[derive(Debug)]
@@ -144,6 +152,10 @@ impl Clients {
             )));
         }
         let is_changed = before.is_none_or(|entry| entry.client != client);
+        if is_changed && before.is_some_and(|it| !filters(&it.client).is_subset(&filters(&client)))
+        {
+            connection.note_filter_change();
+        }
         let last_seen =
             before.filter(|_| !is_heartbeat).map_or_else(Instant::now, |entry| entry.last_seen);
         let entry = Entry {

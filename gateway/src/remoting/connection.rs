@@ -38,6 +38,8 @@ pub(super) type CursorKey = (ConsumerGroup, BrokerName, Queue);
 #[derive(Debug, Default)]
 pub(super) struct Cursor {
     pub(super) has_pulled: bool,
+    /// [`Connection::filter_epoch`] at the last pull.
+    pub(super) filter_epoch: u32,
     /// The offset that the client was told to continue at since its last pull.
     pub(super) told: Option<u64>,
     /// The last commit that was piggybacked on a pull.
@@ -79,6 +81,7 @@ pub(super) struct Connection {
     awaited: Mutex<HashMap<i32, oneshot::Sender<Frame>>>,
     changes: watch::Sender<Changes>,
     cursors: Mutex<HashMap<CursorKey, Cursor>>,
+    filter_epoch: watch::Sender<u32>,
 }
 
 /// A commit or unlock in progress.
@@ -128,6 +131,7 @@ impl Connection {
             awaited: Mutex::default(),
             changes: watch::Sender::default(),
             cursors: Mutex::default(),
+            filter_epoch: watch::Sender::new(0),
         })
     }
 
@@ -165,6 +169,20 @@ impl Connection {
 
     pub(super) fn is_congested(&self) -> bool {
         self.unwritten.load(Ordering::Relaxed) > CONGESTED_BYTES
+    }
+
+    /// Counts the heartbeats that replaced or removed a filter.
+    pub(super) fn filter_epoch(&self) -> u32 {
+        *self.filter_epoch.borrow()
+    }
+
+    pub(super) fn note_filter_change(&self) {
+        self.filter_epoch.send_modify(|epoch| *epoch = epoch.wrapping_add(1));
+    }
+
+    pub(super) async fn filter_changed(&self, since: u32) {
+        // Cannot fail: the connection holds the sender.
+        let _ = self.filter_epoch.subscribe().wait_for(|epoch| *epoch != since).await;
     }
 
     /// Stops reading requests.

@@ -23,6 +23,7 @@ use super::{
         assignment, locks, members, offsets, pop, pull, recall, reply, retry, routes, transactions,
     },
     sends::{
+        cancel::Cancellation,
         lanes::Lanes,
         prepare::{self, Preparer},
     },
@@ -98,7 +99,15 @@ impl Dispatcher {
         self.is_trusted = true;
         if is_send {
             match self.preparer.prepare(&mut call, header).await {
-                Ok(prepared) => self.lanes.push(call, prepared, permit),
+                Ok(prepared) => match Cancellation::of(&prepared) {
+                    None => self.lanes.push(call, prepared, permit),
+                    Some(cancellation) => {
+                        tokio::spawn(async move {
+                            call.respond(cancellation.run(&call, &prepared).await);
+                            drop(permit);
+                        });
+                    }
+                },
                 Err(rejection) => call.respond(Err(rejection)),
             }
             return;
@@ -163,7 +172,6 @@ async fn handle(call: &mut Call, change: Option<Change>) -> Outcome {
         code::SEND_REPLY_MESSAGE | code::SEND_REPLY_MESSAGE_V2 => reply::reply(call).await,
         code::RECALL_MESSAGE => recall::recall(call).await,
         code::QUERY_ASSIGNMENT => assignment::query(call).await,
-        code::SET_MESSAGE_REQUEST_MODE => assignment::set_mode(call).await,
         code::POP_MESSAGE => pop::pop(call).await,
         code::ACK_MESSAGE => pop::ack(call).await,
         code::CHANGE_MESSAGE_INVISIBLETIME => pop::change_invisible(call).await,
@@ -236,6 +244,7 @@ async fn change_metadata(call: &mut Call, code: i32) -> Outcome {
         code::DELETE_KV_CONFIG => order_conf::delete(call).await,
         code::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP => groups::put(call).await,
         code::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST => groups::put_list(call).await,
+        code::SET_MESSAGE_REQUEST_MODE => groups::set_request_mode(call).await,
         code::DELETE_SUBSCRIPTIONGROUP => groups::delete(call).await,
         code::CLEAN_EXPIRED_CONSUMEQUEUE
         | code::CLEAN_UNUSED_TOPIC

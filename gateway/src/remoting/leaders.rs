@@ -7,16 +7,21 @@ use std::{
 
 use futures::future::BoxFuture;
 use proto::{
-    BrokerName, Topic,
-    admin::QueueConfig,
+    BrokerName, ConsumerGroup, Topic,
+    admin::{ListGroupOptionsRequest, QueueConfig},
     classic::{Request, Response, request::Operation},
+    remoting,
 };
 use tonic::metadata::MetadataMap;
 
 use crate::{
     Caller, Directory, Local, TopicRoute,
     access_point::AccessPoint,
-    forward::{forwarder::ForwardContext, operation::classic::Classic, retry::Retry},
+    forward::{
+        forwarder::ForwardContext,
+        operation::{classic::Classic, group_options::ListGroupOptions},
+        retry::Retry,
+    },
     status::{Refusal, remoting::Rejection},
 };
 
@@ -70,6 +75,35 @@ impl Leaders {
     /// The queue configuration on each broker group of the route, where it is known.
     pub(super) async fn queue_configs_of(&self, route: &TopicRoute) -> Vec<Option<QueueConfig>> {
         self.0.inner.queue_configs.get_all(&self.0.inner.forwarder, route).await
+    }
+
+    /// Whether a leader has a consumer group pop a topic. Asks as this node, because a consumer may
+    /// not read its group's settings.
+    pub(super) async fn is_pop_mode(
+        &self,
+        deadline: Instant,
+        broker: &BrokerName,
+        group: &ConsumerGroup,
+        topic: &Topic,
+    ) -> Result<bool, Rejection> {
+        let context = ForwardContext {
+            caller: &Caller::this_node(deadline),
+            metadata: &MetadataMap::new(),
+            group: broker,
+            retry: Retry::Idempotent,
+            hold: self.0.inner.config.hold,
+            can_reroute: false,
+        };
+        let mut request = ListGroupOptionsRequest::default();
+        request.group = group.to_string();
+        let listed =
+            Box::pin(self.0.inner.forwarder.call::<ListGroupOptions>(&context, request)).await?;
+        match listed.error {
+            Some(error) => Err(error.into()),
+            None => {
+                Ok(remoting::is_pop_mode(listed.options.first(), topic, !listed.pulls_by_default))
+            }
+        }
     }
 
     /// Runs an operation on a group's leader, waiting for a leader until the caller's deadline.

@@ -62,7 +62,10 @@ pub(crate) fn peek(request: &SendMessageRequest) -> Result<SendHead, Refusal> {
     }
     Ok(SendHead {
         topic: Topic::from_resource(first.topic.as_ref())?,
-        message_group: system.message_group.or(system.lite_topic.filter(|name| !name.is_empty())),
+        message_group: [system.message_group, system.lite_topic]
+            .into_iter()
+            .flatten()
+            .find(|it| !it.is_empty()),
         // The leader deduplicates by client id and message id.
         retry: if identified { Retry::Idempotent } else { Retry::IfNotApplied },
         message_id: system.message_id,

@@ -33,7 +33,7 @@ pub use self::{
     ticket::{EntryTicket, Ticket},
     version::version_name,
 };
-use crate::{ClientId, ConsumerGroup, InvalidName, Topic};
+use crate::{ClientId, ConsumerGroup, InvalidName, Topic, admin::GroupOptions};
 
 /// Bytes of a frame, as in RocketMQ. So the first byte of a connection is 0.
 pub const FRAME_BYTES: usize = (16 << 20) - 1;
@@ -80,6 +80,13 @@ pub fn retry_topic(group: &ConsumerGroup) -> Topic {
 /// The consumer group whose retries a topic holds; `None` for other topics.
 pub fn retrying_group(topic: &Topic) -> Option<ConsumerGroup> {
     topic.as_str().strip_prefix(RETRY_PREFIX)?.parse().ok()
+}
+
+/// Whether the members of a consumer group that leave rebalancing to the broker pop a topic.
+#[doc(hidden)]
+pub fn is_pop_mode(options: Option<&GroupOptions>, topic: &Topic, by_default: bool) -> bool {
+    let is_in = |topics: &[String]| topics.iter().any(|it| it == topic.as_str());
+    options.map_or(by_default, |it| is_in(&it.pop_topics) || by_default && !is_in(&it.pull_topics))
 }
 
 /// The sender that a classic half message is stored with: any member of its producer group.

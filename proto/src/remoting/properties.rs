@@ -17,6 +17,7 @@ pub const REAL_TOPIC: &str = "REAL_TOPIC";
 pub const REAL_QID: &str = "REAL_QID";
 pub const TIMER_ENQUEUE_MS: &str = "TIMER_ENQUEUE_MS";
 pub const TIMER_DEQUEUE_MS: &str = "TIMER_DEQUEUE_MS";
+pub const TIMER_DEL_UNIQKEY: &str = "TIMER_DEL_UNIQKEY";
 pub const TIMER_OUT_MS: &str = "TIMER_OUT_MS";
 pub(super) const TRANSACTION_ID: &str = "__transactionId__";
 pub const CHECK_IMMUNITY: &str = "CHECK_IMMUNITY_TIME_IN_SECONDS";

@@ -3,9 +3,13 @@
 
 use base64::{Engine, engine::general_purpose::URL_SAFE};
 
-use crate::{RecallHandle, Timestamp};
+use crate::{RecallHandle, recall_handle::parse_classic};
 
-/// The handle for a classic client.
+/// In place of a timer's number, between nodes: the timers with the handle's message id.
+#[doc(hidden)]
+pub const BY_MESSAGE_ID: u64 = u64::MAX;
+
+/// The handle that clients of both protocols can use.
 pub fn encode(handle: &RecallHandle) -> String {
     let RecallHandle { broker, topic, due, number, message_id } = handle;
     URL_SAFE.encode(format!("v1 {topic} {broker} {}.{number} {message_id}", due.0))
@@ -13,10 +17,5 @@ pub fn encode(handle: &RecallHandle) -> String {
 
 /// `None` if the text is not from [`encode`].
 pub fn decode(text: &str) -> Option<RecallHandle> {
-    let text = String::from_utf8(URL_SAFE.decode(text).ok()?).ok()?;
-    let mut words = text.strip_prefix("v1 ")?.splitn(4, ' ');
-    let (topic, broker) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
-    let (due, number) = words.next()?.split_once('.')?;
-    let (due, number) = (Timestamp(due.parse().ok()?), number.parse().ok()?);
-    Some(RecallHandle { broker, topic, due, number, message_id: words.next()?.parse().ok()? })
+    parse_classic(text)
 }

@@ -5,6 +5,7 @@ use proto::remoting::Frame;
 use tests::classic::Connection;
 use tests::cluster::ELECTION;
 use tests::network::on_loopback_only;
+use tests::security::Secured;
 use tests::{Cluster, classic, eventually, http_server};
 use tokio::net::TcpListener;
 
@@ -18,6 +19,22 @@ async fn the_classic_java_client_4_9_works_with_two_broker_groups() {
     let scenarios = [&classic::SCENARIOS[..], &["namespaces"]].concat();
     classic::run(&class_path, &name_server, &[], &scenarios).await;
     cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_classic_java_client_4_9_works_with_production_defaults() {
+    let class_path = classic::install("4.9.8");
+    let secured = Secured::start(Cluster::of(1).groups(2), &[]).await;
+    secured.admin("updateTopic -t RMQ_TRACE_TOPIC -w 1").await;
+    let file = std::fs::read_to_string(secured.file("admin.yml")).expect("the first user");
+    let key = file.lines().find_map(|line| line.strip_prefix("secretKey: ")).expect("its key");
+    let properties = ["accessKey=admin", &format!("secretKey={key}"), "tls.enable=true"];
+    let more = ["Changing.idleProducer", "Changing.resubscribe", "namespaces"];
+    let mut scenarios = [&more[..], &classic::SCENARIOS].concat();
+    scenarios.retain(|name| *name != "creation");
+    let name_server = secured.cluster.nameservers[0].address.to_string();
+    classic::run(&class_path, &name_server, &properties, &scenarios).await;
+    secured.cluster.finish().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -264,7 +264,7 @@ impl Admin for LocalAdmin {
         self.leading()?;
         let mut response = ListGroupOptionsResponse::default();
         match self.broker.list_group_options(&request.get_ref().group, deadline()).await {
-            Ok(options) => response.options = options,
+            Ok(listed) => response = listed,
             Err(error) => response.error = Some(to_wire_error(&error)?),
         }
         Ok(Response::new(response))

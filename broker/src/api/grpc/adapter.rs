@@ -11,7 +11,10 @@ use gateway::{
 };
 use proto::{
     BrokerName, ClientId, ConsumerGroup, Queue, QueueOffset, SendMessageRequest, Topic,
-    admin::{ListQueueConfigsRequest, ListQueueConfigsResponse},
+    admin::{
+        ListGroupOptionsRequest, ListGroupOptionsResponse, ListQueueConfigsRequest,
+        ListQueueConfigsResponse,
+    },
     classic,
     session::GroupSettings,
     v2::{
@@ -267,6 +270,16 @@ impl Local for GrpcAdapter {
 
     fn defer_commit(&self, request: &ClassicPull, offset: QueueOffset) -> bool {
         self.broker.defer_commit(&request.group, &request.queue, offset)
+    }
+
+    async fn group_options(
+        &self,
+        request: ListGroupOptionsRequest,
+    ) -> Result<ListGroupOptionsResponse, LeaderError> {
+        self.broker.leading().map_err(|error| leader_error(&error))?;
+        let listed =
+            self.broker.list_group_options(&request.group, Instant::now() + LOOKUP_TIMEOUT);
+        listed.await.map_err(|error| leader_error(&error))
     }
 
     async fn queue_configs(

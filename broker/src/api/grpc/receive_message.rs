@@ -108,6 +108,7 @@ async fn serve(
     mut result: oneshot::Sender<Outcome>,
 ) {
     let start = Instant::now();
+    let registration = broker.current_filters.register(poll.subscriber(), poll.filter.clone());
     let outcome = loop {
         let found = tokio::select! {
             () = result.closed() => return,
@@ -132,6 +133,7 @@ async fn serve(
             }
         }
     };
+    drop(registration);
     let status = match &outcome {
         Ok(delivery) if delivery.messages.is_empty() => status::no_new_message(),
         Ok(_) => status::ok(),

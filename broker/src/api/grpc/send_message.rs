@@ -7,7 +7,7 @@ use proto::{
 };
 
 use super::adapter::GrpcAdapter;
-use crate::{api::status, send::ops::append::Sent};
+use crate::{api::status, engine::Broker, send::ops::append::Sent};
 
 impl GrpcAdapter {
     pub(crate) async fn send(
@@ -20,20 +20,20 @@ impl GrpcAdapter {
             .send_from(caller.client_id.as_ref(), caller.language, request, caller.deadline)
             .await;
         match sent {
-            Ok(sent) => Ok(stored(sent)),
+            Ok(sent) => Ok(stored(&self.broker, sent)),
             Err(error) => status::for_client(&error).map(refused),
         }
     }
 }
 
-fn stored(sent: Vec<Sent>) -> SendMessageResponse {
+fn stored(broker: &Broker, sent: Vec<Sent>) -> SendMessageResponse {
     let entry = |sent: Sent| SendResultEntry {
         // The response's own status has the text; it is not repeated for each message.
         status: Some(Status { code: Code::Ok.into(), message: String::new() }),
         message_id: sent.message_id,
         offset: sent.offset.map_or(0, |offset| i64::try_from(offset.0).unwrap_or(i64::MAX)),
         transaction_id: sent.transaction.map(|id| id.to_string()).unwrap_or_default(),
-        recall_handle: sent.recall.map(|handle| handle.to_string()).unwrap_or_default(),
+        recall_handle: sent.recall.map(|handle| broker.recall_text(&handle)).unwrap_or_default(),
     };
     SendMessageResponse {
         status: Some(status::ok()),

@@ -228,9 +228,7 @@ fn handle_event(broker: &Arc<Broker>, session: &mut Session, up: Up) {
                 session.clients.insert(id.clone());
                 broker.client_channels.add_client(session.id, id);
             }
-            for conflict in broker.clients().announce(&client, now) {
-                warn!(%conflict, "conflicting subscriptions");
-            }
+            announce(broker, &client, now);
             // A new producer may be able to take transaction checks.
             broker.view().check_alarm().ring();
         }
@@ -256,6 +254,25 @@ fn handle_event(broker: &Arc<Broker>, session: &mut Session, up: Up) {
         },
         Some(up::Event::Lost(lost)) => broker.mark_unconfirmed(lost.client_id.parse::<ClientId>()),
         None => (),
+    }
+}
+
+fn announce(broker: &Broker, wire: &proto::session::Client, now: Instant) {
+    let mut clients = broker.clients();
+    let before = clients.get(&wire.client_id).map(|client| client.topics.clone());
+    for conflict in clients.announce(wire, now) {
+        warn!(%conflict, "conflicting subscriptions");
+    }
+    let (Ok(id), Some(client)) = (wire.client_id.parse::<ClientId>(), clients.get(&wire.client_id))
+    else {
+        return;
+    };
+    let (Some(group), Some(before)) = (&client.group, before) else { return };
+    // Only changes count: clients report a filter minutes after they first use it.
+    for (topic, filter) in client.topics.iter().filter(|(topic, it)| before.get(*topic) != Some(it))
+    {
+        let subscriber = (id.clone(), group.clone(), topic.clone());
+        broker.current_filters.update(&subscriber, || filter.clone());
     }
 }
 

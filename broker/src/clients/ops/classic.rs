@@ -9,7 +9,7 @@ use std::{
 use proto::{
     Topic,
     acl::Actions,
-    classic::{Client, Frame, Push, Relay, Stored, push::Content},
+    classic::{Announce, Client, Frame, Push, Relay, Stored, push::Content},
     remoting::Ticket,
     users::Permission,
 };
@@ -32,6 +32,23 @@ const CHECK_ATTEMPTS: usize = 3;
 const CONSUME_MESSAGE_DIRECTLY: i32 = 309;
 
 impl Broker {
+    /// Applies an access point's announcement. False if it is partial, and the access point unknown.
+    pub(crate) fn announce_classic(&self, announce: Announce) -> bool {
+        for client in &announce.clients {
+            for member in &client.consumers {
+                for to in &member.subscriptions {
+                    if let (Ok(id), Ok(group), Ok(topic)) =
+                        (client.reply_address.parse(), member.group.parse(), to.topic.parse())
+                    {
+                        let filter = || self.filters.filter(to.filter.as_ref()).ok();
+                        self.current_filters.update(&(id, group, topic), filter);
+                    }
+                }
+            }
+        }
+        self.classic.announce(announce, self.settings.clients, Instant::now())
+    }
+
     /// The connections of a group's members. A new leader first waits for clients to be announced.
     pub(crate) async fn classic_consumers(&self, group: &str) -> Result<Vec<Arc<Client>>, Error> {
         self.await_announcements().await?;

@@ -28,7 +28,7 @@ pub(crate) type ConnectionId = (u64, u64);
 #[derive(Debug, Default)]
 pub(crate) struct ClassicClients {
     table: Mutex<Table>,
-    changes: watch::Sender<()>,
+    changes: watch::Sender<u64>,
 }
 
 #[derive(Debug, Default)]
@@ -55,8 +55,13 @@ impl ClassicClients {
         self.table.lock().expect("no holder panics")
     }
 
+    /// Counts the announcements.
+    pub(crate) fn version(&self) -> u64 {
+        *self.changes.borrow()
+    }
+
     /// Changes with every announcement.
-    pub(crate) fn changes(&self) -> watch::Receiver<()> {
+    pub(crate) fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }
 
@@ -95,7 +100,7 @@ impl ClassicClients {
             }
         }
         table.notify(changed);
-        self.changes.send_replace(());
+        self.changes.send_modify(|version| *version += 1);
         true
     }
 

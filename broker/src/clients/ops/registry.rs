@@ -189,9 +189,15 @@ impl Clients {
 
     /// Whether the client was seen within [`CLIENT_TIMEOUT`].
     pub fn is_alive(&self, id: &ClientId, now: Instant) -> bool {
-        let seen = self.known.get(id).map(|client| client.last_seen);
-        seen.max(self.unannounced.get(id).copied())
-            .is_some_and(|seen| now.saturating_duration_since(seen) < CLIENT_TIMEOUT)
+        self.last_seen(id).is_some_and(|seen| now.saturating_duration_since(seen) < CLIENT_TIMEOUT)
+    }
+
+    pub(crate) fn last_seen(&self, id: &ClientId) -> Option<Instant> {
+        self.known.get(id).map(|client| client.last_seen).max(self.unannounced.get(id).copied())
+    }
+
+    pub(crate) fn get(&self, id: &str) -> Option<&Client> {
+        self.known.get(id)
     }
 
     /// All registered clients.

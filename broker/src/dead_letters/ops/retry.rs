@@ -22,7 +22,7 @@ use crate::{
         Broker, Command, Outcome, Rejection, commands::level::CLASSIC_SETTINGS, error::store,
         unexpected,
     },
-    send::{commands::NewMessage, ops::classic::new_messages},
+    send::{commands::NewMessage, ops::key_index},
 };
 
 /// The delay level of the first retry; each further one has the next.
@@ -52,6 +52,7 @@ impl Broker {
         let retries = remoting::retry_topic(&group);
         self.ensure_retry_topic(&retries, deadline).await?;
         let message = self.classic_message(queue, offset)?;
+        let key_hashes = index_keys(&message);
         let (times, mut origin_id) = match self.retry_of(&queue.topic, queue.id, offset)?? {
             Some(earlier) => {
                 (signed(earlier.reconsume_times), earlier.origin_and_level().0.to_owned())
@@ -61,6 +62,9 @@ impl Broker {
                 (times, request.origin_message_id)
             }
         };
+        let subscription = (&group, &queue.topic, queue.id);
+        let attempts = self.view.read(|it| it.attempts_so_far(subscription, [offset].into_iter()));
+        let times = attempts.into_iter().map(signed).fold(times, i32::max);
         let level = match request.delay_level {
             0 => FIRST_LEVEL + i64::from(times),
             level => level.into(),
@@ -73,10 +77,7 @@ impl Broker {
             origin_id = format!("{origin_id} {}", delay.map_or(0, |(level, _)| level));
         }
 
-        let system_properties = message.system_properties.map(Into::into);
-        let head = [v2::Message { system_properties, ..Default::default() }];
-        let NewMessage { dedupe, key_hashes, .. } =
-            new_messages(&retries, &head, vec![Bytes::new()], &request.nonce).remove(0);
+        let dedupe = request.nonce[..].try_into().ok().map(u128::from_be_bytes);
         let retry =
             Retry { reconsume_times: times.unsigned_abs() + 1, origin_id: origin_id.parse()? };
         let (topic, queue) = (queue.topic.clone(), queue.id);
@@ -140,11 +141,12 @@ impl Broker {
         &self,
         group: ConsumerGroup,
         attempts: i32,
-        message: NewMessage,
+        mut message: NewMessage,
         deadline: Instant,
     ) -> Result<u64, Error> {
         let (topic, letters) = (remoting::retry_topic(&group), dead_letter_topic(&group));
         let attempts = attempts.try_into().unwrap_or_default();
+        key_index::shorten(&mut message.key_hashes);
         let letter = AppendDeadLetter { group, topic, queue: SendBack::QUEUE, attempts, message };
         match self.propose(&Command::AppendDeadLetter(letter), deadline).await? {
             Outcome::Appended { messages, .. } => {
@@ -168,6 +170,13 @@ impl Broker {
         classic::Message::decode(bytes.ok_or(expired)?)
             .map_err(|error| Error::unreadable(entry.position, entry.len, &error))
     }
+}
+
+/// The hashes that index a retry of this message.
+pub(super) fn index_keys(message: &classic::Message) -> Vec<u64> {
+    let mut hashes = key_index::hashes(message.system_properties.as_ref());
+    key_index::shorten(&mut hashes);
+    hashes
 }
 
 fn retried(

@@ -3,7 +3,8 @@
 use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
 
 use crate::{
-    dead_letters::keys::{self, dead_letter::EntryKey},
+    dead_letters::keys::{self, dead_letter::EntryKey, exclusive::Recipient},
+    delivery::keys::in_flight::InFlightKey,
     engine::{
         State,
         store::{ConsumerGroupId, TopicId},
@@ -12,15 +13,21 @@ use crate::{
 
 impl State {
     /// The last range of the queue that starts at or before a message: start, end and recipient.
-    fn range_before(&self, place: EntryKey) -> Option<(EntryKey, QueueOffset, ConsumerGroupId)> {
-        let (first, (end, group)) =
+    fn range_before(&self, place: EntryKey) -> Option<(EntryKey, QueueOffset, Recipient)> {
+        let (first, (end, to)) =
             self.exclusive.range((place.0, place.1, QueueOffset(0))..=place).next_back()?;
-        Some((*first, *end, *group))
+        Some((*first, *end, *to))
     }
 
     /// The only consumer group that receives a message; `None` when all do.
     pub(crate) fn recipient(&self, place: EntryKey) -> Option<ConsumerGroupId> {
-        self.range_before(place).and_then(|(_, end, group)| (place.2 < end).then_some(group))
+        self.range_before(place).and_then(|(_, end, to)| (place.2 < end).then_some(to.group))
+    }
+
+    /// The attempts that a moved retry had before it entered its queue; 0 for other messages.
+    pub(crate) fn inherited_attempts(&self, place: &InFlightKey) -> u32 {
+        let range = self.range_before((place.topic, place.queue, place.offset));
+        range.filter(|(_, end, _)| place.offset < *end).map_or(0, |(.., to)| to.attempts)
     }
 
     /// Whether the consumer group is among the recipients of a message.
@@ -39,12 +46,11 @@ impl State {
     }
 
     /// Restricts the last message of a queue to one consumer group.
-    pub(super) fn make_exclusive(&mut self, place: EntryKey, group: ConsumerGroupId) {
-        let adjacent =
-            self.range_before(place).filter(|(_, end, of)| (*end, *of) == (place.2, group));
+    pub(super) fn make_exclusive(&mut self, place: EntryKey, to: Recipient) {
+        let adjacent = self.range_before(place).filter(|(_, end, of)| (*end, *of) == (place.2, to));
         let (first, end) = (adjacent.map_or(place, |(first, ..)| first), place.2.next());
-        self.exclusive.insert(first, (end, group));
-        keys::exclusive::put(&mut self.change.batch, first, end, group);
+        self.exclusive.insert(first, (end, to));
+        keys::exclusive::put(&mut self.change.batch, first, end, to);
     }
 
     /// Deletes the ranges whose messages are all below `to`.

@@ -3,6 +3,7 @@
 mod dead_letter;
 mod exclusive;
 mod expired;
+mod move_retries;
 mod redrive;
 mod resend;
 mod send_back;

@@ -10,6 +10,7 @@ use crate::{
         keys::{
             self,
             dead_letter::{EntryKey, Origin},
+            exclusive::Recipient,
         },
     },
     engine::{
@@ -109,7 +110,7 @@ impl State {
         );
         self.copy_retry(place, (topic, queue, offset))?;
         if let Some(group) = only {
-            self.make_exclusive((topic, queue, offset), group);
+            self.make_exclusive((topic, queue, offset), Recipient { group, attempts: 0 });
         }
         Ok(true)
     }

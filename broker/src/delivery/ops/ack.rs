@@ -67,7 +67,8 @@ impl Broker {
         }
     }
 
-    /// Parses a receipt handle, which must belong to this broker, group and topic.
+    /// Parses a receipt handle, which must belong to this broker, group and topic. It also
+    /// shows that the response with it has arrived.
     pub(crate) fn handle(
         &self,
         text: &str,
@@ -85,6 +86,7 @@ impl Broker {
             return Err(Error::ForeignHandle("topic"));
         }
         let ReceiptHandle { queue, offset, delivery, .. } = handle;
+        self.receipts().note_use(delivery, group);
         Ok(Handle { queue, offset, delivery })
     }
 }

@@ -69,7 +69,7 @@ fn pack(
     };
     if format.is_none() && message.is_gzip() {
         // The client decompresses it.
-        size.add(declared_growth(message.body()));
+        size.add_declared(declared_growth(message.body()));
     }
     let plain = format.and_then(|format| size.decompress(format, message.body()));
     if size.reached().is_some() {
@@ -83,9 +83,11 @@ fn pack(
     Ok(Some(Packed { bytes: message.with(topic, known)?, body: message.body().len() }))
 }
 
-/// The bytes that decompression adds to a GZIP body, according to the length in its trailer.
+/// The bytes that decompression adds to a GZIP body, according to the length in its trailer. Some
+/// clients mark zlib as GZIP, which declares no length.
 fn declared_growth(gzip: &[u8]) -> u64 {
-    let length = gzip.last_chunk().map_or(0, |length| u32::from_le_bytes(*length));
+    let trailer = gzip.last_chunk().filter(|_| gzip.starts_with(&[0x1f, 0x8b]));
+    let length = trailer.map_or(0, |length| u32::from_le_bytes(*length));
     u64::from(length).saturating_sub(gzip.len() as u64)
 }
 
@@ -171,8 +173,19 @@ impl Broker {
         entry: &QueueEntry,
         size: &mut ResponseSize,
     ) -> Result<Option<v2::Message>, Error> {
+        self.decoded_message_as(topic, queue, entry, Body::Decompressed, size)
+    }
+
+    pub(crate) fn decoded_message_as(
+        &self,
+        topic: &Topic,
+        queue: QueueId,
+        entry: &QueueEntry,
+        body: Body,
+        size: &mut ResponseSize,
+    ) -> Result<Option<v2::Message>, Error> {
         let all = Filter::Tags(TagFilter::ALL);
-        let stored = self.stored(topic, queue, entry, &all, Body::Decompressed, size)?;
+        let stored = self.stored(topic, queue, entry, &all, body, size)?;
         let decoded = stored.map(|stored| v2::Message::decode(stored.bytes)).transpose();
         decoded.map_err(|error| Error::unreadable(entry.position, entry.len, &error))
     }

@@ -43,6 +43,7 @@ impl Broker {
             wait_until: now + pulling_time(wait, deadline.saturating_duration_since(now)),
             deadline,
         };
+        let _registration = self.current_filters.register(poll.subscriber(), poll.filter.clone());
         self.existing_topic(&poll.topic, deadline).await?;
         if request.from_end {
             self.start_at_end(&poll.group, &poll.topic, deadline).await?;

@@ -29,9 +29,14 @@ const SUBSCRIPTION_TIMEOUT: Duration = Duration::from_secs(2);
 /// Clients are not sent to a follower that has not responded for this long.
 const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The state of a classic pull. Empty until the leader has found its topic and its filter.
+/// The state of a classic pull.
 #[derive(Debug, Default)]
-pub(crate) struct ClassicPullState(Option<OpenPull>);
+pub(crate) struct ClassicPullState {
+    /// `None` until the leader has found its topic and its filter.
+    open: Option<OpenPull>,
+    /// The version of the registry of clients that its filter was checked against.
+    registry_version: u64,
+}
 
 impl Broker {
     /// Waits for messages, and reads them for another access point. Only on the leader.
@@ -74,7 +79,8 @@ impl Broker {
         }
         let filter = request.filter.as_deref().cloned().or_else(subscription)?;
         let filter = self.filters.filter(Some(&filter)).ok()?;
-        Some(ClassicPullState(Some(self.open_classic(request, queue, filter, reading).ok()?)))
+        let open = Some(self.open_classic(request, queue, filter, reading).ok()?);
+        Some(ClassicPullState { open, registry_version: self.classic.version() })
     }
 
     /// Runs a pull until it responds or must wait for messages.
@@ -84,14 +90,21 @@ impl Broker {
         state: &mut ClassicPullState,
         format: Format,
     ) -> Result<Step<Box<PulledRecords>>, Failure> {
-        let open = match &mut state.0 {
+        let version = self.classic.version();
+        let has_announcements = std::mem::replace(&mut state.registry_version, version) != version;
+        if request.filter.is_none() {
+            self.check_broadcasting(&request.group)?;
+        }
+        let open = match &mut state.open {
+            // The new filter is no help: the client checks the response against its old tags.
+            Some(open) if has_announcements && self.is_superseded(request, &open.pull.filter) => {
+                let nothing = Pulled::nothing(request.offset);
+                return Ok(Step::Done(self.classic_response(&open.pull, nothing, format)?));
+            }
             Some(open) => open,
             None => {
                 self.leading()?;
                 let queue = self.physical_queue(request.queue.clone())?;
-                if request.filter.is_none() {
-                    self.check_broadcasting(&request.group)?;
-                }
                 let is_closed = self.is_closed(&queue);
                 if is_closed.is_none()
                     && let Some(step) = Box::pin(self.pull_missing_topic(request, &queue)).await?
@@ -108,7 +121,7 @@ impl Broker {
                         ..Response::default()
                     })));
                 };
-                state.0.insert(self.open_classic(
+                state.open.insert(self.open_classic(
                     request,
                     queue,
                     filter,
@@ -120,6 +133,17 @@ impl Broker {
             Step::Done(pulled) => Step::Done(self.classic_response(&open.pull, pulled, format)?),
             Step::Wait(waiter) => Step::Wait(waiter),
         })
+    }
+
+    /// Whether the group has a newer subscription than the pull, with another filter.
+    fn is_superseded(&self, request: &ClassicPull, filter: &Filter) -> bool {
+        let newest =
+            || self.classic.subscription(request.group.as_str(), request.queue.topic.as_str());
+        request.filter.is_none()
+            && newest().is_some_and(|newest| {
+                newest.version > request.subscription_version
+                    && self.filters.filter(newest.filter.as_ref()).ok().as_ref() != Some(filter)
+            })
     }
 
     /// Whether the queue's topic takes no more sends here; `None` if it is unknown.

@@ -1,15 +1,8 @@
-//! Tracks unconfirmed deliveries, which may never have reached their client.
+//! The times before which deliveries may never have reached their client: the leader's election,
+//! and each client's last broken connection.
 //!
-//! An access point reports the outcome of each receive response, and messages that did not arrive
-//! are released by `release_batch`. Two outcomes cannot be known: that of the previous leader's
-//! responses, which only that leader tracked, and whether bytes written to a connection arrived
-//! before it broke. Without auto-renewal such messages are redelivered when their invisible
-//! duration expires. With it they would stay invisible for hours, because their client is alive. So
-//! the leader renews only deliveries that it made itself since the client's last broken connection,
-//! or that were renewed before. The rest expire and are redelivered. A client that did receive such
-//! a message and takes longer than that sees it twice, which at-least-once delivery allows.
-//!
-//! None of this is replicated: the next leader treats all earlier deliveries as unconfirmed.
+//! With auto-renewal a lost message would stay invisible for hours, because its client is alive. So
+//! an earlier delivery is renewed only if it was renewed before, or with evidence from `receipts`.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -22,7 +15,7 @@ const IN_FLIGHT_MARGIN: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(crate) struct ConfirmationCutoffs {
     all: Timestamp,
-    /// Per-client times, later than `all`. An entry is dropped once the deliveries it affects have
+    /// Per-client times. An entry is dropped once the deliveries it affects have
     /// expired.
     clients: HashMap<ClientId, Timestamp>,
 }
@@ -30,7 +23,6 @@ pub(crate) struct ConfirmationCutoffs {
 impl ConfirmationCutoffs {
     pub(super) fn of_all(&mut self, now: Timestamp) {
         self.all = just_after(now);
-        self.clients.clear();
     }
 
     pub(super) fn of(&mut self, clients: impl IntoIterator<Item = ClientId>, now: Timestamp) {
@@ -39,8 +31,13 @@ impl ConfirmationCutoffs {
         self.clients.extend(clients.into_iter().map(|client| (client, until)));
     }
 
+    /// The times of the election, and of the client's last broken connection.
+    pub(super) fn both(&self, client: &ClientId) -> (Timestamp, Timestamp) {
+        (self.all, self.clients.get(client).copied().unwrap_or_default())
+    }
+
     pub(super) fn trusted_since(&self, client: &ClientId) -> Timestamp {
-        self.clients.get(client).copied().unwrap_or_default().max(self.all)
+        self.both(client).1.max(self.all)
     }
 }
 

@@ -387,7 +387,7 @@ impl Broker {
 }
 
 impl Pulled {
-    fn nothing(next: QueueOffset) -> Self {
+    pub(super) fn nothing(next: QueueOffset) -> Self {
         Pulled {
             messages: Vec::new(),
             next,

@@ -1,6 +1,6 @@
 //! Turns the stored messages that a pull has found into the parts of its response.
 
-use std::{mem::take, net::SocketAddr};
+use std::{iter::repeat, mem::take, net::SocketAddr};
 
 use prost::Message as _;
 use proto::{
@@ -79,18 +79,27 @@ impl Broker {
         let cluster = &self.settings.book.startup().config.cluster;
         let mut writer =
             Writer::new(pull, &entries[..entries.len().min(pull.batch)], format, cluster);
-        let ticket = self.view.read(|state| state.tickets(topic, *queue));
+        let (ticket, attempts) = self.view.read(|state| {
+            let offsets = entries.iter().map(|entry| entry.offset);
+            let attempts = match format.protocol() {
+                Protocol::Classic => state.attempts_so_far((&pull.group, topic, *queue), offsets),
+                Protocol::Grpc => Vec::new(),
+            };
+            (state.tickets(topic, *queue), attempts)
+        });
         let wanted = entries.iter().map(|entry| MessageRef::new(*queue, entry));
         let mut reader = MessageReader::new(&self.view, topic, wanted)?;
-        for entry in entries {
+        for (entry, attempts) in entries.iter().zip(attempts.into_iter().chain(repeat(0))) {
             let is_full = writer.output.messages.len() == pull.batch;
             if !is_full
                 && let Some(stored) = reader.read_next(size)?
-                && !writer.add_stored(entry, &stored, ticket(entry.offset), size)
+                && (attempts > 0 || !writer.add_stored(entry, &stored, ticket(entry.offset), size))
                 && let Some(packed) =
                     self.pack_stored((topic, *queue), entry, &stored, filter, format.body(), size)?
             {
-                let added = writer.add_packed(entry.offset, packed, ticket(entry.offset));
+                let added = with_attempts(packed, attempts).and_then(|packed| {
+                    writer.add_packed(entry.offset, packed, ticket(entry.offset))
+                });
                 added.map_err(|error| Error::unreadable(entry.position, entry.len, &error))?;
             }
             if is_full || size.reached().is_some() {
@@ -101,6 +110,17 @@ impl Broker {
         writer.flush();
         Ok(writer.output)
     }
+}
+
+/// Raises a message's reconsume count to the attempts that its group has made.
+fn with_attempts(packed: Packed, attempts: u32) -> Result<Packed, Malformed> {
+    if attempts == 0 {
+        return Ok(packed);
+    }
+    let mut message = classic::Message::decode(packed.bytes)?;
+    let times = &mut message.classic.get_or_insert_default().reconsume_times;
+    *times = attempts.try_into().unwrap_or(i32::MAX).max(*times);
+    Ok(Packed { bytes: message.encode_to_vec().into(), ..packed })
 }
 
 struct Writer<'a> {

@@ -8,7 +8,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures::future::join_all;
 use proto::{
     Filter, QueueId,
     clock::millis,
@@ -20,15 +19,13 @@ use super::{
     assemble::{Body, Packed, assemble},
     request::{PROPOSAL_RESERVE, ReceiveRequest},
     reservations::Reservation,
-    unconfirmed::{DeliveryBatch, Outgoing, ResponseOutcome},
+    unconfirmed::Outgoing,
+    unsent::{CLEANUP_TIMEOUT, outgoing_of},
 };
 use crate::{
     Error,
     delivery::{
-        commands::{
-            in_flight::{Ack, Handle},
-            pop::Pop,
-        },
+        commands::{in_flight::Handle, pop::Pop},
         filter::filter_state::FilterState,
         plan::{
             skipped::Skipped,
@@ -43,6 +40,7 @@ use crate::{
         commands::outcome::Granted,
         error::{Bound, ErrorOutcome},
         message_reader::MessageReader,
+        propose::proposal_deadline,
         response_size::{Limit, ResponseSize},
         unexpected,
     },
@@ -51,12 +49,6 @@ use crate::{
     topics::commands::TopicConfig,
     topics::state::entries::MessageRef,
 };
-
-/// Delay until messages that could not be sent are visible again.
-const RELEASE_DELAY: Duration = Duration::from_secs(1);
-
-/// Timeout of background cleanup commands.
-const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The granted messages of a call, sorted by what becomes of them.
 #[derive(Default)]
@@ -181,6 +173,9 @@ impl Broker {
             .checked_sub(PROPOSAL_RESERVE)
             .unwrap_or(poll.deadline)
             .min(poll.wait_until);
+        if self.has_outdated_filter(poll, &subscription) {
+            return Ok(None);
+        }
         if let Some(pending_pop) = self.try_take(poll, &subscription, &mut skipped).await? {
             return Ok(Some(pending_pop));
         }
@@ -197,6 +192,9 @@ impl Broker {
                 // The other waiters must fail too.
                 self.waiting.wake_next(&subscription);
                 return Err(error);
+            }
+            if self.has_outdated_filter(poll, &subscription) {
+                return Ok(None);
             }
             if let Some(pending_pop) = self.try_take(poll, &subscription, &mut skipped).await? {
                 return Ok(Some(pending_pop));
@@ -215,6 +213,20 @@ impl Broker {
                 return Ok(None);
             }
         }
+    }
+
+    /// Whether the client has subscribed again since the call began. The call must then end without
+    /// messages, and passes its wake-up on.
+    pub(crate) fn has_outdated_filter(
+        &self,
+        poll: &ReceiveRequest,
+        subscription: &SubscriptionKey,
+    ) -> bool {
+        let is_outdated = self.current_filters.is_outdated(&poll.subscriber(), &poll.filter);
+        if is_outdated {
+            self.waiting.wake_next(subscription);
+        }
+        is_outdated
     }
 
     pub(crate) fn may_consume(
@@ -346,7 +358,8 @@ impl Broker {
         deadline: Instant,
         context: &mut Context<'_>,
     ) -> (Proposal, Option<Result<Outcome, Error>>) {
-        let mut proposal = self.proposal(command, deadline);
+        // It outlives its call; see `release_when_granted`.
+        let mut proposal = self.proposal(command, deadline + CLEANUP_TIMEOUT);
         match proposal.as_mut().poll(context) {
             Poll::Ready(result) => (proposal, Some(result)),
             Poll::Pending => (proposal, None),
@@ -386,10 +399,17 @@ impl Broker {
         pending_pop: PendingPop,
         body: Body,
     ) -> Result<Delivery, Error> {
-        let PendingPop { proposal, first, reservation, plan, exclusive } = pending_pop;
+        let PendingPop { mut proposal, first, reservation, plan, exclusive } = pending_pop;
         let outcome = match first {
             Some(result) => result,
-            None => proposal.await,
+            None => {
+                let until = proposal_deadline(poll.deadline).into();
+                let Ok(result) = tokio::time::timeout_at(until, &mut proposal).await else {
+                    self.release_when_granted(poll.clone(), proposal, reservation);
+                    return Err(Error::Unknown);
+                };
+                result
+            }
         };
         let subscription = SubscriptionKey { group: poll.group.clone(), topic: poll.topic.clone() };
         let mut granted = match outcome {
@@ -514,61 +534,6 @@ impl Broker {
         let bodies = messages.iter().map(|delivered| delivered.message.body);
         self.charge(quota_targets(&poll.group, Some(&poll.client)), bodies);
     }
-
-    /// Makes granted messages visible again, without counting an attempt. The response waits for
-    /// that while its deadline allows, so that the client's next call finds them, at any leader.
-    async fn release_unseen(self: &Arc<Self>, poll: &ReceiveRequest, deliveries: Vec<Outgoing>) {
-        if deliveries.is_empty() {
-            return;
-        }
-        let (group, topic, client) = (poll.group.clone(), poll.topic.clone(), poll.client.clone());
-        let batch = DeliveryBatch { group, topic, client, deliveries };
-        let unseen = ResponseOutcome { passed: 0, read: false };
-        if let Some(release) = self.start_release(batch, unseen) {
-            let left = poll.deadline.saturating_duration_since(Instant::now());
-            // After a timeout it goes on in the background.
-            let _ = tokio::time::timeout(left / 2, release).await;
-        }
-    }
-
-    /// Acknowledges filtered messages, which count as consumed.
-    fn ack_filtered(self: &Arc<Self>, poll: &ReceiveRequest, handles: Vec<Handle>) {
-        if handles.is_empty() {
-            return;
-        }
-        let (broker, group, topic) = (Arc::clone(self), poll.group.clone(), poll.topic.clone());
-        tokio::spawn(async move {
-            // A repeated call gets all deliveries of its attempt id, which no batch size bounds.
-            for handles in handles.chunks(limits::ACK_ENTRIES).map(<[_]>::to_vec) {
-                let ack = Command::Ack(Ack { group: group.clone(), topic: topic.clone(), handles });
-                // On failure they are redelivered and filtered again.
-                let _ = broker.propose(&ack, Instant::now() + CLEANUP_TIMEOUT).await;
-            }
-        });
-    }
-
-    /// Releases messages that cannot be sent to the client, so that they are soon visible again.
-    fn release_undelivered(self: &Arc<Self>, poll: &ReceiveRequest, handles: Vec<Handle>) {
-        if handles.is_empty() {
-            return;
-        }
-        self.metrics.undelivered(handles.len());
-        let broker = Arc::clone(self);
-        let (group, topic) = (poll.group.clone(), poll.topic.clone());
-        tokio::spawn(async move {
-            let deadline = Instant::now() + CLEANUP_TIMEOUT;
-            let moves = handles.into_iter().map(|handle| {
-                broker.move_due(group.clone(), topic.clone(), handle, RELEASE_DELAY, deadline)
-            });
-            // On failure a message is redelivered when its invisible duration expires.
-            join_all(moves).await;
-        });
-    }
-}
-
-fn outgoing_of(granted: &Granted) -> Outgoing {
-    let Granted { queue, offset, delivery, since, attempt, before, repeated, .. } = *granted;
-    Outgoing { handle: Handle { queue, offset, delivery }, since, attempt, before, repeated }
 }
 
 /// The invisible duration of a call's deliveries: the server's own with auto-renewal, otherwise the

@@ -37,6 +37,10 @@ pub struct ReceiveRequest {
 }
 
 impl ReceiveRequest {
+    pub(crate) fn subscriber(&self) -> (ClientId, ConsumerGroup, Topic) {
+        (self.client.clone(), self.group.clone(), self.topic.clone())
+    }
+
     /// Whether there is time for another round of reading or proposing.
     pub(crate) fn has_time(&self) -> bool {
         Instant::now() < self.wait_until || Instant::now() + PROPOSAL_RESERVE < self.deadline

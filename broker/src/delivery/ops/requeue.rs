@@ -1,16 +1,22 @@
 //! Releases the messages of receive responses that did not reach their clients.
 
 use std::{
+    collections::HashSet,
     sync::{Arc, MutexGuard},
     time::{Duration, Instant},
 };
 
-use proto::{ClientId, Timestamp, hop::CallId, session::Answer};
+use proto::{
+    ClientId, Timestamp,
+    hop::{CallId, DELIVERY_REPORT},
+    session::Answer,
+};
 use tokio::task::JoinHandle;
 use tracing::debug;
 
 use super::{
     cutoffs::ConfirmationCutoffs,
+    receipts::Receipts,
     unconfirmed::{DeliveryBatch, ResponseOutcome, UnconfirmedDeliveries},
 };
 use crate::{
@@ -50,6 +56,10 @@ impl Broker {
     pub fn confirm_responses(self: &Arc<Self>, access_point: u64, answers: &[Answer]) {
         let now = Instant::now();
         for answer in answers {
+            if answer.call & DELIVERY_REPORT != 0 {
+                self.receipts().report(answer.call & !DELIVERY_REPORT);
+                continue;
+            }
             let passed = usize::try_from(answer.passed).unwrap_or(usize::MAX);
             let end = ResponseOutcome { passed, read: answer.read };
             let batch = self.unconfirmed().ended(access_point, answer.call, end, now);
@@ -80,10 +90,7 @@ impl Broker {
 
     /// The clients with a response that has been unconfirmed for `age`. None of their deliveries is
     /// renewed for the first time: if this leader fails, it is unknown which ones they received.
-    pub(crate) fn clients_unconfirmed_for(
-        &self,
-        age: Duration,
-    ) -> std::collections::HashSet<ClientId> {
+    pub(crate) fn clients_unconfirmed_for(&self, age: Duration) -> HashSet<ClientId> {
         match Instant::now().checked_sub(age) {
             Some(then) => self.unconfirmed().clients_since(then),
             None => Default::default(),
@@ -165,6 +172,20 @@ impl Broker {
     /// The time from which the client's deliveries count as confirmed.
     pub fn trusted_since(&self, client: &ClientId) -> Timestamp {
         self.confirmation_cutoffs().trusted_since(client)
+    }
+
+    /// The times of this leader's election, and of the client's last broken connection.
+    pub(crate) fn cutoffs_of(&self, client: &ClientId) -> (Timestamp, Timestamp) {
+        self.confirmation_cutoffs().both(client)
+    }
+
+    /// The delivery ids of the responses whose outcome is not reported yet.
+    pub(crate) fn deliveries_in_transit(&self) -> HashSet<u64> {
+        self.unconfirmed().delivery_ids()
+    }
+
+    pub(crate) fn receipts(&self) -> MutexGuard<'_, Receipts> {
+        self.receipts.lock().expect("no holder panics")
     }
 
     fn confirmation_cutoffs(&self) -> MutexGuard<'_, ConfirmationCutoffs> {

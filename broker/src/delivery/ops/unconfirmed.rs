@@ -2,8 +2,7 @@
 //! no clock and no network.
 //!
 //! An access point whose session ended has a grace period to reconnect, after which its responses
-//! count as lost. This state is local to the leader: the next one treats all earlier deliveries as
-//! unconfirmed; see `ConfirmationCutoffs`.
+//! count as lost. This state is local to the leader; `receipts` covers a leader change.
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
@@ -207,6 +206,11 @@ impl UnconfirmedDeliveries {
             .collect();
         self.count -= lost.len();
         lost
+    }
+
+    pub(super) fn delivery_ids(&self) -> HashSet<u64> {
+        let batches = self.points.values().flat_map(|point| point.batches.values());
+        batches.filter_map(|(batch, _)| Some(batch.deliveries.first()?.handle.delivery)).collect()
     }
 
     /// The clients with a response that has been unconfirmed since `then` or earlier.

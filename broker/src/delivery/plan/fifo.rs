@@ -49,7 +49,8 @@ pub(crate) struct DueBlock {
 pub(crate) trait OrderedQueues: Queues {
     /// The first message of up to `most` blocks that are due at `now`, oldest first. A message
     /// without a block was delivered while the group was unordered, and is treated on its own.
-    fn ready(&self, now: Timestamp, most: usize) -> Vec<DueDelivery>;
+    /// `by_priority`, those of the highest queue come first.
+    fn ready(&self, now: Timestamp, most: usize, by_priority: bool) -> Vec<DueDelivery>;
     /// Up to `most` messages of a due block. Each costs a lookup, so callers should request no more
     /// than they can deliver.
     fn messages(&self, head: &DueDelivery, most: usize) -> Result<DueBlock, Error>;
@@ -117,18 +118,24 @@ pub(crate) fn plan_in_order(
 ) -> Result<OrderedPlan, Error> {
     let mut plan = OrderedPlan::default();
     plan.plan.by_priority = pick_request.first == HIGHEST_FIRST;
-    for head in queues.ready(pick_request.now, MAX_REDELIVERED_BLOCKS) {
-        if plan.plan.full {
-            return Ok(plan);
+    let due = queues.ready(pick_request.now, MAX_REDELIVERED_BLOCKS, plan.plan.by_priority);
+    let mut due = due.into_iter().peekable();
+    // A retry keeps its priority, so it waits for the new messages of higher queues.
+    let mut take_due = |plan: &mut OrderedPlan, lowest: QueueId| {
+        while let Some(head) =
+            due.next_if(|it| !plan.plan.full && (!plan.plan.by_priority || it.queue >= lowest))
+        {
+            if !reserved.is_pending(head.queue) {
+                let ready = queues.messages(&head, pick_request.messages - plan.plan.messages)?;
+                plan.take_ready(queues, &head, &ready, inspected, pick_request);
+            }
         }
-        if !reserved.is_pending(head.queue) {
-            let ready = queues.messages(&head, pick_request.messages - plan.plan.messages)?;
-            plan.take_ready(queues, &head, &ready, inspected, pick_request);
-        }
-    }
+        Ok::<(), Error>(())
+    };
     // Doubles with each round, since each one scans the queues of the earlier ones again.
     let max_unread = MAX_QUEUES_PER_COMMAND.max(inspected.messages.len());
     for queue in queues.backlogged(pick_request.first) {
+        take_due(&mut plan, queue)?;
         if plan.plan.full {
             break;
         }
@@ -139,7 +146,12 @@ pub(crate) fn plan_in_order(
         if !reserved.is_pending(queue) {
             plan.take_fresh(queue, queues, inspected, pick_request)?;
         }
+        // Lower priorities must not fill the batch while this one is being read.
+        if plan.plan.by_priority && !plan.unread.is_empty() {
+            return Ok(plan);
+        }
     }
+    take_due(&mut plan, QueueId(0))?;
     Ok(plan)
 }
 
@@ -342,13 +354,14 @@ mod tests {
             &self,
             _: Timestamp,
             _: usize,
+            _: bool,
         ) -> Result<Vec<crate::delivery::plan::unordered::Overdue>, Error> {
             Ok(vec![])
         }
     }
 
     impl OrderedQueues for Fake {
-        fn ready(&self, _: Timestamp, _: usize) -> Vec<DueDelivery> {
+        fn ready(&self, _: Timestamp, _: usize, _: bool) -> Vec<DueDelivery> {
             self.ready.iter().map(|(head, _)| *head).collect()
         }
 

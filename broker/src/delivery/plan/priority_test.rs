@@ -46,8 +46,8 @@ impl Queues for Topic {
         Ok((from.0..retries + fresh).take(most).map(entry).collect())
     }
 
-    fn overdue(&self, _: Timestamp, most: usize) -> Result<Vec<Overdue>, Error> {
-        let all = self.queues().flat_map(|(queue, (retries, _))| {
+    fn overdue(&self, _: Timestamp, most: usize, _: bool) -> Result<Vec<Overdue>, Error> {
+        let all = self.queues().rev().flat_map(|(queue, (retries, _))| {
             (0..retries).map(move |offset| Overdue { queue, entry: entry(offset), delivery: 1 })
         });
         Ok(all.take(most).collect())

@@ -51,10 +51,15 @@ impl Queues for QueueView<'_> {
         Ok(found.iter().map(Entry::of).collect())
     }
 
-    fn overdue(&self, now: Timestamp, most: usize) -> Result<Vec<Overdue>, Error> {
+    fn overdue(
+        &self,
+        now: Timestamp,
+        most: usize,
+        by_priority: bool,
+    ) -> Result<Vec<Overdue>, Error> {
         let mut overdue = Vec::new();
         let early = Duration::from_millis(if Bug::B16.is_injected() { 500 } else { 0 });
-        for due in self.state.due_in_served(self.group, self.topic, now.plus(early), most) {
+        for due in self.ready(now.plus(early), most, by_priority) {
             let entry = self
                 .state
                 .entry(self.topic, due.queue, due.offset)
@@ -69,8 +74,11 @@ impl Queues for QueueView<'_> {
 }
 
 impl OrderedQueues for QueueView<'_> {
-    fn ready(&self, now: Timestamp, most: usize) -> Vec<DueDelivery> {
-        self.state.due_in_served(self.group, self.topic, now, most)
+    fn ready(&self, now: Timestamp, most: usize, by_priority: bool) -> Vec<DueDelivery> {
+        match by_priority {
+            true => self.state.due_by_priority(self.group, self.topic, now, most),
+            false => self.state.due_in_served(self.group, self.topic, now, most),
+        }
     }
 
     fn messages(&self, head: &DueDelivery, most: usize) -> Result<DueBlock, Error> {

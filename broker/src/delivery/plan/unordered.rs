@@ -66,8 +66,14 @@ pub(crate) trait Queues {
     }
     /// Up to `most` entries starting at `from`.
     fn entries(&self, queue: QueueId, from: QueueOffset, most: usize) -> Result<Vec<Entry>, Error>;
-    /// Up to `most` deliveries that expired at or before `now`, oldest first.
-    fn overdue(&self, now: Timestamp, most: usize) -> Result<Vec<Overdue>, Error>;
+    /// Up to `most` deliveries that expired at or before `now`, oldest first;
+    /// `by_priority`, those of the highest queue first.
+    fn overdue(
+        &self,
+        now: Timestamp,
+        most: usize,
+        by_priority: bool,
+    ) -> Result<Vec<Overdue>, Error>;
 }
 
 /// Sentinel for the first queue: scan all queues in descending order. The queues of a PRIORITY
@@ -110,8 +116,6 @@ pub(crate) struct Plan {
 
 /// Maximum entries scanned per queue and call. The next call continues after them.
 const MAX_ENTRIES_SCANNED: usize = 1024;
-/// Number of oldest expired deliveries among which the highest priority is chosen.
-const RETRIES_SORTED: usize = 1024;
 /// Maximum queues from which one command takes new messages.
 pub(super) const MAX_QUEUES_PER_COMMAND: usize = 256;
 // A redelivery may add a queue.
@@ -125,12 +129,10 @@ pub(crate) fn plan(
 ) -> Result<Plan, Error> {
     let mut plan = Plan { by_priority: pick_request.first == HIGHEST_FIRST, ..Plan::default() };
     // In reverse order of delivery. A retry keeps its priority, so it waits for higher ones.
-    let most = if plan.by_priority { RETRIES_SORTED } else { pick_request.messages };
-    let mut overdue = queues.overdue(pick_request.now, most + reserved.redelivery_count())?;
+    let most = pick_request.messages + reserved.redelivery_count();
+    let mut overdue = queues.overdue(pick_request.now, most, plan.by_priority)?;
     overdue.reverse();
-    if plan.by_priority {
-        overdue.sort_by_key(|overdue| overdue.queue);
-    } else {
+    if !plan.by_priority {
         plan.take_overdue(&mut overdue, QueueId(0), queues, reserved, pick_request);
     }
     for queue in queues.backlogged(pick_request.first) {
@@ -314,7 +316,7 @@ mod tests {
             Ok((from.0..self.lengths[queue.0 as usize]).take(most).map(entry).collect())
         }
 
-        fn overdue(&self, _: Timestamp, most: usize) -> Result<Vec<Overdue>, Error> {
+        fn overdue(&self, _: Timestamp, most: usize, _: bool) -> Result<Vec<Overdue>, Error> {
             let overdue = |(queue, at): &(u32, u64)| Overdue {
                 queue: QueueId(*queue),
                 entry: entry(*at),

@@ -31,6 +31,10 @@ impl Record {
         self.delivery.auto_renew.then_some(self.client)
     }
 
+    fn unrenewed_for(&self) -> Option<ClientSlot> {
+        self.delivery.is_unconfirmed(Timestamp(u64::MAX)).then_some(self.client)
+    }
+
     fn attempt_id(&self) -> Option<u64> {
         self.delivery.order?.attempt_id
     }
@@ -70,6 +74,7 @@ pub(crate) struct InFlight {
     due: Index<Timestamp>,
     renewals: Index<Timestamp>,
     renewed: Index<ClientSlot>,
+    unrenewed: Index<ClientSlot>,
     attempts: Index<u64>,
     by_attempt: Index<(u32, Timestamp)>,
 }
@@ -138,6 +143,7 @@ impl InFlight {
         update(&mut self.due, Record::unordered_due, change);
         update(&mut self.renewals, Record::renewal_due, change);
         update(&mut self.renewed, Record::renewed_for, change);
+        update(&mut self.unrenewed, Record::unrenewed_for, change);
         update(&mut self.attempts, Record::attempt_id, change);
         update(&mut self.by_attempt, Record::attempt_and_due, change);
     }
@@ -176,6 +182,15 @@ impl InFlight {
     fn pages_of(&self, queue: QueueId) -> impl Iterator<Item = (Page, &Vec<Entry>)> {
         let pages = self.pages.range((queue, Page::FIRST)..=(queue, Page::LAST));
         pages.map(|((_, page), entries)| (*page, entries))
+    }
+
+    /// The deliveries of a queue, by offset.
+    pub(crate) fn deliveries_of(
+        &self,
+        queue: QueueId,
+    ) -> impl Iterator<Item = (QueueOffset, Delivery)> {
+        let offsets = self.pages_of(queue).flat_map(|(page, entries)| page.offsets(union(entries)));
+        offsets.map(move |offset| (offset, self.message(queue, offset).2.delivery))
     }
 
     /// The first message of a queue that is in flight.
@@ -221,6 +236,37 @@ impl InFlight {
     ) -> impl Iterator<Item = (QueueId, QueueOffset, &Record)> {
         let ready = self.blocks.ready(until).map(|(_, queue, offset)| self.message(queue, offset));
         self.expand(self.due.range(..=last(until)), Record::unordered_due).chain(ready)
+    }
+
+    /// Like [`InFlight::due`], but the highest queue first.
+    pub(super) fn due_by_priority(
+        &self,
+        until: Timestamp,
+    ) -> impl Iterator<Item = (QueueId, QueueOffset, &Record)> {
+        let (pages, blocks) =
+            (move || self.due.range(..=last(until)), move || self.blocks.ready(until));
+        let mut queues = BTreeSet::new();
+        queues.extend(pages().map(|it| it.1).chain(blocks().map(|it| it.1)));
+        queues.into_iter().rev().flat_map(move |queue| {
+            let ready = blocks().filter(move |it| it.1 == queue).map(|it| self.message(it.1, it.2));
+            self.expand(pages().filter(move |it| it.1 == queue), Record::unordered_due).chain(ready)
+        })
+    }
+
+    /// The auto-renewed records that were never renewed.
+    pub(super) fn unrenewed(&self) -> impl Iterator<Item = &Record> {
+        self.unrenewed.iter().flat_map(|&(client, queue, page)| {
+            let records = self.page(queue, page).iter().map(|entry| &entry.record);
+            records.filter(move |record| record.unrenewed_for() == Some(client))
+        })
+    }
+
+    /// The messages of a client that have such a record.
+    pub(super) fn unrenewed_of(
+        &self,
+        client: ClientSlot,
+    ) -> impl Iterator<Item = (QueueId, QueueOffset, &Record)> {
+        self.expand(self.unrenewed.range(first(client)..=last(client)), Record::unrenewed_for)
     }
 
     /// Auto-renewed deliveries that expire at or before `until`.

@@ -8,6 +8,7 @@ mod ack;
 pub(crate) mod blocks;
 mod change_invisible;
 mod clients;
+pub(crate) mod confirm;
 mod in_flight;
 pub(crate) mod in_flight_view;
 mod pop;

@@ -145,7 +145,16 @@ impl State {
             &offsets,
             to.record(at, 1, None),
         );
-        offsets.into_iter().map(|offset| Grant { offset, attempt: 1, before: 0 }).collect()
+        let grant = |offset| {
+            let place = to.place(pick.queue, offset);
+            let before = self.inherited_attempts(&place);
+            let attempt = before.saturating_add(1);
+            if before > 0 {
+                self.deliver(at, to, &place, attempt, None);
+            }
+            Grant { offset, attempt, before }
+        };
+        offsets.into_iter().map(grant).collect()
     }
 
     /// Advances the group's progress over the evaluated range, as far as in-flight capacity allows.

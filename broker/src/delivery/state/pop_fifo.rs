@@ -138,6 +138,7 @@ impl State {
                 true => ended.attempt.max(1),
                 false => ended.counted_attempts().saturating_add(1),
             };
+            let attempt = attempt.max(self.inherited_attempts(&place).saturating_add(1));
             self.deliver(at, to, &place, attempt, Some(order(again.block, c)));
             grants.push(Grant { offset: again.offset, attempt, before: ended.attempt });
         }
@@ -203,8 +204,9 @@ impl State {
             let place = to.place(pick.queue, offset);
             if deliver && self.is_free(to, pick.queue, block, taken) {
                 taken.insert((pick.queue, block), offset);
-                self.deliver(at, to, &place, 1, Some(order(block, c)));
-                grants.push(Grant { offset, attempt: 1, before: 0 });
+                let attempt = self.inherited_attempts(&place).saturating_add(1);
+                self.deliver(at, to, &place, attempt, Some(order(block, c)));
+                grants.push(Grant { offset, attempt, before: 0 });
             } else {
                 self.mark_waiting(at, to, &place, block);
             }

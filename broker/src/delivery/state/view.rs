@@ -182,6 +182,20 @@ impl State {
         self.due_in(group, topic, now).filter(|due| due.queue.0 < served).take(limit).collect()
     }
 
+    /// Like [`State::due_in_served`], but the highest queue first.
+    pub(crate) fn due_by_priority(
+        &self,
+        group: &ConsumerGroup,
+        topic: &Topic,
+        now: Timestamp,
+        limit: usize,
+    ) -> Vec<DueDelivery> {
+        let served = self.topic(topic).map_or(0, TopicState::served);
+        let subscription = self.ids(group, topic).and_then(|it| self.subscriptions.get(it.0, it.1));
+        let due = subscription.into_iter().flat_map(|it| it.in_flight.due_by_priority(now));
+        due.map(due_delivery).filter(|due| due.queue.0 < served).take(limit).collect()
+    }
+
     /// [`State::next_due`] for a pop.
     pub(crate) fn next_due_in_served(
         &self,

@@ -8,12 +8,12 @@ use std::{
 
 use futures::{StreamExt, stream};
 use proto::{ClientId, Timestamp, clock::millis, limits::AUTO_RENEW_INVISIBLE};
-use tracing::{debug, warn};
+use tracing::debug;
 
 use crate::{
     clients::ops::registry::CLIENT_TIMEOUT,
     delivery::{commands::in_flight::Renew, state::view::RenewalCandidate},
-    engine::{Broker, Command, Outcome},
+    engine::{Broker, Command, Outcome, commands::level},
 };
 
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -24,8 +24,6 @@ const RENEW_AHEAD: Duration = Duration::from_secs(45);
 /// No new delivery is renewed for a client that has left a response unread for this long; see
 /// `ConfirmationCutoffs`.
 const SLOW_RESPONSE: Duration = Duration::from_secs(5);
-/// Maximum renewals per round. The remainder comes first in the next round.
-const MAX_PER_ROUND: usize = 10_000;
 /// Maximum concurrent renewals.
 const MAX_CONCURRENT: usize = 64;
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -47,23 +45,24 @@ async fn round(broker: &Arc<Broker>, leading_since: Instant) {
     // A new leader has not seen all clients yet.
     let in_grace_period = now.saturating_duration_since(leading_since) < CLIENT_TIMEOUT;
     let lives = |client: &ClientId| in_grace_period || broker.clients().is_alive(client, now);
-    renew_all(broker, broker.view().now().plus(RENEW_AHEAD), lives).await;
+    let only_confirmed = broker.view().level() >= level::CONFIRMED_DELIVERIES;
+    renew_all(broker, broker.view().now().plus(RENEW_AHEAD), only_confirmed, lives).await;
 }
 
 /// Renews the deliveries of live clients that expire by `until`.
-async fn renew_all(broker: &Arc<Broker>, until: Timestamp, lives: impl Fn(&ClientId) -> bool) {
+async fn renew_all(
+    broker: &Arc<Broker>,
+    until: Timestamp,
+    only_confirmed: bool,
+    lives: impl Fn(&ClientId) -> bool,
+) {
     let waiting = broker.clients_unconfirmed_for(SLOW_RESPONSE);
-    let trusted_since = |client: &ClientId| match waiting.contains(client) {
+    let trusted_since = |client: &ClientId| match only_confirmed || waiting.contains(client) {
         true => Timestamp(u64::MAX),
         false => broker.trusted_since(client),
     };
-    let held = broker.view().renewal_candidates(until, MAX_PER_ROUND, trusted_since);
-    if held.len() == MAX_PER_ROUND {
-        warn!(
-            most = MAX_PER_ROUND,
-            "renewals of invisible durations are behind; messages may be redelivered"
-        );
-    }
+    // The in-flight limits bound them. A limit here would be taken up by clients that are gone.
+    let held = broker.view().renewal_candidates(until, usize::MAX, trusted_since);
     let living = held.into_iter().filter(|held| lives(&held.client));
     stream::iter(living).for_each_concurrent(MAX_CONCURRENT, |held| renew(broker, held)).await;
 }
@@ -82,5 +81,5 @@ async fn renew(broker: &Arc<Broker>, held: RenewalCandidate) {
 
 /// Renews every delivery that expires by `until`, whether or not its client is alive.
 pub async fn renew_until(broker: &Arc<Broker>, until: Timestamp) {
-    renew_all(broker, until, |_| true).await;
+    renew_all(broker, until, false, |_| true).await;
 }

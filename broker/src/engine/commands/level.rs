@@ -16,7 +16,7 @@ use super::codec::{DecodeError, Encoding, Input};
 
 /// The highest feature level that this release supports. `docs/protocol/commands.md` lists the
 /// commands of each level.
-pub const LEVEL: u32 = 6;
+pub const LEVEL: u32 = 7;
 
 /// From this level on, messages share in-flight records, and each consumer group has its own budget.
 pub(crate) const SHARED_RECORDS: u32 = 2;
@@ -33,6 +33,21 @@ pub(crate) const MESSAGE_CHECKSUMS: u32 = 6;
 
 /// From this level on, a summary of the key index is written in steps, so the store may hold a part.
 pub(crate) const PARTIAL_SUMMARIES: u32 = 6;
+
+/// From this level on, only `ConfirmDeliveries` renews a delivery for the first time.
+pub(crate) const CONFIRMED_DELIVERIES: u32 = 7;
+
+/// From this level on, classic retries move to the consumers of gRPC.
+pub(crate) const MOVED_RETRIES: u32 = 7;
+
+/// From this level on, an append indexes any number of keys.
+pub(crate) const MANY_KEYS: u32 = 7;
+
+/// From this level on, every replica reads both forms of a recall handle.
+pub(crate) const COMMON_RECALL_HANDLES: u32 = 7;
+
+/// From this level on, every leader knows the request modes of consumer groups.
+pub(crate) const REQUEST_MODES: u32 = 7;
 
 /// Raises the group's feature level, unless it is already that high. Returns `Done`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -17,10 +17,11 @@ use super::{
 use crate::{
     clients::commands::QueueLocks,
     dead_letters::commands::{
-        AppendDeadLetter, DeadLetter, DeadLetterExpired, Redrive, RedriveToGroup,
+        AppendDeadLetter, DeadLetter, DeadLetterExpired, MoveRetries, Redrive, RedriveToGroup,
         ResendDeadLetters, SendBack,
     },
     delivery::commands::{
+        confirm::ConfirmDeliveries,
         in_flight::{Ack, ChangeInvisible, Release, Renew, Requeue},
         pop::Pop,
         pop_fifo::PopFifo,
@@ -35,7 +36,7 @@ use crate::{
     options::commands::{PutGroupOptions, PutTopicOptions},
     quotas::commands::PutQuota,
     retention::commands::{Expire, PutRetention, Relocate},
-    send::commands::Append,
+    send::commands::{Append, AppendManyKeys},
     settings::commands::{PutLiveSetting, PutSetting},
     timers::commands::{AppendDelayed, Fire, Recall},
     topics::commands::{
@@ -178,6 +179,9 @@ commands! {
             state.put_group_options(c).unwrap_or_else(Outcome::Rejected);
         ResendDeadLetters(ResendDeadLetters): tag 145, level 6 => state.resend_dead_letters(at, &c)?;
         RecordTraffic(RecordTraffic): tag 150, level 6 => state.record_traffic(at, &c);
+        ConfirmDeliveries(ConfirmDeliveries): tag 160, level 7 => state.confirm_deliveries(at, &c);
+        MoveRetries(MoveRetries): tag 161, level 7 => state.move_retries(at, &c)?;
+        AppendManyKeys(AppendManyKeys): tag 162, level 7 => state.append(at, &c.0)?;
     }
 }
 
@@ -286,7 +290,7 @@ impl Logged {
                     | Command::ChangeInvisible(_)
                     | Command::Renew(_)
                     | Command::CommitOffset(_)
-            )
+            ) | Self::Added(Added::ConfirmDeliveries(_) | Added::AppendManyKeys(_))
         )
     }
 

@@ -26,9 +26,9 @@ impl State {
         for (topic, queue, offset) in &self.resent {
             fold = fold.word(topic.0.into()).word(queue.0.into()).word(offset.0);
         }
-        for ((topic, queue, first), (end, group)) in &self.exclusive {
+        for ((topic, queue, first), (end, to)) in &self.exclusive {
             fold = fold.word(topic.0.into()).word(queue.0.into()).word(first.0);
-            fold = fold.word(end.0).word(group.0.into());
+            fold = fold.word(end.0).word(u64::from(to.attempts) << 32 | u64::from(to.group.0));
         }
         fold = self.transactions.fold(fold);
         fold = self.locks.fold(fold);

@@ -87,7 +87,7 @@ impl Broker {
             // limits the number of polls, and signals a leader change.
             let changed = pin!(subscriber.changed.notified());
             let waiter = self.waiting.join(subscription);
-            if self.is_stopping() {
+            if self.is_stopping() || self.has_outdated_filter(poll, subscription) {
                 return Ok(None);
             }
             self.leading()?;

@@ -21,6 +21,7 @@ const SETTINGS: &[&dyn AnySetting] = &[
     &DELAY_LEVELS,
     &MAX_MESSAGE_SIZE,
     &MAX_PULL_MESSAGES,
+    &POPS_BY_DEFAULT,
     &ROCKETMQ_NAMESRV,
     &backup::URL,
     &backup::INTERVAL,
@@ -53,6 +54,17 @@ pub(crate) const MAX_MESSAGE_SIZE: Setting<usize> = Setting::new(
     "4MiB",
     "Maximum size of a classic producer's body as sent, or of all bodies of a batch. The log holds\nmessages of up to 15 MiB, if log.segment_size is above 16 MiB. Set it on every replica.",
     proto::units::parse_size,
+);
+
+pub(crate) const POPS_BY_DEFAULT: Setting<bool> = Setting::new(
+    "remoting.default_request_mode",
+    "PULL",
+    "PULL or POP: how classic push consumers with clientRebalance=false read, unless setConsumeMode chose. Set it on every replica.",
+    |text| match text.to_ascii_uppercase().as_str() {
+        "PULL" => Ok(false),
+        "POP" => Ok(true),
+        _ => Err("expected PULL or POP".to_owned()),
+    },
 );
 
 pub(crate) const MAX_PULL_MESSAGES: Setting<usize> = Setting::new(

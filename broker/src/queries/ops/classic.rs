@@ -76,7 +76,7 @@ impl Broker {
         let (all, mut stored) = (Filter::Tags(TagFilter::ALL), Vec::new());
         let mut size = ResponseSize::unlimited();
         for found in found {
-            // A GZIP body may be larger than it declares.
+            // A query by id has not decompressed GZIP bodies yet.
             if size.bytes() >= RESPONSE_BYTES {
                 break;
             }

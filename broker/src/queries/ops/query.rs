@@ -15,6 +15,7 @@ use crate::{
     Error,
     engine::{Broker, ReadConsistency, View, error::store, response_size::ResponseSize},
     offsets::state::view::{Backlog, Consumption},
+    send::ops::key_index::{MORE_KEYS, id_hash},
     topics::state::entries::QueueEntry,
 };
 
@@ -124,10 +125,8 @@ impl Broker {
                 })
                 .await?
             }
-            MessageQuery::Id(id) => {
-                self.candidates(query, crate::send::ops::append::id_hash(id))?
-            }
-            MessageQuery::Key(key) => self.candidates(query, proto::filter::tag_hash(key))?,
+            MessageQuery::Id(id) => self.candidates(query, id_hash(id)).await?,
+            MessageQuery::Key(key) => self.candidates(query, proto::filter::tag_hash(key)).await?,
             MessageQuery::Offset(queue, offset) => {
                 let found = self.view.entry(&query.topic, *queue, *offset)?;
                 (found.into_iter().map(|entry| (*queue, entry)).collect(), false)
@@ -138,13 +137,23 @@ impl Broker {
     }
 
     /// Messages in the query's time range that have a key with this hash, newest first.
-    pub(super) fn candidates(
+    pub(super) async fn candidates(
         &self,
         query: &Query,
         hash: u64,
     ) -> Result<(Vec<(QueueId, QueueEntry)>, bool), Error> {
         let mut found = self.view.find_by_key(&query.topic, hash, MAX_CANDIDATES)?;
-        let more = found.len() == MAX_CANDIDATES;
+        let mut more = found.len() == MAX_CANDIDATES;
+        if matches!(query.question, MessageQuery::Key(_)) {
+            let unindexed = self.view.find_by_key(&query.topic, MORE_KEYS, MAX_CANDIDATES)?;
+            if !unindexed.is_empty() {
+                let (view, query) = (self.view.clone(), query.clone());
+                let (matches, is_partial) =
+                    run_blocking(move || matching(&view, &query, unindexed)).await;
+                found.extend(matches);
+                more |= is_partial;
+            }
+        }
         found.retain(|(_, entry)| (query.from..query.until).contains(&entry.visible));
         found.sort_by_key(|(_, entry)| Reverse((entry.visible, entry.position)));
         // A message with a duplicate key is indexed twice.
@@ -190,7 +199,7 @@ impl Broker {
         let mut result = QueryResult { found: Vec::new(), truncated: more };
         let mut size = ResponseSize::unlimited();
         for (queue, entry) in candidates {
-            if result.found.len() == most || size.bytes() >= RESPONSE_BYTES {
+            if result.found.len() == most || size.held_bytes() >= RESPONSE_BYTES {
                 result.truncated = true;
                 break;
             }
@@ -286,6 +295,22 @@ impl Broker {
         self.catch_up(deadline).await?;
         self.view.backlog(group, topic).map(Self::sum_lite)
     }
+}
+
+/// Reads the candidates in the query's time range. Also returns whether a limit left some out.
+fn matching(
+    view: &View,
+    query: &Query,
+    mut candidates: Vec<(QueueId, QueueEntry)>,
+) -> (Vec<(QueueId, QueueEntry)>, bool) {
+    let (is_full, until) =
+        (candidates.len() == MAX_CANDIDATES, Instant::now() + SEARCH_TIMEOUT / 2);
+    candidates.retain(|(_, entry)| {
+        (query.from..query.until).contains(&entry.visible)
+            && Instant::now() < until
+            && may_match(view, query, entry)
+    });
+    (candidates, is_full || Instant::now() >= until)
 }
 
 /// Reads the message. One that was relocated meanwhile is read again later, and compared then.

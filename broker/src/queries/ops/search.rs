@@ -12,11 +12,12 @@ use proto::{
 use super::query::{Found, MAX_RESULTS, MessageQuery, Query, may_match, scan};
 use crate::{
     Error,
+    delivery::ops::assemble::Body,
     engine::{Broker, response_size::ResponseSize},
     topics::state::entries::QueueEntry,
 };
 
-/// A page takes no further message once it has this many bytes, decompressed.
+/// A page takes no further message once it has this many bytes, as a classic client gets them.
 const PAGE_BYTES: u64 = 8 << 20;
 
 impl Broker {
@@ -42,7 +43,7 @@ impl Broker {
         let is_left = move |entry: &QueueEntry| start.is_none_or(|start| age(entry) >= age(&start));
         let (hash, by_tag) = (tag_hash(&search.text), search.by_tag);
         let (mut candidates, _) = if !by_tag && !query.topic.is_dead_letters() {
-            self.candidates(&query, hash)?
+            self.candidates(&query, hash).await?
         } else {
             let (view, query) = (self.view.clone(), query.clone());
             let scan = move || {
@@ -91,7 +92,8 @@ impl Broker {
             && size.bytes() < PAGE_BYTES
             && let Some((queue, entry)) = candidates.next()
         {
-            let Some(message) = self.decoded_message(&query.topic, queue, &entry, &mut size)?
+            let Some(message) =
+                self.decoded_message_as(&query.topic, queue, &entry, Body::AsSent, &mut size)?
             else {
                 continue;
             };

@@ -11,12 +11,14 @@ use proto::{
     v2::{self, MessageType, Permission},
 };
 
-use super::injected_bugs;
+use super::{injected_bugs, key_index};
 use crate::{
     Error,
-    engine::{Broker, Command, Outcome, budget::Lease, error::Bound, unexpected},
+    engine::{
+        Added, Broker, Command, Outcome, budget::Lease, commands::level, error::Bound, unexpected,
+    },
     lite::commands::LiteCommand,
-    send::commands::{Append, NewMessage},
+    send::commands::{Append, AppendManyKeys, NewMessage},
     topics::commands::TopicConfig,
 };
 
@@ -54,6 +56,16 @@ impl Broker {
         deadline: Instant,
     ) -> Result<Vec<Sent>, Error> {
         let bytes = new.iter().map(|new| new.bytes.len()).sum();
+        let has_many_keys = key_index::has_many(&new)
+            && self.view.level() >= level::MANY_KEYS
+            && messages.iter().map(message::message_type).all(|kind| {
+                matches!(kind, MessageType::Normal | MessageType::Fifo | MessageType::Priority)
+            });
+        if !has_many_keys {
+            for message in &mut new {
+                key_index::shorten(&mut message.key_hashes);
+            }
+        }
         if message::message_type(&messages[0]) == MessageType::Transaction {
             assert_eq!(new.len(), 1, "a transactional message was checked to be alone");
             let new = new.remove(0);
@@ -72,15 +84,14 @@ impl Broker {
             false => Vec::new(),
         };
         let append = Append { topic: topic.clone(), queue, messages: new };
-        let command = match lite_topic_of(&messages[0]) {
+        let parts = match lite_topic_of(&messages[0]) {
             Some(name) => {
                 let lite_topic = name.parse().map_err(InvalidMessage::LiteTopic)?;
-                Command::Lite(LiteCommand::Append { lite_topic, append })
+                Command::Lite(LiteCommand::Append { lite_topic, append }).encode()
             }
-            None => Command::Append(append),
+            None if has_many_keys => Added::AppendManyKeys(AppendManyKeys(append)).encode(),
+            None => Command::Append(append).encode(),
         };
-        let parts = command.encode();
-        drop(command);
         match self.submit(parts, deadline).await? {
             Outcome::Appended { messages, .. } => placed.extend(messages),
             other => unexpected(&other),
@@ -139,25 +150,12 @@ pub(super) fn new_message(
     bytes: Bytes,
 ) -> NewMessage {
     let system = message.system_properties.as_ref();
-    let keys = system.map_or(&[][..], |system| &system.keys);
     NewMessage {
         tag_hash: tag_hash(system.and_then(|s| s.tag.as_deref()).unwrap_or_default()),
-        // Keys use the same hash function as tags.
-        key_hashes: keys
-            .iter()
-            .map(|key| tag_hash(key))
-            .chain(system.map(|s| s.message_id.as_str()).filter(|id| !id.is_empty()).map(id_hash))
-            .collect(),
+        key_hashes: key_index::hashes(message.system_properties.as_deref()),
         dedupe: client.zip(system).map(|(client, s)| dedupe_key(client, topic, s, message)),
         bytes,
     }
-}
-
-/// The index hash of a message id. Ids share the key index, so this must differ from the hash of an
-/// equal key.
-pub(crate) fn id_hash(message_id: &str) -> u64 {
-    const MARK: u64 = 0x6964_0000_0000_6964;
-    tag_hash(message_id) ^ MARK
 }
 
 /// Identifies one logical send across a client's retries. Message ids alone are not enough:

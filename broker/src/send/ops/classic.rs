@@ -212,7 +212,7 @@ fn queue_of_priority(
 
 /// Deduplicated by the nonce of their request, never by id: a client that sends one message
 /// object twice uses one id, and means two messages.
-pub(crate) fn new_messages(
+fn new_messages(
     topic: &Topic,
     messages: &[v2::Message],
     encoded: Vec<Bytes>,
@@ -222,10 +222,6 @@ pub(crate) fn new_messages(
     let new = |((message, bytes), nth): ((&v2::Message, Bytes), u128)| {
         let mut new = new_message(None, topic, message, bytes);
         new.dedupe = nonce.map(|nonce| nonce.wrapping_add(nth));
-        // The id's hash is the last one. Keys beyond the bound are stored, but not indexed.
-        let excess = new.key_hashes.len().saturating_sub(NewMessage::MAX_KEYS);
-        let id = new.key_hashes.len().saturating_sub(1);
-        new.key_hashes.drain(id - excess..id);
         new
     };
     messages.iter().zip(encoded).zip(0..).map(new).collect()

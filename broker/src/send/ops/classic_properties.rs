@@ -22,11 +22,15 @@ use crate::{Error, engine::Broker, node::config::keys::ROCKETMQ_NAMESRV};
 
 /// Properties that select a feature which does not exist here, with the name of the refusal.
 const UNSUPPORTED: [(&str, &str); 4] = [
-    ("INNER_MULTI_DISPATCH", "LMQ (the property INNER_MULTI_DISPATCH)"),
+    LMQ,
     (properties::LITE_TOPIC, "a classic send to a lite topic (the property __LITE_TOPIC)"),
     ("INNER_NUM", "a batch consume queue (the property INNER_NUM)"),
-    ("TIMER_DEL_UNIQKEY", "the property TIMER_DEL_UNIQKEY (use recallMessage instead)"),
+    // The access point handles a valid one.
+    (properties::TIMER_DEL_UNIQKEY, "TIMER_DEL_UNIQKEY in a batch, or without a future timer"),
 ];
+
+pub(super) const LMQ: (&str, &str) =
+    ("INNER_MULTI_DISPATCH", "LMQ (the property INNER_MULTI_DISPATCH)");
 
 fn has(message: &Message, name: &str) -> bool {
     message.user_properties.contains_key(name)

@@ -2,9 +2,12 @@
 
 use std::time::Instant;
 
-use proto::{ClientId, InvalidMessage, QueueId, SendMessageRequest, Topic, message, v2};
+use proto::{ClientId, QueueId, SendMessageRequest, Topic, message, v2};
 
-use super::append::{Sent, check_writable, lite_topic_of, new_message, priority_queue};
+use super::{
+    append::{Sent, check_writable, lite_topic_of, new_message, priority_queue},
+    classic_properties::LMQ,
+};
 use crate::{
     Error,
     engine::{Broker, Rejection, error::LiteError},
@@ -49,7 +52,7 @@ impl Broker {
     ) -> Result<Vec<Sent>, Error> {
         self.leading()?;
         let _lease = self.admit(&request.messages)?;
-        let messages = message::decode(&request)?;
+        let mut messages = message::decode(&request)?;
         let topic =
             message::check_all(&messages, &self.tunables().rules, self.view.clock().wall())?;
         let config = self.topic(&topic, deadline).await?;
@@ -67,6 +70,10 @@ impl Broker {
             .zip(request.messages)
             .map(|(message, bytes)| new_message(client, &topic, message, bytes))
             .collect();
+        let system = messages[0].system_properties.as_ref();
+        if system.is_some_and(|it| it.orphaned_transaction_recovery_duration.is_none()) {
+            self.extend_immunity(&mut messages[0]);
+        }
         self.append(client, (topic, queue), messages, new, deadline).await
     }
 
@@ -120,19 +127,15 @@ fn order_key(messages: &[v2::Message]) -> Result<Option<&str>, Error> {
 }
 
 fn group_of(message: &v2::Message) -> Option<&str> {
-    message.system_properties.as_ref()?.message_group.as_deref()
+    message.system_properties.as_ref()?.message_group.as_deref().filter(|group| !group.is_empty())
 }
 
 fn check_topic(topic: &Topic, config: &TopicConfig, messages: &[v2::Message]) -> Result<(), Error> {
     check_writable(topic, config)?;
     for message in messages {
         message::check_type(message, &config.accepts)?;
-        // The log encodes a message's key count in one byte, and the id counts as a key.
-        let keys = message.system_properties.as_ref().map_or(0, |system| system.keys.len());
-        let max = NewMessage::MAX_KEYS - 1;
-        if keys > max {
-            let found = keys;
-            return Err(InvalidMessage::TooManyProperties { found, max }.into());
+        if message.user_properties.contains_key(LMQ.0) {
+            return Err(Error::Unsupported(LMQ.1));
         }
     }
     Ok(())

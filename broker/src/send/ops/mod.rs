@@ -5,4 +5,5 @@ pub(crate) mod classic;
 mod classic_properties;
 mod grpc;
 pub(crate) mod injected_bugs;
+pub(crate) mod key_index;
 mod plain;

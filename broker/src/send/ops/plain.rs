@@ -6,10 +6,7 @@ use futures::future::join_all;
 use gateway::local::PlainAppend;
 use proto::{Queue, QueueOffset, remoting::PlainMessage, v2::MessageType};
 
-use super::{
-    append::{check_writable, id_hash},
-    classic::LMQ_PREFIX,
-};
+use super::{append::check_writable, classic::LMQ_PREFIX, key_index::id_hash};
 use crate::{
     Error,
     engine::{Broker, Command, Outcome, budget::Lease, commands::level, unexpected},

@@ -1,5 +1,6 @@
 //! The leader's operations on delayed messages.
 
+mod cancel;
 pub(crate) mod list;
 mod send;
 mod view;

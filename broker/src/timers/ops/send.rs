@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use proto::{
     QueueId, RecallHandle, Topic, message,
+    remoting::recall,
     v2::{self, MessageType},
 };
 
@@ -11,7 +12,10 @@ use crate::{
     Error,
     engine::{
         Broker, Command, Outcome,
-        commands::outcome::{RecallOutcome, ScheduleResult},
+        commands::{
+            level,
+            outcome::{RecallOutcome, ScheduleResult},
+        },
         unexpected,
     },
     send::{
@@ -87,11 +91,21 @@ impl Broker {
         self.leading()?;
         let handle = self.own_recall_handle(topic, handle)?;
         let config = self.topic(topic, deadline).await?;
-        if !config.accepts.contains(&MessageType::Delay) {
-            let found = MessageType::Delay;
-            return Err(proto::InvalidMessage::Type { found }.into());
+        match self.recall_timer(&handle, deadline).await {
+            // Classic producers set timers in a topic of any type.
+            Err(Error::NothingToRecall) if !config.accepts.contains(&MessageType::Delay) => {
+                Err(proto::InvalidMessage::Type { found: MessageType::Delay }.into())
+            }
+            result => result,
         }
-        self.recall_timer(&handle, deadline).await
+    }
+
+    /// The text of a handle for a client. Classic clients parse it, so it has their form.
+    pub(crate) fn recall_text(&self, handle: &RecallHandle) -> String {
+        match self.view.level() >= level::COMMON_RECALL_HANDLES {
+            true => recall::encode(handle),
+            false => handle.to_string(),
+        }
     }
 
     fn own_recall_handle(&self, topic: &Topic, handle: &str) -> Result<RecallHandle, Error> {
@@ -105,7 +119,7 @@ impl Broker {
         Ok(handle)
     }
 
-    async fn recall_timer(
+    pub(super) async fn recall_timer(
         &self,
         handle: &RecallHandle,
         deadline: Instant,
@@ -132,6 +146,9 @@ impl Broker {
         deadline: Instant,
     ) -> Result<(), Error> {
         let handle: RecallHandle = self.own_recall_handle(topic, handle)?;
+        if handle.number == recall::BY_MESSAGE_ID {
+            return self.cancel_timers(&handle, deadline).await;
+        }
         self.recall_timer(&handle, deadline).await.map(drop)
     }
 }

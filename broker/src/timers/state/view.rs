@@ -63,17 +63,41 @@ impl State {
         most: usize,
         scanned: usize,
     ) -> Result<TimerPage, store::Error> {
+        self.scan_timers(topic, (from, Timestamp(u64::MAX)), (most, scanned), None)
+    }
+
+    /// Like [`State::timer_page`], for the messages with a key hash that are due up to a time.
+    pub(crate) fn timers_with_key(
+        &self,
+        topic: &Topic,
+        hash: u64,
+        span: (TimerId, Timestamp),
+        scanned: usize,
+    ) -> Result<TimerPage, store::Error> {
+        self.scan_timers(topic, span, (scanned, scanned), Some(hash))
+    }
+
+    fn scan_timers(
+        &self,
+        topic: &Topic,
+        (from, until): (TimerId, Timestamp),
+        (most, scanned): (usize, usize),
+        hash: Option<u64>,
+    ) -> Result<TimerPage, store::Error> {
         let Some(wanted) = self.topics.id(topic) else {
             return Ok(TimerPage::default());
         };
         let (mut page, mut left) = (TimerPage::default(), scanned);
         keys::timer::scan(&*self.kv, from, |id, timer| {
+            if id.due > until {
+                return ControlFlow::Break(());
+            }
             if left == 0 || page.timers.len() == most {
                 page.next = Some(id);
                 return ControlFlow::Break(());
             }
             left -= 1;
-            if timer.topic == wanted {
+            if timer.topic == wanted && hash.is_none_or(|it| timer.key_hashes.contains(&it)) {
                 let keys::timer::Timer { queue, position, len, sent, .. } = timer;
                 page.timers.push(PendingTimer { timer: id, queue, position, len, sent });
             }

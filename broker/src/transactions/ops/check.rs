@@ -53,20 +53,23 @@ impl Broker {
         orphans: Vec<Transaction>,
     ) -> Result<CheckResult, Error> {
         let producers = self.producers_of(&orphans);
-        // An unreachable producer costs a timeout, so each topic is tried only until one fails.
+        // An unreachable producer costs a timeout, so a sender's checks stop at the first failure.
         let unreachable = Mutex::new(BTreeSet::new());
         let check_transactions = |orphan: Transaction| async {
-            if let Some(group) = proto::remoting::producer_group(&orphan.client) {
-                let checked = self.check_classic(&orphan, group).await;
-                return (orphan, checked.then_some(()).ok_or(CheckFailure::Deaf));
-            }
-            if unreachable.lock().expect("no holder panics").contains(&orphan.topic) {
+            let sender = (orphan.topic.clone(), orphan.client.clone());
+            if unreachable.lock().expect("no holder panics").contains(&sender) {
                 return (orphan, Err(CheckFailure::Deaf));
             }
-            let candidates = candidates(&orphan, &producers[&orphan.topic]);
-            let outcome = self.check_one(&orphan, &candidates).await;
+            let outcome = match proto::remoting::producer_group(&orphan.client) {
+                Some(group) => {
+                    self.check_classic(&orphan, group).await.then_some(()).ok_or(CheckFailure::Deaf)
+                }
+                None => {
+                    self.check_one(&orphan, &candidates(&orphan, &producers[&orphan.topic])).await
+                }
+            };
             if outcome == Err(CheckFailure::Deaf) {
-                unreachable.lock().expect("no holder panics").insert(orphan.topic.clone());
+                unreachable.lock().expect("no holder panics").insert(sender);
             }
             (orphan, outcome)
         };

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::Timestamp;
+use proto::{ClientId, Timestamp};
 
 use crate::{
     engine::{
@@ -15,11 +15,13 @@ use crate::{
     },
 };
 
+type Checks = BTreeSet<(Timestamp, u64)>;
+
 #[derive(Debug, Default)]
 pub(crate) struct Transactions {
     unresolved: BTreeMap<u64, Half>,
-    /// The next check time and number of each transaction that is not parked, by topic.
-    checks: BTreeMap<TopicId, BTreeSet<(Timestamp, u64)>>,
+    /// The next check time and number of each transaction that is not parked, by topic and sender.
+    checks: BTreeMap<TopicId, BTreeMap<ClientId, Checks>>,
     parked: usize,
     resolved: BTreeMap<u64, Resolution>,
     /// The end time and number of each resolved transaction.
@@ -64,11 +66,9 @@ impl Transactions {
         self.parked
     }
 
-    /// Next checks with the numbers of their transactions, by topic and in order.
-    pub(super) fn checks(
-        &self,
-    ) -> impl Iterator<Item = (TopicId, impl Iterator<Item = (Timestamp, u64)>)> {
-        self.checks.iter().map(|(topic, checks)| (*topic, checks.iter().copied()))
+    /// Next checks with the numbers of their transactions, by topic and sender. No set is empty.
+    pub(super) fn checks(&self) -> &BTreeMap<TopicId, BTreeMap<ClientId, Checks>> {
+        &self.checks
     }
 
     pub(crate) fn insert(&mut self, number: u64, half: Half) {
@@ -96,9 +96,13 @@ impl Transactions {
         if half.parked {
             self.parked -= 1;
         } else {
-            let checks = self.checks.get_mut(&half.topic).expect("it is among them");
+            let senders = self.checks.get_mut(&half.topic).expect("it is indexed");
+            let checks = senders.get_mut(&half.client).expect("it is indexed");
             checks.remove(&(half.next_check, number));
             if checks.is_empty() {
+                senders.remove(&half.client);
+            }
+            if senders.is_empty() {
                 self.checks.remove(&half.topic);
             }
         }
@@ -109,7 +113,8 @@ impl Transactions {
         if half.parked {
             self.parked += 1;
         } else {
-            self.checks.entry(half.topic).or_default().insert((half.next_check, number));
+            let senders = self.checks.entry(half.topic).or_default();
+            senders.entry(half.client.clone()).or_default().insert((half.next_check, number));
         }
     }
 

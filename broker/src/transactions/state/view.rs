@@ -87,9 +87,11 @@ impl State {
         wanted: impl Fn(&Topic) -> bool,
     ) -> Vec<Transaction> {
         let mut due = Vec::new();
-        for (topic, checks) in self.transactions.checks() {
-            if wanted(self.topics.get(topic).name()) {
-                due.extend(checks.take_while(|(at, _)| *at <= now).take(limit));
+        for (topic, senders) in self.transactions.checks() {
+            if wanted(self.topics.get(*topic).name()) {
+                for checks in senders.values() {
+                    due.extend(checks.range(..=(now, u64::MAX)).take(limit).copied());
+                }
             }
         }
         due.sort_unstable();
@@ -100,22 +102,42 @@ impl State {
     /// The time of the next transaction check among the topics that pass `wanted`.
     #[must_use]
     pub fn next_check(&self, wanted: impl Fn(&Topic) -> bool) -> Option<Timestamp> {
-        let topics = self.transactions.checks();
-        let wanted = topics.filter(|(topic, _)| wanted(self.topics.get(*topic).name()));
-        wanted.filter_map(|(_, mut checks)| checks.next()).map(|(at, _)| at).min()
+        self.first_checks()
+            .into_iter()
+            .filter(|((topic, _), _)| wanted(topic))
+            .map(|(_, at)| at)
+            .min()
+    }
+
+    /// The time of the next check for each topic and sender.
+    pub(crate) fn first_checks(&self) -> Vec<((Topic, ClientId), Timestamp)> {
+        let mut all = Vec::new();
+        for (topic, senders) in self.transactions.checks() {
+            let topic = self.topics.get(*topic).name();
+            for (sender, checks) in senders {
+                all.extend(checks.first().map(|(at, _)| ((topic.clone(), sender.clone()), *at)));
+            }
+        }
+        all
+    }
+
+    /// [`State::checks_due`] for one topic and sender.
+    pub(crate) fn checks_due_of(
+        &self,
+        (topic, sender): &(Topic, ClientId),
+        now: Timestamp,
+        limit: usize,
+    ) -> Vec<Transaction> {
+        let checks =
+            self.topics.id(topic).and_then(|id| self.transactions.checks().get(&id)?.get(sender));
+        let due = checks.into_iter().flat_map(|it| it.range(..=(now, u64::MAX))).take(limit);
+        due.filter_map(|(_, number)| self.transaction(*number)).collect()
     }
 
     /// The senders of a topic's pending transactions.
     pub(crate) fn transaction_senders(&self, topic: &Topic) -> Vec<ClientId> {
-        let id = self.topics.id(topic);
-        let checks = self
-            .transactions
-            .checks()
-            .filter(|(of, _)| Some(*of) == id)
-            .flat_map(|(_, checks)| checks);
-        let halves = checks.filter_map(|(_, number)| self.transactions.get(number));
-        let senders: std::collections::BTreeSet<_> = halves.map(|half| &half.client).collect();
-        senders.into_iter().cloned().collect()
+        let senders = self.topics.id(topic).and_then(|id| self.transactions.checks().get(&id));
+        senders.into_iter().flat_map(|it| it.keys().cloned()).collect()
     }
 
     fn to_transaction(&self, number: u64, half: &Half) -> Transaction {

@@ -42,10 +42,7 @@ const ALTERNATIVES: &[(&str, &str)] = &[
     ("rocksDBConfigToJson", "exportMetadata prints topics, consumer groups and quotas"),
     ("sendMsgStatus", "checkMsgSendRT -t TOPIC measures send latency"),
     ("setCommitLogReadAheadMode", "there is nothing to set: the log is read as it is needed"),
-    (
-        "setConsumeMode",
-        "not needed: each consumer chooses its own mode, and both modes share progress",
-    ),
+    ("setConsumeMode", "run it with Apache's mqadmin, or set remoting.default_request_mode"),
     ("startMonitoring", "docs/operations/alerts.yml has rules for Prometheus"),
     ("updateColdDataFlowCtrGroupConfig", NO_COLD),
     ("updateControllerConfig", NO_CONTROLLER),

@@ -34,6 +34,13 @@ pub(crate) fn add_to_json(options: &GroupOptions, settings: &mut Value) {
             settings[key] = false.into();
         }
     }
+    for (key, topics) in
+        [("pop_topics", &options.pop_topics), ("pull_topics", &options.pull_topics)]
+    {
+        if !topics.is_empty() {
+            settings[key] = topics.clone().into();
+        }
+    }
 }
 
 pub(crate) async fn allow_broadcast(

@@ -46,13 +46,20 @@ impl Metadata {
         }
     }
 
-    /// Each of `enabled` is true by default: broadcasting, notifications and retries.
-    pub(super) fn add_group_options(&mut self, group: &str, enabled: [Option<bool>; 3]) {
-        if enabled.contains(&Some(false)) {
+    /// Each of `enabled` is true by default: broadcasting, notifications and retries. `modes` are
+    /// the topics to pop and to pull.
+    pub(super) fn add_group_options(
+        &mut self,
+        group: &str,
+        enabled: [Option<bool>; 3],
+        modes: [Vec<String>; 2],
+    ) {
+        if enabled.contains(&Some(false)) || modes.iter().any(|topics| !topics.is_empty()) {
             let mut options = GroupOptions::default();
             group.clone_into(&mut options.group);
             [options.broadcast_disabled, options.notify_disabled, options.retries_disabled] =
                 enabled.map(|it| it == Some(false));
+            [options.pop_topics, options.pull_topics] = modes;
             self.group_options.push(options);
         }
     }

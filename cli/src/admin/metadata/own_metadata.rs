@@ -56,6 +56,10 @@ struct GroupEntry {
     consume_broadcast_enable: Option<bool>,
     notify_consumer_ids_changed_enable: Option<bool>,
     retry_enable: Option<bool>,
+    #[serde(default)]
+    pop_topics: Vec<String>,
+    #[serde(default)]
+    pull_topics: Vec<String>,
     consume_enable: bool,
     consume_message_orderly: bool,
     retry_max_times: u32,
@@ -151,7 +155,8 @@ impl Metadata {
             entry.notify_consumer_ids_changed_enable,
             entry.retry_enable,
         ];
-        self.add_group_options(&entry.group, enabled);
+        entry.pop_topics.iter().chain(&entry.pull_topics).try_for_each(|it| Topic::check(it))?;
+        self.add_group_options(&entry.group, enabled, [entry.pop_topics, entry.pull_topics]);
         self.groups.push(GroupConfig {
             group: entry.group,
             fifo: entry.consume_message_orderly,

@@ -187,6 +187,7 @@ impl Metadata {
         self.add_group_options(
             name,
             [entry.consume_broadcast_enable, entry.notify_consumer_ids_changed_enable, retry],
+            Default::default(),
         );
         let mut attributes = AttributeMap::new();
         for (key, value) in entry.attributes.unwrap_or_default() {

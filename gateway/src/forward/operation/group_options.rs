@@ -21,8 +21,12 @@ impl Operation for ListGroupOptions {
     type Response = ListGroupOptionsResponse;
     const LANE: Lane = Lane::Unary;
 
-    async fn local(_: &dyn Local, _: &Caller, _: Self::Request) -> Result<Self::Response, Failure> {
-        Err(Failure::NotDone { leader: None })
+    async fn local(
+        local: &dyn Local,
+        _: &Caller,
+        request: Self::Request,
+    ) -> Result<Self::Response, Failure> {
+        Ok(local.group_options(request).await?)
     }
 
     async fn remote(

@@ -121,6 +121,8 @@ impl SubscriptionGroupConfig {
 
         let mut options = GroupOptions::default();
         options.group = group;
+        options.pop_topics.clone_from(&before.pop_topics);
+        options.pull_topics.clone_from(&before.pull_topics);
         options.broadcast_disabled = self.consume_broadcast_enable == Some(false);
         options.notify_disabled = self.notify_consumer_ids_changed_enable == Some(false);
         options.retries_disabled = retry_queues <= 0;

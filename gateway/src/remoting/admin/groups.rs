@@ -11,6 +11,7 @@ use proto::{
         change_request::Change,
     },
     lite::AttributeMap,
+    remoting::{self, json::constant},
     users::Permission,
 };
 use serde::Deserialize;
@@ -22,7 +23,7 @@ use super::{
 };
 use crate::{
     remoting::call::{Call, Outcome, json, success},
-    status::remoting::{Rejection, SUBSCRIPTION_GROUP_NOT_EXIST},
+    status::remoting::{NO_PERMISSION, Rejection, SUBSCRIPTION_GROUP_NOT_EXIST},
 };
 
 const PUT: &str = "UpdateAndCreateSubscriptionGroup";
@@ -90,6 +91,43 @@ async fn put_options(call: &mut Call, options: GroupOptions) -> Result<(), Rejec
     request.options = Some(options);
     admin!(call, admin.put_group_options, request);
     Ok(())
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct RequestMode {
+    topic: String,
+    consumer_group: String,
+    #[serde(default)]
+    mode: String,
+}
+
+/// `setConsumeMode`, in every broker group of the cluster.
+pub(in crate::remoting) async fn set_request_mode(call: &mut Call) -> Outcome {
+    call.authorize("SetMessageRequestMode", [])?;
+    let request: RequestMode = call.body()?;
+    let (group, topic): (ConsumerGroup, _) =
+        (request.consumer_group.parse()?, remoting::topic(&request.topic)?);
+    if remoting::retrying_group(&topic).is_some() {
+        return Err(Rejection::new(NO_PERMISSION, "a retry topic is always pulled"));
+    }
+    let mode = constant(&request.mode, &["PULL", "POP"]);
+    let pops = mode.ok_or_else(|| Rejection::invalid("the mode must be PULL or POP"))? == "POP";
+    let name = group.as_str();
+    let mut changed = options(call, name).await?.remove(name).unwrap_or_default();
+    call.server.leaders.find_topic(&call.caller, &topic).await?;
+    name.clone_into(&mut changed.group);
+    for (topics, is_chosen) in [(&mut changed.pop_topics, pops), (&mut changed.pull_topics, !pops)]
+    {
+        topics.retain(|it| it != topic.as_str());
+        topics.extend(is_chosen.then(|| topic.to_string()));
+    }
+    put_options(call, changed).await?;
+    // A leader of an earlier release drops the fields.
+    if remoting::is_pop_mode(options(call, name).await?.get(name), &topic, !pops) != pops {
+        return Err(Rejection::failed("the mode was not stored: it needs feature level 7"));
+    }
+    Ok(success())
 }
 
 /// Deletes a consumer group in every broker group of the cluster; its offsets only on request.

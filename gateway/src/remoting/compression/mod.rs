@@ -40,7 +40,7 @@ pub enum Compression {
     Lz4,
     /// Zstandard frames, from a classic producer.
     Zstd,
-    /// GZIP members, from a gRPC producer.
+    /// GZIP members, from a gRPC producer. Some write a zlib stream instead.
     Gzip,
 }
 
@@ -70,8 +70,10 @@ impl Compression {
     ) -> Option<Vec<u8>> {
         let mut out = Output { plain: Vec::new(), counted: 0, admit };
         match self {
-            Self::Zlib => inflate(ZlibDecoder::new(&mut body), &mut out)?,
-            Self::Gzip => inflate(MultiGzDecoder::new(&mut body), &mut out)?,
+            Self::Gzip if body.starts_with(&[0x1f, 0x8b]) => {
+                inflate(MultiGzDecoder::new(&mut body), &mut out)?;
+            }
+            Self::Gzip | Self::Zlib => inflate(ZlibDecoder::new(&mut body), &mut out)?,
             Self::Zstd => frames(&mut body, |input| zstd_frame(input, &mut out))?,
             Self::Lz4 => {
                 let mut buffer = Vec::new();

@@ -1,9 +1,9 @@
-//! Rebalance on the server, for push consumers with `clientRebalance` off. They always pop.
+//! Rebalance on the server, for push consumers with `clientRebalance` off.
 
 use std::collections::BTreeSet;
 
 use proto::{
-    BrokerName, ConsumerGroup,
+    ConsumerGroup, Topic,
     acl::Actions,
     classic::request::Operation,
     remoting::{self, json::constant},
@@ -12,16 +12,14 @@ use proto::{
 use serde::Deserialize;
 use serde_json::json;
 
-use super::members::MESSAGE_MODELS;
+use super::{members::MESSAGE_MODELS, routes::readable_queues};
 use crate::{
-    remoting::call::{Call, Outcome, json, on_topic, success},
-    status::remoting::{CONSUMER_NOT_ONLINE, NO_PERMISSION, Rejection},
+    remoting::call::{Call, Outcome, json, on_topic},
+    status::remoting::{CONSUMER_NOT_ONLINE, Rejection},
 };
 
 /// The queue id that means all queues of a broker.
-const ALL_QUEUES: i32 = -1;
-/// The constants of RocketMQ's `MessageRequestMode`.
-const MODES: [&str; 2] = ["PULL", "POP"];
+const ALL_QUEUES: i64 = -1;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -33,69 +31,82 @@ struct Request {
     #[serde(default)]
     message_model: String,
     #[serde(default)]
-    mode: String,
+    strategy_name: String,
 }
 
-/// Every member pops from every broker group. Clients cannot pop a retry topic: its queues, one in
-/// each broker group, are divided among the members, which pull them.
+/// Members that pull divide the queues among them. Those that pop read all queues.
 pub(in crate::remoting) async fn query(call: &mut Call) -> Outcome {
     call.authorize("QueryAssignment", [])?;
     let request: Request = call.body()?;
-    let (group, topic): (ConsumerGroup, _) =
+    let (group, topic): (ConsumerGroup, Topic) =
         (request.consumer_group.parse()?, remoting::topic(&request.topic)?);
     let permissions =
         [Permission::group(group.as_str(), Actions::SUB), on_topic(&topic, Actions::SUB)];
     call.authorize("QueryAssignment", permissions)?;
-    if constant(&request.message_model, &MESSAGE_MODELS) == Some("BROADCASTING") {
-        return Err(Rejection::invalid(
-            "broadcasting consumers cannot pop; set clientRebalance=true",
-        ));
-    }
-    let (brokers, queue_id, mode) = if remoting::retrying_group(&topic).is_some() {
-        (retry_share(call, &group, &request.client_id).await?, 0, "PULL")
+    let (leaders, broker) = (&call.server.leaders, call.any_broker_group().await?);
+    let broadcasts = constant(&request.message_model, &MESSAGE_MODELS) == Some("BROADCASTING");
+    let pops = !broadcasts
+        && remoting::retrying_group(&topic).is_none()
+        && leaders.is_pop_mode(call.caller.deadline, &broker, &group, &topic).await?;
+    let queues = if pops {
+        let route = leaders.find_topic(&call.caller, &topic).await?;
+        let hosts = route.placement.iter().filter(|(host, _)| leaders.is_available(host));
+        hosts.map(|(host, _)| (host.to_string(), ALL_QUEUES)).collect()
+    } else if broadcasts {
+        readable_queues(call, &topic).await?
     } else {
-        let route = call.server.leaders.find_topic(&call.caller, &topic).await?;
-        (route.placement.iter().map(|(broker, _)| broker.clone()).collect(), ALL_QUEUES, "POP")
+        let members = call.at(&broker, Operation::Consumers(group.to_string())).await?.clients;
+        let ids: BTreeSet<String> = members.into_iter().map(|client| client.client_id).collect();
+        let index = ids.iter().position(|id| *id == request.client_id).ok_or_else(|| {
+            Rejection::new(
+                CONSUMER_NOT_ONLINE,
+                format!("the client is not a member of {group} yet"),
+            )
+        })?;
+        allocate(&request.strategy_name, readable_queues(call, &topic).await?, index, ids.len())?
     };
-    let assignment = |broker: &BrokerName| {
-        let queue =
-            json!({ "topic": request.topic, "brokerName": broker.as_str(), "queueId": queue_id });
-        json!({ "messageQueue": queue, "mode": mode })
+    let assignment = |(broker, id): (String, i64)| {
+        let queue = json!({ "topic": request.topic, "brokerName": broker, "queueId": id });
+        json!({ "messageQueue": queue, "mode": if pops { "POP" } else { "PULL" } })
     };
-    let assignments: Vec<_> =
-        brokers.iter().filter(|it| call.server.leaders.is_available(it)).map(assignment).collect();
+    let assignments: Vec<_> = queues.into_iter().map(assignment).collect();
     Ok(json(&json!({ "messageQueueAssignments": assignments })))
 }
 
-async fn retry_share(
-    call: &Call,
-    group: &ConsumerGroup,
-    client_id: &str,
-) -> Result<Vec<BrokerName>, Rejection> {
-    let consumers = Operation::Consumers(group.to_string());
-    let members = call.at(&call.any_broker_group().await?, consumers).await?.clients;
-    let ids: BTreeSet<String> = members.into_iter().map(|client| client.client_id).collect();
-    let index = ids.iter().position(|id| id == client_id).ok_or_else(|| {
-        Rejection::new(CONSUMER_NOT_ONLINE, format!("the client is not a member of {group} yet"))
-    })?;
-    let mut brokers = call.server.leaders.groups(&call.caller).await?;
-    brokers.sort();
-    Ok(brokers.into_iter().skip(index).step_by(ids.len()).collect())
+/// The share of the member at `index`. It must equal the one that a client computes, because other
+/// members of the group may rebalance by themselves.
+fn allocate<T>(
+    strategy: &str,
+    queues: Vec<T>,
+    index: usize,
+    members: usize,
+) -> Result<Vec<T>, Rejection> {
+    let (each, extra) = (queues.len() / members, queues.len() % members);
+    match strategy {
+        "" | "AVG" => {
+            let (start, count) =
+                (index * each + index.min(extra), each + usize::from(index < extra));
+            Ok(queues.into_iter().skip(start).take(count).collect())
+        }
+        "AVG_BY_CIRCLE" => Ok(queues.into_iter().skip(index).step_by(members).collect()),
+        other => Err(Rejection::invalid(format!(
+            "the strategy {other:?} needs clientRebalance=true; the broker has AVG and AVG_BY_CIRCLE"
+        ))),
+    }
 }
 
-/// `setConsumeMode`. The mode is always `POP`, so nothing is stored.
-pub(in crate::remoting) async fn set_mode(call: &mut Call) -> Outcome {
-    call.authorize("SetMessageRequestMode", [])?;
-    let request: Request = call.body()?;
-    let topic = remoting::topic(&request.topic)?;
-    if remoting::retrying_group(&topic).is_some() {
-        return Err(Rejection::new(NO_PERMISSION, "a retry topic is always pulled"));
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shares_are_those_of_the_java_client() {
+        let shares = |strategy, queues: u8| {
+            [0, 1, 2].map(|index| allocate(strategy, (0..queues).collect(), index, 3).unwrap())
+        };
+        assert_eq!(shares("AVG", 5), [vec![0, 1], vec![2, 3], vec![4]]);
+        assert_eq!(shares("AVG", 2), [vec![0], vec![1], vec![]]);
+        assert_eq!(shares("AVG_BY_CIRCLE", 5), [vec![0, 3], vec![1, 4], vec![2]]);
+        assert!(allocate("CONSISTENT_HASH", vec![0], 0, 1).is_err());
     }
-    if constant(&request.mode, &MODES) != Some("POP") {
-        return Err(Rejection::invalid(
-            "consumers with clientRebalance=false always pop; set clientRebalance=true to pull",
-        ));
-    }
-    call.server.leaders.find_topic(&call.caller, &topic).await?;
-    Ok(success())
 }

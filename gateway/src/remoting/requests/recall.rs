@@ -1,9 +1,9 @@
 //! Recalls of delayed messages.
 
 use proto::{
+    RecallHandle,
     acl::Actions,
     classic::{self, request::Operation},
-    remoting::recall,
 };
 
 use crate::{
@@ -14,8 +14,8 @@ use crate::{
 pub(in crate::remoting) async fn recall(call: &mut Call) -> Outcome {
     let topic = call.topic()?;
     call.authorize("RecallMessage", [on_topic(&topic, Actions::PUB)])?;
-    let handle = recall::decode(call.text("recallHandle"));
-    let handle = handle.ok_or_else(|| Rejection::invalid("recall handle is invalid"))?;
+    let handle = call.text("recallHandle").parse::<RecallHandle>();
+    let handle = handle.map_err(|_| Rejection::invalid("recall handle is invalid"))?;
     let recall = classic::Recall { topic: topic.to_string(), recall_handle: handle.to_string() };
     call.at(&handle.broker, Operation::Recall(recall)).await?;
     Ok(success().with("msgId", handle.message_id))

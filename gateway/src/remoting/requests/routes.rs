@@ -1,6 +1,9 @@
 //! Route and cluster information requests.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use futures::future::join_all;
 use proto::{
@@ -125,17 +128,47 @@ pub(in crate::remoting) async fn cluster(call: &mut Call) -> Outcome {
 }
 
 /// Only the first broker group creates topics on use, so that two groups never create the same
-/// topic.
+/// topic. The others are listed without queues: an idle Java 4 producer has no other route, and gets
+/// transaction checks only from the brokers that it knows.
 async fn template(call: &mut Call) -> Result<Vec<Share>, Rejection> {
     call.authorize("GetRouteInfo", [])?;
-    let group = call.server.leaders.groups(&call.caller).await?.swap_remove(0);
-    match call.at(&group, Operation::Describe(String::new())).await?.auto_create_queues {
-        0 => Err(Rejection::new(
+    let groups = call.server.leaders.groups(&call.caller).await?;
+    let queues = match call.server.leaders.is_available(&groups[0]) {
+        true => call.at(&groups[0], Operation::Describe(String::new())).await?.auto_create_queues,
+        false => 0,
+    };
+    // Go would keep the empty route for a topic that is created a moment later.
+    if queues == 0 && call.frame.language == "GO" {
+        return Err(Rejection::new(
             TOPIC_NOT_EXIST,
             "topics are not created on use: auto_create_topics is off",
-        )),
-        queues => Ok(vec![Share::plain(group, queues, READ | WRITE | INHERIT)]),
+        ));
     }
+    let share = |(index, group)| match index == 0 && queues > 0 {
+        true => Share::plain(group, queues, READ | WRITE | INHERIT),
+        false => Share::plain(group, 0, 0),
+    };
+    Ok(groups.into_iter().enumerate().map(share).collect())
+}
+
+/// The broker name and id of each queue that a client finds readable in the topic's route, sorted.
+pub(super) async fn readable_queues(
+    call: &Call,
+    topic: &Topic,
+) -> Result<Vec<(String, i64)>, Rejection> {
+    let mut queues = BTreeSet::new();
+    for share in shares(call, topic).await? {
+        let (name, count) = match &share.options.static_queues {
+            Some(all) if all.scope == "__global__" => ("__syslo__global__".to_owned(), all.total),
+            Some(all) => (format!("__syslo__{}", all.scope), all.total),
+            None if share.perm & READ != 0 && call.server.leaders.is_available(&share.group) => {
+                (share.group.to_string(), share.readable)
+            }
+            None => continue,
+        };
+        queues.extend((0..count).map(|id| (name.clone(), id.into())));
+    }
+    Ok(queues.into_iter().collect())
 }
 
 async fn shares(call: &Call, topic: &Topic) -> Result<Vec<Share>, Rejection> {

@@ -2,6 +2,7 @@
 //! is stored by `direct` if it is plain and this node leads, and by `forward` in every other case.
 
 mod batch;
+pub(super) mod cancel;
 mod direct;
 mod forward;
 pub(super) mod lanes;

@@ -40,7 +40,7 @@ pub(in crate::remoting) struct Prepared {
 #[derive(Debug)]
 pub(super) enum Content {
     Plain(PlainMessage),
-    Other { send: classic::Send, id: Option<String> },
+    Other { send: classic::Send, id: Option<String>, cancels: bool },
 }
 
 impl Content {
@@ -169,7 +169,8 @@ fn other_content(
         id = id.or_else(|| Some(only.system_properties.as_ref()?.message_id.clone()));
     }
     let messages = messages.iter().map(|message| message.encode_to_vec().into()).collect();
-    Ok(Content::Other { send: wire_send(nonce, messages, max_reconsume_times), id })
+    let cancels = own.contains(properties::TIMER_DEL_UNIQKEY);
+    Ok(Content::Other { send: wire_send(nonce, messages, max_reconsume_times), id, cancels })
 }
 
 /// The queue of a send with a negative queue id, which leaves the choice to the broker.

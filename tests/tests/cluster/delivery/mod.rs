@@ -3,7 +3,9 @@
 mod clocks;
 mod dead_letters;
 mod isolation;
+mod priorities;
 mod receive;
+mod renewal;
 
 use std::time::Duration;
 
@@ -11,6 +13,7 @@ use proto::{admin, v2};
 use serde_json::Value;
 use tests::cluster::DRAIN;
 use tests::consumer::Delivery;
+use tests::rpc::resource;
 use tests::{Cluster, Producer, eventually, mqadmin};
 
 const HOUR: Duration = Duration::from_hours(1);
@@ -42,6 +45,25 @@ pub(crate) async fn send(
         }
         rpc.send(&batch, DRAIN).await.expect("a send");
     }
+}
+
+/// A push consumer's receive call.
+pub(crate) fn push_request(group: &str, topic: &str) -> v2::ReceiveMessageRequest {
+    let queue = v2::MessageQueue { topic: Some(resource(topic)), id: -1, ..Default::default() };
+    v2::ReceiveMessageRequest {
+        group: Some(resource(group)),
+        message_queue: Some(queue),
+        batch_size: 32,
+        auto_renew: true,
+        ..Default::default()
+    }
+}
+
+/// The entry that acknowledges a received message.
+pub(crate) fn entry(message: &v2::Message) -> v2::AckMessageEntry {
+    let system = message.system_properties.as_ref().expect("system properties");
+    let (message_id, receipt_handle) = (system.message_id.clone(), system.receipt_handle().into());
+    v2::AckMessageEntry { message_id, receipt_handle, ..Default::default() }
 }
 
 /// The next response that has messages.

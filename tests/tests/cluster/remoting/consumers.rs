@@ -97,7 +97,7 @@ async fn fields_without_an_equivalent_are_refused_by_name() {
     let cluster = Cluster::of(1).start().await;
     let (_, mut member) = started(&cluster, 1).await;
     let check = json!({ "subscriptionData": { "subString": "a", "expressionType": "REGEX" } });
-    let assign = json!({ "topic": TOPIC, "consumerGroup": GROUP, "messageModel": 0 });
+
     for (request, name) in [
         (pull(0).with("liteTopic", "a"), "liteTopic"),
         (pull(0).with("sysFlag", 12), "class filter"),
@@ -108,7 +108,6 @@ async fn fields_without_an_equivalent_are_refused_by_name() {
         (reset(1).with("queueId", 0).with("offset", -2), "offset"),
         (reset(1).with("queueId", u64::MAX / 2), "queueId"),
         (Frame::new(46).with_body(check.to_string()), "REGEX"),
-        (Frame::new(400).with_body(assign.to_string()), "broadcasting"),
     ] {
         let response = member.call(request).await;
         assert!(response.code != 0 && response.remark.contains(name), "{name}: {response:?}");

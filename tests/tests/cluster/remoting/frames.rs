@@ -41,7 +41,7 @@ async fn a_bad_frame_costs_its_connection_and_a_bad_request_nothing() {
         (send(TOPIC, "x").with("e", 1), 29),
         (send(TOPIC, &"x".repeat((4 << 20) + 1)), 13),
         (send(TOPIC, "x").with("m", true), 13),
-        (Frame::new(105).with("topic", "TBW102"), 17),
+        (Frame { language: "GO".into(), ..Frame::new(105).with("topic", "TBW102") }, 17),
         (Frame::new(34).with_body("{"), 29),
         (pull(0).with("expressionType", "SQL92").with("subscription", "a >"), 23),
     ] {

@@ -24,15 +24,25 @@ async fn the_classic_java_client_and_apaches_mqadmin_work() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_classic_java_client_signs_encrypts_and_manages_users() {
+async fn the_classic_java_client_works_with_tls_users_and_no_topics_created_on_use() {
     let class_path = classic::install(classic::CURRENT);
     let secured = Secured::start(Cluster::of(1), &[]).await;
     let file = std::fs::read_to_string(secured.file("admin.yml")).expect("the first user");
     let key = file.lines().find_map(|line| line.strip_prefix("secretKey: ")).expect("its key");
     let properties = ["accessKey=admin", &format!("secretKey={key}"), "tls.enable=true"];
     let name_server = secured.cluster.nameservers[0].address.to_string();
-    classic::run(&class_path, &name_server, &properties, &["users", "sends", "retries", "reply"])
-        .await;
+    secured.admin("updateTopic -t RMQ_TRACE_TOPIC -w 1").await;
+    let more = [
+        "users",
+        "recall",
+        "compression",
+        "broadcastReset",
+        "Changing.resubscribe",
+        "Changing.brokerRebalance",
+    ];
+    let mut scenarios = [&more[..], &classic::SCENARIOS].concat();
+    scenarios.retain(|name| *name != "creation");
+    classic::run(&class_path, &name_server, &properties, &scenarios).await;
     secured.cluster.finish().await;
 }
 

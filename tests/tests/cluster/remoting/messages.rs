@@ -67,7 +67,7 @@ pub(super) fn grpc_message(id: &str, body: Bytes, system: v2::SystemProperties) 
     v2::Message { topic, system_properties, body, ..Default::default() }
 }
 
-async fn connect(cluster: &Cluster, queues: u32) -> Connection {
+pub(super) async fn connect(cluster: &Cluster, queues: u32) -> Connection {
     cluster.topic(TOPIC, queues).await;
     let mut connection = Connection::open(cluster.nameservers[0].address).await;
     until_served(&mut connection).await;
@@ -341,7 +341,7 @@ async fn what_is_not_supported_is_refused_by_name() {
         (send("%LMQ%a", "x").with("c", "TBW102").with("d", 4), NOT_SUPPORTED, "%LMQ%"),
         (send_with("__LITE_TOPIC=a"), NOT_SUPPORTED, "__LITE_TOPIC"),
         (send_with("INNER_NUM=2"), NOT_SUPPORTED, "INNER_NUM"),
-        (send_with("TIMER_DELAY_SEC=9;TIMER_DEL_UNIQKEY=a"), NOT_SUPPORTED, "TIMER_DEL_UNIQKEY"),
+        (send_with("TIMER_DEL_UNIQKEY=a"), NOT_SUPPORTED, "TIMER_DEL_UNIQKEY"),
         (send_with("TRAN_MSG=true;PGROUP=g;DELAY=3"), NOT_SUPPORTED, "delay of a transactional"),
         (change_invisible(checkpoint, 1).with("suspend", true), 29, "suspend"),
         (ack(checkpoint).with("liteTopic", "a"), 29, "liteTopic"),

@@ -1,6 +1,8 @@
 //! The classic remoting protocol: Apache's Java client, and single frames for what it cannot show.
 
 mod access;
+mod both_protocols;
+mod checks;
 mod compression;
 mod consumers;
 mod failover;
@@ -16,6 +18,7 @@ mod pulls;
 mod retries;
 mod routes;
 mod sends;
+mod subscriptions;
 mod tenants;
 mod tools;
 

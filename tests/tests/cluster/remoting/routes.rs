@@ -123,7 +123,8 @@ async fn the_vip_port_serves_a_client_that_mqadmin_lists_and_whose_topic_shrinks
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stopped_broker_group_leaves_the_route_until_it_is_back() {
-    let cluster = Cluster::of(1).groups(2).start().await;
+    let cluster =
+        Cluster::of(1).groups(2).set("remoting.default_request_mode", "POP").start().await;
     cluster.topic(TOPIC, 1).await;
     let until_named = async |request: Frame, expected: &[&str]| {
         eventually("the broker groups are as expected", ELECTION, async || {

@@ -2,13 +2,15 @@
 
 use super::Comparison;
 
-const SCENARIOS: [&str; 6] = [
+const SCENARIOS: [&str; 8] = [
     "Messages.sizes",
     "Messages.propertyFilters",
     "Messages.levels",
     "Messages.priorities",
     "Messages.forwarding",
     "Messages.features",
+    "Messages.systemProperties",
+    "Messages.cancel",
 ];
 
 #[test]

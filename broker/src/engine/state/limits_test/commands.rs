@@ -16,10 +16,11 @@ use rand::{RngExt, rngs::StdRng};
 use crate::{
     clients::commands::QueueLocks,
     dead_letters::commands::{
-        AppendDeadLetter, DeadLetter, DeadLetterExpired, Redrive, RedriveToGroup,
-        ResendDeadLetters, Retry, SendBack,
+        AppendDeadLetter, DeadLetter, DeadLetterExpired, MoveRetries, MovedRetry, Redrive,
+        RedriveToGroup, ResendDeadLetters, Retry, SendBack,
     },
     delivery::commands::{
+        confirm::ConfirmDeliveries,
         in_flight::{Ack, ChangeInvisible, Handle, Release, Renew, Requeue, RequeuedDelivery},
         pop::{Pick, Pop, Redelivery},
         pop_fifo::{FifoFresh, FifoPick, FifoRedelivery, PopFifo},
@@ -40,7 +41,7 @@ use crate::{
         commands::{Expire, PutRetention, Relocate, RelocatedMessage, Retention},
         state::view::ReferenceCursor,
     },
-    send::commands::{Append, NewMessage},
+    send::commands::{Append, AppendManyKeys, NewMessage},
     settings::commands::{PutLiveSetting, PutSetting, Setting},
     timers::commands::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId},
     topics::commands::{
@@ -208,7 +209,7 @@ impl Generator<'_> {
     }
 
     pub(super) fn command(&mut self) -> Encoded {
-        match self.random.random_range(0..20) {
+        match self.random.random_range(0..21) {
             0..4 => self.send().encode(),
             4..8 => self.pop().encode(),
             8..11 => self.in_flight().encode(),
@@ -222,8 +223,35 @@ impl Generator<'_> {
             13..15 => self.pending().encode(),
             15..17 => self.lite().encode(),
             17 => self.topics(),
+            18 => self.level_7().encode(),
             _ => self.settings(),
         }
+    }
+
+    fn level_7(&mut self) -> Added {
+        let (group, topic) = (self.group(), self.topic());
+        let (queue, retries) = (self.queue(&topic), proto::remoting::retry_topic(&group));
+        if let Some(it) = self.any(self.state.unrenewed_responses())
+            && self.one_in(2)
+        {
+            let received = [self.one_of([0, it.id])].into();
+            let (group, topic, client, in_use) = (it.group, it.topic, it.client, [it.id].into());
+            return Added::ConfirmDeliveries(ConfirmDeliveries {
+                group,
+                topic,
+                client,
+                received,
+                in_use,
+            });
+        }
+        if self.one_in(3) {
+            let messages = vec![NewMessage { key_hashes: (0..260).collect(), ..self.message() }];
+            return Added::AppendManyKeys(AppendManyKeys(Append { topic, queue, messages }));
+        }
+        let from = QueueOffset(self.u64(self.state.next_offset(&group, &retries, QueueId(0)).0));
+        let retries =
+            self.list(|it| MovedRetry { topic: topic.clone(), queue, attempts: it.u32(2) });
+        Added::MoveRetries(MoveRetries { group, from, retries })
     }
 
     fn send(&mut self) -> Command {

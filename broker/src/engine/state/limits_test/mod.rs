@@ -87,7 +87,7 @@ struct Coverage {
 /// Generates a log while applying it, so that most commands refer to things that exist.
 fn generate(random: &mut StdRng, coverage: &mut Coverage, log: &mut Vec<Entry>) -> Vec<Step> {
     let mut state = open(&Arc::new(Memory::new()));
-    let first_level = [1, LEVEL - 1, LEVEL][random.random_range(0..3)];
+    let first_level = [1, proto::queues::LEVEL - 1, LEVEL][random.random_range(0..3)];
     let (mut steps, mut stamp) = (Vec::new(), 1_000_000);
     for index in 0..ENTRIES {
         let mut generator = Generator { random: &mut *random, state: &state };

@@ -27,6 +27,7 @@ const MAPPED: &[Mapping] = &[
     mapped("maxMessageSize", "remoting.max_message_size", Bytes),
     mapped("messageDelayLevel", "remoting.delay_levels", Text),
     mapped("maxTransferCountOnMessageInMemory", "remoting.max_pull_messages", Number),
+    mapped("defaultMessageRequestMode", "remoting.default_request_mode", Text),
     mapped("timerMaxDelaySec", "max_delay", Time("s")),
     mapped("transactionTimeOut", "transaction.timeout", Time("ms")),
     mapped("transactionCheckInterval", "transaction.check_interval", Time("ms")),
@@ -113,7 +114,6 @@ const CONSUMING: &[Fixed] = &[
         "true",
         "consumers with clientRebalance=false get their queues from the broker",
     ),
-    fixed("defaultMessageRequestMode", "POP", "consumers with clientRebalance=false pop"),
     fixed("defaultPopShareQueueNum", "-1", "each pop consumer reads all queues"),
     fixed(
         "enablePopMessageThreshold",

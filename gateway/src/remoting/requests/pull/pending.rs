@@ -43,6 +43,8 @@ pub(super) struct PendingPull {
     may_wait: bool,
     /// The client was just sent to this offset.
     was_told: bool,
+    /// The filter epoch of the connection in which the client built this pull.
+    filter_epoch: u32,
     /// Set while this node's broker serves the pull.
     local: Option<Box<dyn LocalPull>>,
 }
@@ -53,12 +55,45 @@ const _: () = assert!(size_of::<PendingPull>() <= 256);
 impl PendingPull {
     pub(super) fn new(call: DetachedCall, broker: BrokerName, request: ClassicPull) -> Box<Self> {
         let may_wait = Instant::now() < request.wait_until;
-        let mut pull =
-            Box::new(Self { call, request, broker, may_wait, was_told: false, local: None });
-        let told = pull.call.connection.cursor(&pull.cursor_key(), |cursor| cursor.told.take());
+        let filter_epoch = call.connection.filter_epoch();
+        let mut pull = Box::new(Self {
+            call,
+            request,
+            broker,
+            may_wait,
+            was_told: false,
+            filter_epoch,
+            local: None,
+        });
+        let (told, last_epoch) = pull.call.connection.cursor(&pull.cursor_key(), |cursor| {
+            (cursor.told.take(), std::mem::replace(&mut cursor.filter_epoch, filter_epoch))
+        });
+        // A heartbeat can overtake one pull of each queue.
+        if last_epoch != filter_epoch && pull.predates_heartbeat() {
+            pull.filter_epoch = last_epoch;
+        }
         pull.was_told = told == Some(pull.request.offset.0);
         pull.begin_locally();
         pull
+    }
+
+    fn predates_heartbeat(&self) -> bool {
+        let Self { call, request, .. } = self;
+        let own = call.server.clients.subscription(
+            call.connection.id,
+            &request.group,
+            &request.queue.topic,
+        );
+        own.is_some_and(|own| match request.filter.as_deref() {
+            Some(filter) => own.filter.as_ref() != Some(filter),
+            None => request.subscription_version < own.version,
+        })
+    }
+
+    /// An outdated pull must not advance: the broker or the client would skip messages with the old
+    /// filter.
+    fn is_outdated(&self) -> bool {
+        self.filter_epoch != self.call.connection.filter_epoch()
     }
 
     fn cursor_key(&self) -> CursorKey {
@@ -91,6 +126,11 @@ impl PendingPull {
             }
         };
         let outcome = match read {
+            Ok(pulled)
+                if self.is_outdated() && pulled.as_ref().is_none_or(|it| !it.response.moved) =>
+            {
+                Ok(self.nothing(PULL_RETRY_IMMEDIATELY))
+            }
             Ok(None) => return Some(self),
             Ok(Some(pulled)) if !pulled.records.is_empty() && connection.is_congested() => {
                 drop(pulled);
@@ -124,7 +164,7 @@ impl PendingPull {
         self.call.respond(Ok(self.nothing(PULL_NOT_FOUND)));
     }
 
-    /// `None` if the pull must wait at this node's broker.
+    /// `None` if the pull must wait at this node's broker, or is outdated.
     async fn read(&mut self) -> Result<Option<Box<PulledRecords>>, Rejection> {
         loop {
             let step = match &mut self.local {
@@ -141,7 +181,10 @@ impl PendingPull {
             let mut pulled = match step {
                 PullStep::Waiting => return Ok(None),
                 PullStep::Done(pulled) => pulled,
-                PullStep::Forward => Box::pin(self.forward()).await?,
+                PullStep::Forward => match Box::pin(self.forward()).await? {
+                    Some(pulled) => pulled,
+                    None => return Ok(None),
+                },
             };
             Rejection::check(pulled.response.status.take())?;
             let Response { moved, offset, .. } = pulled.response;
@@ -163,12 +206,13 @@ impl PendingPull {
         }
     }
 
-    /// Runs the pull at the leader, its wait included.
-    async fn forward(&self) -> Result<Box<PulledRecords>, Rejection> {
+    /// Runs the pull at the leader, its wait included. `None` once it is outdated.
+    async fn forward(&self) -> Result<Option<Box<PulledRecords>>, Rejection> {
         let Self { call, broker, request, .. } = self;
         let caller = call.caller(request.deadline);
         let mut response = tokio::select! {
             denial = caller.revoked() => return Err(denial.into()),
+            () = call.connection.filter_changed(self.filter_epoch) => return Ok(None),
             response = call.server.leaders.call(&caller, broker, Operation::Pull(request.to_wire())) => response?,
         };
         let (host, cluster) =
@@ -176,7 +220,7 @@ impl PendingPull {
         let messages = std::mem::take(&mut response.messages);
         let (records, cut) = records::write(messages, &request.queue.topic, host, &cluster)?;
         response.offset = cut.map(|offset| offset.0).or(response.offset);
-        Ok(Box::new(PulledRecords { response, records: records.into(), follower: None }))
+        Ok(Some(Box::new(PulledRecords { response, records: records.into(), follower: None })))
     }
 
     fn response(&self, PulledRecords { response, records, follower }: PulledRecords) -> Outcome {

@@ -4,6 +4,7 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
+import org.apache.rocketmq.client.consumer.rebalance.AllocateMessageQueueAveragely;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.common.TopicConfig;
 
@@ -32,7 +33,7 @@ final class Addressing {
       producer.setNamespace(namespace);
       stage.start(producer).send(stage.message(namespace));
 
-      var consumer = new DefaultMQPushConsumer(stage.name);
+      var consumer = new DefaultMQPushConsumer(stage.name, Stage.HOOK, new AllocateMessageQueueAveragely());
       consumer.setNamespace(namespace);
       consumer.setPollNameServerInterval(1000);
       stage.configure(consumer, consumer::shutdown).subscribe(stage.name, "*");

@@ -11,6 +11,7 @@ import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
 import org.apache.rocketmq.client.producer.SendResult;
 import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageAccessor;
+import org.apache.rocketmq.common.message.MessageConst;
 import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.common.message.MessageQueue;
 
@@ -159,6 +160,37 @@ final class Messages {
     stage.observe("again", () -> scheduling(at(reader, queue, 1)));
     producer.send(message(stage, "m", "TIMER_DELIVER_MS=1000"), queue);
     stage.observe("past", () -> scheduling(at(reader, queue, 2)));
+  }
+
+  /** Whether a consumer gets each of RocketMQ's properties as it was sent. */
+  static void systemProperties(Stage stage) throws Exception {
+    var queue = stage.topic(1).get(0);
+    var producer = stage.producer();
+    var reader = reader(stage);
+    for (var field : MessageConst.class.getFields()) {
+      if (field.getName().startsWith("PROPERTY_") || field.getName().equals("DUP_INFO")) {
+        String name = (String) field.get(null);
+        stage.observe(
+            name,
+            () -> {
+              long offset = reader.maxOffset(queue);
+              producer.send(message(stage, "m", name + "=1"), queue);
+              String value = at(reader, queue, offset).getProperty(name);
+              return value == null ? "removed" : value.equals("1") ? "kept" : "replaced";
+            });
+      }
+    }
+  }
+
+  /** The first message to arrive, after a timer, its delete marker and a later timer. */
+  static void cancel(Stage stage) throws Exception {
+    var queue = stage.topic(1).get(0);
+    var producer = stage.producer();
+    long due = System.currentTimeMillis() + 10_000;
+    String id = producer.send(message(stage, "cancelled", "TIMER_DELIVER_MS=" + due), queue).getMsgId();
+    producer.send(message(stage, "marker", "TIMER_DELIVER_MS=" + due, "TIMER_DEL_UNIQKEY=" + id), queue);
+    producer.send(message(stage, "later", "TIMER_DELIVER_MS=" + (due + 2000)), queue);
+    stage.observe("first", () -> Stage.body(at(reader(stage), queue, 0)));
   }
 
   /** Properties that select a feature of the broker. */

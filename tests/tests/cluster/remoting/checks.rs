@@ -1,0 +1,55 @@
+//! Transaction checks of producer groups.
+
+use std::collections::BTreeSet;
+
+use proto::remoting::Frame;
+use tests::Cluster;
+use tests::classic::Connection;
+use tests::cluster::CATCH_UP;
+
+use super::messages::{connect, send_with};
+use super::{body, send};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_absent_producer_group_does_not_delay_the_checks_of_another() {
+    let plan = Cluster::of(1).set("transaction.timeout", "1s");
+    let cluster = plan
+        .set("transaction.check_interval", "1s")
+        .set("transaction.check_max", "1000")
+        .start()
+        .await;
+    let mut live = connect(&cluster, 1).await;
+    let mut absent = Connection::open(cluster.nodes[0].addresses.client).await;
+    for _ in 0..tests::scale::scaled(2, 200) {
+        for _ in 0..500 {
+            absent.send(send_with("TRAN_MSG=true;PGROUP=absent")).await;
+        }
+        absent.ok(send_with("TRAN_MSG=true;PGROUP=absent")).await;
+    }
+    drop(absent);
+    for id in 0..5 {
+        live.ok(send_with(&format!("TRAN_MSG=true;PGROUP=live;UNIQ_KEY={id}"))).await;
+    }
+    let mut checked = BTreeSet::new();
+    while checked.len() < 5 {
+        let check = tokio::time::timeout(CATCH_UP, live.next()).await.expect("a check");
+        checked.insert(check.expect("an open connection").fields["msgId"].clone());
+    }
+    assert_eq!(Vec::from_iter(checked), ["0", "1", "2", "3", "4"]);
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_template_route_names_every_broker_group_and_creates_no_topic() {
+    let cluster = Cluster::of(1).groups(2).start().await;
+    cluster.topic("orders", 1).await;
+    let mut producer = Connection::open(cluster.nodes[0].addresses.client).await;
+    super::until_served(&mut producer).await;
+    let route = body(&producer.ok(Frame::new(105).with("topic", "TBW102")).await);
+    for group in 0..2 {
+        assert!(route["brokerDatas"][group]["brokerAddrs"]["0"].is_string(), "{route}");
+        assert_eq!(route["queueDatas"][group]["writeQueueNums"], 0);
+    }
+    assert_eq!(producer.call(send("new", "x").with("c", "TBW102").with("d", 4)).await.code, 17);
+    cluster.finish().await;
+}
