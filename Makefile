@@ -90,7 +90,7 @@ test-tutorials: release packages-clients ## the tutorials in docs/develop (ONLY=
 jepsen: programs packages-faults ## five minutes of fault runs
 	@"$(PROGRAMS)/jepsen" ci --store "$(TARGET)/jepsen"
 
-jepsen-short: programs packages-faults ## two short fault runs, as in CI
+jepsen-short: programs packages-faults ## three short fault runs, as in CI
 	@"$(PROGRAMS)/jepsen" ci --short --store "$(TARGET)/jepsen"
 
 lint: packages ## formatting, linters and type checkers of every language, and the released Rust API

@@ -98,6 +98,9 @@ pub(super) struct Leg {
     /// How many times over there are clients, if not as the rate needs it.
     pub crowds: Option<u32>,
     pub seed: u64,
+    /// Classic clients, and brokers with `raft.auto_replace`.
+    #[serde(default)]
+    pub classic: bool,
 }
 
 /// What came of it.
@@ -160,6 +163,7 @@ pub(super) fn test_all(campaign: &Campaign, matrix: &Matrix) -> Result<u8> {
                 rate: RATE,
                 lanes: 1,
                 crowds: None,
+                classic: false,
                 seed: random.random_range(0..1 << 32),
             };
             let until = Instant::now() + Duration::from_secs(matrix.time + 2 * BESIDE);
@@ -196,6 +200,12 @@ pub(super) fn run(campaign: &Campaign, leg: Leg, until: Instant) -> Result<Done>
         ("--final-time-limit", (leg.seconds + 10).min(LAST_READS).to_string()),
         ("--disks", campaign.disks.display().to_string()),
     ];
+    if leg.classic {
+        options.extend([
+            ("--protocol", "remoting".into()),
+            ("--set", "raft.auto_replace=true".into()),
+        ]);
+    }
     options.extend(leg.crowds.map(|crowds| ("--crowds", crowds.to_string())));
     options.extend(campaign.bin.iter().map(|bin| ("--bin", bin.display().to_string())));
     let upgrades = leg.nemesis.split(',').any(|word| word == Class::Upgrade.name());

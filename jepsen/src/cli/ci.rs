@@ -99,10 +99,15 @@ struct Plan {
 
 const FULL: Plan = Plan { legs: &LEGS, seconds: 28, rate: RATE, floors: FLOORS };
 
+/// The run with classic clients, in which a broker with a wiped disk replaces itself.
+const CLASSIC: Composite = ("log+txn", "kill,part-leader,member-replace,transfer", 3, 2);
+/// Orderly consumers commit one message at a time.
+const CLASSIC_RATE: u64 = 600;
 const SHORT: Plan = Plan {
     legs: &[
         ("log+offset+txn", "kill,pause,part-leader,power-all,transfer", 3, 2),
         ("queue+fifo+idem", "kill,part-one,power,member-replace,transfer", 3, 2),
+        CLASSIC,
     ],
     seconds: 20,
     rate: 1_500,
@@ -221,13 +226,15 @@ pub(super) fn ci(campaign: &Campaign, short: bool) -> Result<u8> {
             continue;
         }
         let (workload, nemesis, nodes, crowds) = plan.legs[index];
+        let classic = plan.legs[index] == CLASSIC;
         let leg = Leg {
+            classic,
             workload: workload.to_owned(),
             nemesis: nemesis.to_owned(),
             nodes,
             seconds: plan.seconds,
             interval: DENSE,
-            rate: plan.rate,
+            rate: if classic { CLASSIC_RATE } else { plan.rate },
             lanes: 1,
             crowds: Some(crowds),
             seed: random.random_range(0..1 << 32),

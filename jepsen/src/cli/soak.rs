@@ -141,7 +141,18 @@ impl Part {
         let (interval, rate, crowds) = (INTERVAL, RATE, Some(crowds));
         // A second fault on three nodes would take the majority.
         let lanes = if nodes < 5 { 1 } else { 2 };
-        Some(Leg { workload, nemesis, nodes, seconds, interval, rate, lanes, crowds, seed })
+        Some(Leg {
+            workload,
+            nemesis,
+            nodes,
+            seconds,
+            interval,
+            rate,
+            lanes,
+            crowds,
+            seed,
+            classic: false,
+        })
     }
 }
 

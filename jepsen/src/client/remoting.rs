@@ -4,12 +4,13 @@ mod connections;
 mod locks;
 mod orderly;
 mod records;
+mod resubscribe;
 #[cfg(feature = "suite")]
 pub(crate) mod routed;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -50,6 +51,10 @@ const PREPARED: i32 = 4;
 const COMMIT: i32 = 8;
 const ROLLBACK: i32 = 12;
 
+/// The odds that a poll at the end of a queue changes its subscription, and then waits this long.
+const RESUBSCRIBES: f64 = 0.3;
+const POLL_WAIT_MS: u64 = 200;
+
 const PRODUCER_GROUP: &str = "tellers";
 /// Between the heartbeats of the producer that waits for transaction checks.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
@@ -62,15 +67,18 @@ pub struct RemotingState {
     checks: mpsc::Sender<Question>,
     /// The queue and the ticket of each acknowledged half message.
     halves: Mutex<BTreeMap<Message, (Key, u64)>>,
-    /// Numbers deliveries.
+    /// Numbers deliveries and clients.
     handles: AtomicU64,
+    /// All clients send over these, so their sends are pipelined like those of one process.
+    sends: Connections,
 }
 
 impl RemotingState {
     #[must_use]
     pub fn new(plan: &Plan, checks: mpsc::Sender<Question>) -> Arc<Self> {
         let (halves, handles) = Default::default();
-        Arc::new(Self { keys: plan.keys.clone(), checks, halves, handles })
+        let sends = Connections::new(checks.clone());
+        Arc::new(Self { keys: plan.keys.clone(), checks, halves, handles, sends })
     }
 }
 
@@ -81,13 +89,24 @@ pub struct Remoting {
     id: String,
     connections: Connections,
     locks: Locks,
+    number: u64,
+    /// The version of its latest subscription.
+    subscriptions: u64,
 }
 
 impl Remoting {
     #[must_use]
     pub fn new(state: &Arc<RemotingState>, id: &str) -> Self {
         let connections = Connections::new(state.checks.clone());
-        Self { state: Arc::clone(state), id: id.to_owned(), connections, locks: Locks::default() }
+        let number = state.handles.fetch_add(1, Ordering::Relaxed);
+        Self {
+            state: Arc::clone(state),
+            id: id.to_owned(),
+            connections,
+            locks: Locks::default(),
+            number,
+            subscriptions: 0,
+        }
     }
 
     /// Makes one call at this access point. A poll reads at most `batch` messages.
@@ -103,7 +122,16 @@ impl Remoting {
             }
             Call::Poll { key, from, group } => {
                 let place = (group.as_deref().unwrap_or(READERS), *key, from.unwrap_or(0));
-                let (entries, corrupt) = self.pull(at, place, batch, 0).await?;
+                let (mut entries, mut corrupt) = self.pull(at, place, batch, 0).await?;
+                if entries.is_empty()
+                    && corrupt.is_empty()
+                    && group.is_none()
+                    && rand::random_bool(RESUBSCRIBES)
+                {
+                    let next = self.resubscribe(at, *key, place.2).await?;
+                    (entries, corrupt) =
+                        self.pull(at, (READERS, *key, next), batch, POLL_WAIT_MS).await?;
+                }
                 Ok(Answer::Poll { entries, corrupt })
             }
             Call::MaxOffset { key } => {
@@ -157,7 +185,7 @@ impl Remoting {
 
     /// Stays in the producer group, at one access point after the other, so that checks have a
     /// receiver when the senders are gone. Ends when nobody takes checks any more.
-    pub async fn listen(mut self, points: Vec<SocketAddr>) {
+    pub async fn listen(self, points: Vec<SocketAddr>) {
         let producers = json!([{ "groupName": PRODUCER_GROUP }]);
         let body = json!({ "clientID": self.id, "producerDataSet": producers }).to_string();
         let mut nth = 0;
@@ -198,7 +226,7 @@ impl Remoting {
             [id] => self.sending(SEND, key).with("i", text(*id, &sharding)).with_body(body_of(*id)),
             _ => self.sending(SEND_BATCH, key).with_body(batch(ids, &sharding)),
         };
-        let first = number(&self.connections.ok(at, request).await?, "queueOffset")?;
+        let first = number(&self.state.sends.ok(at, request).await?, "queueOffset")?;
         Ok(Answer::Send { offsets: (first..).take(ids.len()).collect() })
     }
 

@@ -64,6 +64,8 @@ pub struct Cluster {
     recipe: Recipe,
     /// The highest id that was ever given away.
     last_id: AtomicU64,
+    /// The highest id that listens at the original Raft port.
+    last_in_place: AtomicU64,
     credentials: Option<Credentials>,
 }
 
@@ -121,7 +123,8 @@ impl Cluster {
         }
         let last_id = AtomicU64::new(FOUNDERS_MAX.into());
         let credentials = (!auth.is_empty()).then(|| Credentials::new(ADMIN.0, ADMIN.1));
-        Ok(Self { switch, nodes, nameservers, recipe, last_id, credentials })
+        let last_in_place = AtomicU64::new(FOUNDERS_MAX.into());
+        Ok(Self { switch, nodes, nameservers, recipe, last_id, last_in_place, credentials })
     }
 
     /// The only replica of a second broker group, on the next machine. The caller starts it.
@@ -147,13 +150,35 @@ impl Cluster {
         node.disk()?.wipe()?;
         let id = self.last_id.fetch_add(1, Ordering::SeqCst) + 1;
         // A port of its own: nobody takes it for the one that was there before.
-        let raft = (node.address, raft_port(id)?).into();
+        let raft = (node.address, self.raft_port(id)?).into();
         let others = self.nodes.iter().filter(|other| other.id() != node.id());
-        let members = others.map(|other| Ok((other.address, raft_port(other.id())?).into()));
+        let members = others.map(|other| Ok((other.address, self.raft_port(other.id())?).into()));
         let join = arguments::join(&members.collect::<Result<Vec<_>>>()?, raft);
         let arguments = self.recipe.arguments(id, node.client, &node.disk()?.data(), join);
         node.become_another(id, arguments);
         Ok(id)
+    }
+
+    /// Each node from [`Self::renew`] has a port of its own.
+    fn raft_port(&self, id: u64) -> Result<u16> {
+        let later = id.saturating_sub(self.last_in_place.load(Ordering::SeqCst));
+        Ok(RAFT + u16::try_from(later).context("too many replicas for one run")?)
+    }
+
+    /// Whether brokers have `raft.auto_replace`, and their `--raft-peers` are still valid.
+    #[cfg(feature = "suite")]
+    pub(crate) fn replaces_in_place(&self) -> bool {
+        let setting = self.recipe.settings.iter().rfind(|(key, _)| key == "raft.auto_replace");
+        setting.is_some_and(|(_, value)| value == "true")
+            && self.last_id.load(Ordering::SeqCst) == self.last_in_place.load(Ordering::SeqCst)
+    }
+
+    /// Records the id under which a node has replaced itself.
+    #[cfg(feature = "suite")]
+    pub(crate) fn replaced_in_place(&self, place: usize, id: u64) {
+        self.last_id.fetch_max(id, Ordering::SeqCst);
+        self.last_in_place.fetch_max(id, Ordering::SeqCst);
+        self.nodes[place].set_id(id);
     }
 
     /// The machine of a node.
@@ -227,12 +252,6 @@ fn nameserver(
 /// The `--raft-peers` of a group with these node ids, each on the machine of that number.
 fn peers(switch: Switch, ids: RangeInclusive<u8>) -> String {
     arguments::peers(ids.map(|id| (id.into(), (switch.address(id), RAFT).into())))
-}
-
-/// Founders are the first to have their ids; each later one has a port of its own.
-fn raft_port(id: u64) -> Result<u16> {
-    let later = id.saturating_sub(u64::from(FOUNDERS_MAX));
-    Ok(RAFT + u16::try_from(later).context("so many replicas come in no run")?)
 }
 
 fn broker(layout: &Layout, switch: Switch, id: u8, recipe: &Recipe) -> Result<Member> {

@@ -84,9 +84,13 @@ impl Member {
         self.id.load(Ordering::SeqCst)
     }
 
+    pub(super) fn set_id(&self, id: u64) {
+        self.id.store(id, Ordering::SeqCst);
+    }
+
     /// Who it is from the next start on.
     pub fn become_another(&self, id: u64, arguments: Vec<OsString>) {
-        self.id.store(id, Ordering::SeqCst);
+        self.set_id(id);
         self.state().process.set_arguments(arguments);
     }
 

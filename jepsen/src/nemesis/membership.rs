@@ -1,7 +1,7 @@
 //! Membership changes: replicas are demoted, removed, or replaced after losing their disk.
 //!
-//! All changes use the admin service, as `mqadmin` does, and end with the original number of
-//! voters.
+//! Changes use the admin service, as `mqadmin` does, or are left to `raft.auto_replace`. All end
+//! with the original number of voters.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -132,6 +132,10 @@ pub(super) async fn give_back(
             node.start();
             add(tools, id).await
         }
+        _ if tools.cluster.replaces_in_place() => {
+            node.start();
+            await_replacement(tools, place, old).await
+        }
         _ => {
             let id = tools.cluster.renew(place)?;
             node.start();
@@ -143,6 +147,25 @@ pub(super) async fn give_back(
             insist(tools, &replace, (old, Standing::Stranger)).await
         }
     }
+}
+
+/// Waits until a node with an empty disk votes under a new id, and its old one is removed.
+async fn await_replacement(tools: &Tools, place: usize, old: u64) -> Result<()> {
+    let since = Instant::now();
+    while since.elapsed() < PATIENCE {
+        let cluster = Arc::clone(&tools.cluster);
+        if let Ok(own) = tokio::task::spawn_blocking(move || cluster.nodes[place].status()).await?
+            && let Some(status) = status(tools).await
+            && standing(&status, own.node_id) == Standing::Voter
+            && standing(&status, old) == Standing::Stranger
+        {
+            tools.cluster.replaced_in_place(place, own.node_id);
+            tools.changes.fetch_add(1, Ordering::Relaxed);
+            return Ok(());
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+    bail!("node {old} did not replace itself within {PATIENCE:?}")
 }
 
 /// A newcomer becomes a learner, and a voter once it has caught up.

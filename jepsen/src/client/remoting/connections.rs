@@ -1,8 +1,10 @@
-//! A client's remoting connections: one to each access point, with one request in flight.
+//! A client's remoting connections: one to each access point, with any number of requests in flight.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicI32, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
@@ -10,7 +12,8 @@ use proto::remoting::Frame;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
 use crate::client::message::message_of;
@@ -30,60 +33,59 @@ const REFUSED: [i32; 6] = [3, 13, 16, 17, 26, 29];
 
 #[derive(Debug)]
 pub(super) struct Connections {
-    /// A connection is taken out for a request, so one that fails or is cancelled closes it.
-    idle: BTreeMap<SocketAddr, Connection>,
+    open: Mutex<BTreeMap<SocketAddr, Arc<Connection>>>,
     checks: mpsc::Sender<Question>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("no holder panics")
 }
 
 impl Connections {
     pub(super) fn new(checks: mpsc::Sender<Question>) -> Self {
-        Self { idle: BTreeMap::new(), checks }
+        Self { open: Mutex::default(), checks }
     }
 
     /// The response, if it reports success.
-    pub(super) async fn ok(&mut self, at: SocketAddr, request: Frame) -> Result<Frame, Failure> {
+    pub(super) async fn ok(&self, at: SocketAddr, request: Frame) -> Result<Frame, Failure> {
         self.call(at, request, &[]).await
     }
 
     /// The response, if it reports success or has one of the codes in `results`.
     pub(super) async fn call(
-        &mut self,
+        &self,
         at: SocketAddr,
         request: Frame,
         results: &[i32],
     ) -> Result<Frame, Failure> {
-        let mut connection = self.take(at).await?;
-        let response = connection.exchange(request).await?;
-        self.idle.insert(at, connection);
-        classify(response, results)
+        self.get(at).await?.call(request, results).await
     }
 
     /// Sends `request` on a connection that has had a recent `heartbeat`.
     pub(super) async fn as_member(
-        &mut self,
+        &self,
         at: SocketAddr,
         heartbeat: Frame,
         request: Frame,
     ) -> Result<(), Failure> {
-        let mut connection = self.take(at).await?;
-        if connection.heartbeat.is_none_or(|last| last.elapsed() > HEARTBEAT_INTERVAL) {
-            let response = connection.exchange(heartbeat).await;
-            response.and_then(|response| classify(response, &[])).map_err(not_applied)?;
-            connection.heartbeat = Some(Instant::now());
+        let connection = self.get(at).await?;
+        if lock(&connection.heartbeat).is_none_or(|last| last.elapsed() > HEARTBEAT_INTERVAL) {
+            connection.call(heartbeat, &[]).await.map_err(not_applied)?;
+            *lock(&connection.heartbeat) = Some(Instant::now());
         }
-        let response = connection.exchange(request).await?;
-        self.idle.insert(at, connection);
-        classify(response, &[]).map(drop)
+        connection.call(request, &[]).await.map(drop)
     }
 
-    async fn take(&mut self, at: SocketAddr) -> Result<Connection, Failure> {
-        if let Some(open) = self.idle.remove(&at).filter(|idle| !idle.responses.is_closed()) {
-            return Ok(open);
+    pub(super) async fn get(&self, at: SocketAddr) -> Result<Arc<Connection>, Failure> {
+        if let Some(open) = lock(&self.open).get(&at).filter(|it| lock(&it.awaited).is_some()) {
+            return Ok(Arc::clone(open));
         }
         let opened = timeout(CONNECT_TIMEOUT, Connection::open(at, self.checks.clone())).await;
-        opened
+        let connection = opened
             .unwrap_or_else(|late| Err(late.into()))
-            .map_err(|error| Failure::NotDone { code: 0, message: format!("connect: {error}") })
+            .map_err(|error| Failure::NotDone { code: 0, message: format!("connect: {error}") })?;
+        lock(&self.open).insert(at, Arc::clone(&connection));
+        Ok(connection)
     }
 }
 
@@ -99,59 +101,81 @@ fn classify(response: Frame, results: &[i32]) -> Result<Frame, Failure> {
     })
 }
 
+/// The requests in flight, by `opaque`. `None` once the connection is closed.
+type Awaited = Mutex<Option<BTreeMap<i32, oneshot::Sender<Frame>>>>;
+
 #[derive(Debug)]
-struct Connection {
-    output: OwnedWriteHalf,
-    /// Dropping it ends the task that reads.
-    responses: mpsc::Receiver<Frame>,
-    opaque: i32,
-    heartbeat: Option<Instant>,
+pub(super) struct Connection {
+    requests: mpsc::UnboundedSender<Frame>,
+    awaited: Arc<Awaited>,
+    /// Owns the socket.
+    task: AbortHandle,
+    opaque: AtomicI32,
+    heartbeat: Mutex<Option<Instant>>,
 }
 
 impl Connection {
-    async fn open(at: SocketAddr, checks: mpsc::Sender<Question>) -> io::Result<Self> {
+    async fn open(at: SocketAddr, checks: mpsc::Sender<Question>) -> io::Result<Arc<Self>> {
         let stream = TcpStream::connect(at).await?;
         stream.set_nodelay(true)?;
-        let (input, output) = stream.into_split();
-        let (sender, responses) = mpsc::channel(1);
-        tokio::spawn(async move {
+        let ((input, output), (requests, queued)) =
+            (stream.into_split(), mpsc::unbounded_channel());
+        let awaited = Arc::new(Mutex::new(Some(BTreeMap::new())));
+        let shared = Arc::clone(&awaited);
+        let task = tokio::spawn(async move {
             tokio::select! {
-                _ = read(input, &sender, &checks) => {}
-                () = sender.closed() => {}
+                _ = read(input, &shared, &checks) => {}
+                _ = write(output, queued) => {}
             }
+            *lock(&shared) = None;
         });
-        Ok(Self { output, responses, opaque: 0, heartbeat: None })
+        let (opaque, heartbeat) = Default::default();
+        Ok(Arc::new(Self { requests, awaited, task: task.abort_handle(), opaque, heartbeat }))
     }
 
-    async fn exchange(&mut self, request: Frame) -> Result<Frame, Failure> {
-        self.opaque += 1;
-        let request = Frame { opaque: self.opaque, ..request };
+    /// See [`Connections::call`]. A timeout closes the connection.
+    pub(super) async fn call(&self, request: Frame, results: &[i32]) -> Result<Frame, Failure> {
+        let (opaque, (sender, response)) =
+            (self.opaque.fetch_add(1, Ordering::Relaxed), oneshot::channel());
+        lock(&self.awaited).as_mut().map(|awaited| awaited.insert(opaque, sender));
+        // A closed connection has dropped `sender`.
+        let _ = self.requests.send(Frame { opaque, ..request });
+        let message = match timeout(DEADLINE, response).await {
+            Ok(Ok(response)) => return classify(response, results),
+            Ok(Err(_)) => "the connection was closed",
+            Err(_) => "timed out",
+        };
+        self.task.abort();
+        *lock(&self.awaited) = None;
+        Err(Failure::Unknown { code: 0, message: message.to_owned() })
+    }
+}
+
+/// Ends when the connection is dropped or breaks.
+async fn write(
+    mut output: OwnedWriteHalf,
+    mut requests: mpsc::UnboundedReceiver<Frame>,
+) -> Option<()> {
+    loop {
+        let request = requests.recv().await?;
         let mut bytes = request.encode_head().expect("a small request");
         bytes.extend_from_slice(&request.body);
-        let exchange = async {
-            self.output.write_all(&bytes).await?;
-            match self.responses.recv().await {
-                Some(response) if response.opaque == request.opaque => Ok(response),
-                Some(_) => Err(io::Error::other("the response is that of another request")),
-                None => Err(io::Error::other("the connection was closed")),
-            }
-        };
-        let response = timeout(DEADLINE, exchange).await.unwrap_or_else(|late| Err(late.into()));
-        response.map_err(|error| Failure::Unknown { code: 0, message: error.to_string() })
+        output.write_all(&bytes).await.ok()?;
     }
 }
 
 /// Passes responses and transaction checks on, until the connection ends.
 async fn read(
     mut input: OwnedReadHalf,
-    responses: &mpsc::Sender<Frame>,
+    awaited: &Awaited,
     checks: &mpsc::Sender<Question>,
 ) -> Option<()> {
     let mut buffer = BytesMut::new();
     while input.read_buf(&mut buffer).await.ok()? > 0 {
         while let Some(frame) = Frame::decode(&mut buffer).ok()? {
             if frame.is_response() {
-                responses.send(frame).await.ok()?;
+                // The caller may have been cancelled.
+                let _ = lock(awaited).as_mut()?.remove(&frame.opaque)?.send(frame);
             } else if let Some(check) = transaction_check(&frame) {
                 // The server repeats a check that finds no room.
                 let _ = checks.try_send(check);
