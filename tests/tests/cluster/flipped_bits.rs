@@ -83,9 +83,11 @@ impl Place {
             let at = fs::metadata(&path).expect("a file").size() / 2;
             (path, at)
         };
+        // The newest one, because the peers may evict the oldest before it is fetched.
+        let sealed = || segments(node).into_iter().nth_back(1).expect("a sealed segment");
         match self {
-            Place::SealedFrame => (segments(node).remove(0), HEADERS + 1000),
-            Place::SealedHeader => (segments(node).remove(0), 50),
+            Place::SealedFrame => (sealed(), HEADERS + 1000),
+            Place::SealedHeader => (sealed(), 50),
             Place::ActiveFrame => (segments(node).pop().expect("a segment"), HEADERS + 1000),
             Place::ActiveHeader => (segments(node).pop().expect("a segment"), 50),
             Place::HardState(slot) => (dir.join("raft/log/hardstate"), slot + 60),
