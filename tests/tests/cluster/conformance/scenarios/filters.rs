@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use futures::StreamExt;
 use proto::v2::{Code, MessageType};
 use tests::library::{Incoming, Outgoing, Refusal, Subscription};
+use tests::official::Language;
 
 use super::abilities::{Ability, has};
 use super::stage::{BATCH, INVISIBLE, Stage, each_once, refused, sends};
 
 /// With dozens starting in one process, the Python client misses its own request timeout.
-const MAX_CONSUMERS: usize = 6;
+const MAX_PYTHON_CONSUMERS: usize = 6;
 
 fn bodies(messages: &[Incoming]) -> BTreeSet<&str> {
     messages.iter().map(Incoming::text).collect()
@@ -34,7 +35,8 @@ async fn choose(stage: &Stage<'_>, wanted: Vec<(Subscription, BTreeSet<&str>)>) 
             assert_eq!(&bodies(&received), expected, "{:?} by push", subscription.filter);
         }
     });
-    futures::stream::iter(checks).for_each_concurrent(MAX_CONSUMERS, |check| check).await;
+    let limit = (stage.language() == Language::Python).then_some(MAX_PYTHON_CONSUMERS);
+    futures::stream::iter(checks).for_each_concurrent(limit, |check| check).await;
 }
 
 pub(super) async fn tags_choose_messages(stage: &Stage<'_>) {

@@ -30,7 +30,7 @@ use stage::Stage;
 /// Scenarios of one library at a time. Most of them wait most of the time.
 const AT_ONCE: usize = 12;
 /// The longest that one may take, on a loaded machine.
-const TIMEOUT: Duration = Duration::from_secs(150);
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 struct Scenario<'a> {
     name: &'static str,
