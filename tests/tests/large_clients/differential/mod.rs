@@ -9,13 +9,26 @@ mod monitoring;
 mod tools;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+use proto::remoting::Frame;
 use tests::rocketmq::{self, RocketMq};
-use tests::{Cluster, classic};
+use tests::{Cluster, classic, eventually};
 
 use crate::outcomes::{assert_listed, parse};
 
 const FAILS: &str = "fails";
+
+/// RocketMQ's broker reports that it has started even if its first registration failed.
+async fn until_registered() {
+    let address = rocketmq::NAME_SERVER.parse().expect("an address");
+    eventually("RocketMQ's broker is registered", Duration::from_mins(2), async || {
+        let cluster_info = classic::Connection::open(address).await.call(Frame::new(106)).await;
+        let text = String::from_utf8_lossy(&cluster_info.body).into_owned();
+        if text.contains("broker-a") { Ok(()) } else { Err(text) }
+    })
+    .await;
+}
 
 struct Comparison<'a> {
     /// The name of the test's module, and of its list of differences.
@@ -35,6 +48,7 @@ impl Comparison<'_> {
         let name = format!("differential::{}::{}", self.subject, self.test);
         tests::network::on_loopback_only(&name, async {
             let server = RocketMq::start_classic(jars, self.broker_conf).await;
+            until_registered().await;
             let hosts = server.hosts_property();
             let theirs = self.outcomes(&class_path, rocketmq::NAME_SERVER, &hosts).await;
             let defaults = [("auto_create_topics", "true"), ("remoting.vip", "true")];
