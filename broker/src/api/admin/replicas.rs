@@ -43,10 +43,11 @@ impl ReplicaService {
     async fn digest_at(&self, index: LogIndex) -> Result<String, Status> {
         let wait_until = Instant::now() + CATCH_UP_TIMEOUT;
         loop {
+            // Read first: the mark may be applied right after the digest was not found.
+            let applied = self.broker.group.status().applied;
             if let Some(digest) = self.broker.view().digest_at(index) {
                 return Ok(digest);
             }
-            let applied = self.broker.group.status().applied;
             if applied >= Some(index) {
                 let text = "this replica passed the mark without recording a digest";
                 return Err(Status::not_found(text));
