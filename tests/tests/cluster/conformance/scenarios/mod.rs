@@ -27,8 +27,9 @@ mod types;
 
 use stage::Stage;
 
-/// Scenarios of one library at a time. Most of them wait most of the time.
-const AT_ONCE: usize = 12;
+/// Scenarios of one library at a time. They share its process, and with more of them the Python and
+/// Node.js clients miss their own deadlines on a busy machine.
+const AT_ONCE: usize = 6;
 /// The longest that one may take, on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(300);
 
