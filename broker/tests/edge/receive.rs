@@ -162,10 +162,12 @@ async fn a_clock_set_back_does_not_keep_messages_from_coming_again() {
     let changed = Instant::now();
     client.change_invisible("g", &first.messages[0], Duration::from_secs(1)).await;
     clock::set_ahead(Duration::ZERO);
+    // Until now, the invisible duration passed at full speed.
+    let least = Duration::from_millis(1900).saturating_sub(changed.elapsed());
     let again = client.receive(poll("g", "t")).await;
     let took = changed.elapsed();
     assert_eq!(again.bodies(), ["body"]);
-    assert!(took >= Duration::from_millis(1900), "log time runs at half speed: {took:?}");
+    assert!(took >= least, "log time runs at half speed: {took:?}");
     node.stop().await;
 }
 
