@@ -1,10 +1,11 @@
-//! Wraps a disk and injects one I/O error, for tests of entire processes.
+//! Wraps a disk and injects one I/O error or slow reads, for tests of entire processes.
 
 use std::io::{self, IoSlice};
 use std::path::Path;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use rustix::io::Errno;
@@ -18,9 +19,12 @@ enum Kind {
     Read,
     Write,
     Sync,
+    /// None fails; the number is the rate of reads.
+    SlowRead,
 }
 
 /// `read 3`, `write 3` or `sync 3`: the third such call on a segment's file fails with EIO, once.
+/// `slow 8000`: each reader gets 8,000 bytes a second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskFault {
     kind: Kind,
@@ -33,13 +37,14 @@ impl FromStr for DiskFault {
     fn from_str(text: &str) -> Result<Self, String> {
         let words: Vec<&str> = text.split_whitespace().collect();
         let &[kind, nth] = &words[..] else {
-            return Err("expected \"read N\", \"write N\" or \"sync N\"".into());
+            return Err("expected \"read N\", \"write N\", \"sync N\" or \"slow N\"".into());
         };
         let kind = match kind {
             "read" => Kind::Read,
             "write" => Kind::Write,
             "sync" => Kind::Sync,
-            other => return Err(format!("{other:?} is neither read, write nor sync")),
+            "slow" => Kind::SlowRead,
+            other => return Err(format!("{other:?} is not read, write, sync or slow")),
         };
         let nth = nth.parse().ok().filter(|&nth| nth > 0);
         Ok(Self { kind, nth: nth.ok_or_else(|| format!("{:?} is no number of a call", words[1]))? })
@@ -138,6 +143,10 @@ impl DiskFile for FaultFile {
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<()> {
         self.armed.check_call(Kind::Read)?;
+        if let DiskFault { kind: Kind::SlowRead, nth: rate } = self.armed.fault {
+            #[expect(clippy::disallowed_methods, reason = "it stands for a slow disk")]
+            std::thread::sleep(Duration::from_micros(buf.len() as u64 * 1_000_000 / rate));
+        }
         self.file.read_at(buf, position)
     }
 

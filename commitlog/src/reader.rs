@@ -49,6 +49,31 @@ impl Reader {
         })
     }
 
+    /// Like [`Self::frames`], without reading the disk; `None` if the first entry is not in memory.
+    #[must_use]
+    pub fn cached_frames(&self, range: Range<LogIndex>, max_bytes: usize) -> Option<Vec<Frame>> {
+        let (next, end) = (range.start, range.end);
+        let mut batch = FrameBatch { frames: Vec::new(), bytes: 0, next, end, max_bytes };
+        matches!(self.more(&mut batch), Ok(Source::Memory)).then_some(batch.frames)
+    }
+
+    /// A lower bound of an entry's offset, without reading the disk; `None` if it was removed. It is
+    /// within 64 KiB, or the base of a segment that this process has neither written nor read.
+    #[must_use]
+    pub fn approximate_offset(&self, index: LogIndex) -> Option<LogOffset> {
+        let segment = {
+            let inner = self.shared.inner();
+            if inner.last.is_none_or(|last| index > last.index) {
+                return Some(inner.tail.end);
+            }
+            if let Some(frame) = inner.cache.starting_at(index).and_then(|mut it| it.next()) {
+                return Some(LogOffset(frame.position.0 - FRAME_HEADER));
+            }
+            inner.segment_of(index)?.0
+        };
+        Some(segment.indexed_offset(index))
+    }
+
     /// Repeats `read` if the log was truncated, replaced or had segments removed meanwhile, since
     /// the result could mix old and new data or look corrupt. Each retry requires another such
     /// change, and each change waits for the disk.

@@ -157,15 +157,14 @@ impl Segment {
     /// A cursor at or shortly before the entry `index`. `end` bounds the written data.
     pub(crate) fn cursor(&self, index: LogIndex, end: LogOffset) -> Result<Cursor, Error> {
         self.complete_index(end)?;
-        let at = {
-            let sparse = self.index();
-            let upper = sparse.marks.partition_point(|mark| mark.index <= index);
-            match upper.checked_sub(1) {
-                Some(i) => sparse.marks[i].offset,
-                None => self.base() + SEGMENT_HEADER,
-            }
-        };
-        self.cursor_at(at, end)
+        self.cursor_at(self.indexed_offset(index), end)
+    }
+
+    /// The offset of the last indexed entry at or before `index`.
+    pub(crate) fn indexed_offset(&self, index: LogIndex) -> LogOffset {
+        let sparse = self.index();
+        let upper = sparse.marks.partition_point(|mark| mark.index <= index);
+        upper.checked_sub(1).map_or(self.base() + SEGMENT_HEADER, |i| sparse.marks[i].offset)
     }
 
     fn cursor_at(&self, at: LogOffset, end: LogOffset) -> Result<Cursor, Error> {

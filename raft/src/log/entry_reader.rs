@@ -2,6 +2,8 @@
 //!
 //! Reads are capped by bytes. Entries past the end of the log are omitted; a gap anywhere else is
 //! an error, because the entry after it would be mistaken for the next one.
+//!
+//! The callers run on the thread that commits entries, so only the log's cache is read there.
 
 use std::fmt::Debug;
 use std::io;
@@ -17,6 +19,7 @@ use openraft::storage::{LeaderBoundedStreamError, LeaderBoundedStreamResult, Raf
 use openraft::{OptionalSend, RaftTypeConfig};
 
 use super::view::LogView;
+use crate::blocking::run_blocking;
 use crate::consensus::types::{
     Batch, EntryPayload, LogEntry, MembershipBody, RaftLogId, RaftVote, TypeConfig, to_raft,
 };
@@ -52,17 +55,22 @@ impl LogReader {
 
     async fn frame(&self, index: LogIndex) -> Result<Frame, io::Error> {
         let next = LogIndex(index.0 + 1);
-        let read = || self.reader.frames(index..next, 0).map_err(io::Error::other);
-        let frames = self.with_repair(read).await?;
+        let read = move |log: &LogReader| log.reader.frames(index..next, 0).map_err(io::Error::other);
+        let frames = self.read_disk(read).await?;
         frames.into_iter().next().ok_or_else(|| hole(index.0))
     }
 
-    /// Runs `read`; if it finds a corrupt segment, repairs the segment and retries.
-    async fn with_repair<T>(
+    /// Runs `read` on the blocking pool; if it finds a corrupt segment, repairs that and retries.
+    async fn read_disk<T: Send + 'static>(
         &self,
-        read: impl Fn() -> Result<T, io::Error>,
+        read: impl Fn(&LogReader) -> Result<T, io::Error> + Copy + Send + Sync + 'static,
     ) -> Result<T, io::Error> {
-        let error = match read() {
+        let read = move || {
+            // Without the repairer, so that an abandoned read does not keep the log open.
+            let log = LogReader::new(self.reader.clone(), self.view.clone(), None);
+            async move { run_blocking(move || Ok(read(&log))).await.map_err(io::Error::other)? }
+        };
+        let error = match read().await {
             Err(error) => error,
             read => return read,
         };
@@ -71,22 +79,25 @@ impl LogReader {
             return Err(error);
         };
         match repairer.repair(base).await {
-            Ok(()) => read(),
+            Ok(()) => read().await,
             Err(_) => Err(error),
         }
     }
 
     async fn chunk_with_repair(&self, from: u64, to: u64) -> Result<Vec<LogEntry>, io::Error> {
-        self.with_repair(|| self.chunk(from, to)).await
+        let to = to.min(self.end());
+        if from >= to {
+            return Ok(Vec::new());
+        }
+        match self.reader.cached_frames(LogIndex(from)..LogIndex(to), CHUNK_BYTES) {
+            Some(frames) => frames.into_iter().map(entry).collect(),
+            None => Box::pin(self.read_disk(move |log| log.chunk(from, to))).await,
+        }
     }
 
     /// Entries from `from` on, up to `to` or about a chunk's bytes. Empty only if the log ends
     /// before `from`.
     fn chunk(&self, from: u64, to: u64) -> Result<Vec<LogEntry>, io::Error> {
-        let to = to.min(self.end());
-        if from >= to {
-            return Ok(Vec::new());
-        }
         let read = self.reader.frames(LogIndex(from)..LogIndex(to), CHUNK_BYTES);
         // The end may have moved during the read: a new leader can truncate the log's tail.
         let gone = from >= self.end();

@@ -255,7 +255,7 @@ const FIELDS: &[&[Key]] = &[
         ),
         key(
             "fault.disk",
-            "The same: a call to the log's disk that fails: read N, write N or sync N.",
+            "The same: a call to the log's disk that fails: read N, write N or sync N. With slow N,\nreads return N bytes a second.",
         ),
         key(
             "fault.bug",

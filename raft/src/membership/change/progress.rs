@@ -182,15 +182,9 @@ impl ProgressTracker {
         }
     }
 
-    /// The end offset of an entry; the start of the log if the entry was purged.
+    /// The approximate end offset of an entry; the start of the log if the entry was purged.
     fn end_of(&self, index: Option<LogIndex>, start: LogOffset) -> LogOffset {
-        let Some(index) = index else { return start };
-        let frames = self.log.reader().frames(index..index.next(), 0);
-        let frame = frames.ok().and_then(|frames| frames.into_iter().next());
-        frame.map_or(start, |frame| {
-            let len = u64::try_from(frame.record.body.len()).unwrap_or(0);
-            LogOffset(frame.position.0 + len)
-        })
+        index.and_then(|index| self.log.reader().approximate_offset(index.next())).unwrap_or(start)
     }
 }
 
