@@ -34,8 +34,7 @@ pub async fn dial_one(address: &str) -> Result<Channel> {
 
 /// The socket addresses of `HOST:PORT`; none if it does not resolve in time.
 pub(crate) async fn resolve(address: &str) -> Vec<std::net::SocketAddr> {
-    let found = tokio::time::timeout(CONNECT_TIMEOUT, tokio::net::lookup_host(address)).await;
-    found.into_iter().flatten().flatten().collect()
+    proto::net::resolve(address).await.unwrap_or_default()
 }
 
 /// Opens connections and signs requests. The default is anonymous and plaintext.
@@ -81,6 +80,7 @@ impl Connector {
         if let Some(credentials) = &self.credentials {
             request = credentials.sign_frame(request);
         }
+        proto::net::first_lookup(address).await;
         let connect = Box::pin(self.transport.connect_remoting(address));
         Ok(tokio::time::timeout(CONNECT_TIMEOUT, connect).await??.call(request).await?)
     }
@@ -127,7 +127,6 @@ impl Connector {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .with_context(|| format!("{address:?} is not an address such as 127.0.0.1:9876"))?
             .connect_timeout(CONNECT_TIMEOUT)
-            .tcp_nodelay(true)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .initial_stream_window_size(WINDOW_BYTES)
             .initial_connection_window_size(WINDOW_BYTES);

@@ -210,6 +210,7 @@ impl Client {
     where
         F: Future<Output = Result<Response<A>, Status>>,
     {
+        proto::net::first_lookup(address.as_str()).await;
         let messaging = self.pool.messaging(address)?;
         let start = Instant::now();
         let response =

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::{Request, StatusCode, client::conn::http1, header};
 use hyper_util::rt::TokioIo;
-use tokio::{net::TcpStream, time::timeout};
+use tokio::time::timeout;
 use tower::BoxError;
 
 use crate::{
@@ -147,6 +147,7 @@ fn parse(url: &str) -> Result<Url, ConfigError> {
 async fn fetch(url: &Url) -> Result<Vec<Address>, Error> {
     let address = format!("{}:{}", url.host, url.port);
     let failed = |what: String| Error::transport(&address, tonic::Status::unavailable(what));
+    proto::net::first_lookup(&address).await;
     let response = timeout(HTTP_TIMEOUT, get(url)).await;
     let response = response
         .map_err(|_| Error::Timeout { address: address.clone(), waited: HTTP_TIMEOUT })?
@@ -157,7 +158,7 @@ async fn fetch(url: &Url) -> Result<Vec<Address>, Error> {
 
 /// The body of the endpoint's response. Any status but 200 is an error.
 async fn get(url: &Url) -> Result<Bytes, BoxError> {
-    let stream = TcpStream::connect((url.host.as_str(), url.port)).await?;
+    let stream = proto::net::connect(&format!("{}:{}", url.host, url.port)).await?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     // It ends when the request is complete or dropped.
     tokio::spawn(connection);

@@ -59,7 +59,6 @@ impl Pool {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .map_err(invalid)?
             .connect_timeout(self.connect_timeout)
-            .tcp_nodelay(true)
             .initial_stream_window_size(WINDOW_BYTES)
             .initial_connection_window_size(WINDOW_BYTES)
             .max_frame_size(FRAME_BYTES)

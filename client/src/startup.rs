@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use futures::future::join_all;
+use proto::net;
 use tokio::{sync::mpsc, time::sleep};
 
 use crate::{
@@ -20,11 +22,13 @@ pub(crate) async fn connect(
 ) -> Result<(Arc<Client>, mpsc::Receiver<TransactionCheck>), Error> {
     let (client, checks) = Client::new(config, role, avoid_slow).await?;
     let mut guard = StopGuard(Some(Arc::clone(&client)));
+    client.access_points().iter().for_each(|address| net::prefetch(address.as_str()));
     let topics = client.role.borrow().topics();
     for topic in &topics {
         client.route(topic).await?;
     }
     session::reconcile(&client);
+    join_all(client.sessions().iter().map(|address| net::first_lookup(address.as_str()))).await;
     wait_for_settings(&client).await?;
     background::start(&client);
     guard.0 = None;

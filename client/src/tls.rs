@@ -3,7 +3,7 @@
 use std::{fmt, io, sync::Arc};
 
 use hyper_util::rt::TokioIo;
-use proto::{remoting::client::Connection, text::without_byte_order_mark};
+use proto::{net, remoting::client::Connection, text::without_byte_order_mark};
 use rustls::{
     ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
@@ -117,7 +117,10 @@ impl Transport {
     /// # Errors
     /// The connection or the TLS handshake fails.
     pub async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, tonic::transport::Error> {
-        let Some(config) = self.0.clone() else { return endpoint.connect().await };
+        net::first_lookup(&address_of(endpoint.uri())).await;
+        let Some(config) = self.0.clone() else {
+            return endpoint.connect_with_connector(service_fn(plaintext)).await;
+        };
         let connector = service_fn(move |uri| handshake(Arc::clone(&config), uri));
         endpoint.connect_with_connector(connector).await
     }
@@ -132,10 +135,20 @@ impl Transport {
 
     /// A channel that connects on first use.
     pub(crate) fn connect_lazy(&self, endpoint: &Endpoint) -> Channel {
-        let Some(config) = self.0.clone() else { return endpoint.connect_lazy() };
+        let Some(config) = self.0.clone() else {
+            return endpoint.connect_with_connector_lazy(service_fn(plaintext));
+        };
         let connector = service_fn(move |uri| handshake(Arc::clone(&config), uri));
         endpoint.connect_with_connector_lazy(connector)
     }
+}
+
+fn address_of(uri: &Uri) -> String {
+    format!("{}:{}", uri.host().unwrap_or_default(), uri.port_u16().unwrap_or(80))
+}
+
+async fn plaintext(uri: Uri) -> io::Result<TokioIo<TcpStream>> {
+    net::connect(&address_of(&uri)).await.map(TokioIo::new)
 }
 
 async fn handshake(
@@ -145,8 +158,7 @@ async fn handshake(
     let authority = uri.authority().map_or("", |authority| authority.as_str());
     let address: Address = authority.parse().map_err(io::Error::other)?;
     let name = ServerName::try_from(address.host().to_owned()).map_err(io::Error::other)?;
-    let stream = TcpStream::connect(address.as_str()).await?;
-    stream.set_nodelay(true)?;
+    let stream = net::connect(address.as_str()).await?;
     let stream = TlsConnector::from(config).connect(name, stream).await;
     let failed = |error: io::Error| io::Error::new(error.kind(), format!("TLS handshake: {error}"));
     stream.map(TokioIo::new).map_err(failed)

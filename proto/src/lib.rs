@@ -22,6 +22,8 @@ pub mod message;
 #[doc(hidden)]
 pub mod mock;
 pub mod name;
+#[doc(hidden)]
+pub mod net;
 pub mod operator;
 pub mod position;
 pub mod queues;

@@ -12,11 +12,14 @@ use std::sync::Arc;
 use commitlog::{CommitLog, Disk, FileDisk, Identity, Recovered};
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
+use hyper_util::rt::TokioIo;
 use proto::limits::PEER_DESCRIPTOR_SHARE;
+use proto::net;
 use rustix::process::{Resource, getrlimit};
 use tokio::net::{TcpListener, TcpStream};
 use tonic::transport::server::{Router, TcpIncoming};
-use tonic::transport::{Channel, Endpoint, Error as TransportError};
+use tonic::transport::{Channel, Endpoint, Error as TransportError, Uri};
+use tower::service_fn;
 
 use crate::connections::{Connection, Counted, FrameAcceptor, Identified, Peer, bounded};
 
@@ -40,6 +43,12 @@ pub trait Platform: Debug + Send + Sync + 'static {
     /// Any network error. By default `Unsupported`, and the node then uses only channels.
     fn connect<'a>(&'a self, _addr: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Connection>>> {
         async { Err(io::ErrorKind::Unsupported.into()) }.boxed()
+    }
+
+    /// Waits, within a bound, for the first lookup of the name in `addr`, so that timeouts need
+    /// not include it. By default there is no lookup.
+    fn resolve<'a>(&'a self, _addr: &'a str) -> BoxFuture<'a, ()> {
+        async {}.boxed()
     }
 
     /// Connects to `addr` and disconnects immediately.
@@ -104,19 +113,21 @@ impl Platform for System {
     }
 
     fn channel(&self, peer: &Endpoint) -> Channel {
-        peer.connect_lazy()
+        peer.connect_with_connector_lazy(service_fn(|uri: Uri| async move {
+            net::connect(uri.authority().map_or("", |it| it.as_str())).await.map(TokioIo::new)
+        }))
     }
 
     fn connect<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Connection>>> {
-        Box::pin(async move {
-            let socket = TcpStream::connect(addr).await?;
-            socket.set_nodelay(true)?;
-            Ok(Box::new(socket) as Box<dyn Connection>)
-        })
+        Box::pin(async move { Ok(Box::new(net::connect(addr).await?) as Box<dyn Connection>) })
+    }
+
+    fn resolve<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, ()> {
+        net::first_lookup(addr).boxed()
     }
 
     fn dial<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<()>> {
-        async move { TcpStream::connect(addr).await.map(drop) }.boxed()
+        async move { net::connect(addr).await.map(drop) }.boxed()
     }
 
     fn log_files(&self, dir: &Path) -> io::Result<Vec<OsString>> {

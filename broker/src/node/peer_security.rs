@@ -40,6 +40,10 @@ impl Platform for SecuredPlatform {
         })
     }
 
+    fn resolve<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, ()> {
+        self.system.resolve(addr)
+    }
+
     fn dial<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<()>> {
         self.system.dial(addr)
     }

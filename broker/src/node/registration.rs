@@ -224,6 +224,7 @@ impl Reporter {
         let mut role = self.registration.broker.role();
         let mut health = self.registration.broker.group.health();
         let mut topics = self.registration.broker.view().topics_changed();
+        self.registration.platform.resolve(&self.address).await;
         let mut client = match self.registration.connect(&self.address) {
             Ok(client) => client,
             Err(reason) => {

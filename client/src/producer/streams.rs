@@ -156,6 +156,7 @@ impl Streams {
 }
 
 async fn open(client: &Client, address: &Address) -> Result<Stream, Error> {
+    proto::net::first_lookup(address.as_str()).await;
     let (outgoing, messages) = mpsc::channel(OUTGOING_CAPACITY);
     let mut rpc = ProduceClient::new(client.pool.channel(address)?)
         .max_decoding_message_size(limits::GRPC_BYTES)

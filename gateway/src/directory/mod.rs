@@ -1,5 +1,6 @@
 //! The leaders of broker groups and the placement of topics, as used by routing and forwarding.
 
+pub(crate) mod prefetch;
 mod remote;
 mod shared;
 mod table;

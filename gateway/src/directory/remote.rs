@@ -133,6 +133,7 @@ impl Inner {
 
 /// Watches one NameServer until dropped.
 async fn watch_name_server(inner: Arc<Inner>, address: String, cluster: String) {
+    proto::net::first_lookup(&address).await;
     let mut logged = false;
     loop {
         match watch_once(&inner, &address, &cluster).await {

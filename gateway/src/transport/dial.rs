@@ -8,11 +8,13 @@ use std::{
 
 use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
-use proto::address::strip_brackets;
+use proto::{
+    address::{join_address, strip_brackets},
+    net,
+};
 use rustls::pki_types::ServerName;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    net::TcpStream,
     time::timeout,
 };
 use tokio_rustls::TlsConnector;
@@ -104,15 +106,13 @@ impl Transport {
 
     async fn open(&self, uri: &Uri, keys: &Keys) -> io::Result<Stream> {
         let host = strip_brackets(uri.host().unwrap_or_default());
-        let tcp = async || {
-            let socket = match self.0.own_address.get() {
-                Some((own, listener)) if uri.authority().is_some_and(|it| it == own) => {
-                    TcpStream::connect(listener).await?
-                }
-                _ => TcpStream::connect((host, uri.port_u16().unwrap_or_default())).await?,
-            };
-            socket.set_nodelay(true).map(|()| socket)
+        let address = match self.0.own_address.get() {
+            Some((own, listener)) if uri.authority().is_some_and(|it| it == own) => {
+                listener.to_string()
+            }
+            _ => join_address(host, uri.port_u16().unwrap_or_default()),
         };
+        let tcp = || net::connect(&address);
         let socket = tcp().await?;
         let Some(config) = keys.client.clone() else { return Ok(Stream::Plain(socket)) };
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;

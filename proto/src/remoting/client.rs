@@ -6,11 +6,11 @@ use bytes::BytesMut;
 use serde::de::DeserializeOwned;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
-    net::TcpStream,
     time::timeout,
 };
 
 use super::{Frame, json};
+use crate::net;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Above the 10 s for which a RocketMQ broker waits for a client that it relays a request to.
@@ -42,9 +42,8 @@ pub struct Connection {
 impl Connection {
     /// Connects without TLS.
     pub async fn open(address: &str) -> io::Result<Self> {
-        let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await??;
-        stream.set_nodelay(true)?;
-        Ok(Self::over(stream))
+        net::first_lookup(address).await;
+        Ok(Self::over(timeout(CONNECT_TIMEOUT, net::connect(address)).await??))
     }
 
     pub fn over(

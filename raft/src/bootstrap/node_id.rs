@@ -117,6 +117,7 @@ async fn peers_with_data(config: &Config) -> Vec<HelloReply> {
     let client = client_of(&anonymous);
     let formed = client.seeds.iter().map(async |addr| {
         let link = client.links.to_address(addr);
+        link.resolve().await;
         let reply = timeout(HELLO_TIMEOUT, hello(&link, &client.local, &client.credentials)).await;
         reply.ok()?.ok().filter(|it| it.from.formed && it.from.broker_name == config.broker_name)
     });

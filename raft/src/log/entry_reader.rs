@@ -55,7 +55,8 @@ impl LogReader {
 
     async fn frame(&self, index: LogIndex) -> Result<Frame, io::Error> {
         let next = LogIndex(index.0 + 1);
-        let read = move |log: &LogReader| log.reader.frames(index..next, 0).map_err(io::Error::other);
+        let read =
+            move |log: &LogReader| log.reader.frames(index..next, 0).map_err(io::Error::other);
         let frames = self.read_disk(read).await?;
         frames.into_iter().next().ok_or_else(|| hole(index.0))
     }

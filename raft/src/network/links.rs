@@ -52,6 +52,11 @@ impl Link {
         }
     }
 
+    /// See [`Platform::resolve`].
+    pub(crate) async fn resolve(&self) {
+        self.platform.resolve(&self.addr).await;
+    }
+
     /// Opens a connection of its own, on the caller's runtime.
     pub(crate) async fn connect(&self) -> io::Result<Box<dyn Connection>> {
         timeout(CONNECT_TIMEOUT, self.platform.connect(&self.addr)).await?

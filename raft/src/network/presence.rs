@@ -315,6 +315,7 @@ enum ProbeResult {
 impl Watcher {
     pub(crate) async fn run(self) {
         let node = self.link.node;
+        self.link.resolve().await;
         let mut fast_until = Instant::now();
         loop {
             match self.probe().await {

@@ -57,6 +57,7 @@ impl Peers {
         }
         let found = self.config.join.iter().map(async |addr| {
             let link = self.links.to_address(addr);
+            link.resolve().await;
             let reply = hello(&link, &self.local, &self.credentials);
             let reply = timeout(SEED_TIMEOUT, reply).await.ok()?.ok()?;
             Some((NodeId(reply.from.node_id), addr.clone()))

@@ -7,7 +7,7 @@ use http_body_util::Full;
 use hyper::{Request, StatusCode, client::conn::http1, header};
 use hyper_util::rt::TokioIo;
 use proto::address::{split_address, strip_brackets};
-use tokio::{net::TcpStream, time::timeout};
+use tokio::time::timeout;
 
 /// RocketMQ's default.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -64,11 +64,12 @@ pub enum PushError {
 }
 
 pub(super) async fn push(endpoint: &Endpoint, body: Vec<u8>) -> Result<(), PushError> {
+    proto::net::first_lookup(&endpoint.host).await;
     timeout(TIMEOUT, try_push(endpoint, body)).await.unwrap_or(Err(PushError::TimedOut))
 }
 
 async fn try_push(endpoint: &Endpoint, body: Vec<u8>) -> Result<(), PushError> {
-    let stream = TcpStream::connect(&endpoint.host).await.map_err(PushError::Connect)?;
+    let stream = proto::net::connect(&endpoint.host).await.map_err(PushError::Connect)?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     let request = Request::post(&endpoint.path)
         .header(header::HOST, &endpoint.host)

@@ -218,6 +218,7 @@ impl Changer {
         let not_there =
             |reason: String| ChangeRefusal::NotThere { node, addr: addr.to_owned(), reason };
         let link = self.links.to_address(addr);
+        link.resolve().await;
         let reply = timeout(HELLO_TIMEOUT, hello(&link, &self.local, &self.credentials)).await;
         let from = match reply {
             Ok(Ok(reply)) => reply.from,
