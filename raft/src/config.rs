@@ -184,7 +184,7 @@ pub struct Timing {
     /// Defaults 600 ms and 1000 ms.
     pub election_min: Duration,
     pub election_max: Duration,
-    /// Response timeout on a replication stream, after which the stream is reopened. Default 5 s.
+    /// A replication stream is reopened when a request makes no progress for this long. Default 5 s.
     pub append_deadline: Duration,
     /// How long a node that may have lost acknowledged entries (asynchronous flush and a power cut)
     /// waits for a leader before it votes again. Default 30 s.
@@ -229,6 +229,7 @@ pub struct Limits {
     /// Maximum size of a command. A large command gets its own entry. Default 8 MiB.
     pub command_bytes: usize,
     /// Maximum number of proposed, uncommitted entries; only one if they are small. Default 4.
+    /// A round trip of 1 ms or more to the quorum raises it, up to the bytes of 24 full entries.
     pub entries_in_flight: usize,
     /// Maximum bytes of unacknowledged proposals; more fail with `Overloaded`. Default 64 MiB.
     pub unacked_bytes: usize,

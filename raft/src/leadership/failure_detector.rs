@@ -31,16 +31,16 @@ use crate::network::auth::Method;
 use crate::network::convert;
 use crate::network::links::Links;
 use crate::network::presence::Presence;
-use crate::replica::local::DrainFlag;
+use crate::replica::local::LocalNode;
 
-/// Timeout for another voter's failure report.
+/// Timeout for another voter's failure report, in addition to two round trips.
 const REPORT_TIMEOUT: Duration = Duration::from_millis(100);
 /// Range of the random interval, in ms, at which the voters are polled until there is a leader.
 const POLL_INTERVAL_MS: std::ops::Range<u64> = 30..60;
 /// How long a node neither starts nor supports an election after it has voted: the candidate may
 /// have won, with its first heartbeat still to arrive. A candidate's own wait doubles with each
 /// candidacy, so that on disks that are slow to store a vote one election is not overtaken by the
-/// next.
+/// next. Two round trips to the farthest peer are added.
 const ELECTION_BACKOFF: Duration = Duration::from_millis(150);
 /// Upper bound of the backoff.
 const MAX_ELECTION_BACKOFF: Duration = Duration::from_secs(2);
@@ -93,7 +93,11 @@ impl FailureDetector {
 
     fn has_just_voted(&self) -> bool {
         let voted_at = *self.voted_at.lock().expect("no holder panics");
-        voted_at.is_some_and(|at| at.elapsed() < ELECTION_BACKOFF)
+        voted_at.is_some_and(|at| at.elapsed() < ELECTION_BACKOFF + self.network_delay())
+    }
+
+    fn network_delay(&self) -> Duration {
+        2 * self.presence.round_trips().into_iter().map(|(_, it)| it).max().unwrap_or_default()
     }
 
     /// Whether this node has accepted another leader, of this or a later term, that is not dead.
@@ -196,7 +200,7 @@ pub(crate) struct FailoverTask {
     pub(crate) detector: Arc<FailureDetector>,
     pub(crate) raft: RaftNode,
     pub(crate) links: Arc<Links>,
-    pub(crate) drain: Arc<DrainFlag>,
+    pub(crate) local: Arc<LocalNode>,
 }
 
 impl FailoverTask {
@@ -253,7 +257,7 @@ impl FailoverTask {
                 && !self.detector.is_replaced(lost.term, lost.node)
                 && !self.is_over(lost);
             if campaigns {
-                backoff.start_election(Instant::now());
+                backoff.start_election(Instant::now() + self.detector.network_delay());
                 if self.raft.trigger().elect(false).await.is_err() {
                     return;
                 }
@@ -287,7 +291,12 @@ impl FailoverTask {
             join_all(peers.map(|(node, addr)| self.request_report(node, addr, lost))).await;
         let agree: Vec<FailureReport> = responses.into_iter().flatten().collect();
         let last_log_id = self.detector.log.last().map(to_raft);
-        let own = FailureReport { node: me, last_log_id, drained: self.drain.is_on() };
+        let own = FailureReport {
+            node: me,
+            last_log_id,
+            drained: self.local.drain.is_on(),
+            preferred: self.local.is_preferred(),
+        };
         tally(membership, own, &agree)
     }
 
@@ -303,11 +312,14 @@ impl FailoverTask {
         let message = rpc::WitnessRequest { leader: lost.node.0, boot_id, term: lost.term };
         let request = link.request(Method::Witness, message);
         let mut client = link.control();
-        let response = timeout(REPORT_TIMEOUT, client.witness(request)).await.ok()?.ok()?;
+        let round_trip = self.detector.presence.round_trip(node).unwrap_or_default();
+        let response =
+            timeout(REPORT_TIMEOUT + 2 * round_trip, client.witness(request)).await.ok()?.ok()?;
         let response = response.into_inner();
         let last_log_id = response.last_log_id.map(convert::to_log_id);
         let drained = self.detector.presence.is_drained(node);
-        response.gone.then_some(FailureReport { node, last_log_id, drained })
+        let preferred = self.detector.presence.preferred().contains(&node);
+        response.gone.then_some(FailureReport { node, last_log_id, drained, preferred })
     }
 }
 
@@ -335,13 +347,14 @@ struct FailureReport {
     last_log_id: Option<RaftLogId>,
     /// The voter should lead only if no other can.
     drained: bool,
+    preferred: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct FailureQuorum {
     is_quorum: bool,
     /// This node ranks first among the voters that agree: by longest log, then undrained before
-    /// drained, then by lowest id.
+    /// drained, then preferred leaders, then by lowest id.
     ranks_first: bool,
 }
 
@@ -349,7 +362,8 @@ struct FailureQuorum {
 fn tally(membership: &Membership, own: FailureReport, others: &[FailureReport]) -> FailureQuorum {
     let all = || others.iter().chain([&own]);
     let agree: BTreeSet<u64> = all().map(|report| report.node.0).collect();
-    let rank = |one: &&FailureReport| (one.last_log_id, !one.drained, Reverse(one.node));
+    let rank =
+        |one: &&FailureReport| (one.last_log_id, !one.drained, one.preferred, Reverse(one.node));
     let best = all().max_by_key(rank);
     FailureQuorum {
         is_quorum: membership::is_quorum(membership, &agree),
@@ -500,7 +514,7 @@ mod tests {
 
     fn witness(node: u64, index: u64) -> FailureReport {
         let last_log_id = Some(to_raft(LogId::new(5, index)));
-        FailureReport { node: NodeId(node), last_log_id, drained: false }
+        FailureReport { node: NodeId(node), last_log_id, drained: false, preferred: false }
     }
 
     #[test]
@@ -548,5 +562,8 @@ mod tests {
         let drained = |node, index| FailureReport { drained: true, ..witness(node, index) };
         assert!(first(witness(3, 9), drained(2, 9)) && !first(drained(2, 9), witness(3, 9)));
         assert!(first(drained(2, 10), witness(3, 9)), "nobody else can win");
+        let preferred = FailureReport { preferred: true, ..witness(3, 9) };
+        assert!(first(preferred, witness(2, 9)) && !first(witness(2, 9), preferred));
+        assert!(first(witness(2, 10), preferred));
     }
 }

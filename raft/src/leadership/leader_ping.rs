@@ -7,11 +7,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::raft_rpc as rpc;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::failure_detector::FailureDetector;
-use crate::network::auth::Method;
 use crate::network::links::Links;
 use crate::{NodeId, Timing};
 
@@ -37,14 +35,13 @@ pub(crate) async fn run(detector: Arc<FailureDetector>, links: Arc<Links>, timin
     }
 }
 
-/// Returns once `leader` has responded. `Witness` is a call without effect that every release has.
+/// Returns once `leader` has responded.
 async fn ping(links: &Links, leader: NodeId) {
     loop {
-        if let Some(link) = links.latest(leader) {
-            let request = link.request(Method::Witness, rpc::WitnessRequest::default());
-            if link.control().witness(request).await.is_ok() {
-                return;
-            }
+        if let Some(link) = links.latest(leader)
+            && link.ping().await
+        {
+            return;
         }
         sleep(RETRY_DELAY).await;
     }

@@ -13,7 +13,11 @@ use tokio::time::timeout;
 use crate::consensus::machine::RaftNode;
 use crate::membership::change::lag::LAG_ENTRIES_MAX;
 use crate::network::presence::Presence;
+use crate::network::round_trips::TOLERANCE;
 use crate::{NodeId, Role};
+
+/// Differences in lag up to this many entries may be only the entries in flight.
+const LAG_TOLERANCE: u64 = 64;
 
 /// Why a leadership transfer failed. The group still has a leader, or elects one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -47,7 +51,7 @@ pub(crate) struct LeaderTransfer {
 }
 
 impl LeaderTransfer {
-    /// Transfers leadership to `to`, or to the voter that lags least; returns the new leader.
+    /// Transfers leadership to `to`, or to the best target; returns the new leader.
     pub(crate) async fn transfer_to(&self, to: Option<NodeId>) -> Result<NodeId, TransferError> {
         let mut role = self.role.subscribe();
         let before = *role.borrow();
@@ -72,12 +76,22 @@ impl LeaderTransfer {
         }
     }
 
-    /// The connected voter that lags least.
+    /// Of the connected voters that lag least: a preferred leader, or else the nearest.
     pub(crate) fn best_target(&self) -> Option<NodeId> {
+        let (mut targets, preferred) = (self.targets(), self.presence.preferred());
+        let least = targets.iter().map(|(_, lag)| *lag).min()?;
+        targets.retain(|(_, lag)| *lag <= least + LAG_TOLERANCE);
+        let nearest = targets.iter().filter_map(|(node, _)| self.presence.round_trip(*node)).min();
+        let is_far = |node| self.presence.round_trip(node) > nearest.map(|it| it + TOLERANCE);
+        let rank = |&(node, lag): &(NodeId, u64)| (!preferred.contains(&node), is_far(node), lag);
+        targets.into_iter().min_by_key(rank).map(|(node, _)| node)
+    }
+
+    /// The voters that could take over immediately, and their lag in entries.
+    fn targets(&self) -> Vec<(NodeId, u64)> {
         let membership = self.raft.server_metrics().borrow_watched().membership_config.clone();
         let voters = membership.voter_ids().map(NodeId);
-        let candidates = voters.filter_map(|node| Some((self.check_target(node).ok()?, node)));
-        candidates.min().map(|(_lag, node)| node)
+        voters.filter_map(|node| Some((node, self.check_target(node).ok()?))).collect()
     }
 
     /// Checks that a node could take over immediately, and returns its lag in entries.

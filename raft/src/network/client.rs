@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ use openraft::raft::{
 };
 use openraft::{OptionalSend, RPCTypes};
 use proto::raft_rpc as rpc;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout};
 use tonic::{Code, Status};
 
@@ -34,6 +35,8 @@ use super::commit_notices::paced;
 use super::convert;
 use super::frames::client::FrameClient;
 use super::links::{Link, Links};
+use super::liveness::{Action, Liveness};
+use super::position_search::{PositionSearch, is_small};
 use super::presence::Presence;
 use super::term_acks::{RequestId, TermAcks};
 use crate::NodeId;
@@ -46,7 +49,8 @@ use crate::snapshot::Snapshot;
 use crate::snapshot::send::{SendError, SnapshotPush, Source};
 
 type RpcError = RPCError<TypeConfig>;
-type ResponseStream = BoxStream<'static, Result<rpc::AppendResponse, Status>>;
+/// `None` is a progress notice.
+type ResponseStream = BoxStream<'static, Result<Option<rpc::AppendResponse>, Status>>;
 type AppendStream<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>;
 
 /// Creates clients for openraft.
@@ -57,6 +61,7 @@ pub(crate) struct Factory {
     pub(crate) presence: Arc<Presence>,
     pub(crate) node: NodeId,
     pub(crate) boot_id: u64,
+    pub(crate) pinned_term: Arc<AtomicU64>,
     /// Response timeout on a replication stream.
     pub(crate) append_deadline: Duration,
     pub(crate) log: Arc<CommitLog>,
@@ -68,7 +73,13 @@ pub(crate) struct Factory {
 
 impl Factory {
     fn client(&self, target: u64, node: &Node, kind: AppendKind) -> Client {
-        Client { shared: self.clone(), target: NodeId(target), addr: node.raft_addr.clone(), kind }
+        Client {
+            shared: self.clone(),
+            target: NodeId(target),
+            addr: node.raft_addr.clone(),
+            kind,
+            search: PositionSearch::default(),
+        }
     }
 }
 
@@ -100,6 +111,7 @@ pub(crate) struct Client {
     /// The peer's address when this client was created.
     addr: String,
     kind: AppendKind,
+    search: PositionSearch,
 }
 
 impl Client {
@@ -194,22 +206,50 @@ impl Client {
         results.boxed()
     }
 
-    /// Opens a stream once there is a request to send; `None` if the input has ended.
+    /// Sends the entries of `input`.
     ///
     /// The first request is awaited before connecting: openraft paces its attempts to reach a dead
     /// replica by delaying that request.
-    async fn open_stream<S>(&self, mut input: S) -> Result<Option<Responses>, RpcError>
+    async fn replicate<S>(&mut self, mut input: S) -> Result<AppendStream<'_>, RpcError>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        let Some(first) = input.next().await else { return Ok(None) };
+        let Some(first) = input.next().await else { return Ok(stream::empty().boxed()) };
+        // openraft sends single requests to find a replica's position.
+        let mut input = input.peekable();
+        let is_single = matches!(Pin::new(&mut input).peek().now_or_never(), Some(None));
+        // An error or a stream ends the search.
+        let mut search = std::mem::take(&mut self.search);
+        if is_single {
+            let option = RPCOption::new(self.shared.append_deadline);
+            let outcome =
+                search.outcome(&first, |request| self.heartbeat(request, &option)).await?;
+            self.search = search;
+            if let Some(outcome) = outcome {
+                return Ok(stream::iter([Ok(outcome)]).boxed());
+            }
+        }
+        let (this, use_grpc) = (&*self, is_single && is_small(&first));
+        let responses =
+            this.open_stream(stream::iter([first]).chain(input).boxed(), use_grpc).await?;
+        let results = stream::unfold(Some(responses), move |responses| async move {
+            let mut responses = responses?;
+            let result = this.next_response(&mut responses).await?;
+            let proceed = matches!(result, Ok(Ok(_)));
+            Some((result, proceed.then_some(responses)))
+        });
+        Ok(results.boxed())
+    }
+
+    async fn open_stream(
+        &self,
+        input: BoxStream<'static, AppendEntriesRequest<TypeConfig>>,
+        use_grpc: bool,
+    ) -> Result<Responses, RpcError> {
         let sent = OutstandingRequests::default();
         let outstanding = sent.clone();
         let (boot_id, acks) = (self.shared.boot_id, self.shared.acks.clone());
-        // A single request, as openraft sends to find a replica's position, is not worth a connection.
-        let mut input = input.peekable();
-        let is_single = matches!(Pin::new(&mut input).peek().now_or_never(), Some(None));
-        let outbound = paced(stream::iter([first]).chain(input)).map(move |message| {
+        let outbound = paced(input).map(move |message| {
             outstanding.push(Outstanding {
                 id: acks.next_request(message.vote.leader_id().term),
                 sent_at: Instant::now(),
@@ -218,8 +258,11 @@ impl Client {
             convert::append_request(message, boot_id)
         });
         let (guard, outbound) = while_held(outbound);
-        match timeout(self.shared.append_deadline, self.send(outbound.boxed(), is_single)).await {
-            Ok(Ok(stream)) => Ok(Some(Responses { stream, sent, _guard: guard })),
+        let ping = Arc::new(Notify::new());
+        let liveness = Liveness::new(self.response_timeout(), Instant::now());
+        let sending = self.send(outbound.boxed(), use_grpc, ping.clone());
+        match timeout(self.shared.append_deadline, sending).await {
+            Ok(Ok(stream)) => Ok(Responses { stream, sent, liveness, ping, _guard: guard }),
             Ok(Err(status)) => Err(self.failed(&status)),
             Err(_) => Err(self.timed_out(RPCTypes::AppendEntries, self.shared.append_deadline)),
         }
@@ -229,45 +272,50 @@ impl Client {
     fn send(
         &self,
         requests: impl Stream<Item = rpc::AppendRequest> + Send + 'static,
-        is_single: bool,
+        use_grpc: bool,
+        ping: Arc<Notify>,
     ) -> BoxFuture<'_, Result<ResponseStream, Status>> {
         Box::pin(async move {
             let link = self.link();
             let frames =
-                if is_single { Ok(None) } else { FrameClient::open(&link, Purpose::Append).await };
+                if use_grpc { Ok(None) } else { FrameClient::open(&link, Purpose::Append).await };
             if let Some(frames) = frames.map_err(|error| Status::unavailable(error.to_string()))? {
-                // Frames have no keep-alive of their own.
+                // An older release cannot be pinged over frames.
                 let lost = self.shared.presence.clone().lost(self.target);
-                return Ok(frames.append(requests.boxed()).take_until(lost).boxed());
+                return Ok(frames.append(requests.boxed(), ping).take_until(lost).boxed());
             }
             let response = link.bulk().append(link.request(Method::Append, requests)).await?;
-            Ok(response.into_inner().boxed())
+            Ok(response.into_inner().map_ok(Some).boxed())
         })
     }
 
-    /// The next response. Waits indefinitely while no request is outstanding, but times out on an
-    /// overdue response: a half-open connection would stall this replica forever.
+    /// The next response. Waits for as long as the stream makes progress or responds to pings.
     async fn next_response(
         &self,
         responses: &mut Responses,
     ) -> Option<Result<StreamAppendResult<TypeConfig>, RpcError>> {
         loop {
-            let deadline =
-                responses.sent.oldest().unwrap_or_else(Instant::now) + self.response_timeout();
-            match tokio::time::timeout_at(deadline, responses.stream.try_next()).await {
+            let check_at = responses.liveness.next_check(responses.sent.oldest(), Instant::now());
+            match tokio::time::timeout_at(check_at, responses.stream.try_next()).await {
                 Ok(Ok(Some(response))) => {
-                    return Some(self.append_result(responses.sent.pop()?.id, response));
+                    responses.liveness.heard(response.is_none(), Instant::now());
+                    if let Some(response) = response {
+                        return Some(self.append_result(responses.sent.pop()?.id, response));
+                    }
                 }
                 Ok(Ok(None)) => return None,
                 Ok(Err(status)) => return Some(Err(self.failed(&status))),
-                Err(_) if responses.sent.is_overdue(self.response_timeout()) => {
-                    if Bug::B01.is_injected() {
+                Err(_) => match responses.liveness.check(responses.sent.oldest(), Instant::now()) {
+                    Action::Wait => {}
+                    Action::Ping => responses.ping.notify_one(),
+                    Action::Fail if Bug::B01.is_injected() => {
                         return Some(Ok(Ok(responses.sent.pop()?.last)));
                     }
-                    let action = RPCTypes::AppendEntries;
-                    return Some(Err(self.timed_out(action, self.shared.append_deadline)));
-                }
-                Err(_) => {}
+                    Action::Fail => {
+                        let action = RPCTypes::AppendEntries;
+                        return Some(Err(self.timed_out(action, self.shared.append_deadline)));
+                    }
+                },
             }
         }
     }
@@ -281,6 +329,8 @@ fn malformed(error: &convert::Malformed) -> RpcError {
 struct Responses {
     stream: ResponseStream,
     sent: OutstandingRequests,
+    liveness: Liveness,
+    ping: Arc<Notify>,
     _guard: ResponseGuard,
 }
 
@@ -320,10 +370,6 @@ impl OutstandingRequests {
     fn oldest(&self) -> Option<Instant> {
         self.0.lock().expect("no holder panics").front().map(|request| request.sent_at)
     }
-
-    fn is_overdue(&self, deadline: Duration) -> bool {
-        self.oldest().is_some_and(|sent| sent.elapsed() >= deadline)
-    }
 }
 
 impl NetStreamAppend<TypeConfig> for Client {
@@ -335,22 +381,10 @@ impl NetStreamAppend<TypeConfig> for Client {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        let this = &*self;
-        Box::pin(async move {
-            match this.kind {
-                AppendKind::Heartbeat => Ok(this.heartbeats(input, option)),
-                AppendKind::Bulk => {
-                    let responses = this.open_stream(input).await?;
-                    let results = stream::unfold(responses, move |responses| async move {
-                        let mut responses = responses?;
-                        let result = this.next_response(&mut responses).await?;
-                        let proceed = matches!(result, Ok(Ok(_)));
-                        Some((result, proceed.then_some(responses)))
-                    });
-                    Ok(results.boxed())
-                }
-            }
-        })
+        match self.kind {
+            AppendKind::Heartbeat => std::future::ready(Ok(self.heartbeats(input, option))).boxed(),
+            AppendKind::Bulk => self.replicate(input).boxed(),
+        }
     }
 }
 
@@ -385,7 +419,11 @@ impl NetTransferLeader<TypeConfig> for Client {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
         let wire = convert::transfer_request(&message);
-        let request = self.link().request(Method::TransferLeader, wire);
+        let mut request = self.link().request(Method::TransferLeader, wire);
+        let next_term = message.from_leader().leader_id().term + 1;
+        if self.shared.pinned_term.load(Ordering::Relaxed) == next_term {
+            request.metadata_mut().insert(super::PINNED, 1.into());
+        }
         let mut client = self.link().control();
         let call = client.transfer_leader(request);
         let response = self.call(RPCTypes::TransferLeader, &option, call).await?;

@@ -1,13 +1,14 @@
 //! Connections to the other replicas.
 //!
-//! Each peer has three channels: one for entries that do not go as frames, one for throttled
-//! snapshots, and one for control messages, which must not wait behind either.
+//! Each peer has two channels: one for entries that do not go as frames, and one for control
+//! messages, which must not wait behind them. Each transfer of files opens a third.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use proto::raft_rpc::WitnessRequest;
 use proto::raft_rpc::raft_client::RaftClient;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
@@ -17,11 +18,13 @@ use tonic::transport::{Channel, Endpoint};
 use super::auth::{Credentials, Method};
 use super::{
     CONNECTION_WINDOW, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MESSAGE_BYTES_MAX, STREAM_WINDOW,
+    TRANSFER_KEEP_ALIVE_TIMEOUT,
 };
 use crate::connections::Connection;
 use crate::{NodeId, Platform};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+/// For TCP, TLS and the node handshake: up to four round trips.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The channels to one peer. Each connects on first use, and reconnects after a failure.
 #[derive(Debug, Clone)]
@@ -32,7 +35,7 @@ pub(crate) struct Link {
     control: Channel,
     /// Entries.
     bulk: Channel,
-    snapshot: Channel,
+    runtime: Handle,
     credentials: Credentials,
     platform: Arc<dyn Platform>,
 }
@@ -46,7 +49,7 @@ impl Link {
             addr: addr.into(),
             control: channel(),
             bulk: channel(),
-            snapshot: channel(),
+            runtime: links.runtime.clone(),
             credentials: links.credentials.clone(),
             platform: links.platform.clone(),
         }
@@ -70,8 +73,20 @@ impl Link {
         client(self.bulk.clone())
     }
 
+    /// A new channel for one transfer, whose own timeouts detect a lost connection.
     pub(crate) fn snapshot(&self) -> RaftClient<Channel> {
-        client(self.snapshot.clone())
+        let _entered = self.runtime.enter();
+        let endpoint = endpoint(&self.addr).keep_alive_timeout(TRANSFER_KEEP_ALIVE_TIMEOUT);
+        client(self.platform.channel(&endpoint))
+    }
+
+    /// Whether the peer responds; the caller bounds the wait. `Witness` is a call without effect
+    /// that every release has.
+    pub(crate) async fn ping(&self) -> bool {
+        self.control()
+            .witness(self.request(Method::Witness, WitnessRequest::default()))
+            .await
+            .is_ok()
     }
 
     /// A signed request to this peer.

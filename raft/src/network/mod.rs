@@ -7,10 +7,16 @@ pub(crate) mod convert;
 pub(crate) mod frames;
 pub(crate) mod hello;
 pub(crate) mod links;
+mod liveness;
+mod position_search;
 pub(crate) mod presence;
+pub(crate) mod round_trips;
 pub(crate) mod server;
 pub(crate) mod term_acks;
 pub(crate) mod watchers;
+
+/// Request metadata of `TransferLeader`, present if an operator asked for the transfer.
+const PINNED: &str = "raftmq-pinned";
 
 /// Maximum message size, far above the largest entry (`Limits::command_bytes`) plus the rest of its
 /// request.
@@ -25,3 +31,6 @@ pub(crate) const FRAME_BYTES: u32 = 256 << 10;
 /// Keep-alive settings, which bound how soon an unresponsive connection is closed.
 pub(crate) const KEEP_ALIVE_INTERVAL: std::time::Duration = std::time::Duration::from_secs(1);
 pub(crate) const KEEP_ALIVE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
+/// For connections that may carry files: a ping can wait behind a full window on a slow link.
+pub(crate) const TRANSFER_KEEP_ALIVE_TIMEOUT: std::time::Duration =
+    std::time::Duration::from_secs(120);

@@ -5,6 +5,7 @@
 //! means a restart, and anything else may be the network.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -20,13 +21,14 @@ use super::auth::{self, Method};
 use super::convert::to_group_id;
 use super::hello::hello;
 use super::links::Link;
+use super::round_trips::{PING_INTERVAL, RoundTrips};
 use crate::bootstrap::decision::PeerReport;
 use crate::replica::fatal::FatalError;
 use crate::replica::local::{self, LocalNode};
 use crate::{DiskSpace, NodeId, Platform, Refusal};
 
-/// Timeout of the `Hello` RPC.
-const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout of the `Hello` RPC, which may have to connect first.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 const DIAL_TIMEOUT: Duration = Duration::from_millis(500);
 /// Pause between attempts while a group forms, and before a lost peer is dialled again.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -72,6 +74,7 @@ struct Peer {
     dial_error: Option<io::ErrorKind>,
     /// Set if its wire versions are incompatible.
     mismatch: Option<Mismatch>,
+    round_trips: RoundTrips,
 }
 
 const UNKNOWN: Peer = Peer {
@@ -88,6 +91,7 @@ const UNKNOWN: Peer = Peer {
     led_quorum: None,
     dial_error: None,
     mismatch: None,
+    round_trips: RoundTrips::NONE,
 };
 
 /// The latest known state of every peer.
@@ -157,6 +161,18 @@ impl Presence {
     pub(crate) fn is_drained(&self, node: NodeId) -> bool {
         let peers = self.peers.lock().expect("no holder panics");
         peers.get(&node).is_some_and(|peer| peer.drained)
+    }
+
+    /// The last measured round trip to a peer, which may have disconnected since.
+    pub(crate) fn round_trip(&self, node: NodeId) -> Option<Duration> {
+        self.peers.lock().expect("no holder panics").get(&node)?.round_trips.estimate()
+    }
+
+    /// The round trip to each connected peer, by ascending id.
+    pub(crate) fn round_trips(&self) -> Vec<(NodeId, Duration)> {
+        let peers = self.peers.lock().expect("no holder panics");
+        let alive = peers.iter().filter(|(_, peer)| matches!(peer.process, Process::Alive { .. }));
+        alive.filter_map(|(node, peer)| Some((*node, peer.round_trips.estimate()?))).collect()
     }
 
     /// The preferred leaders among the peers, by ascending id.
@@ -355,9 +371,24 @@ impl Watcher {
         if !matches!(self.local.data_state(), crate::bootstrap::decision::DataState::Formed(_)) {
             return ProbeResult::Forming;
         }
-        match self.watch().await {
-            Ok(()) => ProbeResult::Lost,
-            Err(_) => ProbeResult::Forming,
+        tokio::select! {
+            biased;
+            watched = self.watch() => watched.map_or(ProbeResult::Forming, |()| ProbeResult::Lost),
+            never = self.measure_round_trips() => match never {},
+        }
+    }
+
+    /// A ping that gets no response ends with the `Watch` stream, which shares its connection.
+    async fn measure_round_trips(&self) -> Infallible {
+        loop {
+            let sent = Instant::now();
+            let responded = self.link.ping().await;
+            if responded {
+                self.presence.update(self.link.node, |it| it.round_trips.record(sent.elapsed()));
+            }
+            if !responded || self.presence.round_trip(self.link.node).is_some() {
+                sleep(PING_INTERVAL).await;
+            }
         }
     }
 

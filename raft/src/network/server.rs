@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::pin::Pin;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -20,8 +21,8 @@ use super::convert::{self, to_group_id};
 use super::hello::{NEWLY_RESTORED, STALL_MS};
 use super::presence::Presence;
 use super::{
-    CONNECTION_WINDOW, FRAME_BYTES, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MESSAGE_BYTES_MAX,
-    STREAM_WINDOW,
+    CONNECTION_WINDOW, FRAME_BYTES, KEEP_ALIVE_INTERVAL, MESSAGE_BYTES_MAX, STREAM_WINDOW,
+    TRANSFER_KEEP_ALIVE_TIMEOUT,
 };
 use crate::bootstrap::adoption::Adoption;
 use crate::connections::FrameAcceptor;
@@ -68,7 +69,7 @@ impl Server {
             .initial_connection_window_size(CONNECTION_WINDOW)
             .max_frame_size(FRAME_BYTES)
             .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
-            .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
+            .http2_keepalive_timeout(Some(TRANSFER_KEEP_ALIVE_TIMEOUT))
             .add_service(service);
         if let Err(error) = port.serve_with_frames(calls, frames, stopped(stop).boxed()).await {
             tracing::error!(%error, "the raft port stopped serving");
@@ -329,9 +330,14 @@ impl Raft for Server {
     ) -> Result<Response<rpc::TransferLeaderResponse>, Status> {
         self.credentials.authenticate(&request, Method::TransferLeader)?;
         let consensus = self.consensus()?;
+        let is_pinned = request.metadata().contains_key(super::PINNED);
         let message = convert::to_transfer_request(request.into_inner())
             .map_err(|error| malformed(&error))?;
         tracing::info!(from = %message.from_leader().leader_id(), to = message.to_node_id(), "leadership transfer requested");
+        if is_pinned && *message.to_node_id() == self.local.node.0 {
+            let next_term = message.from_leader().leader_id().term + 1;
+            self.local.pinned_term.fetch_max(next_term, Ordering::Relaxed);
+        }
         let result = consensus.raft.handle_transfer_leader(message).await.map_err(fatal)?;
         let refused = result.err().map(|refusal| refusal.to_string()).unwrap_or_default();
         Ok(Response::new(rpc::TransferLeaderResponse { refused }))

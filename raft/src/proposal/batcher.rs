@@ -3,15 +3,18 @@
 //! Batching is driven by back-pressure, with no linger time: the commands that arrive while an
 //! entry is in flight form the next one. Only an entry that is at least half full is sent earlier,
 //! because an entry of any size costs every replica a write, an fsync and several wake-ups.
+//! When the quorum is far away, waiting costs more than that, and a [`Pipeline`] admits more entries.
 //!
 //! Invariants: commands are dequeued in the order in which they were accepted; entries in flight,
 //! unacknowledged bytes, and committed but unapplied bytes are bounded; every accepted command is
 //! returned exactly once, by [`Batcher::next`], [`Batcher::withdraw`] or [`Batcher::drain`].
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::pipeline::Pipeline;
 use crate::Limits;
 
 /// Identifies an accepted command while it is queued.
@@ -59,6 +62,10 @@ pub(crate) struct Batcher<A> {
     /// Accepted but unacknowledged: queued, in flight, or committed and unapplied.
     unacked: BatchSize,
     entries_in_flight: usize,
+    bytes_in_flight: usize,
+    pipeline: Pipeline,
+    /// The spacing after the last entry has not passed yet.
+    is_spacing: bool,
     unapplied_bytes: usize,
     closed: bool,
 }
@@ -72,6 +79,9 @@ impl<A> Batcher<A> {
             next_ticket: 0,
             unacked: BatchSize { bytes: 0, commands: 0 },
             entries_in_flight: 0,
+            bytes_in_flight: 0,
+            pipeline: Pipeline::default(),
+            is_spacing: false,
             unapplied_bytes: 0,
             closed: false,
         }
@@ -113,9 +123,24 @@ impl<A> Batcher<A> {
     /// Whether [`Batcher::next`] has an entry.
     pub(crate) fn is_ready(&self) -> bool {
         let room = self.entries_in_flight < self.limits.entries_in_flight
-            && self.unapplied_bytes < self.limits.apply_lag_bytes;
-        let large = self.queued_bytes >= self.limits.entry_bytes / 2;
-        room && !self.queue.is_empty() && (large || self.entries_in_flight == 0)
+            || self.bytes_in_flight < self.pipeline.window.saturating_mul(self.limits.entry_bytes);
+        let due = self.entries_in_flight == 0
+            || self.queued_bytes >= self.limits.entry_bytes / 2
+            || self.entries_in_flight <= self.pipeline.depth && !self.is_spacing;
+        room && due && !self.queue.is_empty() && self.unapplied_bytes < self.limits.apply_lag_bytes
+    }
+
+    pub(crate) fn set_pipeline(&mut self, pipeline: Pipeline) {
+        self.pipeline = pipeline;
+    }
+
+    /// If set, the time after the last entry at which to call [`Batcher::end_spacing`].
+    pub(crate) fn spacing(&self) -> Option<Duration> {
+        self.is_spacing.then_some(self.pipeline.spacing)
+    }
+
+    pub(crate) fn end_spacing(&mut self) {
+        self.is_spacing = false;
     }
 
     /// The next entry's commands, if there are any and there is room for an entry.
@@ -127,6 +152,8 @@ impl<A> Batcher<A> {
         let commands: Vec<QueuedCommand<A>> = self.queue.drain(..count).collect();
         let bytes = commands.iter().map(|queued| queued.len).sum();
         self.entries_in_flight += 1;
+        self.bytes_in_flight += bytes;
+        self.is_spacing = self.pipeline.depth > 0;
         self.queued_bytes -= bytes;
         Some(CommandBatch { size: BatchSize { bytes, commands: commands.len() }, commands })
     }
@@ -144,6 +171,7 @@ impl<A> Batcher<A> {
     /// Records that a batch was committed, which frees an in-flight slot.
     pub(crate) fn committed(&mut self, size: BatchSize) {
         self.entries_in_flight -= 1;
+        self.bytes_in_flight -= size.bytes;
         self.unapplied_bytes += size.bytes;
     }
 
@@ -156,6 +184,7 @@ impl<A> Batcher<A> {
     /// Records that a batch was abandoned before it was known to be committed.
     pub(crate) fn abandoned(&mut self, size: BatchSize) {
         self.entries_in_flight -= 1;
+        self.bytes_in_flight -= size.bytes;
         self.release(size);
     }
 
@@ -250,6 +279,28 @@ mod tests {
             batcher.next().is_some()
         };
         assert_eq!([1, 1, 4, 5, 9].map(&mut leaves_after), [true, false, true, true, false]);
+    }
+
+    /// How many commands of `len` bytes leave as entries while none is committed.
+    fn in_flight(round_trip_us: u64, len: usize, spaced: bool) -> usize {
+        let mut batcher = Batcher::new(Limits::default());
+        batcher.set_pipeline(Pipeline::for_round_trip(Duration::from_micros(round_trip_us)));
+        let leaves = |_: &usize| {
+            if spaced {
+                batcher.end_spacing();
+            }
+            batcher.offer(command(len), 0).unwrap();
+            batcher.next().is_some()
+        };
+        (0..100).take_while(leaves).count()
+    }
+
+    #[test]
+    fn the_pipeline_grows_with_the_round_trip() {
+        let round_trips = [300, 2_300, 100_000];
+        assert_eq!(round_trips.map(|us| in_flight(us, 1, true)), [1, 3, 17]);
+        assert_eq!(round_trips.map(|us| in_flight(us, 1, false)), [1, 1, 1]);
+        assert_eq!(round_trips.map(|us| in_flight(us, 512 << 10, false)), [4, 8, 24]);
     }
 
     #[test]

@@ -5,6 +5,7 @@
 
 pub(crate) mod batch;
 pub(crate) mod batcher;
+mod pipeline;
 
 use std::cell::Cell;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -21,6 +22,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
 use self::batcher::{BatchSize, Batcher, CommandBatch, Declined};
+use self::pipeline::Pipeline;
 use crate::clock::{LogClock, SkewWarning};
 use crate::consensus::machine::RaftNode;
 use crate::consensus::types::{Batch, Responder, TypeConfig};
@@ -118,6 +120,20 @@ impl<O: Send + 'static> Proposals<O> {
         }
     }
 
+    /// Sets the round trip to the nearest quorum.
+    pub(crate) fn set_round_trip(&self, round_trip: Duration) {
+        self.update(|batcher| batcher.set_pipeline(Pipeline::for_round_trip(round_trip)));
+    }
+
+    /// Waits until a batch may be ready. `last_entry` is the time at which the last one left.
+    async fn changed(&self, last_entry: Instant) {
+        let spacing = self.batcher().spacing();
+        let Some(spacing) = spacing else { return self.progress.notified().await };
+        if tokio::time::timeout_at(last_entry + spacing, self.progress.notified()).await.is_err() {
+            self.batcher().end_spacing();
+        }
+    }
+
     /// Declines new proposals.
     pub(crate) fn close(&self) {
         self.batcher().close();
@@ -151,12 +167,14 @@ impl<O: Send + 'static> Submitter<O> {
         // Until then proposals stay in the batcher, where their deadlines withdraw them.
         self.clock.established().await;
         let mut skew_warning = SkewWarning::default();
+        let mut last_entry = Instant::now();
         loop {
             let next = self.proposals.batcher().next();
             let Some(load) = next else {
-                self.proposals.progress.notified().await;
+                self.proposals.changed(last_entry).await;
                 continue;
             };
+            last_entry = Instant::now();
             let batch = self.pack(&load, &mut skew_warning);
             let Ok(claim) = self.space.claim_proposal(batch.body.len()) else {
                 self.reject_disk_full(load);

@@ -15,11 +15,12 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver as _;
-use tokio::time::{Instant, Sleep, sleep, timeout};
+use tokio::time::{Instant, MissedTickBehavior, Sleep, interval, sleep, timeout};
 
 use super::barrier::ReadBarrier;
 use crate::connections::Purpose;
 use crate::consensus::machine::RaftNode;
+use crate::network::KEEP_ALIVE_INTERVAL;
 use crate::network::frames::client::FrameClient;
 use crate::network::links::Links;
 use crate::{NodeId, membership};
@@ -55,12 +56,27 @@ impl Rounds {
     pub(crate) async fn run(mut self) {
         // One timer for all rounds: postponing it is free, while a new one costs a system call.
         let mut hedge = pin!(sleep(HEDGE_DELAY));
+        let mut keep_alive = interval(KEEP_ALIVE_INTERVAL);
+        keep_alive.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 biased;
                 Some((node, voter)) = self.probes.next() => { self.voters.insert(node, voter); }
+                _ = keep_alive.tick(), if !self.voters.is_empty() => self.keep_alive(),
                 () = self.barrier.round_requested.notified() => self.round(hedge.as_mut()).await,
             }
+        }
+    }
+
+    /// Probes the open connections, so that no firewall forgets one; a follower closes them.
+    fn keep_alive(&mut self) {
+        let Some(term) = self.barrier.leading_term() else {
+            self.probes.clear();
+            return self.voters.clear();
+        };
+        let open = self.voters.iter().filter(|(_, it)| matches!(it, Voter::Connected { .. }));
+        for node in open.map(|(node, _)| *node).collect::<Vec<_>>() {
+            self.probe(node, term);
         }
     }
 

@@ -25,7 +25,7 @@ const CHUNK: u64 = 1 << 20;
 /// Messages buffered between the disk and the network.
 const QUEUE_CAPACITY: usize = 4;
 /// Timeout for each message from the sender.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Why fetching a segment failed.
 #[derive(Debug, thiserror::Error)]

@@ -149,6 +149,10 @@ impl<O: Send + 'static> Group<O> {
         Ok(Group { inner })
     }
 
+    pub(super) fn shared(&self) -> &Shared {
+        &self.inner.shared
+    }
+
     /// Replicates one command, given as parts to concatenate, and returns its outcome.
     ///
     /// # Errors
@@ -357,7 +361,8 @@ impl<O: Send + 'static> Group<O> {
         self.inner.make_snapshot().await
     }
 
-    /// Transfers leadership to `to`, or to the voter that lags least. Returns the new leader.
+    /// Transfers leadership to `to`, or to a voter that is caught up, preferred and near ones first.
+    /// Returns the new leader.
     pub async fn transfer_leader(&self, to: Option<NodeId>) -> Result<NodeId, TransferError> {
         self.inner.transfer(to).await
     }

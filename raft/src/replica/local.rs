@@ -1,7 +1,7 @@
 //! The state that this node advertises to its peers.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -43,6 +43,8 @@ pub(crate) struct LocalNode {
     pub(crate) drain: Arc<DrainFlag>,
     /// The node is configured as a preferred leader.
     preferred: bool,
+    /// The last term whose leader an operator chose.
+    pub(crate) pinned_term: Arc<AtomicU64>,
     /// The application currently cannot do a leader's work.
     unfit: AtomicBool,
     /// This node leads, and a quorum acknowledged that recently.
@@ -80,6 +82,7 @@ impl LocalNode {
             applied_members: Arc::default(),
             drain: Arc::default(),
             preferred: config.preferred_leader,
+            pinned_term: Arc::default(),
             unfit: AtomicBool::new(false),
             leads_quorum: AtomicBool::new(false),
             clock_wrong: AtomicBool::new(false),

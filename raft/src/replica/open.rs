@@ -94,6 +94,7 @@ pub(crate) async fn open<S: StateMachine>(
         links: shared.links.clone(),
         presence: shared.presence.clone(),
         acks: shared.acks.clone(),
+        pinned_term: shared.local.pinned_term.clone(),
         node: config.node_id,
         boot_id: shared.local.boot_id,
         append_deadline: config.timing.append_deadline,

@@ -8,12 +8,12 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::catch_up;
 use super::fatal::{FatalError, Panicked};
 use super::handles::Consensus;
 use super::health::HealthMonitor;
 use super::open::{Opened, store_sync_status, sync_status};
 use super::shared::Shared;
+use super::{catch_up, distance};
 use crate::Error;
 use crate::bootstrap::restored::all_restored;
 use crate::clock::monitor::ClockMonitor;
@@ -112,6 +112,10 @@ impl Services {
             lock: tokio::sync::Mutex::default(),
         });
         tasks.spawn_on(submitter.run(), &shared.core);
+        let batcher = proposals.clone();
+        tasks.spawn(distance::run(shared.clone(), raft.clone(), move |it| {
+            batcher.set_round_trip(it)
+        }));
         let rounds = Rounds::new(barrier, raft.clone(), shared.links.clone());
         tasks.spawn_on(rounds.run(), &shared.callers);
         tasks.spawn(leader_ping::run(
@@ -126,7 +130,7 @@ impl Services {
                 detector: detector.clone(),
                 raft: raft.clone(),
                 links,
-                drain: drain.clone(),
+                local: shared.local.clone(),
             }
             .run(),
         );

@@ -1,11 +1,13 @@
 //! The leader's end of a frame connection.
 
 use std::io::{self, ErrorKind};
+use std::sync::Arc;
 
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use proto::raft_rpc as rpc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
+use tokio::sync::Notify;
 use tonic::Status;
 
 use super::codec::{self, AppendReply, FrameReader, Opening, SMALL_FRAME_BYTES};
@@ -29,7 +31,8 @@ impl FrameClient {
         let metadata = signed
             .iter()
             .filter_map(|(name, value)| Some((name.to_string(), value.to_str().ok()?.to_owned())));
-        let opening = Opening { metadata: metadata.collect() };
+        let opening =
+            Opening { metadata: metadata.collect(), progress: purpose == Purpose::Append };
         let echo = async {
             io.write_u8(purpose as u8).await?;
             codec::write(&mut io, &opening).await?;
@@ -51,16 +54,26 @@ impl FrameClient {
         Ok((term.ok_or(ErrorKind::UnexpectedEof)?, self))
     }
 
-    /// Sends `requests` while the returned responses are polled, in the caller's task.
+    /// Sends `requests` while the returned responses are polled, in the caller's task. `None` is a
+    /// progress notice; after the first one, `ping` may be notified to ask for another.
     pub(crate) fn append(
         self,
         mut requests: BoxStream<'static, rpc::AppendRequest>,
-    ) -> BoxStream<'static, Result<rpc::AppendResponse, Status>> {
+        ping: Arc<Notify>,
+    ) -> BoxStream<'static, Result<Option<rpc::AppendResponse>, Status>> {
         let FrameClient { reader, mut writer } = self;
         let sending = async move {
-            while let Some(request) = requests.next().await
-                && codec::write_append(&mut writer, request).await.is_ok()
-            {}
+            loop {
+                let request = tokio::select! {
+                    biased;
+                    request = requests.next() => request,
+                    () = ping.notified() => Some(rpc::AppendRequest::default()),
+                };
+                let Some(request) = request else { break };
+                if codec::write_append(&mut writer, request).await.is_err() {
+                    break;
+                }
+            }
             // A failure also ends the responses, whose last one may give the reason.
             let _ = writer.shutdown().await;
             std::future::pending::<()>().await;

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io::{self, ErrorKind, IoSlice};
 use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use futures::{Stream, stream};
@@ -11,12 +13,16 @@ use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
 use proto::raft_rpc as rpc;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::Notify;
+use tokio::time::Instant;
 use tonic::Status;
 
 /// The limit of every frame but an append request.
 pub(super) const SMALL_FRAME_BYTES: usize = 16 << 10;
 /// The size of a read buffer, unless one frame needs more.
 const BUFFER_BYTES: usize = 128 << 10;
+/// Minimum time between two progress notices.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 const LENGTH_BYTES: usize = 4;
 /// The field numbers of `AppendRequest.records` and `LogRecord.body`.
 const RECORDS_FIELD: u32 = 4;
@@ -27,9 +33,13 @@ const BODY_FIELD: u32 = 6;
 pub(super) struct Opening {
     #[prost(btree_map = "string, string", tag = "1")]
     pub(super) metadata: BTreeMap<String, String>,
+    /// The leader accepts progress notices.
+    #[prost(bool, tag = "2")]
+    pub(super) progress: bool,
 }
 
-/// The response to an append, or the gRPC status that ends the connection.
+/// The response to an append, or the gRPC status that ends the connection. An empty one is a
+/// progress notice: bytes have arrived.
 #[derive(Message)]
 pub(super) struct AppendReply {
     #[prost(message, optional, tag = "1")]
@@ -52,8 +62,12 @@ impl AppendReply {
         }
     }
 
-    pub(super) fn into_result(self) -> Result<rpc::AppendResponse, Status> {
-        self.response.ok_or_else(|| Status::new(self.code.into(), self.error))
+    /// `None` for a progress notice.
+    pub(super) fn into_result(self) -> Result<Option<rpc::AppendResponse>, Status> {
+        match self.code {
+            0 => Ok(self.response),
+            code => Err(Status::new(code.into(), self.error)),
+        }
     }
 }
 
@@ -61,11 +75,17 @@ impl AppendReply {
 pub(super) struct FrameReader<R> {
     io: R,
     buffer: BytesMut,
+    /// Notified when bytes arrive, but not before this time.
+    progress: Option<(Arc<Notify>, Instant)>,
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
     pub(super) fn new(io: R) -> Self {
-        FrameReader { io, buffer: BytesMut::new() }
+        FrameReader { io, buffer: BytesMut::new(), progress: None }
+    }
+
+    pub(super) fn report_progress(&mut self, to: Arc<Notify>) {
+        self.progress = Some((to, Instant::now()));
     }
 
     /// The next message, of at most `limit` bytes; `None` if the stream ends between frames.
@@ -93,6 +113,12 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
                 0 if self.buffer.is_empty() => return Ok(None),
                 0 => return Err(ErrorKind::UnexpectedEof.into()),
                 _ => {}
+            }
+            if let Some((progress, due)) = &mut self.progress
+                && *due <= Instant::now()
+            {
+                *due = Instant::now() + PROGRESS_INTERVAL;
+                progress.notify_one();
             }
         }
     }
@@ -181,12 +207,19 @@ mod tests {
     #[tokio::test]
     async fn frames_have_these_bytes() {
         let mut bytes = Vec::new();
-        write(&mut bytes, &Opening { metadata: [("k".into(), "v".into())].into() }).await.unwrap();
+        write(
+            &mut bytes,
+            &Opening { metadata: [("k".into(), "v".into())].into(), progress: false },
+        )
+        .await
+        .unwrap();
         write_append(&mut bytes, append(&[2])).await.unwrap();
         write(&mut bytes, &AppendReply::new(Ok(rpc::AppendResponse::default()))).await.unwrap();
         write(&mut bytes, &AppendReply::new(Err(Status::resource_exhausted("x")))).await.unwrap();
         write(&mut bytes, &()).await.unwrap();
         write(&mut bytes, &7_u64).await.unwrap();
+        write(&mut bytes, &Opening { progress: true, ..Opening::default() }).await.unwrap();
+        write(&mut bytes, &AppendReply::default()).await.unwrap();
         let golden = [
             "000000080a060a016b120176",
             "0000000a28092206100532020707",
@@ -194,6 +227,8 @@ mod tests {
             "0000000510081a0178",
             "00000000",
             "000000020807",
+            "000000021001",
+            "00000000",
         ];
         assert_eq!(hex::encode(bytes), golden.concat());
     }

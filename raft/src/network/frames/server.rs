@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::future::ready;
 use std::io::{self, ErrorKind};
 use std::sync::{Arc, Mutex};
 
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
+use proto::raft_rpc as rpc;
 use tokio::io::{AsyncWriteExt, ReadHalf, WriteHalf};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tonic::Request;
@@ -53,14 +55,19 @@ impl FrameServer {
         let (reader, mut writer) = tokio::io::split(io);
         let mut reader = FrameReader::new(reader);
         let opening = timeout(OPENING_TIMEOUT, reader.read(SMALL_FRAME_BYTES)).await??;
-        let caller = self.authenticate(opening.ok_or(ErrorKind::UnexpectedEof)?, peer, purpose)?;
+        let opening: Opening = opening.ok_or(ErrorKind::UnexpectedEof)?;
+        let progress = Arc::new(Notify::new());
+        if opening.progress {
+            reader.report_progress(progress.clone());
+        }
+        let caller = self.authenticate(opening, peer, purpose)?;
         let (current, replaced) = oneshot::channel();
         self.open.lock().expect("no holder panics").insert((caller, purpose), current);
         let serving = async {
             writer.write_u8(purpose as u8).await?;
             writer.flush().await?;
             match purpose {
-                Purpose::Append => self.appends(caller, reader, &mut writer).await?,
+                Purpose::Append => self.appends(caller, reader, &mut writer, &progress).await?,
                 Purpose::Probe => self.probes(reader, &mut writer).await?,
             }
             writer.shutdown().await
@@ -82,16 +89,32 @@ impl FrameServer {
         self.server.credentials.authenticate(&request, purpose.into()).map_err(io::Error::other)
     }
 
-    async fn appends(&self, caller: NodeId, reader: Reader, writer: &mut Writer) -> io::Result<()> {
+    async fn appends(
+        &self,
+        caller: NodeId,
+        reader: Reader,
+        writer: &mut Writer,
+        progress: &Notify,
+    ) -> io::Result<()> {
         // openraft reads the requests in a task of its own, which must end with this one.
         let (_serving, ended) = oneshot::channel::<Infallible>();
-        let requests = reader.into_stream(MESSAGE_BYTES_MAX).take_until(ended).boxed();
+        let requests = reader.into_stream::<rpc::AppendRequest>(MESSAGE_BYTES_MAX);
+        // A ping is an empty frame, and gets only the progress notice.
+        let requests = requests.try_filter(|it| ready(*it != rpc::AppendRequest::default()));
+        let requests = requests.take_until(ended).boxed();
         let responses = self.server.append_stream(caller, requests);
         let mut responses = responses.unwrap_or_else(|status| stream::iter([Err(status)]).boxed());
-        while let Some(response) = responses.next().await {
-            codec::write(writer, &AppendReply::new(response)).await?;
+        loop {
+            let reply = tokio::select! {
+                biased;
+                response = responses.next() => match response {
+                    Some(response) => AppendReply::new(response),
+                    None => return Ok(()),
+                },
+                () = progress.notified() => AppendReply::default(),
+            };
+            codec::write(writer, &reply).await?;
         }
-        Ok(())
     }
 
     /// Responds with the term of the stored vote. A vote that is still being synced has not been
