@@ -118,6 +118,7 @@ impl HttpEndpoints for NodeEndpoints {
             feature_level: self.broker.view.level().into(),
         };
         let by_type = group_stats.as_ref().map(|it| self.broker.type_stats(it)).unwrap_or_default();
+        self.broker.metrics.peers.update(&self.broker.group);
         self.broker.metrics.text_with(&sample, group_stats.as_ref(), &by_type)
     }
 

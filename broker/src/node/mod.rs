@@ -2,6 +2,7 @@
 //! and HTTP endpoints.
 
 pub(crate) mod backup;
+mod balance;
 pub(crate) mod config;
 pub(crate) mod data_dir;
 pub(crate) mod directory;

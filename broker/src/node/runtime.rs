@@ -6,6 +6,9 @@ use proto::clock::wall_now;
 use super::metrics::rates::{Rates, Windows};
 use crate::{engine::Broker, traffic::commands::Series};
 
+/// The key of the kernel's boot id, which all brokers on a machine share.
+pub(super) const MACHINE_ID: &str = "machineId";
+
 impl Broker {
     /// Message rates.
     pub fn rates(&self) -> &Rates {
@@ -23,6 +26,9 @@ impl Broker {
         let average = put.bytes.checked_div(put.messages).unwrap_or(0);
         let member = |member: &raft::Member| format!("{}={}", member.node_id, member.raft_addr);
         let members: Vec<String> = status.members.iter().map(member).collect();
+        let round_trips = self.group.round_trips().into_iter();
+        let round_trips: Vec<_> =
+            round_trips.map(|(id, it)| format!("{id}={}", it.as_micros())).collect();
         // Lock once: one statement must not lock the registry twice.
         let (consumers, producers) = {
             let clients = self.clients();
@@ -71,6 +77,7 @@ impl Broker {
             ("raftMembers", members.join(",")),
             ("raftPurged", index(status.purged).to_string()),
             ("raftRole", status.role.kind.as_str().to_owned()),
+            ("raftRoundTripMicros", round_trips.join(",")),
             ("raftTerm", status.term.to_string()),
             ("runtime", runtime(proto::clock::millis(wall_now().since(rates.started())))),
             ("sendBytesInProgress", self.send_budget.used().to_string()),
@@ -84,6 +91,7 @@ impl Broker {
         let expiry = self.metrics.transport.get().and_then(Transport::certificate_expiry);
         table.extend(expiry.map(|time| ("certificateExpiry", time.0.to_string())));
         table.extend(self.metrics.name_servers.entries().into_iter().filter(|it| !it.1.is_empty()));
+        table.extend(raft::BootId::current().map(|id| (MACHINE_ID, format!("{:032x}", id.0))));
         table.extend(rate_entries(rates));
         table.extend(self.metrics.latency.entries());
         table.extend(self.metrics.backup.get().into_iter().flat_map(|backup| backup.entries()));

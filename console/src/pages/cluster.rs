@@ -128,6 +128,10 @@ impl Group {
             Some(peer) if peer.drained => msgid("drained"),
             _ => msgid("up"),
         };
+        let mut round_trips =
+            self.leader().into_iter().flat_map(|it| it.pairs("raftRoundTripMicros"));
+        let micros = round_trips.find(|(peer, _)| peer.parse() == Ok(id));
+        let micros = micros.and_then(|(_, micros)| micros.parse::<f64>().ok());
         let failure = replica.stats.as_ref().and_then(|stats| stats.as_ref().err());
         context! {
             id,
@@ -140,6 +144,7 @@ impl Group {
             applied => replica.number("raftApplied"),
             lag_entries => peer.and_then(|peer| peer.lag_entries),
             lag_bytes => peer.and_then(|peer| peer.lag_bytes),
+            round_trip => micros.map(|micros| format!("{:.1} ms", micros / 1e3)),
             disk => replica.disk_ratio(),
             disk_bytes => replica.number("commitLogDirCapacity"),
             started => replica.number("bootTimestamp"),

@@ -658,7 +658,7 @@ impl Admin for LocalAdmin {
         let wanted = request.into_inner().node_id;
         let to = (wanted > 0).then_some(NodeId(wanted));
         self.broker.record_traffic().await;
-        Ok(Response::new(match self.broker.group.transfer_leader(to).await {
+        Ok(Response::new(match self.broker.group.pin_leader(to).await {
             Ok(leader) => TransferLeaderResponse { error: None, leader_id: leader.0 },
             Err(error) => {
                 let fate = WireFate::NotDone.into();

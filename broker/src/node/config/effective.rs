@@ -65,6 +65,11 @@ impl EffectiveConfig {
         self.values.get(&keys::AUTO_REPLACE)
     }
 
+    /// The value of `raft.balance_leaders`.
+    pub(crate) fn balances_leaders(&self) -> bool {
+        self.values.get(&keys::BALANCE_LEADERS)
+    }
+
     /// The group's address for classic clients, or one for each listener; may be empty.
     pub(crate) fn remoting_address(&self) -> &str {
         self.startup.config.remoting.group_address().unwrap_or_default()

@@ -18,6 +18,7 @@ pub(super) static SCHEMA: LazyLock<Schema> = LazyLock::new(|| Schema::new(FIELDS
 /// The settings of this server alone that are not fields of `Config`. New ones go here.
 const SETTINGS: &[&dyn AnySetting] = &[
     &AUTO_REPLACE,
+    &BALANCE_LEADERS,
     &DELAY_LEVELS,
     &MAX_MESSAGE_SIZE,
     &MAX_PULL_MESSAGES,
@@ -39,6 +40,13 @@ pub(super) const AUTO_REPLACE: Setting<bool> = Setting::new(
     "raft.auto_replace",
     "false",
     "A replica that starts with an empty data directory gets a new node id from the leader, and\nreplaces the member at its address. Set it on every replica.",
+    |text| text.parse().map_err(|_| "expected true or false".to_owned()),
+);
+
+pub(super) const BALANCE_LEADERS: Setting<bool> = Setting::new(
+    "raft.balance_leaders",
+    "true",
+    "Transfer leadership to a replica whose machine leads at least two broker groups fewer. Set it\non every replica.",
     |text| text.parse().map_err(|_| "expected true or false".to_owned()),
 );
 

@@ -8,6 +8,7 @@ pub(crate) mod gauges;
 pub(crate) mod label;
 mod latency;
 mod name_servers;
+mod peers;
 pub(crate) mod rates;
 pub(crate) mod registry;
 mod rocketmq;

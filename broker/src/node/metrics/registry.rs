@@ -24,6 +24,7 @@ use super::{
     label::{GRPC, NodeLabels, Rpc, count},
     latency::Latency,
     name_servers::NameServerStates,
+    peers::PeerGauges,
     rates::{Rates, Tally},
     rocketmq::Events,
 };
@@ -125,6 +126,7 @@ pub struct Metrics {
     pub(crate) latency: Latency,
     rocketmq: Events,
     pub(crate) evictions: Evictions,
+    pub(crate) peers: PeerGauges,
     pub(crate) name_servers: NameServerStates,
     /// For the expiry of its certificates.
     pub(crate) transport: OnceLock<gateway::transport::Transport>,
@@ -284,6 +286,7 @@ impl Metrics {
             .collect();
         Metrics {
             evictions: Evictions::register(&mut registry),
+            peers: PeerGauges::register(&mut registry),
             name_servers: NameServerStates::default(),
             transport: OnceLock::new(),
             backup: OnceLock::new(),

@@ -291,6 +291,10 @@ impl Server {
                 UserSync { broker, authorizer, directory, cluster, initial_user }.run().boxed(),
             );
         }
+        if effective.balances_leaders() {
+            let (broker, directory) = (Arc::clone(&broker), Arc::clone(&directory));
+            tasks.spawn(super::balance::run(broker, directory, transport.clone()).boxed());
+        }
         let admin = AdminFanout::with_transport(transport.clone(), Arc::clone(&directory));
         tasks.spawn(topics::task::run(Arc::clone(&broker), Arc::clone(&directory), admin).boxed());
         tasks.spawn(

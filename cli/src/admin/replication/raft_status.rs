@@ -1,5 +1,7 @@
 //! raftStatus.
 
+use std::collections::BTreeMap;
+
 use anyhow::Result;
 use clap::Args;
 use futures::future::join_all;
@@ -43,7 +45,20 @@ impl Status {
             return Ok(without_leader(session, group).await);
         }
         let status = status?;
-        let header = ["node", "role", "raft address", "matched", "lag", "rate", "eta", "heard", ""];
+        let round_trips =
+            round_trips(session, &self.group.broker, &status).await.unwrap_or_default();
+        let header = [
+            "node",
+            "role",
+            "raft address",
+            "matched",
+            "lag",
+            "rate",
+            "eta",
+            "heard",
+            "round trip",
+            "",
+        ];
         let mut rows = Rows::new(header);
         for peer in &status.members {
             let node = peer.node.clone().unwrap_or_default();
@@ -57,10 +72,12 @@ impl Status {
                 peer.eta_ms.map_or("-".to_owned(), seconds),
                 peer.last_contact_ms
                     .map_or("never".to_owned(), |ms| format!("{} ago", seconds(ms))),
+                round_trips.get(&node.node_id).map_or("-".to_owned(), |ms| format!("{ms:.1} ms")),
                 state(peer),
             ]);
         }
-        let mut report = Report::new(as_json(&self.group.broker, &status)).line(format!(
+        let json = as_json(&self.group.broker, &status, &round_trips);
+        let mut report = Report::new(json).line(format!(
             "broker {}, term {}, last entry {}: {}",
             self.group.broker, status.term, status.last_index, status.survives
         ));
@@ -74,6 +91,24 @@ impl Status {
         }
         Ok(report)
     }
+}
+
+/// Milliseconds from the leader, by node id.
+type RoundTrips = BTreeMap<u64, f64>;
+
+/// `None` if the leader cannot be reached directly, or its release measures none.
+async fn round_trips(
+    session: &Session,
+    broker: &BrokerName,
+    status: &RaftStatusResponse,
+) -> Option<RoundTrips> {
+    let groups = session.broker_groups().await.ok()?;
+    let group = groups.iter().find(|group| group.broker_name == broker.as_str())?;
+    let leader = nodes::nodes(group).find(|node| node.node_id == status.leader_id)?;
+    let runtime = stats::stats(session, &leader).await.ok()?.runtime;
+    let entry = runtime.iter().find(|entry| entry.key == "raftRoundTripMicros")?;
+    let pairs = entry.value.split(',').filter_map(|pair| pair.split_once('='));
+    pairs.map(|(id, us)| Some((id.parse().ok()?, us.parse::<f64>().ok()? / 1e3))).collect()
 }
 
 /// Reports each node's local state, with advice on restoring a quorum.
@@ -133,7 +168,7 @@ pub(crate) async fn fetch(
     Ok(response)
 }
 
-fn as_json(broker: &BrokerName, status: &RaftStatusResponse) -> Value {
+fn as_json(broker: &BrokerName, status: &RaftStatusResponse, round_trips: &RoundTrips) -> Value {
     let member = |peer: &PeerStatus| {
         let node = peer.node.clone().unwrap_or_default();
         json!({
@@ -147,6 +182,7 @@ fn as_json(broker: &BrokerName, status: &RaftStatusResponse) -> Value {
             "bytes_per_second": peer.bytes_per_second,
             "eta_ms": peer.eta_ms,
             "last_contact_ms": peer.last_contact_ms,
+            "round_trip_ms": round_trips.get(&node.node_id),
             "connected": peer.connected,
             "drained": peer.drained,
             "snapshot": peer.snapshot.as_ref().map(|snapshot| json!({
