@@ -130,7 +130,7 @@ impl Connector {
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .initial_stream_window_size(WINDOW_BYTES)
             .initial_connection_window_size(WINDOW_BYTES);
-        let connected = Box::pin(self.transport.connect(&endpoint)).await;
+        let connected = Box::pin(self.transport.connect_resolved(&endpoint)).await;
         connected.with_context(|| format!("connect to {address}"))
     }
 }

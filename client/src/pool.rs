@@ -58,13 +58,12 @@ impl Pool {
         let invalid = |_| ConfigError::Address { text: address.as_str().to_owned() };
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .map_err(invalid)?
-            .connect_timeout(self.connect_timeout)
             .initial_stream_window_size(WINDOW_BYTES)
             .initial_connection_window_size(WINDOW_BYTES)
             .max_frame_size(FRAME_BYTES)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
             .keep_alive_while_idle(true);
-        Ok(self.transport.connect_lazy(&endpoint))
+        Ok(self.transport.connect_lazy(&endpoint, self.connect_timeout))
     }
 }

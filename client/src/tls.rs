@@ -1,6 +1,6 @@
 //! TLS configuration and connections.
 
-use std::{fmt, io, sync::Arc};
+use std::{fmt, io, sync::Arc, time::Duration};
 
 use hyper_util::rt::TokioIo;
 use proto::{net, remoting::client::Connection, text::without_byte_order_mark};
@@ -117,12 +117,24 @@ impl Transport {
     /// # Errors
     /// The connection or the TLS handshake fails.
     pub async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, tonic::transport::Error> {
+        let Some(config) = self.0.clone() else { return endpoint.connect().await };
         net::first_lookup(&address_of(endpoint.uri())).await;
-        let Some(config) = self.0.clone() else {
-            return endpoint.connect_with_connector(service_fn(plaintext)).await;
-        };
         let connector = service_fn(move |uri| handshake(Arc::clone(&config), uri));
         endpoint.connect_with_connector(connector).await
+    }
+
+    /// Like [`Self::connect`], for `mqadmin`: it tolerates slow DNS in plaintext too, and ignores
+    /// the endpoint's socket options.
+    #[doc(hidden)]
+    pub async fn connect_resolved(
+        &self,
+        endpoint: &Endpoint,
+    ) -> Result<Channel, tonic::transport::Error> {
+        if self.0.is_some() {
+            return self.connect(endpoint).await;
+        }
+        net::first_lookup(&address_of(endpoint.uri())).await;
+        endpoint.connect_with_connector(service_fn(plaintext)).await
     }
 
     /// Opens a remoting connection, for `mqadmin`.
@@ -133,14 +145,21 @@ impl Transport {
         Ok(Connection::over(handshake(config, uri).await?.into_inner()))
     }
 
-    /// A channel that connects on first use.
-    pub(crate) fn connect_lazy(&self, endpoint: &Endpoint) -> Channel {
-        let Some(config) = self.0.clone() else {
-            return endpoint.connect_with_connector_lazy(service_fn(plaintext));
-        };
-        let connector = service_fn(move |uri| handshake(Arc::clone(&config), uri));
-        endpoint.connect_with_connector_lazy(connector)
+    /// A channel that connects on first use. The timeout is inside the connector: only then does
+    /// tonic report it as a failure to connect, after which a retry is safe.
+    pub(crate) fn connect_lazy(&self, endpoint: &Endpoint, limit: Duration) -> Channel {
+        match self.0.clone() {
+            None => endpoint
+                .connect_with_connector_lazy(service_fn(move |uri| within(limit, plaintext(uri)))),
+            Some(config) => endpoint.connect_with_connector_lazy(service_fn(move |uri| {
+                within(limit, handshake(Arc::clone(&config), uri))
+            })),
+        }
     }
+}
+
+async fn within<T>(limit: Duration, connect: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    tokio::time::timeout(limit, connect).await?
 }
 
 fn address_of(uri: &Uri) -> String {

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from loads import LOADS
-from systems import MANY_CLIENTS, SCANS, kafka, nats, raftmq, rocketmq
+from systems import MANY_CLIENTS, SCANS, ZONES, kafka, nats, raftmq, rocketmq
 
 SYSTEMS = raftmq.SYSTEMS | nats.SYSTEMS | kafka.SYSTEMS | rocketmq.SYSTEMS
 
@@ -34,6 +34,7 @@ FRAMES = ("raftmq-frames", "rocketmq-frames")
 STAGES = {
     "classic": Stage("Classic Java client", ("raftmq-remoting", "rocketmq", "nats-fsync")),
     "binary": Stage("Classic Java client, binary headers", ("raftmq-binary", "rocketmq-binary")),
+    "zones": Stage(f"Classic Java client, {ZONES}", ("raftmq-zones", "nats-zones")),
     "unary": Stage("Unary gRPC", ("raftmq-unary", "raftmq-forwarded", "echo"), reserve_seconds=5),
     "java": Stage("Official Java gRPC client", ("raftmq-java",)),
     "sharing": Stage("Many topics, groups and connections", FRAMES, (*SCANS, *MANY_CLIENTS)),

@@ -24,6 +24,7 @@ _binary = partial(Case, "binary", "raftmq-binary")
 _frames = partial(Case, "sharing", "raftmq-frames")
 _java = partial(Case, "java", "raftmq-java")
 _sdk = partial(Case, "sdk", "raftmq-sdk")
+_ZONES = Case("zones", "raftmq-zones", "single")
 _UNARY = Case("unary", "raftmq-unary", "single")
 
 
@@ -104,6 +105,14 @@ HEADLINE = (
 )
 
 FURTHER = (
+    _over("classic async sends across zones", _ZONES, "nats-zones", 1.5),
+    Target(
+        "classic async sends across zones: p99 over nats-zones",
+        metrics.p99_ms,
+        _ZONES,
+        _ZONES._replace(system="nats-zones"),
+        1,
+    ),
     _over("classic async sends, binary headers", _binary("single"), "rocketmq-binary", 2.5),
     _over("classic drain, 256 a pull, binary headers", _binary("pull"), "rocketmq-binary", 1.1),
     _over("unary gRPC sends", _UNARY, "baseline", 1.5),

@@ -7,7 +7,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::future::join_all;
-use gateway::{Directory, NodeAdmin, RemoteDirectory, transport::Transport};
+use gateway::{Directory, RemoteDirectory, admin::NodeAdmin, transport::Transport};
 use proto::{BrokerName, address::split_address, admin::BrokerStatsRequest};
 use raft::NodeId;
 use tokio::time::{Instant, sleep};

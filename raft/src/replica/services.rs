@@ -114,7 +114,7 @@ impl Services {
         tasks.spawn_on(submitter.run(), &shared.core);
         let batcher = proposals.clone();
         tasks.spawn(distance::run(shared.clone(), raft.clone(), move |it| {
-            batcher.set_round_trip(it)
+            batcher.set_round_trip(it);
         }));
         let rounds = Rounds::new(barrier, raft.clone(), shared.links.clone());
         tasks.spawn_on(rounds.run(), &shared.callers);

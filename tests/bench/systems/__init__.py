@@ -6,11 +6,16 @@ from pathlib import Path
 
 import install
 from client import Loop, Process
-from cluster import NAME_SERVER, Cluster
+from cluster import NAME_SERVER, REPLICAS, Cluster
 from contender import Contender as Contender
 
 PEER_LOADS = ("single", "latency", "round-trip", "batch", "receive", "pull")
 CLASSIC_LOADS = ("single", "sync", "latency", "round-trip", "batch", "pull-default", "pull")
+ZONE_LOADS = ("single", "latency")
+ZONE_ROUND_TRIP_MS = 2
+ZONES = f"{ZONE_ROUND_TRIP_MS} ms between replicas"
+# In addresses, the use of a relay's port.
+RELAY = 5
 SCANS = ("scan", "scan-shared", "scan-tag", "scan-cold")
 MANY_CLIENTS = ("paced", "groups", "one-connection", "connections")
 
@@ -33,6 +38,14 @@ class Context:
         process = self.jvms.setdefault((main, *flags), Process(self.clients, main, command))
         client = Loop(cluster, process, address)
         return Contender(cluster, client, client.create_topic)
+
+    def start_relays(self, cluster: Cluster, use: int) -> int:
+        """Puts a delay in front of this port of each replica. Returns the use to connect to."""
+        pairs = [f"{cluster.address(it, RELAY)}={cluster.address(it, use)}" for it in REPLICAS]
+        command = [self.binaries / "bench_peers", "relay", ZONE_ROUND_TRIP_MS, *pairs]
+        cluster.spawn("relay", command, piped=False)
+        cluster.await_line("relay", "relaying")
+        return RELAY
 
 
 @dataclass(frozen=True)

@@ -7,7 +7,7 @@ from pathlib import Path
 import install
 from cluster import REPLICAS, Cluster
 
-from . import PEER_LOADS, Contender, Context, System, install_java_clients
+from . import PEER_LOADS, ZONE_LOADS, ZONES, Contender, Context, System, install_java_clients
 
 PACKAGE = "github.com/nats-io/nats-server/v2@v2.15.3"
 ROUTES = 1
@@ -18,15 +18,21 @@ def _install(work: Path) -> None:
     install_java_clients(work)
 
 
-def _start(cluster: Cluster, context: Context, *, fsync: bool) -> Contender:
-    routes = [f"nats://{cluster.address(node, ROUTES)}" for node in REPLICAS]
+def _start(cluster: Cluster, context: Context, *, fsync: bool, zones: bool = False) -> Contender:
+    dialled = context.start_relays(cluster, ROUTES) if zones else ROUTES
+    routes = [f"nats://{cluster.address(node, dialled)}" for node in REPLICAS]
     for node in REPLICAS:
         store = {"store_dir": str(cluster.directory / f"node{node}")}
         config = {
             "server_name": f"n{node}",
             "listen": cluster.address(node),
             "jetstream": {**store, "sync_interval": "always"} if fsync else store,
-            "cluster": {"name": "bench", "listen": cluster.address(node, ROUTES), "routes": routes},
+            "cluster": {
+                "name": "bench",
+                "listen": cluster.address(node, ROUTES),
+                "advertise": cluster.address(node, dialled),
+                "routes": routes,
+            },
         }
         file = cluster.file(f"node{node}.conf", json.dumps(config, indent=1))
         cluster.start_replica(f"node{node}", [context.work / "nats" / "nats-server", "-c", file])
@@ -47,3 +53,9 @@ SYSTEMS = {
         ("nats", False, "it in the page cache"),
     )
 }
+SYSTEMS["nats-zones"] = System(
+    f"NATS's Java client, {ZONES}; two of three have fsynced their Raft log",
+    ZONE_LOADS,
+    functools.partial(_start, fsync=True, zones=True),
+    _install,
+)

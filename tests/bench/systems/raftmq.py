@@ -12,6 +12,8 @@ from . import (
     CLASSIC,
     FRAMES,
     PEER_LOADS,
+    ZONE_LOADS,
+    ZONES,
     Contender,
     Context,
     Remoting,
@@ -23,15 +25,16 @@ RAFT = 1
 DURABILITY = "two of three replicas have fsynced their one log"
 
 
-def _start(cluster: Cluster, binaries: Path, *settings: str) -> None:
+def _start(cluster: Cluster, binaries: Path, *settings: str, dialled: int = RAFT) -> None:
     name_server = cluster.address(NAME_SERVER)
     cluster.start_server("namesrv", [binaries / "namesrv", "--listen", name_server])
-    peers = ",".join(f"{node + 1}={cluster.address(node, RAFT)}" for node in REPLICAS)
+    peers = ",".join(f"{node + 1}={cluster.address(node, dialled)}" for node in REPLICAS)
     for node in REPLICAS:
         flags = {
             "broker-name": "broker-a",
             "node-id": node + 1,
             "raft-peers": peers,
+            "raft-listen": cluster.address(node, RAFT),
             "namesrv": name_server,
             "listen": cluster.address(node),
             "data-dir": cluster.directory / f"node{node}",
@@ -93,7 +96,15 @@ def _remoting(client: Remoting) -> System:
     return System(f"{client.title}; {DURABILITY}", client.loads, start, install_java_clients)
 
 
+def _zones(cluster: Cluster, context: Context) -> Contender:
+    _start(cluster, context.servers, dialled=context.start_relays(cluster, RAFT))
+    return CLASSIC.connect(cluster, context)
+
+
 SYSTEMS = {
+    "raftmq-zones": System(
+        f"{CLASSIC.title}, {ZONES}; {DURABILITY}", ZONE_LOADS, _zones, install_java_clients
+    ),
     "raftmq-remoting": _remoting(CLASSIC),
     "raftmq-binary": _remoting(BINARY),
     "raftmq-frames": _remoting(FRAMES),

@@ -1,5 +1,7 @@
 //! The loads of `make bench-peers` over the SDK. It takes the commands of the Java clients, and
 //! responds as they do: see `tests/clients/bench-load/src/main/java/Loop.java`.
+//!
+//! `bench_peers relay MILLISECONDS FROM=TO...` runs relays with that round trip instead.
 
 #![allow(clippy::print_stdout, reason = "the benchmark reads standard output")]
 
@@ -11,6 +13,7 @@ use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use raftmq_client::{ClientConfig, Message, Producer, PullConsumer, SimpleConsumer};
 use serde_json::{Value, json};
+use tests::port_mapping::PortMapping;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -45,11 +48,26 @@ type Tasks = JoinSet<Result<Vec<Duration>>>;
 async fn main() -> Result<()> {
     cli::exit_on_panic();
     let name_server = std::env::args().nth(1).context("usage: bench_peers NAMESRV")?;
+    if name_server == "relay" {
+        return relay(std::env::args().skip(2)).await;
+    }
     for line in std::io::stdin().lines() {
         let result = run(&name_server, &line?.split(' ').collect::<Vec<_>>()).await;
         println!("@ {}", result.unwrap_or_else(|error| json!({ "error": format!("{error:#}") })));
     }
     Ok(())
+}
+
+async fn relay(mut arguments: impl Iterator<Item = String>) -> Result<()> {
+    let round_trip = Duration::from_millis(arguments.next().context("no round trip")?.parse()?);
+    let mut relays = Vec::new();
+    for pair in arguments {
+        let (from, to) = pair.split_once('=').context("expected FROM=TO")?;
+        relays.push(PortMapping::new(from.parse()?, to.parse()?).await);
+    }
+    relays.iter().for_each(|relay| relay.set_round_trip(round_trip));
+    println!("relaying");
+    std::future::pending().await
 }
 
 async fn run(name_server: &str, words: &[&str]) -> Result<Value> {

@@ -49,7 +49,7 @@ async fn delay_topic(cluster: &Cluster, name: &str, queues: u32) {
     }
 }
 
-fn delayed(topic: &str, number: u32, due: Timestamp, bytes: usize) -> v2::Message {
+pub(crate) fn delayed(topic: &str, number: u32, due: Timestamp, bytes: usize) -> v2::Message {
     let number = Message::new(1, number);
     let mut message = normal_message(topic, number, body::of(number, bytes));
     let properties = message.system_properties.as_mut().expect("it has some");

@@ -60,3 +60,4 @@ mod telemetry;
 mod transactions;
 mod upgrade;
 mod worst_moments;
+mod zones;

@@ -1,0 +1,64 @@
+//! The placement of leaders.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use jepsen::db::arguments;
+use tests::cluster::CATCH_UP;
+use tests::port_mapping::PortMapping;
+use tests::{Cluster, eventually, scaled, throughout};
+
+use super::{admin, advertise, behind_relays, start};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_preferred_node_succeeds_a_stopped_or_killed_leader() {
+    let (cluster, relays) = behind_relays(Cluster::of(3).alone()).await;
+    relays[0].set_round_trip(Duration::from_millis(60));
+    for node in &cluster.nodes[1..] {
+        node.process().set_extra(arguments::settings(&[("raft.preferred_leader", true)]));
+    }
+    for is_killed in [false, true] {
+        start(&cluster).await;
+        admin(&cluster, "transferLeader -b broker-a -i 2").await;
+        let (leader, before) = cluster.leader().await;
+        // Peers report their preference every second.
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        cluster.replicas_agree().await;
+        match is_killed {
+            true => leader.kill(),
+            false => assert!(leader.stop().await.success()),
+        }
+        let (successor, _) = cluster.leader_after(before.term).await;
+        assert_eq!(successor.id, 3, "killed: {is_killed}");
+    }
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leaders_spread_over_hosts_unless_an_operator_chose_them() {
+    let plan = Cluster::of(2).groups(3).set("raft.election_timeout_min", "3s");
+    let cluster = plan.set("raft.election_timeout_max", "4s").lay_out().await;
+    // Nodes with the same id share a host.
+    let mut published = Vec::new();
+    for (group, balances) in cluster.groups.iter().zip([true, false, true]) {
+        for (host, node) in group.nodes.iter().enumerate() {
+            let address = cluster.host.sibling(host).free_port();
+            published.push(PortMapping::new(address, node.addresses.client).await);
+            let mut all = cluster.arguments(&group.name, &group.peers);
+            all.extend(arguments::settings(&[("raft.balance_leaders", balances)]));
+            advertise(node, &address.to_string(), all);
+        }
+    }
+    start(&cluster).await;
+    for node in [2, 1] {
+        admin(&cluster, &format!("transferLeader -b broker-a -i {node}")).await;
+    }
+    // The last group has the last turn.
+    let is_spread = async || {
+        let leaders = join_all(cluster.groups.iter().map(async |it| it.leader().await.0.id)).await;
+        if leaders == [1, 1, 2] { Ok(()) } else { Err(format!("{leaders:?}")) }
+    };
+    eventually("only the last group's leader moves", 2 * CATCH_UP, is_spread).await;
+    throughout("no leader moves", Duration::from_secs(scaled(1, 30)), is_spread).await;
+    cluster.finish().await;
+}
