@@ -96,7 +96,7 @@ pub struct Transfer {
     /// The broker's name.
     #[arg(short = 'b', long = "brokerName")]
     broker: BrokerName,
-    /// The new leader [default: the most up-to-date follower].
+    /// The new leader [default: a follower that has caught up].
     #[arg(short = 'i', long = "nodeId", default_value_t = 0)]
     node_id: u64,
 }
