@@ -157,7 +157,7 @@ async fn watch_once(inner: &Inner, address: &str, cluster: &str) -> Result<(), S
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .map_err(|error| error.to_string())?
         .connect_timeout(CONNECT_TIMEOUT);
-    let channel = timeout(CONNECT_TIMEOUT, inner.transport.connect(&endpoint))
+    let channel = timeout(CONNECT_TIMEOUT, inner.transport.connect(&endpoint, IDLE_TIMEOUT))
         .await
         .map_err(|_| "connect timed out".to_owned())?
         .map_err(|error| Status::from_error(error.into()).message().to_owned())?;

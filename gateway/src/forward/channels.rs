@@ -30,9 +30,11 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(1000);
 /// look for the leader at once.
 const RECONNECT_BACKOFF: Duration = Duration::from_millis(40);
 
-/// Connections that stop responding to pings are dropped: a vanished host sends no reset.
+/// Connections that make no progress are dropped: a vanished host sends no reset.
+const STALL_TIMEOUT: Duration = Duration::from_secs(4);
 const PING_INTERVAL: Duration = Duration::from_secs(2);
-const PING_TIMEOUT: Duration = Duration::from_secs(2);
+/// A ping may wait behind large requests.
+const PING_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// HTTP/2 receive windows in bytes: per stream, and per connection.
 const STREAM_WINDOW: u32 = 8 * 1024 * 1024;
@@ -123,13 +125,15 @@ impl Slot {
             return Err(NotConnected);
         }
         let connected = match endpoint(address) {
-            Ok(endpoint) => match timeout(CONNECT_TIMEOUT, transport.connect(&endpoint)).await {
-                Ok(connected) => connected,
-                Err(_) => {
-                    debug!(%address, "connect timed out");
-                    return self.refused();
+            Ok(endpoint) => {
+                match timeout(CONNECT_TIMEOUT, transport.connect(&endpoint, STALL_TIMEOUT)).await {
+                    Ok(connected) => connected,
+                    Err(_) => {
+                        debug!(%address, "connect timed out");
+                        return self.refused();
+                    }
                 }
-            },
+            }
             Err(error) => Err(error),
         };
         match connected {

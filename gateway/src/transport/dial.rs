@@ -19,10 +19,10 @@ use tokio::{
 };
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint, Error, Uri};
-use tower::{Service, service_fn};
+use tower::{Service, service_fn, util::MapResponse};
 use tracing::warn;
 
-use super::{Keys, Stream, TlsMode, Transport};
+use super::{Keys, Stream, TlsMode, Transport, stall::StallTimeout};
 
 /// Timeout for TCP, TLS and the node handshake together, unless the endpoint's is shorter.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -49,9 +49,16 @@ impl Transport {
         node.connect_with_connector_lazy(self.connector())
     }
 
-    /// Like [`Self::channel`], but connects now.
-    pub(crate) async fn connect(&self, node: &Endpoint) -> Result<Channel, Error> {
-        node.connect_with_connector(self.connector()).await
+    /// Like [`Self::channel`], but connects now, and breaks after `stall_timeout` without progress.
+    pub(crate) async fn connect(
+        &self,
+        node: &Endpoint,
+        stall_timeout: Duration,
+    ) -> Result<Channel, Error> {
+        let guard = move |io: TokioIo<Stream>| {
+            TokioIo::new(StallTimeout::new(io.into_inner(), stall_timeout))
+        };
+        node.connect_with_connector(MapResponse::new(self.connector(), guard)).await
     }
 
     /// A byte stream to the node at `address` (`host:port`), secured like a channel.

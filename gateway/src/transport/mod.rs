@@ -9,6 +9,7 @@ mod expiry;
 mod handshake;
 mod pem;
 mod reload;
+mod stall;
 mod stream;
 mod tls;
 

@@ -13,7 +13,7 @@ use tests::port_mapping::PortMapping;
 use tests::{Cluster, assert_timing, eventually, scaled};
 use tokio::time::sleep;
 
-use super::{TOPIC, admin, behind_relays, start_with_topic};
+use super::{TOPIC, admin, advertise, behind_relays, start_with_topic};
 use crate::delayed::delayed;
 
 const MB: usize = 1_000_000;
@@ -125,6 +125,28 @@ async fn a_large_message_crosses_a_slow_link_once() {
         assert_eq!((relays[2].bytes() - before) / MB as u64, 4, "down: {is_down}");
     }
     cluster.finish_with_everything_received(TOPIC, &["billing"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_forwarded_send_survives_a_slow_link_and_a_silent_connection() {
+    let cluster = patient().lay_out().await;
+    let leader = &cluster.nodes[0];
+    let relay = PortMapping::new(cluster.host.free_port(), leader.addresses.client).await;
+    let settings = cluster.arguments("broker-a", &cluster.groups[0].peers);
+    advertise(leader, &relay.address.to_string(), settings);
+    let (_, producer) = start_with_topic(&cluster).await;
+    let follower = cluster.nodes[1].rpc();
+    let send = async |bytes| {
+        let (_, message) = producer.clone().with_bodies_of(bytes).next_message();
+        follower.send(&[message], CATCH_UP).await.unwrap();
+    };
+    relay.set_bandwidth(Some(250_000));
+    send(2 * MB).await;
+    assert_eq!(relay.bytes() / MB as u64, 2);
+    relay.silence();
+    let resent = tokio::time::timeout(Duration::from_secs(25), send(100)).await;
+    resent.expect("the connection is replaced before its ping times out");
+    cluster.finish().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
