@@ -2,7 +2,10 @@
 
 pub mod pull;
 
-use std::{pin::Pin, time::Instant};
+use std::{
+    pin::Pin,
+    time::{Duration, Instant},
+};
 
 use futures::Stream;
 use proto::{
@@ -195,6 +198,12 @@ pub trait Local: Send + Sync + 'static {
         _deadline: Instant,
     ) -> Vec<Result<Vec<(QueueOffset, u64)>, LeaderError>> {
         vec![Err(NOT_LEADER); appends.len()]
+    }
+
+    /// How many unfinished calls of [`Self::append_plain`] another one may follow, and after what
+    /// time. If it is set, the first poll of a call must fix the order of its appends in the log.
+    fn append_pipeline(&self) -> Option<(usize, Duration)> {
+        None
     }
 
     /// Begins a classic pull on this replica; `None` if it must go to the leader. `subscription` is

@@ -130,6 +130,10 @@ impl<A> Batcher<A> {
         room && due && !self.queue.is_empty() && self.unapplied_bytes < self.limits.apply_lag_bytes
     }
 
+    pub(crate) fn pipeline(&self) -> Pipeline {
+        self.pipeline
+    }
+
     pub(crate) fn set_pipeline(&mut self, pipeline: Pipeline) {
         self.pipeline = pipeline;
     }

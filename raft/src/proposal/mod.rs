@@ -125,6 +125,11 @@ impl<O: Send + 'static> Proposals<O> {
         self.update(|batcher| batcher.set_pipeline(Pipeline::for_round_trip(round_trip)));
     }
 
+    pub(crate) fn pipeline(&self) -> Option<(usize, Duration)> {
+        let Pipeline { depth, spacing, .. } = self.batcher().pipeline();
+        (depth > 0).then_some((depth, spacing))
+    }
+
     /// Waits until a batch may be ready. `last_entry` is the time at which the last one left.
     async fn changed(&self, last_entry: Instant) {
         let spacing = self.batcher().spacing();

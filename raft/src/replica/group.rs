@@ -172,6 +172,12 @@ impl<O: Send + 'static> Group<O> {
             .await
     }
 
+    /// For callers that batch commands themselves: how many uncommitted entries a small one may
+    /// follow, and after what time. `None` if the quorum is so near that it waits for them.
+    pub fn pipeline(&self) -> Option<(usize, Duration)> {
+        self.inner.proposals.pipeline()
+    }
+
     /// Returns once every entry committed before the call is applied here, and a quorum has
     /// confirmed this node's leadership during the call.
     ///

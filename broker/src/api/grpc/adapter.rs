@@ -1,6 +1,9 @@
 //! The broker's implementation of [`Local`], which the gateway in this process calls.
 
-use std::{sync::Arc, time::Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use gateway::{
     Caller, LeaderError, Local, PullStream, ReceiveStream, TopicRoute,
@@ -239,6 +242,10 @@ impl Local for GrpcAdapter {
         largest_body: usize,
     ) -> bool {
         self.broker.accepts_plain(queue, client_id, largest_body)
+    }
+
+    fn append_pipeline(&self) -> Option<(usize, Duration)> {
+        self.broker.group.pipeline()
     }
 
     async fn append_plain(

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use futures::future::join_all;
+use futures::{future::maybe_done, poll};
 use gateway::local::PlainAppend;
 use proto::{Queue, QueueOffset, remoting::PlainMessage, v2::MessageType};
 
@@ -46,21 +46,33 @@ impl Broker {
         is_open && !is_limited
     }
 
-    /// Proposes one command for each queue. Returns the offset and the ticket of each message.
+    /// Proposes one command for each queue, all in the first poll. Returns the offset and the ticket
+    /// of each message.
     pub(crate) async fn append_plain(
         &self,
         appends: &[PlainAppend<'_>],
         deadline: Instant,
     ) -> Vec<Result<Vec<(QueueOffset, u64)>, Error>> {
         self.classic_traffic.sent();
-        let mut stored = Vec::with_capacity(appends.len());
-        for append in appends {
-            stored.push(async move {
-                let (parts, _lease) = self.plain_command(append)?;
-                Ok(self.plain_result(append, self.submit(parts, deadline).await?))
-            });
+        let mut proposals = Vec::with_capacity(appends.len());
+        // `join_all` may yield before it has polled each of many futures.
+        let propose = async {
+            for append in appends {
+                let mut proposal = Box::pin(maybe_done(async move {
+                    let (parts, _lease) = self.plain_command(append)?;
+                    Ok(self.plain_result(append, self.submit(parts, deadline).await?))
+                }));
+                _ = poll!(proposal.as_mut());
+                proposals.push(proposal);
+            }
+        };
+        self.group.together(propose).await;
+        let mut results = Vec::with_capacity(appends.len());
+        for mut proposal in proposals {
+            proposal.as_mut().await;
+            results.extend(proposal.as_mut().take_output());
         }
-        self.group.together(join_all(stored)).await
+        results
     }
 
     fn plain_command(&self, append: &PlainAppend<'_>) -> Result<(Vec<bytes::Bytes>, Lease), Error> {

@@ -39,6 +39,8 @@ pub(super) struct PendingSend {
 
 pub(super) struct Batch {
     pub(super) lane: Lane,
+    /// Its position among the lane's batches in rounds; 0 if it was in none.
+    pub(super) sequence: u64,
     /// At least one.
     #[expect(clippy::vec_box, reason = "a send is large, and was boxed to move through its lane")]
     pub(super) sends: Vec<Box<PendingSend>>,

@@ -18,13 +18,22 @@ use crate::{
     status::{Refusal, remoting::Rejection},
 };
 
-/// Responds to every send of the batch.
-pub(super) async fn store(batch: &Batch) {
+fn refuse(batch: &Batch, send: &PendingSend, rejection: Rejection) {
     // Any other error would say that the message was not stored.
     let lost = || Refusal::Lost { group: batch.lane.group.clone() }.into();
-    let refuse = |send: &PendingSend, rejection| {
-        send.call.respond(Err(if batch.maybe_stored { lost() } else { rejection }));
-    };
+    send.call.respond(Err(if batch.maybe_stored { lost() } else { rejection }));
+}
+
+/// Fails a batch whose retry would be stored after later sends.
+pub(super) fn refuse_overtaken(batch: &Batch) {
+    for send in &batch.sends {
+        refuse(batch, send, Rejection::busy("the leader was overloaded; the send was not stored"));
+    }
+}
+
+/// Responds to every send of the batch.
+pub(super) async fn store(batch: &Batch) {
+    let refuse = |send: &PendingSend, rejection| refuse(batch, send, rejection);
     let too_late = Instant::now() + RESPONSE_MARGIN * if batch.maybe_stored { 2 } else { 0 };
     let late = batch.sends.partition_point(|send| send.call.caller.deadline <= too_late);
     let (late, sends) = batch.sends.split_at(late);

@@ -1,20 +1,23 @@
 //! Orders and batches the sends of all connections.
 //!
-//! A [`Lane`] has one batch in flight, so that a retry at a new leader cannot reorder it. The plain
-//! batches of all lanes are stored together in rounds, and what arrives during one round forms the
-//! next.
+//! The plain batches of all [`Lane`]s are stored together in rounds, and what arrives during one
+//! round forms the next. When the replicas are far apart, rounds overlap, and a lane's next batch
+//! starts once the last one has its place in the log. A forwarded or retried batch is alone in its
+//! lane, so that a retry at a new leader cannot reorder it.
 
 use std::{
     collections::{HashMap, VecDeque, hash_map::Entry},
+    pin::pin,
     sync::{Arc, Mutex, MutexGuard},
     time::Instant,
 };
 
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::{sync::OwnedSemaphorePermit, time::timeout};
 
 use super::{
     batch::{Batch, Lane, PendingSend},
     direct, forward,
+    in_flight::InFlight,
     prepare::Prepared,
 };
 use crate::{
@@ -36,17 +39,36 @@ pub(in crate::remoting) struct Lanes {
 
 #[derive(Default)]
 struct State {
-    /// A lane exists while it is in `ready`, in a round, or has a task that forwards it.
-    lanes: HashMap<Lane, VecDeque<Box<PendingSend>>>,
+    /// A lane exists while it is scheduled or has batches in flight.
+    lanes: HashMap<Lane, LaneState>,
     /// The lanes that wait for a round.
     ready: VecDeque<Lane>,
+    /// The tasks that will take the next round.
     round_tasks: usize,
+    /// The rounds that others may overlap.
+    overlapped: usize,
+    /// While there are more, no further round starts.
+    max_overlapped: usize,
+}
+
+#[derive(Default)]
+struct LaneState {
+    waiting: VecDeque<Box<PendingSend>>,
+    /// It is in `ready`, in a round that others do not overlap yet, or is being forwarded.
+    is_scheduled: bool,
+    in_flight: InFlight,
 }
 
 impl State {
+    fn lane(&mut self, lane: &Lane) -> &mut LaneState {
+        self.lanes.get_mut(lane).expect("a busy lane exists")
+    }
+}
+
+impl LaneState {
     /// The next sends of a lane that is not empty.
     fn take(&mut self, lane: Lane, only_plain: bool) -> Batch {
-        let waiting = self.lanes.get_mut(&lane).expect("a scheduled lane exists");
+        let waiting = &mut self.waiting;
         let (mut sends, mut bytes) = (Vec::with_capacity(waiting.len().min(BATCH_SENDS)), 0);
         while sends.len() < BATCH_SENDS
             && bytes < BATCH_BYTES
@@ -56,7 +78,7 @@ impl State {
             bytes += next.prepared.content.bytes();
             sends.push(next);
         }
-        Batch { lane, sends, bytes, maybe_stored: false }
+        Batch { lane, sequence: 0, sends, bytes, maybe_stored: false }
     }
 }
 
@@ -77,15 +99,16 @@ impl Lanes {
             queue: prepared.queue.clone(),
             user: call.caller.access.as_ref().map_or("", Access::user).to_owned(),
         };
-        let is_plain = prepared.content.plain().is_some();
         let send = Box::new(PendingSend { call, prepared, _permit: permit });
         let state = &mut *self.lock();
         match state.lanes.entry(lane) {
-            Entry::Occupied(busy) => busy.into_mut().push_back(send),
-            Entry::Vacant(idle) => {
-                let lane = idle.key().clone();
-                idle.insert(VecDeque::new()).push_back(send);
-                self.schedule(state, lane, is_plain);
+            Entry::Occupied(busy) if !busy.get().waiting.is_empty() => {
+                busy.into_mut().waiting.push_back(send);
+            }
+            entry => {
+                let lane = entry.key().clone();
+                entry.or_default().waiting.push_back(send);
+                self.advance(state, lane);
             }
         }
     }
@@ -98,59 +121,125 @@ impl Lanes {
         self.server.leaders.0.local()
     }
 
-    /// Starts the next batch of a lane. A batch of several kinds is forwarded as one.
-    fn schedule(self: &Arc<Self>, state: &mut State, lane: Lane, is_plain: bool) {
-        if is_plain && self.local().broker_name() == Some(&lane.group) {
+    /// Starts the next batch of a lane if it may, or removes the lane if it is idle. A batch of
+    /// several kinds is forwarded as one.
+    fn advance(self: &Arc<Self>, state: &mut State, lane: Lane) {
+        let LaneState { waiting, is_scheduled, in_flight } = state.lane(&lane);
+        if *is_scheduled {
+            return;
+        }
+        let is_direct = !waiting.is_empty()
+            && !in_flight.has_failed()
+            && self.local().broker_name() == Some(&lane.group)
+            && waiting.iter().take(BATCH_SENDS).all(|it| it.prepared.content.plain().is_some());
+        if !is_direct && in_flight.is_pending() {
+            return;
+        }
+        *is_scheduled = true;
+        if is_direct {
             state.ready.push_back(lane);
-            if state.round_tasks == 0 {
-                self.spawn_rounds(state);
-            }
+            self.resume_rounds(state);
+        } else if in_flight.has_failed() || !waiting.is_empty() {
+            tokio::spawn(Arc::clone(self).forward(lane));
         } else {
-            let lanes = Arc::clone(self);
-            // Taken in the task, when the rest of the socket read has joined the lane.
-            tokio::spawn(async move {
-                let batch = lanes.lock().take(lane, false);
-                lanes.forward(batch).await;
-            });
+            state.lanes.remove(&lane);
         }
     }
 
-    /// Continues or removes the lanes of batches that have their responses.
-    fn finish(self: &Arc<Self>, batches: &[Batch]) {
-        let state = &mut *self.lock();
-        for Batch { lane, .. } in batches {
-            let Entry::Occupied(waiting) = state.lanes.entry(lane.clone()) else { continue };
-            if waiting.get().is_empty() {
-                waiting.remove();
-            } else {
-                let mut next = waiting.get().iter().take(BATCH_SENDS);
-                let is_plain = next.all(|send| send.prepared.content.plain().is_some());
-                self.schedule(state, lane.clone(), is_plain);
-            }
-        }
+    fn unschedule(self: &Arc<Self>, state: &mut State, lane: Lane) {
+        state.lane(&lane).is_scheduled = false;
+        self.advance(state, lane);
     }
 
-    async fn forward(self: Arc<Self>, batch: Batch) {
-        forward::store(&batch).await;
-        self.finish(&[batch]);
+    /// Forwards the lane's failed batches, or else its next one. That is taken in this task, when
+    /// the rest of the socket read has joined the lane.
+    async fn forward(self: Arc<Self>, lane: Lane) {
+        let (overtaken, mut batches) = match self.lock().lane(&lane) {
+            state if state.in_flight.has_failed() => state.in_flight.take_failed(),
+            state => (Vec::new(), vec![state.take(lane.clone(), false)]),
+        };
+        overtaken.iter().for_each(forward::refuse_overtaken);
+        batches.dedup_by(|next, batch| merge(batch, next));
+        for batch in batches {
+            forward::store(&batch).await;
+        }
+        self.unschedule(&mut self.lock(), lane);
+    }
+
+    fn resume_rounds(self: &Arc<Self>, state: &mut State) {
+        if state.round_tasks == 0 && state.overlapped <= state.max_overlapped {
+            self.spawn_rounds(state);
+        }
     }
 
     fn spawn_rounds(self: &Arc<Self>, state: &mut State) {
-        state.round_tasks += 1;
-        tokio::spawn(Arc::clone(self).run_rounds());
+        if !state.ready.is_empty() {
+            state.round_tasks += 1;
+            tokio::spawn(Arc::clone(self).run_rounds());
+        }
     }
 
     async fn run_rounds(self: Arc<Self>) {
-        let forward = |batch| drop(tokio::spawn(Arc::clone(&self).forward(batch)));
         while let Some(mut round) = self.next_round() {
             let now = Instant::now();
             let declined = round.extract_if(.., |batch| !direct::accepts(self.local(), batch, now));
-            declined.for_each(forward);
-            let (stored, others) = direct::store(self.local(), round).await;
-            others.into_iter().for_each(forward);
-            self.finish(&stored);
+            self.finish(&[], declined.collect(), Self::unschedule);
+            let lanes = || Vec::from_iter(round.iter().map(|batch| batch.lane.clone()));
+            let pipeline = self.local().append_pipeline().map(|it| (it, lanes()));
+            let mut storing = pin!(direct::store(self.local(), round));
+            let (stored, failed) = match pipeline {
+                None => storing.await,
+                Some(((depth, spacing), lanes)) => match timeout(spacing, &mut storing).await {
+                    Ok(outcome) => outcome,
+                    Err(_elapsed) => return self.overlap(depth, lanes, storing).await,
+                },
+            };
+            self.finish(&stored, failed, Self::unschedule);
             // A round that stored nothing has not waited.
             tokio::task::coop::consume_budget().await;
+        }
+    }
+
+    /// Completes a round that is proposed, and leaves the next one to another task.
+    async fn overlap(
+        self: &Arc<Self>,
+        depth: usize,
+        lanes: Vec<Lane>,
+        storing: impl Future<Output = (Vec<Batch>, Vec<Batch>)>,
+    ) {
+        {
+            let state = &mut *self.lock();
+            state.round_tasks -= 1;
+            state.overlapped += 1;
+            state.max_overlapped = depth;
+            for lane in lanes {
+                self.unschedule(state, lane);
+            }
+            self.resume_rounds(state);
+        }
+        let (stored, failed) = storing.await;
+        self.finish(&stored, failed, Self::advance);
+        let state = &mut *self.lock();
+        state.overlapped -= 1;
+        self.resume_rounds(state);
+    }
+
+    /// Records the outcomes of a round's batches, and passes their lanes to `next`.
+    fn finish(
+        self: &Arc<Self>,
+        stored: &[Batch],
+        failed: Vec<Batch>,
+        next: fn(&Arc<Self>, &mut State, Lane),
+    ) {
+        let state = &mut *self.lock();
+        for Batch { lane, sequence, .. } in stored {
+            state.lane(lane).in_flight.stored(*sequence);
+            next(self, state, lane.clone());
+        }
+        for batch in failed {
+            let lane = batch.lane.clone();
+            state.lane(&lane).in_flight.failed(batch);
+            next(self, state, lane);
         }
     }
 
@@ -161,7 +250,12 @@ impl Lanes {
         while bytes < ROUND_BYTES
             && let Some(lane) = state.ready.pop_front()
         {
-            let batch = state.take(lane, true);
+            let next = state.lane(&lane);
+            if next.in_flight.has_failed() {
+                self.unschedule(state, lane);
+                continue;
+            }
+            let batch = Batch { sequence: next.in_flight.start(), ..next.take(lane, true) };
             bytes += batch.bytes;
             round.push(batch);
         }
@@ -169,9 +263,19 @@ impl Lanes {
             state.round_tasks -= 1;
             return None;
         }
-        if !state.ready.is_empty() {
-            self.spawn_rounds(state);
-        }
+        self.spawn_rounds(state);
         Some(round)
     }
+}
+
+/// Moves the sends of `next` into `batch`, if they can be retried as one.
+fn merge(batch: &mut Batch, next: &mut Batch) -> bool {
+    let fits = batch.maybe_stored == next.maybe_stored
+        && batch.sends.len() + next.sends.len() <= BATCH_SENDS
+        && batch.bytes + next.bytes <= BATCH_BYTES;
+    if fits {
+        batch.sends.append(&mut next.sends);
+        batch.bytes += next.bytes;
+    }
+    fits
 }

@@ -5,5 +5,6 @@ mod batch;
 pub(super) mod cancel;
 mod direct;
 mod forward;
+mod in_flight;
 pub(super) mod lanes;
 pub(super) mod prepare;

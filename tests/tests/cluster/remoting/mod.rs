@@ -31,7 +31,7 @@ use tests::eventually;
 const TOPIC: &str = "orders";
 const GROUP: &str = "billing";
 
-fn send(topic: &str, body: &str) -> Frame {
+pub(crate) fn send(topic: &str, body: &str) -> Frame {
     Frame::new(310)
         .with("b", topic)
         .with("e", 0)
@@ -39,7 +39,7 @@ fn send(topic: &str, body: &str) -> Frame {
         .with_body(body.to_owned())
 }
 
-fn of_queue(code: i32) -> Frame {
+pub(crate) fn of_queue(code: i32) -> Frame {
     Frame::new(code).with("consumerGroup", GROUP).with("topic", TOPIC).with("queueId", 0)
 }
 
@@ -91,7 +91,7 @@ async fn committed(connection: &mut Connection) -> String {
 }
 
 /// Waits until the group serves classic clients and has the topic.
-async fn until_served(connection: &mut Connection) {
+pub(crate) async fn until_served(connection: &mut Connection) {
     eventually("classic clients are served", ELECTION, async || {
         let response = connection.call(of_queue(30)).await;
         if response.code == 0 { Ok(()) } else { Err(response.remark) }

@@ -19,7 +19,7 @@ use crate::delayed::delayed;
 const MB: usize = 1_000_000;
 
 /// With timeouts that a busy machine does not reach.
-fn patient() -> Plan {
+pub(super) fn patient() -> Plan {
     Cluster::of(3)
         .set("raft.heartbeat_interval", "500ms")
         .set("raft.election_timeout_min", "3s")
@@ -44,7 +44,7 @@ async fn median(producers: usize, send: &impl AsyncFn()) -> Duration {
 }
 
 /// Runs `load` until the leader has this many uncommitted entries.
-async fn fills_pipeline(leader: &Node, entries: u64, load: impl AsyncFn()) {
+pub(super) async fn fills_pipeline(leader: &Node, entries: u64, load: impl AsyncFn()) {
     let is_full = std::cell::Cell::new(false);
     let watching = eventually("entries are pipelined", CATCH_UP, async || {
         let status = leader.status().await.map_err(|error| error.to_string())?;

@@ -1,5 +1,6 @@
 //! Replication over real networks and disks: distance, slow links, firewalls and DNS.
 
+mod classic;
 mod dns;
 mod leaders;
 mod links;
