@@ -12,7 +12,7 @@ use proto::{BrokerName, address::split_address, admin::BrokerStatsRequest};
 use raft::NodeId;
 use tokio::time::{Instant, sleep};
 use tonic::Request;
-use tracing::info;
+use tracing::{info, warn};
 
 use super::runtime::MACHINE_ID;
 use crate::engine::Broker;
@@ -100,7 +100,11 @@ async fn successor(broker: &Broker, nodes: &NodeAdmin, leaders: &Leaders) -> Opt
 async fn locate(nodes: &NodeAdmin, address: &str) -> Location {
     let mut request = Request::new(BrokerStatsRequest {});
     request.set_timeout(CALL_TIMEOUT);
-    let stats = nodes.broker_stats(address, request).await.ok().map(tonic::Response::into_inner);
+    let stats = nodes.broker_stats(address, request).await.inspect_err(|status| {
+        let error = status.message();
+        warn!(%address, error, "cannot reach a broker at its advertised address; leaders may stay unbalanced");
+    });
+    let stats = stats.ok().map(tonic::Response::into_inner);
     let entry = stats.iter().flat_map(|it| &it.runtime).find(|entry| entry.key == MACHINE_ID);
     Location {
         host: split_address(address).map_or(address, |(host, _)| host).to_owned(),
@@ -119,7 +123,8 @@ fn choose(
     if leaders.iter().any(|leader| leader.leads != Some(true)) {
         return None;
     }
-    let better = alternatives.iter().filter_map(|(id, other)| {
+    let reachable = alternatives.iter().filter(|(_, it)| it.leads.is_some());
+    let better = reachable.filter_map(|(id, other)| {
         // Hosts stand in where ids are missing, or do not tell the two replicas apart.
         let by_id = other.machine_id != own.machine_id
             && leaders.iter().chain([own, other]).all(|it| it.machine_id.is_some());
@@ -156,6 +161,12 @@ mod tests {
         assert_eq!(choice(["x", "y", "z"], &["x", "y", "z"].map(at)), None);
         assert_eq!(choice(["x", "y", "z"], &["w", "w"].map(at)), None);
         assert_eq!(choice(["x@m"; 3], &["x@m", "x@m"].map(at)), None);
+    }
+
+    #[test]
+    fn a_replica_with_an_unreachable_client_address_is_not_chosen() {
+        let mistyped = Location { leads: None, ..at("y") };
+        assert_eq!(choose(&at("x"), &[(NodeId(2), mistyped)], &[at("x")]), None);
     }
 
     #[test]

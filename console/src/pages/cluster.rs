@@ -93,6 +93,8 @@ impl Group {
             None if self.has_quorum() => msgid("no leader"),
             None => msgid("no quorum"),
         };
+        let behind = self.raft.members.iter().filter(|peer| peer.eta_ms != Some(0));
+        let behind = behind.filter(|peer| peer.node.as_ref().is_some_and(|it| it.voter)).count();
         let replicas = self.replicas.iter().map(|replica| self.row(replica, leader));
         context! {
             name => &self.status.broker_name,
@@ -102,7 +104,7 @@ impl Group {
             health,
             voters => self.voters().count(),
             voters_up => self.voters().filter(|replica| replica.is_up()).count(),
-            survives => self.voters().count().saturating_sub(1) / 2,
+            survives => (self.voters().count().saturating_sub(1) / 2).saturating_sub(behind),
             backup => self.leader().and_then(Replica::backup),
             change => &self.raft.change,
             replicas => replicas.collect::<Value>(),

@@ -148,11 +148,17 @@ async fn without_leader(session: &Session, group: &GroupStatus) -> Report {
         }));
     }
     let voters = group.members.iter().filter(|member| member.voter).count();
-    let advice = format!(
+    let mut advice = format!(
         "broker {} has no leader: {} of its {voters} voters must be up and reach each other. Start the nodes that are down; if their disks are lost, see docs/operations/restore.md",
         group.broker_name,
         voters / 2 + 1
     );
+    if let Some(leader) = nodes.iter().find(|node| node.leads) {
+        advice += &format!(
+            ". If node {} still leads, check its advertised address, {}",
+            leader.node_id, leader.address
+        );
+    }
     let json = json!({ "broker": group.broker_name, "leader_id": 0, "members": members });
     Report::new(json).rows(rows).not_done(advice)
 }
