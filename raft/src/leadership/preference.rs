@@ -54,7 +54,9 @@ impl PreferredLeaderMonitor {
     }
 
     fn eligible(&self, presence: &Presence) -> Option<NodeId> {
-        presence.preferred().into_iter().find(|node| self.transfer.check_target(*node).is_ok())
+        let mut current =
+            presence.preferred().into_iter().filter(|it| !self.transfer.is_stale(*it));
+        current.find(|node| self.transfer.check_target(*node).is_ok())
     }
 }
 

@@ -8,16 +8,18 @@ use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver as _;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::consensus::machine::RaftNode;
 use crate::membership::change::lag::LAG_ENTRIES_MAX;
+use crate::membership::change::progress::ProgressTracker;
 use crate::network::presence::Presence;
 use crate::network::round_trips::TOLERANCE;
 use crate::{NodeId, Role};
 
-/// Differences in lag up to this many entries may be only the entries in flight.
-const LAG_TOLERANCE: u64 = 64;
+/// Differences in lag up to this many bytes may be only the entries in flight.
+const LAG_TOLERANCE: u64 = 1 << 20;
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Why a leadership transfer failed. The group still has a leader, or elects one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -45,6 +47,7 @@ pub enum TransferError {
 pub(crate) struct LeaderTransfer {
     pub(crate) raft: RaftNode,
     pub(crate) presence: Arc<Presence>,
+    pub(crate) tracker: ProgressTracker,
     pub(crate) role: watch::Sender<Role>,
     /// How long the successor may take.
     pub(crate) timeout: Duration,
@@ -62,28 +65,57 @@ impl LeaderTransfer {
             return Ok(target);
         }
         let target = match to {
-            Some(target) => self.check_target(target).map(|_lag| target)?,
+            Some(target) => self.await_target(target).await.map(|()| target)?,
             None => self.best_target().ok_or(TransferError::NoTarget)?,
         };
         tracing::info!(to = %target, term = before.term.0, "transferring leadership");
         let triggered = self.raft.trigger().transfer_leader(target.0).await;
         triggered.map_err(|_fatal| TransferError::Stopped)?;
         let taken = role.wait_for(|now| now.term > before.term && now.leader.is_some());
+        let is_wanted = |it: &NodeId| to.map_or(Some(*it) != before.leader, |to| to == *it);
         match timeout(self.timeout, taken).await {
-            Ok(Ok(now)) => now.leader.ok_or(TransferError::NotTaken(target)),
+            Ok(Ok(now)) => now.leader.filter(is_wanted).ok_or(TransferError::NotTaken(target)),
             Ok(Err(_)) => Err(TransferError::Stopped),
             Err(_) => Err(TransferError::NotTaken(target)),
         }
     }
 
-    /// Of the connected voters that lag least: a preferred leader, or else the nearest.
+    /// Gives a stale target some time to catch up, while this node still accepts proposals.
+    async fn await_target(&self, node: NodeId) -> Result<(), TransferError> {
+        let deadline = Instant::now() + self.timeout;
+        loop {
+            let lag = self.check_target(node)?;
+            if !self.is_stale(node) {
+                return Ok(());
+            }
+            if Instant::now() >= deadline {
+                return Err(TransferError::Lags(node, lag));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    pub(crate) fn is_stale(&self, node: NodeId) -> bool {
+        self.tracker.refresh(false);
+        self.tracker.tracks.statuses(&self.presence).get(&node).is_some_and(|it| it.is_stale)
+    }
+
+    /// Of the voters that can connect to this node and lag least: a preferred one, or the nearest.
     pub(crate) fn best_target(&self) -> Option<NodeId> {
-        let (mut targets, preferred) = (self.targets(), self.presence.preferred());
-        let least = targets.iter().map(|(_, lag)| *lag).min()?;
-        targets.retain(|(_, lag)| *lag <= least + LAG_TOLERANCE);
+        let (targets, preferred) = (self.targets(), self.presence.preferred());
+        self.tracker.refresh(false);
+        let statuses = self.tracker.tracks.statuses(&self.presence);
+        let bytes = |node| {
+            let current = statuses.get(&node).filter(|it| !it.is_stale);
+            current.and_then(|it| it.lag).map_or(u64::MAX, |lag| lag.bytes)
+        };
+        let least = targets.iter().map(|(node, _)| bytes(*node)).min()?;
         let nearest = targets.iter().filter_map(|(node, _)| self.presence.round_trip(*node)).min();
-        let is_far = |node| self.presence.round_trip(node) > nearest.map(|it| it + TOLERANCE);
-        let rank = |&(node, lag): &(NodeId, u64)| (!preferred.contains(&node), is_far(node), lag);
+        let rank = |&(node, lag): &(NodeId, u64)| {
+            let is_behind = bytes(node) - least > LAG_TOLERANCE;
+            let is_far = self.presence.round_trip(node) > nearest.map(|it| it + TOLERANCE);
+            (!self.presence.is_watched_by(node), is_behind, !preferred.contains(&node), is_far, lag)
+        };
         targets.into_iter().min_by_key(rank).map(|(node, _)| node)
     }
 

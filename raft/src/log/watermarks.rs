@@ -20,7 +20,7 @@ pub(crate) struct Watermarks(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     marks: Marks,
-    applied_term: u64,
+    applied_id: Option<LogId>,
     /// Whether a state machine is attached; without one `applied` does not advance.
     has_machine: bool,
 }
@@ -44,7 +44,7 @@ impl Watermarks {
         last: Option<LogIndex>,
     ) -> Watermarks {
         let marks = Marks { purged, applied: None, committed: committed.max(purged), last };
-        let state = State { marks, applied_term: 0, has_machine: false };
+        let state = State { marks, applied_id: None, has_machine: false };
         state.check();
         Watermarks(Mutex::new(state))
     }
@@ -88,7 +88,7 @@ impl Watermarks {
             state.marks.last = Some(log_last.index);
             state.marks.committed = state.marks.committed.max(Some(last.index));
             state.marks.applied = Some(last.index);
-            state.applied_term = last.term.0;
+            state.applied_id = Some(last);
         });
     }
 
@@ -103,12 +103,17 @@ impl Watermarks {
             let before = state.marks.applied;
             assert!(Some(applied.index) > before, "apply {applied:?} after {before:?}");
             state.marks.applied = Some(applied.index);
-            state.applied_term = applied.term.0;
+            state.applied_id = Some(applied);
         });
     }
 
     pub(crate) fn marks(&self) -> Marks {
         self.0.lock().expect("no holder panics but on a broken invariant").marks
+    }
+
+    /// The last entry applied or installed since the start.
+    pub(crate) fn applied_id(&self) -> Option<LogId> {
+        self.0.lock().expect("no holder panics but on a broken invariant").applied_id
     }
 
     fn update(&self, change: impl FnOnce(&mut State)) {

@@ -41,7 +41,8 @@ use super::presence::Presence;
 use super::term_acks::{RequestId, TermAcks};
 use crate::NodeId;
 use crate::connections::Purpose;
-use crate::consensus::types::{RaftLogId, TypeConfig};
+use crate::consensus::types::{RaftLogId, TypeConfig, to_raft};
+use crate::log::watermarks::Watermarks;
 use crate::membership::Node;
 use crate::replica::fatal::ErrorChain;
 use crate::replica::stats::MaintenanceCounters;
@@ -65,6 +66,7 @@ pub(crate) struct Factory {
     /// Response timeout on a replication stream.
     pub(crate) append_deadline: Duration,
     pub(crate) log: Arc<CommitLog>,
+    pub(crate) watermarks: Arc<Watermarks>,
     pub(crate) segment_size: u64,
     /// Snapshot transfer rate in bytes per second.
     pub(crate) snapshot_rate: u64,
@@ -222,8 +224,9 @@ impl Client {
         let mut search = std::mem::take(&mut self.search);
         if is_single {
             let option = RPCOption::new(self.shared.append_deadline);
+            let applied = self.shared.watermarks.applied_id().map(to_raft);
             let outcome =
-                search.outcome(&first, |request| self.heartbeat(request, &option)).await?;
+                search.outcome(&first, applied, |request| self.heartbeat(request, &option)).await?;
             self.search = search;
             if let Some(outcome) = outcome {
                 return Ok(stream::iter([Ok(outcome)]).boxed());

@@ -33,17 +33,22 @@ pub(super) struct PositionSearch {
 }
 
 impl PositionSearch {
-    /// The outcome of `step`, if it can be found by sending requests without entries.
+    /// The outcome of `step`, if it can be found by sending requests without entries. `applied`
+    /// stands in for the commit index, which openraft sends only once this leader has committed.
     pub(super) async fn outcome<F: Future<Output = Result<Outcome, RPCError<TypeConfig>>>>(
         &mut self,
         step: &Append,
+        applied: Option<RaftLogId>,
         send: impl Fn(Append) -> F,
     ) -> Result<Option<Outcome>, RPCError<TypeConfig>> {
         let last = step.entries.last().map(|entry| entry.log_id);
         let has = |prev_log_id| send(Append { prev_log_id, entries: Vec::new(), ..*step });
-        if last.is_some() && last < step.leader_commit {
+        // After a leader change, this node applies entries that the log of `step` never had.
+        let applied = applied.filter(|id| **id.committed_leader_id() <= step.vote.leader_id().term);
+        let committed = step.leader_commit.max(applied);
+        if last.is_some() && last < committed {
             if self.checked_at.is_none_or(|at| at.elapsed() > MAX_AGE) {
-                self.confirmed = has(step.leader_commit).await?.ok().flatten();
+                self.confirmed = has(committed).await?.ok().flatten();
                 self.checked_at = Some(Instant::now());
             }
             if last <= self.confirmed {
@@ -88,7 +93,7 @@ mod tests {
                 vote: RaftVote::new_committed(2, 1),
                 prev_log_id: Some(id(index - 1)),
                 entries: vec![LogEntry::new(id(*index), EntryPayload::Batch(batch))],
-                leader_commit: Some(id(100)),
+                leader_commit: None,
             };
             let replica = |request: Append| {
                 assert!(request.entries.is_empty());
@@ -98,7 +103,7 @@ mod tests {
                     .then_some(Some(at))
                     .ok_or(StreamAppendError::Conflict(at))))
             };
-            outcomes.push(search.outcome(&step, replica).await.unwrap());
+            outcomes.push(search.outcome(&step, Some(id(100)), replica).await.unwrap());
             search.checked_at = search.checked_at.and(Some(recent));
         }
         (outcomes, requests.get())

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use proto::Timestamp;
@@ -75,6 +75,8 @@ struct Peer {
     /// Set if its wire versions are incompatible.
     mismatch: Option<Mismatch>,
     round_trips: RoundTrips,
+    /// Held by its `Watch` stream to this node.
+    watch: Weak<()>,
 }
 
 const UNKNOWN: Peer = Peer {
@@ -92,6 +94,7 @@ const UNKNOWN: Peer = Peer {
     dial_error: None,
     mismatch: None,
     round_trips: RoundTrips::NONE,
+    watch: Weak::new(),
 };
 
 /// The latest known state of every peer.
@@ -161,6 +164,18 @@ impl Presence {
     pub(crate) fn is_drained(&self, node: NodeId) -> bool {
         let peers = self.peers.lock().expect("no holder panics");
         peers.get(&node).is_some_and(|peer| peer.drained)
+    }
+
+    /// Records that a peer can connect to this node, until the result is dropped.
+    pub(crate) fn watched_by(&self, node: NodeId) -> Arc<()> {
+        let guard = Arc::new(());
+        self.update(node, |peer| peer.watch = Arc::downgrade(&guard));
+        guard
+    }
+
+    pub(crate) fn is_watched_by(&self, node: NodeId) -> bool {
+        let peers = self.peers.lock().expect("no holder panics");
+        peers.get(&node).is_some_and(|peer| peer.watch.strong_count() > 0)
     }
 
     /// The last measured round trip to a peer, which may have disconnected since.
@@ -446,7 +461,7 @@ impl Watcher {
             None => DialResult::Connected,
             Some(_) if kind == Some(io::ErrorKind::ConnectionRefused) => DialResult::Refused,
             Some(error) => {
-                if before != kind {
+                if matches!(before, None | Some(io::ErrorKind::ConnectionRefused)) {
                     let (peer, address) = (self.link.node, &self.link.addr);
                     tracing::warn!(%peer, %address, %error, "cannot resolve or reach a peer");
                 }

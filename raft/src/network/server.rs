@@ -245,7 +245,8 @@ impl Raft for Server {
         let caller = self.credentials.authenticate(&request, Method::Watch)?;
         let local = self.local.clone();
         let ticks = tokio::time::interval(WATCH_INTERVAL);
-        let reports = stream::unfold((ticks, local), move |(mut ticks, local)| async move {
+        let state = (ticks, local, self.presence.watched_by(caller));
+        let reports = stream::unfold(state, move |(mut ticks, local, guard)| async move {
             ticks.tick().await;
             let DiskSpace { total: disk_total, free: disk_free } = local.disk();
             let report = rpc::WatchResponse {
@@ -258,7 +259,7 @@ impl Raft for Server {
                 leads_quorum: Some(local.leads_quorum()),
                 wall_clock_ms: Some(proto::clock::wall_now().0),
             };
-            Some((Ok(report), (ticks, local)))
+            Some((Ok(report), (ticks, local, guard)))
         });
         Ok(Response::new(reports.take_until(stopped(self.stop.clone())).boxed()))
     }

@@ -7,16 +7,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver as _;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::local::LocalNode;
+use crate::NodeId;
 use crate::consensus::machine::RaftNode;
+use crate::network::presence::Presence;
 
 /// The longest round after which a node counts as caught up.
 const MAX_ROUND: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Returns once the node has caught up, or Raft has stopped.
-pub(crate) async fn run(raft: RaftNode, local: Arc<LocalNode>) {
+/// Returns once the node has connected to its leader and caught up.
+pub(crate) async fn run(raft: RaftNode, local: Arc<LocalNode>, presence: Arc<Presence>) {
+    // Without DNS a node still receives entries, but it could never lead.
+    let reaches = |node| node == local.node || presence.round_trip(node).is_some();
+    let leader = || raft.server_metrics().borrow_watched().current_leader.map(NodeId);
+    while !leader().is_some_and(reaches) {
+        sleep(POLL_INTERVAL).await;
+    }
     let mut metrics = raft.data_metrics();
     let mut round: Option<(u64, Instant)> = None;
     loop {

@@ -94,6 +94,7 @@ pub(crate) async fn open<S: StateMachine>(
         links: shared.links.clone(),
         presence: shared.presence.clone(),
         acks: shared.acks.clone(),
+        watermarks: view.watermarks.clone(),
         pinned_term: shared.local.pinned_term.clone(),
         node: config.node_id,
         boot_id: shared.local.boot_id,

@@ -50,7 +50,7 @@ impl<O: Send + 'static> Group<O> {
             let progress = group.members.iter().find(|it| it.member.node_id == *node);
             *round_trip <= near
                 && (!has_preference || preferred.contains(node))
-                && progress.and_then(|it| it.lag).is_some_and(|lag| lag.is_small())
+                && progress.is_some_and(|it| it.eta == Some(Duration::ZERO))
                 && consensus.changer.transfer.check_target(*node).is_ok()
         });
         let fit = peers.into_iter().map(|(node, _)| async move {

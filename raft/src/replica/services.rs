@@ -182,7 +182,7 @@ impl Services {
         };
         tasks.spawn(preference.run());
         tasks.spawn(health_monitor(shared, &raft).run());
-        tasks.spawn(catch_up::run(raft.clone(), shared.local.clone()));
+        tasks.spawn(catch_up::run(raft.clone(), shared.local.clone(), shared.presence.clone()));
         let stalls = StallMonitor {
             log: log.clone(),
             local: shared.local.clone(),
@@ -228,7 +228,14 @@ fn health_monitor(shared: &Shared, raft: &RaftNode) -> HealthMonitor {
 }
 
 fn changer(shared: &Shared, raft: &RaftNode) -> Changer {
+    let tracker = ProgressTracker {
+        raft: raft.clone(),
+        log: shared.log.get().expect("it was opened").clone(),
+        tracks: Arc::default(),
+        node: shared.config.node_id,
+    };
     let transfer = LeaderTransfer {
+        tracker: tracker.clone(),
         raft: raft.clone(),
         presence: shared.presence.clone(),
         role: shared.role.clone(),
@@ -240,12 +247,7 @@ fn changer(shared: &Shared, raft: &RaftNode) -> Changer {
         links: shared.links.clone(),
         credentials: shared.credentials.clone(),
         presence: shared.presence.clone(),
-        tracker: ProgressTracker {
-            raft: raft.clone(),
-            log: shared.log.get().expect("it was opened").clone(),
-            tracks: Arc::default(),
-            node: shared.config.node_id,
-        },
+        tracker,
         transfer,
         change_lock: ChangeLock::default(),
     }

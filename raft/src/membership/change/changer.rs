@@ -106,7 +106,7 @@ impl Changer {
                     | ChangeError::Refused(
                         ChangeRefusal::NoQuorum { .. } | ChangeRefusal::NotConnected { .. }
                     )
-            );
+            ) || matches!(&error, ChangeError::Refused(ChangeRefusal::Lags { lag, .. }) if lag.is_small());
             if !is_transient || Instant::now() >= deadline {
                 return Err(error);
             }

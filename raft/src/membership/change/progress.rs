@@ -19,6 +19,8 @@ use crate::{Member, NodeId, SnapshotProgress};
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 /// Samples over which the rate is computed: five seconds.
 const SAMPLES: usize = 10;
+/// A replica is stale if it lacks an entry that this node had so many samples ago: two seconds.
+const STALE_SAMPLES: usize = 4;
 
 /// A group's replication, as its leader sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -71,6 +73,7 @@ struct PositionHistory {
     samples: VecDeque<(Instant, LogOffset)>,
     matched: Option<LogIndex>,
     lag: Option<Lag>,
+    is_stale: bool,
 }
 
 impl PositionHistory {
@@ -96,6 +99,8 @@ impl PositionHistory {
 #[derive(Debug, Default)]
 pub(crate) struct PositionHistories {
     members: Mutex<BTreeMap<NodeId, PositionHistory>>,
+    /// This node's last index at the recent samples, in any role; the newest first.
+    ends: Mutex<VecDeque<u64>>,
 }
 
 impl PositionHistories {
@@ -103,7 +108,14 @@ impl PositionHistories {
     pub(crate) fn statuses(&self, presence: &Presence) -> BTreeMap<NodeId, MemberStatus> {
         let members = self.members.lock().expect("no holder panics");
         let status = |(node, track): (&NodeId, &PositionHistory)| {
-            (*node, MemberStatus { connected: presence.is_alive(*node), lag: track.lag })
+            (
+                *node,
+                MemberStatus {
+                    connected: presence.is_alive(*node),
+                    lag: track.lag,
+                    is_stale: track.is_stale,
+                },
+            )
         };
         members.iter().map(status).collect()
     }
@@ -115,7 +127,7 @@ impl PositionHistories {
         let leader_rate = members.get(&leader).map_or(0, PositionHistory::rate);
         let rate = track.rate();
         let gain = rate.saturating_sub(leader_rate);
-        let eta = track.lag.and_then(|lag| match (lag.is_small(), gain) {
+        let eta = track.lag.and_then(|lag| match (lag.is_small() && !track.is_stale, gain) {
             (true, _) => Some(Duration::ZERO),
             (false, 0) => None,
             (false, gain) => Some(Duration::from_secs(lag.bytes.div_ceil(gain))),
@@ -155,6 +167,12 @@ impl ProgressTracker {
     /// Refreshes each member's position and lag; with `sample`, also records a rate sample.
     pub(crate) fn refresh(&self, sample: bool) {
         let metrics = self.raft.metrics().borrow_watched().clone();
+        let mut ends = self.tracks.ends.lock().expect("no holder panics");
+        if sample {
+            ends.truncate(STALE_SAMPLES);
+            ends.push_front(metrics.last_log_index.unwrap_or(0));
+        }
+        let overdue = ends.get(STALE_SAMPLES).copied().min(metrics.last_log_index).map(LogIndex);
         let mut members = self.tracks.members.lock().expect("no holder panics");
         let Some(replication) = metrics.replication else {
             members.clear();
@@ -178,6 +196,7 @@ impl ProgressTracker {
                 track.sample(now, at);
             }
             track.matched = matched;
+            track.is_stale = matched < overdue;
             track.lag = matched.map(|_| Lag { entries, bytes });
         }
     }

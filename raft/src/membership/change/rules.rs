@@ -16,6 +16,8 @@ pub(crate) struct MemberStatus {
     pub(crate) connected: bool,
     /// `None` until the member has responded.
     pub(crate) lag: Option<Lag>,
+    /// It lacks an entry that is seconds old. On a slow link, even a small lag takes long.
+    pub(crate) is_stale: bool,
 }
 
 /// The leader's view of the group.
@@ -192,8 +194,12 @@ impl GroupView {
     /// Checks that a learner is ready to vote.
     pub(super) fn can_vote(&self, node: NodeId) -> Result<(), ChangeRefusal> {
         match self.statuses.get(&node) {
-            Some(MemberStatus { connected: true, lag: Some(lag) }) if lag.is_small() => Ok(()),
-            Some(MemberStatus { connected: true, lag: Some(lag) }) => {
+            Some(MemberStatus { connected: true, lag: Some(lag), is_stale: false })
+                if lag.is_small() =>
+            {
+                Ok(())
+            }
+            Some(MemberStatus { connected: true, lag: Some(lag), .. }) => {
                 Err(ChangeRefusal::Lags { node, lag: *lag })
             }
             Some(_) | None => Err(ChangeRefusal::NotConnected { node }),
@@ -218,7 +224,11 @@ impl GroupView {
 pub(crate) fn survives(others: &[(NodeId, Option<MemberStatus>)]) -> String {
     let voters = others.len() + 1;
     let unavailable = others.iter().filter_map(|(node, status)| match status {
-        Some(MemberStatus { connected: true, lag: Some(lag) }) if lag.is_small() => None,
+        Some(MemberStatus { connected: true, lag: Some(lag), is_stale: false })
+            if lag.is_small() =>
+        {
+            None
+        }
         Some(MemberStatus { connected: true, .. }) => Some(format!(", node {node} is behind")),
         Some(_) | None => Some(format!(", node {node} is not connected")),
     });

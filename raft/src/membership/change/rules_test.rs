@@ -3,11 +3,14 @@ use super::*;
 use crate::membership::Node;
 
 const HEALTHY: MemberStatus =
-    MemberStatus { connected: true, lag: Some(Lag { entries: 3, bytes: 4_000 }) };
+    MemberStatus { is_stale: false, connected: true, lag: Some(Lag { entries: 3, bytes: 4_000 }) };
 const DEAD: MemberStatus =
-    MemberStatus { connected: false, lag: Some(Lag { entries: 3, bytes: 4_000 }) };
-const SLOW: MemberStatus =
-    MemberStatus { connected: true, lag: Some(Lag { entries: 3, bytes: LAG_BYTES_MAX + 1 }) };
+    MemberStatus { is_stale: false, connected: false, lag: Some(Lag { entries: 3, bytes: 4_000 }) };
+const SLOW: MemberStatus = MemberStatus {
+    is_stale: false,
+    connected: true,
+    lag: Some(Lag { entries: 3, bytes: LAG_BYTES_MAX + 1 }),
+};
 
 /// A group led by node 1, in which all others are healthy.
 fn view(voters: &[u64], learners: &[u64]) -> GroupView {

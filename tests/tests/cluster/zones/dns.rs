@@ -7,7 +7,7 @@ use std::time::Duration;
 use jepsen::db::arguments;
 use raftmq_client::{ClientConfig, Message};
 use tests::network::on_loopback_only;
-use tests::{Cluster, Producer, mqadmin, scaled};
+use tests::{Cluster, Producer, mqadmin, scaled, throughout};
 use tokio::net::UdpSocket;
 use tokio::task::JoinSet;
 
@@ -86,6 +86,14 @@ fn servers_and_clients_work_with_slow_dns_and_go_on_without_it() {
         sdk.send(Message::new("sdk", "absent")).await.unwrap();
         sdk.close().await;
         nodes[0].start();
+        throughout(
+            "a node that starts without DNS is not ready",
+            Duration::from_secs(3),
+            async || {
+                if nodes[0].is_ready().await { Err("it is ready".to_owned()) } else { Ok(()) }
+            },
+        )
+        .await;
         cluster.finish_with_everything_received(TOPIC, &["billing"]).await;
     });
 }

@@ -1,14 +1,15 @@
 //! The placement of leaders.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use jepsen::db::arguments;
 use tests::cluster::CATCH_UP;
 use tests::port_mapping::PortMapping;
-use tests::{Cluster, eventually, scaled, throughout};
+use tests::{Cluster, assert_timing, eventually, mqadmin, scaled, throughout};
 
-use super::{admin, advertise, behind_relays, start};
+use super::links::patient;
+use super::{admin, advertise, behind_relays, start, start_with_topic};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_preferred_node_succeeds_a_stopped_or_killed_leader() {
@@ -31,6 +32,44 @@ async fn a_preferred_node_succeeds_a_stopped_or_killed_leader() {
         let (successor, _) = cluster.leader_after(before.term).await;
         assert_eq!(successor.id, 3, "killed: {is_killed}");
     }
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_that_is_seconds_behind_is_not_caught_up() {
+    let (cluster, relays) = behind_relays(patient()).await;
+    relays[2].set_round_trip(Duration::from_millis(60));
+    let (leader, producer) = start_with_topic(&cluster).await;
+    relays[1].set_bandwidth(Some(50_000));
+    assert_eq!(producer.with_bodies_of(3_000_000).send(2, 1).await, 2);
+    eventually("the lag is reported", CATCH_UP, async || {
+        let status = admin(&cluster, "raftStatus -b broker-a").await;
+        if status.contains("node 2 is behind") { Ok(()) } else { Err(status) }
+    })
+    .await;
+    let through = leader.addresses.client.to_string();
+    let transfer = "transferLeader -b broker-a -i 2";
+    let (code, output) = mqadmin::run(&cluster, &through, transfer, CATCH_UP).await;
+    assert!(code != 0 && output.contains("node 2 lags"), "{output}");
+    admin(&cluster, "transferLeader -b broker-a").await;
+    assert!(!leader.process().log().contains("transferring leadership to=2"));
+    relays[1].set_bandwidth(None);
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transfer_takes_few_round_trips_however_long_the_log_is() {
+    let (cluster, relays) = behind_relays(patient()).await;
+    let (_, producer) = start_with_topic(&cluster).await;
+    let (entries, round_trip) = (scaled(300, 8000), Duration::from_millis(100));
+    assert_eq!(producer.send(entries, 1).await, entries);
+    relays.iter().for_each(|relay| relay.set_round_trip(round_trip));
+    let start = Instant::now();
+    admin(&cluster, "transferLeader -b broker-a -i 2").await;
+    assert_eq!(producer.send(1, 1).await, 1);
+    let round_trips = start.elapsed().div_duration_f64(round_trip);
+    println!("a transfer and a send: {round_trips:.1} round trips");
+    assert_timing!(round_trips <= 10.0);
     cluster.finish().await;
 }
 
