@@ -167,6 +167,11 @@ impl Attempts {
 
     /// Records a failure and decides whether to retry.
     pub(crate) fn failed(&mut self, failure: Failure, now: Instant) -> Next {
+        // A follower's first attempt fails locally. The time until the connection to the leader
+        // broke was no wait for a leader.
+        if matches!(failure, Failure::Broken) && self.round == 0 && !self.maybe_applied {
+            self.failing_since = None;
+        }
         let since = *self.failing_since.get_or_insert(now);
         match failure {
             Failure::NotDone { leader } => self.hint = leader.or(self.hint.take()),
