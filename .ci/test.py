@@ -31,7 +31,9 @@ SLOW = re.compile(r"conformance|java|official|shipped|state_model|jepsen/suite|t
 MIN_JOBS = 4
 SAMPLE_SECONDS = 0.3
 MIN_IDLE_SHARE = 0.15
-# They also need this much disk: brokers preallocate their logs, and refuse sends on a full one.
+# This one needs a CPU to itself, or its clients miss their own deadlines. The job limit while it runs:
+HEAVY, HEAVY_JOBS = "conformance::every_library_finds_what_it_expects", 2
+# Further jobs also need this much disk: brokers preallocate their logs, and refuse sends on a full one.
 MIN_FREE_BYTES = 16 << 30
 POLL_SECONDS = 0.02
 JOB_TIMEOUT_SECONDS = 1800
@@ -230,7 +232,8 @@ def run_all(jobs: deque[Job], max_jobs: int, scratch: Path, report: Report) -> N
                     running.remove(run)
                     report.add(run, children_cpu_seconds() - before)
             has_room = (cpus.have_room() and has_disk_space(scratch)) or len(running) < MIN_JOBS
-            if jobs and has_room and len(running) < max_jobs:
+            is_crowded = len(running) >= HEAVY_JOBS and any(run.job.test == HEAVY for run in running)
+            if jobs and has_room and not is_crowded and len(running) < max_jobs:
                 running.append(Run(jobs.popleft(), scratch))
             time.sleep(POLL_SECONDS)
     finally:
