@@ -19,7 +19,7 @@ use tokio::{net::TcpListener, sync::oneshot, task::JoinSet, time::timeout};
 use tracing::{info, warn};
 
 use crate::{
-    config::{Config, EffectiveConfig},
+    config::{Config, EffectiveConfig, keys::CONNECTIONS},
     grpc::RegistryService,
     metrics::{Metrics, Sample},
     state::State,
@@ -204,7 +204,8 @@ impl NameServer {
         if let Some(Ok(address)) = classic.map(TcpListener::local_addr) {
             listeners.extend(self.config.remoting.bind_vip(address).await);
         }
-        let incoming = remoting.divert(security.incoming(listeners, listener::CONNECTIONS_MAX));
+        let incoming =
+            remoting.divert(security.incoming(listeners, effective.values.get(&CONNECTIONS)));
         let (stopping, stopped) = oneshot::channel::<()>();
         let mut serve = Services::new(&gateway, admin, &users, self.log)
             .add_service(registry)

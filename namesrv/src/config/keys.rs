@@ -6,7 +6,7 @@ use gateway::{
     auth::keys as security,
     layers::{Key, key},
     remoting::RemotingConfig,
-    server_config::{self as shared, AnySetting, Schema},
+    server_config::{self as shared, AnySetting, Schema, Setting},
 };
 
 /// All settings.
@@ -14,13 +14,26 @@ pub(super) static SCHEMA: LazyLock<Schema> = LazyLock::new(|| Schema::new(FIELDS
 
 /// The settings of this server alone that are not fields of `Config`. New ones go here.
 const SETTINGS: &[&dyn AnySetting] = &[
+    &CONNECTIONS,
     #[cfg(test)]
     &TEST_SETTING,
 ];
 
+pub(crate) const CONNECTIONS: Setting<usize> = Setting::new(
+    "limits.connections",
+    "10000",
+    "Connections of clients and brokers; at the limit, those that have begun no request are closed.",
+    |text| {
+        text.parse()
+            .ok()
+            .filter(|it| *it > 0)
+            .ok_or_else(|| "must be a number greater than 0".to_owned())
+    },
+);
+
 #[cfg(test)]
-pub(super) const TEST_SETTING: shared::Setting<u64> =
-    shared::Setting::new("limits.test", "4KiB", "For tests.", proto::units::parse_size);
+pub(super) const TEST_SETTING: Setting<u64> =
+    Setting::new("limits.test", "4KiB", "For tests.", proto::units::parse_size);
 
 /// The keys of the fields of `Config`, in print order: plain keys first, then tables.
 const FIELDS: &[&[Key]] = &[

@@ -118,7 +118,8 @@ mod tests {
 
     #[test]
     fn what_is_printed_can_be_read_again() {
-        let loaded = load(&["--set", "limits.test=1MiB"], &[]).expect("valid");
+        let loaded = load(&["--set", "limits.test=1MiB", "--set", "limits.connections=7"], &[])
+            .expect("valid");
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(&file, loaded.print()).expect("written");
         let path = file.path().to_str().expect("a path");
@@ -191,5 +192,11 @@ mod tests {
         assert!(error(&["--set", "auth.trusted_proxies=lb"], &[]).contains("10.0.0.0/24"));
         assert!(error(&["--set", "listen"], &[]).contains("KEY=VALUE"));
         assert!(error(&["--config", "/does/not/exist.toml"], &[]).contains("/does/not/exist.toml"));
+    }
+
+    #[test]
+    fn the_connection_limit_must_be_positive() {
+        let text = error(&["--set", "limits.connections=0"], &[]);
+        assert!(text.contains("greater than 0"), "{text}");
     }
 }

@@ -6,7 +6,7 @@
 //! in the environment, where it is a warning.
 
 mod args;
-mod keys;
+pub(crate) mod keys;
 mod load;
 
 use std::{path::PathBuf, time::Duration};
