@@ -1,10 +1,18 @@
 //! The HTTP endpoints of the metrics port: `/metrics`, `/health`, `/ready`, `/status` and, on a
 //! NameServer, the address list that RocketMQ's clients fetch.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{convert::Infallible, io::Write, sync::Arc, time::Duration};
 
+use bytes::Bytes;
+use flate2::{Compression, write::GzEncoder};
 use futures::future::BoxFuture;
-use hyper::{Method, Request, Response, StatusCode, body::Incoming, header, service::service_fn};
+use http_body_util::Full;
+use hyper::{
+    HeaderMap, Method, Request, Response, StatusCode,
+    body::Incoming,
+    header::{self, HeaderValue},
+    service::service_fn,
+};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::TcpListener;
 use tracing::debug;
@@ -109,8 +117,42 @@ const KNOWN_PATHS: &str = "/metrics, /health, /ready, /status";
 const NAME_SERVERS_PATH: &str = "/rocketmq/nsaddr";
 
 /// Runs on the blocking pool: an endpoint may read the state of every consumer group.
-async fn handle(request: Request<Incoming>, endpoints: Arc<dyn HttpEndpoints>) -> Response<String> {
-    run_blocking(move || respond(request.method(), request.uri().path(), endpoints.as_ref())).await
+async fn handle(
+    request: Request<Incoming>,
+    endpoints: Arc<dyn HttpEndpoints>,
+) -> Response<Full<Bytes>> {
+    run_blocking(move || {
+        let path = request.uri().path();
+        let mut response = respond(request.method(), path, endpoints.as_ref());
+        if path == "/metrics" {
+            let headers = response.headers_mut();
+            headers.insert(header::VARY, header::ACCEPT_ENCODING.into());
+            if accepts_gzip(request.headers()) {
+                headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+                return response.map(|text| gzip(&text).into());
+            }
+        }
+        response.map(Full::from)
+    })
+    .await
+}
+
+/// Whether `Accept-Encoding` names gzip with a weight above 0.
+fn accepts_gzip(headers: &HeaderMap) -> bool {
+    let lists = headers.get_all(header::ACCEPT_ENCODING).iter().filter_map(|it| it.to_str().ok());
+    lists.flat_map(|list| list.split(',')).any(|entry| {
+        let (coding, weight) = entry.split_once(';').unwrap_or((entry, "q=1"));
+        let weight = weight.split_once('=').and_then(|(_, it)| it.trim().parse::<f32>().ok());
+        coding.trim().eq_ignore_ascii_case("gzip") && weight > Some(0.0)
+    })
+}
+
+fn gzip(text: &str) -> Vec<u8> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    encoder
+        .write_all(text.as_bytes())
+        .and_then(|()| encoder.finish())
+        .expect("a Vec takes any bytes")
 }
 
 fn respond(method: &Method, path: &str, endpoints: &dyn HttpEndpoints) -> Response<String> {
@@ -203,5 +245,17 @@ mod tests {
         assert_eq!(respond(&Method::GET, "/", &Fixed(None)).status(), StatusCode::NOT_FOUND);
         let post = respond(&Method::POST, "/status", &Fixed(None));
         assert_eq!(post.status(), StatusCode::METHOD_NOT_ALLOWED);
+    }
+
+    #[test]
+    fn gzip_needs_a_positive_weight() {
+        let accepts = |list| {
+            accepts_gzip(&HeaderMap::from_iter([(
+                header::ACCEPT_ENCODING,
+                HeaderValue::from_static(list),
+            )]))
+        };
+        assert!(["gzip", "br, GZIP", "identity;q=1, gzip; q=0.5"].into_iter().all(accepts));
+        assert!(!["", "identity", "gzip;q=0", "br, gzip; q=0.0"].into_iter().any(accepts));
     }
 }
