@@ -2,10 +2,11 @@
 
 use tonic::metadata::{MetadataMap, MetadataValue};
 
-use crate::{BrokerName, ConsumerGroup};
+use crate::{BrokerName, ConsumerGroup, Topic};
 
 const CLUSTER: &str = "x-raftmq-cluster-bin";
 const GROUP: &str = "x-raftmq-group-bin";
+const TOPIC: &str = "x-raftmq-topic-bin";
 const BROKER: &str = "x-raftmq-broker-bin";
 const SUBSCRIBER: &str = "x-raftmq-subscriber-bin";
 
@@ -17,6 +18,8 @@ pub struct Scope {
     pub cluster: Option<String>,
     /// `ListGroups` may leave out every other consumer group.
     pub group: Option<ConsumerGroup>,
+    /// `ListTopics` may leave out every other topic.
+    pub topic: Option<Topic>,
     /// `ListLiteTopics` asks only this broker group.
     pub broker: Option<BrokerName>,
     /// `ListLiteTopics` lists the subscriptions of this client, or if it is empty those of the whole
@@ -36,6 +39,7 @@ impl Scope {
         Self {
             cluster: text(CLUSTER),
             group: text(GROUP).and_then(|name| name.parse().ok()),
+            topic: text(TOPIC).and_then(|name| name.parse().ok()),
             broker: text(BROKER).and_then(|name| name.parse().ok()),
             subscriber: text(SUBSCRIBER),
         }
@@ -48,6 +52,7 @@ impl Scope {
         for (key, value) in [
             (CLUSTER, self.cluster.as_deref()),
             (GROUP, group),
+            (TOPIC, self.topic.as_ref().map(Topic::as_str)),
             (BROKER, broker),
             (SUBSCRIBER, self.subscriber.as_deref()),
         ] {

@@ -140,10 +140,11 @@ impl Admin for LocalAdmin {
 
     async fn list_topics(
         &self,
-        _: Request<ListTopicsRequest>,
+        request: Request<ListTopicsRequest>,
     ) -> Result<Response<ListTopicsResponse>, Status> {
         self.leading()?;
-        Ok(Response::new(match self.broker.list_topics(deadline()).await {
+        let only = Caller::of(&request).scope.topic;
+        Ok(Response::new(match self.broker.select_topics(only, deadline()).await {
             Ok(topics) => ListTopicsResponse {
                 error: None,
                 topics: topics

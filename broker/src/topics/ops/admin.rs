@@ -103,8 +103,20 @@ impl Broker {
 
     /// All topics of this broker group.
     pub async fn list_topics(&self, deadline: Instant) -> Result<Vec<(Topic, TopicConfig)>, Error> {
+        self.select_topics(None, deadline).await
+    }
+
+    /// All topics, or `only` that one if it exists.
+    pub(crate) async fn select_topics(
+        &self,
+        only: Option<Topic>,
+        deadline: Instant,
+    ) -> Result<Vec<(Topic, TopicConfig)>, Error> {
         self.catch_up(deadline).await?;
-        Ok(self.view.topics())
+        Ok(match only {
+            Some(topic) => Vec::from_iter(self.view.topic(&topic).map(|config| (topic, config))),
+            None => self.view.topics(),
+        })
     }
 
     /// A topic's configuration and the offset ranges of its queues.
