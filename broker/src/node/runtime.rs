@@ -83,7 +83,7 @@ impl Broker {
             ("sendBytesInProgress", self.send_budget.used().to_string()),
             ("timerPending", self.view.timers_pending().to_string()),
             ("timerReadBehind", timer_late.to_string()),
-            ("topics", self.view.topics().len().to_string()),
+            ("topics", self.view.topic_count().to_string()),
             ("transactionsParked", unresolved.parked.to_string()),
             ("transactionsPending", unresolved.pending.to_string()),
             ("unsyncedBytes", self.group.unsynced_bytes().to_string()),

@@ -19,6 +19,8 @@ use tracing::debug;
 use crate::engine::{Broker, State};
 
 const INTERVAL: Duration = Duration::from_secs(1);
+/// Topic changes are collected for this long per known notice, since a round reads them all.
+const PAUSE_PER_NOTICE: Duration = Duration::from_micros(200);
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A subscription, and a broker group that must know it.
@@ -34,8 +36,12 @@ pub(crate) async fn run(
     let (mut sent, mut topics) = (HashSet::<Notice>::new(), broker.view().topics_changed());
     let mut complete_at = None;
     loop {
+        let topics_changed = async {
+            tokio::time::sleep(PAUSE_PER_NOTICE.mul_f64(sent.len() as f64)).await;
+            topics.changed().await
+        };
         tokio::select! {
-            Ok(()) = topics.changed() => {}
+            Ok(()) = topics_changed => {}
             () = tokio::time::sleep(INTERVAL) => {}
         }
         let is_active = broker.leading().is_ok() && broker.view().level() >= queues::LEVEL;

@@ -20,7 +20,7 @@ use proto::{
 use serde_json::{Value, json};
 use tokio::{
     task::JoinSet,
-    time::{sleep, timeout},
+    time::{sleep, sleep_until, timeout},
 };
 use tracing::{error, info, warn};
 
@@ -45,6 +45,10 @@ const RESTART_POLL_INTERVAL: Duration = Duration::from_millis(25);
 const RESTART_TIMEOUT: Duration = Duration::from_mins(5);
 /// A former leader stays the master for this long, so that its successor replaces it without a gap.
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(2);
+/// Topic changes are collected for this long per registered topic, so that the work per second does
+/// not grow with their number. A registration must list all: a NameServer with
+/// `deleteTopicWithBrokerRegistration` removes the others.
+const PAUSE_PER_TOPIC: Duration = Duration::from_micros(200);
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
 const STARTUP_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -99,6 +103,7 @@ pub(crate) fn register(broker: &Arc<Broker>, client_addresses: &[String], tasks:
             topics: Topics::default(),
             last: None,
             due: Instant::now(),
+            paused_until: Instant::now(),
             led: None,
         };
         tasks.spawn(registrar.run());
@@ -123,6 +128,8 @@ struct Registrar {
     /// The last registration on the current connection, and its data version.
     last: Option<(Registration, u64)>,
     due: Instant,
+    /// Until then, a topic change causes no registration.
+    paused_until: Instant,
     /// When this node was last seen to lead.
     led: Option<Instant>,
 }
@@ -160,10 +167,14 @@ impl Registrar {
                 self.due = Instant::now();
             }
             self.update(&mut connection, &info).await?;
+            let topics_changed = async {
+                sleep_until(self.paused_until.into()).await;
+                topics.changed().await
+            };
             tokio::select! {
                 () = sleep(self.poll_interval(self.old.presence == Presence::Awaited)) => {}
                 Ok(()) = role.changed() => self.due = Instant::now(),
-                Ok(()) = topics.changed() => self.due = Instant::now(),
+                Ok(()) = topics_changed => self.due = Instant::now(),
             }
         }
     }
@@ -209,6 +220,7 @@ impl Registrar {
         self.old.read_topics(connection, info).await?;
         let table = self.topics.table(&self.broker, &self.old, info);
         self.due = now + HEARTBEAT;
+        self.paused_until = now + PAUSE_PER_TOPIC.mul_f64(table.len() as f64);
         if !may_register {
             return Ok(());
         }

@@ -35,6 +35,8 @@ use rules::{RecentSpans, Rules, cut};
 const INTERVAL: Duration = Duration::from_secs(5);
 /// Minimum interval between rounds, however often topics change.
 const AFTER_CHANGE: Duration = Duration::from_millis(500);
+/// Added for each topic, since a round reads them all.
+const PAUSE_PER_TOPIC: Duration = Duration::from_millis(1);
 /// Interval after a round that left work undone.
 const BUSY_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -65,9 +67,14 @@ pub(crate) async fn run(broker: Arc<Broker>) {
         tokio::time::sleep(if more { BUSY_INTERVAL } else { AFTER_CHANGE }).await;
         if !more {
             // A topic whose retention was shortened is checked promptly.
+            let pause = PAUSE_PER_TOPIC.mul_f64(task.broker.view().topic_count() as f64);
+            let topics_changed = async {
+                tokio::time::sleep(pause).await;
+                changed.changed().await
+            };
             tokio::select! {
                 biased;
-                _ = timeout(INTERVAL, changed.changed()) => {}
+                _ = timeout(INTERVAL, topics_changed) => {}
                 () = task.broker.disk.shortage() => {}
             }
         }

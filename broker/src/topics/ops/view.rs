@@ -23,6 +23,10 @@ impl View {
         state.topics().map(|topic| (topic.name().clone(), topic.config().clone())).collect()
     }
 
+    pub(crate) fn topic_count(&self) -> usize {
+        self.state.read().topics.len()
+    }
+
     /// The first and next offset of each queue of the topic.
     pub fn queue_ends(&self, topic: &Topic) -> Vec<(QueueId, QueueOffset, QueueOffset)> {
         let state = self.state.read();
