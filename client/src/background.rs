@@ -4,7 +4,7 @@ use std::{future::pending, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use proto::{
-    limits,
+    header, limits,
     registry::{SnapshotRequest, registry_client::RegistryClient},
     v2,
 };
@@ -141,7 +141,9 @@ async fn watch(client: &Client, address: &Address) -> Result<(), Error> {
     let timed_out = |_| Error::Timeout { address: address.to_string(), waited: TOPOLOGY_TIMEOUT };
     let mut registry = RegistryClient::new(client.pool.channel(address)?)
         .max_decoding_message_size(limits::GRPC_BYTES);
-    let call = registry.watch(client.request(SnapshotRequest::default(), STREAM_DEADLINE));
+    let mut request = client.request(SnapshotRequest::default(), STREAM_DEADLINE);
+    request.metadata_mut().insert(header::TOPIC_CHANGES, 1.into());
+    let call = registry.watch(request);
     let opened = timeout(client.config.request_timeout, call).await.map_err(timed_out)?;
     let mut update = opened.map_err(failed)?.into_inner();
     while let Some(update) =

@@ -14,6 +14,7 @@
 //! to disk and does not contact other NameServers: brokers report to each of them.
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 
+mod change_log;
 mod compat;
 pub mod config;
 pub mod grpc;

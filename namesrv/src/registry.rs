@@ -6,17 +6,18 @@
 //!   it has topics: they still exist, so they stay in routes and are never reported as missing.
 //! - A second group under a known broker name is refused while the first one has a live node. A
 //!   node is dead at once if another process reports from its addresses, as after a restore.
-//! - A group's topics are taken from its leader.
+//! - A group's topics are taken from its leader: all of them, or the changes since the version that
+//!   is held here.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use gateway::{
-    GroupView, MemberView, TopicRoute,
-    directory::{Claim, View, merge_topics},
+    GroupView, MemberView,
+    directory::{Claim, TopicChanges, TopicUpdate, View, merge_topics},
 };
 use proto::{
     BrokerName, Topic,
@@ -60,8 +61,8 @@ pub enum RegisterError {
 pub struct Registry {
     groups: BTreeMap<BrokerName, Group>,
     nodes: usize,
-    /// The merged routes of all groups, cached until one of them changes.
-    topics: Option<Arc<HashMap<Topic, Arc<TopicRoute>>>>,
+    /// The topics that changed since [`Self::take_changed`]; `None` if any may have.
+    changed: Option<BTreeSet<Topic>>,
 }
 
 #[derive(Debug, Default)]
@@ -82,7 +83,7 @@ struct Topics {
     term: u64,
     /// `None` until a leader reported.
     version: Option<u64>,
-    routes: Vec<Arc<TopicRoute>>,
+    routes: Routes,
 }
 
 /// One node's last report.
@@ -99,7 +100,17 @@ struct Node {
 impl Registry {
     /// Records a broker's report.
     pub fn register(&mut self, now: Instant, report: &RegisterRequest) -> RegisterResponse {
-        match self.try_register(now, report) {
+        self.register_since(now, report, None)
+    }
+
+    /// With a `base`, the report has the topics that changed since that version.
+    pub(crate) fn register_since(
+        &mut self,
+        now: Instant,
+        report: &RegisterRequest,
+        base: Option<u64>,
+    ) -> RegisterResponse {
+        match self.try_register(now, report, base) {
             Ok(topics_wanted) => RegisterResponse { topics_wanted, refused: String::new() },
             Err(refused) => RegisterResponse { topics_wanted: false, refused: refused.to_string() },
         }
@@ -109,6 +120,7 @@ impl Registry {
         &mut self,
         now: Instant,
         report: &RegisterRequest,
+        base: Option<u64>,
     ) -> Result<bool, RegisterError> {
         let theirs = wire::Versions::advertised(report.wire_oldest, report.wire_newest);
         wire::supported()
@@ -137,11 +149,11 @@ impl Registry {
         if group.group_id != report.group_id {
             // The earlier group has no live node, so the name is free and its topics are dropped.
             *group = Group::default();
-            self.topics = None;
+            self.changed = None;
         }
         if group.cluster != report.cluster {
             group.cluster.clone_from(&report.cluster);
-            self.topics = None;
+            self.changed = None;
         }
         group.group_id.clone_from(&report.group_id);
         group.deregistered.remove(&report.node_id);
@@ -151,12 +163,15 @@ impl Registry {
             let highest = group.nodes.values().map(|node| node.claim.term).max();
             group.topics.term = group.topics.term.min(highest.unwrap_or(0));
         }
-        let version = group.topics.version;
-        let wanted = group.update_topics(report);
-        if group.topics.version != version {
-            self.topics = None;
+        let had_topics = group.topics.version.is_some();
+        let Some(changed) = group.update_topics(report, base) else { return Ok(true) };
+        if group.topics.version.is_some() != had_topics {
+            // The group has become foreign to the routes of other clusters.
+            self.changed = None;
+        } else if let Some(all) = &mut self.changed {
+            all.extend(changed);
         }
-        Ok(wanted)
+        Ok(false)
     }
 
     /// Removes a node from the routes immediately, on a planned shutdown.
@@ -188,30 +203,54 @@ impl Registry {
         let before = self.groups.len();
         self.groups.retain(|_, group| !group.nodes.is_empty() || !group.topics.routes.is_empty());
         if self.groups.len() != before {
-            self.topics = None;
+            self.changed = None;
         }
     }
 
     /// The leaders and routes to serve to clients and brokers.
     pub fn view(&mut self) -> View {
+        View { groups: self.group_views(), topics: Arc::new(self.all_routes(None)) }
+    }
+
+    pub(crate) fn group_views(&self) -> BTreeMap<BrokerName, Arc<GroupView>> {
         let groups = self.groups.values().filter_map(Group::view);
-        let groups = groups.map(|group| (group.broker_name.clone(), Arc::new(group))).collect();
-        let topics = self.topics.take().unwrap_or_else(|| Arc::new(self.all_routes()));
-        View { groups, topics: Arc::clone(self.topics.insert(topics)) }
+        groups.map(|group| (group.broker_name.clone(), Arc::new(group))).collect()
     }
 
-    /// The topics of one cluster.
-    pub(crate) fn routes_of(&self, cluster: &str) -> Routes {
+    /// The topics that changed since the last call; `None` if any may have.
+    pub(crate) fn take_changed(&mut self) -> Option<BTreeSet<Topic>> {
+        self.changed.replace(BTreeSet::new())
+    }
+
+    /// The routes of `only` these topics or of all, in `cluster`, or in all clusters if it is empty.
+    pub(crate) fn routes(&self, cluster: &str, only: Option<&BTreeSet<Topic>>) -> TopicChanges {
+        let mut routes = match cluster {
+            "" => self.all_routes(only),
+            _ => self.routes_of(cluster, only),
+        };
+        match only {
+            Some(names) => names.iter().map(|name| (name.clone(), routes.remove(name))).collect(),
+            None => routes.into_iter().map(|(name, route)| (name, Some(route))).collect(),
+        }
+    }
+
+    fn routes_of(&self, cluster: &str, only: Option<&BTreeSet<Topic>>) -> Routes {
         let groups = self.groups.values().filter(|group| group.cluster == cluster);
-        merge_topics(groups.flat_map(|group| &group.topics.routes))
+        let tables = groups.map(|group| &group.topics.routes);
+        match only {
+            Some(names) => {
+                merge_topics(tables.flat_map(|it| names.iter().filter_map(|name| it.get(name))))
+            }
+            None => merge_topics(tables.flat_map(Routes::values)),
+        }
     }
 
-    fn all_routes(&self) -> Routes {
+    fn all_routes(&self, only: Option<&BTreeSet<Topic>>) -> Routes {
         let mut clusters = BTreeMap::new();
         for group in self.groups.values() {
             clusters
                 .entry(group.cluster.as_str())
-                .or_insert_with(|| self.routes_of(&group.cluster));
+                .or_insert_with(|| self.routes_of(&group.cluster, only));
         }
         routes::merge(&clusters, |cluster, name| {
             self.groups
@@ -264,31 +303,22 @@ impl Group {
         }
     }
 
-    /// Stores the topics of a leader's report. Returns whether the node should send its topics.
-    fn update_topics(&mut self, report: &RegisterRequest) -> bool {
+    /// Stores the topics of a leader's report, and returns those that changed. `None` if the node
+    /// must send all its topics.
+    fn update_topics(&mut self, report: &RegisterRequest, base: Option<u64>) -> Option<Vec<Topic>> {
         if report.role() != Role::Leader || report.term < self.topics.term {
-            return false;
+            return Some(Vec::new());
         }
         if self.topics.version == Some(report.topics_version) {
             self.topics.term = report.term;
-            return false;
+            return Some(Vec::new());
         }
-        if !report.has_topics {
-            return true;
+        if !report.has_topics && self.topics.version != Some(base?) {
+            return None;
         }
-        let routes = report.topics.iter().filter_map(|wire| {
-            TopicRoute::from_wire(wire)
-                .inspect_err(|error| {
-                    tracing::warn!(broker_name = %report.broker_name, %error, "topic ignored");
-                })
-                .ok()
-        });
-        self.topics = Topics {
-            term: report.term,
-            version: Some(report.topics_version),
-            routes: routes.map(Arc::new).collect(),
-        };
-        false
+        (self.topics.term, self.topics.version) = (report.term, Some(report.topics_version));
+        let update = TopicUpdate::from_wire(&report.broker_name, &report.topics, report.has_topics);
+        Some(update.apply(&mut self.topics.routes))
     }
 
     /// Removes the nodes that fail `predicate`. Removing the last node clears the leader but keeps

@@ -306,3 +306,39 @@ fn a_new_leader_with_the_same_topics_need_not_send_them() {
     accepted(&mut registry, now, &with_topics(report(1, 4, 1), 6, &["old"]));
     assert_eq!(topics(&mut registry), ["orders"]);
 }
+
+/// Version 2 of the topics, as changes: `b` is removed and `c` added.
+fn changes() -> RegisterRequest {
+    let mut changes = with_topics(report(1, 4, 1), 2, &["b", "c"]);
+    changes.has_topics = false;
+    changes.topics[0].placement.clear();
+    changes
+}
+
+#[test]
+fn topic_changes_apply_only_to_their_base_version() {
+    let (mut registry, now) = (Registry::default(), Instant::now());
+    assert!(registry.register_since(now, &changes(), Some(1)).topics_wanted, "after a restart");
+    accepted(&mut registry, now, &with_topics(report(1, 4, 1), 1, &["a", "b"]));
+    for base in [None, Some(7)] {
+        assert!(registry.register_since(now, &changes(), base).topics_wanted);
+        assert_eq!(topics(&mut registry), ["a", "b"]);
+    }
+    assert!(!registry.register_since(now, &changes(), Some(1)).topics_wanted);
+    assert_eq!(topics(&mut registry), ["a", "c"]);
+}
+
+#[test]
+fn only_watchers_that_accept_changes_are_sent_changes() {
+    for cluster in ["", "DefaultCluster"] {
+        let state = crate::state::State::new(1);
+        state.register(&with_topics(report(1, 4, 1), 1, &["a", "b"]));
+        let (_, cursor) = state.changes_since(cluster, 0, None);
+        state.register_since(&changes(), Some(1));
+        for (accepts, expected) in [(true, [("b", 0), ("c", 1)]), (false, [("a", 1), ("c", 1)])] {
+            let (response, _) = state.next_response(cluster, 0, Some(&cursor), accepts);
+            let sent = response.topics.iter().map(|it| (it.topic.as_str(), it.placement.len()));
+            assert_eq!((response.topics_same, Vec::from_iter(sent)), (accepts, expected.into()));
+        }
+    }
+}

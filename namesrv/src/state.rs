@@ -1,15 +1,16 @@
 //! The registry with its clock, and the published view that requests are served from.
 
 use std::{
-    collections::HashMap,
     sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
 
-use gateway::{Directory, SharedDirectory, TopicRoute, directory::View};
-use proto::{
-    Topic,
-    registry::{self, RegisterRequest, RegisterResponse, SnapshotResponse, UnregisterRequest},
+use gateway::{
+    Directory, SharedDirectory,
+    directory::{TopicUpdate, View},
+};
+use proto::registry::{
+    self, RegisterRequest, RegisterResponse, SnapshotResponse, UnregisterRequest,
 };
 use tokio::{
     sync::watch,
@@ -19,7 +20,7 @@ use tracing::info;
 
 #[doc(hidden)]
 pub use self::WatchCursor as Told;
-use crate::registry::Registry;
+use crate::{change_log::ChangeLog, registry::Registry};
 
 /// Interval between checks for timed-out nodes.
 const EXPIRE_INTERVAL: Duration = Duration::from_millis(500);
@@ -28,7 +29,8 @@ const EXPIRE_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub struct WatchCursor {
     version: u64,
-    topics: Arc<HashMap<Topic, Arc<TopicRoute>>>,
+    /// The position in the change log.
+    topics: u64,
 }
 
 fn is_wanted(cluster: &str, name: &str) -> bool {
@@ -39,6 +41,8 @@ fn is_wanted(cluster: &str, name: &str) -> bool {
 #[derive(Debug)]
 pub struct State {
     registry: Mutex<Registry>,
+    /// Locked only under `registry`.
+    change_log: Mutex<ChangeLog>,
     directory: Arc<SharedDirectory>,
     boot_id: u64,
     closing: watch::Sender<bool>,
@@ -49,6 +53,7 @@ impl State {
     pub fn new(boot_id: u64) -> Self {
         Self {
             registry: Mutex::default(),
+            change_log: Mutex::default(),
             directory: Arc::default(),
             boot_id,
             closing: watch::Sender::new(false),
@@ -62,9 +67,19 @@ impl State {
 
     /// See [`Registry::register`].
     pub fn register(&self, report: &RegisterRequest) -> RegisterResponse {
-        let response = self.change(|registry| registry.register(Instant::now(), report));
-        let view = self.directory.view();
-        let leader = view.groups.get(report.broker_name.as_str()).and_then(|it| it.leader_id);
+        self.register_since(report, None)
+    }
+
+    /// See [`Registry::register_since`].
+    pub(crate) fn register_since(
+        &self,
+        report: &RegisterRequest,
+        base: Option<u64>,
+    ) -> RegisterResponse {
+        let response =
+            self.change(|registry| registry.register_since(Instant::now(), report, base));
+        let leader =
+            report.broker_name.parse().ok().and_then(|name| self.directory.group(&name)?.leader_id);
         if response.refused.is_empty() && leader == Some(report.node_id) {
             self.directory.set_remoting_address(&report.broker_name, &report.remoting_address);
         }
@@ -82,19 +97,21 @@ impl State {
     fn change<T>(&self, change: impl FnOnce(&mut Registry) -> T) -> T {
         let mut registry = self.registry.lock().expect("no holder panics");
         let result = change(&mut registry);
-        self.directory.publish(registry.view());
+        let changed = registry.take_changed();
+        match &changed {
+            Some(topics) => self
+                .directory
+                .publish_changes(registry.group_views(), registry.routes("", Some(topics))),
+            None => self.directory.publish(registry.view()),
+        }
+        self.change_log.lock().expect("no holder panics").record(changed);
         result
     }
 
     /// The groups and topics of `cluster`, or of all clusters if it is empty, with the addresses
     /// for the listener at index `listener`.
     pub fn snapshot(&self, cluster: &str, listener: usize) -> SnapshotResponse {
-        // Read the version first: a concurrent change is then sent again instead of missed.
-        let version = *self.directory.changed().borrow();
-        let view = self.directory.view();
-        let mut snapshot = self.groups(cluster, listener, version, &view);
-        snapshot.topics = self.topics(cluster, &view);
-        snapshot
+        self.changes_since(cluster, listener, None).0
     }
 
     /// The changes since `cursor`, and the next cursor. Without a cursor, a full snapshot.
@@ -104,30 +121,48 @@ impl State {
         listener: usize,
         cursor: Option<&WatchCursor>,
     ) -> (SnapshotResponse, WatchCursor) {
-        let version = *self.directory.changed().borrow();
-        let view = self.directory.view();
-        let topics_same = cursor.is_some_and(|cursor| Arc::ptr_eq(&cursor.topics, &view.topics));
-        let mut changes = if cursor.is_some_and(|cursor| cursor.version == version) {
-            SnapshotResponse { version, boot_id: self.boot_id, ..SnapshotResponse::default() }
-        } else {
-            self.groups(cluster, listener, version, &view)
-        };
-        changes.topics_same = topics_same;
-        if !topics_same {
-            changes.topics = self.topics(cluster, &view);
-        }
-        (changes, WatchCursor { version, topics: Arc::clone(&view.topics) })
+        self.next_response(cluster, listener, cursor, false)
     }
 
-    /// The topics of a cluster, or of all when the name is empty.
-    fn topics(&self, cluster: &str, view: &View) -> Vec<registry::TopicRoute> {
-        let routes = match cluster {
-            "" => Arc::clone(&view.topics),
-            _ => Arc::new(self.registry.lock().expect("no holder panics").routes_of(cluster)),
+    /// Like [`Self::changes_since`]. A watcher that `accepts_changes` gets only the changed topics.
+    pub(crate) fn next_response(
+        &self,
+        cluster: &str,
+        listener: usize,
+        cursor: Option<&WatchCursor>,
+        accepts_changes: bool,
+    ) -> (SnapshotResponse, WatchCursor) {
+        let registry = self.registry.lock().expect("no holder panics");
+        // Read the version first: a concurrent change is then sent again instead of missed.
+        let version = *self.directory.changed().borrow();
+        if let Some(cursor) = cursor.filter(|cursor| cursor.version == version) {
+            let keepalive = SnapshotResponse {
+                version,
+                boot_id: self.boot_id,
+                topics_same: true,
+                ..SnapshotResponse::default()
+            };
+            return (keepalive, WatchCursor { version, topics: cursor.topics });
+        }
+        let view = self.directory.view();
+        let mut response = self.groups(cluster, listener, version, &view);
+        let log = self.change_log.lock().expect("no holder panics");
+        let changed = cursor.and_then(|cursor| log.since(cursor.topics));
+        let changed = changed.filter(|topics| accepts_changes || topics.is_empty());
+        let next = WatchCursor { version, topics: log.end() };
+        drop(log);
+        let routes = if changed.is_none() && cluster.is_empty() {
+            // Many clients may ask for this at once, and registrations must not wait for them.
+            drop(registry);
+            view.topics.iter().map(|(name, it)| (name.clone(), Some(Arc::clone(it)))).collect()
+        } else {
+            let routes = registry.routes(cluster, changed.as_ref());
+            drop((view, registry));
+            routes
         };
-        let mut topics: Vec<_> = routes.values().map(|topic| topic.to_wire()).collect();
-        topics.sort_by(|a, b| a.topic.cmp(&b.topic));
-        topics
+        response.topics_same = changed.is_some();
+        response.topics = TopicUpdate::new(routes, changed.is_none()).to_wire();
+        (response, next)
     }
 
     fn groups(

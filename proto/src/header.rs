@@ -22,3 +22,8 @@ pub const BROKER_NAME: &str = "x-raftmq-broker-name";
 pub const BULK_RECEIVE: &str = "x-raftmq-bulk-receive";
 /// On a NameServer's response to a registration: when its certificate expires, ms since 1970.
 pub const CERTIFICATE_EXPIRY: &str = "x-raftmq-certificate-expiry";
+/// With any value, on a Watch request or on the response to a registration: the sender accepts the
+/// changed topics in place of all.
+pub const TOPIC_CHANGES: &str = "x-raftmq-topic-changes";
+/// On a registration without `has_topics`: its topics are the changes since this `topics_version`.
+pub const TOPICS_BASE: &str = "x-raftmq-topics-base";

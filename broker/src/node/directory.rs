@@ -6,6 +6,7 @@ use gateway::{GroupView, MemberView, RemoteDirectory, TopicRoute};
 use proto::Topic;
 use raft::Status;
 
+use super::route_feed::RouteFeed;
 use crate::{engine::Broker, topics::commands::TopicConfig};
 
 /// Poll interval, because members announce their client addresses asynchronously.
@@ -15,22 +16,17 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub async fn publish_group(broker: Arc<Broker>, cluster: String, directory: Arc<RemoteDirectory>) {
     let mut role = broker.role();
     let mut topics = broker.view().topics_changed();
-    topics.mark_changed();
+    let mut feed = RouteFeed::default();
     loop {
         let status = broker.group.status();
         // A node that is not a member yet knows less about the group than any other source.
         if !status.waits_to_be_added {
             directory.observe_group(group_view(&broker, &cluster, &status));
         }
-        if topics.has_changed().unwrap_or(false) {
-            topics.mark_unchanged();
-            let routes =
-                broker.view().topics().into_iter().map(|(topic, config)| route(topic, config));
-            directory.observe_topics(routes.collect());
-        }
+        directory.update_topics(feed.read(broker.view()).0);
         tokio::select! {
             Ok(()) = role.changed() => (),
-            Ok(()) = topics.changed() => topics.mark_changed(),
+            Ok(()) = topics.changed() => (),
             () = tokio::time::sleep(POLL_INTERVAL) => (),
         }
     }

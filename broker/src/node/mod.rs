@@ -15,6 +15,7 @@ pub(crate) mod metrics;
 mod peer_security;
 pub(crate) mod registration;
 mod rocketmq;
+mod route_feed;
 mod runtime;
 pub(crate) mod server;
 mod startup_endpoints;

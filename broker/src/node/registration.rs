@@ -1,16 +1,18 @@
 //! Registers this node with every NameServer, every five seconds and immediately after a change.
 //!
-//! NameServers keep no state across restarts and do not talk to each other, so each gets the full
-//! registration. An unreachable one blocks nothing: it has its own task, which retries.
+//! NameServers keep no state across restarts and do not talk to each other, so each gets all topics
+//! first, and then their changes. It gets all again after a failure, when it asks for them, and for
+//! every change if it is of an older release. An unreachable one blocks nothing: it has its own
+//! task, which retries.
 
 use std::{
-    hash::{DefaultHasher, Hash, Hasher},
     sync::{Arc, OnceLock},
     time::Duration,
 };
 
 use commitlog::Bug;
 use proto::{
+    header,
     registry::{
         self, RegisterRequest, RegisterResponse, UnregisterRequest, registry_client::RegistryClient,
     },
@@ -22,10 +24,14 @@ use tokio::{
     task::JoinSet,
     time::{Instant, sleep_until, timeout},
 };
-use tonic::transport::{Channel, Endpoint};
+use tonic::{
+    Request,
+    transport::{Channel, Endpoint},
+};
 use tracing::{debug, info, warn};
 
-use crate::{engine::Broker, topics::commands::TopicConfig};
+use super::route_feed::RouteFeed;
+use crate::engine::{Broker, State};
 
 /// Interval between registrations without a change.
 const HEARTBEAT: Duration = Duration::from_secs(5);
@@ -73,7 +79,8 @@ impl Registration {
             let reporter = Reporter {
                 registration: self.clone(),
                 address: address.clone(),
-                sent_version: None,
+                feed: RouteFeed::default(),
+                accepts_changes: false,
                 attempted_version: watch::Sender::new(None),
                 refusal: None,
                 unreachable: false,
@@ -119,7 +126,8 @@ impl Registration {
         Ok(RegistryClient::new(self.platform.channel(&endpoint)))
     }
 
-    fn report(&self, version: u64, with_topics: bool) -> RegisterRequest {
+    /// The report without its topics.
+    fn report(&self) -> RegisterRequest {
         let status = self.broker.group.status();
         let status = if Bug::B32.is_injected() && status.leader.is_some() {
             FIRST.get_or_init(|| status).clone()
@@ -127,7 +135,6 @@ impl Registration {
             status
         };
         let has_quorum = !self.broker.group.health().borrow().quorum_lost;
-        let topics = if with_topics { self.topics() } else { Vec::new() };
         RegisterRequest {
             cluster: self.cluster.clone(),
             broker_name: self.broker.name().to_string(),
@@ -150,31 +157,11 @@ impl Registration {
                     voter: member.voter,
                 })
                 .collect(),
-            topics_version: version,
-            has_topics: with_topics,
-            topics,
             boot_id: self.boot_id,
             wire_oldest: wire::supported().oldest(),
             wire_newest: wire::supported().newest(),
+            ..RegisterRequest::default()
         }
-    }
-
-    fn topics(&self) -> Vec<registry::TopicRoute> {
-        let route = |(topic, config): (proto::Topic, TopicConfig)| registry::TopicRoute {
-            topic: topic.to_string(),
-            permission: config.permission.into(),
-            accepts: config.accepts.iter().map(|kind| (*kind).into()).collect(),
-            placement: config
-                .placement
-                .iter()
-                .map(|(name, queues)| registry::TopicQueues {
-                    broker_name: name.to_string(),
-                    queues: *queues,
-                })
-                .collect(),
-            version: config.version,
-        };
-        self.broker.view().topics().into_iter().map(route).collect()
     }
 }
 
@@ -193,7 +180,7 @@ impl Reporters {
             return;
         }
         let is_current =
-            |version: &Option<u64>| *version == Some(version_of(&broker.view().topics()));
+            |version: &Option<u64>| *version == Some(broker.view().read(State::topics_version));
         let all_attempted = async {
             for attempted in &mut self.attempted {
                 // An error means that the task has ended, and has logged why.
@@ -210,9 +197,11 @@ impl Reporters {
 struct Reporter {
     registration: Registration,
     address: String,
-    /// The version of the topics last sent to it.
-    sent_version: Option<u64>,
-    /// The last version of the topics that it accepted, refused or failed to respond to.
+    /// At the topics that were last sent to it.
+    feed: RouteFeed,
+    /// Whether its last response said that it takes changes in place of all topics.
+    accepts_changes: bool,
+    /// The last position of `feed` that it accepted, refused or failed to respond to.
     attempted_version: watch::Sender<Option<u64>>,
     /// The last refusal, so that it is logged once and not every five seconds.
     refusal: Option<String>,
@@ -237,45 +226,64 @@ impl Reporter {
             health.mark_unchanged();
             topics.mark_unchanged();
             reached.mark_unchanged();
-            let pause = if self.register_once(&mut client).await { HEARTBEAT } else { RETRY_PAUSE };
+            let pause = self.register_once(&mut client).await;
             let next = Instant::now() + pause;
             tokio::select! {
                 () = sleep_until(next) => (),
                 Ok(()) = role.changed() => (),
                 Ok(()) = health.changed() => (),
                 Ok(()) = topics.changed() => tokio::time::sleep(DEBOUNCE).await,
-                Ok(()) = reached.changed() => self.sent_version = None,
+                Ok(()) = reached.changed() => self.feed = RouteFeed::default(),
             }
         }
     }
 
-    /// Sends one registration, and returns whether it succeeded. A node whose group has not formed,
-    /// or that is not a member yet, has nothing to register.
-    async fn register_once(&mut self, client: &mut RegistryClient<Channel>) -> bool {
+    fn next_request(&mut self) -> Request<RegisterRequest> {
+        // The role is read first: a node reports itself as leader only once its state is current.
+        let report = self.registration.report();
+        let (view, base) = (self.registration.broker.view(), self.feed.version);
+        let (mut update, mut has_topics) = self.feed.read(view);
+        if !has_topics && !self.accepts_changes && self.feed.version != base {
+            self.feed = RouteFeed::default();
+            (update, has_topics) = self.feed.read(view);
+        }
+        let (topics, topics_version) = (update.to_wire(), self.feed.version);
+        let mut request =
+            Request::new(RegisterRequest { topics_version, has_topics, topics, ..report });
+        if !has_topics {
+            request.metadata_mut().insert(header::TOPICS_BASE, base.into());
+        }
+        request
+    }
+
+    /// Sends one registration, and returns the time until the next. A node whose group has not
+    /// formed, or that is not a member yet, has nothing to register.
+    async fn register_once(&mut self, client: &mut RegistryClient<Channel>) -> Duration {
         let status = self.registration.broker.group.status();
         if status.group_id.is_none() || status.waits_to_be_added {
-            return false;
+            return RETRY_PAUSE;
         }
-        let version = version_of(&self.registration.broker.view().topics());
-        let with_topics = self.sent_version != Some(version);
-        let report = self.registration.report(version, with_topics);
+        let report = self.next_request();
+        let sends_all = report.get_ref().has_topics;
         let result = timeout(REQUEST_TIMEOUT, client.register(report)).await;
         if !matches!(&result, Ok(Ok(response)) if response.get_ref().topics_wanted) {
-            self.attempted_version.send_replace(Some(version));
+            self.attempted_version.send_replace(self.feed.position);
         }
         match result {
             Ok(Ok(response)) => {
-                let expiry = response.metadata().get(proto::header::CERTIFICATE_EXPIRY);
+                let expiry = response.metadata().get(header::CERTIFICATE_EXPIRY);
                 let expiry = expiry.and_then(|it| it.to_str().ok()?.parse().ok());
+                self.accepts_changes = response.metadata().contains_key(header::TOPIC_CHANGES);
                 let response = response.into_inner();
                 let states = &self.registration.broker.metrics.name_servers;
                 states.responded(&self.address, response.refused.is_empty(), expiry);
-                self.sent_version = (!response.topics_wanted).then_some(version);
                 self.note_reachable();
                 self.note_refusal(&response);
-                // If the topics were requested, the next registration is due promptly and includes
-                // them.
-                !response.topics_wanted
+                if !response.topics_wanted {
+                    return HEARTBEAT;
+                }
+                self.feed = RouteFeed::default();
+                if sends_all { RETRY_PAUSE } else { Duration::ZERO }
             }
             Ok(Err(status)) => self.note_unreachable(&status.to_string()),
             Err(_) => {
@@ -295,14 +303,14 @@ impl Reporter {
         }
     }
 
-    fn note_unreachable(&mut self, reason: &str) -> bool {
-        self.sent_version = None;
+    fn note_unreachable(&mut self, reason: &str) -> Duration {
+        self.feed = RouteFeed::default();
         self.registration.broker.metrics.name_servers.failed(&self.address);
         if !self.unreachable {
             warn!(name_server = %self.address, %reason, "failed to register with a NameServer");
             self.unreachable = true;
         }
-        false
+        RETRY_PAUSE
     }
 
     fn note_refusal(&mut self, response: &RegisterResponse) {
@@ -322,18 +330,4 @@ fn wire_role(role: &Role, has_quorum: bool) -> registry::Role {
         RoleKind::Learner => registry::Role::Learner,
         RoleKind::Leader | RoleKind::Candidate => registry::Role::Candidate,
     }
-}
-
-/// A hash of the topics. NameServers compare it with the one that the same node sent before.
-fn version_of(topics: &[(proto::Topic, TopicConfig)]) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    for (topic, config) in topics {
-        topic.hash(&mut hasher);
-        config.queues.hash(&mut hasher);
-        config.permission.hash(&mut hasher);
-        config.accepts.hash(&mut hasher);
-        config.placement.hash(&mut hasher);
-        config.version.hash(&mut hasher);
-    }
-    hasher.finish()
 }

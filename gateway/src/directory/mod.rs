@@ -4,6 +4,7 @@ pub(crate) mod prefetch;
 mod remote;
 mod shared;
 mod table;
+mod update;
 mod wire;
 
 use std::sync::Arc;
@@ -18,6 +19,7 @@ pub use self::{
     remote::{RemoteDirectory, RemoteDirectoryConfig},
     shared::SharedDirectory,
     table::{Claim, View, better_claim, merge_topics},
+    update::{TopicChanges, TopicUpdate},
     wire::WireError,
 };
 #[doc(hidden)]

@@ -6,15 +6,15 @@ use std::{
 };
 
 use proto::{
-    BrokerName, Topic,
+    BrokerName, Topic, header,
     limits::GRPC_BYTES,
     registry::{SnapshotRequest, SnapshotResponse, registry_client::RegistryClient},
 };
 use tokio::{sync::watch, task::JoinSet, time::timeout};
-use tonic::{Status, transport::Endpoint};
+use tonic::{Request, Status, transport::Endpoint};
 use tracing::{debug, info, warn};
 
-use super::{Directory, GroupView, SharedDirectory, TopicRoute, table::Table};
+use super::{Directory, GroupView, SharedDirectory, TopicRoute, TopicUpdate, table::Table};
 use crate::transport::Transport;
 
 /// The source name of the node's own group.
@@ -84,6 +84,11 @@ impl RemoteDirectory {
 
     /// Sets the topics that this node's group hosts; call it on every change.
     pub fn observe_topics(&self, topics: Vec<TopicRoute>) {
+        self.update_topics(TopicUpdate::all(topics));
+    }
+
+    /// Like [`Self::observe_topics`], at a cost that follows the size of the update.
+    pub fn update_topics(&self, topics: TopicUpdate) {
         self.inner.update(|table| table.put_topics(OWN, topics));
     }
 
@@ -98,8 +103,8 @@ impl Inner {
     fn update(&self, change: impl FnOnce(&mut Table)) -> Option<Instant> {
         let mut table = self.table.lock().expect("no holder panics");
         change(&mut table);
-        let (view, refresh_at) = table.view(Instant::now());
-        self.shared.publish(view);
+        let (groups, refresh_at) = table.groups(Instant::now());
+        self.shared.publish_changes(groups, table.take_changes());
         refresh_at
     }
 
@@ -109,16 +114,8 @@ impl Inner {
                 .inspect_err(|error| warn!(%source, %error, "broker group ignored"))
                 .ok()
         });
-        let topics = || {
-            let topics = snapshot.topics.iter().filter_map(|wire| {
-                TopicRoute::from_wire(wire)
-                    .inspect_err(|error| warn!(%source, %error, "topic ignored"))
-                    .ok()
-            });
-            topics.collect()
-        };
         let groups = groups.collect();
-        let topics = (!snapshot.topics_same).then(topics);
+        let topics = TopicUpdate::from_wire(source, &snapshot.topics, !snapshot.topics_same);
         let refresh_at = self
             .update(|table| table.put(source, snapshot.boot_id, groups, topics, Instant::now()));
         for group in &snapshot.groups {
@@ -162,7 +159,8 @@ async fn watch_once(inner: &Inner, address: &str, cluster: &str) -> Result<(), S
         .map_err(|_| "connect timed out".to_owned())?
         .map_err(|error| Status::from_error(error.into()).message().to_owned())?;
     let mut client = RegistryClient::new(channel).max_decoding_message_size(GRPC_BYTES);
-    let request = SnapshotRequest { cluster: cluster.to_owned() };
+    let mut request = Request::new(SnapshotRequest { cluster: cluster.to_owned() });
+    request.metadata_mut().insert(header::TOPIC_CHANGES, 1.into());
     let mut stream = timeout(CONNECT_TIMEOUT, client.watch(request))
         .await
         .map_err(|_| "watch timed out".to_owned())?

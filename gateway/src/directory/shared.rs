@@ -1,21 +1,21 @@
 //! A directory that one task publishes and any task reads.
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeMap, HashMap},
     sync::{Arc, Mutex, RwLock},
 };
 
 use proto::{BrokerName, Topic};
 use tokio::sync::watch;
 
-use super::{Directory, GroupView, TopicRoute, View};
+use super::{Directory, GroupView, TopicChanges, TopicRoute, View};
 
-/// Holds the newest [`View`]. Readers never wait for a publisher.
+/// Holds the newest [`View`].
 #[derive(Debug)]
 pub struct SharedDirectory {
     view: RwLock<Arc<View>>,
-    /// Every group that hosts a topic of the view.
-    hosts: RwLock<Arc<BTreeSet<BrokerName>>>,
+    /// Every group that hosts a topic of the view, with the number of those topics.
+    hosts: RwLock<BTreeMap<BrokerName, isize>>,
     changes: watch::Sender<u64>,
     /// Leader hints from not-leader responses; each is dropped once a claim names a leader.
     hints: Mutex<HashMap<BrokerName, String>>,
@@ -43,20 +43,51 @@ impl SharedDirectory {
             if **current == view {
                 return;
             }
-            self.drop_resolved_hints(&view);
-            let mut addresses = self.remoting_addresses.write().expect("no holder panics");
-            addresses.retain(|name, _| view.groups.contains_key(name));
+            self.drop_outdated(&view);
             if !Arc::ptr_eq(&current.topics, &view.topics) {
-                *self.hosts.write().expect("no holder panics") = Arc::new(hosts(&view));
+                let mut hosts = self.hosts.write().expect("no holder panics");
+                hosts.clear();
+                view.topics.values().for_each(|route| count_hosts(&mut hosts, route, 1));
             }
             *current = Arc::new(view);
         }
         self.changes.send_modify(|count| *count += 1);
     }
 
+    /// Replaces the groups and the given topics, and notifies watchers if there is a change. The
+    /// other topics are copied only if a reader still holds the last [`Self::view`].
+    pub fn publish_changes(
+        &self,
+        groups: BTreeMap<BrokerName, Arc<GroupView>>,
+        topics: TopicChanges,
+    ) {
+        {
+            let mut current = self.view.write().expect("no holder panics");
+            if current.groups == groups && topics.is_empty() {
+                return;
+            }
+            let view = Arc::make_mut(&mut current);
+            view.groups = groups;
+            self.drop_outdated(view);
+            let mut hosts = self.hosts.write().expect("no holder panics");
+            for (topic, route) in topics {
+                let routes = Arc::make_mut(&mut view.topics);
+                if let Some(old) = routes.remove(&topic) {
+                    count_hosts(&mut hosts, &old, -1);
+                }
+                if let Some(new) = route {
+                    count_hosts(&mut hosts, &new, 1);
+                    routes.insert(topic, new);
+                }
+            }
+            hosts.retain(|_, topics| *topics > 0);
+        }
+        self.changes.send_modify(|count| *count += 1);
+    }
+
     /// Sets [`Directory::remoting_address`] for a group of the view. An empty address clears it.
     pub fn set_remoting_address(&self, name: &str, address: &str) {
-        let view = self.view();
+        let view = self.view.read().expect("no holder panics");
         let Some((name, _)) = view.groups.get_key_value(name) else { return };
         let mut addresses = self.remoting_addresses.write().expect("no holder panics");
         let old = match address {
@@ -73,7 +104,10 @@ impl SharedDirectory {
         Arc::clone(&self.view.read().expect("no holder panics"))
     }
 
-    fn drop_resolved_hints(&self, view: &View) {
+    /// Drops the addresses of groups that are gone, and the hints that a claim has resolved.
+    fn drop_outdated(&self, view: &View) {
+        let mut addresses = self.remoting_addresses.write().expect("no holder panics");
+        addresses.retain(|name, _| view.groups.contains_key(name));
         let mut hints = self.hints.lock().expect("no holder panics");
         hints.retain(|name, _| view.groups.get(name).is_some_and(|group| group.leader.is_none()));
     }
@@ -101,10 +135,10 @@ impl Directory for SharedDirectory {
     }
 
     fn groups(&self) -> Vec<BrokerName> {
-        let view = self.view();
+        let view = self.view.read().expect("no holder panics");
         let mut names: Vec<_> = view.groups.keys().cloned().collect();
-        let hosts = Arc::clone(&self.hosts.read().expect("no holder panics"));
-        let unknown = hosts.iter().filter(|name| !view.groups.contains_key(*name));
+        let hosts = self.hosts.read().expect("no holder panics");
+        let unknown = hosts.keys().filter(|name| !view.groups.contains_key(*name));
         names.extend(unknown.cloned());
         names.sort();
         names
@@ -140,14 +174,10 @@ impl Directory for SharedDirectory {
     }
 }
 
-fn hosts(view: &View) -> BTreeSet<BrokerName> {
-    let mut hosts = BTreeSet::new();
-    for (name, _) in view.topics.values().flat_map(|topic| &topic.placement) {
-        if !hosts.contains(name) {
-            hosts.insert(name.clone());
-        }
+fn count_hosts(hosts: &mut BTreeMap<BrokerName, isize>, route: &TopicRoute, step: isize) {
+    for (name, _) in &route.placement {
+        *hosts.entry(name.clone()).or_default() += step;
     }
-    hosts
 }
 
 #[cfg(test)]
@@ -220,5 +250,23 @@ mod tests {
         assert_eq!(leader(&shared).as_deref(), Some("c1"));
         shared.publish(view(None));
         assert_eq!(leader(&shared), None, "an old hint does not come back");
+    }
+
+    #[test]
+    fn a_topic_change_is_applied_in_place_and_updates_the_hosts() {
+        let shared = SharedDirectory::default();
+        let table = Arc::as_ptr(&shared.view().topics);
+        let route = Arc::new(TopicRoute {
+            topic: "orders".parse().expect("valid"),
+            permission: Permission::ReadWrite,
+            accepts: vec![MessageType::Normal],
+            placement: vec![("broker-b".parse().expect("valid"), 1)],
+            version: 1,
+        });
+        for (new, groups) in [(Some(&route), 2), (Some(&route), 2), (None, 1)] {
+            shared.publish_changes(view(None).groups, [(route.topic.clone(), new.cloned())].into());
+            assert_eq!((shared.topic(&route.topic).as_ref(), shared.groups().len()), (new, groups));
+            assert_eq!(Arc::as_ptr(&shared.view().topics), table);
+        }
     }
 }

@@ -5,14 +5,14 @@
 //! NameServer cannot bring back a deposed leader.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use proto::{BrokerName, Topic};
 
-use super::{GroupView, MemberView, TopicRoute};
+use super::{GroupView, MemberView, TopicChanges, TopicRoute, TopicUpdate};
 
 /// How long the last snapshot of a restarted source stays in use. A restarted NameServer knows
 /// nothing until the brokers' next heartbeat.
@@ -56,37 +56,37 @@ struct Source {
 #[derive(Debug, Default)]
 struct Snapshot {
     groups: Vec<Arc<GroupView>>,
-    topics: Vec<Arc<TopicRoute>>,
+    topics: HashMap<Topic, Arc<TopicRoute>>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Table {
     sources: BTreeMap<String, Source>,
-    /// The merged topics of all sources, cached until one of them changes.
-    topics: Option<Arc<HashMap<Topic, Arc<TopicRoute>>>>,
+    /// The topics that changed in any source since [`Self::take_changes`].
+    changed: HashSet<Topic>,
 }
 
 impl Table {
     /// Replaces the source's snapshot. If the source restarted, the old one is kept for
-    /// [`WARM_UP`]. `topics` is `None` if they are unchanged.
+    /// [`WARM_UP`].
     pub(super) fn put(
         &mut self,
         source: &str,
         boot_id: u64,
         groups: Vec<GroupView>,
-        topics: Option<Vec<TopicRoute>>,
+        topics: TopicUpdate,
         now: Instant,
     ) {
         let entry = self.sources.entry(source.to_owned()).or_default();
         if entry.boot_id != 0 && entry.boot_id != boot_id {
-            entry.before = Some((now + WARM_UP, std::mem::take(&mut entry.current)));
+            let last = (now + WARM_UP, std::mem::take(&mut entry.current));
+            if let Some((_, dropped)) = entry.before.replace(last) {
+                self.changed.extend(dropped.topics.into_keys());
+            }
         }
         entry.boot_id = boot_id;
-        entry.current.groups = groups.into_iter().map(Arc::new).collect();
-        if let Some(topics) = topics {
-            entry.current.topics = topics.into_iter().map(Arc::new).collect();
-            self.topics = None;
-        }
+        self.put_groups(source, groups);
+        self.put_topics(source, topics);
     }
 
     pub(super) fn put_groups(&mut self, source: &str, groups: Vec<GroupView>) {
@@ -94,20 +94,21 @@ impl Table {
         entry.current.groups = groups.into_iter().map(Arc::new).collect();
     }
 
-    pub(super) fn put_topics(&mut self, source: &str, topics: Vec<TopicRoute>) {
+    pub(super) fn put_topics(&mut self, source: &str, topics: TopicUpdate) {
         let entry = self.sources.entry(source.to_owned()).or_default();
-        entry.current.topics = topics.into_iter().map(Arc::new).collect();
-        self.topics = None;
+        self.changed.extend(topics.apply(&mut entry.current.topics));
     }
 
-    /// The merged view, and when to recompute it even if no source changes.
-    pub(super) fn view(&mut self, now: Instant) -> (View, Option<Instant>) {
+    /// The merged groups, and when to recompute them even if no source changes.
+    pub(super) fn groups(
+        &mut self,
+        now: Instant,
+    ) -> (BTreeMap<BrokerName, Arc<GroupView>>, Option<Instant>) {
         let mut groups = BTreeMap::new();
         let mut refresh_at: Option<Instant> = None;
         for source in self.sources.values_mut() {
-            if source.before.as_ref().is_some_and(|(until, _)| *until <= now) {
-                source.before = None;
-                self.topics = None;
+            if let Some((_, expired)) = source.before.take_if(|(until, _)| *until <= now) {
+                self.changed.extend(expired.topics.into_keys());
             }
             if let Some((until, snapshot)) = &source.before {
                 refresh_at = Some(refresh_at.map_or(*until, |at| at.min(*until)));
@@ -115,17 +116,17 @@ impl Table {
             }
             merge_groups(&mut groups, &source.current.groups);
         }
-        (View { groups, topics: self.topics() }, refresh_at)
+        (groups, refresh_at)
     }
 
-    fn topics(&mut self) -> Arc<HashMap<Topic, Arc<TopicRoute>>> {
-        let merged = self.topics.get_or_insert_with(|| {
-            let before = self.sources.values().filter_map(|source| source.before.as_ref());
-            let before = before.flat_map(|(_, snapshot)| &snapshot.topics);
-            let current = self.sources.values().flat_map(|source| &source.current.topics);
-            Arc::new(merge_topics(before.chain(current)))
-        });
-        Arc::clone(merged)
+    /// The merged routes of the topics that changed since the last call.
+    pub(super) fn take_changes(&mut self) -> TopicChanges {
+        let changed = std::mem::take(&mut self.changed);
+        let before = self.sources.values().filter_map(|source| Some(&source.before.as_ref()?.1));
+        let snapshots = before.chain(self.sources.values().map(|source| &source.current));
+        let routes = snapshots.flat_map(|it| changed.iter().filter_map(|name| it.topics.get(name)));
+        let mut merged = merge_topics(routes);
+        changed.iter().map(|name| (name.clone(), merged.remove(name))).collect()
     }
 }
 
@@ -249,18 +250,23 @@ mod tests {
         }
     }
 
+    /// The new queue count of each changed topic.
+    fn changes(table: &mut Table) -> Vec<Option<u32>> {
+        table.take_changes().into_values().map(|route| Some(route?.placement[0].1)).collect()
+    }
+
     fn leader(table: &mut Table, now: Instant) -> Option<u64> {
-        table.view(now).0.groups.values().next().and_then(|group| group.leader_id)
+        table.groups(now).0.values().next().and_then(|group| group.leader_id)
     }
 
     #[test]
     fn the_highest_term_wins_whoever_says_it() {
         let now = Instant::now();
         let mut table = Table::default();
-        table.put("n1", 1, vec![group(5, Some(2))], Some(vec![]), now);
-        table.put("n2", 1, vec![group(4, Some(1))], Some(vec![]), now);
+        table.put("n1", 1, vec![group(5, Some(2))], TopicUpdate::all(vec![]), now);
+        table.put("n2", 1, vec![group(4, Some(1))], TopicUpdate::all(vec![]), now);
         assert_eq!(leader(&mut table, now), Some(2));
-        table.put("n2", 1, vec![group(6, Some(3))], Some(vec![]), now);
+        table.put("n2", 1, vec![group(6, Some(3))], TopicUpdate::all(vec![]), now);
         assert_eq!(leader(&mut table, now), Some(3));
     }
 
@@ -268,8 +274,8 @@ mod tests {
     fn a_claim_without_a_leader_does_not_hide_one() {
         let now = Instant::now();
         let mut table = Table::default();
-        table.put("n1", 1, vec![group(5, Some(2))], Some(vec![]), now);
-        table.put("own", 1, vec![group(9, None)], Some(vec![]), now);
+        table.put("n1", 1, vec![group(5, Some(2))], TopicUpdate::all(vec![]), now);
+        table.put("own", 1, vec![group(9, None)], TopicUpdate::all(vec![]), now);
         assert_eq!(leader(&mut table, now), Some(2));
     }
 
@@ -277,23 +283,22 @@ mod tests {
     fn a_restarted_source_keeps_its_last_word_until_it_is_warm() {
         let now = Instant::now();
         let mut table = Table::default();
-        table.put("n1", 1, vec![group(5, Some(2))], Some(vec![topic(1, 8)]), now);
-        table.put("n1", 2, vec![], Some(vec![]), now);
-        let (view, refresh_at) = table.view(now);
-        assert_eq!((view.groups.len(), view.topics.len()), (1, 1));
+        table.put("n1", 1, vec![group(5, Some(2))], TopicUpdate::all(vec![topic(1, 8)]), now);
+        table.put("n1", 2, vec![], TopicUpdate::all(vec![]), now);
+        let (groups, refresh_at) = table.groups(now);
+        assert_eq!((groups.len(), changes(&mut table)), (1, vec![Some(8)]));
         assert_eq!(refresh_at, Some(now + WARM_UP));
-        let (view, refresh_at) = table.view(now + WARM_UP);
-        assert_eq!((view.groups.len(), view.topics.len(), refresh_at), (0, 0, None));
+        let (groups, refresh_at) = table.groups(now + WARM_UP);
+        assert_eq!((groups.len(), changes(&mut table), refresh_at), (0, vec![None], None));
     }
 
     #[test]
     fn the_higher_version_of_a_topic_wins() {
         let now = Instant::now();
         let mut table = Table::default();
-        table.put("n1", 1, vec![], Some(vec![topic(2, 16)]), now);
-        table.put("n2", 1, vec![], Some(vec![topic(1, 8)]), now);
-        let (view, _) = table.view(now);
-        assert_eq!(view.topics.values().next().expect("one").placement[0].1, 16);
+        table.put("n1", 1, vec![], TopicUpdate::all(vec![topic(2, 16)]), now);
+        table.put("n2", 1, vec![], TopicUpdate::all(vec![topic(1, 8)]), now);
+        assert_eq!(changes(&mut table), [Some(16)]);
     }
 
     #[test]
@@ -321,20 +326,19 @@ mod tests {
     fn topics_that_are_as_before_stay() {
         let now = Instant::now();
         let mut table = Table::default();
-        table.put("n1", 1, vec![group(1, Some(1))], Some(vec![topic(2, 16)]), now);
-        let (before, _) = table.view(now);
-        table.put("n1", 1, vec![group(2, Some(2))], None, now);
-        let (after, _) = table.view(now);
-        assert!(Arc::ptr_eq(&before.topics, &after.topics), "not even copied");
-        assert_ne!(before.groups, after.groups);
+        table.put("n1", 1, vec![group(1, Some(1))], TopicUpdate::all(vec![topic(2, 16)]), now);
+        assert_eq!(changes(&mut table), [Some(16)]);
+        table.put("n1", 1, vec![group(2, Some(2))], TopicUpdate::default(), now);
+        table.put_topics("n1", TopicUpdate::all(vec![topic(2, 16)]));
+        assert_eq!((leader(&mut table, now), changes(&mut table)), (Some(2), vec![]));
     }
 
     #[test]
     fn a_dropped_topic_is_gone_at_once_when_the_source_did_not_restart() {
         let now = Instant::now();
         let mut table = Table::default();
-        table.put("n1", 1, vec![], Some(vec![topic(2, 16)]), now);
-        table.put("n1", 1, vec![], Some(vec![]), now);
-        assert!(table.view(now).0.topics.is_empty());
+        table.put("n1", 1, vec![], TopicUpdate::all(vec![topic(2, 16)]), now);
+        table.put("n1", 1, vec![], TopicUpdate::all(vec![]), now);
+        assert_eq!(changes(&mut table), [None]);
     }
 }

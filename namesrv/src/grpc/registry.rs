@@ -47,8 +47,10 @@ impl registry_server::Registry for RegistryService {
         &self,
         request: Request<RegisterRequest>,
     ) -> Result<Response<RegisterResponse>, Status> {
+        let base = request.metadata().get(header::TOPICS_BASE);
+        let base = base.and_then(|it| it.to_str().ok()?.parse().ok());
         let report = request.into_inner();
-        let response = self.state.register(&report);
+        let response = self.state.register_since(&report, base);
         self.metrics.count_report(response.refused.is_empty());
         let (broker_name, node_id) = (&report.broker_name, report.node_id);
         let reason = &response.refused;
@@ -61,6 +63,7 @@ impl registry_server::Registry for RegistryService {
             warn!(%broker_name, node_id, %reason, "broker registration refused");
         }
         let mut response = Response::new(response);
+        response.metadata_mut().insert(header::TOPIC_CHANGES, 1.into());
         if let Some(expiry) = self.transport.certificate_expiry() {
             response.metadata_mut().insert(header::CERTIFICATE_EXPIRY, expiry.0.into());
         }
@@ -96,6 +99,7 @@ impl registry_server::Registry for RegistryService {
             closing: self.state.closing(),
             state: Arc::clone(&self.state),
             caller: Caller::of(&request),
+            accepts_changes: request.metadata().contains_key(header::TOPIC_CHANGES),
             cluster: request.into_inner().cluster,
             cursor: None,
         };
@@ -116,6 +120,7 @@ struct Watcher {
     changed: watch::Receiver<u64>,
     closing: watch::Receiver<bool>,
     caller: Caller,
+    accepts_changes: bool,
     cluster: String,
     cursor: Option<WatchCursor>,
 }
@@ -132,8 +137,12 @@ impl Watcher {
             }
         }
         self.changed.mark_unchanged();
-        let (changes, cursor) =
-            self.state.changes_since(&self.cluster, self.caller.listener, self.cursor.as_ref());
+        let (changes, cursor) = self.state.next_response(
+            &self.cluster,
+            self.caller.listener,
+            self.cursor.as_ref(),
+            self.accepts_changes,
+        );
         self.cursor = Some(cursor);
         Some((Ok(visible(&self.caller, changes)), self))
     }

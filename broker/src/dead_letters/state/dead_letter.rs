@@ -170,8 +170,7 @@ impl State {
             config.placement.sort();
             topics::keys::topic::put(&mut self.change.batch, id, &topic, &config);
             self.topics.replace(id, config);
-            self.topics_version += 1;
-            self.change.effects.push(Effect::TopicChanged { topic });
+            self.topic_changed(topic);
         }
         Some(id)
     }

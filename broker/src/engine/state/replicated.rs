@@ -33,6 +33,7 @@ use crate::{
     send::{self, state::dedupe::Dedupe},
     settings::state::{live::LiveSettings, versions::SettingVersions},
     timers::state::timers::Timers,
+    topics::state::changes::ChangedTopics,
     topics::{
         self,
         state::{read_ahead::ReadAhead, tails::Tails, topics::Topics},
@@ -76,6 +77,7 @@ pub struct State {
     /// Log time.
     pub(crate) stamp: Timestamp,
     pub(crate) topics_version: u64,
+    pub(crate) changed_topics: ChangedTopics,
     pub(crate) topics: Topics,
     pub(crate) groups: ConsumerGroups,
     pub(crate) tails: Tails,
@@ -200,6 +202,7 @@ impl State {
             membership: keys::membership::load(&*kv)?,
             stamp: frontier.stamp,
             topics_version: frontier.topics_version,
+            changed_topics: ChangedTopics::default(),
             topics,
             groups: ConsumerGroups::load(&*kv, next.group)?,
             tails: Tails::default(),

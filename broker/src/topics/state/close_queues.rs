@@ -6,7 +6,7 @@ use proto::{QueueId, Topic};
 use super::topics::TopicState;
 use crate::{
     engine::{
-        self, Effect, Outcome, Rejection, State,
+        self, Outcome, Rejection, State,
         store::{self, TopicId},
     },
     topics::{commands::CloseQueues, keys},
@@ -18,8 +18,7 @@ impl State {
             return Ok(Outcome::Rejected(Rejection::TopicNotFound));
         };
         if self.close_drained(id)? {
-            self.topics_version += 1;
-            self.change.effects.push(Effect::TopicChanged { topic: c.topic });
+            self.topic_changed(c.topic);
         }
         Ok(Outcome::Done)
     }

@@ -1,7 +1,7 @@
 //! Applies `DeleteTopic`: removes a topic and all state that refers to it.
 
 use crate::{
-    engine::{self, Effect, Outcome, Rejection, State},
+    engine::{self, Outcome, Rejection, State},
     quotas::commands::QuotaTarget,
     settings::commands::SettingKind,
     topics::commands::DeleteTopic,
@@ -37,8 +37,7 @@ impl State {
         self.topic_options.remove(&mut self.change.batch, id.0);
         self.topics.remove(id);
         engine::keys::purge::topic(&mut self.change.batch, id);
-        self.topics_version += 1;
-        self.change.effects.push(Effect::TopicChanged { topic: c.topic });
+        self.topic_changed(c.topic);
         Outcome::Done
     }
 }
@@ -48,6 +47,7 @@ mod tests {
     use proto::{QueueId, QueueOffset};
 
     use super::*;
+    use crate::engine::Effect;
     use crate::{
         engine::{
             Command,

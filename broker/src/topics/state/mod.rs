@@ -1,5 +1,6 @@
 //! The replicated topics and their consume queues.
 
+pub(crate) mod changes;
 mod close_queues;
 mod delete;
 pub(crate) mod entries;

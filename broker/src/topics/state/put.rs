@@ -4,7 +4,7 @@ use proto::{Topic, queues};
 
 use crate::{
     engine::{
-        self, Effect, Outcome, Rejection, State,
+        self, Outcome, Rejection, State,
         keys::next_ids::NextIds,
         store::{self, TopicId},
     },
@@ -35,8 +35,7 @@ impl State {
         keys::topic::put(&mut self.change.batch, id, &c.topic, &c.config);
         self.topics.replace(id, c.config);
         self.close_drained(id)?;
-        self.topics_version += 1;
-        self.change.effects.push(Effect::TopicChanged { topic: c.topic });
+        self.topic_changed(c.topic);
         Ok(Outcome::TopicPut { created: false, version })
     }
 
@@ -76,8 +75,7 @@ impl State {
         keys::topic::put(&mut self.change.batch, id, &name, topic.config());
         keys::metadata::put(&mut self.change.batch, id, topic.metadata());
         self.write_next_ids();
-        self.topics_version += 1;
-        self.change.effects.push(Effect::TopicChanged { topic: name });
+        self.topic_changed(name);
         id
     }
 

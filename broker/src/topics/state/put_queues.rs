@@ -1,7 +1,7 @@
 //! Sets a topic's read count, write count and permission.
 
 use crate::{
-    engine::{Effect, Outcome, Rejection, State},
+    engine::{Outcome, Rejection, State},
     topics::{
         commands::PutQueues,
         keys::{self, queue_config::QueueConfig},
@@ -53,8 +53,7 @@ impl State {
         self.topics.replace(id, config);
         self.topics.set_queue_config(id, next);
         keys::metadata::put(&mut self.change.batch, id, self.topics.get(id).metadata());
-        self.topics_version += 1;
-        self.change.effects.push(Effect::TopicChanged { topic: name });
+        self.topic_changed(name);
         Ok(Outcome::TopicPut { created, version })
     }
 }
