@@ -88,7 +88,8 @@ impl HttpEndpoints for NodeEndpoints {
         let status = self.broker.group.status();
         let (kept, now) = (self.broker.view.retention_stats(), self.broker.view.clock().wall());
         let oldest_ms = kept.since.map_or(0, |since| millis(now.since(since)));
-        let group_stats = self.broker.group_stats().unwrap_or_else(|error| {
+        self.broker.remove_deleted_series();
+        let stats = self.broker.leader_stats().unwrap_or_else(|error| {
             tracing::warn!(%error, "failed to collect consumer group metrics");
             None
         });
@@ -117,9 +118,9 @@ impl HttpEndpoints for NodeEndpoints {
             short_replicas: self.broker.disk.short_replicas(),
             feature_level: self.broker.view.level().into(),
         };
-        let by_type = group_stats.as_ref().map(|it| self.broker.type_stats(it)).unwrap_or_default();
+        let (group_stats, by_type) = stats.unzip();
         self.broker.metrics.peers.update(&self.broker.group);
-        self.broker.metrics.text_with(&sample, group_stats.as_ref(), &by_type)
+        self.broker.metrics.text_with(&sample, group_stats.as_ref(), &by_type.unwrap_or_default())
     }
 
     fn not_ready(&self) -> Option<String> {

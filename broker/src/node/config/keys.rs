@@ -11,6 +11,7 @@ use gateway::{
 use proto::{address::check_address, remoting::delay::DelayLevels};
 
 use super::backup;
+use crate::node::metrics::detail::Detail;
 
 /// All settings.
 pub(super) static SCHEMA: LazyLock<Schema> = LazyLock::new(|| Schema::new(FIELDS, SETTINGS));
@@ -22,6 +23,7 @@ const SETTINGS: &[&dyn AnySetting] = &[
     &DELAY_LEVELS,
     &MAX_MESSAGE_SIZE,
     &MAX_PULL_MESSAGES,
+    &METRICS_DETAIL,
     &POPS_BY_DEFAULT,
     &RETENTION_PAUSED,
     &ROCKETMQ_NAMESRV,
@@ -92,6 +94,13 @@ pub(crate) const MAX_PULL_MESSAGES: Setting<usize> = Setting::new(
         let count = text.parse().ok().filter(|it| (1..=proto::limits::PULL_BATCH).contains(it));
         count.ok_or_else(|| format!("expected 1 to {}", proto::limits::PULL_BATCH))
     },
+);
+
+pub(crate) const METRICS_DETAIL: Setting<Detail> = Setting::new(
+    "metrics_detail",
+    "full",
+    "full: all series. compact: no histograms by topic. node: no series by topic or consumer group,\nexcept for evictions.",
+    str::parse,
 );
 
 pub(crate) const ROCKETMQ_NAMESRV: Setting<Vec<String>> = Setting::new(

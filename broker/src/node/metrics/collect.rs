@@ -1,6 +1,6 @@
 //! Collects the broker group's statistics for its metrics.
 
-use std::collections::BTreeMap;
+use std::{cmp::Reverse, collections::BTreeMap};
 
 use proto::{
     ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic,
@@ -10,6 +10,7 @@ use proto::{
 
 use super::{
     classic_clients::ClassicCounts,
+    detail::Detail,
     gauges::{BrokerGroupStats, ClientLibrary, Lag, TypeStats},
 };
 use crate::{Error, dead_letters::commands::dead_letter_topic, engine::Broker};
@@ -25,62 +26,33 @@ impl Broker {
     /// # Errors
     /// The store failed.
     pub fn group_stats(&self) -> Result<Option<BrokerGroupStats>, Error> {
+        Ok(self.leader_stats()?.map(|(group_stats, _)| group_stats))
+    }
+
+    /// Like [`Self::group_stats`], with the statistics that are not fields of its result.
+    pub(crate) fn leader_stats(&self) -> Result<Option<(BrokerGroupStats, TypeStats)>, Error> {
         if self.leading().is_err() {
             return Ok(None);
         }
-        let (now, topics) = (self.view.now(), self.view.topics());
-        let groups = self.view.consumer_groups();
-        let mut group_stats = BrokerGroupStats {
-            topics: topics.len() as u64,
+        let now = self.view.now();
+        let groups: Vec<_> = self.view.consumer_groups().into_iter().map(|it| it.0).collect();
+        let mut stats = BrokerGroupStats {
+            topics: self.view.topic_count() as u64,
             consumer_groups: groups.len() as u64,
             timer_late_ms: self.view.next_timer().map_or(0, |due| age(due, now)),
             ..BrokerGroupStats::default()
         };
-        for (group, _) in groups {
-            let letters = dead_letter_topic(&group);
-            let ends = self.view.queue_ends(&letters).into_iter();
-            let dead_letter_count = ends.map(|(_, _, end)| end.0).sum::<u64>();
-            // The series starts at 0, so that the first dead letters are an increase.
-            if dead_letter_count > 0 || group_stats.dead_letters.len() < MAX_SERIES {
-                group_stats.dead_letters.insert((group.clone(), letters), dead_letter_count);
-            }
-            if group_stats.lags.len() < MAX_SERIES {
-                self.add_lags(&group, now, &mut group_stats.lags)?;
-            }
+        let mut more = TypeStats { classic: self.classic_counts(), ..TypeStats::default() };
+        self.add_clients(&mut stats);
+        if self.metrics.detail() == Detail::Node {
+            stats.consumers.clear();
+            more.classic.consumers.clear();
+        } else {
+            self.add_lags(&groups, &mut stats, &mut more)?;
+            self.add_dead_letters(&groups, &mut stats, &mut more);
+            self.add_topics(&mut stats, &mut more);
         }
-        for half in self.view.transactions(None, false, 0, MAX_HALF_MESSAGES) {
-            *group_stats.half_messages.entry(half.topic).or_default() += 1;
-        }
-        for (topic, _) in topics {
-            let waiting = self.view.timers_pending_of(&topic);
-            if waiting > 0 {
-                group_stats.timing_messages.insert(topic, waiting);
-            }
-        }
-        self.add_clients(&mut group_stats);
-        Ok(Some(group_stats))
-    }
-
-    /// The lag by priority of the consumer groups in `group_stats`, and the numbers of lite topics
-    /// and classic clients.
-    pub(crate) fn type_stats(&self, group_stats: &BrokerGroupStats) -> TypeStats {
-        let mut stats = TypeStats { classic: self.classic_counts(), ..TypeStats::default() };
-        for (group, topic) in group_stats.lags.keys() {
-            let accepts = self.view.topic(topic).map(|config| config.accepts).unwrap_or_default();
-            if accepts.contains(&MessageType::Priority) && stats.priority_lags.len() < MAX_SERIES {
-                let queues = self.view.progress(group, Some(topic)).into_iter().take(MAX_SERIES);
-                let lags = queues.map(|(topic, at)| ((group.clone(), topic, at.queue.0), at.lag()));
-                stats.priority_lags.extend(lags);
-            }
-        }
-        self.view.read(|state| {
-            let parents =
-                state.topics().filter(|it| it.config().accepts.contains(&MessageType::Lite));
-            let counts =
-                parents.map(|it| (it.name().clone(), state.lite_topic_count(it.name()) as u64));
-            stats.lite_topics.extend(counts.take(MAX_SERIES));
-        });
-        stats
+        Ok(Some((stats, more)))
     }
 
     pub(crate) fn classic_counts(&self) -> ClassicCounts {
@@ -89,22 +61,84 @@ impl Broker {
 
     fn add_lags(
         &self,
-        group: &ConsumerGroup,
-        now: Timestamp,
-        lags: &mut BTreeMap<(ConsumerGroup, Topic), Lag>,
+        groups: &[ConsumerGroup],
+        stats: &mut BrokerGroupStats,
+        more: &mut TypeStats,
     ) -> Result<(), Error> {
-        for (topic, backlog) in self.view.backlog(group, None)? {
-            let at = backlog.progress;
-            let oldest = |from: QueueOffset| self.age_of(&topic, at.queue, from..at.max, now);
-            let (latency_ms, queueing_ms) = (oldest(at.committed)?, oldest(at.next)?);
-            let lag = lags.entry((group.clone(), topic)).or_default();
-            lag.ready += backlog.ready;
-            lag.queues_at_limit += u64::from(backlog.at_limit);
-            lag.in_flight += backlog.in_flight;
-            lag.latency_ms = lag.latency_ms.max(latency_ms);
-            lag.queueing_ms = lag.queueing_ms.max(queueing_ms);
+        let is_priority = |topic: &Topic| {
+            self.view.read(|state| {
+                state
+                    .topic(topic)
+                    .is_some_and(|it| it.config().accepts.contains(&MessageType::Priority))
+            })
+        };
+        // Each pair's lag, and its queues with unconsumed messages.
+        let mut pairs = BTreeMap::<_, (Lag, Vec<_>)>::new();
+        for group in groups {
+            for (topic, backlog) in self.view.backlog(group, None)? {
+                let (lag, queues) = pairs.entry((group.clone(), topic)).or_default();
+                lag.ready += backlog.ready;
+                lag.queues_at_limit += u64::from(backlog.at_limit);
+                lag.in_flight += backlog.in_flight;
+                queues
+                    .extend(Some(backlog.progress).filter(|at| at.committed.min(at.next) < at.max));
+            }
+        }
+        for (group, topic) in pairs.keys().filter(|(_, topic)| is_priority(topic)) {
+            let queues = self.view.progress(group, Some(topic)).into_iter();
+            let lags = queues.map(|(topic, at)| ((group.clone(), topic, at.queue.0), at.lag()));
+            more.priority_lags.extend(lags);
+        }
+        more.omitted.insert("priority_lag", keep_largest(&mut more.priority_lags, |lag| *lag));
+        more.omitted.insert("lag", keep_largest(&mut pairs, |(lag, _)| lag.ready + lag.in_flight));
+        // Ages are read from the store, so only for the pairs that are reported.
+        let now = self.view.now();
+        for ((group, topic), (mut lag, queues)) in pairs {
+            for at in queues {
+                let oldest = |from: QueueOffset| self.age_of(&topic, at.queue, from..at.max, now);
+                lag.latency_ms = lag.latency_ms.max(oldest(at.committed)?);
+                lag.queueing_ms = lag.queueing_ms.max(oldest(at.next)?);
+            }
+            stats.lags.insert((group, topic), lag);
         }
         Ok(())
+    }
+
+    fn add_dead_letters(
+        &self,
+        groups: &[ConsumerGroup],
+        stats: &mut BrokerGroupStats,
+        more: &mut TypeStats,
+    ) {
+        for group in groups {
+            let letters = dead_letter_topic(group);
+            let count = self.view.queue_ends(&letters).iter().map(|(_, _, end)| end.0).sum::<u64>();
+            // The series starts at 0, so that the first dead letters are an increase.
+            if count > 0 || stats.dead_letters.len() < MAX_SERIES {
+                stats.dead_letters.insert((group.clone(), letters), count);
+            }
+        }
+        more.omitted.insert("dead_letters", groups.len() - stats.dead_letters.len());
+    }
+
+    fn add_topics(&self, stats: &mut BrokerGroupStats, more: &mut TypeStats) {
+        for half in self.view.transactions(None, false, 0, MAX_HALF_MESSAGES) {
+            *stats.half_messages.entry(half.topic).or_default() += 1;
+        }
+        let unresolved = self.view.unresolved();
+        let uncounted = (unresolved.pending + unresolved.parked).saturating_sub(MAX_HALF_MESSAGES);
+        more.omitted.insert("half_messages", uncounted);
+        for (topic, config) in self.view.topics() {
+            if config.accepts.contains(&MessageType::Lite) {
+                let count = self.view.read(|state| state.lite_topic_count(&topic));
+                more.lite_topics.insert(topic.clone(), count as u64);
+            }
+            let waiting = self.view.timers_pending_of(&topic);
+            if waiting > 0 {
+                stats.timing_messages.insert(topic, waiting);
+            }
+        }
+        more.omitted.insert("lite_topics", keep_largest(&mut more.lite_topics, |count| *count));
     }
 
     /// Ms since the first message of a range entered its queue; 0 for an empty range.
@@ -139,6 +173,18 @@ impl Broker {
     }
 }
 
+/// Keeps the [`MAX_SERIES`] largest rows, and returns the number of the others. Ties are decided by
+/// key, so that the same series stay from scrape to scrape.
+fn keep_largest<K: Ord, V>(rows: &mut BTreeMap<K, V>, size: impl Fn(&V) -> u64) -> usize {
+    let omitted = rows.len().saturating_sub(MAX_SERIES);
+    if omitted > 0 {
+        let mut all = Vec::from_iter(std::mem::take(rows));
+        all.sort_by_key(|(_, row)| Reverse(size(row)));
+        rows.extend(all.into_iter().take(MAX_SERIES));
+    }
+    omitted
+}
+
 fn age(since: Timestamp, now: Timestamp) -> u64 {
     millis(now.since(since))
 }
@@ -150,5 +196,19 @@ fn consume_mode(kind: ClientType) -> Option<&'static str> {
         ClientType::SimpleConsumer | ClientType::LiteSimpleConsumer => Some("pop"),
         ClientType::PullConsumer => Some("pull"),
         ClientType::Producer | ClientType::Unspecified => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cut_keeps_the_largest_rows_and_counts_the_others() {
+        let last = MAX_SERIES + 2;
+        let mut rows: BTreeMap<_, _> = (0..=last).map(|n| (n, u64::from(n == last))).collect();
+        assert_eq!(keep_largest(&mut rows, |lag| *lag), 3);
+        assert!(rows.keys().copied().eq((0..MAX_SERIES - 1).chain([last])));
+        assert_eq!(keep_largest(&mut rows, |lag| *lag), 0);
     }
 }

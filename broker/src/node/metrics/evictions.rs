@@ -1,13 +1,12 @@
 //! Counters of the messages that were deleted before they expired.
 
-use prometheus_client::{
-    encoding::EncodeLabelSet,
-    metrics::{counter::Counter, family::Family},
-    registry::Registry,
-};
+use prometheus_client::{encoding::EncodeLabelSet, metrics::counter::Counter, registry::Registry};
 use proto::{ConsumerGroup, Topic};
 
-use super::label::Name;
+use super::{
+    label::Name,
+    named_family::{Keep, Named, NamedFamily},
+};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum EvictionCause {
@@ -39,10 +38,22 @@ struct GroupLabels {
     cause: &'static str,
 }
 
+impl Named for TopicLabels {
+    fn names(&self) -> (&Topic, Option<&ConsumerGroup>) {
+        (&self.topic.0, None)
+    }
+}
+
+impl Named for GroupLabels {
+    fn names(&self) -> (&Topic, Option<&ConsumerGroup>) {
+        (&self.topic.0, Some(&self.consumer_group.0))
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Evictions {
-    all: Family<TopicLabels, Counter>,
-    unread: Family<GroupLabels, Counter>,
+    all: NamedFamily<TopicLabels, Counter>,
+    unread: NamedFamily<GroupLabels, Counter>,
 }
 
 impl Evictions {
@@ -53,6 +64,11 @@ impl Evictions {
         let help = "Evicted messages that a consumer group had not consumed";
         registry.register("evicted_unread_messages", help, this.unread.clone());
         this
+    }
+
+    pub(super) fn retain(&self, keep: &mut Keep<'_>) {
+        self.all.retain(keep);
+        self.unread.retain(keep);
     }
 
     pub(crate) fn evicted(&self, topic: &Topic, cause: EvictionCause, messages: u64) {

@@ -67,7 +67,7 @@ pub struct BrokerGroupStats {
     pub consumers: BTreeMap<(ConsumerGroup, &'static str, ClientLibrary), u64>,
 }
 
-/// The metrics of PRIORITY and LITE topics, and of classic clients.
+/// The metrics of PRIORITY and LITE topics, of classic clients, and of cuts.
 #[derive(Debug, Default)]
 pub(crate) struct TypeStats {
     /// Messages that are not consumed, by priority.
@@ -75,6 +75,17 @@ pub(crate) struct TypeStats {
     /// By parent topic.
     pub(crate) lite_topics: BTreeMap<Topic, u64>,
     pub(crate) classic: ClassicCounts,
+    /// The entries that a limit left out, by kind.
+    pub(super) omitted: BTreeMap<&'static str, usize>,
+}
+
+impl TypeStats {
+    pub(super) fn omissions(&self, base: &NodeLabels) -> Registry {
+        let mut registry = base.prefixed("raftmq");
+        let rows = self.omitted.iter().map(|(kind, count)| ([("kind", *kind)], *count as u64));
+        gauge(&mut registry, "metrics_omitted", "Entries that a limit left out of a scrape", rows);
+        registry
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]

@@ -6,7 +6,9 @@ use prometheus_client::{
     encoding::{EncodeLabelSet, EncodeLabelValue, LabelValueEncoder},
     registry::Registry,
 };
-use proto::Topic;
+use proto::{ConsumerGroup, Topic};
+
+use super::named_family::Named;
 
 /// A name as a label's value.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -99,4 +101,10 @@ impl NodeLabels {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub(super) struct OfTopic {
     pub(super) topic: Name<Topic>,
+}
+
+impl Named for OfTopic {
+    fn names(&self) -> (&Topic, Option<&ConsumerGroup>) {
+        (&self.topic.0, None)
+    }
 }

@@ -9,7 +9,7 @@ use std::{
 
 use proto::{ConsumerGroup, Timestamp, Topic, clock::wall_now};
 
-use super::label::count;
+use super::{label::count, named_family::Keep};
 use crate::traffic::{
     commands::{Count, Series},
     state::MAX_SERIES,
@@ -148,6 +148,16 @@ impl Rates {
                 counters.insert(series, Counter::new(more));
             }
         }
+    }
+
+    pub(super) fn retain(&self, keep: &mut Keep<'_>) {
+        self.state().counters.retain(|series, _| match series {
+            Series::Sent(topic) => keep(topic, None),
+            Series::Delivered(group, topic) | Series::SentBack(group, topic) => {
+                keep(topic, Some(group))
+            }
+            _ => true,
+        });
     }
 
     /// The counts since the last [`Self::take_unrecorded`], of one series or of all.

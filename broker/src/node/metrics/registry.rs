@@ -19,11 +19,14 @@ use raft::MaintenanceStats;
 
 use super::{
     backup::BackupMetrics,
+    cleanup::ActiveGroups,
+    detail::Detail,
     evictions::Evictions,
     gauges::{BrokerGroupStats, Storage, TypeStats},
     label::{GRPC, NodeLabels, Rpc, count},
     latency::Latency,
     name_servers::NameServerStates,
+    named_family::Keep,
     peers::PeerGauges,
     rates::{Rates, Tally},
     rocketmq::Events,
@@ -125,6 +128,7 @@ pub struct Metrics {
     rates: Rates,
     pub(crate) latency: Latency,
     rocketmq: Events,
+    pub(super) active_groups: ActiveGroups,
     pub(crate) evictions: Evictions,
     pub(crate) peers: PeerGauges,
     pub(crate) name_servers: NameServerStates,
@@ -235,6 +239,10 @@ impl Default for Metrics {
 impl Metrics {
     /// Creates the metrics, all zero.
     pub fn new(base: NodeLabels) -> Self {
+        Self::with_detail(base, Detail::Full)
+    }
+
+    pub(crate) fn with_detail(base: NodeLabels, detail: Detail) -> Self {
         let mut registry = base.prefixed("raftmq");
         let calls = Family::default();
         registry.register("calls", "RPCs completed, by RocketMQ status code", calls.clone());
@@ -293,7 +301,8 @@ impl Metrics {
             registry: Mutex::new(registry),
             rates: Rates::default(),
             latency: Latency::default(),
-            rocketmq: Events::new(base),
+            rocketmq: Events::new(base, detail),
+            active_groups: ActiveGroups::default(),
             calls,
             seconds,
             sent_messages,
@@ -373,6 +382,7 @@ impl Metrics {
         if all.messages == 0 {
             return;
         }
+        self.active_groups.delivered(place.0);
         self.delivered_messages.inc_by(all.messages);
         self.delivered_bytes.inc_by(all.bytes);
         if again {
@@ -381,6 +391,17 @@ impl Metrics {
         let series = [Series::Got, Series::Delivered(place.0.clone(), place.1.clone())];
         self.rates.add(series, Count { messages: all.messages, bytes: all.bytes, calls: 1 });
         self.rocketmq.delivered(place, all, again);
+    }
+
+    pub(super) fn detail(&self) -> Detail {
+        self.rocketmq.detail
+    }
+
+    /// Filters everything that is counted by topic or consumer group.
+    pub(super) fn retain(&self, keep: &mut Keep<'_>) {
+        self.rocketmq.retain(keep);
+        self.evictions.retain(keep);
+        self.rates.retain(keep);
     }
 
     /// Message rates.

@@ -10,8 +10,10 @@ use prometheus_client::{
 use proto::{ConsumerGroup, Timestamp, Topic, v2::MessageType};
 
 use super::{
+    detail::Detail,
     gauges::{BrokerGroupStats, Storage, TypeStats},
     label::{NOT_SYSTEM, Name, NodeLabels, OfTopic, Rpc, count},
+    named_family::{Keep, Named, NamedFamily},
     rates::Tally,
 };
 use crate::transactions::commands::Verdict;
@@ -39,23 +41,36 @@ struct Call {
     is_long_polling: &'static str,
 }
 
-type Histograms<L> = Family<L, Histogram, fn() -> Histogram>;
+impl Named for Incoming {
+    fn names(&self) -> (&Topic, Option<&ConsumerGroup>) {
+        (&self.topic.0, None)
+    }
+}
+
+impl Named for Outgoing {
+    fn names(&self) -> (&Topic, Option<&ConsumerGroup>) {
+        (&self.topic.0, Some(&self.consumer_group.0))
+    }
+}
+
+type Histograms<L> = NamedFamily<L, Histogram>;
 
 /// Metrics that are updated as events occur on this node.
 pub(super) struct Events {
     base: NodeLabels,
+    pub(super) detail: Detail,
     registry: Mutex<Registry>,
-    messages_in: Family<Incoming, Counter>,
-    bytes_in: Family<Incoming, Counter>,
+    messages_in: NamedFamily<Incoming, Counter>,
+    bytes_in: NamedFamily<Incoming, Counter>,
     sizes: Histograms<Incoming>,
-    messages_out: Family<Outgoing, Counter>,
-    bytes_out: Family<Outgoing, Counter>,
-    commits: Family<OfTopic, Counter>,
-    rollbacks: Family<OfTopic, Counter>,
+    messages_out: NamedFamily<Outgoing, Counter>,
+    bytes_out: NamedFamily<Outgoing, Counter>,
+    commits: NamedFamily<OfTopic, Counter>,
+    rollbacks: NamedFamily<OfTopic, Counter>,
     finish_latency: Histograms<OfTopic>,
     delays: Histograms<OfTopic>,
-    timers_in: Family<OfTopic, Counter>,
-    latency: Histograms<Call>,
+    timers_in: NamedFamily<OfTopic, Counter>,
+    latency: Family<Call, Histogram>,
 }
 
 const KIB: f64 = 1024.0;
@@ -93,35 +108,36 @@ fn message_type(kind: MessageType) -> &'static str {
 }
 
 impl Events {
-    pub(super) fn new(base: NodeLabels) -> Self {
+    pub(super) fn new(base: NodeLabels, detail: Detail) -> Self {
         let mut registry = base.registry();
-        let (messages_in, bytes_in) = (Family::default(), Family::default());
+        let (messages_in, bytes_in) = (NamedFamily::default(), NamedFamily::default());
         registry.register("messages_in", "Messages stored", messages_in.clone());
         registry.register(
             "throughput_in",
             "Bytes of messages stored, as received",
             bytes_in.clone(),
         );
-        let (messages_out, bytes_out) = (Family::default(), Family::default());
+        let (messages_out, bytes_out) = (NamedFamily::default(), NamedFamily::default());
         registry.register("messages_out", "Messages delivered", messages_out.clone());
         registry.register("throughput_out", "Body bytes of messages delivered", bytes_out.clone());
-        let (commits, rollbacks) = (Family::default(), Family::default());
+        let (commits, rollbacks) = (NamedFamily::default(), NamedFamily::default());
         registry.register("commit_messages", "Transactions committed", commits.clone());
         registry.register("rollback_messages", "Transactions rolled back", rollbacks.clone());
-        let timers_in = Family::default();
+        let timers_in = NamedFamily::default();
         registry.register("timer_enqueue", "Delayed messages stored", timers_in.clone());
-        let sizes = Histograms::new_with_constructor(sizes as fn() -> Histogram);
+        let sizes = Histograms::new(sizes);
         registry.register("message_size", "Bytes of bodies", sizes.clone());
-        let finish_latency = Histograms::new_with_constructor(finish_latency as fn() -> Histogram);
+        let finish_latency = Histograms::new(finish_latency);
         let help = "Seconds from a half message until its transaction was committed";
         registry.register("finish_message_latency", help, finish_latency.clone());
-        let delays = Histograms::new_with_constructor(delays as fn() -> Histogram);
+        let delays = Histograms::new(delays);
         let help = "Requested delay in seconds";
         registry.register("delay_message_latency", help, delays.clone());
-        let latency = Histograms::new_with_constructor(latency as fn() -> Histogram);
+        let latency = Family::new_with_constructor(latency as fn() -> Histogram);
         registry.register("rpc_latency", "RPC latency in milliseconds", latency.clone());
         Events {
             base,
+            detail,
             registry: Mutex::new(registry),
             messages_in,
             bytes_in,
@@ -158,18 +174,20 @@ impl Events {
         &self,
         (topic, kind): (&Topic, MessageType),
         bytes: usize,
-        bodies: impl Iterator<Item = usize>,
+        bodies: impl ExactSizeIterator<Item = usize>,
     ) {
+        if self.detail == Detail::Node {
+            return;
+        }
         let incoming = Incoming {
             topic: Name(topic.clone()),
             message_type: message_type(kind),
             is_system: NOT_SYSTEM,
         };
-        let mut messages = 0;
-        {
+        let messages = count(bodies.len());
+        if self.detail == Detail::Full {
             let sizes = self.sizes.get_or_create(&incoming);
             for body in bodies {
-                messages += 1;
                 sizes.observe(f64::from(u32::try_from(body).unwrap_or(u32::MAX)));
             }
         }
@@ -183,6 +201,9 @@ impl Events {
         all: Tally,
         again: bool,
     ) {
+        if self.detail == Detail::Node {
+            return;
+        }
         let outgoing = Outgoing {
             topic: Name(topic.clone()),
             consumer_group: Name(group.clone()),
@@ -194,9 +215,14 @@ impl Events {
     }
 
     pub(super) fn delayed(&self, topic: &Topic, delay: Duration) {
+        if self.detail == Detail::Node {
+            return;
+        }
         let topic = OfTopic { topic: Name(topic.clone()) };
         self.timers_in.get_or_create(&topic).inc();
-        self.delays.get_or_create(&topic).observe(delay.as_secs_f64());
+        if self.detail == Detail::Full {
+            self.delays.get_or_create(&topic).observe(delay.as_secs_f64());
+        }
     }
 
     pub(super) fn transaction_ended(
@@ -205,17 +231,35 @@ impl Events {
         verdict: Verdict,
         (born, now): (Timestamp, Timestamp),
     ) {
+        if self.detail == Detail::Node {
+            return;
+        }
         let topic = OfTopic { topic: Name(topic.clone()) };
         match verdict {
             Verdict::Commit => {
                 self.commits.get_or_create(&topic).inc();
-                let took = now.since(born).as_secs_f64();
-                self.finish_latency.get_or_create(&topic).observe(took);
+                if self.detail == Detail::Full {
+                    let took = now.since(born).as_secs_f64();
+                    self.finish_latency.get_or_create(&topic).observe(took);
+                }
             }
             Verdict::Rollback => {
                 self.rollbacks.get_or_create(&topic).inc();
             }
         }
+    }
+
+    pub(super) fn retain(&self, keep: &mut Keep<'_>) {
+        self.messages_in.retain(keep);
+        self.bytes_in.retain(keep);
+        self.sizes.retain(keep);
+        self.messages_out.retain(keep);
+        self.bytes_out.retain(keep);
+        self.commits.retain(keep);
+        self.rollbacks.retain(keep);
+        self.finish_latency.retain(keep);
+        self.delays.retain(keep);
+        self.timers_in.retain(keep);
     }
 
     /// Appends the event metrics and the gauges to `page`.
@@ -231,6 +275,7 @@ impl Events {
         text::encode_registry(page, &storage.registry(&self.base))?;
         match group_stats {
             Some(group_stats) => {
+                text::encode_registry(page, &by_type.omissions(&self.base))?;
                 text::encode_registry(page, &group_stats.registry(&self.base, by_type))
             }
             None => Ok(()),

@@ -50,7 +50,7 @@ use super::{
     disk::{ReplicaDisk, Space},
     endpoints::NodeEndpoints,
     leadership,
-    metrics::{label::NodeLabels, rates, registry::Metrics},
+    metrics::{cleanup, label::NodeLabels, rates, registry::Metrics},
     peer_security::SecuredPlatform,
     registration::{Registration, Reporters},
     rocketmq,
@@ -66,7 +66,7 @@ use crate::{
         Broker, View, broker::Settings, commands::level, machine::Machine, signals::Signals, store,
     },
     history,
-    node::config::{Config, EffectiveConfig, Flush, Loaded, RouteMode},
+    node::config::{Config, EffectiveConfig, Flush, Loaded, RouteMode, keys::METRICS_DETAIL},
     topics,
     users::{ops::publish, task::UserSync},
 };
@@ -237,10 +237,10 @@ impl Server {
         let group = Group::start_on(runtimes, raft_config, machine).await?;
         group.set_auto_replace(effective.auto_replaces());
         let view = View::new(state, group.reader(), group.clock(), signals);
-        let metrics = Arc::new(Metrics::new(NodeLabels {
-            cluster: config.cluster.clone(),
-            node_id: config.broker_name.clone(),
-        }));
+        let labels =
+            NodeLabels { cluster: config.cluster.clone(), node_id: config.broker_name.clone() };
+        let metrics =
+            Arc::new(Metrics::with_detail(labels, effective.values().get(&METRICS_DETAIL)));
         metrics.add_security(&security);
         publish::publish_users(&view, &security, &config);
         let settings =
@@ -281,6 +281,7 @@ impl Server {
         tasks.spawn(watch_disk(Arc::clone(&broker), &data_dir).boxed());
         tasks.spawn(Arc::clone(&broker).follow_live_settings().boxed());
         tasks.spawn(crate::traffic::samples::run(Arc::clone(&broker)).boxed());
+        tasks.spawn(cleanup::run(Arc::clone(&broker)).boxed());
         tasks.spawn(sample_rates(Arc::clone(&broker)).boxed());
         tasks.spawn(flush_after_replay(Arc::clone(&broker), replayed_from).boxed());
         if let Some(authorizer) = security.authorizer().cloned() {
