@@ -47,6 +47,7 @@ mod random_faults;
 mod remoting;
 mod retention;
 mod retries;
+mod scaling;
 mod sdk;
 mod sdk_examples;
 mod sdk_features;
