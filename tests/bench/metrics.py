@@ -28,6 +28,10 @@ def leader_us(sample: Sample) -> float:
     return 1e6 * sample.usage.leader.cpu / sample.messages
 
 
+def core_percent(sample: Sample) -> float:
+    return 100 * sample.usage.leader.core_cpu / sample.usage.leader.cpu
+
+
 def client_us(sample: Sample) -> float:
     return 1e6 * sample.usage.client_cpu / sample.messages
 

@@ -7,8 +7,8 @@ import metrics
 from client import Sample
 from loads import LOADS
 from metrics import Metric
+from ratios import FURTHER, HEADLINE, Ratio
 from stages import STAGES, SYSTEMS, Case
-from targets import FURTHER, HEADLINE, Target
 from usage import WARM_COMPILER_SHARE
 
 Results = Mapping[Case, Sequence[Sample]]
@@ -24,7 +24,7 @@ largest replica; for a JVM, its largest heap after a collection.
 
 def markdown(planned: Results, failures: Sequence[str]) -> str:
     results = {case: samples for case, samples in planned.items() if samples}
-    sections = {"Ratios": _table(_verdicts((*HEADLINE, *FURTHER), results))}
+    sections = {"Ratios": _table(_ratios((*HEADLINE, *FURTHER), results))}
     for name, stage in STAGES.items():
         rows = (_row(case, samples) for case, samples in results.items() if case.stage == name)
         sections[stage.title] = _table(rows)
@@ -94,6 +94,7 @@ def _row(case: Case, samples: Sequence[Sample]) -> dict[str, str]:
         "p99 ms": cell(metrics.p99_ms),
         "servers us": cell(metrics.server_us),
         "leader us": cell(metrics.leader_us),
+        "raft-core %": cell(metrics.core_percent),
         "client us": cell(metrics.client_us),
         "JIT %": f"{100 * _compiler_share(samples):.0f}",
         "other %": f"{100 * other:.0f}",
@@ -105,26 +106,20 @@ def _row(case: Case, samples: Sequence[Sample]) -> dict[str, str]:
     }
 
 
-def _evaluate(metric: Metric, cases: Sequence[Case], results: Results) -> tuple[float, str]:
-    """The value of one case or the ratio of two, and its cell, which is empty without results."""
+def _evaluate(metric: Metric, cases: Sequence[Case], results: Results) -> str:
+    """The value of one case or the ratio of two; empty without results."""
     if not all(case in results for case in cases):
-        return 0, ""
+        return ""
     samples = [results[case] for case in cases]
     value = _value(metric, samples[0]) / (_value(metric, samples[1]) if samples[1:] else 1)
     is_size = metric in (metrics.peak_mib, metrics.kib_each, metrics.read, metrics.read_from_disk)
-    return value, _number(value) + ("" if is_size else _star(*samples))
+    return _number(value) + ("" if is_size else _star(*samples))
 
 
-def _verdicts(targets: Iterable[Target], results: Results) -> Iterator[dict[str, str]]:
-    for target in targets:
-        cases = [case for case in (target.ours, target.reference) if case]
-        value, ours = _evaluate(target.metric, cases, results)
-        _, older = _evaluate(target.metric, [case.on_baseline() for case in cases], results)
-        verdict = ""
-        if ours and (bound := target.bound):
-            reached = value >= bound if target.metric is metrics.rate else value <= bound
-            # A cold JVM, the peer's or the client's, flatters us.
-            doubt = ": not warm" if ours.endswith("*") else ""
-            verdict = f"{bound:g}{doubt if reached else ': missed'}"
+def _ratios(ratios: Iterable[Ratio], results: Results) -> Iterator[dict[str, str]]:
+    for ratio in ratios:
+        cases = [case for case in (ratio.ours, ratio.reference) if case]
+        ours = _evaluate(ratio.metric, cases, results)
+        older = _evaluate(ratio.metric, [case.on_baseline() for case in cases], results)
         if ours or older:
-            yield {"measure": target.title, "RaftMQ": ours, "baseline": older, "target": verdict}
+            yield {"measure": ratio.title, "RaftMQ": ours, "baseline": older}

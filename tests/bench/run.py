@@ -14,10 +14,10 @@ import sys
 from pathlib import Path
 
 from loads import LOADS
+from ratios import headline_cases
 from schedule import ERRORS, Run
 from stages import SYSTEMS, Case, select
 from systems import raftmq
-from targets import headline_cases
 
 
 def arguments() -> tuple[argparse.Namespace, list[Case]]:

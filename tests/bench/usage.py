@@ -24,6 +24,8 @@ class Counters(NamedTuple):
     # Without the JIT compilers.
     cpu: float
     compiler_cpu: float = 0
+    # Of a broker's raft-core thread; part of `cpu`.
+    core_cpu: float = 0
     # By system calls, not through memory maps.
     read: float = 0
     read_from_disk: float = 0
@@ -119,26 +121,24 @@ def _counters(pid: int) -> Counters:
     # The clock id that clock_getcpuclockid(3) returns. /proc counts in ticks of 10 ms.
     cpu = time.clock_gettime(~pid << 3 | 2)
     io = _fields(pid, "io", "rchar", "read_bytes", "write_bytes")
-    compiler = _compiler_cpu(pid)
-    return Counters(cpu - compiler, compiler, *io)._replace(memory=_memory(pid))
+    compiler = _thread_cpu(pid, "java", "CompilerThre")
+    core = _thread_cpu(pid, "broker", "raft-core")
+    return Counters(cpu - compiler, compiler, core, *io)._replace(memory=_memory(pid))
 
 
 def _memory(pid: int) -> int:
     return 1024 * _fields(pid, "status", "RssAnon")[0]
 
 
-def _compiler_cpu(pid: int) -> float:
-    if _read(pid, "comm") != "java\n":
+def _thread_cpu(pid: int, binary: str, thread_name: str) -> float:
+    if _read(pid, "comm") != f"{binary}\n":
         return 0
     nanoseconds = 0
-    # They are among a JVM's first threads.
+    # They are among a process's first threads.
     for thread in os.listdir(f"/proc/{pid}/task")[:64]:
-        try:
-            name = _read(pid, f"task/{thread}/comm")
-        except OSError:
-            continue
-        if "CompilerThre" in name:
-            nanoseconds += int(_read(pid, f"task/{thread}/schedstat").split()[0])
+        with contextlib.suppress(OSError):
+            if thread_name in _read(pid, f"task/{thread}/comm"):
+                nanoseconds += int(_read(pid, f"task/{thread}/schedstat").split()[0])
     return nanoseconds / 1e9
 
 
