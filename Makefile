@@ -116,7 +116,7 @@ bench-acl: packages ## benchmark sends with 10,000 enforced policies against sen
 	$(BUILD_RELEASE) --bin bench_acl
 	@MQTEST_BIN_DIR="$(RELEASE)" "$(RELEASE)/bench_acl"
 
-bench-peers: packages-clients ## benchmark beside RocketMQ, Kafka and NATS; about an hour (ARGS=--help)
+bench-peers: packages-clients ## benchmark beside RocketMQ, Kafka and NATS; about two hours (ARGS=--help)
 	@.ci/packages large
 	$(BUILD_RELEASE) --bin bench_peers
 	@PATH="$$PATH:/usr/sbin:/sbin" python3 -B tests/bench/run.py "$(RELEASE)" "$(TARGET)/bench" $(ARGS)

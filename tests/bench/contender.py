@@ -3,7 +3,7 @@
 import functools
 import itertools
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import page_cache
 from client import Client, Command, Sample
@@ -11,6 +11,8 @@ from cluster import Cluster, Failed
 from loads import BATCH, BODY_BYTES, Load
 
 FILL_TIMEOUT_SECONDS = 60
+# A shorter pass over a backlog would mostly measure the consumer's start.
+MIN_PASS_SECONDS = 1
 UNLIMITED = 2**62
 
 _topic_numbers = itertools.count()
@@ -46,6 +48,15 @@ class Contender:
 
     def measure(self, load: Load, command: Command) -> Sample:
         sample = self.client.measure(command)
+        while load.backlog == BATCH and (left := command.seconds - sample.seconds) > 0:
+            more = self.client.measure(replace(command, seconds=max(left, MIN_PASS_SECONDS)))
+            sample = replace(
+                more,
+                messages=sample.messages + more.messages,
+                seconds=sample.seconds + more.seconds,
+                usage=sample.usage.plus(more.usage),
+                peak_mib=max(sample.peak_mib, more.peak_mib),
+            )
         if load.cold and sample.usage.leader.read_from_disk < sample.messages * BODY_BYTES / 2:
             raise Failed("the messages were still in memory; raise --backlog")
         return sample

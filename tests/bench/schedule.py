@@ -24,6 +24,7 @@ ERRORS = (Failed, OSError, subprocess.SubprocessError)
 MAX_FAILURES = 2
 # Bounds the disk space that the warm-up of one case takes.
 MAX_WARM_SENDS = 1_000_000
+WARM_STEP_SECONDS = 4
 # One case may warm up for this part of the time that --limit has to spare.
 WARM_SHARE = 1 / 3
 # An estimate of the time between two rounds.
@@ -91,7 +92,8 @@ class Run:
         args, load = self._args, LOADS[case.load]
         if load.cold or load.kind == "idle":
             return
-        command = contender.prepare(load, args.seconds, args.backlog)
+        seconds = min(args.seconds, WARM_STEP_SECONDS)
+        command = contender.prepare(load, seconds, args.backlog)
         deadline = time.monotonic() + min(args.warm, WARM_SHARE * self._spare_seconds(case.stage))
         sent = 0
         while args.warm and sent < MAX_WARM_SENDS:
@@ -100,7 +102,7 @@ class Run:
             if sample.usage.compiler_share < WARM_COMPILER_SHARE or time.monotonic() > deadline:
                 self._log(f"{' '.join(case)}: warmed up, JIT {sample.usage.compiler_share:.0%}")
                 return
-            command = contender.prepare(load, args.seconds, args.backlog)
+            command = contender.prepare(load, seconds, args.backlog)
 
     def _measure(self, case: Case, contender: Contender) -> None:
         load = LOADS[case.load]

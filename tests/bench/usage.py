@@ -43,8 +43,8 @@ class Usage:
     server_cpu: float
     client_cpu: float
     compiler_cpu: float
-    # The part of the machine that all other processes took.
-    other_share: float
+    other_cpu: float
+    seconds: float
     bytes_per_replica: float
     # The replica that took most CPU time.
     leader: Counters
@@ -52,6 +52,22 @@ class Usage:
     @property
     def compiler_share(self) -> float:
         return self.compiler_cpu / (self.compiler_cpu + self.server_cpu + self.client_cpu)
+
+    @property
+    def other_share(self) -> float:
+        """The part of the machine that all other processes took."""
+        return max(self.other_cpu, 0) / self.seconds / (os.cpu_count() or 1)
+
+    def plus(self, other: "Usage") -> "Usage":
+        return Usage(
+            self.server_cpu + other.server_cpu,
+            self.client_cpu + other.client_cpu,
+            self.compiler_cpu + other.compiler_cpu,
+            self.other_cpu + other.other_cpu,
+            self.seconds + other.seconds,
+            self.bytes_per_replica + other.bytes_per_replica,
+            Counters(*(a + b for a, b in zip(self.leader, other.leader))),
+        )
 
 
 class Snapshot:
@@ -74,7 +90,8 @@ class Snapshot:
             server_cpu=server_cpu,
             client_cpu=client.cpu,
             compiler_cpu=compiler_cpu,
-            other_share=max(other_cpu, 0) / (self._time - earlier._time) / (os.cpu_count() or 1),
+            other_cpu=other_cpu,
+            seconds=self._time - earlier._time,
             bytes_per_replica=mean(it.written for it in replicas),
             leader=max(replicas, key=lambda it: it.cpu),
         )
