@@ -45,6 +45,12 @@ class Sample:
 class Client(Protocol):
     def measure(self, command: Command) -> Sample: ...
 
+    def check_health(self) -> None:
+        """Raises `Failed` unless the client sees all replicas, and the same leaders as before."""
+
+    def disconnect(self) -> None:
+        """The next command connects anew, and fetches its routes again."""
+
 
 class Process:
     """A client that takes a command a line. It starts on first use, and again if it has ended."""
@@ -94,6 +100,17 @@ class Loop:
     def create_topic(self, topic: str, queues: int) -> None:
         self.process.call(self.cluster, [self.address, "create", topic, queues])
 
+    def check_health(self) -> None:
+        self._tell_java("check")
+
+    def disconnect(self) -> None:
+        self._tell_java("disconnect")
+
+    def _tell_java(self, word: str) -> None:
+        # bench_peers keeps nothing between loads.
+        if self.address:
+            self.process.call(self.cluster, [self.address, word])
+
     def measure(self, command: Command) -> Sample:
         words = [self.address, *astuple(command)]
         with memory_samples(self.cluster) as memory:
@@ -108,6 +125,12 @@ class MqBench:
     cluster: Cluster
     binaries: Path
     address: Callable[[], str]
+
+    def check_health(self) -> None:
+        pass
+
+    def disconnect(self) -> None:
+        pass
 
     def measure(self, command: Command) -> Sample:
         flags = {

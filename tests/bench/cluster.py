@@ -2,6 +2,7 @@
 
 import itertools
 import shutil
+import signal
 import socket
 import subprocess
 import tempfile
@@ -36,8 +37,18 @@ class Cluster:
         self.hosts = self.file("hosts", f"{HOST} localhost {socket.gethostname()}\n")
         self.servers: list[int] = []
         self.replicas: list[int] = []
+        # Raises `Failed` until the first leader leads again, where the client cannot see to that.
+        self.restore_leader: Callable[[], None] = lambda: None
         self._first_port = next(_first_ports)
         self._processes: list[subprocess.Popen[str]] = []
+
+    def pause(self) -> None:
+        for process in self._processes:
+            process.send_signal(signal.SIGSTOP)
+
+    def resume(self) -> None:
+        for process in self._processes:
+            process.send_signal(signal.SIGCONT)
 
     def stop(self) -> None:
         for process in self._processes:

@@ -8,11 +8,12 @@ from dataclasses import dataclass, field, replace
 import page_cache
 from client import Client, Command, Sample
 from cluster import Cluster, Failed
-from loads import BATCH, BODY_BYTES, Load
+from loads import BATCH, BODY_BYTES, PROBE, Load
 
 FILL_TIMEOUT_SECONDS = 60
 # A shorter pass over a backlog would mostly measure the consumer's start.
 MIN_PASS_SECONDS = 1
+PROBE_SECONDS = 1.5
 UNLIMITED = 2**62
 
 _topic_numbers = itertools.count()
@@ -28,6 +29,29 @@ class Contender:
     _topics: dict[Load, str] = field(default_factory=dict)
     # The topic of each backlog, and the messages that a consumer gets from it.
     _backlogs: dict[Load, tuple[str, int]] = field(default_factory=dict)
+
+    def pause(self) -> None:
+        try:
+            self.client.disconnect()
+        finally:
+            self.cluster.pause()
+
+    def resume(self) -> None:
+        """Returns when the cluster takes sends, under the leader that it had before."""
+
+        def probe() -> None:
+            self.client.disconnect()
+            self.check_health()
+            self.client.measure(self.prepare(PROBE, PROBE_SECONDS, 0))
+            # Timers that expired during the pause have fired by now.
+            self.check_health()
+
+        self.cluster.resume()
+        self.cluster.until(probe)
+
+    def check_health(self) -> None:
+        self.cluster.restore_leader()
+        self.client.check_health()
 
     def prepare(self, load: Load, seconds: float, backlog: int) -> Command:
         """Does the unmeasured work before a round."""

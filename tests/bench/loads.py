@@ -23,6 +23,7 @@ class Load:
 
 
 BATCH = Load("batches of 64, 32 in flight", "produce", 64, 32)
+PROBE = Load("unmeasured sends after a pause", "produce", in_flight=4)
 # A scan of either of the first two delivers the same number of messages.
 ONE_TOPIC = Load("one topic", "fill-topics", spread=1, share=1 / 64)
 TOPICS = Load("32 interleaved topics", "fill-topics", spread=32, share=1 / 2)

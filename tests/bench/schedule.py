@@ -1,4 +1,4 @@
-"""Runs the stages: warm-up, then rounds in which the systems alternate."""
+"""Runs the stages: warm-up, then rounds in which the systems alternate. Idle ones are paused."""
 
 import argparse
 import contextlib
@@ -27,8 +27,8 @@ MAX_WARM_SENDS = 1_000_000
 WARM_STEP_SECONDS = 4
 # One case may warm up for this part of the time that --limit has to spare.
 WARM_SHARE = 1 / 3
-# An estimate of the time between two rounds.
-ROUND_OVERHEAD_SECONDS = 0.7
+# An estimate of the time between two rounds, with their part of a switch of systems.
+ROUND_OVERHEAD_SECONDS = 2
 # A round begins when the machine uses fewer cores than this, or after that many intervals.
 QUIET_CORES = 0.5
 QUIET_INTERVALS = 8
@@ -45,6 +45,7 @@ class Run:
         self._results: dict[Case, list[Sample]] = {case: [] for case in cases}
         self._failed = Counter[Case]()
         self._ended: dict[Case, float] = {}
+        self._running: Contender | None = None
 
     def markdown(self) -> str:
         return report.markdown(self._results, self.failures)
@@ -57,6 +58,7 @@ class Run:
                     # Cold loads evict the backlogs of the others.
                     self._compare([it for it in cases if not LOADS[it.load].cold], contenders)
                     self._compare([it for it in cases if LOADS[it.load].cold], contenders)
+                self._running = None
 
     def _start(
         self, stage: str, cases: Sequence[Case], stack: contextlib.ExitStack
@@ -70,7 +72,10 @@ class Run:
             servers = args.baseline if name in raftmq.BASELINES.values() else args.binaries
             cluster = new_cluster(name)
             try:
+                self._pause()
                 contenders[name] = SYSTEMS[name].start(cluster, replace(context, servers=servers))
+                cluster.until(contenders[name].check_health)
+                self._running = contenders[name]
                 self._log(f"{stage} {name}: replica pids {','.join(map(str, cluster.replicas))}")
             except ERRORS as error:
                 cluster.stop()
@@ -79,6 +84,8 @@ class Run:
         return contenders
 
     def _compare(self, cases: Sequence[Case], contenders: dict[str, Contender]) -> None:
+        systems = [case.system for case in cases]
+        cases = sorted(cases, key=lambda case: systems.index(case.system))
         for case in filter(self._rounds_left, cases):
             with self._attempt(case):
                 self._warm(case, contenders[case.system])
@@ -88,10 +95,30 @@ class Run:
                 with self._attempt(case):
                     self._measure(case, contenders[case.system])
 
+    def _pause(self) -> None:
+        running, self._running = self._running, None
+        if running:
+            running.pause()
+
+    def _switch(self, case: Case, contender: Contender) -> None:
+        if contender is self._running:
+            contender.cluster.until(contender.check_health)
+            return
+        self._pause()
+        began = time.monotonic()
+        try:
+            contender.resume()
+        except ERRORS:
+            contender.pause()
+            raise
+        self._running = contender
+        self._log(f"{case.stage} {case.system}: resumed in {time.monotonic() - began:.1f} s")
+
     def _warm(self, case: Case, contender: Contender) -> None:
         args, load = self._args, LOADS[case.load]
         if load.cold or load.kind == "idle":
             return
+        self._switch(case, contender)
         seconds = min(args.seconds, WARM_STEP_SECONDS)
         command = contender.prepare(load, seconds, args.backlog)
         deadline = time.monotonic() + min(args.warm, WARM_SHARE * self._spare_seconds(case.stage))
@@ -105,6 +132,7 @@ class Run:
             command = contender.prepare(load, seconds, args.backlog)
 
     def _measure(self, case: Case, contender: Contender) -> None:
+        self._switch(case, contender)
         load = LOADS[case.load]
         command = contender.prepare(load, self._args.seconds, self._args.backlog)
         if load.kind.startswith("scan"):

@@ -1,4 +1,4 @@
-"""The stages of a run. The systems of a stage are up together, and take turns under load."""
+"""The stages of a run. The systems of a stage take turns under load."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

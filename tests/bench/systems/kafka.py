@@ -10,6 +10,7 @@ from cluster import REPLICAS, Cluster
 from . import PEER_LOADS, Contender, Context, System, install_java_clients
 
 CONTROLLER = 1
+DAY_MS = 86_400_000
 CLUSTER_ID = "c2lkZS1ieS1zaWRlLTAwMQ"
 # As in kafka-server-start.sh.
 JVM_FLAGS = (
@@ -46,6 +47,10 @@ def _broker(cluster: Cluster, node: int) -> dict[str, object]:
         "controller.listener.names": "CONTROLLER",
         "min.insync.replicas": 2,
         "auto.create.topics.enable": "false",
+        # A pause must not look like a failure.
+        "broker.session.timeout.ms": DAY_MS,
+        "replica.lag.time.max.ms": DAY_MS,
+        "connections.max.idle.ms": DAY_MS,
         # These only shorten the waits between loads.
         "offsets.topic.num.partitions": 3,
         "share.coordinator.state.topic.num.partitions": 8,

@@ -1,8 +1,8 @@
 """RaftMQ with default settings, under each of its clients, and the echo server."""
 
+import re
 from dataclasses import replace
 from functools import partial
-from pathlib import Path
 
 from client import Loop, MqBench, Process, run_tool
 from cluster import NAME_SERVER, REPLICAS, Cluster, Failed
@@ -22,10 +22,12 @@ from . import (
 )
 
 RAFT = 1
+ELECTED = re.compile(r" role=leader term=(\d+)")
 DURABILITY = "two of three replicas have fsynced their one log"
 
 
-def _start(cluster: Cluster, binaries: Path, *settings: str, dialled: int = RAFT) -> None:
+def start_servers(cluster: Cluster, context: Context, *settings: str, dialled: int = RAFT) -> None:
+    binaries = context.servers
     name_server = cluster.address(NAME_SERVER)
     cluster.start_server("namesrv", [binaries / "namesrv", "--listen", name_server])
     peers = ",".join(f"{node + 1}={cluster.address(node, dialled)}" for node in REPLICAS)
@@ -42,14 +44,30 @@ def _start(cluster: Cluster, binaries: Path, *settings: str, dialled: int = RAFT
         arguments = [f"--{flag}={value}" for flag, value in flags.items()]
         cluster.start_replica(f"node{node}", [binaries / "broker", *arguments, *settings])
     cluster.until(lambda: _leader(cluster))
+    cluster.restore_leader = partial(_restore_leader, cluster, context, leader_node(cluster))
+
+
+def _restore_leader(cluster: Cluster, context: Context, node: int) -> None:
+    if leader_node(cluster) != node:
+        arguments = ["-n", cluster.address(NAME_SERVER), "-b", "broker-a", "-i", node + 1]
+        run_tool(cluster, context.binaries / "mqadmin", "transferLeader", *arguments)
+        raise Failed("leadership had moved")
 
 
 def _leader(cluster: Cluster) -> str:
-    for node in REPLICAS:
-        roles = (cluster.logs / f"node{node}.out").read_text().split(" role=")
-        if roles[-1].startswith("leader"):
-            return cluster.address(node)
-    raise Failed("no leader")
+    return cluster.address(leader_node(cluster))
+
+
+def leader_node(cluster: Cluster) -> int:
+    """The replica that logged its election in the latest term."""
+    elected = {
+        int(term): node
+        for node in REPLICAS
+        for term in ELECTED.findall((cluster.logs / f"node{node}.out").read_text())
+    }
+    if not elected:
+        raise Failed("no leader")
+    return elected[max(elected)]
 
 
 def _create_topic(cluster: Cluster, context: Context, topic: str, queues: int) -> None:
@@ -58,7 +76,7 @@ def _create_topic(cluster: Cluster, context: Context, topic: str, queues: int) -
 
 
 def _sdk(cluster: Cluster, context: Context) -> Contender:
-    _start(cluster, context.servers)
+    start_servers(cluster, context)
     binary = context.servers / "bench_peers"
     if not binary.exists():
         binary = context.binaries / "bench_peers"
@@ -73,7 +91,7 @@ def _java(cluster: Cluster, context: Context) -> Contender:
 
 
 def _unary(cluster: Cluster, context: Context, *, forwarded: bool = False) -> Contender:
-    _start(cluster, context.servers)
+    start_servers(cluster, context)
     address = partial(cluster.address, NAME_SERVER) if forwarded else partial(_leader, cluster)
     client = MqBench(cluster, context.binaries, address)
     return Contender(cluster, client, partial(_create_topic, cluster, context))
@@ -90,14 +108,14 @@ def _echo(cluster: Cluster, context: Context) -> Contender:
 def _remoting(client: Remoting) -> System:
     def start(cluster: Cluster, context: Context) -> Contender:
         # As for RocketMQ. A default consumer still asks for 32.
-        _start(cluster, context.servers, "--set=remoting.max_pull_messages=256")
+        start_servers(cluster, context, "--set=remoting.max_pull_messages=256")
         return client.connect(cluster, context)
 
     return System(f"{client.title}; {DURABILITY}", client.loads, start, install_java_clients)
 
 
 def _zones(cluster: Cluster, context: Context) -> Contender:
-    _start(cluster, context.servers, dialled=context.start_relays(cluster, RAFT))
+    start_servers(cluster, context, dialled=context.start_relays(cluster, RAFT))
     return CLASSIC.connect(cluster, context)
 
 

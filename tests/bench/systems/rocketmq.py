@@ -10,6 +10,19 @@ from . import BINARY, CLASSIC, FRAMES, Contender, Context, Remoting, System, ins
 
 CONTROLLER = 1
 REPLICATION = 1
+DAY_SECONDS = 86_400
+# A pause must not look like a failure: a new master's JVM would be cold. Each server takes the
+# keys that it knows.
+TIMEOUTS = {
+    "scanNotActiveBrokerInterval": 1000 * DAY_SECONDS,
+    "brokerNotActiveTimeoutMillis": 1000 * DAY_SECONDS,
+    "controllerHeartBeatTimeoutMills": 1000 * DAY_SECONDS,
+    "haHousekeepingInterval": 1000 * DAY_SECONDS,
+    "haMaxTimeSlaveNotCatchup": 1000 * DAY_SECONDS,
+    "serverChannelMaxIdleTimeSeconds": DAY_SECONDS,
+    "clientChannelMaxIdleTimeSeconds": DAY_SECONDS,
+    "clientCloseSocketIfTimeout": "false",
+}
 
 
 def _install(work: Path) -> None:
@@ -21,7 +34,7 @@ def _start(client: Remoting, cluster: Cluster, context: Context) -> Contender:
     def command(name: str, flags: str, main: str, settings: dict[str, object]) -> list[object]:
         java = cluster.java(name, install.class_path("rocketmq", context.work))
         java.append(client.encoding_flag)
-        file = cluster.properties(f"{name}.conf", {"bindAddress": HOST, **settings})
+        file = cluster.properties(f"{name}.conf", {"bindAddress": HOST, **TIMEOUTS, **settings})
         home = f"ROCKETMQ_HOME={cluster.directory}"
         return ["env", home, *java, *flags.split(), f"org.apache.rocketmq.{main}", "-c", file]
 

@@ -38,6 +38,16 @@ final class FrameLoop extends Loop {
   }
 
   @Override
+  void checkHealth() throws Exception {
+    admin.leader();
+  }
+
+  @Override
+  void disconnect() throws Exception {
+    admin.close();
+  }
+
+  @Override
   void createTopic(String topic, int queues) throws Exception {
     admin.createTopic(topic, queues);
     var connection = new FrameConnection(SEND_THREAD, admin.leader(), "bench");
@@ -55,7 +65,7 @@ final class FrameLoop extends Loop {
     sent = 0;
     try {
       return switch (command.kind()) {
-        case "produce" -> produce(command, command.spread());
+        case "produce" -> produce(command, Math.max(command.spread(), 1));
         case "fill-topics", "fill-tags" -> produce(command, 1);
         case "scan" -> scan(command, "*");
         case "scan-tag" -> scan(command, "tag-0");

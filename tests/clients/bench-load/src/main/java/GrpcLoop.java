@@ -51,6 +51,11 @@ final class GrpcLoop extends Loop {
   }
 
   @Override
+  void disconnect() throws Exception {
+    producer.close();
+  }
+
+  @Override
   void sendSync(String topic, byte[] body) throws Exception {
     producer.send(message(topic, body));
   }

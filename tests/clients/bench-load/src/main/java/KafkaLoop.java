@@ -7,12 +7,14 @@ import java.util.function.IntConsumer;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
+import org.apache.kafka.clients.admin.ListTopicsOptions;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.Producer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.ElectionType;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
@@ -86,10 +88,31 @@ final class KafkaLoop extends Loop {
   }
 
   @Override
-  void createTopic(String topic, int queues) throws Exception {
+  void checkHealth() throws Exception {
     if (admin.describeCluster().nodes().get().size() < REPLICAS) {
       throw new IllegalStateException("not all brokers are up");
     }
+    var names = admin.listTopics(new ListTopicsOptions().listInternal(true)).names().get();
+    for (var topic : admin.describeTopics(names).allTopicNames().get().values()) {
+      for (var partition : topic.partitions()) {
+        if (partition.isr().size() < REPLICAS || !partition.replicas().get(0).equals(partition.leader())) {
+          admin.electLeaders(ElectionType.PREFERRED, null).partitions().get();
+          throw new IllegalStateException(topic.name() + " has not recovered: " + partition);
+        }
+      }
+    }
+  }
+
+  @Override
+  void disconnect() throws Exception {
+    eager.close(Duration.ZERO);
+    lingering.close(Duration.ZERO);
+    admin.close(Duration.ZERO);
+  }
+
+  @Override
+  void createTopic(String topic, int queues) throws Exception {
+    checkHealth();
     if (!admin.listTopics().names().get().contains(topic)) {
       admin.createTopics(List.of(new NewTopic(topic, queues, (short) REPLICAS))).all().get();
     }

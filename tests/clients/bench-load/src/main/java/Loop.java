@@ -56,6 +56,11 @@ abstract class Loop {
     throw new UnsupportedOperationException("this client cannot create topics");
   }
 
+  /** Fails until all replicas are up, under the same leaders as before. May move leaders back. */
+  void checkHealth() throws Exception {}
+
+  abstract void disconnect() throws Exception;
+
   /** Runs a load, and returns the members of its JSON result. */
   String run(Command command) throws Exception {
     return switch (command.kind()) {
@@ -277,10 +282,14 @@ abstract class Loop {
       createTopic(words[1], Integer.parseInt(words[2]));
       return "";
     }
+    if (words[0].equals("check")) {
+      checkHealth();
+      return "";
+    }
     return run(Command.parse(words));
   }
 
-  /** Runs `ADDRESS create TOPIC QUEUES` and `ADDRESS COMMAND` until standard input ends. */
+  /** Each line is an address, and `create TOPIC QUEUES`, `check`, `disconnect` or a {@link Command}. */
   static void serve(Factory factory) throws Exception {
     var clusters = new HashMap<String, Loop>();
     System.setOut(System.err);
@@ -288,6 +297,13 @@ abstract class Loop {
     for (String line = in.readLine(); line != null; line = in.readLine()) {
       try {
         String[] parts = line.split(" ", 2);
+        if (parts[1].equals("disconnect")) {
+          if (clusters.containsKey(parts[0])) {
+            clusters.remove(parts[0]).disconnect();
+          }
+          OUT.println("@ {}");
+          continue;
+        }
         if (!clusters.containsKey(parts[0])) {
           clusters.put(parts[0], factory.connect(parts[0]));
         }

@@ -6,6 +6,11 @@ import io.nats.client.api.AckPolicy;
 import io.nats.client.api.ConsumerConfiguration;
 import io.nats.client.api.StorageType;
 import io.nats.client.api.StreamConfiguration;
+import java.nio.charset.StandardCharsets;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.Map;
 import java.util.function.Consumer;
 import java.util.function.IntConsumer;
 
@@ -13,13 +18,16 @@ import java.util.function.IntConsumer;
 final class NatsLoop extends Loop {
   private static final int PULL_MESSAGES = 1024;
   private static final int MAX_ACK_PENDING = 4096;
+  /** By stream. Outlives a disconnect. */
+  private static final Map<String, String> FIRST_LEADERS = new HashMap<>();
 
   private final String[] servers;
   private Connection connection;
   private JetStream streams;
 
-  private NatsLoop(String[] servers) {
+  private NatsLoop(String[] servers) throws Exception {
     this.servers = servers;
+    connect(0);
   }
 
   public static void main(String[] none) throws Exception {
@@ -39,6 +47,7 @@ final class NatsLoop extends Loop {
   @Override
   String run(Command command) throws Exception {
     String leader = connection.jetStreamManagement().getStreamInfo(command.topic()).getClusterInfo().getLeader();
+    FIRST_LEADERS.putIfAbsent(command.topic(), leader);
     connect(Integer.parseInt(leader.substring(1)));
     return super.run(command);
   }
@@ -77,8 +86,32 @@ final class NatsLoop extends Loop {
   }
 
   @Override
+  void checkHealth() throws Exception {
+    var management = connection.jetStreamManagement();
+    var unhealthy = new ArrayList<String>();
+    for (String stream : management.getStreamNames()) {
+      var cluster = management.getStreamInfo(stream).getClusterInfo();
+      String first = FIRST_LEADERS.computeIfAbsent(stream, name -> cluster.getLeader());
+      if (first != null && !first.equals(cluster.getLeader())) {
+        byte[] placement = ("{\"placement\":{\"preferred\":\"" + first + "\"}}").getBytes(StandardCharsets.UTF_8);
+        connection.request("$JS.API.STREAM.LEADER.STEPDOWN." + stream, placement, Duration.ofSeconds(2));
+        unhealthy.add(stream);
+      } else if (first == null || !cluster.getReplicas().stream().allMatch(it -> it.isCurrent())) {
+        unhealthy.add(stream);
+      }
+    }
+    if (!unhealthy.isEmpty()) {
+      throw new IllegalStateException("these streams have not recovered: " + unhealthy);
+    }
+  }
+
+  @Override
+  void disconnect() throws Exception {
+    connection.close();
+  }
+
+  @Override
   void createTopic(String topic, int queues) throws Exception {
-    connect(0);
     var stream = StreamConfiguration.builder().name(topic).subjects(topic);
     connection.jetStreamManagement().addStream(stream.replicas(REPLICAS).storageType(StorageType.File).build());
     streams.publish(topic, new byte[1]);

@@ -1,3 +1,5 @@
+import java.util.HashMap;
+import java.util.Map;
 import org.apache.rocketmq.common.TopicConfig;
 import org.apache.rocketmq.common.constant.PermName;
 import org.apache.rocketmq.tools.admin.DefaultMQAdminExt;
@@ -5,6 +7,8 @@ import org.apache.rocketmq.tools.admin.DefaultMQAdminExt;
 /** Finds the leader of a classic cluster, and creates topics on it. */
 final class RemotingAdmin {
   private static final int TIMEOUT_MS = 20_000;
+  /** By NameServer. Outlives a disconnect. */
+  private static final Map<String, String> FIRST_LEADERS = new HashMap<>();
 
   private final DefaultMQAdminExt admin = new DefaultMQAdminExt(TIMEOUT_MS);
 
@@ -13,13 +17,21 @@ final class RemotingAdmin {
     admin.start();
   }
 
-  /** Fails until all replicas are up. */
+  /** Fails until all replicas are up, under their first leader. */
   String leader() throws Exception {
     var brokers = admin.examineBrokerClusterInfo().getBrokerAddrTable().get("broker-a").getBrokerAddrs();
     if (brokers.size() < Loop.REPLICAS || !brokers.containsKey(0L)) {
       throw new IllegalStateException("only these brokers are up: " + brokers);
     }
-    return brokers.get(0L);
+    String first = FIRST_LEADERS.computeIfAbsent(admin.getNamesrvAddr(), address -> brokers.get(0L));
+    if (!first.equals(brokers.get(0L))) {
+      throw new IllegalStateException("leadership moved from " + first + " to " + brokers.get(0L));
+    }
+    return first;
+  }
+
+  void close() {
+    admin.shutdown();
   }
 
   void createTopic(String topic, int queues) throws Exception {

@@ -83,6 +83,17 @@ final class RemotingLoop extends Loop {
   }
 
   @Override
+  void checkHealth() throws Exception {
+    admin.leader();
+  }
+
+  @Override
+  void disconnect() throws Exception {
+    producer.shutdown();
+    admin.close();
+  }
+
+  @Override
   void createTopic(String topic, int queues) throws Exception {
     admin.createTopic(topic, queues);
     // RocketMQ refuses sends until a slave is in sync.
