@@ -18,6 +18,7 @@ class Ratio:
 
 
 _classic = partial(Case, "classic", "raftmq-remoting")
+_spread = partial(Case, "classic", "raftmq-spread")
 _binary = partial(Case, "binary", "raftmq-binary")
 _frames = partial(Case, "sharing", "raftmq-frames")
 _java = partial(Case, "java", "raftmq-java")
@@ -55,6 +56,10 @@ HEADLINE = (
     _core("classic sync sends, 16 threads", "sync"),
     _over("classic drain, default settings", _classic("pull-default"), "rocketmq"),
     _over("classic drain, 256 a pull", _classic("pull"), "rocketmq"),
+    _over("spread clients, async sends", _spread("single"), "rocketmq"),
+    _over("spread clients, sync sends, 16 threads", _spread("sync"), "rocketmq"),
+    _over("spread clients, drain, default settings", _spread("pull-default"), "rocketmq"),
+    _over("spread clients, drain, 256 a pull", _spread("pull"), "rocketmq"),
     Ratio(
         "one topic among 32: bytes read per body byte delivered",
         metrics.read,

@@ -32,7 +32,9 @@ class Stage:
 
 FRAMES = ("raftmq-frames", "rocketmq-frames")
 STAGES = {
-    "classic": Stage("Classic Java client", ("raftmq-remoting", "rocketmq", "nats-fsync")),
+    "classic": Stage(
+        "Classic Java client", ("raftmq-remoting", "rocketmq", "raftmq-spread", "nats-fsync")
+    ),
     "binary": Stage("Classic Java client, binary headers", ("raftmq-binary", "rocketmq-binary")),
     "zones": Stage(f"Classic Java client, {ZONES}", ("raftmq-zones", "nats-zones")),
     "unary": Stage("Unary gRPC", ("raftmq-unary", "raftmq-forwarded", "echo"), reserve_seconds=5),

@@ -23,6 +23,8 @@ from . import (
 
 RAFT = 1
 ELECTED = re.compile(r" role=leader term=(\d+)")
+# As for RocketMQ. A default consumer still asks for 32.
+LARGE_PULLS = "--set=remoting.max_pull_messages=256"
 DURABILITY = "two of three replicas have fsynced their one log"
 
 
@@ -107,11 +109,16 @@ def _echo(cluster: Cluster, context: Context) -> Contender:
 
 def _remoting(client: Remoting) -> System:
     def start(cluster: Cluster, context: Context) -> Contender:
-        # As for RocketMQ. A default consumer still asks for 32.
-        start_servers(cluster, context, "--set=remoting.max_pull_messages=256")
+        start_servers(cluster, context, LARGE_PULLS)
         return client.connect(cluster, context)
 
     return System(f"{client.title}; {DURABILITY}", client.loads, start, install_java_clients)
+
+
+def _spread(cluster: Cluster, context: Context) -> Contender:
+    start_servers(cluster, context, LARGE_PULLS, "--set=remoting.route=access-point")
+    nodes = ",".join(map(cluster.address, (NAME_SERVER, *REPLICAS)))
+    return context.java(cluster, nodes, CLASSIC.main, CLASSIC.encoding_flag)
 
 
 def _zones(cluster: Cluster, context: Context) -> Contender:
@@ -124,6 +131,12 @@ SYSTEMS = {
         f"{CLASSIC.title}, {ZONES}; {DURABILITY}", ZONE_LOADS, _zones, install_java_clients
     ),
     "raftmq-remoting": _remoting(CLASSIC),
+    "raftmq-spread": System(
+        f"{CLASSIC.title}, one at each replica; {DURABILITY}",
+        ("single", "sync", "pull-default", "pull"),
+        _spread,
+        install_java_clients,
+    ),
     "raftmq-binary": _remoting(BINARY),
     "raftmq-frames": _remoting(FRAMES),
     "raftmq-java": System(

@@ -13,7 +13,6 @@ import java.util.function.Consumer;
  * prefetching would blur a count. The address is the NameServer's.
  */
 final class FrameLoop extends Loop {
-  private static final int QUEUES = 8;
   private static final int PACED_SENDS_PER_SECOND = 200;
   private static final int TIMEOUT_SECONDS = 20;
   /** A connection that overflows the listen queue waits a second for its retry. */

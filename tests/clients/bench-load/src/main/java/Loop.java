@@ -23,6 +23,7 @@ import java.util.function.IntConsumer;
  */
 abstract class Loop {
   static final int REPLICAS = 3;
+  static final int QUEUES = 8;
   private static final long TIMEOUT_NANOS = TimeUnit.SECONDS.toNanos(30);
   /** Sends pause while the consumer is this many messages behind. */
   private static final int MAX_LAG = 4096;

@@ -1,17 +1,26 @@
 import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
 import java.util.function.IntConsumer;
+import java.util.stream.IntStream;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
+import org.apache.rocketmq.client.consumer.rebalance.AllocateMessageQueueByConfig;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.client.producer.SendCallback;
 import org.apache.rocketmq.client.producer.SendResult;
 import org.apache.rocketmq.client.producer.SendStatus;
 import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
+import org.apache.rocketmq.common.message.MessageQueue;
 
-/** The benchmark loads over the classic client. The address is the NameServer's. */
+/**
+ * The benchmark loads over the classic client. The address is the NameServer's. If access points
+ * follow it after commas, each gets a producer and a consumer of its own.
+ */
 final class RemotingLoop extends Loop {
   private static final int PULL_MESSAGES = 256;
   private static final int PULL_BYTES = 1 << 20;
@@ -20,14 +29,24 @@ final class RemotingLoop extends Loop {
   /** A starting consumer can skip the heartbeat with its subscription, and stalls until the next. */
   private static final int HEARTBEAT_MS = 1000;
 
-  private final DefaultMQProducer producer = new DefaultMQProducer("bench");
+  private final List<DefaultMQProducer> producers = new ArrayList<>();
+  private final AtomicInteger sends = new AtomicInteger();
   private final RemotingAdmin admin;
 
-  private RemotingLoop(String nameServer) throws Exception {
-    admin = new RemotingAdmin(nameServer);
-    producer.setNamesrvAddr(nameServer);
-    producer.setSendMsgTimeout(TIMEOUT_MS);
-    producer.start();
+  private RemotingLoop(String address) throws Exception {
+    var nodes = List.of(address.split(","));
+    admin = new RemotingAdmin(nodes.get(0));
+    for (String node : nodes.size() == 1 ? nodes : nodes.subList(1, nodes.size())) {
+      var producer = new DefaultMQProducer("bench");
+      producer.setNamesrvAddr(node);
+      producer.setSendMsgTimeout(TIMEOUT_MS);
+      producer.start();
+      producers.add(producer);
+    }
+  }
+
+  private DefaultMQProducer nextProducer() {
+    return producers.get(Math.floorMod(sends.getAndIncrement(), producers.size()));
   }
 
   public static void main(String[] none) throws Exception {
@@ -49,21 +68,46 @@ final class RemotingLoop extends Loop {
       }
     };
     if (count == 1) {
-      producer.send(new Message(topic, body), callback);
+      nextProducer().send(new Message(topic, body), callback);
       return;
     }
     var batch = new ArrayList<Message>();
     for (int i = 0; i < count; i++) {
       batch.add(new Message(topic, body));
     }
-    producer.send(batch, callback);
+    nextProducer().send(batch, callback);
   }
 
   /** The push consumer pulls by offset, also where the other clients acknowledge each message. */
   @Override
   AutoCloseable consume(Command command, IntConsumer received) throws Exception {
-    var consumer = new DefaultMQPushConsumer(newGroup());
-    consumer.setNamesrvAddr(producer.getNamesrvAddr());
+    String group = newGroup();
+    var consumers = new ArrayList<DefaultMQPushConsumer>();
+    var joined = producers.stream().map(producer -> new CompletableFuture<Void>()).toList();
+    var allJoined = CompletableFuture.allOf(joined.toArray(CompletableFuture<?>[]::new));
+    for (var member : joined) {
+      var consumer = newConsumer(command, group, consumers.size());
+      consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
+        // No member may drain its queues while the others still start.
+        if (!allJoined.isDone()) {
+          member.complete(null);
+          allJoined.join();
+        }
+        received.accept(messages.size());
+        return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
+      });
+      consumer.start();
+      consumers.add(consumer);
+    }
+    return () -> {
+      allJoined.complete(null);
+      consumers.forEach(DefaultMQPushConsumer::shutdown);
+    };
+  }
+
+  private DefaultMQPushConsumer newConsumer(Command command, String group, int member) throws Exception {
+    var consumer = new DefaultMQPushConsumer(group);
+    consumer.setNamesrvAddr(producers.get(member).getNamesrvAddr());
     consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
     consumer.subscribe(command.topic(), "*");
     consumer.setHeartbeatBrokerInterval(HEARTBEAT_MS);
@@ -74,12 +118,14 @@ final class RemotingLoop extends Loop {
       consumer.setConsumeThreadMin(CONSUME_THREADS);
       consumer.setConsumeThreadMax(CONSUME_THREADS);
     }
-    consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
-      received.accept(messages.size());
-      return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
-    });
-    consumer.start();
-    return consumer::shutdown;
+    if (producers.size() > 1) {
+      // Fixed shares: a rebalance would deliver messages twice.
+      var share = new AllocateMessageQueueByConfig();
+      share.setMessageQueueList(IntStream.range(0, QUEUES).filter(queue -> queue % producers.size() == member)
+          .mapToObj(queue -> new MessageQueue(command.topic(), "broker-a", queue)).toList());
+      consumer.setAllocateMessageQueueStrategy(share);
+    }
+    return consumer;
   }
 
   @Override
@@ -89,7 +135,7 @@ final class RemotingLoop extends Loop {
 
   @Override
   void disconnect() throws Exception {
-    producer.shutdown();
+    producers.forEach(DefaultMQProducer::shutdown);
     admin.close();
   }
 
@@ -102,7 +148,7 @@ final class RemotingLoop extends Loop {
 
   @Override
   void sendSync(String topic, byte[] body) throws Exception {
-    SendStatus status = producer.send(new Message(topic, body)).getSendStatus();
+    SendStatus status = nextProducer().send(new Message(topic, body)).getSendStatus();
     if (status != SendStatus.SEND_OK) {
       throw new IllegalStateException(status.name());
     }
