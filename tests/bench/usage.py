@@ -138,8 +138,9 @@ def _counters(pid: int) -> Counters:
     # The clock id that clock_getcpuclockid(3) returns. /proc counts in ticks of 10 ms.
     cpu = time.clock_gettime(~pid << 3 | 2)
     io = _fields(pid, "io", "rchar", "read_bytes", "write_bytes")
-    compiler = _thread_cpu(pid, "java", "CompilerThre")
-    core = _thread_cpu(pid, "broker", "raft-core")
+    compiler = sum(_thread_cpu(pid, "java", "CompilerThre"))
+    # Later threads of this name are the blocking pool of its runtime.
+    core = next(_thread_cpu(pid, "broker", "raft-core"), 0.0)
     return Counters(cpu - compiler, compiler, core, *io)._replace(memory=_memory(pid))
 
 
@@ -147,16 +148,14 @@ def _memory(pid: int) -> int:
     return 1024 * _fields(pid, "status", "RssAnon")[0]
 
 
-def _thread_cpu(pid: int, binary: str, thread_name: str) -> float:
+def _thread_cpu(pid: int, binary: str, thread_name: str) -> Iterator[float]:
     if _read(pid, "comm") != f"{binary}\n":
-        return 0
-    nanoseconds = 0
+        return
     # They are among a process's first threads.
     for thread in os.listdir(f"/proc/{pid}/task")[:64]:
         with contextlib.suppress(OSError):
             if thread_name in _read(pid, f"task/{thread}/comm"):
-                nanoseconds += int(_read(pid, f"task/{thread}/schedstat").split()[0])
-    return nanoseconds / 1e9
+                yield int(_read(pid, f"task/{thread}/schedstat").split()[0]) / 1e9
 
 
 def _read(pid: int, name: str) -> str:
