@@ -39,7 +39,7 @@ CLIPPY := .ci/cargo clippy --locked --workspace --all-features
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
 .PHONY: help demo cluster install test test-all test-long test-clients test-backup test-deploy test-tutorials lint fix check \
-	bench bench-clients bench-acl bench-backup bench-long bench-peers bench-timing jepsen jepsen-short api-baseline doc dist package \
+	bench bench-clients bench-acl bench-backup bench-company bench-long bench-peers bench-timing jepsen jepsen-short api-baseline doc dist package \
 	release build programs programs-test clients packages packages-clients packages-faults
 
 help: ## list the targets
@@ -120,6 +120,11 @@ bench-peers: packages-clients ## benchmark beside RocketMQ, Kafka and NATS; abou
 	@.ci/packages large
 	$(BUILD_RELEASE) --bin bench_peers
 	@PATH="$$PATH:/usr/sbin:/sbin" python3 -B tests/bench/run.py "$(RELEASE)" "$(TARGET)/bench" $(ARGS)
+
+bench-company: packages-clients ## benchmark 500 and 5,000 topics and consumer groups through faults; 4 minutes (ARGS=--help)
+	@.ci/packages large
+	$(BUILD_RELEASE)
+	@PATH="$$PATH:/usr/sbin:/sbin" python3 -B tests/bench/company.py "$(RELEASE)" "$(TARGET)/bench" $(ARGS)
 
 bench-timing: programs clients ## the cluster tests that have time limits, one at a time; needs an idle machine (ONLY=NAME)
 	@MQTEST_LONG=1 MQTEST_TIMED=1 $(call RUN_TESTS,release) --jobs=1 --show-output --test=cluster $(or $(ONLY),$(TIMED))

@@ -50,6 +50,11 @@ class Cluster:
         for process in self._processes:
             process.send_signal(signal.SIGCONT)
 
+    def kill_replica(self, pid: int) -> None:
+        next(it for it in self._processes if it.pid == pid).kill()
+        self.servers.remove(pid)
+        self.replicas.remove(pid)
+
     def stop(self) -> None:
         for process in self._processes:
             process.kill()

@@ -24,11 +24,11 @@ largest replica; for a JVM, its largest heap after a collection.
 
 def markdown(planned: Results, failures: Sequence[str]) -> str:
     results = {case: samples for case, samples in planned.items() if samples}
-    sections = {"Ratios": _table(_ratios((*HEADLINE, *FURTHER), results))}
+    sections = {"Ratios": table(_ratios((*HEADLINE, *FURTHER), results))}
     for name, stage in STAGES.items():
         rows = (_row(case, samples) for case, samples in results.items() if case.stage == name)
-        sections[stage.title] = _table(rows)
-    sections["Systems"] = _table(
+        sections[stage.title] = table(rows)
+    sections["Systems"] = table(
         {"system": name, "client; a send is acknowledged when": SYSTEMS[name].description}
         for name in dict.fromkeys(case.system for case in results)
         if not name.startswith("baseline")
@@ -45,7 +45,7 @@ def progress(case: Case, sample: Sample) -> str:
     return ", ".join(f"{name} {cells[name]}" for name in names if cells[name])
 
 
-def _table(rows: Iterable[Mapping[str, str]]) -> str:
+def table(rows: Iterable[Mapping[str, str]]) -> str:
     """Leaves out empty columns."""
     if not (listed := list(rows)):
         return ""
@@ -54,7 +54,7 @@ def _table(rows: Iterable[Mapping[str, str]]) -> str:
     return "".join(f"| {' | '.join(line)} |\n" for line in lines)
 
 
-def _number(value: float) -> str:
+def number(value: float) -> str:
     return f"{value:,.{0 if value >= 100 else 1 if value >= 10 else 2}f}"
 
 
@@ -77,7 +77,7 @@ def _star(*cases: Sequence[Sample]) -> str:
 def _row(case: Case, samples: Sequence[Sample]) -> dict[str, str]:
     def cell(metric: Metric, applies: bool = True) -> str:
         value = _value(metric, samples)
-        return _number(value) if applies and value else ""
+        return number(value) if applies and value else ""
 
     load, heap = LOADS[case.load], samples[-1].heap_mib
     names = {"load": load.title, "system": case.system}
@@ -113,7 +113,7 @@ def _evaluate(metric: Metric, cases: Sequence[Case], results: Results) -> str:
     samples = [results[case] for case in cases]
     value = _value(metric, samples[0]) / (_value(metric, samples[1]) if samples[1:] else 1)
     is_size = metric in (metrics.peak_mib, metrics.kib_each, metrics.read, metrics.read_from_disk)
-    return _number(value) + ("" if is_size else _star(*samples))
+    return number(value) + ("" if is_size else _star(*samples))
 
 
 def _ratios(ratios: Iterable[Ratio], results: Results) -> Iterator[dict[str, str]]:

@@ -6,13 +6,10 @@ Prints Markdown, and keeps the results so far in WORK/results.md. See docs/testi
 """
 
 import argparse
-import os
-import resource
-import signal
-import subprocess
 import sys
 from pathlib import Path
 
+import isolation
 from loads import LOADS
 from ratios import headline_cases
 from schedule import ERRORS, Run
@@ -59,14 +56,8 @@ def main() -> int:
                 install(args.work)
             except ERRORS as error:
                 print(f"failed to install a system; the others go on: {error}", file=sys.stderr)
-        unshare = ["unshare", "-rn" if os.geteuid() else "-n"]
-        os.execvp("unshare", [*unshare, sys.executable, "-B", *sys.argv, "--isolated"])
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
-    for number in (signal.SIGTERM, signal.SIGHUP, signal.SIGALRM):
-        signal.signal(number, signal.default_int_handler)
-    signal.alarm(args.limit)
+        isolation.enter()
+    isolation.set_up(args.limit)
     run = Run(args, cases)
     try:
         run.run()

@@ -74,13 +74,13 @@ class Snapshot:
     def __init__(self, cluster: Cluster, client: int | None) -> None:
         """Without a pid, the client is the child processes that have ended."""
         self._replicas = cluster.replicas
-        self._servers = {pid: _counters(pid) for pid in cluster.servers}
+        self.servers = {pid: _counters(pid) for pid in cluster.servers}
         self._client = _counters(client) if client else Counters(sum(os.times()[2:4]))
         self._machine = machine_cpu()
         self._time = time.monotonic()
 
     def since(self, earlier: "Snapshot") -> Usage:
-        servers = {pid: now.since(earlier._servers[pid]) for pid, now in self._servers.items()}
+        servers = {pid: now.since(earlier.servers[pid]) for pid, now in self.servers.items()}
         replicas = [servers[pid] for pid in self._replicas]
         client = self._client.since(earlier._client)
         server_cpu = sum(it.cpu for it in servers.values())

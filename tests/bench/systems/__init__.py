@@ -32,11 +32,13 @@ class Context:
     clients: Cluster
     jvms: dict[Sequence[str], Process] = field(default_factory=dict)
 
-    def java(self, cluster: Cluster, address: str, main: str, *flags: str) -> Contender:
+    def jvm(self, main: str, *flags: str) -> Process:
         java = self.clients.java(main, install.class_path("bench-load", self.work))
         command = [*java, "-Xms1g", "-Xmx1g", "-XX:+UseParallelGC", *flags, main]
-        process = self.jvms.setdefault((main, *flags), Process(self.clients, main, command))
-        client = Loop(cluster, process, address)
+        return self.jvms.setdefault((main, *flags), Process(self.clients, main, command))
+
+    def java(self, cluster: Cluster, address: str, main: str, *flags: str) -> Contender:
+        client = Loop(cluster, self.jvm(main, *flags), address)
         return Contender(cluster, client, client.create_topic)
 
     def start_relays(self, cluster: Cluster, use: int) -> int:

@@ -1,12 +1,16 @@
 import io.netty.bootstrap.Bootstrap;
 import io.netty.channel.Channel;
+import io.netty.channel.ChannelFuture;
 import io.netty.channel.ChannelHandlerContext;
+import io.netty.channel.ChannelInitializer;
 import io.netty.channel.EventLoopGroup;
 import io.netty.channel.SimpleChannelInboundHandler;
 import io.netty.channel.socket.nio.NioSocketChannel;
+import java.io.IOException;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
+import org.apache.rocketmq.client.exception.MQBrokerException;
 import org.apache.rocketmq.common.message.MessageClientIDSetter;
 import org.apache.rocketmq.common.message.MessageDecoder;
 import org.apache.rocketmq.common.sysflag.PullSysFlag;
@@ -28,18 +32,38 @@ final class FrameConnection extends SimpleChannelInboundHandler<RemotingCommand>
   private static final long SUSPEND_MS = 30_000;
 
   private final Map<Integer, CompletableFuture<RemotingCommand>> pending = new ConcurrentHashMap<>();
+  private final ChannelFuture connected;
   private final Channel channel;
   private final String group;
+  private final Runnable onMembersChanged;
+  private volatile boolean closed;
 
   FrameConnection(EventLoopGroup thread, String broker, String group) throws InterruptedException {
+    this(thread, broker, group, () -> {});
+    connected.sync();
+  }
+
+  /** Connects in the background. */
+  FrameConnection(EventLoopGroup thread, String broker, String group, Runnable onMembersChanged) {
     this.group = group;
-    channel = new Bootstrap().group(thread).channel(NioSocketChannel.class).handler(new NettyDecoder())
-        .connect(RemotingHelper.string2SocketAddress(broker)).sync().channel();
-    channel.pipeline().addLast(new NettyEncoder(), this);
+    this.onMembersChanged = onMembersChanged;
+    connected = new Bootstrap().group(thread).channel(NioSocketChannel.class).handler(new ChannelInitializer<>() {
+      @Override
+      protected void initChannel(Channel opened) {
+        opened.pipeline().addLast(new NettyDecoder(), new NettyEncoder(), FrameConnection.this);
+      }
+    }).connect(RemotingHelper.string2SocketAddress(broker));
+    channel = connected.channel();
+    channel.closeFuture().addListener(done -> pending.keySet().forEach(this::abort));
+  }
+
+  boolean isBroken() {
+    return connected.isDone() && !channel.isActive();
   }
 
   /** Requests in flight never complete. */
   void close() {
+    closed = true;
     channel.close().syncUninterruptibly();
   }
 
@@ -61,6 +85,15 @@ final class FrameConnection extends SimpleChannelInboundHandler<RemotingCommand>
 
   /** A long poll that also commits its offset, as a push consumer's does. */
   CompletableFuture<RemotingCommand> pull(String topic, int queue, String tag, long offset) {
+    var header = pullHeader(group, topic, queue, offset);
+    header.setSysFlag(PullSysFlag.buildSysFlag(offset > 0, true, true, false));
+    header.setSuspendTimeoutMillis(SUSPEND_MS);
+    header.setSubscription(tag);
+    header.setSubVersion(0L);
+    return call(RequestCode.PULL_MESSAGE, header, null);
+  }
+
+  static PullMessageRequestHeader pullHeader(String group, String topic, int queue, long offset) {
     var header = new PullMessageRequestHeader();
     header.setConsumerGroup(group);
     header.setTopic(topic);
@@ -68,13 +101,9 @@ final class FrameConnection extends SimpleChannelInboundHandler<RemotingCommand>
     header.setQueueOffset(offset);
     header.setMaxMsgNums(PULL_MESSAGES);
     header.setMaxMsgBytes(Integer.MAX_VALUE);
-    header.setSysFlag(PullSysFlag.buildSysFlag(offset > 0, true, true, false));
     header.setCommitOffset(offset);
-    header.setSuspendTimeoutMillis(SUSPEND_MS);
     header.setExpressionType("TAG");
-    header.setSubscription(tag);
-    header.setSubVersion(0L);
-    return call(RequestCode.PULL_MESSAGE, header, null);
+    return header;
   }
 
   CompletableFuture<Long> maxOffset(String topic, int queue) {
@@ -85,26 +114,58 @@ final class FrameConnection extends SimpleChannelInboundHandler<RemotingCommand>
         .thenApply(response -> Long.parseLong(response.getExtFields().get("offset")));
   }
 
-  private CompletableFuture<RemotingCommand> call(int code, CommandCustomHeader header, byte[] body) {
+  CompletableFuture<RemotingCommand> call(int code, CommandCustomHeader header, byte[] body) {
     var request = RemotingCommand.createRequestCommand(code, header);
     request.setBody(body);
     var response = new CompletableFuture<RemotingCommand>();
     pending.put(request.getOpaque(), response);
-    channel.writeAndFlush(request);
+    write(request);
     return response;
+  }
+
+  void oneWay(int code, CommandCustomHeader header) {
+    var request = RemotingCommand.createRequestCommand(code, header);
+    request.markOnewayRPC();
+    write(request);
+  }
+
+  private void write(RemotingCommand request) {
+    if (!connected.isDone()) {
+      connected.addListener(done -> write(request));
+      return;
+    }
+    channel.writeAndFlush(request);
+    if (!channel.isActive()) {
+      abort(request.getOpaque());
+    }
+  }
+
+  private void abort(int opaque) {
+    var response = closed ? null : pending.remove(opaque);
+    if (response != null) {
+      response.completeExceptionally(new IOException("connection closed"));
+    }
+  }
+
+  @Override
+  public void exceptionCaught(ChannelHandlerContext context, Throwable error) {
+    System.err.println(error);
+    context.close();
   }
 
   @Override
   protected void channelRead0(ChannelHandlerContext context, RemotingCommand frame) {
     if (!frame.isResponseType()) {
+      if (frame.getCode() == RequestCode.NOTIFY_CONSUMER_IDS_CHANGED) {
+        onMembersChanged.run();
+      }
       return;
     }
     var response = pending.remove(frame.getOpaque());
     switch (frame.getCode()) {
-      case ResponseCode.SUCCESS, ResponseCode.PULL_NOT_FOUND, ResponseCode.PULL_RETRY_IMMEDIATELY ->
-          response.complete(frame);
-      default -> response.completeExceptionally(
-          new IllegalStateException("code " + frame.getCode() + ": " + frame.getRemark()));
+      case ResponseCode.SUCCESS, ResponseCode.PULL_NOT_FOUND, ResponseCode.PULL_RETRY_IMMEDIATELY,
+          ResponseCode.QUERY_NOT_FOUND -> response.complete(frame);
+      default -> response.completeExceptionally(new MQBrokerException(frame.getCode(), frame.getRemark()));
     }
   }
 }

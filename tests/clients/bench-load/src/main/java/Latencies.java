@@ -5,8 +5,12 @@ final class Latencies {
   private final LongStream.Builder nanos = LongStream.builder();
   private long count;
 
-  synchronized void recordSince(long began) {
-    nanos.add(System.nanoTime() - began);
+  void recordSince(long began) {
+    record(System.nanoTime() - began);
+  }
+
+  synchronized void record(long latency) {
+    nanos.add(latency);
     count++;
   }
 

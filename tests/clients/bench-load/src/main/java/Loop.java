@@ -40,7 +40,9 @@ abstract class Loop {
   private final AtomicReference<Throwable> failure = new AtomicReference<>();
 
   /** Sends `count` messages together, and calls `done` with null or the error. */
-  abstract void send(String topic, byte[] body, int count, Consumer<Throwable> done) throws Exception;
+  void send(String topic, byte[] body, int count, Consumer<Throwable> done) throws Exception {
+    throw new UnsupportedOperationException("this client has no async load");
+  }
 
   /** The library's blocking send. */
   void sendSync(String topic, byte[] body) throws Exception {
@@ -277,7 +279,7 @@ abstract class Loop {
     }
   }
 
-  private String execute(String[] words) throws Exception {
+  String execute(String[] words) throws Exception {
     failure.set(null);
     if (words[0].equals("create")) {
       createTopic(words[1], Integer.parseInt(words[2]));
