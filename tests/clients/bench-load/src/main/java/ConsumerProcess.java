@@ -61,7 +61,12 @@ final class ConsumerProcess extends FrameClient {
   void start(double phase, long rampMs) {
     after((long) (phase * rampMs), this::connection);
     every(rampMs, phase, HEARTBEAT_MS, () -> sendHeartbeat(() -> {}));
-    every(rampMs, phase, REBALANCE_MS, this::onMembersChanged);
+    every(rampMs, phase, REBALANCE_MS, () -> {
+      // The first rebalance follows the first heartbeat.
+      if (!queues.isEmpty()) {
+        onMembersChanged();
+      }
+    });
     every(rampMs, phase, COMMIT_MS, () -> queues.forEach(Queue::commit));
   }
 
