@@ -90,11 +90,13 @@ fn serve(args: &Args) -> anyhow::Result<()> {
     let workers = start_threads("broker", config.workers)?;
     let (core, control) = (start_threads("raft-core", 1)?, start_threads("raft-control", 1)?);
     let runtimes = Runtimes::new(core.handle().clone(), control.handle().clone());
+    let apply = start_threads("raft-apply", 1)?;
+    let runtimes = runtimes.with_apply(apply.handle().clone());
     let shutdown_requested = Arc::new(AtomicBool::new(false));
     let auto_replaces = effective.auto_replaces();
     let ended = workers.block_on(run(runtimes, effective, log, &shutdown_requested));
     // Drops the tasks that still use the store, which must be closed before the process exits.
-    for runtime in [workers, control, core] {
+    for runtime in [workers, control, core, apply] {
         runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     }
     match ended {

@@ -8,6 +8,7 @@ use tokio::task::JoinSet;
 pub struct Runtimes {
     pub(crate) core: Handle,
     pub(crate) control: Handle,
+    pub(crate) apply: Option<Handle>,
 }
 
 impl Runtimes {
@@ -17,7 +18,14 @@ impl Runtimes {
     /// Each should be a multi-thread runtime with one worker: on a current-thread runtime, disk I/O
     /// runs inline. Shut `core` down last.
     pub fn new(core: Handle, control: Handle) -> Runtimes {
-        Runtimes { core, control }
+        Runtimes { core, control, apply: None }
+    }
+
+    /// Has the leader apply large entries on `apply`, while `core` replicates the next ones. Shut it
+    /// down after `core`.
+    #[must_use]
+    pub fn with_apply(self, apply: Handle) -> Runtimes {
+        Runtimes { apply: Some(apply), ..self }
     }
 
     /// Everything on the caller's runtime.

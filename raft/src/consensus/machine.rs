@@ -3,7 +3,7 @@
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -13,10 +13,13 @@ use futures::{FutureExt, Stream, TryStreamExt};
 use openraft::alias::{SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{OptionalSend, RaftSnapshotBuilder};
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
 
 use super::types::{EntryPayload, LogEntry, RaftLogId, Reply, TypeConfig, from_raft, to_raft};
 use crate::blocking::run_blocking;
-use crate::log::view::LogView;
+use crate::log::view::{LogView, STALL};
 use crate::membership::applied::AppliedMembership;
 use crate::proposal::batch;
 use crate::replica::fatal::{FatalError, Panicked};
@@ -34,6 +37,8 @@ pub(crate) type RaftNode = openraft::Raft<TypeConfig, Machine>;
 const CHUNK_BYTES: usize = 1 << 20;
 /// Maximum entries applied in one call.
 const CHUNK_ENTRIES: usize = 1024;
+/// Fewer bytes are applied sooner than another thread is woken.
+const OFFLOAD_BYTES: usize = 32 << 10;
 
 /// A [`StateMachine`] with its outcome type erased, so that openraft is instantiated once.
 trait Apply: Send + Sync + 'static {
@@ -86,7 +91,7 @@ fn command_count(entry: &Entry) -> usize {
 
 /// The adapter between openraft and a [`StateMachine`].
 pub(crate) struct Machine {
-    /// `None` while a snapshot is being installed.
+    /// `None` while a snapshot is being installed, or another thread applies.
     state: Option<Box<dyn Apply>>,
     applied: Option<RaftLogId>,
     membership: StoredMembershipOf<TypeConfig>,
@@ -96,6 +101,7 @@ pub(crate) struct Machine {
     target: Arc<CommitLog>,
     failure: FatalError,
     stats: Arc<MaintenanceCounters>,
+    runtime: Option<Handle>,
 }
 
 /// The dependencies of a [`Machine`].
@@ -106,13 +112,16 @@ pub(crate) struct Context {
     pub(crate) log: Arc<CommitLog>,
     pub(crate) failure: FatalError,
     pub(crate) stats: Arc<MaintenanceCounters>,
+    /// See [`crate::Runtimes::with_apply`].
+    pub(crate) runtime: Option<Handle>,
 }
 
 impl Machine {
     /// # Errors
     /// The membership stored by the state machine cannot be decoded.
     pub(crate) fn new<S: StateMachine>(state: S, context: Context) -> Result<Machine, Error> {
-        let Context { view: log, applied_members, store, log: target, failure, stats } = context;
+        let Context { view: log, applied_members, store, log: target, failure, stats, runtime } =
+            context;
         let applied = state.applied();
         if applied.log_id > log.last() {
             return Err(Error::LogBehindState { applied: applied.log_id, last: log.last() });
@@ -134,6 +143,7 @@ impl Machine {
             target,
             failure,
             stats,
+            runtime,
         })
     }
 
@@ -198,6 +208,7 @@ impl Machine {
         self.applied = applied.log_id.map(to_raft);
         self.membership = stored_membership(applied.membership, &self.applied_members)?;
         self.state = Some(state);
+        self.log.applied.notify_waiters();
         tracing::info!(applied = applied.log_id.map(|id| id.index.0), took = ?started.elapsed(), "snapshot installed");
         Ok(())
     }
@@ -211,7 +222,11 @@ impl Machine {
         // stored log, or a crash would leave a gap in the log.
         self.log.wait_stored(last.index).await;
         let began = tokio::time::Instant::now();
-        let replies = self.apply_or_fail(chunk.entries)?;
+        let is_large = chunk.bytes >= OFFLOAD_BYTES && chunk.responders.iter().any(Option::is_some);
+        let replies = match self.runtime.as_ref().filter(|_| is_large).cloned() {
+            Some(runtime) => self.apply_on(&runtime, chunk.entries).await?,
+            None => apply_or_fail(&mut **self.state(), chunk.entries)?,
+        };
         self.log.apply_took(began.elapsed());
         self.applied = Some(to_raft(last));
         if let Some((membership, highest)) = chunk.membership {
@@ -230,11 +245,25 @@ impl Machine {
         Ok(())
     }
 
-    /// Treats a panic as a fatal error. Otherwise the task would die unnoticed, and proposers would
-    /// wait forever.
-    fn apply_or_fail(&mut self, entries: Vec<Entry>) -> Result<Vec<Reply>, ApplyError> {
-        let applied = catch_unwind(AssertUnwindSafe(|| self.state().apply(entries)));
-        applied.unwrap_or_else(|panic| Err(ApplyError::new(Panicked::from(&*panic))))
+    async fn apply_on(
+        &mut self,
+        runtime: &Handle,
+        entries: Vec<Entry>,
+    ) -> Result<Vec<Reply>, ApplyError> {
+        let mut state = self.state.take().expect("one apply runs at a time");
+        let ((sender, result), (running, ended)) =
+            (mpsc::sync_channel(1), oneshot::channel::<()>());
+        runtime.spawn(async move {
+            let replies = apply_or_fail(&mut *state, entries);
+            // Raft may have stopped.
+            let _ = sender.send((state, replies));
+            drop(running);
+        });
+        // A stalled apply blocks this thread too. That stops the heartbeats, so another replica takes over.
+        let _stalled = timeout(STALL, ended).await;
+        let (state, replies) = result.recv().map_err(ApplyError::new)?;
+        self.state = Some(state);
+        replies
     }
 
     async fn apply_stream<Strm>(&mut self, mut entries: Strm) -> Result<(), Error>
@@ -253,6 +282,13 @@ impl Machine {
         }
         self.apply_chunk(chunk).await
     }
+}
+
+/// Treats a panic as a fatal error. Otherwise the task would die unnoticed, and proposers would wait
+/// forever.
+fn apply_or_fail(state: &mut dyn Apply, entries: Vec<Entry>) -> Result<Vec<Reply>, ApplyError> {
+    let applied = catch_unwind(AssertUnwindSafe(|| state.apply(entries)));
+    applied.unwrap_or_else(|panic| Err(ApplyError::new(Panicked::from(&*panic))))
 }
 
 /// Decodes the state machine's stored membership for openraft, and records it in `applied_members`.

@@ -216,6 +216,21 @@ impl<O: Send + 'static> Group<O> {
         }
     }
 
+    /// Returns once the entry at `index` is applied here. The caller bounds the wait.
+    pub async fn applied(&self, index: LogIndex) {
+        loop {
+            let Some(barrier) = self.inner.shared.barrier.get() else {
+                tokio::time::sleep(APPLIED_POLL).await;
+                continue;
+            };
+            let changed = barrier.log.applied.notified();
+            if barrier.log.watermarks.marks().applied >= Some(index) {
+                return;
+            }
+            changed.await;
+        }
+    }
+
     /// This node's role. It becomes `Leader` only once all entries of earlier terms are applied.
     pub fn role(&self) -> watch::Receiver<Role> {
         self.inner.shared.role.subscribe()

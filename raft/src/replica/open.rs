@@ -79,6 +79,7 @@ pub(crate) async fn open<S: StateMachine>(
     let applied = state_machine.applied().log_id;
     shared.local.divergence.applied_at_start.get_or_init(|| applied);
     let context = Context {
+        runtime: shared.apply.clone(),
         view: view.clone(),
         applied_members: shared.local.applied_members.clone(),
         store: store.clone(),

@@ -29,6 +29,7 @@ pub(crate) struct Shared {
     pub config: Arc<Config>,
     /// The runtime of every step of an entry.
     pub core: Handle,
+    pub(crate) apply: Option<Handle>,
     /// The runtime that started the replica, and waits for reads.
     pub callers: Handle,
     pub local: Arc<LocalNode>,
@@ -87,6 +88,7 @@ impl Shared {
         };
         Shared {
             core: runtimes.core,
+            apply: runtimes.apply,
             callers,
             links,
             reserve: Arc::new(Reserve::new(config.data_dir.clone())),
