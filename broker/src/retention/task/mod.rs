@@ -131,6 +131,8 @@ impl Task {
         let known: HashSet<&Topic> = topics.iter().map(|(topic, ..)| topic).collect();
         self.heads.retain(|topic, _| known.contains(topic));
         for (topic, retention, queues) in topics {
+            // Most topics need no proposal, and thousands would hold up this thread.
+            tokio::task::consume_budget().await;
             let bounds = rules.bounds(&topic, retention.ms);
             more |= self.expire_old(&topic, queues, bounds, None).await?;
             more |= retention::expire_all(&self.broker, &topic, rules.now, bounds, None).await?;
