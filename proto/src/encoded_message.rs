@@ -252,10 +252,13 @@ struct Field<'a> {
     encoded: &'a [u8],
 }
 
+/// The bits of a key that hold the wire type.
+const KIND_BITS: u32 = 3;
+
 impl<'a> Field<'a> {
     /// Splits the first field off `rest`.
+    #[inline]
     fn next(rest: &mut &'a [u8]) -> Result<Option<Self>, Malformed> {
-        const KIND_BITS: u32 = 3;
         if rest.is_empty() {
             return Ok(None);
         }
@@ -268,6 +271,11 @@ impl<'a> Field<'a> {
             let number = u32::from(key) >> KIND_BITS;
             return Ok(Some(Field { number, value: &encoded[2..], encoded }));
         }
+        Self::next_of_any_kind(rest)
+    }
+
+    fn next_of_any_kind(rest: &mut &'a [u8]) -> Result<Option<Self>, Malformed> {
+        let start = *rest;
         let key = varint(&mut *rest)?;
         let number = u32::try_from(key >> KIND_BITS).map_err(|_| Malformed)?;
         let mut value = *rest;
