@@ -6,9 +6,13 @@ use std::collections::BTreeMap;
 use crate::history::{Answer, Call, Entry, Key, Op};
 use crate::judge::{Case, Fate, Finding, Kind};
 
+/// The messages of a full classic pull.
+const FULL_BATCH: usize = 32;
+
 pub(crate) fn check(case: &Case<'_>) -> Finding {
     let mut finding = Finding::default();
     let acked = Acked::of(case);
+    let is_classic = case.plan.command.replace('=', " ").contains("--protocol remoting");
     // Where each reader of each queue is: the offset that it has to get next.
     let mut readers: BTreeMap<(u64, Key), (u64, &Op)> = BTreeMap::new();
     for op in &case.record.ops {
@@ -20,6 +24,9 @@ pub(crate) fn check(case: &Case<'_>) -> Finding {
         finding.count("polls", 1);
         finding.count("entries", entries.len());
         let inside = inside(case, op, *key, entries, &mut finding);
+        if is_classic && entries.len() < FULL_BATCH {
+            short_batch(case, op, *key, entries, &acked, &mut finding);
+        }
         let reader = (op.process, *key);
         match (from, readers.get(&reader)) {
             (Some(from), _) => seek(case, op, *key, *from, entries, &acked, &mut finding),
@@ -91,6 +98,28 @@ fn seek(
                 });
             }
         }
+    }
+}
+
+/// Any replica may serve a classic pull, but only a full batch may end before an acknowledged message.
+fn short_batch(
+    case: &Case<'_>,
+    op: &Op,
+    key: Key,
+    entries: &[Entry],
+    acked: &Acked<'_>,
+    finding: &mut Finding,
+) {
+    let Some(last) = entries.last() else { return };
+    finding.count("short_batches", 1);
+    if let Some(send) = acked.at_or_after(key, last.offset.saturating_add(1), op.began) {
+        finding.add(Kind::StalePoll, [send, op], || {
+            let queue = case.plan.queue(key);
+            format!(
+                "a short batch of {queue} ends at {}, before an acknowledged message",
+                last.offset
+            )
+        });
     }
 }
 

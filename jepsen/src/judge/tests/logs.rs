@@ -50,6 +50,19 @@ fn a_read_finds_what_was_acknowledged_before_it_began() {
 }
 
 #[test]
+fn only_a_full_classic_batch_may_end_before_an_acknowledged_message() {
+    let pull = |began, count| {
+        let mut story = Story::new().stores([0, 10], m(1), 40);
+        story.plan.command = "jepsen run --protocol remoting".into();
+        let entries = Vec::from_iter((0..count).map(|offset| (offset, m(2))));
+        story.polls([began, 100], Some(0), &entries).shows(poll::check)
+    };
+    assert_eq!(pull(11, 31), [(Kind::StalePoll, 1)]);
+    assert_eq!(pull(11, 32), []);
+    assert_eq!(pull(10, 31), []);
+}
+
+#[test]
 fn a_reader_goes_on_where_it_was() {
     let goes_on = |at| {
         let story = Story::new().polls([0, 10], None, &[(1, m(1)), (2, m(2))]);
