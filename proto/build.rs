@@ -30,7 +30,7 @@ const RELEASED: [&str; 10] = [
 ];
 /// Later files, one package each: `raftmq/NAME.proto` holds `raftmq.NAME.v1`. Their types are
 /// non-exhaustive and their services have default methods, so both can grow.
-const EXTENSIBLE: &[&str] = &[];
+const EXTENSIBLE: &[&str] = &["hop"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=protos");
@@ -47,9 +47,12 @@ fn main() -> Result<(), Box<dyn Error>> {
             .extern_path(".apache.rocketmq.v2", "crate::v2")
             .extern_path(".raftmq.admin.v1", "crate::admin")
     };
+    let later = importing()
+        .extern_path(".raftmq.classic.v1", "crate::classic")
+        .extern_path(".raftmq.forward.v1", "crate::forward");
     EXTENSIBLE
         .iter()
-        .fold(importing().generate_default_stubs(true), |builder, name| {
+        .fold(later.generate_default_stubs(true), |builder, name| {
             builder.type_attribute(format!(".raftmq.{name}.v1"), "#[non_exhaustive]")
         })
         .compile_fds(all.clone())?;

@@ -10,6 +10,7 @@ use tokio::{sync::watch, task::JoinSet};
 use crate::{
     Config, Directory, Hops, Local, Security,
     auth::Authorizer,
+    capacity::Capacity,
     clients::registry::Registry,
     forward::{channels::Channels, delivery_reports::DeliveryReports, forwarder::Forwarder},
     routing::{
@@ -46,6 +47,7 @@ pub(crate) struct State {
     pub(crate) config: Config,
     pub(crate) settings: SettingValues,
     pub(crate) authorizer: Option<Arc<Authorizer>>,
+    pub(crate) capacity: Arc<Capacity>,
     pub(crate) forwarder: Forwarder,
     pub(crate) registry: Registry,
     /// Registered connections of classic clients.
@@ -69,6 +71,7 @@ impl State {
         local: Arc<dyn Local>,
         directory: Arc<dyn Directory>,
     ) -> Self {
+        let capacity = local.capacity().unwrap_or_else(|| Capacity::of_name_server(&settings));
         Self {
             authorizer: security.authorizer().cloned(),
             registry: Registry::new(
@@ -84,7 +87,9 @@ impl State {
                 directory,
                 channels: Channels::new(security.transport().clone()),
                 hops: Hops::default(),
+                polls: Arc::clone(&capacity.forwarded_polls),
             },
+            capacity,
             topics: TopicCache::default(),
             consumer_groups: GroupSettingsCache::default(),
             queue_configs: QueueConfigCache::default(),

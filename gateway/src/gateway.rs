@@ -25,8 +25,9 @@ use tokio::task::JoinSet;
 use tonic::{Status, Streaming};
 
 use crate::{
-    Config, Directory, Hops, Local, PullStream, ReceiveStream, Security,
+    Config, Directory, Hops, Local, PullStream, ReadIndexClient, ReceiveStream, Security,
     access_point::{AccessPoint, State},
+    capacity::Capacity,
     clients::{session, telemetry},
     delegate::delegate,
     grpc::limits,
@@ -100,6 +101,16 @@ impl<L: Local, D: Directory> Gateway<L, D> {
     /// The counter of requests forwarded to other nodes.
     pub fn hops(&self) -> &Hops {
         &self.access_point.inner.forwarder.hops
+    }
+
+    /// The budgets of this node.
+    pub fn capacity(&self) -> &Capacity {
+        &self.access_point.inner.capacity
+    }
+
+    /// A client that finds leaders as this access point does.
+    pub fn read_index_client(&self) -> ReadIndexClient {
+        ReadIndexClient(self.access_point.clone())
     }
 
     /// Ends all Telemetry streams, so that a graceful shutdown can complete. Clients reopen them on

@@ -17,6 +17,7 @@
 //! |---|---|
 //! | [`directory`] | leaders and topics, learned from NameServers and from the node itself |
 //! | `clients` | connected clients, and the sessions that report them to leaders |
+//! | [`capacity`] | the limits on the buffers and long polls of the whole node |
 //! | [`transport`] | certificates, the cluster secret, and connections to other nodes |
 //! | `audit` | the log and counters of refusals and administrative changes |
 //! | [`status`] | the RocketMQ codes of the gateway's own refusals |
@@ -39,6 +40,7 @@ pub mod admin;
 mod audit;
 pub mod auth;
 mod caller;
+pub mod capacity;
 mod clients;
 mod compat;
 mod config;
@@ -63,7 +65,7 @@ pub use self::{
     compat::*,
     config::{CLIENTS_MAX, Config, HOLD, RouteMode, UnknownRouteMode},
     directory::{Directory, GroupView, MemberView, RemoteDirectory, SharedDirectory, TopicRoute},
-    forward::hops::Hops,
+    forward::{hops::Hops, read_index::ReadIndexClient},
     gateway::Gateway,
     grpc::{admission::Admission, rules::is_administrative_change, server},
     listener::{Io, TlsConfig},

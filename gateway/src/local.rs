@@ -4,6 +4,7 @@ pub mod pull;
 
 use std::{
     pin::Pin,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -17,7 +18,7 @@ use tonic::Status;
 #[doc(hidden)]
 pub use self::LeaderError as Miss;
 use self::pull::{ClassicPull, LocalPull};
-use crate::{Caller, TopicRoute};
+use crate::{Caller, TopicRoute, capacity::Capacity};
 
 /// The response stream of ReceiveMessage. Dropping it cancels the poll.
 ///
@@ -63,6 +64,12 @@ pub struct PlainAppend<'a> {
 pub trait Local: Send + Sync + 'static {
     /// The broker group that this node replicates; none on a NameServer.
     fn broker_name(&self) -> Option<&BrokerName>;
+
+    /// The budgets that the broker shares with its access point. Without them the access point has
+    /// its own.
+    fn capacity(&self) -> Option<Arc<Capacity>> {
+        None
+    }
 
     /// Stores the messages, all or none.
     async fn send_message(
@@ -207,7 +214,7 @@ pub trait Local: Send + Sync + 'static {
     }
 
     /// Begins a classic pull on this replica; `None` if it must go to the leader. `subscription` is
-    /// the filter in the client's own heartbeat, unless that is outdated.
+    /// a filter that skips nothing the client wants, as far as its own heartbeat shows one.
     fn begin_classic_pull(
         &self,
         _request: &ClassicPull,
@@ -219,6 +226,14 @@ pub trait Local: Send + Sync + 'static {
     /// Takes the offset that a pull carries, to commit it soon, and before any later classic commit
     /// or query of that offset. False if it needs a commit of its own.
     fn defer_commit(&self, _request: &ClassicPull, _offset: QueueOffset) -> bool {
+        false
+    }
+
+    /// Tells the leader what this replica has served, so that a tool here sees it. Bounded by the deadline.
+    async fn report_pulls(&self, _deadline: Instant) {}
+
+    /// Whether this is the group's offset in a recent state of this replica.
+    fn is_committed(&self, _group: &ConsumerGroup, _queue: &Queue, _offset: QueueOffset) -> bool {
         false
     }
 

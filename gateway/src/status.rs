@@ -156,6 +156,35 @@ impl Refusal {
     }
 }
 
+impl From<Refusal> for v2::Status {
+    fn from(refusal: Refusal) -> Self {
+        refusal.to_payload()
+    }
+}
+
+/// A limit of this node that refuses a request. Not applied; retryable.
+#[derive(Debug, Clone, Copy, thiserror::Error)]
+pub(crate) enum Overload {
+    #[error(
+        "the requests in progress at this access point have reached twice limits.send_bytes, or this connection's share of it"
+    )]
+    Requests,
+    #[error(
+        "limits.receive_bytes reached by unread responses at this access point, or this connection's share of it"
+    )]
+    Responses,
+    #[error("polling full: limits.long_polls reached at this access point")]
+    Polls,
+    #[error("polling full: limits.long_polls reached, or this user's share of it")]
+    PollShare,
+}
+
+impl From<Overload> for v2::Status {
+    fn from(overload: Overload) -> Self {
+        Self { code: Code::TooManyRequests.into(), message: overload.to_string() }
+    }
+}
+
 fn name_code(kind: NameKind) -> Code {
     match kind {
         NameKind::Topic => Code::IllegalTopic,

@@ -76,6 +76,10 @@ impl Metrics {
         security.register_metrics(&mut self.registry.lock().expect("no holder panics"));
     }
 
+    pub(crate) fn add_capacity(&self, capacity: &gateway::capacity::Capacity) {
+        capacity.register_metrics(&mut self.registry.lock().expect("no holder panics"));
+    }
+
     /// Counts a broker report.
     pub(crate) fn count_report(&self, accepted: bool) {
         let counter = if accepted { &self.accepted } else { &self.refused };

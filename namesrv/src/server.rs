@@ -148,6 +148,7 @@ impl NameServer {
         let gateway = self.gateway(boot_id, &state)?;
         let (security, transport) = (&self.security, self.security.transport());
         metrics.add_security(security);
+        metrics.add_capacity(gateway.capacity());
         let mut tasks = JoinSet::new();
         tasks.spawn(transport.reload_on_hangup().map_err(SecurityError::from)?);
         tasks.spawn({

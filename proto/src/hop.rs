@@ -17,6 +17,10 @@ pub use self::{
     put_call_id as name_call, target as asked,
 };
 
+/// The `rewind` of a classic commit that a pull carried: the leader may respond before it stores it.
+/// Like any unknown value, it reads as `NEVER`.
+pub const CARRIED_COMMIT: i32 = 3;
+
 /// Request header: the broker group whose leader the sender expects to reach.
 pub const HOP: &str = "x-raftmq-hop";
 /// Request header of a receive call: its [`CallId`].

@@ -138,6 +138,11 @@ generated_module! {
     forward, "raftmq.forward.v1"
 }
 
+generated_module! {
+    /// `raftmq.hop.v1`: classic calls in a stream, and the read index for followers.
+    hop_rpc, "raftmq.hop.v1"
+}
+
 include!(concat!(env!("OUT_DIR"), "/admin_rpcs.rs"));
 
 /// Every message and service above as a serialized `google.protobuf.FileDescriptorSet`.

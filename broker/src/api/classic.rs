@@ -8,6 +8,7 @@ use std::{
 
 use gateway::{
     Caller, LeaderError,
+    capacity::PollKind,
     local::pull::ClassicPull,
     status::{Refusal, refusal},
 };
@@ -16,6 +17,7 @@ use proto::{
     classic::{
         self, Request, Response, operations_server::Operations, query::By, request::Operation,
     },
+    hop::CARRIED_COMMIT,
 };
 
 use super::{grpc::adapter::GrpcAdapter, status};
@@ -37,7 +39,16 @@ impl Operations for GrpcAdapter {
         request: tonic::Request<Request>,
     ) -> Result<tonic::Response<Response>, tonic::Status> {
         let caller = Caller::of(&request);
-        let response = self.run_classic(&caller, request.into_inner()).await;
+        let admit = |kind| self.broker.capacity.poll_shares().admit(kind, caller.access.as_ref());
+        let share = match request.get_ref().operation {
+            Some(Operation::Pull(_)) => admit(PollKind::Pull),
+            Some(Operation::Pop(_)) => admit(PollKind::Receive),
+            Some(_) | None => Ok(None),
+        };
+        let response = match share {
+            Ok(_share) => self.run_classic(&caller, request.into_inner()).await,
+            Err(status) => Ok(Response { status: Some(status), ..Response::default() }),
+        };
         response.map(tonic::Response::new).map_err(|leader_error| refusal(&leader_error))
     }
 }
@@ -135,8 +146,12 @@ async fn run(
             response.offset = offset.map(|offset| offset.0);
         }
         Operation::Commit(request) => {
-            let Queue { topic, id } = physical(request.queue.as_ref())?;
+            let named = queue(request.queue.as_ref())?;
             let (group, offset) = (request.group.parse()?, QueueOffset(request.offset));
+            if request.rewind == CARRIED_COMMIT && broker.defer_commit(&group, &named, offset) {
+                return Ok(response);
+            }
+            let Queue { topic, id } = broker.physical_queue(named)?;
             let commit = CommitOffset { group, topic, queue: id, offset };
             return Ok(broker.classic_commit(commit, request.rewind(), deadline).await?);
         }
@@ -189,14 +204,7 @@ async fn run(
             Some(pushes) => response.pushes = broker.without_disabled_notifications(pushes),
             None => response.unknown_access_point = true,
         },
-        Operation::Consumers(group) => {
-            let members = broker.classic_consumers(&group).await?;
-            response.clients = members.into_iter().map(Arc::unwrap_or_clone).collect();
-            // Do not reveal the client's other groups.
-            for client in &mut response.clients {
-                client.consumers.retain(|consumer| consumer.group == group);
-            }
-        }
+        Operation::Consumers(group) => response.clients = broker.member_list(&group).await?,
         Operation::Producers(group) => {
             let found = broker.classic.find(|client| client.producer_groups.contains(&group));
             response.clients = found.into_iter().map(|(_, it)| Arc::unwrap_or_clone(it)).collect();

@@ -7,6 +7,7 @@ use proto::classic::Response;
 
 use super::status;
 use crate::{
+    Error,
     delivery::{
         ops::{
             classic_pull::{ClassicPullState, without_records},
@@ -15,7 +16,7 @@ use crate::{
         },
         polls::pull_waiters::PullWaiter,
     },
-    engine::Broker,
+    engine::{Broker, error::Failure},
     node::metrics::label::{REMOTING, Rpc},
 };
 
@@ -27,7 +28,7 @@ pub(super) struct BrokerPull {
 }
 
 /// A waiting pull takes about 1 KiB, with its names and the gateway's part.
-const _: () = assert!(size_of::<BrokerPull>() <= 320);
+const _: () = assert!(size_of::<BrokerPull>() <= 352);
 
 impl BrokerPull {
     pub(super) fn new(broker: Arc<Broker>, state: ClassicPullState) -> Self {
@@ -47,12 +48,22 @@ impl LocalPull for BrokerPull {
                     return PullStep::Waiting;
                 }
                 Ok(Step::Done(pulled)) => (pulled, status::ok()),
+                Err(_) if self.state.began_at_leader() != self.broker.is_leader() => {
+                    return PullStep::Restart;
+                }
                 Err(failure) => match status::of_failure(&failure) {
-                    Ok(status) => (without_records(Response::default()), status),
-                    Err(_) => return PullStep::Forward,
+                    // The leader may have an intact copy of what a follower cannot read.
+                    Ok(status) if self.state.began_at_leader() || is_overload(&failure) => {
+                        (without_records(Response::default()), status)
+                    }
+                    Ok(_) | Err(_) => return PullStep::Forward,
                 },
             };
-        self.broker.metrics.call_completed(REMOTING, Rpc::Pull, status.code, self.start.elapsed());
+        let (metrics, took) = (&self.broker.metrics, self.start.elapsed());
+        match self.state.began_at_leader() {
+            true => metrics.call_completed(REMOTING, Rpc::Pull, status.code, took),
+            false => metrics.count_call(REMOTING, Rpc::Pull, status.code, took),
+        }
         pulled.response.status = Some(status);
         PullStep::Done(pulled)
     }
@@ -62,4 +73,8 @@ impl LocalPull for BrokerPull {
             waker.wake();
         }
     }
+}
+
+fn is_overload(failure: &Failure) -> bool {
+    matches!(failure, Failure::Released(Error::Overloaded(_)))
 }

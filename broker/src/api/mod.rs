@@ -4,4 +4,5 @@ pub(crate) mod admin;
 mod classic;
 pub(crate) mod grpc;
 mod local_pull;
+mod replica_reads;
 pub(crate) mod status;

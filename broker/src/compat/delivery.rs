@@ -1,17 +1,16 @@
 //! Long polls, reservations and byte budgets on the leader.
 
-pub use crate::{
-    delivery::{
-        ops::reservations::{
-            QueueReservation, Reservation, ReservationTable, Reservations, ReservedOffsets,
-        },
-        polls::{
-            long_poll::{LongPolls, SubscriptionKey, TooManyWaiters, WaitId},
-            pull_waiters::{PullWaiter, PullWaiters},
-            receive_waiters::{ReceiveWaiter, ReceiveWaiters},
-        },
+pub use gateway::capacity::{Budget, Lease};
+
+pub use crate::delivery::{
+    ops::reservations::{
+        QueueReservation, Reservation, ReservationTable, Reservations, ReservedOffsets,
     },
-    engine::budget::{Budget, Lease},
+    polls::{
+        long_poll::{LongPolls, SubscriptionKey, TooManyWaiters, WaitId},
+        pull_waiters::{PullWaiter, PullWaiters},
+        receive_waiters::{ReceiveWaiter, ReceiveWaiters},
+    },
 };
 
 #[doc(hidden)]

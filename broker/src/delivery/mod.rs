@@ -6,6 +6,7 @@ pub(crate) mod keys;
 pub(crate) mod ops;
 pub(crate) mod plan;
 pub(crate) mod polls;
+pub(crate) mod replica_reads;
 pub(crate) mod state;
 pub(crate) mod tasks;
 

@@ -5,22 +5,15 @@ use std::{
         Arc, Mutex, MutexGuard, RwLock,
         atomic::{AtomicU32, Ordering},
     },
-    time::{Duration, Instant},
+    time::Duration,
 };
 
-use commitlog::ReadMode;
+use gateway::capacity::{Budget, Capacity};
 use proto::{BrokerName, Topic};
-use raft::{Group, LogOffset, Role};
+use raft::{Group, Role};
 use tokio::sync::{Semaphore, watch};
 
-use super::{
-    budget::{Budget, Lease},
-    commands::outcome::Outcome,
-    error::Bound,
-    fault::Fault,
-    response_size::{Limit, ResponseSize},
-    view::View,
-};
+use super::{commands::outcome::Outcome, fault::Fault, view::View};
 use crate::{
     Error,
     clients::ops::{
@@ -38,9 +31,10 @@ use crate::{
             current_filters::CurrentFilters, pull_waiters::PullWaiters,
             receive_waiters::ReceiveWaiters,
         },
+        replica_reads::rounds::ReplicaReads,
     },
     node::{
-        config::{EffectiveConfig, Loaded},
+        config::{EffectiveConfig, Loaded, read_mode::READ_MODE},
         disk::{Disk, DiskSettings},
         metrics::registry::Metrics,
     },
@@ -61,14 +55,9 @@ pub const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) const RESPONSE_BYTES: u64 = (4 << 20) - (128 << 10);
 /// Round-robin counters; a topic uses the one that its name hashes to.
 const TURN_COUNTERS: usize = 1024;
-/// Responses that are larger, or that decompression enlarges by more, are read and digested off the
-/// request threads. 256 messages of 1 KiB fit.
-const INLINE_BYTES: u64 = 384 << 10;
-/// Size of the log's tail that is assumed to be in memory.
-const WARM_BYTES: u64 = 64 << 20;
-/// Maximum concurrent reads of responses from older parts of the log. Each occupies a thread, which
-/// retains a few MiB.
-const COLD_READS: usize = 8;
+/// Maximum concurrent reads of responses from older parts of the log, and of large recent ones.
+/// Each occupies a thread, which retains a few MiB.
+const READ_THREADS: usize = 8;
 /// Half of the request timeout that clients add to their polling time.
 pub(crate) const CLIENT_RESERVE: Duration = Duration::from_millis(1500);
 /// Margin that lets an empty response arrive before the deadline.
@@ -149,8 +138,10 @@ pub struct Broker {
     pub(crate) disk: Disk,
     pub(crate) ack_merger: Arc<AckMerger>,
     pub(crate) send_budget: Arc<Budget>,
-    pub(crate) receive_budget: Arc<Budget>,
-    cold_reads: Arc<Semaphore>,
+    pub(crate) capacity: Arc<Capacity>,
+    pub(super) cold_reads: Arc<Semaphore>,
+    pub(super) large_reads: Arc<Semaphore>,
+    pub(crate) replica_reads: ReplicaReads,
     pub(crate) filters: FilterCache,
     pub(crate) current_filters: CurrentFilters,
     pub(crate) receipts: Mutex<Receipts>,
@@ -183,12 +174,19 @@ impl Broker {
         waiting: Arc<ReceiveWaiters>,
         metrics: Arc<Metrics>,
     ) -> Arc<Self> {
+        let (merged, values) = settings.book.merge_all(&view.live_settings());
         Arc::new(Broker {
             disk: Disk::new(settings.disk),
             ack_merger: Arc::default(),
             send_budget: Budget::new(settings.send_bytes),
-            receive_budget: Budget::new(settings.receive_bytes),
-            cold_reads: Arc::new(Semaphore::new(COLD_READS)),
+            capacity: Capacity::new(
+                settings.long_polls,
+                settings.send_bytes,
+                settings.receive_bytes,
+            ),
+            cold_reads: Arc::new(Semaphore::new(READ_THREADS)),
+            large_reads: Arc::new(Semaphore::new(READ_THREADS)),
+            replica_reads: ReplicaReads::new(values.get(&READ_MODE)),
             clients: Mutex::new(Clients::new(settings.clients)),
             announce_period: Mutex::default(),
             confirmation_cutoffs: Mutex::default(),
@@ -213,9 +211,7 @@ impl Broker {
             blocks: MessageGroupCache::default(),
             turns: (0..TURN_COUNTERS).map(|_| AtomicU32::new(0)).collect(),
             classic_settings: ClassicSettings::new(&settings.book),
-            tunables: RwLock::new(Arc::new(tunables::tunables(
-                &settings.book.merge(&view.live_settings()).config,
-            ))),
+            tunables: RwLock::new(Arc::new(tunables::tunables(&merged.config))),
             stopping: watch::Sender::new(false),
             settings,
             group,
@@ -250,9 +246,13 @@ impl Broker {
         self.clients.lock().expect("no holder panics")
     }
 
+    pub(crate) fn is_leader(&self) -> bool {
+        self.role.borrow().is_leader()
+    }
+
     /// `Ok` while this node is the leader.
     pub fn leading(&self) -> Result<(), Error> {
-        if self.role.borrow().is_leader() { Ok(()) } else { Err(self.not_leader()) }
+        if self.is_leader() { Ok(()) } else { Err(self.not_leader()) }
     }
 
     /// The consistency with which this node may serve reads. Fails unless it is the leader, or
@@ -276,53 +276,6 @@ impl Broker {
         } else {
             Err(self.not_leader())
         }
-    }
-
-    /// Whether reading at `position` may need disk I/O, which must not block a request thread.
-    pub(crate) fn is_cold(&self, position: LogOffset) -> bool {
-        let end = self.group.log_span().map_or(LogOffset(0), |span| span.end);
-        end.0.saturating_sub(position.0) > WARM_BYTES
-    }
-
-    /// Reads the messages of a response of at most `max` bytes, which has `stored` bytes in the log
-    /// from `first` on, and counts it against `limits.receive_bytes`. That happens inline if they
-    /// are small and in memory, else on another thread. `read` must have no effects: it starts
-    /// again on another thread if they are not in the page cache, or decompression shows that they
-    /// are not small. It must read through a `MessageReader`.
-    pub(crate) async fn read_response<T: Send + 'static>(
-        &self,
-        (first, stored): (Option<LogOffset>, u64),
-        max: u64,
-        read: impl Fn(&mut ResponseSize) -> Result<T, Error> + Send + 'static,
-    ) -> Result<(T, Option<Lease>), Error> {
-        const OVERLOADED: Error = Error::Overloaded(Bound::ReceiveBytes);
-        let start = Instant::now();
-        let empty = |inline| match self.receive_budget.take(stored.try_into().unwrap_or(usize::MAX))
-        {
-            // The caller chose the messages by their stored size; only decompression cuts them.
-            Some(lease) => Ok(ResponseSize::new(max.max(stored), inline, Some(lease))),
-            None => Err(OVERLOADED),
-        };
-        let read = move |mut size: ResponseSize| (read(&mut size), size);
-        let is_cold = first.is_some_and(|position| self.is_cold(position));
-        let mode = if is_cold { ReadMode::CachedOnly } else { ReadMode::Blocking };
-        let inline = match stored > INLINE_BYTES {
-            true => None,
-            false => Some(read(empty(INLINE_BYTES)?.with_read_mode(mode))),
-        };
-        let inline = inline.filter(|(_, size)| size.reached() != Some(Limit::Inline));
-        let (response, size) = if let Some(done) = inline {
-            done
-        } else {
-            let size = empty(u64::MAX)?;
-            let permit = match is_cold {
-                true => Arc::clone(&self.cold_reads).acquire_owned().await.ok(),
-                false => None,
-            };
-            gateway::run_blocking(move || (read(size), permit).0).await
-        };
-        self.metrics.latency.read(start.elapsed());
-        if size.is_refused() { Err(OVERLOADED) } else { Ok((response?, size.into_lease())) }
     }
 
     /// Ends all long polls with an empty response, and prevents new ones from waiting. Closes the

@@ -2,7 +2,6 @@
 
 pub(crate) mod alarm;
 pub(crate) mod broker;
-pub(crate) mod budget;
 pub(crate) mod commands;
 pub(crate) mod error;
 pub(crate) mod fault;
@@ -12,6 +11,7 @@ pub(crate) mod machine;
 pub(crate) mod message_reader;
 pub(crate) mod propose;
 pub(crate) mod response_size;
+mod responses;
 pub(crate) mod signals;
 pub(crate) mod state;
 pub(crate) mod store;

@@ -85,13 +85,12 @@ impl Broker {
         }
     }
 
-    /// Like [`Self::catch_up`], as of the time of the ticket. Returns at once without one.
+    /// Like [`Self::catch_up`], as of the time of the ticket.
     pub(crate) async fn confirm_read(
         &self,
-        ticket: Option<ReadTicket>,
+        ticket: ReadTicket,
         deadline: Instant,
     ) -> Result<(), Error> {
-        let Some(ticket) = ticket.filter(|_| !Bug::B05.is_injected()) else { return Ok(()) };
         Ok(self.group.confirm_read(ticket, proposal_deadline(deadline)).await?)
     }
 

@@ -1,9 +1,7 @@
 //! Counts the bytes of a response while it is assembled, with its bodies decompressed.
 
 use commitlog::ReadMode;
-use gateway::remoting::Compression;
-
-use super::budget::Lease;
+use gateway::{capacity::Lease, remoting::Compression};
 
 /// The limit that ended a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -139,7 +137,9 @@ impl ResponseSize {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::budget::Budget, *};
+    use gateway::capacity::Budget;
+
+    use super::*;
 
     const STORED: u32 = 100;
     const BODY: usize = 10;

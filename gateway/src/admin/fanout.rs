@@ -40,7 +40,9 @@ pub(crate) struct Fanout {
 impl Fanout {
     pub(super) fn new(transport: Transport, directory: Arc<dyn Directory>) -> Self {
         let (local, channels) = (Arc::new(NoLocal), Channels::new(transport));
-        Self { forwarder: Forwarder { local, directory, channels, hops: Hops::default() } }
+        // Admin calls are no long polls.
+        let polls = crate::capacity::Budget::new(0);
+        Self { forwarder: Forwarder { local, directory, channels, hops: Hops::default(), polls } }
     }
 
     /// The broker groups in the caller's scope.

@@ -278,8 +278,13 @@ impl Access {
 
     /// In enforce mode, the user that this node authenticated.
     pub(crate) fn enforced_user(&self) -> Option<&Arc<str>> {
+        self.tenant().filter(|_| !self.forwarded)
+    }
+
+    /// In enforce mode, the user, whichever node authenticated it.
+    pub(crate) fn tenant(&self) -> Option<&Arc<str>> {
         match &self.principal {
-            Principal::User { name, .. } if self.enforced && !self.forwarded => Some(name),
+            Principal::User { name, .. } if self.enforced => Some(name),
             _ => None,
         }
     }

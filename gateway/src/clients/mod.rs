@@ -3,6 +3,5 @@
 pub(crate) mod registry;
 pub(crate) mod session;
 pub mod settings;
-pub(crate) mod shares;
 pub(crate) mod table;
 pub(crate) mod telemetry;

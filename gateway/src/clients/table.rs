@@ -20,8 +20,8 @@ use proto::{
 use tokio::sync::mpsc;
 use tonic::Status;
 
-use super::shares::Shares;
 use crate::auth::user_of;
+use crate::capacity::shares::Shares;
 
 /// A client not seen for this long has timed out. Clients send a request every 10 to 30 s.
 pub(crate) const CLIENT_TIMEOUT: Duration = Duration::from_secs(90);

@@ -13,7 +13,10 @@ use tokio::{sync::OnceCell, time::timeout};
 use tonic::transport::{Channel, Endpoint};
 use tracing::debug;
 
-use super::send_stream::SendStream;
+use super::{
+    call_stream::CallStream,
+    streamed::{ClassicCalls, Sends},
+};
 use crate::transport::Transport;
 
 /// Which of the two connections to a node.
@@ -43,6 +46,10 @@ const CONNECTION_WINDOW: u32 = 64 * 1024 * 1024;
 /// Maximum HTTP/2 frame size. The sending node makes a system call for each frame.
 const FRAME_BYTES: u32 = 64 * 1024;
 
+/// With this many calls on a connection, another one is opened. A server makes calls wait from
+/// twice as many on.
+const CALLS_PER_CONNECTION: usize = 8192;
+
 /// Maximum pooled connections, far above any cluster's size. At the limit, all idle ones are
 /// dropped.
 const ADDRESSES_MAX: usize = 1024;
@@ -51,20 +58,23 @@ const ADDRESSES_MAX: usize = 1024;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct NotConnected;
 
-/// A pool with at most one connection per address and lane.
+/// A pool with one connection per address and lane, or more for many calls.
 #[derive(Debug)]
 pub(crate) struct Channels {
     transport: Transport,
-    slots: Mutex<HashMap<(String, Lane), Arc<Slot>>>,
+    slots: Mutex<HashMap<(String, Lane), Slots>>,
 }
+
+type Slots = Vec<Arc<Slot>>;
 
 #[derive(Debug)]
 pub(crate) struct Connection {
     pub(crate) channel: Channel,
-    pub(crate) sends: SendStream,
+    pub(super) sends: CallStream<Sends>,
+    pub(super) classic: CallStream<ClassicCalls>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Slot {
     connection: OnceCell<Arc<Connection>>,
     refused_at: Mutex<Option<Instant>>,
@@ -80,7 +90,7 @@ impl Channels {
         Ok(self.connection(address, lane).await?.channel.clone())
     }
 
-    /// Like [`Self::get`], with the connection's send stream.
+    /// Like [`Self::get`], with the connection's streams. A call holds it until it ends.
     pub(crate) async fn connection(
         &self,
         address: &str,
@@ -95,7 +105,11 @@ impl Channels {
         }
         let connect = || async {
             let channel = slot.connect(&self.transport, address).await?;
-            Ok(Arc::new(Connection { channel, sends: SendStream::default() }))
+            Ok(Arc::new(Connection {
+                channel,
+                sends: CallStream::default(),
+                classic: CallStream::default(),
+            }))
         };
         Box::pin(slot.connection.get_or_try_init(connect)).await.cloned()
     }
@@ -109,16 +123,25 @@ impl Channels {
     fn slot(&self, address: &str, lane: Lane) -> Arc<Slot> {
         let mut slots = self.slots.lock().expect("no holder panics");
         if slots.len() >= ADDRESSES_MAX {
-            slots.retain(|_, slot| Arc::strong_count(slot) > 1);
+            slots.retain(|_, slots| slots.iter().any(|slot| slot.calls() > 0));
         }
-        let slot = slots.entry((address.to_owned(), lane)).or_insert_with(|| {
-            Arc::new(Slot { connection: OnceCell::new(), refused_at: Mutex::new(None) })
-        });
-        Arc::clone(slot)
+        let slots = slots.entry((address.to_owned(), lane)).or_default();
+        slots.iter().find(|slot| slot.calls() < CALLS_PER_CONNECTION).cloned().unwrap_or_else(
+            || {
+                let slot = Arc::default();
+                slots.push(Arc::clone(&slot));
+                slot
+            },
+        )
     }
 }
 
 impl Slot {
+    /// The calls that wait for the connection, or hold it.
+    fn calls(self: &Arc<Self>) -> usize {
+        Arc::strong_count(self) + self.connection.get().map_or(1, Arc::strong_count) - 2
+    }
+
     async fn connect(&self, transport: &Transport, address: &str) -> Result<Channel, NotConnected> {
         // Callers that waited for a failed attempt do not each start another.
         if self.is_refused(Instant::now()) {

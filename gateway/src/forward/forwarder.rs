@@ -14,6 +14,7 @@ use tracing::debug;
 use crate::{
     Caller, Directory, Hops, Local,
     auth::Access,
+    capacity::Budget,
     forward::{
         channels::Channels,
         operation::{Operation, classify},
@@ -45,6 +46,8 @@ pub(crate) struct Forwarder {
     pub(crate) directory: Arc<dyn Directory>,
     pub(crate) channels: Channels,
     pub(crate) hops: Hops,
+    /// Counts the long polls that wait at other nodes.
+    pub(crate) polls: Arc<Budget>,
 }
 
 impl Forwarder {
@@ -81,7 +84,16 @@ impl Forwarder {
             Attempts::new(group.clone(), retry, hold, now, caller.deadline, O::MARGIN)
                 .with_reroute(can_reroute);
         let mut changed = self.directory.changed();
+        let mut poll = None;
         loop {
+            // It counts while it waits for a leader, too.
+            if poll.is_none()
+                && (!own || attempts.has_failed())
+                && let Some(refuse) = O::polling_full(request)
+            {
+                let Some(lease) = self.polls.take(1) else { return Ok(refuse()) };
+                poll = Some(lease);
+            }
             // Marked before the attempt, so that a change during it is not missed.
             changed.mark_unchanged();
             if let Some(access) = &caller.access {
@@ -184,7 +196,9 @@ impl Forwarder {
                 .connection(address, O::LANE)
                 .await
                 .map_err(|_not_connected| Failure::NotSent)?;
-            self.hops.increment();
+            if O::IS_FOR_CLIENT {
+                self.hops.increment();
+            }
             let streamed = match attempts.retry() {
                 Retry::Idempotent => {
                     O::streamed(&connection, (context.caller, context.group), &request).await

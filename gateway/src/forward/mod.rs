@@ -1,11 +1,14 @@
 //! Takes a request to the leader of a broker group and its response back, through a failover.
 
+pub(crate) mod call_stream;
 pub(crate) mod channels;
 pub(crate) mod delivery_reports;
 pub(crate) mod forwarder;
 pub(crate) mod hops;
 pub(crate) mod operation;
+pub(crate) mod poll_response;
+pub(crate) mod read_index;
 pub(crate) mod receive_stream;
 pub(crate) mod retry;
-pub(crate) mod send_stream;
+mod streamed;
 mod user_sync;

@@ -5,9 +5,8 @@ pub(crate) mod group_options;
 pub(crate) mod offsets;
 pub(crate) mod queues;
 
-use std::{error::Error, future::Future, pin::Pin, sync::Arc, time::Duration};
+use std::{error::Error, future::Future, sync::Arc, time::Duration};
 
-use futures::{Stream, StreamExt};
 use proto::{
     BrokerName, ConsumerGroup, SendMessageRequest, Topic, hop,
     limits::{GRPC_BYTES, LONG_POLL_MIN, LONG_POLL_SLACK},
@@ -20,13 +19,15 @@ use tonic::{Code, ConnectError, Request, Status, transport::Channel};
 
 use crate::{
     Caller, LeaderError, Local, ReceiveStream, TopicRoute,
+    capacity::account::Account,
     forward::{
         channels::{Connection, Lane},
         delivery_reports::DeliveryReports,
+        poll_response::{Origin, buffer, status_only},
         receive_stream::{ReceiveCall, TrackedStream},
         retry::Failure,
     },
-    status::Refusal,
+    status::{Overload, Refusal},
 };
 
 /// One kind of request to a leader.
@@ -34,9 +35,16 @@ pub(crate) trait Operation: Send + Sync + 'static {
     type Request: Clone + Send + Sync + 'static;
     type Response: Send + 'static;
     const LANE: Lane;
+    /// Whether it counts as a forwarded request.
+    const IS_FOR_CLIENT: bool = true;
 
     /// How long before the caller's deadline a response must arrive to be useful.
     const MARGIN: Duration = Duration::from_millis(150);
+
+    /// For a long poll: builds the response that refuses it because too many are forwarded.
+    fn polling_full(_request: &Self::Request) -> Option<impl FnOnce() -> Self::Response> {
+        None::<fn() -> Self::Response>
+    }
 
     /// Adapts the request for a retry, which has less time left than the first attempt.
     fn adapt_for_retry(_request: &mut Self::Request, _left: Duration) {}
@@ -179,7 +187,7 @@ unary!(
         caller_and_group: (&Caller, &BrokerName),
         request: &Self::Request,
     ) -> Option<Result<Self::Response, Status>> {
-        connection.sends.send(&connection.channel, caller_and_group, request).await
+        connection.sends.call(&connection.channel, caller_and_group, request).await
     }
 );
 unary!(AckMessage, ack_message, v2::AckMessageRequest, v2::AckMessageResponse);
@@ -204,8 +212,7 @@ unary!(
     v2::ForwardMessageToDeadLetterQueueResponse
 );
 
-/// Completes when the first part of the response arrives; until then it may be retried on another
-/// node.
+/// Until the first part of the response arrives, it may be retried on another node.
 #[derive(Debug)]
 pub(crate) struct ReceiveMessage;
 
@@ -215,6 +222,7 @@ pub(crate) struct ReceiveRequest {
     pub(crate) message: v2::ReceiveMessageRequest,
     pub(crate) group: BrokerName,
     pub(crate) reports: Arc<DeliveryReports>,
+    pub(crate) account: Arc<Account>,
 }
 
 impl Operation for ReceiveMessage {
@@ -223,6 +231,10 @@ impl Operation for ReceiveMessage {
     const LANE: Lane = Lane::Streams;
     /// Leaders end an empty poll 100 ms before the deadline; that response must get through.
     const MARGIN: Duration = Duration::from_millis(30);
+
+    fn polling_full(_: &Self::Request) -> Option<impl FnOnce() -> Self::Response> {
+        Some(|| status_only(Overload::Polls))
+    }
 
     fn adapt_for_retry(request: &mut Self::Request, remaining: Duration) {
         // The leader would reject a long poll with so little time as the client's error. A poll
@@ -253,7 +265,9 @@ impl Operation for ReceiveMessage {
         let call = ReceiveCall::begin(&request.reports, &request.group, request.message.auto_renew);
         let caller = Caller { call: Some(call.id), ..caller.clone() };
         let stream = match local.receive_message(&caller, request.message).await {
-            Ok(stream) => await_first(stream).await.map_err(|status| classify(&status)),
+            Ok(stream) => buffer(stream, &request.account, Origin::Local)
+                .await
+                .map_err(|status| classify(&status)),
             Err(error) => Err(error.into()),
         };
         track(call, stream, |failure| matches!(failure, Failure::NotDone { .. }))
@@ -266,9 +280,10 @@ impl Operation for ReceiveMessage {
         let (mut metadata, extensions, request) = request.into_parts();
         let call = ReceiveCall::begin(&request.reports, &request.group, request.message.auto_renew);
         hop::put_call_id(&mut metadata, call.id);
-        let request = Request::from_parts(metadata, extensions, request.message);
+        let ReceiveRequest { message, account, .. } = request;
+        let request = Request::from_parts(metadata, extensions, message);
         let stream = match messaging(channel).receive_message(request).await {
-            Ok(response) => await_first(Box::pin(response.into_inner())).await,
+            Ok(response) => buffer(Box::pin(response.into_inner()), &account, Origin::Remote).await,
             Err(status) => Err(status),
         };
         track(call, stream, |status| {
@@ -285,28 +300,19 @@ fn is_short(time: Duration) -> bool {
 /// Attaches `call` to the response stream. On an error, reports the call unless it was not applied.
 fn track<E>(
     call: ReceiveCall,
-    stream: Result<ReceiveStream, E>,
+    stream: Result<Option<ReceiveStream>, E>,
     is_not_applied: impl FnOnce(&E) -> bool,
 ) -> Result<ReceiveStream, E> {
     match stream {
-        Ok(stream) => Ok(Box::pin(TrackedStream::new(call, stream))),
+        Ok(Some(stream)) => Ok(Box::pin(TrackedStream::new(call, stream))),
+        // Dropping the call releases its messages.
+        Ok(None) => Ok(status_only(Overload::Responses)),
         Err(error) => {
             if is_not_applied(&error) {
                 call.skip_report();
             }
             Err(error)
         }
-    }
-}
-
-/// Waits for the first part and puts it back in front. An empty stream is an error.
-async fn await_first<T: Send + 'static>(
-    mut stream: Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>,
-) -> Result<Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>, Status> {
-    match stream.next().await {
-        Some(Ok(first)) => Ok(Box::pin(futures::stream::iter([Ok(first)]).chain(stream))),
-        Some(Err(status)) => Err(status),
-        None => Err(Status::aborted("the response is empty")),
     }
 }
 
@@ -427,9 +433,12 @@ mod tests {
             })
         };
         let parts = futures::stream::iter([part(1), part(2)]);
-        let stream = await_first(Box::pin(parts)).await.expect("has parts");
-        assert_eq!(stream.count().await, 2);
+        let account = crate::capacity::Capacity::new(1, 1, 1000).accounts().responses;
+        let stream = buffer(Box::pin(parts), &account, Origin::Remote).await.expect("has parts");
+        assert_eq!(account.held(), 8);
+        assert_eq!(futures::StreamExt::count(stream.expect("they fit")).await, 2);
+        assert_eq!(account.held(), 0);
         let nothing: ReceiveStream = Box::pin(futures::stream::empty());
-        assert!(await_first(nothing).await.is_err());
+        assert!(buffer(nothing, &account, Origin::Remote).await.is_err());
     }
 }

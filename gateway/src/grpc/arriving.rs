@@ -1,27 +1,33 @@
-//! The budget for gRPC requests that have partly arrived, so that a user cannot fill the memory with
-//! many that are each within their limit.
+//! The budget for gRPC requests that have partly arrived, so that a client cannot fill the memory
+//! with many that are each within their limit.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::{
+    net::SocketAddr,
+    sync::{Arc, Mutex, MutexGuard},
+};
 
+use proto::limits::GRPC_BYTES;
 use tonic::Status;
 
-use crate::clients::shares::Shares;
-
-const CAPACITY_BYTES: usize = 512 << 20;
+use crate::capacity::shares::Shares;
 
 /// The budget of one server.
 #[derive(Debug, Clone)]
 pub(super) struct Arriving(Arc<Mutex<Shares>>);
 
-impl Default for Arriving {
-    fn default() -> Self {
-        Self(Arc::new(Mutex::new(Shares::new(CAPACITY_BYTES))))
-    }
-}
-
 impl Arriving {
-    pub(super) fn reservation(&self, user: &Arc<str>) -> Reservation {
-        Reservation { budget: self.clone(), user: Arc::clone(user), bytes: 0 }
+    /// It has room for at least two requests of the largest size.
+    pub(super) fn new(bytes: usize) -> Self {
+        Self(Arc::new(Mutex::new(Shares::new(bytes.max(2 * GRPC_BYTES)))))
+    }
+
+    /// Takes from the share of the user, or without one from that of the connection.
+    pub(super) fn reservation(
+        &self,
+        user: Option<Arc<str>>,
+        peer: Option<SocketAddr>,
+    ) -> Reservation {
+        Reservation { budget: self.clone(), holder: user, peer, bytes: 0 }
     }
 
     fn lock(&self) -> MutexGuard<'_, Shares> {
@@ -33,16 +39,21 @@ impl Arriving {
 #[derive(Debug)]
 pub(super) struct Reservation {
     budget: Arriving,
-    user: Arc<str>,
+    holder: Option<Arc<str>>,
+    peer: Option<SocketAddr>,
     bytes: usize,
 }
 
 impl Reservation {
     pub(super) fn resize(&mut self, bytes: usize) -> Result<(), Status> {
-        if bytes != self.bytes && !self.budget.lock().resize(Some(&self.user), self.bytes, bytes) {
-            return Err(Status::resource_exhausted(format!(
-                "the requests still arriving at this node have reached {CAPACITY_BYTES} bytes, or this user's share of them"
-            )));
+        if bytes == self.bytes {
+            return Ok(());
+        }
+        self.holder = self.holder.take().or_else(|| Some(self.peer?.to_string().into()));
+        if !self.budget.lock().resize(self.holder.as_deref(), self.bytes, bytes) {
+            return Err(Status::resource_exhausted(
+                "the requests still arriving at this node have reached twice limits.send_bytes, or this client's share of it",
+            ));
         }
         self.bytes = bytes;
         Ok(())
@@ -52,7 +63,7 @@ impl Reservation {
 impl Drop for Reservation {
     fn drop(&mut self) {
         if self.bytes > 0 {
-            self.budget.lock().release(Some(&self.user), self.bytes);
+            self.budget.lock().release(self.holder.as_deref(), self.bytes);
         }
     }
 }

@@ -12,20 +12,27 @@ use std::{
 };
 
 use futures::{
-    FutureExt, StreamExt,
+    FutureExt, StreamExt, TryFutureExt,
     future::BoxFuture,
     stream::{BoxStream, FuturesUnordered},
 };
 use http::{Request, Response};
+use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use tokio::{sync::watch, task::coop::unconstrained};
 use tonic::{Status, body::Body, transport::server::Connected};
 use tower::{Service, ServiceExt, util::BoxCloneSyncService};
-use tracing::debug;
+use tracing::{debug, warn};
 
 use super::{http2, short_path, timeout};
-use crate::Io;
+use crate::{
+    Io,
+    capacity::{
+        Capacity,
+        account::{Account, Accounts},
+    },
+};
 
 pub(super) type BoxService = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
 type Call = BoxFuture<'static, ()>;
@@ -33,6 +40,7 @@ type Call = BoxFuture<'static, ()>;
 /// Serves `incoming` until `shutdown` completes, then waits for the calls in flight.
 pub(super) async fn serve_all(
     service: BoxService,
+    capacity: Arc<Capacity>,
     incoming: BoxStream<'static, io::Result<Io>>,
     shutdown: BoxFuture<'static, ()>,
 ) {
@@ -40,7 +48,9 @@ pub(super) async fn serve_all(
     let mut incoming = incoming.take_until(shutdown);
     while let Some(accepted) = incoming.next().await {
         match accepted {
-            Ok(io) => drop(tokio::spawn(serve(service.clone(), io, stop.subscribe()))),
+            Ok(io) => {
+                tokio::spawn(serve(service.clone(), io, capacity.accounts(), stop.subscribe()));
+            }
             Err(error) => debug!(%error, "failed to accept a connection"),
         }
     }
@@ -50,14 +60,17 @@ pub(super) async fn serve_all(
     stop.closed().await;
 }
 
-async fn serve(service: BoxService, io: Io, mut stop: watch::Receiver<()>) {
+async fn serve(service: BoxService, io: Io, accounts: Accounts, mut stop: watch::Receiver<()>) {
     let (info, executor, service) = (io.connect_info(), Executor::default(), Mutex::new(service));
     let handler = hyper::service::service_fn(|request: Request<Incoming>| {
         let mut request = request.map(Body::new);
         request.extensions_mut().insert(info);
+        request.extensions_mut().insert(accounts.clone());
         let is_short = short_path::Rpc::of(&request).is_some();
         executor.lock().next_is_short = is_short;
+        let account = Arc::clone(&accounts.responses);
         call(&mut service.lock().expect("no holder panics"), request, is_short)
+            .map_ok(|response| counted(response, account))
     });
     let connection = http2::settings(executor.clone()).serve_connection(TokioIo::new(io), handler);
     let mut connection = Box::pin(connection);
@@ -73,9 +86,19 @@ async fn serve(service: BoxService, io: Io, mut stop: watch::Receiver<()>) {
         advance(&mut calls, context);
         ended
     });
-    if let Err(error) = ended.await {
-        debug!(%error, peer = ?info.peer, "gRPC connection failed");
+    tokio::select! {
+        biased;
+        ended = ended => if let Err(error) = ended {
+            debug!(%error, peer = ?info.peer, "gRPC connection failed");
+        },
+        () = accounts.responses.stalled() => warn!(peer = ?info.peer, "{}", Account::STALLED),
     }
+}
+
+/// Counts each frame of a response until it is written to the socket.
+fn counted(response: Response<Body>, account: Arc<Account>) -> Response<Body> {
+    response
+        .map(|body| Body::new(body.map_frame(move |it| it.map_data(|data| account.track(data)))))
 }
 
 /// Polls each call that was woken. They do not use up the task's budget, which the socket needs.

@@ -1,9 +1,10 @@
-//! `raftmq.forward.v1`: the sends that another access point forwards over a stream.
+//! Serves the sends and the classic calls that another access point forwards over streams.
 
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use futures::{
-    StreamExt,
+    Stream, StreamExt,
     future::ready,
     stream::{self, BoxStream},
 };
@@ -12,8 +13,8 @@ use proto::{
     SendMessageRequest,
     forward::{self, Results, Sends, forward_server::Forward, result::Outcome},
     hop,
+    hop_rpc::{Call, CallResult, CallResults, Calls, classic_calls_server::ClassicCalls},
     users::Grant,
-    v2::SendMessageResponse,
 };
 use tonic::{Request, Response, Status, Streaming};
 
@@ -22,7 +23,7 @@ use crate::{
     listener::ConnectionInfo, status,
 };
 
-/// Maximum sends in flight per stream. At the limit no more are read.
+/// Maximum calls in flight per stream. At the limit no more are read.
 const IN_FLIGHT: usize = 16_384;
 /// Maximum results in one gRPC message.
 const FRAME_RESULTS: usize = 256;
@@ -35,58 +36,99 @@ impl Forward for AccessPoint {
         &self,
         request: Request<Streaming<Sends>>,
     ) -> Result<Response<Self::OpenStream>, Status> {
-        // Audit mode admits a node without the cluster secret. It has to forward each send as a
-        // call, which carries the client's signature.
+        let results = self.serve_calls(request, |frame| frame.sends, send)?;
+        Ok(Response::new(results.map(|results| Ok(Results { results })).boxed()))
+    }
+}
+
+#[tonic::async_trait]
+impl ClassicCalls for AccessPoint {
+    async fn open(
+        &self,
+        request: Request<Streaming<Calls>>,
+    ) -> Result<Response<BoxStream<'static, Result<CallResults, Status>>>, Status> {
+        let frames = self.serve_calls(request, |frame| frame.calls, classic)?.map(|results| {
+            let mut frame = CallResults::default();
+            frame.results = results;
+            Ok(frame)
+        });
+        Ok(Response::new(frames.boxed()))
+    }
+}
+
+impl AccessPoint {
+    /// Runs the calls of each frame concurrently, and yields the results that are ready together.
+    fn serve_calls<F: Default, C, R: Future>(
+        &self,
+        request: Request<Streaming<F>>,
+        calls: fn(F) -> Vec<C>,
+        serve: fn(Self, Caller, C) -> R,
+    ) -> Result<impl Stream<Item = Vec<R::Output>> + use<F, C, R>, Status> {
+        // Audit mode admits a node without the cluster secret. It has to make unary calls, which
+        // carry the client's signature.
         let is_node = request.extensions().get::<ConnectionInfo>().is_some_and(|info| info.node);
         if self.inner.authorizer.is_some() && !is_node {
             return Err(status::denied(&Denial::NotANode));
         }
         let node = Caller { hop: true, ..Caller::of(&request) };
         let gateway = self.clone();
-        let results = request
+        Ok(request
             .into_inner()
             .take_while(|frame| ready(frame.is_ok()))
-            .flat_map(|frame| stream::iter(frame.unwrap_or_default().sends))
+            .flat_map(move |frame| stream::iter(calls(frame.unwrap_or_default())))
             .take_until(self.inner.closed())
-            .map(move |send| result(gateway.clone(), node.clone(), send))
+            .map(move |call| serve(gateway.clone(), node.clone(), call))
             .buffer_unordered(IN_FLIGHT)
-            .ready_chunks(FRAME_RESULTS)
-            .map(|results| Ok(Results { results }));
-        Ok(Response::new(Box::pin(results)))
+            .ready_chunks(FRAME_RESULTS))
+    }
+
+    /// The client for which `node` makes a call.
+    fn caller_behind(
+        &self,
+        mut node: Caller,
+        broker_name: &str,
+        timeout_ms: u64,
+        grant: Option<Bytes>,
+    ) -> Result<Caller, Status> {
+        if self.local().broker_name().is_none_or(|own| own.as_str() != broker_name) {
+            let reason = format!("broker group {broker_name} is not hosted on this node");
+            return Err(hop::not_applied(&reason, None));
+        }
+        node.deadline = Instant::now() + Duration::from_millis(timeout_ms).min(DEADLINE_MAX);
+        if let (Some(authorizer), Some(grant)) = (&self.inner.authorizer, grant) {
+            let grant = Grant::decode(grant).map_err(|_| Denial::Malformed);
+            let access = grant.and_then(|grant| authorizer.forwarded(grant));
+            node.access = Some(access.map_err(|denial| status::denied(&denial))?);
+        }
+        Ok(node)
     }
 }
 
-async fn result(gateway: AccessPoint, node: Caller, send: forward::Send) -> forward::Result {
-    let id = send.id;
-    let outcome = match serve(&gateway, node, send).await {
-        Ok(response) => Outcome::Response(response),
-        Err(status) => Outcome::Error(error(&status)),
+async fn send(gateway: AccessPoint, mut node: Caller, send: forward::Send) -> forward::Result {
+    (node.client_id, node.language) = (send.client_id.parse().ok(), send.language());
+    let forward::Send { id, messages, timeout_ms, broker_name, grant, .. } = send;
+    let response = async {
+        let mut caller = gateway.caller_behind(node, &broker_name, timeout_ms, grant)?;
+        let request = SendMessageRequest { messages };
+        caller.authorize(&request).map_err(|denial| status::denied(&denial))?;
+        gateway.local().send_message(&caller, request).await.map_err(|it| status::refusal(&it))
     };
+    let outcome = response.await.map_or_else(|it| Outcome::Error(error(&it)), Outcome::Response);
     forward::Result { id, outcome: Some(outcome) }
 }
 
-async fn serve(
-    gateway: &AccessPoint,
-    mut caller: Caller,
-    send: forward::Send,
-) -> Result<SendMessageResponse, Status> {
-    if gateway.local().broker_name().is_none_or(|own| own.as_str() != send.broker_name) {
-        return Err(hop::not_applied(
-            &format!("broker group {} is not hosted on this node", send.broker_name),
-            None,
-        ));
-    }
-    caller.client_id = send.client_id.parse().ok();
-    caller.language = send.language();
-    caller.deadline = Instant::now() + Duration::from_millis(send.timeout_ms).min(DEADLINE_MAX);
-    if let (Some(authorizer), Some(grant)) = (&gateway.inner.authorizer, send.grant) {
-        let grant = Grant::decode(grant).map_err(|_| Denial::Malformed);
-        let access = grant.and_then(|grant| authorizer.forwarded(grant));
-        caller.access = Some(access.map_err(|denial| status::denied(&denial))?);
-    }
-    let request = SendMessageRequest { messages: send.messages };
-    caller.authorize(&request).map_err(|denial| status::denied(&denial))?;
-    gateway.local().send_message(&caller, request).await.map_err(|error| status::refusal(&error))
+async fn classic(gateway: AccessPoint, node: Caller, call: Call) -> CallResult {
+    let Call { id, request, timeout_ms, broker_name, grant, .. } = call;
+    let response = async {
+        let caller = gateway.caller_behind(node, &broker_name, timeout_ms, grant)?;
+        let response = gateway.local().classic(&caller, request.unwrap_or_default());
+        response.await.map_err(|error| status::refusal(&error))
+    };
+    let response = response.await;
+    let mut result = CallResult::default();
+    (result.id, result.error, result.response) =
+        (id, response.as_ref().err().map(error), response.ok());
+    result
 }
 
 fn error(status: &Status) -> forward::Error {

@@ -25,7 +25,7 @@ use super::{
     rules::{self, Rule},
     scanner::{Limit, Scanner, Shape},
 };
-use crate::auth::Access;
+use crate::{auth::Access, listener::ConnectionInfo};
 
 const MIB: usize = 1 << 20;
 /// The 16 are for a message itself and its keys.
@@ -83,12 +83,15 @@ fn add_types<'a>(
     }
 }
 
-/// Makes the request's body fail as soon as a message exceeds its RPC's limit, or its user's share of
+/// Makes the request's body fail as soon as a message exceeds its RPC's limit, or its share of
 /// `arriving`.
 pub(super) fn apply(request: Request<Body>, arriving: &Arriving) -> Request<Body> {
     let Some((shape, limit)) = REQUESTS.get(request.uri().path()) else { return request };
     let user = request.extensions().get::<Access>().and_then(Access::enforced_user);
-    let reservation = user.map(|user| arriving.reservation(user));
+    let peer = request.extensions().get::<ConnectionInfo>().and_then(|info| info.peer);
+    // A forwarded request counts at its access point.
+    let is_direct = user.is_some() || !request.headers().contains_key(proto::hop::HOP);
+    let reservation = is_direct.then(|| arriving.reservation(user.cloned(), peer));
     let scanner = Scanner::new(shape, *limit);
     request.map(|body| Body::new(Limited { body, scanner, reservation }))
 }

@@ -4,10 +4,8 @@
 //! A client always gets gRPC OK and a status in the payload. Only a forwarding node gets a gRPC
 //! error, so that it can distinguish a refusal from a response.
 
-use futures::{
-    StreamExt,
-    stream::{self, BoxStream},
-};
+use futures::{StreamExt, stream};
+use prost::Message;
 use proto::{
     BrokerName, SendMessageRequest, header, hop,
     v2::{
@@ -16,12 +14,11 @@ use proto::{
         ForwardMessageToDeadLetterQueueRequest, ForwardMessageToDeadLetterQueueResponse,
         GetOffsetRequest, GetOffsetResponse, HeartbeatRequest, HeartbeatResponse,
         NotifyClientTerminationRequest, NotifyClientTerminationResponse, PullMessageRequest,
-        PullMessageResponse, QueryAssignmentRequest, QueryAssignmentResponse, QueryOffsetRequest,
-        QueryOffsetResponse, QueryRouteRequest, QueryRouteResponse, RecallMessageRequest,
-        RecallMessageResponse, ReceiveMessageRequest, ReceiveMessageResponse, SendMessageResponse,
-        SyncLiteSubscriptionRequest, SyncLiteSubscriptionResponse, TelemetryCommand,
-        UpdateOffsetRequest, UpdateOffsetResponse, messaging_service_server::MessagingService,
-        pull_message_response, receive_message_response,
+        QueryAssignmentRequest, QueryAssignmentResponse, QueryOffsetRequest, QueryOffsetResponse,
+        QueryRouteRequest, QueryRouteResponse, RecallMessageRequest, RecallMessageResponse,
+        ReceiveMessageRequest, SendMessageResponse, SyncLiteSubscriptionRequest,
+        SyncLiteSubscriptionResponse, TelemetryCommand, UpdateOffsetRequest, UpdateOffsetResponse,
+        messaging_service_server::MessagingService,
     },
 };
 use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
@@ -30,8 +27,13 @@ use crate::{
     Caller, LeaderError, PullStream, ReceiveStream,
     access_point::AccessPoint,
     auth::{Access, Declared, Denial},
+    capacity::{
+        PollKind, PollShare,
+        account::{Accounts, Charge, REQUEST_OVERHEAD},
+    },
     clients::telemetry,
-    status::{self, Refusal},
+    forward::poll_response::{Parts, empty_pull, status_only},
+    status::{self, Overload, Refusal},
 };
 
 /// The parts of a request that was authorized.
@@ -55,8 +57,8 @@ impl<T: Declared> Authorized<T> {
 /// Puts a refusal into the payload of a response.
 macro_rules! payload {
     ($response:ident { $($field:ident),* }, $result:expr) => {
-        Ok(Response::new($result.unwrap_or_else(|refusal: Refusal| $response {
-            status: Some(refusal.to_payload()),
+        Ok(Response::new($result.unwrap_or_else(|refusal| $response {
+            status: Some(v2::Status::from(refusal)),
             $($field: Default::default(),)*
         })))
     };
@@ -64,7 +66,8 @@ macro_rules! payload {
 
 /// Serves a unary leader RPC: by `$local` if it was forwarded here, else routed by `$route`.
 macro_rules! unary {
-    ($gateway:ident, $request:ident, $local:ident, $route:ident) => {
+    ($gateway:ident, $request:ident, $local:ident, $route:ident) => {{
+        let accounts = $gateway.accounts_of(&$request);
         match Authorized::new($request) {
             Ok(Authorized { caller, metadata, message, .. }) if caller.hop => {
                 $gateway.check_hop(&metadata)?;
@@ -74,15 +77,42 @@ macro_rules! unary {
                     .await
                     .map_err(|error| refused(&error))?)
             }
-            Ok(Authorized { caller, metadata, message, .. }) => {
-                $gateway.$route(&caller, &metadata, message).await
-            }
-            Err(refusal) => Err(refusal),
+            Ok(Authorized { caller, metadata, message, .. }) => match admit(&accounts, &message) {
+                Ok(_charge) => {
+                    $gateway.$route(&caller, &metadata, message).await.map_err(Into::into)
+                }
+                Err(status) => Err(status),
+            },
+            Err(refusal) => Err(refusal.to_payload()),
         }
-    };
+    }};
+}
+
+/// Counts a request that may wait for a leader.
+pub(super) fn admit(accounts: &Accounts, request: &impl Message) -> Result<Charge, v2::Status> {
+    let charge = accounts.requests.try_charge(request.encoded_len() + REQUEST_OVERHEAD);
+    charge.ok_or_else(|| Overload::Requests.into())
 }
 
 impl AccessPoint {
+    /// The accounts of a request's connection; under another server than ours, of the request alone.
+    pub(super) fn accounts_of<T>(&self, request: &Request<T>) -> Accounts {
+        request.extensions().get().cloned().unwrap_or_else(|| self.inner.capacity.accounts())
+    }
+
+    fn admit_poll(
+        &self,
+        kind: PollKind,
+        caller: &Caller,
+        accounts: &Accounts,
+    ) -> Result<Option<Box<PollShare>>, v2::Status> {
+        // The clients of another access point share its connection.
+        if !caller.hop && accounts.responses.is_congested(0) {
+            return Err(Overload::Responses.into());
+        }
+        self.inner.capacity.poll_shares().admit(kind, caller.access.as_ref())
+    }
+
     /// Checks that a forwarded request is for this node's broker group.
     fn check_hop(&self, metadata: &MetadataMap) -> Result<(), Status> {
         let target: Option<BrokerName> =
@@ -200,11 +230,15 @@ impl MessagingService for AccessPoint {
         &self,
         request: Request<ReceiveMessageRequest>,
     ) -> Result<Response<Self::ReceiveMessageStream>, Status> {
+        let accounts = self.accounts_of(&request);
         let Authorized { caller, metadata, message, .. } = match Authorized::new(request) {
             Ok(request) => request,
-            Err(refusal) => return Ok(Response::new(status_only(&refusal))),
+            Err(refusal) => return Ok(Response::new(status_only(refusal))),
         };
-        let access = caller.access.clone();
+        let access = match self.admit_poll(PollKind::Receive, &caller, &accounts) {
+            Ok(share) => caller.access.clone().map(|access| (access, share)),
+            Err(status) => return Ok(Response::new(status_only(status))),
+        };
         if caller.hop {
             self.check_hop(&metadata)?;
             let response = self.local().receive_message(&caller, message).await;
@@ -216,17 +250,20 @@ impl MessagingService for AccessPoint {
         }
         self.touch(&caller);
         if caller.client_id.is_none() {
-            return Ok(Response::new(status_only(&Refusal::ClientIdRequired)));
+            return Ok(Response::new(status_only(Refusal::ClientIdRequired)));
         }
         // Send the headers at once; some clients wait for them. Dropping the stream cancels the
         // request, also on the leader.
         let gateway = self.clone();
         let response = stream::once(async move {
-            let response = gateway.receive(&caller, &metadata, message).await;
-            response.unwrap_or_else(|refusal| status_only(&refusal))
+            let Some(_charge) = accounts.requests.try_charge(message.encoded_len()) else {
+                return status_only(Overload::Requests);
+            };
+            let response = gateway.receive(&caller, &metadata, message, &accounts.responses).await;
+            response.unwrap_or_else(status_only)
         });
         Ok(until_revoked(access, Box::pin(response.flatten()), |denial| {
-            status_only(&denial.into())
+            status_only(Refusal::from(denial))
         }))
     }
 
@@ -246,8 +283,8 @@ impl MessagingService for AccessPoint {
         let response = unary!(self, request, change_invisible_duration, change_invisible);
         // Echo the handle: a client that replaces its own with the one in the response must not
         // lose it.
-        Ok(Response::new(response.unwrap_or_else(|refusal| ChangeInvisibleDurationResponse {
-            status: Some(refusal.to_payload()),
+        Ok(Response::new(response.unwrap_or_else(|status| ChangeInvisibleDurationResponse {
+            status: Some(status),
             receipt_handle: handle,
         })))
     }
@@ -315,15 +352,19 @@ impl MessagingService for AccessPoint {
         request: Request<PullMessageRequest>,
     ) -> Result<Response<Self::PullMessageStream>, Status> {
         let (offset, is_blank) = (request.get_ref().offset, request.get_ref().group.is_none());
+        let accounts = self.accounts_of(&request);
         let Authorized { caller, metadata, message, .. } = match Authorized::new(request) {
             Ok(request) => request,
             // The request of an unknown caller is not read, so its offset cannot be repeated.
             Err(refusal) if is_blank => {
-                return Ok(Response::new(Box::pin(empty_pull(&refusal, 0).take(1))));
+                return Ok(Response::new(Box::pin(empty_pull(refusal, 0).take(1))));
             }
-            Err(refusal) => return Ok(Response::new(empty_pull(&refusal, offset))),
+            Err(refusal) => return Ok(Response::new(empty_pull(refusal, offset))),
         };
-        let access = caller.access.clone();
+        let access = match self.admit_poll(PollKind::Pull, &caller, &accounts) {
+            Ok(share) => caller.access.clone().map(|access| (access, share)),
+            Err(status) => return Ok(Response::new(empty_pull(status, offset))),
+        };
         if caller.hop {
             self.check_hop(&metadata)?;
             let response = self.local().pull_message(&caller, message).await;
@@ -337,24 +378,28 @@ impl MessagingService for AccessPoint {
         // Send the headers at once. Dropping the stream cancels the request, also on the leader.
         let gateway = self.clone();
         let response = stream::once(async move {
-            let response = gateway.pull(&caller, &metadata, message).await;
-            response.unwrap_or_else(|refusal| empty_pull(&refusal, offset))
+            let Some(_charge) = accounts.requests.try_charge(message.encoded_len()) else {
+                return empty_pull(Overload::Requests, offset);
+            };
+            let response = gateway.pull(&caller, &metadata, message, &accounts.responses).await;
+            response.unwrap_or_else(|refusal| empty_pull(refusal, offset))
         });
-        let refusal = move |denial: Denial| empty_pull(&denial.into(), offset);
+        let refusal = move |denial: Denial| empty_pull(Refusal::from(denial), offset);
         Ok(until_revoked(access, Box::pin(response.flatten()), refusal))
     }
 }
 
-type Parts<T> = BoxStream<'static, Result<T, Status>>;
-
-/// Ends a long poll with `refusal` when its caller loses the permission.
+/// Ends a long poll with `refusal` when its caller loses the permission. Holds its user's share.
 fn until_revoked<T: Send + 'static>(
-    access: Option<Access>,
+    access: Option<(Access, Option<Box<PollShare>>)>,
     parts: Parts<T>,
     refusal: impl FnOnce(Denial) -> Parts<T> + Send + 'static,
 ) -> Response<Parts<T>> {
     Response::new(match access {
-        Some(access) => access.guard(parts, refusal),
+        Some((access, share)) => access.guard(parts, move |denial| {
+            drop(share);
+            refusal(denial)
+        }),
         None => parts,
     })
 }
@@ -362,23 +407,6 @@ fn until_revoked<T: Send + 'static>(
 /// A denial as a gRPC error, for the node that forwarded a poll.
 fn denied_stream<T: Send + 'static>(denial: Denial) -> Parts<T> {
     Box::pin(stream::once(async move { Err(status::denied(&denial)) }))
-}
-
-/// A PullMessage response without messages, which leaves the client at its offset.
-fn empty_pull(refusal: &Refusal, offset: i64) -> PullStream {
-    use pull_message_response::Content;
-    let parts = [Content::Status(refusal.to_payload()), Content::NextOffset(offset)];
-    let parts = parts.map(|content| Ok(PullMessageResponse { content: Some(content) }));
-    Box::pin(stream::iter(parts))
-}
-
-/// A ReceiveMessage response with only a status, and the timestamp that some clients require.
-fn status_only(refusal: &Refusal) -> ReceiveStream {
-    use receive_message_response::Content;
-    let now = proto::clock::wall_now();
-    let parts = [Content::Status(refusal.to_payload()), Content::DeliveryTimestamp(now.into())];
-    let parts = parts.map(|content| Ok(ReceiveMessageResponse { content: Some(content) }));
-    Box::pin(stream::iter(parts))
 }
 
 impl AccessPoint {

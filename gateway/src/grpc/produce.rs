@@ -11,9 +11,11 @@ use proto::{
 };
 use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 
+use super::messaging::admit;
 use crate::{
     Caller,
     access_point::AccessPoint,
+    capacity::account::Accounts,
     status::{self, Refusal},
 };
 
@@ -39,8 +41,9 @@ impl produce_server::Produce for AccessPoint {
         if caller.client_id.is_none() {
             return Err(Refusal::ClientIdRequired.to_stream_error());
         }
+        let accounts = self.accounts_of(&request);
         let (metadata, _, sends) = request.into_parts();
-        let metadata = Arc::new(metadata);
+        let shared = Arc::new((metadata, accounts));
         let gateway = self.clone();
         // A broken stream is treated as ended: the sends already read get their results if
         // possible.
@@ -48,7 +51,7 @@ impl produce_server::Produce for AccessPoint {
         let results = sends
             .flat_map(|sends| stream::iter(sends.unwrap_or_default().sends))
             .take_until(self.inner.closed())
-            .map(move |one| send(gateway.clone(), caller.clone(), Arc::clone(&metadata), one))
+            .map(move |one| send(gateway.clone(), caller.clone(), Arc::clone(&shared), one))
             .buffer_unordered(IN_FLIGHT)
             .ready_chunks(FRAME_RESULTS)
             .map(|results| Ok(Results { results }));
@@ -59,7 +62,7 @@ impl produce_server::Produce for AccessPoint {
 async fn send(
     gateway: AccessPoint,
     mut caller: Caller,
-    metadata: Arc<MetadataMap>,
+    shared: Arc<(MetadataMap, Accounts)>,
     one: SendOne,
 ) -> SendResult {
     let requested = Duration::from_millis(one.timeout_ms.into());
@@ -67,13 +70,13 @@ async fn send(
     caller.deadline = std::time::Instant::now() + timeout;
     let request = SendMessageRequest { messages: one.messages };
     let response = async {
-        caller.authorize(&request)?;
-        gateway.send(&caller, &metadata, &one.broker_name, request).await
+        let (metadata, accounts) = &*shared;
+        caller.authorize(&request).map_err(Refusal::from)?;
+        let _charge = admit(accounts, &request)?;
+        Ok(gateway.send(&caller, metadata, &one.broker_name, request).await?)
     };
-    let response = response.await;
-    let response = response.unwrap_or_else(|refusal| SendMessageResponse {
-        status: Some(refusal.to_payload()),
-        entries: Vec::new(),
-    });
+    let response = response
+        .await
+        .unwrap_or_else(|status| SendMessageResponse { status: Some(status), entries: Vec::new() });
     SendResult { id: one.id, response: Some(response) }
 }

@@ -10,6 +10,8 @@ use proto::{
         self,
         admin_server::{Admin, AdminServer},
     },
+    hop_rpc::classic_calls_server::ClassicCallsServer,
+    limits::GRPC_BYTES,
     users::users_server::UsersServer,
 };
 use tonic::{body::Body, server::NamedService, service::Routes, transport::Error};
@@ -39,7 +41,7 @@ pub struct Services {
 
 impl Services {
     /// The services that every access point has: `MessagingService`, `Produce`, both `Admin`
-    /// services, `Users` and, on a broker, `Forward`.
+    /// services, `Users` and, on a broker, `Forward` and `ClassicCalls`.
     pub fn new<L: Local, D: Directory>(
         gateway: &Gateway<L, D>,
         admin: Arc<Protected<impl Admin>>,
@@ -62,7 +64,10 @@ impl Services {
             .add_service(UsersServer::from_arc(users))
             .add_service(AdminServer::from_arc(admin));
         if access_point.local().broker_name().is_some() {
-            routes = routes.add_service(limits::forward_server(access_point.clone()));
+            let classic = ClassicCallsServer::new(access_point.clone());
+            routes = routes
+                .add_service(limits::forward_server(access_point.clone()))
+                .add_service(classic.max_decoding_message_size(GRPC_BYTES));
         }
         Self { routes, access_point: access_point.clone(), layers: Vec::new() }
     }
@@ -104,13 +109,14 @@ impl Services {
         incoming: BoxStream<'static, io::Result<Io>>,
         shutdown: BoxFuture<'static, ()>,
     ) -> BoxFuture<'static, Result<(), Error>> {
-        let arriving = Arriving::default();
+        let capacity = Arc::clone(&self.access_point.inner.capacity);
+        let arriving = Arriving::new(capacity.requests.bound());
         let admission = Admission(self.access_point.inner.authorizer.clone());
         let services = ShortPath { access_point: self.access_point, routes: self.routes.prepare() };
         let limited = MapRequest::new(services, move |request| limits::apply(request, &arriving));
         let admitted = BoxService::new(admission.layer(limited));
         let service = self.layers.into_iter().fold(admitted, |inner, layer| layer(inner));
-        Box::pin(connection::serve_all(service, incoming, shutdown).map(Ok))
+        Box::pin(connection::serve_all(service, capacity, incoming, shutdown).map(Ok))
     }
 }
 

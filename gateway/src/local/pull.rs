@@ -25,6 +25,10 @@ pub struct ClassicPull {
     pub filter: Option<Box<FilterExpression>>,
     pub subscription_version: i64,
     pub checks_tags: bool,
+    /// The leader has just given the client this offset, which an outdated state could misread.
+    pub is_repositioned: bool,
+    /// [`PulledRecords::topic_id`] of the response that ended at this offset.
+    pub topic_id: Option<u32>,
     pub client: Option<ClientId>,
     pub wait_until: Instant,
     pub deadline: Instant,
@@ -50,10 +54,16 @@ impl ClassicPull {
             filter: wire.filter.map(Box::new),
             subscription_version: wire.subscription_version,
             checks_tags: wire.checks_tags,
+            is_repositioned: false,
+            topic_id: None,
             client: wire.client_id.parse().ok(),
             wait_until: Instant::now() + wait,
             deadline,
         })
+    }
+
+    pub(crate) fn filter_bytes(&self) -> usize {
+        self.filter.as_ref().map_or(0, |filter| filter.expression.len())
     }
 
     pub(crate) fn to_wire(&self) -> classic::Pull {
@@ -85,6 +95,8 @@ pub struct PulledRecords {
     pub records: Bytes,
     /// The node id of a follower that should serve the next pull.
     pub follower: Option<u64>,
+    /// Differs from that of an earlier topic with the same name.
+    pub topic_id: Option<u32>,
 }
 
 /// The result of [`LocalPull::advance`].
@@ -96,6 +108,8 @@ pub enum PullStep {
     Waiting,
     /// This node cannot serve it; the leader may.
     Forward,
+    /// This node's role has changed. Begin the pull again.
+    Restart,
 }
 
 /// The broker's state of one pull. Dropping it cancels the pull.

@@ -11,20 +11,21 @@ use proto::{
     BrokerName, Queue, QueueId, Topic,
     acl::Actions,
     classic::{self, Response, request::Operation},
-    remoting::{self, Frame, Serialization},
+    remoting::{self, Frame, Header, Serialization},
     users::Permission,
 };
 use serde::de::DeserializeOwned;
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::{
     config::{RemotingRoute, address_at},
     connection::Connection,
+    permit::Permit,
     server::Server,
 };
 use crate::{
     Caller,
     auth::Access,
+    capacity::{PollKind, PollShare},
     status::remoting::{Rejection, SUCCESS},
 };
 
@@ -96,6 +97,19 @@ pub(super) fn parse_field<T: FromStr>(
     value.map(|text| text.parse().map_err(|_| invalid(text))).transpose()
 }
 
+pub(super) fn required_field<T: FromStr>(field: (&str, Option<&str>)) -> Result<T, Rejection> {
+    parse_field(field)?
+        .ok_or_else(|| Rejection::invalid(format!("the field {} is missing", field.0)))
+}
+
+/// See [`Call::refuse_field`].
+pub(super) fn refuse_field((name, value): (&str, Option<&str>)) -> Result<(), Rejection> {
+    match value.unwrap_or_default().trim() {
+        "" => Ok(()),
+        _ => Err(Rejection::invalid(format!("the field {name} is not supported by RaftMQ"))),
+    }
+}
+
 impl Call {
     /// Parses an optional field.
     pub(super) fn optional<T: FromStr>(&self, name: &str) -> Result<Option<T>, Rejection> {
@@ -103,8 +117,7 @@ impl Call {
     }
 
     pub(super) fn required<T: FromStr>(&self, name: &str) -> Result<T, Rejection> {
-        self.optional(name)?
-            .ok_or_else(|| Rejection::invalid(format!("the field {name} is missing")))
+        required_field((name, self.frame.field(name)))
     }
 
     pub(super) fn text(&self, name: &str) -> &str {
@@ -123,10 +136,7 @@ impl Call {
 
     /// Refuses a request that sets a field which has no equivalent here.
     pub(super) fn refuse_field(&self, name: &str) -> Result<(), Rejection> {
-        match self.text(name).trim() {
-            "" => Ok(()),
-            _ => Err(Rejection::invalid(format!("the field {name} is not supported by RaftMQ"))),
-        }
+        refuse_field((name, self.frame.field(name)))
     }
 
     pub(super) fn topic(&self) -> Result<Topic, Rejection> {
@@ -152,6 +162,11 @@ impl Call {
         Ok(access.authorize(operation, permissions.into_iter().collect())?)
     }
 
+    /// Counts a long poll against its user's share.
+    pub(super) fn admit_poll(&self, kind: PollKind) -> Result<Option<Box<PollShare>>, Rejection> {
+        Ok(self.server.capacity.poll_shares().admit(kind, self.caller.access.as_ref())?)
+    }
+
     /// The request's broker group: the one that it names, else this node's, else the only one.
     pub(super) async fn broker_group(&self) -> Result<BrokerName, Rejection> {
         match self.frame.field("bname").or_else(|| self.frame.field("n")) {
@@ -170,6 +185,12 @@ impl Call {
                 "the request names no broker, and this NameServer has several; send it to a broker (remoting.route = broker)",
             )),
         }
+    }
+
+    /// This node's broker group, unless the request names another.
+    pub(super) fn own_group(&self, request: &Header) -> Option<&BrokerName> {
+        let named = request.field("bname").or_else(|| request.field("n"));
+        self.server.leaders.own_group().filter(|own| named.is_none_or(|name| name == own.as_str()))
     }
 
     /// The broker group of a queue, given the broker name that the client knows it by.
@@ -245,10 +266,10 @@ impl Call {
     }
 
     /// Drops the frame of a request that is parsed and authorized.
-    pub(super) fn detach(self, permit: OwnedSemaphorePermit) -> DetachedCall {
+    pub(super) fn detach(self, permit: Permit, share: Option<Box<PollShare>>) -> DetachedCall {
         let Self { server, connection, frame, caller, .. } = self;
         let (access, reply_to) = (caller.access.map(Box::new), ReplyTo::of(&frame));
-        DetachedCall { server, connection, access, reply_to, permit }
+        DetachedCall { server, connection, access, reply_to, permit, _share: share }
     }
 }
 
@@ -258,8 +279,8 @@ pub(super) struct DetachedCall {
     pub(super) connection: Arc<Connection>,
     access: Option<Box<Access>>,
     reply_to: ReplyTo,
-    /// Its bytes among the connection's requests in flight.
-    permit: OwnedSemaphorePermit,
+    pub(super) permit: Permit,
+    _share: Option<Box<PollShare>>,
 }
 
 impl DetachedCall {
@@ -267,11 +288,6 @@ impl DetachedCall {
         let Connection { peer, local, listener, .. } = *self.connection;
         let access = self.access.as_deref().cloned();
         Caller { peer, local, listener, access, ..Caller::this_node(deadline) }
-    }
-
-    /// Counts as at most this many bytes in flight from now on.
-    pub(super) fn shrink_to(&mut self, bytes: usize) {
-        drop(self.permit.split(self.permit.num_permits().saturating_sub(bytes)));
     }
 
     /// Responds and returns true if the request is no longer authorized.

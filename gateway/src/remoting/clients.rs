@@ -24,7 +24,7 @@ use tokio::{sync::watch, time::timeout};
 use tracing::warn;
 
 use super::connection::Connection;
-use crate::{Caller, auth::Access, clients::shares::Shares, status::remoting::Rejection};
+use crate::{Caller, auth::Access, capacity::shares::Shares, status::remoting::Rejection};
 
 /// A client times out after this long without a heartbeat, as in RocketMQ.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(120);

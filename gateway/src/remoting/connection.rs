@@ -6,19 +6,25 @@ use std::{
     net::SocketAddr,
     sync::{
         Arc, Mutex, MutexGuard,
-        atomic::{AtomicBool, AtomicI32, AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
 
 use bytes::Bytes;
-use proto::{BrokerName, ConsumerGroup, Queue, remoting::Frame};
+use proto::{
+    BrokerName, ConsumerGroup, Queue,
+    remoting::{Frame, Header},
+};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     time::timeout,
 };
 
-use crate::status::remoting::Rejection;
+use crate::{
+    capacity::account::{Account, Charge},
+    status::remoting::Rejection,
+};
 
 /// Maximum bytes queued for a client that does not read. Above it, the connection is closed.
 const UNWRITTEN_BYTES: usize = 96 << 20;
@@ -38,12 +44,16 @@ pub(super) type CursorKey = (ConsumerGroup, BrokerName, Queue);
 #[derive(Debug, Default)]
 pub(super) struct Cursor {
     pub(super) has_pulled: bool,
+    /// Where this node's broker ended the last response, and the id of its topic.
+    pub(super) read: Option<(u64, u32)>,
     /// [`Connection::filter_epoch`] at the last pull.
     pub(super) filter_epoch: u32,
     /// The offset that the client was told to continue at since its last pull.
     pub(super) told: Option<u64>,
     /// The last commit that was piggybacked on a pull.
     pub(super) last_commit: Option<(u64, Instant)>,
+    /// The offset that was last committed or queried, unless a pull has carried another since.
+    pub(super) stored: Option<u64>,
 }
 
 /// An encoded frame, or several that have no bodies.
@@ -51,11 +61,12 @@ pub(super) struct Cursor {
 pub(super) struct Outgoing {
     pub(super) head: Vec<u8>,
     pub(super) body: Bytes,
+    _charge: Charge,
 }
 
 impl Outgoing {
     pub(super) fn bytes(&self) -> usize {
-        self.head.capacity() + self.body.len() + ITEM_OVERHEAD
+        self.head.len() + self.body.len()
     }
 }
 
@@ -75,7 +86,7 @@ pub(super) struct Connection {
     pub(super) listener: usize,
     pub(super) follows_go_away: AtomicBool,
     outgoing: mpsc::UnboundedSender<Outgoing>,
-    unwritten: AtomicUsize,
+    unwritten: Arc<Account>,
     closed: watch::Sender<bool>,
     next_opaque: AtomicI32,
     awaited: Mutex<HashMap<i32, oneshot::Sender<Frame>>>,
@@ -117,6 +128,7 @@ impl Connection {
         (peer, local): (SocketAddr, SocketAddr),
         listener: usize,
         outgoing: mpsc::UnboundedSender<Outgoing>,
+        unwritten: Arc<Account>,
     ) -> Arc<Self> {
         Arc::new(Self {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
@@ -125,7 +137,7 @@ impl Connection {
             listener,
             follows_go_away: AtomicBool::new(false),
             outgoing,
-            unwritten: AtomicUsize::new(0),
+            unwritten,
             closed: watch::Sender::new(false),
             next_opaque: AtomicI32::new(0),
             awaited: Mutex::default(),
@@ -138,7 +150,7 @@ impl Connection {
     /// Queues a frame for the client. False if it will not be written.
     pub(super) fn send(&self, frame: Frame) -> bool {
         match frame.encode_head() {
-            Ok(head) => self.enqueue(Outgoing { head, body: frame.body }),
+            Ok(head) => self.enqueue(head, frame.body),
             Err(too_large) if frame.is_response() => {
                 let instead = Frame::from(Rejection::failed(too_large));
                 self.send(instead.responding_to(frame.opaque, frame.serialization))
@@ -152,23 +164,29 @@ impl Connection {
 
     /// Queues encoded frames for the client.
     pub(super) fn send_encoded(&self, frames: Vec<u8>) {
-        self.enqueue(Outgoing { head: frames, body: Bytes::new() });
+        self.enqueue(frames, Bytes::new());
     }
 
-    fn enqueue(&self, item: Outgoing) -> bool {
-        if self.unwritten.fetch_add(item.bytes(), Ordering::Relaxed) > UNWRITTEN_BYTES {
+    fn enqueue(&self, head: Vec<u8>, body: Bytes) -> bool {
+        let unwritten = &self.unwritten;
+        let is_over_budget =
+            !body.is_empty() && unwritten.is_exhausted(0) && unwritten.is_congested(0);
+        if is_over_budget || unwritten.held() > UNWRITTEN_BYTES {
             self.close();
             return false;
         }
-        self.outgoing.send(item).is_ok()
+        let charge = unwritten.charge(head.capacity() + body.len() + ITEM_OVERHEAD);
+        self.outgoing.send(Outgoing { head, body, _charge: charge }).is_ok()
     }
 
-    pub(super) fn written(&self, item: &Outgoing) {
-        self.unwritten.fetch_sub(item.bytes(), Ordering::Relaxed);
+    pub(super) fn unwritten(&self) -> usize {
+        self.unwritten.held()
     }
 
+    /// Whether the client must get no messages now.
     pub(super) fn is_congested(&self) -> bool {
-        self.unwritten.load(Ordering::Relaxed) > CONGESTED_BYTES
+        let unwritten = &self.unwritten;
+        unwritten.held() > CONGESTED_BYTES || unwritten.is_congested(0) || unwritten.is_exhausted(0)
     }
 
     /// Counts the heartbeats that replaced or removed a filter.
@@ -224,9 +242,8 @@ impl Connection {
         self.awaited.lock().expect("no holder panics")
     }
 
-    pub(super) fn begin_change(self: &Arc<Self>, sequence: u64, request: &Frame) -> Change {
-        let names = ["consumerGroup", "topic", "queueId", "bname"].map(|name| request.field(name));
-        let queue = BuildHasherDefault::<DefaultHasher>::default().hash_one(names);
+    pub(super) fn begin_change(self: &Arc<Self>, sequence: u64, request: &Header) -> Change {
+        let queue = queue_hash(request);
         self.changes.send_if_modified(|changes| {
             changes.sequences.insert(sequence);
             changes.by_queue.insert((queue, sequence));
@@ -234,6 +251,13 @@ impl Connection {
             false
         });
         Change { connection: Arc::clone(self), queue, sequence }
+    }
+
+    /// Whether a commit to the request's queue is in progress.
+    pub(super) fn has_change(&self, request: &Header) -> bool {
+        let by_queue = &self.changes.borrow().by_queue;
+        let queue = (!by_queue.is_empty()).then(|| queue_hash(request));
+        queue.is_some_and(|queue| by_queue.range((queue, 0)..=(queue, u64::MAX)).next().is_some())
     }
 
     /// Waits for the commits and unlocks that preceded a request. Each has a deadline.
@@ -245,9 +269,17 @@ impl Connection {
 
     pub(super) fn cursor<T>(&self, key: &CursorKey, change: impl FnOnce(&mut Cursor) -> T) -> T {
         let mut cursors = self.cursors.lock().expect("no holder panics");
-        if cursors.len() >= CURSORS && !cursors.contains_key(key) {
+        if let Some(cursor) = cursors.get_mut(key) {
+            return change(cursor);
+        }
+        if cursors.len() >= CURSORS {
             cursors.clear();
         }
         change(cursors.entry(key.clone()).or_default())
     }
+}
+
+fn queue_hash(request: &Header) -> u64 {
+    let names = ["consumerGroup", "topic", "queueId", "bname"].map(|name| request.field(name));
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(names)
 }

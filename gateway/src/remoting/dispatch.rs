@@ -8,7 +8,6 @@ use std::{
 
 use bytes::Bytes;
 use proto::remoting::{Frame, Header, signature};
-use tokio::sync::OwnedSemaphorePermit;
 use tracing::debug;
 
 use super::{
@@ -18,6 +17,7 @@ use super::{
     },
     call::{Call, Outcome},
     connection::{Change, Connection},
+    permit::Permit,
     request_code as code,
     requests::{
         assignment, locks, members, offsets, pop, pull, recall, reply, retry, routes, transactions,
@@ -76,17 +76,12 @@ impl Dispatcher {
 
     /// Returns once the request is ordered relative to the others. The request holds `permit` until
     /// it ends.
-    pub(super) async fn dispatch(
-        &mut self,
-        header: &Header,
-        body: Bytes,
-        permit: OwnedSemaphorePermit,
-    ) {
+    pub(super) async fn dispatch(&mut self, header: &Header, body: Bytes, mut permit: Permit) {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         let Connection { peer, local, listener, .. } = *self.connection;
         let access = self.authenticate(header, &body).await;
-        let is_send = prepare::CODES.contains(&header.code);
-        let frame = if is_send { header.to_bare_frame(body) } else { header.to_frame(body) };
+        // The most frequent requests read their fields from the header.
+        let frame = header.to_bare_frame(body);
         let caller = Caller { peer, local, listener, access, ..Caller::this_node(deadline) };
         self.sequence += 1;
         let (server, connection) = (Arc::clone(&self.server), Arc::clone(&self.connection));
@@ -97,7 +92,7 @@ impl Dispatcher {
             return finish(&call, Err(denial.into()));
         }
         self.is_trusted = true;
-        if is_send {
+        if prepare::CODES.contains(&header.code) {
             match self.preparer.prepare(&mut call, header).await {
                 Ok(prepared) => match Cancellation::of(&prepared) {
                     None => self.lanes.push(call, prepared, permit),
@@ -112,12 +107,21 @@ impl Dispatcher {
             }
             return;
         }
-        if matches!(call.frame.code, code::PULL_MESSAGE | code::LITE_PULL_MESSAGE) {
-            return self.pulls.start(call, permit);
+        if matches!(header.code, code::PULL_MESSAGE | code::LITE_PULL_MESSAGE) {
+            return self.pulls.start(call, header, permit).await;
+        }
+        if header.code == code::UPDATE_CONSUMER_OFFSET
+            && let Some(outcome) = offsets::repeated_update(&mut call, header)
+        {
+            return call.respond(outcome);
+        }
+        call.frame = header.to_frame(std::mem::take(&mut call.frame.body));
+        if call.frame.code == code::POP_MESSAGE {
+            permit.begin_poll(header.field_bytes() + call.frame.body.len());
         }
         let changes =
             matches!(call.frame.code, code::UPDATE_CONSUMER_OFFSET | code::UNLOCK_BATCH_MQ);
-        let change = changes.then(|| call.connection.begin_change(call.sequence, &call.frame));
+        let change = changes.then(|| call.connection.begin_change(call.sequence, header));
         tokio::spawn(async move {
             let outcome = handle(&mut call, change).await;
             finish(&call, outcome);
@@ -180,6 +184,12 @@ async fn handle(call: &mut Call, change: Option<Change>) -> Outcome {
 }
 
 async fn administer(call: &mut Call) -> Outcome {
+    if matches!(
+        call.frame.code,
+        code::GET_CONSUME_STATS | code::GET_BROKER_CONSUME_STATS | code::VIEW_BROKER_STATS_DATA
+    ) {
+        call.server.leaders.0.local().report_pulls(call.caller.deadline).await;
+    }
     match call.frame.code {
         code::QUERY_MESSAGE => messages::query(call).await,
         code::GET_ALL_TOPIC_CONFIG => topic_lists::all_configs(call).await,

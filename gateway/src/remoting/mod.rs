@@ -4,6 +4,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `socket`, `writer` | read and write the frames of a connection |
+//! | `permit` | limits the requests in flight |
 //! | `dispatch`, `request_code` | authenticates a request and chooses its handler |
 //! | `sends` | the send path |
 //! | `requests`, `admin` | the other handlers for clients, and for tools |
@@ -20,6 +21,7 @@ mod dispatch;
 mod go_away;
 mod leaders;
 mod links;
+mod permit;
 mod records;
 mod request_code;
 mod requests;
@@ -72,6 +74,7 @@ impl Remoting {
             config,
             name_server_settings: OnceLock::new(),
             authorizer: state.authorizer.clone(),
+            capacity: Arc::clone(&state.capacity),
             closing: state.closing(),
             connections: tokio::sync::watch::Sender::new(()),
             clients: Clients::new(state.config.clients_max, Arc::clone(&state.classic_clients)),

@@ -15,7 +15,7 @@ use super::{
     config::{RemotingConfig, address_at},
     leaders::Leaders,
 };
-use crate::{auth::Authorizer, layers::Values};
+use crate::{auth::Authorizer, capacity::Capacity, layers::Values};
 
 pub(super) struct Server {
     pub(super) config: RemotingConfig,
@@ -27,6 +27,7 @@ pub(super) struct Server {
     /// Also authorizes each call itself.
     pub(super) users: Arc<dyn Users>,
     pub(super) authorizer: Option<Arc<Authorizer>>,
+    pub(super) capacity: Arc<Capacity>,
     pub(super) clients: Clients,
     /// Bytes for large frames on connections where no user has signed a request yet.
     pub(super) untrusted_bytes: Semaphore,

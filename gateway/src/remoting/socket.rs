@@ -2,6 +2,7 @@
 
 use std::{
     io,
+    mem::take,
     net::{Ipv4Addr, SocketAddr},
     sync::Arc,
     time::Duration,
@@ -11,27 +12,30 @@ use bytes::{Bytes, BytesMut};
 use proto::remoting::{FRAME_BYTES, Header, InvalidFrame};
 use tokio::{
     io::{AsyncRead, AsyncReadExt},
-    sync::{Semaphore, mpsc, oneshot},
+    sync::{mpsc, oneshot},
     time::timeout,
 };
 use tonic::transport::server::Connected;
 use tracing::{debug, warn};
 
 use super::{
-    connection::Connection, dispatch::Dispatcher, go_away, sends::lanes::Lanes, server::Server,
-    writer::write,
+    connection::Connection,
+    dispatch::Dispatcher,
+    go_away,
+    permit::Permits,
+    sends::lanes::Lanes,
+    server::Server,
+    writer::{join, write},
 };
-use crate::Io;
+use crate::{
+    Io,
+    capacity::account::{Account, STALL_TIME},
+};
 
 /// As in RocketMQ. Clients send a heartbeat or a route request every 30 s.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long requests in flight may finish when a connection ends. Pulls end at once.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum bytes of the requests in flight on one connection. At the limit no more are read.
-const IN_FLIGHT_BYTES: u32 = 32 << 20;
-/// Bytes accounted for a request in addition to its body and fields, so at most 8,192 are in
-/// flight.
-const REQUEST_OVERHEAD: usize = 4 << 10;
 /// The room for one read, which doubles whenever a read fills it.
 const MIN_READ_BYTES: usize = 4 << 10;
 const MAX_READ_BYTES: usize = 64 << 10;
@@ -42,7 +46,6 @@ const BUFFER_BYTES: usize = 16 << 10;
 pub(super) const UNTRUSTED_BYTES: usize = 2 * FRAME_BYTES;
 /// Timeout for such a frame to get its share and arrive.
 const UNTRUSTED_TIMEOUT: Duration = Duration::from_secs(30);
-const _: () = assert!(FRAME_BYTES + REQUEST_OVERHEAD < IN_FLIGHT_BYTES as usize);
 
 /// Serves a connection until it breaks, sends an invalid frame, or the node stops.
 pub(super) async fn serve(server: Arc<Server>, lanes: Arc<Lanes>, mut io: Io) {
@@ -50,20 +53,28 @@ pub(super) async fn serve(server: Arc<Server>, lanes: Arc<Lanes>, mut io: Io) {
     let known = |address: Option<SocketAddr>| address.unwrap_or((Ipv4Addr::UNSPECIFIED, 0).into());
     let (outgoing, frames) = mpsc::unbounded_channel();
     let addresses = (known(info.peer), known(info.local));
-    let connection =
-        Connection::new(addresses, server.config.listener_index(info.listener), outgoing);
+    let permits = Permits::new(server.capacity.accounts());
+    let unwritten = &permits.accounts.responses;
+    let connection = Connection::new(
+        addresses,
+        server.config.listener_index(info.listener),
+        outgoing,
+        Arc::clone(unwritten),
+    );
     // If this process is killed, Java 4.9 notices a reset at once, but often misses a close.
     io.reset_on_close(true);
 
     let (reader, writer) = tokio::io::split(&mut io);
     let (drained, finish) = oneshot::channel();
-    let in_flight = Arc::new(Semaphore::new(IN_FLIGHT_BYTES as usize));
+    let peer = connection.peer;
     let reading = async {
-        let peer = connection.peer;
         tokio::select! {
-            result = read(&server, lanes, &connection, &in_flight, reader) => match result {
+            result = read(&server, lanes, &connection, &permits, reader) => match result {
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                     warn!(%peer, %error, "invalid remoting frame; closing the connection");
+                }
+                Err(error) if error.kind() == io::ErrorKind::OutOfMemory => {
+                    warn!(%peer, %error, "no memory for a request; closing the connection");
                 }
                 result => debug!(%peer, ?result, "remoting connection ended"),
             },
@@ -73,16 +84,23 @@ pub(super) async fn serve(server: Arc<Server>, lanes: Arc<Lanes>, mut io: Io) {
         connection.close();
         // The client's last commits must complete before its departure makes other consumers take
         // over its queues.
-        drop(timeout(DRAIN_TIMEOUT, in_flight.acquire_many(IN_FLIGHT_BYTES)).await);
+        let _elapsed = timeout(DRAIN_TIMEOUT, permits.drained()).await;
         server.clients.remove(connection.id);
         let _ = drained.send(());
     };
     let writing = async {
-        let result = write(&connection, frames, finish, writer).await;
+        let result = tokio::select! {
+            biased;
+            result = write(frames, finish, writer) => result,
+            () = unwritten.stalled() => {
+                warn!(%peer, "{}", Account::STALLED);
+                Err(io::ErrorKind::TimedOut.into())
+            }
+        };
         connection.close();
         result
     };
-    if tokio::join!(reading, writing).1.is_ok() {
+    if join(Box::pin(reading), Box::pin(writing)).await.is_ok() {
         io.reset_on_close(false);
     }
 }
@@ -91,7 +109,7 @@ async fn read(
     server: &Arc<Server>,
     lanes: Arc<Lanes>,
     connection: &Arc<Connection>,
-    in_flight: &Arc<Semaphore>,
+    permits: &Permits,
     mut reader: impl AsyncRead + Unpin,
 ) -> io::Result<()> {
     let mut dispatcher = Dispatcher::new(server, lanes, connection);
@@ -99,16 +117,22 @@ async fn read(
     let mut read_bytes = MIN_READ_BYTES;
     loop {
         let mut share = None;
-        let body = match header.decode(&mut input).map_err(invalid)? {
-            Some(body) => body,
+        let (body, permit) = match header.decode(&mut input).map_err(invalid)? {
+            Some(body) => (body, None),
             None => match frame_length(&input) {
                 Some(length) if length as usize > BUFFER_BYTES && !dispatcher.is_trusted() => {
                     let whole = async {
                         share = server.untrusted_bytes.acquire_many(length).await.ok();
-                        read_frame(&mut reader, std::mem::take(&mut input), length, &mut header)
+                        read_frame(&mut reader, take(&mut input), length, &mut header, permits)
                             .await
                     };
-                    timeout(UNTRUSTED_TIMEOUT, whole).await??
+                    (timeout(UNTRUSTED_TIMEOUT, whole).await??, None)
+                }
+                Some(length) if length as usize > MAX_READ_BYTES => {
+                    let permit = permits.acquire(length as usize).await?;
+                    let whole =
+                        read_frame(&mut reader, take(&mut input), length, &mut header, permits);
+                    (timeout(IDLE_TIMEOUT, whole).await??, Some(permit))
                 }
                 _ => {
                     input.reserve(read_bytes);
@@ -131,10 +155,11 @@ async fn read(
         if go_away::redirects(server, connection, &header) {
             continue;
         }
-        let bytes = body.len() + header.field_bytes() + REQUEST_OVERHEAD;
-        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(IN_FLIGHT_BYTES);
-        let permit = Arc::clone(in_flight).acquire_many_owned(bytes).await;
-        dispatcher.dispatch(&header, body, permit.expect("never closed")).await;
+        let permit = match permit {
+            Some(permit) => permit,
+            None => permits.acquire(body.len() + header.field_bytes()).await?,
+        };
+        dispatcher.dispatch(&header, body, permit).await;
         drop(share);
     }
 }
@@ -154,16 +179,23 @@ async fn read_frame(
     mut start: BytesMut,
     length: u32,
     header: &mut Header,
+    permits: &Permits,
 ) -> io::Result<Bytes> {
     let missing = size_of::<u32>() + length as usize - start.len();
     start.reserve(missing);
     let mut rest = reader.take(missing as u64);
     loop {
-        if rest.read_buf(&mut start).await? == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
+        let before = start.len();
+        let reading = async {
+            while rest.limit() > 0 && rest.read_buf(&mut start).await? > 0 {}
+            header.decode(&mut start).map_err(invalid)?.ok_or(io::ErrorKind::UnexpectedEof.into())
+        };
+        if let Ok(body) = timeout(STALL_TIME, reading).await {
+            return body;
         }
-        if let Some(body) = header.decode(&mut start).map_err(invalid)? {
-            return Ok(body);
+        if permits.accounts.requests.is_stalled(start.len() - before, missing) {
+            let reason = "it arrives too slowly, and twice limits.send_bytes is nearly reached";
+            return Err(io::Error::new(io::ErrorKind::OutOfMemory, reason));
         }
     }
 }

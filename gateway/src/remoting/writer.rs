@@ -2,17 +2,23 @@
 //! copying their bodies.
 
 use std::{
+    future::poll_fn,
     io::{self, IoSlice},
+    pin::pin,
+    sync::Arc,
+    task::{Context, Poll, Wake, Waker},
     time::Duration,
 };
 
+use futures::{future::maybe_done, task::AtomicWaker};
 use tokio::{
     io::{AsyncWrite, AsyncWriteExt},
     sync::{mpsc, oneshot},
+    task::coop::unconstrained,
     time::timeout,
 };
 
-use super::connection::{Connection, Outgoing};
+use super::connection::Outgoing;
 
 /// Timeout for writing one frame to a client.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -21,9 +27,37 @@ const WRITE_ITEMS: usize = 64;
 /// An item over this size is written alone, so that it has a timeout of its own and is freed early.
 const LARGE_BYTES: usize = 128 << 10;
 
+/// Runs both to their end, `writing` after `reading` in each poll. So a frame that `reading` queues
+/// need not wake this task again, which would also wake another thread.
+pub(super) async fn join<T>(
+    reading: impl Future<Output = ()>,
+    writing: impl Future<Output = T>,
+) -> T {
+    #[derive(Default)]
+    struct Relay(AtomicWaker);
+    impl Wake for Relay {
+        fn wake(self: Arc<Self>) {
+            self.0.wake();
+        }
+    }
+    let relay = Arc::<Relay>::default();
+    let waker = Waker::from(Arc::clone(&relay));
+    // `reading` may use up the task's budget.
+    let (mut reading, mut writing) =
+        (pin!(maybe_done(reading)), pin!(maybe_done(unconstrained(writing))));
+    poll_fn(|context| {
+        relay.0.take();
+        let has_read = reading.as_mut().poll(context).is_ready();
+        relay.0.register(context.waker());
+        let has_written = writing.as_mut().poll(&mut Context::from_waker(&waker)).is_ready();
+        if has_read && has_written { Poll::Ready(()) } else { Poll::Pending }
+    })
+    .await;
+    writing.take_output().expect("it has ended")
+}
+
 /// Runs until `finish` completes and the queue is empty.
 pub(super) async fn write(
-    connection: &Connection,
     mut queue: mpsc::UnboundedReceiver<Outgoing>,
     mut finish: oneshot::Receiver<()>,
     mut writer: impl AsyncWrite + Unpin,
@@ -44,7 +78,7 @@ pub(super) async fn write(
         while !items.is_empty() {
             let count = items.iter().take_while(|item| item.bytes() <= LARGE_BYTES).count().max(1);
             timeout(WRITE_TIMEOUT, write_all(&mut writer, &items[..count])).await??;
-            items.drain(..count).for_each(|item| connection.written(&item));
+            items.drain(..count);
         }
     }
 }

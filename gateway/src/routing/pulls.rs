@@ -1,5 +1,7 @@
 //! Routes pulls and offset requests, and assigns the queues of a topic to pull consumers.
 
+use std::sync::Arc;
+
 use proto::{
     BrokerName, ClientId, ConsumerGroup, QueueId, Topic, clock, limits,
     v2::{
@@ -12,6 +14,7 @@ use tonic::metadata::MetadataMap;
 use crate::{
     Caller, PullStream, TopicRoute,
     access_point::AccessPoint,
+    capacity::account::Account,
     forward::{
         forwarder::ForwardContext,
         operation::offsets::{GetOffset, ListMembers, PullMessage, QueryOffset, UpdateOffset},
@@ -27,6 +30,7 @@ impl AccessPoint {
         caller: &Caller,
         metadata: &MetadataMap,
         request: PullMessageRequest,
+        account: &Arc<Account>,
     ) -> Result<PullStream, Refusal> {
         let group = self.queue_owner(caller, request.message_queue.as_ref()).await?;
         // A pull may wait for a leader as long as it may wait for messages.
@@ -35,7 +39,7 @@ impl AccessPoint {
         let hold = wait.max(self.inner.config.hold);
         let (retry, can_reroute) = (Retry::Idempotent, false);
         let context = ForwardContext { caller, metadata, group: &group, retry, hold, can_reroute };
-        self.poll::<PullMessage>(&context, request, |request| {
+        self.poll::<PullMessage>(&context, (request, Arc::clone(account)), |(request, _)| {
             request.long_polling_timeout = Some(prost_types::Duration::default());
         })
         .await

@@ -18,6 +18,7 @@ use tonic::metadata::MetadataMap;
 use crate::{
     Caller, ReceiveStream,
     access_point::AccessPoint,
+    capacity::account::Account,
     forward::{
         forwarder::ForwardContext,
         operation::{ReceiveMessage, ReceiveRequest},
@@ -36,21 +37,24 @@ impl AccessPoint {
         caller: &Caller,
         metadata: &MetadataMap,
         request: ReceiveMessageRequest,
+        account: &Arc<Account>,
     ) -> Result<ReceiveStream, Refusal> {
         let group = self.receiving_group(caller, &request).await?;
         // A push consumer polls every broker group by itself.
         if request.auto_renew {
-            return Box::pin(self.receive_from(caller, metadata, &group, request)).await;
+            return Box::pin(self.receive_from(caller, metadata, &group, request, account)).await;
         }
-        let mut named = Box::pin(self.receive_from(caller, metadata, &group, request.clone()));
+        let mut named =
+            Box::pin(self.receive_from(caller, metadata, &group, request.clone(), account));
         if let Ok(response) = timeout(FAN_OUT_DELAY, &mut named).await {
             return response;
         }
+        let elsewhere = || self.receive_elsewhere(caller, metadata, &group, request, account);
         // A call that loses the race is dropped, which releases whatever it was granted.
         tokio::select! {
-        biased;
-        response = named => response,
-        Some(messages) = Box::pin(self.receive_elsewhere(caller, metadata, &group, request)) => Ok(messages),
+            biased;
+            response = named => response,
+            Some(messages) = Box::pin(elsewhere()) => Ok(messages),
         }
     }
 
@@ -61,6 +65,7 @@ impl AccessPoint {
         metadata: &MetadataMap,
         named: &BrokerName,
         mut request: ReceiveMessageRequest,
+        account: &Arc<Account>,
     ) -> Option<ReceiveStream> {
         let topic = Topic::from_resource(request.message_queue.as_ref()?.topic.as_ref()).ok()?;
         let route = self.topic(caller, &topic, false).await.ok()?;
@@ -69,7 +74,7 @@ impl AccessPoint {
         let mut polls = FuturesUnordered::new();
         for (group, _) in &route.placement {
             if group != named {
-                polls.push(self.receive_from(caller, metadata, group, request.clone()));
+                polls.push(self.receive_from(caller, metadata, group, request.clone(), account));
             }
         }
         while let Some(response) = polls.next().await {
@@ -89,6 +94,7 @@ impl AccessPoint {
         metadata: &MetadataMap,
         group: &BrokerName,
         request: ReceiveMessageRequest,
+        account: &Arc<Account>,
     ) -> Result<ReceiveStream, Refusal> {
         // A poll may wait for a leader as long as it may wait for messages.
         let poll = request.long_polling_timeout.as_ref().and_then(clock::duration);
@@ -105,6 +111,7 @@ impl AccessPoint {
         let request = ReceiveRequest {
             message: request,
             group: group.clone(),
+            account: Arc::clone(account),
             reports: Arc::clone(&self.inner.reports),
         };
         self.poll::<ReceiveMessage>(&context, request, |request| {

@@ -77,6 +77,11 @@ impl Rejection {
         self.code == SYSTEM_BUSY
     }
 
+    /// Whether a broker had no memory for the response. Every release names the limit.
+    pub(crate) fn is_congestion(&self) -> bool {
+        self.is_busy() && self.remark.contains("limits.receive_bytes")
+    }
+
     /// `Ok` for a status that is absent or OK.
     pub(crate) fn check(status: Option<v2::Status>) -> Result<(), Self> {
         status

@@ -15,6 +15,9 @@ pub(super) static SCHEMA: LazyLock<Schema> = LazyLock::new(|| Schema::new(FIELDS
 /// The settings of this server alone that are not fields of `Config`. New ones go here.
 const SETTINGS: &[&dyn AnySetting] = &[
     &CONNECTIONS,
+    &gateway::capacity::LONG_POLLS,
+    &gateway::capacity::SEND_BYTES,
+    &gateway::capacity::RECEIVE_BYTES,
     #[cfg(test)]
     &TEST_SETTING,
 ];

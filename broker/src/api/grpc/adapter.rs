@@ -7,6 +7,7 @@ use std::{
 
 use gateway::{
     Caller, LeaderError, Local, PullStream, ReceiveStream, TopicRoute,
+    capacity::Capacity,
     local::{
         PlainAppend,
         pull::{ClassicPull, LocalPull},
@@ -86,6 +87,10 @@ pub(crate) fn leader_error(error: &Error) -> LeaderError {
 impl Local for GrpcAdapter {
     fn broker_name(&self) -> Option<&BrokerName> {
         Some(self.broker.name())
+    }
+
+    fn capacity(&self) -> Option<Arc<Capacity>> {
+        Some(Arc::clone(&self.broker.capacity))
     }
 
     async fn send_message(
@@ -277,6 +282,18 @@ impl Local for GrpcAdapter {
 
     fn defer_commit(&self, request: &ClassicPull, offset: QueueOffset) -> bool {
         self.broker.defer_commit(&request.group, &request.queue, offset)
+    }
+
+    async fn report_pulls(&self, deadline: Instant) {
+        let reads = &self.broker.replica_reads;
+        if !self.broker.is_leader() && reads.is_fresh() {
+            reads.confirm(reads.next_round(), deadline).await;
+        }
+    }
+
+    fn is_committed(&self, group: &ConsumerGroup, queue: &Queue, offset: QueueOffset) -> bool {
+        self.broker.replica_reads.note_use();
+        self.broker.recent_offset(group, queue) == Some(offset)
     }
 
     async fn group_options(

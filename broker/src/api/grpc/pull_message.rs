@@ -18,7 +18,6 @@ use crate::{
     delivery::{
         filter::cache::FilterCache,
         ops::{
-            assemble::Packed,
             pull::{Pulled, pulling_time},
             pull_output::Format,
             request::Pull,
@@ -89,15 +88,11 @@ fn response(broker: &Broker, pulled: Result<Pulled, Error>, start: Instant) -> P
     let first = stream::iter([Ok(part(Content::Status(status)))]);
     let Ok(mut pulled) = pulled else { return Box::pin(first) };
     let messages = std::mem::take(&mut pulled.messages);
-    let must_yield = messages.iter().any(Packed::exceeds_send_buffer);
     let next = i64::try_from(pulled.next.0).unwrap_or(i64::MAX);
     let rest =
         messages.into_iter().map(|m| Content::Message(m.bytes)).chain([Content::NextOffset(next)]);
-    // Hold the lease: bytes count as in flight until they are written.
+    // Hold the lease until the last part is taken; from then on the access point counts them.
     let end = stream::once(async move {
-        if must_yield {
-            tokio::task::yield_now().await;
-        }
         drop(pulled);
     });
     let rest = stream::iter(rest.map(|content| Ok(part(content))));

@@ -26,7 +26,6 @@ use crate::{
     Error,
     api::status,
     delivery::ops::{
-        assemble::Packed,
         receive::{Delivery, invisible_duration, polling_time},
         request::ReceiveRequest,
         unconfirmed::{DeliveryBatch, Outgoing, ResponseOutcome},
@@ -152,8 +151,6 @@ struct Batch {
     rest: VecDeque<ReceiveMessageResponse>,
     unnamed: Option<DeliveryBatch>,
     written: usize,
-    /// See [`Packed::exceeds_send_buffer`].
-    must_yield: bool,
     _delivery: Delivery,
 }
 
@@ -162,7 +159,6 @@ impl Batch {
         let messages = std::mem::take(&mut delivery.messages);
         let deliveries: Vec<Outgoing> = messages.iter().map(|message| message.outgoing).collect();
         let status = if messages.is_empty() { status::no_new_message() } else { status::ok() };
-        let must_yield = messages.iter().map(|m| &m.message).any(Packed::exceeds_send_buffer);
         let mut rest = VecDeque::with_capacity(messages.len() + 2);
         rest.push_back(item(Content::Status(status)));
         rest.extend(messages.into_iter().map(|m| item(Content::Message(m.message.bytes))));
@@ -176,7 +172,7 @@ impl Batch {
                 None => unnamed = Some(delivery_batch),
             }
         }
-        Batch { broker, rest, unnamed, written: 0, must_yield, _delivery: delivery }
+        Batch { broker, rest, unnamed, written: 0, _delivery: delivery }
     }
 
     fn next(&mut self) -> Option<ReceiveMessageResponse> {
@@ -247,11 +243,6 @@ impl Stream for ResponseStream {
                         }
                     },
                 },
-                State::Writing(batch) if batch.rest.is_empty() && batch.must_yield => {
-                    batch.must_yield = false;
-                    context.waker().wake_by_ref();
-                    return Poll::Pending;
-                }
                 State::Writing(batch) => match batch.next() {
                     Some(item) => return Poll::Ready(Some(Ok(item))),
                     None => State::Done,

@@ -15,7 +15,10 @@ use proto::{
 };
 use rand::seq::SliceRandom as _;
 
-use super::classic_registry::{ConnectionId, consumer};
+use super::{
+    classic_groups::{ConnectionId, Member},
+    classic_registry::consumer,
+};
 use crate::{
     Error,
     engine::{
@@ -53,6 +56,12 @@ impl Broker {
     pub(crate) async fn classic_consumers(&self, group: &str) -> Result<Vec<Arc<Client>>, Error> {
         self.await_announcements().await?;
         Ok(self.classic.consumers(group))
+    }
+
+    /// The same for another node or a tool, which must not learn the clients' other groups.
+    pub(crate) async fn member_list(&self, group: &str) -> Result<Vec<Client>, Error> {
+        self.await_announcements().await?;
+        Ok(self.classic.members(group).iter().map(Member::to_wire).collect())
     }
 
     /// Waits for pushes to an access point's clients; `None` if the access point is unknown.

@@ -7,13 +7,16 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proto::classic::{
-    Announce, Client, Consumer, Frame, Push, Relayed, Subscription, push::Content,
+use proto::{
+    classic::{Announce, Client, Consumer, Frame, Push, Relayed, Subscription, push::Content},
+    hop_rpc::Conflicts,
 };
 use tokio::{
     sync::{Notify, oneshot, watch},
     time::timeout_at,
 };
+
+use super::classic_groups::{ConnectionId, Groups, Member};
 
 /// The clients of an access point that has not called for this long are gone. Above the classic
 /// heartbeat's 30 s, within which they appear at another one.
@@ -21,9 +24,6 @@ const ACCESS_POINT_TIMEOUT: Duration = Duration::from_secs(35);
 /// Pushes that wait for one access point, and bytes of their messages. More are dropped.
 const OUTBOX_PUSHES: usize = 32_768;
 const OUTBOX_BYTES: usize = 16 << 20;
-
-/// An access point's boot id, and its connection number.
-pub(crate) type ConnectionId = (u64, u64);
 
 #[derive(Debug, Default)]
 pub(crate) struct ClassicClients {
@@ -35,8 +35,7 @@ pub(crate) struct ClassicClients {
 struct Table {
     access_points: HashMap<u64, AccessPoint>,
     clients: BTreeMap<ConnectionId, Arc<Client>>,
-    /// By consumer group; none is empty.
-    members: HashMap<String, BTreeSet<ConnectionId>>,
+    groups: Groups,
     /// By the id of their push.
     awaited: HashMap<u64, oneshot::Sender<Option<Frame>>>,
 }
@@ -168,9 +167,11 @@ impl ClassicClients {
     /// Sends each member of a consumer group its push, if any, once and without waiting.
     pub(crate) fn push_to_members(&self, group: &str, push: impl Fn(&Client) -> Option<Content>) {
         let mut table = self.lock();
-        let connections = table.members.get(group).into_iter().flatten();
-        let by_client: HashMap<String, ConnectionId> =
-            connections.map(|id| (table.clients[id].client_id.clone(), *id)).collect();
+        let by_client: HashMap<String, ConnectionId> = table
+            .groups
+            .members(group)
+            .map(|(id, it)| (it.client.client_id.clone(), *id))
+            .collect();
         for (client, connection) in by_client {
             let Some(content) = push(&table.clients[&connection]) else { continue };
             if table.push(connection, 0, content).is_none() {
@@ -194,7 +195,17 @@ impl ClassicClients {
 
     /// The connections of a consumer group's members. A client may have several.
     pub(crate) fn consumers(&self, group: &str) -> Vec<Arc<Client>> {
-        self.lock().members(group).cloned().collect()
+        self.lock().groups.members(group).map(|(_, it)| Arc::clone(&it.client)).collect()
+    }
+
+    /// The same, each with its registration in that group.
+    pub(crate) fn members(&self, group: &str) -> Vec<Member> {
+        self.lock().groups.members(group).map(|(_, member)| member.clone()).collect()
+    }
+
+    /// See [`Groups::conflicts_since`].
+    pub(crate) fn conflicts_since(&self, version: u64) -> Option<Conflicts> {
+        self.lock().groups.conflicts_since(version)
     }
 
     /// The connections whose clients match. Scans all of them.
@@ -209,10 +220,7 @@ impl ClassicClients {
 
     /// The newest subscription of a group's members to a topic.
     pub(crate) fn subscription(&self, group: &str, topic: &str) -> Option<Subscription> {
-        let table = self.lock();
-        let consumers = table.members(group).filter_map(|client| consumer(client, group));
-        let all = consumers.flat_map(|consumer| &consumer.subscriptions);
-        all.filter(|to| to.topic == topic).max_by_key(|to| to.version).cloned()
+        self.lock().groups.newest(group, topic).cloned()
     }
 }
 
@@ -227,10 +235,6 @@ pub(crate) fn broadcasts(member: &Consumer) -> bool {
 }
 
 impl Table {
-    fn members(&self, group: &str) -> impl Iterator<Item = &Arc<Client>> {
-        self.members.get(group).into_iter().flatten().map(|id| &self.clients[id])
-    }
-
     fn connections_of(&self, boot_id: u64) -> Vec<u64> {
         self.clients.range((boot_id, 0)..=(boot_id, u64::MAX)).map(|(id, _)| id.1).collect()
     }
@@ -244,25 +248,18 @@ impl Table {
             let consumers = client.into_iter().flat_map(|client| &client.consumers);
             consumers.map(|consumer| (consumer.group.clone(), topics(consumer))).collect()
         };
-        let (before, after) = (shape(self.clients.remove(&id).as_deref()), shape(new.as_ref()));
-        for (group, _) in &before {
-            if let Some(members) = self.members.get_mut(group) {
-                members.remove(&id);
-                if members.is_empty() {
-                    self.members.remove(group);
-                }
-            }
-        }
-        for (group, _) in &after {
-            self.members.entry(group.clone()).or_default().insert(id);
-        }
-        self.clients.extend(new.map(|client| (id, Arc::new(client))));
+        let (old, new) = (self.clients.remove(&id), new.map(Arc::new));
+        let (before, after) = (shape(old.as_deref()), shape(new.as_deref()));
+        self.groups.replace(id, old.as_deref(), new.as_ref());
+        self.clients.extend(new.map(|client| (id, client)));
         changed.extend(before.symmetric_difference(&after).map(|(group, _)| group.clone()));
     }
 
+    /// Completes a series of [`Self::replace`].
     fn notify(&mut self, groups: BTreeSet<String>) {
+        self.groups.refresh();
         for group in groups {
-            for member in self.members.get(&group).cloned().unwrap_or_default() {
+            for member in Vec::from_iter(self.groups.members(&group).map(|(id, _)| *id)) {
                 // Without it the client rebalances within 20 s anyway.
                 self.push(member, 0, Content::GroupChanged(group.clone()));
             }

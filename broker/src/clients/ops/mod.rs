@@ -5,6 +5,7 @@ pub(crate) mod announce_period;
 mod assignment;
 pub(crate) mod channels;
 mod classic;
+mod classic_groups;
 pub(crate) mod classic_registry;
 mod locks;
 pub(crate) mod registry;

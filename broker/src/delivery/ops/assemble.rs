@@ -31,16 +31,6 @@ pub struct Packed {
     pub body: usize,
 }
 
-impl Packed {
-    /// Whether it exceeds the send buffer that HTTP/2 allows a stream. The server takes a message
-    /// whole all the same, and waits for the client only before the next frame. So such a response
-    /// yields once before it ends: its lease then lasts until the client has read the message.
-    pub(crate) fn exceeds_send_buffer(&self) -> bool {
-        const SEND_BUFFER_BYTES: usize = 400 << 10;
-        self.bytes.len() > SEND_BUFFER_BYTES
-    }
-}
-
 /// How to deliver a body that a classic producer compressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Body {

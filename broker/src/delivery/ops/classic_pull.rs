@@ -7,7 +7,7 @@ use std::{
 
 use gateway::local::pull::{ClassicPull, PulledRecords};
 use proto::{
-    Filter, Queue, QueueId, TagFilter,
+    Filter, Queue, QueueId, QueueOffset, TagFilter,
     classic::{Response, Stored},
     v2::FilterExpression,
 };
@@ -16,11 +16,13 @@ use tokio::time::timeout_at;
 use super::{
     pull::{InvalidPullOffset, OpenPull, Pulled, Step},
     pull_output::Format,
+    pull_scan::TopicOrigin,
+    pull_source::Source,
     request::Pull,
 };
 use crate::{
     Error,
-    engine::{Broker, ReadConsistency, broker::RESPONSE_BYTES, commands::level, error::Failure},
+    engine::{Broker, broker::RESPONSE_BYTES, commands::level, error::Failure},
     node::config::keys::MAX_PULL_MESSAGES,
 };
 
@@ -36,6 +38,13 @@ pub(crate) struct ClassicPullState {
     open: Option<OpenPull>,
     /// The version of the registry of clients that its filter was checked against.
     registry_version: u64,
+    has_waited: bool,
+}
+
+impl ClassicPullState {
+    pub(crate) fn began_at_leader(&self) -> bool {
+        self.open.as_ref().is_none_or(|open| open.source == Source::Leader)
+    }
 }
 
 impl Broker {
@@ -44,6 +53,7 @@ impl Broker {
         self: &Arc<Self>,
         request: &ClassicPull,
     ) -> Result<Response, Failure> {
+        self.replica_reads.note_use();
         let mut state = ClassicPullState::default();
         loop {
             // Boxed, so that a waiting pull is small.
@@ -68,19 +78,39 @@ impl Broker {
         request: &ClassicPull,
         subscription: &dyn Fn() -> Option<FilterExpression>,
     ) -> Option<ClassicPullState> {
-        let reading = self.reading().ok().filter(|_| self.view.level() >= level::CLASSIC)?;
-        if reading == ReadConsistency::Latest {
-            return Some(ClassicPullState::default());
+        (self.view.level() >= level::CLASSIC).then_some(())?;
+        self.replica_reads.note_use();
+        let source = self.classic_source();
+        let is_future_retry =
+            request.offset == QueueOffset(0) && self.is_future_retry_queue(&request.queue);
+        let open_with_own_filter = || {
+            let queue = self.physical_queue(request.queue.clone()).ok()?;
+            // The leader tracks the readers of closed topics, and knows which members broadcast.
+            if !is_future_retry && self.is_closed(&queue)?
+                || self.has_option(&request.group, |it| it.broadcast_disabled)
+                || self.has_conflict(request, source)
+            {
+                return None;
+            }
+            let filter = request.filter.as_deref().cloned().or_else(subscription)?;
+            self.open_classic(request, queue, self.filters.filter(Some(&filter)).ok()?, source).ok()
+        };
+        let open = match source {
+            Source::Leader => is_future_retry.then(open_with_own_filter).flatten(),
+            Source::Follower | Source::Unconfirmed => Some(open_with_own_filter()?),
+        };
+        if let Some(open) = open.as_ref().filter(|_| source != Source::Leader) {
+            self.check_source(&open.pull, source).ok()?;
+            self.replica_reads.served.note(&open.pull, |_| ());
         }
-        let queue = self.physical_queue(request.queue.clone()).ok()?;
-        // The leader tracks the readers of closed topics, and knows which members broadcast.
-        if self.is_closed(&queue)? || self.has_option(&request.group, |it| it.broadcast_disabled) {
-            return None;
-        }
-        let filter = request.filter.as_deref().cloned().or_else(subscription)?;
-        let filter = self.filters.filter(Some(&filter)).ok()?;
-        let open = Some(self.open_classic(request, queue, filter, reading).ok()?);
-        Some(ClassicPullState { open, registry_version: self.classic.version() })
+        Some(ClassicPullState { open, registry_version: self.classic.version(), has_waited: false })
+    }
+
+    /// Whether the group's filter, which the leader applies, may differ from the client's own.
+    fn has_conflict(&self, request: &ClassicPull, source: Source) -> bool {
+        source == Source::Follower
+            && request.filter.is_none()
+            && self.replica_reads.has_conflict(&request.group, &request.queue.topic)
     }
 
     /// Runs a pull until it responds or must wait for messages.
@@ -99,7 +129,7 @@ impl Broker {
             // The new filter is no help: the client checks the response against its old tags.
             Some(open) if has_announcements && self.is_superseded(request, &open.pull.filter) => {
                 let nothing = Pulled::nothing(request.offset);
-                return Ok(Step::Done(self.classic_response(&open.pull, nothing, format)?));
+                return Ok(Step::Done(self.classic_response(open, nothing, format)?));
             }
             Some(open) => open,
             None => {
@@ -121,18 +151,35 @@ impl Broker {
                         ..Response::default()
                     })));
                 };
-                state.open.insert(self.open_classic(
-                    request,
-                    queue,
-                    filter,
-                    ReadConsistency::Latest,
-                )?)
+                state.open.insert(self.open_classic(request, queue, filter, Source::Leader)?)
             }
         };
-        Ok(match self.advance_pull(open, format).await? {
-            Step::Done(pulled) => Step::Done(self.classic_response(&open.pull, pulled, format)?),
-            Step::Wait(waiter) => Step::Wait(waiter),
-        })
+        let mut pulled = match self.advance_pull(open, format).await? {
+            Step::Done(pulled) => pulled,
+            Step::Wait(_) if self.has_conflict(request, open.source) => {
+                Pulled::nothing(request.offset)
+            }
+            Step::Wait(waiter) => {
+                state.has_waited = true;
+                return Ok(Step::Wait(waiter));
+            }
+        };
+        let has_skipped =
+            pulled.next.0.saturating_sub(request.offset.0) > pulled.delivered.len() as u64;
+        if open.source == Source::Follower
+            && has_skipped
+            && relies_on_group_filter(request, &open.pull.filter)
+        {
+            self.confirm_pull(self.pull_ticket(open.source), request.deadline).await?;
+        }
+        if self.has_conflict(request, open.source) {
+            if !state.has_waited {
+                return Err(self.not_leader().into());
+            }
+            // As for a superseded filter.
+            pulled = Pulled::nothing(request.offset);
+        }
+        Ok(Step::Done(self.classic_response(open, pulled, format)?))
     }
 
     /// Whether the group has a newer subscription than the pull, with another filter.
@@ -163,8 +210,10 @@ impl Broker {
         request: &ClassicPull,
         queue: Queue,
         filter: Filter,
-        reading: ReadConsistency,
+        source: Source,
     ) -> Result<OpenPull, Error> {
+        // A follower confirms the filter after its read.
+        let confirms_filter = source == Source::Leader && relies_on_group_filter(request, &filter);
         let pull = Pull {
             client: request.client.clone(),
             group: request.group.clone(),
@@ -181,17 +230,26 @@ impl Broker {
             0 => RESPONSE_BYTES,
             max => max.min(RESPONSE_BYTES),
         };
-        self.open_pull(pull, max_bytes, reading)
+        let mut open = self.open_pull(pull, max_bytes, source)?;
+        open.trusts_backlog = !request.is_repositioned && !confirms_filter;
+        open.origin = TopicOrigin { id: request.topic_id, is_checked: !request.is_repositioned };
+        Ok(open)
     }
 
     fn classic_response(
         &self,
-        pull: &Pull,
+        OpenPull { pull, source, origin, .. }: &OpenPull,
         mut pulled: Pulled,
         format: Format,
     ) -> Result<Box<PulledRecords>, Error> {
         let Pull { group, topic, queue, .. } = pull;
-        let held = self.view.queue(topic, *queue)?;
+        let held = match self.view.queue(topic, *queue) {
+            // A retry topic that does not exist yet.
+            Err(Error::TopicNotFound(_)) if pulled.next == QueueOffset(0) => {
+                return Ok(without_records(Response { offset: Some(0), ..Response::default() }));
+            }
+            held => held?,
+        };
         let committed = self.view.committed_offset(group, topic, *queue);
         if let Some(InvalidPullOffset::BeyondEnd { .. }) = pulled.misplaced {
             // The client commits the offset returned here. Its position is from another queue of
@@ -199,12 +257,15 @@ impl Broker {
             pulled.next = committed.unwrap_or(held.start);
         }
         let committed = committed.map_or(0, |at| at.0);
-        self.pulled.note(
-            group.clone(),
-            Queue { topic: topic.clone(), id: *queue },
-            pulled.next.0,
-            committed,
-        );
+        if *source == Source::Leader {
+            let queue = Queue { topic: topic.clone(), id: *queue };
+            self.pulled.note(group.clone(), queue, pulled.next.0, committed);
+        } else {
+            self.replica_reads.served.note(pull, |it| {
+                it.position = Some((pulled.next.0, committed));
+                it.responses += 1;
+            });
+        }
         let mut done = without_records(Response {
             offset: Some(pulled.next.0),
             min_offset: held.start.0,
@@ -213,6 +274,7 @@ impl Broker {
             committed,
             ..Response::default()
         });
+        done.topic_id = origin.id;
         if format == Format::ClassicMessages {
             let ticket = self.view.read(|state| state.tickets(topic, *queue));
             let messages = pulled.messages.into_iter().zip(pulled.delivered);
@@ -302,6 +364,12 @@ impl Broker {
             }
         }
     }
+}
+
+/// Whether an outdated filter of the group could skip a message that the client would consume. A
+/// client that checks tags drops those which it has not subscribed to anyway.
+fn relies_on_group_filter(request: &ClassicPull, filter: &Filter) -> bool {
+    request.filter.is_none() && !request.checks_tags && *filter != Filter::Tags(TagFilter::ALL)
 }
 
 pub(crate) fn without_records(response: Response) -> Box<PulledRecords> {

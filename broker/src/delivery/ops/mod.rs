@@ -10,6 +10,8 @@ mod in_flight;
 mod invisible;
 pub(crate) mod pull;
 pub(crate) mod pull_output;
+mod pull_scan;
+mod pull_source;
 pub(crate) mod receipts;
 pub(crate) mod receive;
 mod receive_fifo;

@@ -5,34 +5,32 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proto::{Filter, QueueId, QueueOffset, Topic, limits, lite::is_lite, v2::Permission};
-use raft::ReadTicket;
+use gateway::capacity::Lease;
+use proto::{QueueId, QueueOffset, Topic, limits};
 
+pub use super::pull_scan::InvalidPullOffset;
 use super::{
     assemble::Packed,
     pull_output::{Format, Output},
+    pull_scan::{Found, ScanResult, TopicOrigin},
+    pull_source::{Source, Ticket},
     request::Pull,
 };
 use crate::{
     Error,
     delivery::polls::pull_waiters::PullWaiter,
     engine::{
-        Broker, Command, ReadConsistency, Rejection, State,
+        Broker, Command, Rejection, State,
         broker::{CLIENT_RESERVE, RESPONSE_BYTES, RESPONSE_RESERVE},
-        budget::Lease,
         error::Bound,
         response_size::ResponseSize,
     },
     node::metrics::rates::Tally,
     offsets::{commands::FollowReset, ops::restore_fence::Protocol},
     quotas::ops::buckets::quota_targets,
-    topics::state::{entries::QueueEntry, topics::TopicState},
+    traffic::commands::Count,
 };
 
-/// Maximum entries scanned per step with a tag filter.
-const MAX_ENTRIES_SCANNED: usize = 1024;
-/// Maximum messages read per step when the filter needs the message itself.
-const MAX_MESSAGES_READ: usize = 256;
 /// A pull that would have less time than this left after its wait confirms its read before.
 const CONFIRM_RESERVE: Duration = Duration::from_secs(1);
 /// Responses that wait for a quorum hold about one part in this many of `limits.receive_bytes`.
@@ -54,50 +52,6 @@ pub struct Pulled {
     _lease: Option<Lease>,
 }
 
-/// Why an offset cannot be pulled from.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum InvalidPullOffset {
-    /// The messages at that offset are no longer retained.
-    #[error("offset {asked} is below the first one of the queue, {min}")]
-    BeforeBegin {
-        /// The requested offset.
-        asked: QueueOffset,
-        /// The queue's first offset.
-        min: QueueOffset,
-    },
-    /// The offset is beyond the end of the queue.
-    #[error("offset {asked} is beyond the end of the queue, {max}")]
-    BeyondEnd {
-        /// The requested offset.
-        asked: QueueOffset,
-        /// The queue's end offset.
-        max: QueueOffset,
-    },
-    /// The group's offset was reset.
-    #[error("the consumer group was reset to offset {to}")]
-    Reset {
-        /// The offset to continue at.
-        to: QueueOffset,
-    },
-}
-
-/// The result of scanning part of a queue on this replica.
-struct ScanResult {
-    /// Entries whose tags may match.
-    entries: Vec<QueueEntry>,
-    /// The offset after the last scanned entry.
-    next: QueueOffset,
-}
-
-/// What this replica's state holds for a pull.
-enum Found {
-    /// At least one entry was scanned.
-    Entries(ScanResult),
-    Nothing,
-    PendingReset,
-    Misplaced(InvalidPullOffset),
-}
-
 /// A pull that has not responded yet.
 #[derive(Debug)]
 pub(super) struct OpenPull {
@@ -107,9 +61,12 @@ pub(super) struct OpenPull {
     began: QueueOffset,
     /// Limits the messages, once decompressed, unless the first alone is larger.
     max_bytes: u64,
-    reading: ReadConsistency,
-    /// On the leader, until a quorum has confirmed that it still led when the pull arrived.
-    unconfirmed: Option<ReadTicket>,
+    pub(super) source: Source,
+    pub(super) origin: TopicOrigin,
+    /// A full batch needs no confirmation while the state is fresh.
+    pub(super) trusts_backlog: bool,
+    /// Until the state is known to hold everything that was committed when the pull arrived.
+    unconfirmed: Option<Ticket>,
 }
 
 /// A pull's response, or its place among those that wait for the queue.
@@ -131,11 +88,11 @@ impl Broker {
         pull: Pull,
         format: Format,
     ) -> Result<Pulled, Error> {
-        let reading = self.reading()?;
-        if reading == ReadConsistency::Latest {
+        let source = self.reading()?.into();
+        if source == Source::Leader {
             self.topic(&pull.topic, pull.deadline).await?;
         }
-        let mut open = self.open_pull(pull, RESPONSE_BYTES, reading)?;
+        let mut open = self.open_pull(pull, RESPONSE_BYTES, source)?;
         loop {
             // Boxed, so that a waiting pull is small.
             match Box::pin(self.advance_pull(&mut open, format)).await? {
@@ -149,49 +106,83 @@ impl Broker {
         &self,
         pull: Pull,
         max_bytes: u64,
-        reading: ReadConsistency,
+        source: Source,
     ) -> Result<OpenPull, Error> {
-        let is_leader = reading == ReadConsistency::Latest;
-        if let Some(client) = pull.client.as_ref().filter(|_| is_leader) {
+        if let Some(client) = pull.client.as_ref().filter(|_| source == Source::Leader) {
             self.clients().seen(client, Instant::now());
             let queue = proto::Queue { topic: pull.topic.clone(), id: pull.queue };
             self.activity.note_pull(pull.group.clone(), queue, client.clone());
         }
         self.check_quotas(quota_targets(&pull.group, pull.client.as_ref()))?;
-        let unconfirmed = is_leader.then(|| self.group.read_ticket());
-        Ok(OpenPull { began: pull.offset, pull, max_bytes, reading, unconfirmed })
+        let unconfirmed = self.pull_ticket(source);
+        Ok(OpenPull {
+            began: pull.offset,
+            pull,
+            max_bytes,
+            source,
+            origin: TopicOrigin::default(),
+            trusts_backlog: false,
+            unconfirmed,
+        })
     }
 
     /// Runs a pull until it responds or must wait for messages. Only a response needs the read to be
-    /// confirmed, and is always decided by the state after that.
+    /// confirmed, and is decided by the state after that; see also [`OpenPull::trusts_backlog`].
     pub(super) async fn advance_pull(
         self: &Arc<Self>,
         open: &mut OpenPull,
         format: Format,
     ) -> Result<Step<Pulled>, Error> {
         let (protocol, mut waiter) = (format.protocol(), None);
+        let source = open.source;
         loop {
-            if self.reading()? != open.reading {
-                return Err(self.not_leader());
+            self.check_source(&open.pull, source)?;
+            // An earlier confirmation does not last through a long wait.
+            let is_fresh = protocol == Protocol::Classic && self.replica_reads.is_fresh();
+            if source == Source::Follower && !is_fresh {
+                open.unconfirmed = open.unconfirmed.or_else(|| self.pull_ticket(source));
             }
             let Pull { wait_until, deadline, .. } = open.pull;
             let may_wait = !self.is_stopping() && Instant::now() < wait_until;
             let may_park = may_wait
                 && (open.unconfirmed.is_none() || wait_until + CONFIRM_RESERVE <= deadline);
-            let topics_version = self.view.read(State::topics_version);
-            match self.find_entries(open, protocol) {
+            let (topics_version, topic_id) = self.view.read(|state| {
+                (state.topics_version(), state.topics.id(&open.pull.topic).map(|id| id.0))
+            });
+            // Continuing would skip the first messages of the new topic.
+            if open.origin.is_replaced_by(topic_id)
+                && let Ok(held) = self.view.queue(&open.pull.topic, open.pull.queue)
+                && (held.start.next()..=held.end).contains(&open.pull.offset)
+            {
+                return Ok(Step::Done(Pulled::misplaced(InvalidPullOffset::Reset {
+                    to: held.start,
+                })));
+            }
+            let max_bytes = open.max_bytes.min(self.response_allowance());
+            match self.find_entries(&open.pull, source, protocol, max_bytes) {
                 Ok(Found::Entries(scan)) => {
-                    let ticket = open.unconfirmed.take();
-                    let pulled = self.read_confirmed(open, scan, format, ticket).await?;
+                    let is_trusted = scan.is_full && is_fresh && open.trusts_backlog;
+                    let ticket = open.unconfirmed.take_if(|_| !is_trusted);
+                    // The leader has every acknowledged message, so it reads during the round, unless
+                    // other responses hold much memory already.
+                    let budget = self.capacity.responses();
+                    let is_busy = budget.used() > budget.bound() / UNCONFIRMED_SHARE;
+                    if ticket.is_some() && (source != Source::Leader || is_busy) {
+                        self.confirm_pull(ticket, deadline).await?;
+                        continue;
+                    }
+                    let read = self.read(&open.pull, scan, format, max_bytes);
+                    let ((), pulled) =
+                        futures::try_join!(self.confirm_pull(ticket, deadline), read)?;
                     // Entries never change, but their topic may, and the right to read them.
                     if ticket.is_some()
                         && (self.view.read(State::topics_version) != topics_version
-                            || self.admit_pull(open, protocol)?.is_some())
+                            || self.admit_pull(&open.pull, source, protocol)?.is_some())
                     {
                         continue;
                     }
                     if !pulled.messages.is_empty() || !may_wait {
-                        self.count_pulled(&open.pull, &pulled);
+                        self.count_pulled(open, protocol, &pulled);
                         return Ok(Step::Done(pulled));
                     }
                     open.pull.offset = pulled.next;
@@ -203,13 +194,13 @@ impl Broker {
                     None => waiter = Some(self.join_waiters(&open.pull.topic, open.pull.queue)?),
                 },
                 _ if open.unconfirmed.is_some() => {
-                    self.confirm_read(open.unconfirmed.take(), deadline).await?;
+                    self.confirm_pull(open.unconfirmed.take(), deadline).await?;
                 }
                 Ok(Found::Nothing) => return Ok(Step::Done(Pulled::nothing(open.pull.offset))),
                 Ok(Found::PendingReset) => {
                     let asked = Pull { offset: open.began, ..open.pull.clone() };
                     if let Some(misplaced) =
-                        Box::pin(self.follow_reset(&asked, protocol, open.reading)).await?
+                        Box::pin(self.follow_reset(&asked, protocol, source)).await?
                     {
                         return Ok(Step::Done(Pulled::misplaced(misplaced)));
                     }
@@ -217,7 +208,7 @@ impl Broker {
                 // This replica may just be lagging.
                 Ok(Found::Misplaced(InvalidPullOffset::BeyondEnd { .. }))
                 | Err(Error::TopicNotFound(_) | Error::Rejected(Rejection::QueueNotFound { .. }))
-                    if open.reading == ReadConsistency::Applied =>
+                    if source != Source::Leader =>
                 {
                     return Err(self.not_leader());
                 }
@@ -233,35 +224,22 @@ impl Broker {
         self.readers.join(topic, queue).map_err(|_| Error::Overloaded(Bound::LongPolls))
     }
 
-    fn find_entries(&self, open: &OpenPull, protocol: Protocol) -> Result<Found, Error> {
-        match self.admit_pull(open, protocol)? {
-            Some(found) => Ok(found),
-            None => self.scan_from(&open.pull, open.max_bytes),
-        }
-    }
-
-    /// `None` if the group may read the queue from the pull's offset.
-    fn admit_pull(&self, open: &OpenPull, protocol: Protocol) -> Result<Option<Found>, Error> {
-        let Pull { group, topic, queue, .. } = &open.pull;
-        self.view.read(|state| {
-            let known = state.topic(topic).ok_or_else(|| Error::TopicNotFound(topic.clone()))?;
-            if !matches!(known.config().permission, Permission::Read | Permission::ReadWrite) {
-                return Err(Error::NotReadable(topic.clone()));
-            }
-            state.may_consume(group).then_some(()).ok_or(Error::Rejected(Rejection::GroupDisabled))
-        })?;
-        if self.view.pending_reset(group, topic, *queue).is_some() {
-            return Ok(Some(Found::PendingReset));
-        }
-        let resume_at = self.resume_after_restore(&open.pull, protocol, open.reading)?;
-        Ok(resume_at.map(|to| Found::Misplaced(InvalidPullOffset::Reset { to })))
-    }
-
     /// Counts the messages of a response in the metrics and against the quotas.
-    fn count_pulled(&self, pull: &Pull, pulled: &Pulled) {
+    fn count_pulled(
+        &self,
+        OpenPull { pull, source, .. }: &OpenPull,
+        protocol: Protocol,
+        pulled: &Pulled,
+    ) {
         let (mut all, bodies) = (Tally::default(), pulled.delivered.iter().map(|(_, body)| *body));
         bodies.clone().for_each(|body| all.add(Tally::of(body)));
-        self.metrics.delivered((&pull.group, &pull.topic), all, false);
+        if *source == Source::Leader || protocol == Protocol::Grpc {
+            self.metrics.delivered((&pull.group, &pull.topic), all, false);
+        } else if all.messages > 0 {
+            self.metrics.count_delivered((&pull.group, &pull.topic), all, false);
+            let count = Count { messages: all.messages, bytes: all.bytes, calls: 1 };
+            self.replica_reads.served.note(pull, |it| it.delivered = it.delivered.plus(count));
+        }
         self.charge(quota_targets(&pull.group, pull.client.as_ref()), bodies);
     }
 
@@ -272,13 +250,13 @@ impl Broker {
         &self,
         pull: &Pull,
         protocol: Protocol,
-        reading: ReadConsistency,
+        source: Source,
     ) -> Result<Option<InvalidPullOffset>, Error> {
         let Pull { group, topic, queue, .. } = pull;
         let Some((reset, committed)) = self.view.pending_reset(group, topic, *queue) else {
             return Ok(None);
         };
-        if reading == ReadConsistency::Applied {
+        if source != Source::Leader {
             // Following a reset is a write, and this replica may have missed later ones.
             return Err(self.not_leader());
         }
@@ -297,84 +275,23 @@ impl Broker {
         Ok((protocol == Protocol::Classic).then_some(InvalidPullOffset::Reset { to: pull.offset }))
     }
 
-    fn scan_from(&self, pull: &Pull, max_bytes: u64) -> Result<Found, Error> {
-        let (hashes, most) = match &pull.filter {
-            Filter::Tags(tags) => (tags.hashes(), pull.batch),
-            Filter::Sql(_) => (None, MAX_MESSAGES_READ),
-        };
-        let at = if hashes.is_none() { most } else { MAX_ENTRIES_SCANNED };
-        let (range, mut entries) =
-            self.view.queue_page(&pull.topic, pull.queue, pull.offset, at)?;
-        let asked = pull.offset;
-        if asked < range.start {
-            return Ok(Found::Misplaced(InvalidPullOffset::BeforeBegin {
-                asked,
-                min: range.start,
-            }));
-        }
-        if asked > range.end {
-            return Ok(Found::Misplaced(InvalidPullOffset::BeyondEnd { asked, max: range.end }));
-        }
-        let served = self.view.read(|state| state.topic(&pull.topic).map(TopicState::served));
-        if !is_lite(pull.queue) && served.is_some_and(|served| pull.queue.0 >= served) {
-            // Beyond the read count, a queue looks as if it had nothing new.
-            entries.clear();
-        }
-        let Some(next) = entries.last().map(|entry| entry.offset.next()) else {
-            return Ok(Found::Nothing);
-        };
-        self.view.read(|state| {
-            entries
-                .retain(|entry| state.is_for(&pull.group, &pull.topic, pull.queue, entry.offset));
-        });
-        let mut scan = ScanResult { entries: Vec::with_capacity(entries.len().min(most)), next };
-        let mut bytes = 0;
-        for entry in entries {
-            if hashes.as_ref().is_none_or(|hashes| hashes.contains(&entry.tag_hash)) {
-                bytes += u64::from(entry.len);
-                let full = scan.entries.len() == most || bytes > max_bytes;
-                if full && !scan.entries.is_empty() {
-                    scan.next = entry.offset;
-                    break;
-                }
-                scan.entries.push(entry);
-            }
-        }
-        Ok(Found::Entries(scan))
-    }
-
-    /// Reads while the ticket is being confirmed, unless other responses hold much memory already.
-    async fn read_confirmed(
-        self: &Arc<Self>,
-        open: &OpenPull,
-        scan: ScanResult,
-        format: Format,
-        ticket: Option<ReadTicket>,
-    ) -> Result<Pulled, Error> {
-        let confirm = self.confirm_read(ticket, open.pull.deadline);
-        if self.receive_budget.used() > self.settings.receive_bytes / UNCONFIRMED_SHARE {
-            confirm.await?;
-            return self.read(open, scan, format).await;
-        }
-        Ok(futures::try_join!(confirm, self.read(open, scan, format))?.1)
-    }
-
     async fn read(
         self: &Arc<Self>,
-        open: &OpenPull,
+        pull: &Pull,
         scan: ScanResult,
         format: Format,
+        max_bytes: u64,
     ) -> Result<Pulled, Error> {
-        let ScanResult { entries, next } = scan;
+        let ScanResult { entries, next, .. } = scan;
         let Some(first) = entries.first().map(|entry| entry.position) else {
             return Ok(Pulled::nothing(next));
         };
         let bytes = entries.iter().map(|entry| u64::from(entry.len)).sum::<u64>();
-        let (broker, pull) = (Arc::clone(self), open.pull.clone());
+        let (broker, pull) = (Arc::clone(self), pull.clone());
         let read =
             move |size: &mut ResponseSize| broker.write_output(&pull, &entries, format, size);
         let (Output { parts, messages, cut }, lease) =
-            self.read_response((Some(first), bytes), open.max_bytes, read).await?;
+            self.read_response((Some(first), bytes), max_bytes, read).await?;
         Ok(Pulled {
             messages: parts,
             next: cut.unwrap_or(next),

@@ -8,6 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use gateway::capacity::Lease;
 use proto::{
     Filter, QueueId,
     clock::millis,
@@ -36,7 +37,6 @@ use crate::{
     engine::{
         Broker, Command, Outcome, Rejection,
         broker::{CLIENT_RESERVE, RESPONSE_BYTES, RESPONSE_RESERVE},
-        budget::Lease,
         commands::outcome::Granted,
         error::{Bound, ErrorOutcome},
         message_reader::MessageReader,
@@ -142,7 +142,7 @@ impl Broker {
         PickRequest {
             first,
             messages: poll.batch,
-            bytes: RESPONSE_BYTES,
+            bytes: self.response_allowance(),
             filter_state,
             now: self.view.now(),
         }
@@ -445,12 +445,19 @@ impl Broker {
         body: Body,
     ) -> Result<Delivery, Error> {
         let outgoing: Vec<Outgoing> = granted.iter().map(outgoing_of).collect();
-        let bytes = granted.iter().map(|g| u64::from(g.len)).sum::<u64>();
+        // Other responses may have been read since the plan. A repeated one must not shrink: the
+        // client may hold its messages.
+        let is_repeated = outgoing.iter().any(|outgoing| outgoing.repeated);
+        let max = if is_repeated { RESPONSE_BYTES } else { self.response_allowance() };
+        let mut bytes = granted.iter().map(|g| u64::from(g.len)).sum::<u64>();
+        if max < RESPONSE_BYTES {
+            bytes = bytes.min(granted.first().map_or(0, |first| max.max(first.len.into())));
+        }
         let extent = (granted.first().map(|granted| granted.position), bytes);
         let (broker, asked) = (Arc::clone(self), poll.clone());
         let read =
             move |size: &mut ResponseSize| broker.read_all(&asked, &granted, &plan, body, size);
-        match self.read_response(extent, RESPONSE_BYTES, read).await {
+        match self.read_response(extent, max, read).await {
             Ok((Assembled { messages, unwanted, cut }, lease)) => {
                 self.count_delivered(poll, &messages);
                 self.ack_filtered(poll, unwanted);

@@ -10,9 +10,10 @@ use gateway::{
 use serde_json::Value;
 
 use super::{
-    Args, Config, ConfigError, Loaded,
+    Args, Config, ConfigError, Loaded, ReadMode,
     keys::{self, SCHEMA},
     load,
+    read_mode::READ_MODE,
 };
 
 /// The origin of a value that was not set.
@@ -82,7 +83,15 @@ impl EffectiveConfig {
 
     /// Wraps startup settings. Those that [`Config`] has no field for keep their defaults.
     pub fn new(startup: Loaded) -> Self {
-        EffectiveConfig { startup, values: SettingValues::default() }
+        let mut values = SettingValues::default();
+        match startup.config.read.mode {
+            ReadMode::Follower => values.set(&READ_MODE, "follower"),
+            ReadMode::Leader if startup.origins.contains_key("read.mode") => {
+                values.set(&READ_MODE, "leader");
+            }
+            ReadMode::Leader => {}
+        }
+        EffectiveConfig { startup, values }
     }
 
     /// Loads and validates the startup settings, and returns them with warnings about ignored input.

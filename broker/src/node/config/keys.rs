@@ -25,6 +25,7 @@ const SETTINGS: &[&dyn AnySetting] = &[
     &MAX_PULL_MESSAGES,
     &METRICS_DETAIL,
     &POPS_BY_DEFAULT,
+    &super::read_mode::READ_MODE,
     &RETENTION_PAUSED,
     &ROCKETMQ_NAMESRV,
     &backup::URL,
@@ -179,16 +180,10 @@ const FIELDS: &[&[Key]] = &[
         ),
     ],
     shared::ROUTE_KEYS,
-    &[
-        key(
-            "read.mode",
-            "The replica that serves pulls and queries. leader: linearizable reads. follower: the replica\nthat is asked, which may lack the newest messages.",
-        ),
-        key(
-            "admin.secret_file",
-            "File with the operators' secret, required for administrative changes and backups.\nIt applies in addition to auth.mode.",
-        ),
-    ],
+    &[key(
+        "admin.secret_file",
+        "File with the operators' secret, required for administrative changes and backups.\nIt applies in addition to auth.mode.",
+    )],
     security::AUTH_KEYS,
     RemotingConfig::KEYS,
     &[
@@ -240,12 +235,15 @@ const FIELDS: &[&[Key]] = &[
         ),
         key(
             "limits.long_polls",
-            "Waiting pulls, and as many waiting receive calls; more get TOO_MANY_REQUESTS.",
+            "Waiting pulls, as many waiting receive calls, and as many forwarded ones; more get TOO_MANY_REQUESTS.",
         ),
-        key("limits.send_bytes", "Bytes of sends in progress; more get TOO_MANY_REQUESTS."),
+        key(
+            "limits.send_bytes",
+            "Bytes of sends that await their commit; more get TOO_MANY_REQUESTS. All requests in progress\nhold at most twice this.",
+        ),
         key(
             "limits.receive_bytes",
-            "Bytes of deliveries in progress, decompressed; more get TOO_MANY_REQUESTS.",
+            "Bytes of responses, decompressed, until clients have read them; more get TOO_MANY_REQUESTS.",
         ),
         key(
             "limits.timers_per_second",

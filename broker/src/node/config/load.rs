@@ -17,6 +17,7 @@ use super::{
     default_dir,
     keys::SCHEMA,
     proxy_json,
+    read_mode::READ_MODE,
     units::dledger_id,
 };
 
@@ -133,7 +134,8 @@ fn apply(
 ) -> Result<(Config, SettingValues), ConfigError> {
     let mut extract = || {
         SCHEMA.take(layers, &mut values)?;
-        let config = layers.extract(config).map_err(ConfigError::Parse)?;
+        let mut config = layers.extract(config).map_err(ConfigError::Parse)?;
+        config.read.mode = values.get(&READ_MODE).mode();
         config.validate().map(|()| config)
     };
     match extract() {

@@ -14,6 +14,7 @@ mod error;
 pub(crate) mod keys;
 mod load;
 mod proxy_json;
+pub(crate) mod read_mode;
 mod rocketmq;
 mod units;
 mod validate;
@@ -111,7 +112,8 @@ pub enum RouteMode {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ReadMode {
-    /// The leader: a read sees every earlier write.
+    /// The leader: a read sees every earlier write. Unless `read.mode` was set, any replica serves
+    /// classic pulls.
     Leader,
     /// The replica that receives the request, up to its applied index.
     Follower,

@@ -339,6 +339,11 @@ impl Metrics {
         } else if matches!(rpc, Rpc::Pull | Rpc::Receive) && code != 0 {
             self.rates.add([Series::Polls], Count { calls: 1, ..Count::default() });
         }
+        self.count_call(protocol, rpc, code, took);
+    }
+
+    /// The part of [`Self::call_completed`] that belongs to the replica which responds.
+    pub(crate) fn count_call(&self, protocol: &'static str, rpc: Rpc, code: i32, took: Duration) {
         self.calls.get_or_create(&Call { rpc: rpc.name(), code }).inc();
         self.seconds.get_or_create(&Labels { rpc: rpc.name() }).observe(took.as_secs_f64());
         self.rocketmq.rpc_completed(protocol, rpc, code, took);
@@ -379,6 +384,27 @@ impl Metrics {
 
     /// Records messages delivered to a consumer; with `again`, as redeliveries.
     pub fn delivered(&self, place: (&ConsumerGroup, &Topic), all: Tally, again: bool) {
+        if all.messages > 0 {
+            self.add_delivery_rates(
+                place,
+                Count { messages: all.messages, bytes: all.bytes, calls: 1 },
+            );
+        }
+        self.count_delivered(place, all, again);
+    }
+
+    /// The part of [`Self::delivered`] that the leader keeps for its broker group.
+    pub(crate) fn add_delivery_rates(
+        &self,
+        (group, topic): (&ConsumerGroup, &Topic),
+        count: Count,
+    ) {
+        self.active_groups.delivered(group);
+        self.rates.add([Series::Got, Series::Delivered(group.clone(), topic.clone())], count);
+    }
+
+    /// The part of [`Self::delivered`] that belongs to the replica which delivers.
+    pub(crate) fn count_delivered(&self, place: (&ConsumerGroup, &Topic), all: Tally, again: bool) {
         if all.messages == 0 {
             return;
         }
@@ -388,8 +414,6 @@ impl Metrics {
         if again {
             self.redelivered_messages.inc_by(all.messages);
         }
-        let series = [Series::Got, Series::Delivered(place.0.clone(), place.1.clone())];
-        self.rates.add(series, Count { messages: all.messages, bytes: all.bytes, calls: 1 });
         self.rocketmq.delivered(place, all, again);
     }
 
@@ -505,6 +529,10 @@ impl Metrics {
     pub(crate) fn add_security(&self, security: &gateway::Security) {
         self.transport.get_or_init(|| security.transport().clone());
         security.register_metrics(&mut self.registry.lock().expect("no holder panics"));
+    }
+
+    pub(crate) fn add_capacity(&self, capacity: &gateway::capacity::Capacity) {
+        capacity.register_metrics(&mut self.registry.lock().expect("no holder panics"));
     }
 }
 

@@ -31,7 +31,8 @@ use gateway::{
 };
 use proto::{
     backup_rpc::backup_server::BackupServer, classic::operations_server::OperationsServer,
-    limits::GRPC_BYTES, operator::OperatorSecret, session::sessions_server::SessionsServer, wire,
+    hop_rpc::replica_reads_server::ReplicaReadsServer, limits::GRPC_BYTES,
+    operator::OperatorSecret, session::sessions_server::SessionsServer, wire,
 };
 use raft::{Group, Runtimes, Startup};
 use raftmq_console::Console;
@@ -61,7 +62,10 @@ use crate::{
         admin::{backup::BackupService, guard::Guard, local::LocalAdmin, replicas::ReplicaService},
         grpc::{adapter::GrpcAdapter, sessions::SessionService, user_records::UserRecordService},
     },
-    delivery::polls::{pull_waiters::PullWaiters, receive_waiters::ReceiveWaiters},
+    delivery::{
+        polls::{pull_waiters::PullWaiters, receive_waiters::ReceiveWaiters},
+        replica_reads,
+    },
     engine::{
         Broker, View, broker::Settings, commands::level, machine::Machine, signals::Signals, store,
     },
@@ -246,6 +250,7 @@ impl Server {
         let settings =
             Settings { book: effective.clone(), ..Settings::new(loaded, advertised.clone()) };
         let broker = Broker::new(settings, group, view, waiting, metrics);
+        broker.metrics.add_capacity(&broker.capacity);
 
         let directory = Arc::new(RemoteDirectory::start_with_transport(
             transport.clone(),
@@ -261,6 +266,9 @@ impl Server {
             effective.values().clone(),
             GrpcAdapter::new(Arc::clone(&broker)),
             Arc::clone(&directory),
+        );
+        tasks.spawn(
+            replica_reads::task::run(Arc::clone(&broker), gateway.read_index_client()).boxed(),
         );
         let registration = Registration {
             broker: Arc::clone(&broker),
@@ -599,6 +607,8 @@ fn serve(
         Remoting::new(config.remoting.clone(), gateway, Arc::clone(&admin), Arc::clone(&users));
     let classic = OperationsServer::new(GrpcAdapter::new(Arc::clone(broker)))
         .max_decoding_message_size(GRPC_BYTES);
+    let replica_reads = ReplicaReadsServer::new(GrpcAdapter::new(Arc::clone(broker)))
+        .max_decoding_message_size(GRPC_BYTES);
     let backups = BackupService::new(Arc::clone(broker), config.cluster.clone());
     let classic_closed = remoting.connections_closed();
     let incoming = remoting.divert(security.incoming(ports, config.limits.connections));
@@ -606,6 +616,7 @@ fn serve(
         .add_service(SessionsServer::new(SessionService::new(Arc::clone(broker))))
         .add_service(ReplicaService::new(Arc::clone(broker)))
         .add_service(classic)
+        .add_service(replica_reads)
         .add_service(UserRecordService::server(Arc::clone(broker)))
         .add_service(BackupServer::new(backups))
         .layer(guard);

@@ -110,10 +110,26 @@ impl Broker {
         queue: &Queue,
         offset: QueueOffset,
     ) -> bool {
+        if !self.is_leader() {
+            return self.recent_offset(group, queue).is_some_and(|committed| offset <= committed);
+        }
         let Ok(Queue { topic, id }) = self.physical_queue(queue.clone()) else { return false };
         let commit = CommitOffset { group: group.clone(), topic, queue: id, offset };
         self.committed_before(&commit)
             .is_some_and(|committed| offset <= committed || self.deferred_commits.add(commit))
+    }
+
+    /// The group's offset on this replica, if that is recent enough to drop a commit that no client
+    /// waits for and that would change nothing.
+    pub(crate) fn recent_offset(
+        &self,
+        group: &ConsumerGroup,
+        queue: &Queue,
+    ) -> Option<QueueOffset> {
+        self.replica_reads.is_fresh().then_some(())?;
+        let queue = self.physical_queue(queue.clone()).ok()?;
+        let committed = self.view.committed_offset(group, &queue.topic, queue.id);
+        committed.or_else(|| self.is_future_retry_queue(&queue).then_some(QueueOffset(0)))
     }
 
     /// The group's offset as this leader has applied it. `None` if there is none, or if the commit

@@ -11,7 +11,7 @@ use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 use crate::{
     Error,
     delivery::ops::request::Pull,
-    engine::{Broker, ReadConsistency, State},
+    engine::{Broker, State},
     offsets::{commands::CommitOffset, keys::restore_point::RestorePoint},
 };
 
@@ -41,14 +41,16 @@ impl Broker {
         &self,
         pull: &Pull,
         protocol: Protocol,
-        reading: ReadConsistency,
+        is_leader: bool,
     ) -> Result<Option<QueueOffset>, Error> {
         let Some(fence) = self.fence(&pull.group, &pull.topic, pull.queue, protocol)? else {
             return Ok(None);
         };
-        if reading == ReadConsistency::Applied {
-            // Only the leader knows which clients have resumed.
-            return Err(self.not_leader());
+        if !is_leader {
+            // Only the leader knows which clients have resumed. That matters once there is a new message.
+            let end = self.view.queue(&pull.topic, pull.queue)?.end;
+            let is_idle = pull.offset == fence.end && end == fence.end;
+            return if is_idle { Ok(None) } else { Err(self.not_leader()) };
         }
         let queue = (pull.group.clone(), pull.topic.clone(), pull.queue);
         if pull.offset <= fence.end {

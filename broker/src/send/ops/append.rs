@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use commitlog::Bug;
+use gateway::capacity::Lease;
 use md5::{Digest, Md5};
 use proto::{
     ClientId, InvalidMessage, QueueId, QueueOffset, RecallHandle, Topic, TransactionId, message,
@@ -14,9 +15,7 @@ use proto::{
 use super::{injected_bugs, key_index};
 use crate::{
     Error,
-    engine::{
-        Added, Broker, Command, Outcome, budget::Lease, commands::level, error::Bound, unexpected,
-    },
+    engine::{Added, Broker, Command, Outcome, commands::level, error::Bound, unexpected},
     lite::commands::LiteCommand,
     send::commands::{Append, AppendManyKeys, NewMessage},
     topics::commands::TopicConfig,

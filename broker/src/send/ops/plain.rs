@@ -3,13 +3,13 @@
 use std::time::Instant;
 
 use futures::{future::maybe_done, poll};
-use gateway::local::PlainAppend;
+use gateway::{capacity::Lease, local::PlainAppend};
 use proto::{Queue, QueueOffset, remoting::PlainMessage, v2::MessageType};
 
 use super::{append::check_writable, classic::LMQ_PREFIX, key_index::id_hash};
 use crate::{
     Error,
-    engine::{Broker, Command, Outcome, budget::Lease, commands::level, unexpected},
+    engine::{Broker, Command, Outcome, commands::level, unexpected},
     quotas::commands::{Quota, QuotaTarget},
     send::commands::{Append, NewMessage},
 };

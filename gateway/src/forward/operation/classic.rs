@@ -1,7 +1,12 @@
 //! The operations of classic clients.
 
 use proto::{
-    classic::{Request, Response, operations_client::OperationsClient},
+    BrokerName,
+    classic::{
+        Request, Response,
+        operations_client::OperationsClient,
+        request::Operation::{Pop, Pull},
+    },
     limits::GRPC_BYTES,
 };
 use tonic::{Status, transport::Channel};
@@ -9,7 +14,11 @@ use tonic::{Status, transport::Channel};
 use super::Operation;
 use crate::{
     Caller, Local,
-    forward::{channels::Lane, retry::Failure},
+    forward::{
+        channels::{Connection, Lane},
+        retry::Failure,
+    },
+    status::Overload,
 };
 
 /// `BULK` is set for operations that wait, or whose responses are large.
@@ -24,6 +33,11 @@ impl<const BULK: bool> Operation for Classic<BULK> {
     const MARGIN: std::time::Duration =
         std::time::Duration::from_millis(if BULK { 30 } else { 150 });
 
+    fn polling_full(request: &Request) -> Option<impl FnOnce() -> Response> {
+        let refusal = || Response { status: Some(Overload::Polls.into()), ..Response::default() };
+        matches!(request.operation, Some(Pull(_) | Pop(_))).then_some(refusal)
+    }
+
     fn is_busy(response: &Response) -> bool {
         let sends = response.sends.iter().map(|send| &send.status);
         sends.chain([&response.status]).any(|status| crate::status::is_busy(status.as_ref()))
@@ -35,6 +49,17 @@ impl<const BULK: bool> Operation for Classic<BULK> {
         request: Request,
     ) -> Result<Response, Failure> {
         Ok(local.classic(caller, request).await?)
+    }
+
+    async fn streamed(
+        connection: &Connection,
+        caller_and_group: (&Caller, &BrokerName),
+        request: &Request,
+    ) -> Option<Result<Response, Status>> {
+        match BULK {
+            true => None,
+            false => connection.classic.call(&connection.channel, caller_and_group, request).await,
+        }
     }
 
     async fn remote(

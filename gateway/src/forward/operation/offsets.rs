@@ -1,6 +1,6 @@
 //! The operations for pulls, offsets and consumer group membership.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use proto::{
     ClientId, ConsumerGroup, Topic,
@@ -12,39 +12,54 @@ use proto::{
 };
 use tonic::{Request, Status, transport::Channel};
 
-use super::{Operation, await_first, classify, messaging, sessions, unary};
+use super::{Operation, classify, messaging, sessions, unary};
 use crate::{
     Caller, Local, PullStream,
-    forward::{channels::Lane, retry::Failure},
+    capacity::account::Account,
+    forward::{
+        channels::Lane,
+        poll_response::{Origin, buffer, empty_pull},
+        retry::Failure,
+    },
+    status::Overload,
 };
 
-/// Completes when the first part of the response arrives; until then it may be retried on another
-/// node.
+/// Until the first part of the response arrives, it may be retried on another node.
 #[derive(Debug)]
 pub(crate) struct PullMessage;
 
 impl Operation for PullMessage {
-    type Request = PullMessageRequest;
+    type Request = (PullMessageRequest, Arc<Account>);
     type Response = PullStream;
     const LANE: Lane = Lane::Streams;
     /// Leaders end an empty pull 100 ms before the deadline; that response must get through.
     const MARGIN: Duration = Duration::from_millis(30);
 
+    fn polling_full((request, _): &Self::Request) -> Option<impl FnOnce() -> Self::Response> {
+        Some(|| empty_pull(Overload::Polls, request.offset))
+    }
+
     async fn local(
         local: &dyn Local,
         caller: &Caller,
-        request: Self::Request,
+        (request, account): Self::Request,
     ) -> Result<Self::Response, Failure> {
-        let stream = local.pull_message(caller, request).await?;
-        await_first(stream).await.map_err(|status| classify(&status))
+        let offset = request.offset;
+        let parts = buffer(local.pull_message(caller, request).await?, &account, Origin::Local);
+        let parts = parts.await.map_err(|status| classify(&status))?;
+        Ok(parts.unwrap_or_else(|| empty_pull(Overload::Responses, offset)))
     }
 
     async fn remote(
         channel: Channel,
         request: Request<Self::Request>,
     ) -> Result<Self::Response, Status> {
-        let stream = messaging(channel).pull_message(request).await?.into_inner();
-        await_first(Box::pin(stream)).await
+        let (metadata, extensions, (message, account)) = request.into_parts();
+        let (offset, request) =
+            (message.offset, Request::from_parts(metadata, extensions, message));
+        let parts = messaging(channel).pull_message(request).await?.into_inner();
+        let parts = buffer(Box::pin(parts), &account, Origin::Remote).await?;
+        Ok(parts.unwrap_or_else(|| empty_pull(Overload::Responses, offset)))
     }
 }
 

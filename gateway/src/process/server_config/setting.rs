@@ -70,6 +70,15 @@ impl SettingValues {
         (setting.parse)(self.text(setting)).expect("values are validated when they are loaded")
     }
 
+    /// Sets a value from code.
+    ///
+    /// # Panics
+    /// It is invalid.
+    pub fn set(&mut self, setting: &dyn AnySetting, text: &str) {
+        assert_eq!(setting.check(text), Ok(()), "the value of {}", setting.key().name);
+        self.0.insert(setting.key().name, text.to_owned());
+    }
+
     pub(super) fn text(&self, setting: &dyn AnySetting) -> &str {
         self.0.get(setting.key().name).map_or(setting.default(), String::as_str)
     }

@@ -1,9 +1,10 @@
 //! Offsets of consumer groups and of queues.
 
 use proto::{
-    ConsumerGroup,
+    ConsumerGroup, Queue, QueueId, QueueOffset,
     acl::Actions,
     classic::{self, Response, commit::Rewind, request::Operation},
+    remoting::{self, Frame, Header},
     users::Permission,
 };
 
@@ -32,8 +33,43 @@ pub(in crate::remoting) async fn query(call: &mut Call) -> Outcome {
     let offset = call.at(&key.1, Operation::QueryOffset(query)).await?.offset.ok_or_else(|| {
         Rejection::new(QUERY_NOT_FOUND, "the consumer group has no offset in this queue")
     })?;
-    call.connection.cursor(&key, |cursor| cursor.told = Some(offset));
+    call.connection
+        .cursor(&key, |cursor| (cursor.told, cursor.stored) = (Some(offset), Some(offset)));
     Ok(success().with("offset", offset))
+}
+
+/// Go waits for no response to a commit, but does not mark it as one-way.
+fn is_awaited(commit: &Frame) -> bool {
+    !commit.is_one_way() && commit.language != "GO"
+}
+
+fn authorize_update(
+    call: &mut Call,
+    group: &ConsumerGroup,
+    queue: &Queue,
+) -> Result<(), Rejection> {
+    let on_group = || Permission::group(group.as_str(), Actions::SUB.or(Actions::UPDATE));
+    let permissions = std::iter::once_with(|| [on_group(), on_topic(&queue.topic, READ)]);
+    call.authorize("UpdateConsumerOffset", permissions.flatten())
+}
+
+/// Completes a commit that no client waits for, if it repeats an offset that the leader confirmed
+/// on this connection and that this replica still has. Consumers repeat each offset every 5 s, which
+/// also corrects an outdated comparison. `None` if it needs [`update`].
+pub(in crate::remoting) fn repeated_update(call: &mut Call, header: &Header) -> Option<Outcome> {
+    let broker = call.own_group(header).filter(|_| !is_awaited(&call.frame))?;
+    let offset = header.field("commitOffset")?.parse().ok()?;
+    let topic = remoting::topic(header.field("topic")?).ok()?;
+    let queue = Queue { topic, id: QueueId(header.field("queueId")?.parse().ok()?) };
+    let key = (header.field("consumerGroup")?.parse().ok()?, broker.clone(), queue);
+    let is_repeated = !call.connection.has_change(header)
+        && call.server.leaders.replica_of(broker)?.is_committed(
+            &key.0,
+            &key.2,
+            QueueOffset(offset),
+        )
+        && call.connection.cursor(&key, |cursor| cursor.stored == Some(offset));
+    is_repeated.then(|| authorize_update(call, &key.0, &key.2).map(|()| success()))
 }
 
 /// Stores an offset, whether it is ahead of the group's or behind it, or responds why not.
@@ -42,14 +78,10 @@ pub(in crate::remoting) async fn query(call: &mut Call) -> Outcome {
 /// arrives late. A second call moves the offset back.
 pub(in crate::remoting) async fn update(call: &mut Call, change: Option<Change>) -> Outcome {
     let (group, queue): (ConsumerGroup, _) = (call.required("consumerGroup")?, call.queue()?);
-    let on_group = Permission::group(group.as_str(), Actions::SUB.or(Actions::UPDATE));
-    call.authorize("UpdateConsumerOffset", [on_group, on_topic(&queue.topic, READ)])?;
+    authorize_update(call, &group, &queue)?;
     let offset: u64 = call.required("commitOffset")?;
     let key = (group, call.broker_group().await?, queue);
-    let is_consumer = call.server.clients.is_member(call.connection.id, key.0.as_str())
-        || call.connection.cursor(&key, |cursor| cursor.has_pulled);
-    // Go waits for no response to a commit, but does not mark it as one-way.
-    let is_awaited = !call.frame.is_one_way() && call.frame.language != "GO";
+    let is_awaited = is_awaited(&call.frame);
     let commit = |rewind: Rewind| {
         let (group, queue) = (key.0.to_string(), wire(&key.2));
         let commit = classic::Commit { group, queue, offset, rewind: rewind.into() };
@@ -58,6 +90,12 @@ pub(in crate::remoting) async fn update(call: &mut Call, change: Option<Change>)
     if let Some(change) = &change {
         change.await_turn().await;
     }
+    let has_pulled = call.connection.cursor(&key, |cursor| {
+        cursor.stored = None;
+        cursor.has_pulled
+    });
+    let is_consumer =
+        has_pulled || call.server.clients.is_member(call.connection.id, key.0.as_str());
     let mut stored = commit(Rewind::Never).await?;
     // A tool may replace a reset, and a consumer must follow it. A leader of an older release
     // reports no offset.
@@ -78,6 +116,7 @@ pub(in crate::remoting) async fn update(call: &mut Call, change: Option<Change>)
             stored.offset()
         )));
     }
+    call.connection.cursor(&key, |cursor| cursor.stored = Some(offset));
     Ok(success())
 }
 

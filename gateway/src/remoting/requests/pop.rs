@@ -24,11 +24,15 @@ use proto::{
 
 use super::members::filter;
 use crate::{
+    capacity::PollKind,
     remoting::{
         call::{Call, Outcome, on_topic, success},
         records,
     },
-    status::remoting::{PULL_NOT_FOUND, Rejection, SUCCESS},
+    status::{
+        Overload,
+        remoting::{PULL_NOT_FOUND, Rejection, SUCCESS},
+    },
 };
 
 const CHECKPOINT: &str = "POP_CK";
@@ -51,6 +55,10 @@ pub(in crate::remoting) async fn pop(call: &mut Call) -> Outcome {
         return Err(Rejection::invalid(
             "an orderly pop is not supported; make the group orderly (updateSubGroup -o true)",
         ));
+    }
+    let _share = call.admit_poll(PollKind::Receive)?;
+    if call.connection.is_congested() {
+        return Err(Rejection::busy(Overload::Responses));
     }
     let broker = call.broker_group().await?;
     let invisible_ms = call.required("invisibleTime")?;

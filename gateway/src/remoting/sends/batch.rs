@@ -6,7 +6,6 @@ use proto::{
     BrokerName, Queue, QueueId,
     remoting::{Frame, Ticket, properties},
 };
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::prepare::Prepared;
 use crate::{
@@ -14,6 +13,7 @@ use crate::{
     remoting::{
         call::{Call, success},
         connection::Connection,
+        permit::Permit,
     },
     status::remoting::Rejection,
 };
@@ -34,7 +34,7 @@ pub(super) struct Lane {
 pub(super) struct PendingSend {
     pub(super) call: Call,
     pub(super) prepared: Prepared,
-    pub(super) _permit: OwnedSemaphorePermit,
+    pub(super) _permit: Permit,
 }
 
 pub(super) struct Batch {

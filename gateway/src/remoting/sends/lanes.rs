@@ -9,21 +9,22 @@ use std::{
     collections::{HashMap, VecDeque, hash_map::Entry},
     pin::pin,
     sync::{Arc, Mutex, MutexGuard},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
-use tokio::{sync::OwnedSemaphorePermit, time::timeout};
+use tokio::time::timeout;
 
 use super::{
     batch::{Batch, Lane, PendingSend},
     direct, forward,
     in_flight::InFlight,
+    linger::Linger,
     prepare::Prepared,
 };
 use crate::{
     Local,
     auth::Access,
-    remoting::{call::Call, server::Server},
+    remoting::{call::Call, permit::Permit, server::Server},
 };
 
 /// Limits of one batch: the number of sends, and the size at which no further send is added.
@@ -49,6 +50,9 @@ struct State {
     overlapped: usize,
     /// While there are more, no further round starts.
     max_overlapped: usize,
+    /// The sends that have arrived since the last round began.
+    arrived: usize,
+    linger: Option<Linger>,
 }
 
 #[derive(Default)]
@@ -91,7 +95,7 @@ impl Lanes {
         self: &Arc<Self>,
         call: Call,
         prepared: Prepared,
-        permit: OwnedSemaphorePermit,
+        permit: Permit,
     ) {
         let lane = Lane {
             connection: call.connection.id,
@@ -101,6 +105,8 @@ impl Lanes {
         };
         let send = Box::new(PendingSend { call, prepared, _permit: permit });
         let state = &mut *self.lock();
+        state.arrived += 1;
+        state.linger.take_if(Linger::arrived);
         match state.lanes.entry(lane) {
             Entry::Occupied(busy) if !busy.get().waiting.is_empty() => {
                 busy.into_mut().waiting.push_back(send);
@@ -186,6 +192,7 @@ impl Lanes {
             self.finish(&[], declined.collect(), Self::unschedule);
             let lanes = || Vec::from_iter(round.iter().map(|batch| batch.lane.clone()));
             let pipeline = self.local().append_pipeline().map(|it| (it, lanes()));
+            let is_near = pipeline.is_none();
             let mut storing = pin!(direct::store(self.local(), round));
             let (stored, failed) = match pipeline {
                 None => storing.await,
@@ -195,9 +202,28 @@ impl Lanes {
                 },
             };
             self.finish(&stored, failed, Self::unschedule);
+            if is_near {
+                self.linger(stored, now.elapsed()).await;
+            }
             // A round that stored nothing has not waited.
             tokio::task::coop::consume_budget().await;
         }
+    }
+
+    async fn linger(&self, stored: Vec<Batch>, took: Duration) {
+        let (sends, bytes) = stored
+            .into_iter()
+            .fold((0, 0), |(sends, bytes), it| (sends + it.sends.len(), bytes + it.bytes));
+        let wait = {
+            let state = &mut *self.lock();
+            if state.round_tasks > 1 || bytes >= ROUND_BYTES / 2 {
+                return;
+            }
+            let Some((linger, wait)) = Linger::after(sends, took, state.arrived) else { return };
+            state.linger = Some(linger);
+            wait
+        };
+        wait.await;
     }
 
     /// Completes a round that is proposed, and leaves the next one to another task.
@@ -246,6 +272,7 @@ impl Lanes {
     /// `None` ends the calling task.
     fn next_round(self: &Arc<Self>) -> Option<Vec<Batch>> {
         let state = &mut *self.lock();
+        (state.arrived, state.linger) = (0, None);
         let (mut round, mut bytes) = (Vec::new(), 0);
         while bytes < ROUND_BYTES
             && let Some(lane) = state.ready.pop_front()

@@ -7,4 +7,5 @@ mod direct;
 mod forward;
 mod in_flight;
 pub(super) mod lanes;
+mod linger;
 pub(super) mod prepare;

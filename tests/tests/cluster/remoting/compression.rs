@@ -56,7 +56,7 @@ async fn store(client: &mut Connection, number: usize, flag: i32, body: impl Int
     client.ok(request.with_body(body.into())).await;
 }
 
-async fn receive_request(rpc: &Rpc) -> v2::ReceiveMessageRequest {
+pub(super) async fn receive_request(rpc: &Rpc) -> v2::ReceiveMessageRequest {
     v2::ReceiveMessageRequest {
         group: Some(resource(GROUP)),
         message_queue: rpc.query_route(TOPIC).await.expect("a route").pop(),

@@ -16,17 +16,17 @@ use super::messages::{grpc_message, records, send_with};
 use super::{GROUP, TOPIC, commit, committed, heartbeat, pull, send, until_served};
 use crate::follower_reads::pulls;
 
-const NOT_FOUND: i32 = 19;
-const OFFSET_MOVED: i32 = 21;
+pub(super) const NOT_FOUND: i32 = 19;
+pub(super) const OFFSET_MOVED: i32 = 21;
 
-async fn connect(node: &Node) -> Connection {
+pub(super) async fn connect(node: &Node) -> Connection {
     let mut connection = Connection::open(node.addresses.client).await;
     until_served(&mut connection).await;
     connection
 }
 
 /// A connection to the leader, whose only queue has this many messages.
-async fn started(cluster: &Cluster, messages: usize) -> Connection {
+pub(super) async fn started(cluster: &Cluster, messages: usize) -> Connection {
     cluster.topic(TOPIC, 1).await;
     let mut connection = connect(&cluster.leader().await.0).await;
     for _ in 0..messages {
@@ -35,15 +35,15 @@ async fn started(cluster: &Cluster, messages: usize) -> Connection {
     connection
 }
 
-fn long_poll(offset: u64) -> Frame {
+pub(super) fn long_poll(offset: u64) -> Frame {
     pull(offset).with("sysFlag", 6).with("suspendTimeoutMillis", 20_000)
 }
 
-fn committing(offset: u64) -> Frame {
+pub(super) fn committing(offset: u64) -> Frame {
     pull(offset).with("sysFlag", 5).with("commitOffset", offset)
 }
 
-async fn until_waiting(node: &Node, count: u32) {
+pub(super) async fn until_waiting(node: &Node, count: u32) {
     eventually("the pulls wait", CATCH_UP, async || match node.metric("raftmq_long_polls").await {
         Ok(waiting) if waiting == f64::from(count) => Ok(()),
         other => Err(format!("{other:?}")),
@@ -51,7 +51,7 @@ async fn until_waiting(node: &Node, count: u32) {
     .await;
 }
 
-async fn next_response(connection: &mut Connection) -> Frame {
+pub(super) async fn next_response(connection: &mut Connection) -> Frame {
     let response = async {
         loop {
             let frame = connection.next().await.expect("an open connection");

@@ -14,14 +14,14 @@ use super::pop::pop;
 use super::{GROUP, TOPIC, body, heartbeat, pull};
 use crate::delivery::{admin, push_request};
 
-fn subscribe(client: &str, tags: &str, version: u64) -> Frame {
+pub(super) fn subscribe(client: &str, tags: &str, version: u64) -> Frame {
     let subscriptions = json!([{ "topic": TOPIC, "subString": tags, "subVersion": version }]);
     let consumers = json!([{ "groupName": GROUP, "subscriptionDataSet": subscriptions }]);
     Frame::new(34)
         .with_body(json!({ "clientID": client, "consumerDataSet": consumers }).to_string())
 }
 
-fn push_pull(offset: u64, version: u64) -> Frame {
+pub(super) fn push_pull(offset: u64, version: u64) -> Frame {
     let pull = pull(offset).with("sysFlag", 2).with("suspendTimeoutMillis", 15_000);
     pull.with("expressionType", "TAG").with("subVersion", version)
 }
@@ -62,7 +62,7 @@ async fn until_waiting(cluster: &Cluster) {
 }
 
 /// Java checks a response against the tags that it had when it pulled.
-fn assert_no_progress(response: &Frame, offset: u64) {
+pub(super) fn assert_no_progress(response: &Frame, offset: u64) {
     assert_eq!(
         (&response.fields["nextBeginOffset"], response.body.len()),
         (&offset.to_string(), 0)
@@ -71,7 +71,15 @@ fn assert_no_progress(response: &Frame, offset: u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pull_skips_nothing_with_a_replaced_filter() {
-    let cluster = Cluster::of(3).set("read.mode", "follower").start().await;
+    replace_filters(Cluster::of(3).start().await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unconfirmed_pull_skips_nothing_with_a_replaced_filter() {
+    replace_filters(Cluster::of(3).set("read.mode", "follower").start().await).await;
+}
+
+async fn replace_filters(cluster: Cluster) {
     let mut producer = connect(&cluster, 1).await;
     let (leader, follower) = (cluster.leader().await.0, cluster.followers().await.remove(0));
     let points =

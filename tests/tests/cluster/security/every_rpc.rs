@@ -16,7 +16,9 @@ use super::raw::{Call, GROUP, TOPIC, all_calls};
 use super::{DEADLINE, client, until_sent};
 
 /// Parts of the paths that only nodes may call.
-const NODES: [&str; 7] = [
+const NODES: [&str; 9] = [
+    ".ClassicCalls/",
+    ".ReplicaReads/",
     ".Forward/",
     ".Operations/",
     ".Raft/",

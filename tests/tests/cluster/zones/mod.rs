@@ -17,7 +17,7 @@ use tests::{Cluster, Producer, eventually, mqadmin};
 const TOPIC: &str = "orders";
 
 /// A cluster that is not started yet, and the relay in front of each node's Raft port.
-async fn behind_relays(plan: Plan) -> (Cluster, Vec<PortMapping>) {
+pub(crate) async fn behind_relays(plan: Plan) -> (Cluster, Vec<PortMapping>) {
     let (cluster, mut relays) = (plan.lay_out().await, Vec::new());
     for node in &cluster.nodes {
         relays.push(PortMapping::new(cluster.host.free_port(), node.addresses.raft).await);
@@ -60,7 +60,7 @@ async fn admin(cluster: &Cluster, command: &str) -> String {
 }
 
 /// Starts the cluster with node 1 as its leader; returns that, and a producer connected to it.
-async fn start_with_topic(cluster: &Cluster) -> (Arc<Node>, Producer) {
+pub(crate) async fn start_with_topic(cluster: &Cluster) -> (Arc<Node>, Producer) {
     start(cluster).await;
     cluster.topic(TOPIC, 4).await;
     admin(cluster, "transferLeader -b broker-a -i 1").await;

@@ -4,32 +4,33 @@ mod parked;
 mod pending;
 
 use std::{
-    ops::ControlFlow,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use futures::FutureExt;
 use proto::{
-    BrokerName, ConsumerGroup, QueueOffset,
+    BrokerName, ConsumerGroup, Queue, QueueId, QueueOffset,
     acl::Actions,
-    classic::{self, commit::Rewind, request::Operation},
+    classic::{self, request::Operation},
+    hop::CARRIED_COMMIT,
     limits,
-    remoting::Frame,
+    remoting::{self, Header},
     users::Permission,
 };
-use tokio::sync::OwnedSemaphorePermit;
 
 use self::{
-    parked::ParkedPulls,
-    pending::{PendingPull, header},
+    parked::{PULLS_PER_TURN, ParkedPulls},
+    pending::PendingPull,
 };
 use super::members::{check_expression_type, filter};
 use crate::{
+    capacity::{PollKind, PollShare},
     local::pull::ClassicPull,
     remoting::{
-        call::{Call, on_topic, wire},
+        call::{Call, Outcome, on_topic, parse_field, refuse_field, required_field, wire},
         connection::Change,
+        permit::Permit,
     },
     status::remoting::{PULL_OFFSET_MOVED, Rejection},
 };
@@ -44,92 +45,143 @@ const PROXY_FOR_BROADCAST: &str = "1";
 /// At most one piggybacked commit per queue is sent in this interval. Clients send their latest
 /// offset every 5 s, and when they release the queue.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(100);
+/// Responses of this size are written before the next pull is read, so that the client decodes one
+/// while this node builds the next.
+const WRITE_AFTER_BYTES: usize = 16 << 10;
 
 /// The pulls of one connection.
 #[derive(Default)]
-pub(in crate::remoting) struct Pulls(Option<ParkedPulls>);
+pub(in crate::remoting) struct Pulls {
+    parked: Option<ParkedPulls>,
+    started: usize,
+}
+
+/// A pull that is authorized.
+struct Parsed {
+    request: ClassicPull,
+    /// Its offset is negative.
+    is_negative: bool,
+    commit: Option<u64>,
+    share: Option<Box<PollShare>>,
+}
 
 impl Pulls {
-    /// Starts a pull, which holds `permit` until it ends.
-    pub(in crate::remoting) fn start(&mut self, mut call: Call, permit: OwnedSemaphorePermit) {
-        let parked = self
-            .0
-            .get_or_insert_with(|| ParkedPulls::spawn(&call.server, &call.connection))
-            .clone();
-        let change = call.connection.begin_change(call.sequence, &call.frame);
-        tokio::spawn(async move {
-            let pull = match prepare(&mut call, change).await {
-                Ok(ControlFlow::Continue((broker, request))) => {
-                    PendingPull::new(call.detach(permit), broker, request)
-                }
-                Ok(ControlFlow::Break(response)) => return call.respond(Ok(response)),
-                Err(rejection) => return call.respond(Err(rejection)),
+    /// Starts a pull, which holds `permit` until it ends. Most respond or are parked before this
+    /// returns. The frame of `call` has no fields: they are read from `header`.
+    pub(in crate::remoting) async fn start(
+        &mut self,
+        mut call: Call,
+        header: &Header,
+        mut permit: Permit,
+    ) {
+        self.started += 1;
+        if self.started.is_multiple_of(PULLS_PER_TURN)
+            || call.connection.unwritten() > WRITE_AFTER_BYTES
+        {
+            tokio::task::yield_now().await;
+        }
+        let Parsed { request, is_negative, commit, share } = match parse(&mut call, header) {
+            Ok(parsed) => parsed,
+            Err(rejection) => return call.respond(Err(rejection)),
+        };
+        permit.begin_poll(request.filter_bytes());
+        let parked =
+            self.parked.get_or_insert_with(|| ParkedPulls::spawn(&call.server, &call.connection));
+        let with_change = |offset| (offset, call.connection.begin_change(call.sequence, header));
+        if let Some(broker) = call.own_group(header).filter(|_| !is_negative).cloned() {
+            let is_deferred = |offset| {
+                !call.connection.has_change(header)
+                    && defer_commit(&call, &broker, &request, offset)
             };
-            parked.run(pull).await;
-        });
+            if let Some(commit) = commit.filter(|offset| !is_deferred(*offset)).map(with_change) {
+                start_commit(&call, &broker, &request, commit);
+            }
+            parked.start(PendingPull::new(call.detach(permit, share), broker, request, commit));
+        } else {
+            let (parked, change) = (parked.clone(), commit.map(with_change));
+            call.frame.fields = header.to_fields();
+            tokio::spawn(async move {
+                let broker = match call.broker_group().await {
+                    Ok(broker) if is_negative => {
+                        return call.respond(to_start(&call, &broker, &request.queue).await);
+                    }
+                    Ok(broker) => broker,
+                    Err(rejection) => return call.respond(Err(rejection)),
+                };
+                if let Some(commit) = change {
+                    start_commit(&call, &broker, &request, commit);
+                }
+                parked.start(PendingPull::new(call.detach(permit, share), broker, request, commit));
+            });
+        }
     }
 }
 
-/// Parses and authorizes a pull, and starts its commit. Breaks with the response to a negative offset.
-async fn prepare(
-    call: &mut Call,
-    change: Change,
-) -> Result<ControlFlow<Frame, (BrokerName, ClassicPull)>, Rejection> {
-    let (group, queue): (ConsumerGroup, _) = (call.required("consumerGroup")?, call.queue()?);
+fn parse(call: &mut Call, header: &Header) -> Result<Parsed, Rejection> {
+    let field = |name| (name, header.field(name));
+    let text = |name| header.field(name).unwrap_or_default();
+    let group: ConsumerGroup = required_field(field("consumerGroup"))?;
+    let topic = remoting::topic(text("topic"))?;
+    let queue = Queue { topic, id: QueueId(required_field(field("queueId"))?) };
     let permissions =
-        [Permission::group(group.as_str(), Actions::SUB), on_topic(&queue.topic, Actions::SUB)];
-    call.authorize("PullMessage", permissions)?;
-    let broker = call.broker_group().await?;
-    let flags: i32 = call.required("sysFlag")?;
-    refuse_unsupported(call, flags)?;
-    let Ok(offset) = u64::try_from(call.required::<i64>("queueOffset")?) else {
-        let bounds = classic::Bounds { queue: wire(&queue), time_ms: None };
-        let bounds = call.at(&broker, Operation::Bounds(bounds)).await?;
-        return Ok(ControlFlow::Break(header(PULL_OFFSET_MOVED, &bounds, bounds.min_offset)));
-    };
-    let commit = call.optional::<i64>("commitOffset")?.filter(|_| flags & HAS_COMMIT != 0);
-    let suspend = call.optional("suspendTimeoutMillis")?.filter(|_| flags & MAY_SUSPEND != 0);
+        || [Permission::group(group.as_str(), Actions::SUB), on_topic(&queue.topic, Actions::SUB)];
+    call.authorize("PullMessage", std::iter::once_with(permissions).flatten())?;
+    let flags: i32 = required_field(field("sysFlag"))?;
+    if flags & CLASS_FILTER != 0 {
+        return Err(Rejection::invalid("class filters are not supported by RaftMQ; use SQL92"));
+    }
+    if text("requestSource") == PROXY_FOR_BROADCAST {
+        refuse_field(field("requestSource"))?;
+    }
+    refuse_field(field("liteTopic"))?;
+    let expression_type = text("expressionType");
+    check_expression_type(expression_type)?;
+    let offset: i64 = required_field(field("queueOffset"))?;
+    let unsigned = |name| parse_field::<i64>(field(name)).map(|it| u64::try_from(it?).ok());
+    let commit = unsigned("commitOffset")?.filter(|_| flags & HAS_COMMIT != 0);
+    let suspend = parse_field(field("suspendTimeoutMillis"))?.filter(|_| flags & MAY_SUSPEND != 0);
     let wait = Duration::from_millis(suspend.unwrap_or(0)).min(limits::LONG_POLL_MAX);
-    let max_bytes = call.optional::<i64>("maxMsgBytes")?.and_then(|max| max.try_into().ok());
     let inline = flags & HAS_SUBSCRIPTION != 0;
     let request = ClassicPull {
         group,
         queue,
-        offset: QueueOffset(offset),
-        max_messages: call.required("maxMsgNums")?,
-        max_bytes: max_bytes.unwrap_or(0),
-        filter: inline
-            .then(|| filter(call.text("expressionType"), call.text("subscription")).into()),
-        subscription_version: call.optional("subVersion")?.unwrap_or_default(),
-        checks_tags: call.text("expressionType") == "TAG",
+        offset: QueueOffset(offset.try_into().unwrap_or(0)),
+        max_messages: required_field(field("maxMsgNums"))?,
+        max_bytes: unsigned("maxMsgBytes")?.unwrap_or(0),
+        filter: inline.then(|| filter(expression_type, text("subscription")).into()),
+        subscription_version: parse_field(field("subVersion"))?.unwrap_or_default(),
+        checks_tags: expression_type == "TAG",
+        is_repositioned: false,
+        topic_id: None,
         client: call.client_id().parse().ok(),
         wait_until: Instant::now() + wait,
         deadline: call.caller.deadline + wait,
     };
-    if let Some(offset) = commit.and_then(|offset| offset.try_into().ok()) {
-        start_commit(call, &broker, &request, offset, change);
-    }
-    Ok(ControlFlow::Continue((broker, request)))
+    Ok(Parsed { request, is_negative: offset < 0, commit, share: call.admit_poll(PollKind::Pull)? })
 }
 
-fn refuse_unsupported(call: &Call, flags: i32) -> Result<(), Rejection> {
-    if flags & CLASS_FILTER != 0 {
-        return Err(Rejection::invalid("class filters are not supported by RaftMQ; use SQL92"));
-    }
-    if call.text("requestSource") == PROXY_FOR_BROADCAST {
-        call.refuse_field("requestSource")?;
-    }
-    call.refuse_field("liteTopic")?;
-    check_expression_type(call.text("expressionType"))
+/// Sends the client to the first offset of the queue.
+async fn to_start(call: &Call, broker: &BrokerName, queue: &Queue) -> Outcome {
+    let bounds = classic::Bounds { queue: wire(queue), time_ms: None };
+    let bounds = call.at(broker, Operation::Bounds(bounds)).await?;
+    Ok(pending::header(PULL_OFFSET_MOVED, &bounds, bounds.min_offset))
+}
+
+/// See [`crate::Local::defer_commit`].
+fn defer_commit(call: &Call, broker: &BrokerName, pull: &ClassicPull, offset: u64) -> bool {
+    let local = call.server.leaders.replica_of(broker);
+    local.is_some_and(|local| local.defer_commit(pull, QueueOffset(offset)))
 }
 
 /// Commits in the background; the pull neither waits for the commit nor fails with it. This only
 /// advances the offset, since a pull may carry one from before a commit on another connection.
-fn start_commit(call: &Call, broker: &BrokerName, pull: &ClassicPull, offset: u64, change: Change) {
-    if let Some(local) = call.server.leaders.replica_of(broker)
-        && change.await_turn().now_or_never().is_some()
-        && local.defer_commit(pull, QueueOffset(offset))
-    {
+fn start_commit(
+    call: &Call,
+    broker: &BrokerName,
+    pull: &ClassicPull,
+    (offset, change): (u64, Change),
+) {
+    if change.await_turn().now_or_never().is_some() && defer_commit(call, broker, pull, offset) {
         return;
     }
     let key = (pull.group.clone(), broker.clone(), pull.queue.clone());
@@ -145,7 +197,7 @@ fn start_commit(call: &Call, broker: &BrokerName, pull: &ClassicPull, offset: u6
     if !is_due {
         return;
     }
-    let (group, queue, rewind) = (key.0.to_string(), wire(&key.2), Rewind::Never.into());
+    let (group, queue, rewind) = (key.0.to_string(), wire(&key.2), CARRIED_COMMIT);
     let commit = Operation::Commit(classic::Commit { group, queue, offset, rewind });
     let (server, caller, broker) = (Arc::clone(&call.server), call.caller.clone(), key.1.clone());
     tokio::spawn(async move {

@@ -19,10 +19,8 @@ use tokio::{
 use super::pending::PendingPull;
 use crate::remoting::{connection::Connection, server::Server};
 
-/// Bytes of its connection's requests in flight that a waiting pull counts as, beside its filter.
-const PARKED_BYTES: usize = 1 << 10;
-/// Pulls that are resumed before other tasks get a turn. One message may wake thousands.
-const RESUMED_PER_TURN: usize = 16;
+/// Pulls that run before other tasks get a turn. One message may wake thousands.
+pub(super) const PULLS_PER_TURN: usize = 16;
 
 /// When a pull's wait ends, and a serial number.
 type Key = (Instant, u64);
@@ -60,11 +58,18 @@ impl ParkedPulls {
         Self(sender)
     }
 
-    /// Runs a pull, and parks it if it must wait.
-    pub(super) async fn run(self, pull: Box<PendingPull>) {
+    /// Runs a pull, and parks it if it must wait. Most do either at once. One that needs a quorum,
+    /// the disk or another node gets a task.
+    pub(super) fn start(&self, pull: Box<PendingPull>) {
+        let mut run = Box::pin(self.clone().run(pull));
+        if run.as_mut().now_or_never().is_none() {
+            tokio::spawn(run);
+        }
+    }
+
+    async fn run(self, pull: Box<PendingPull>) {
         let Some(mut pull) = pull.run().await else { return };
-        let filter_bytes = pull.request.filter.as_ref().map_or(0, |filter| filter.expression.len());
-        pull.call.shrink_to(PARKED_BYTES + filter_bytes);
+        pull.call.permit.park(pull.request.filter_bytes());
         if let Err(SendError(Event::Park(pull))) = self.0.send(Event::Park(pull)) {
             pull.cancel();
         }
@@ -110,14 +115,9 @@ impl ParkedPulls {
                 }
                 Event::Wake(key) => {
                     let Some(pull) = parked.remove(&key) else { continue };
-                    // Most respond at once. One that needs a quorum, the disk or another node
-                    // gets a task.
-                    let mut run = Box::pin(self.clone().run(pull));
-                    if run.as_mut().now_or_never().is_none() {
-                        tokio::spawn(run);
-                    }
+                    self.start(pull);
                     resumed += 1;
-                    if resumed % RESUMED_PER_TURN == 0 {
+                    if resumed % PULLS_PER_TURN == 0 {
                         tokio::task::yield_now().await;
                     }
                 }

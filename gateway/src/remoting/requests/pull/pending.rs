@@ -20,6 +20,7 @@ use crate::{
         config::RemotingRoute,
         connection::CursorKey,
         records,
+        requests::members::filter,
     },
     status::{
         Refusal,
@@ -41,8 +42,6 @@ pub(super) struct PendingPull {
     pub(super) request: ClassicPull,
     broker: BrokerName,
     may_wait: bool,
-    /// The client was just sent to this offset.
-    was_told: bool,
     /// The filter epoch of the connection in which the client built this pull.
     filter_epoch: u32,
     /// Set while this node's broker serves the pull.
@@ -50,29 +49,35 @@ pub(super) struct PendingPull {
 }
 
 /// A waiting pull takes about 1 KiB, with its names and the broker's part.
-const _: () = assert!(size_of::<PendingPull>() <= 256);
+const _: () = assert!(size_of::<PendingPull>() <= 320);
 
 impl PendingPull {
-    pub(super) fn new(call: DetachedCall, broker: BrokerName, request: ClassicPull) -> Box<Self> {
+    /// `commit` is the offset that it carried.
+    pub(super) fn new(
+        call: DetachedCall,
+        broker: BrokerName,
+        request: ClassicPull,
+        commit: Option<u64>,
+    ) -> Box<Self> {
         let may_wait = Instant::now() < request.wait_until;
         let filter_epoch = call.connection.filter_epoch();
-        let mut pull = Box::new(Self {
-            call,
-            request,
-            broker,
-            may_wait,
-            was_told: false,
-            filter_epoch,
-            local: None,
-        });
-        let (told, last_epoch) = pull.call.connection.cursor(&pull.cursor_key(), |cursor| {
-            (cursor.told.take(), std::mem::replace(&mut cursor.filter_epoch, filter_epoch))
+        let mut pull =
+            Box::new(Self { call, request, broker, may_wait, filter_epoch, local: None });
+        let (read, told, last_epoch) = pull.call.connection.cursor(&pull.cursor_key(), |cursor| {
+            cursor.stored.take_if(|stored| commit.is_some_and(|commit| commit != *stored));
+            (
+                cursor.read,
+                cursor.told.take(),
+                std::mem::replace(&mut cursor.filter_epoch, filter_epoch),
+            )
         });
         // A heartbeat can overtake one pull of each queue.
         if last_epoch != filter_epoch && pull.predates_heartbeat() {
             pull.filter_epoch = last_epoch;
         }
-        pull.was_told = told == Some(pull.request.offset.0);
+        pull.request.is_repositioned = told == Some(pull.request.offset.0);
+        pull.request.topic_id =
+            read.filter(|(at, _)| *at == pull.request.offset.0).map(|(_, id)| id);
         pull.begin_locally();
         pull
     }
@@ -108,7 +113,11 @@ impl PendingPull {
                 &request.group,
                 &request.queue.topic,
             )?;
-            own.filter.filter(|_| own.version >= request.subscription_version)
+            match own.version >= request.subscription_version {
+                true => own.filter,
+                // A rebalance raises the version, and the next heartbeat may be 30 s away.
+                false => request.checks_tags.then(|| filter("TAG", "*")),
+            }
         };
         let local = call.server.leaders.replica_of(&self.broker);
         self.local = local.and_then(|local| local.begin_classic_pull(request, &subscription));
@@ -117,6 +126,10 @@ impl PendingPull {
     /// Responds, or returns the pull if it must wait for messages at this node's broker.
     pub(super) async fn run(mut self: Box<Self>) -> Option<Box<Self>> {
         let connection = Arc::clone(&self.call.connection);
+        if connection.is_congested() {
+            self.call.respond(Ok(self.after_congestion().await));
+            return None;
+        }
         let read = tokio::select! {
             biased;
             read = self.read() => read,
@@ -134,10 +147,10 @@ impl PendingPull {
             Ok(None) => return Some(self),
             Ok(Some(pulled)) if !pulled.records.is_empty() && connection.is_congested() => {
                 drop(pulled);
-                tokio::time::sleep(CONGESTION_DELAY).await;
-                Ok(self.nothing(PULL_RETRY_IMMEDIATELY))
+                Ok(self.after_congestion().await)
             }
             Ok(Some(pulled)) => self.response(*pulled),
+            Err(rejection) if rejection.is_congestion() => Ok(self.after_congestion().await),
             // The pull waited for a leader until its deadline. An error would only make the client
             // pause.
             Err(rejection)
@@ -152,6 +165,11 @@ impl PendingPull {
         };
         self.call.respond(outcome);
         None
+    }
+
+    async fn after_congestion(&self) -> Frame {
+        tokio::time::sleep(CONGESTION_DELAY).await;
+        self.nothing(PULL_RETRY_IMMEDIATELY)
     }
 
     /// See [`LocalPull::wake_on_change`].
@@ -181,6 +199,10 @@ impl PendingPull {
             let mut pulled = match step {
                 PullStep::Waiting => return Ok(None),
                 PullStep::Done(pulled) => pulled,
+                PullStep::Restart => {
+                    self.begin_locally();
+                    continue;
+                }
                 PullStep::Forward => match Box::pin(self.forward()).await? {
                     Some(pulled) => pulled,
                     None => return Ok(None),
@@ -191,13 +213,16 @@ impl PendingPull {
             // The leader reports a reset even to a pull from its target, so that the client drops
             // the messages it has prefetched. A client that was just sent to that offset has none,
             // and Java 4 would pause for 10 s or more.
-            if std::mem::take(&mut self.was_told) && moved && offset == Some(self.request.offset.0)
+            if std::mem::take(&mut self.request.is_repositioned)
+                && moved
+                && offset == Some(self.request.offset.0)
             {
                 self.begin_locally();
                 continue;
             }
             self.call.connection.cursor(&self.cursor_key(), |cursor| {
                 cursor.has_pulled = true;
+                cursor.read = offset.zip(pulled.topic_id);
                 if moved {
                     cursor.told = offset;
                 }
@@ -220,10 +245,17 @@ impl PendingPull {
         let messages = std::mem::take(&mut response.messages);
         let (records, cut) = records::write(messages, &request.queue.topic, host, &cluster)?;
         response.offset = cut.map(|offset| offset.0).or(response.offset);
-        Ok(Some(Box::new(PulledRecords { response, records: records.into(), follower: None })))
+        Ok(Some(Box::new(PulledRecords {
+            response,
+            records: records.into(),
+            ..Default::default()
+        })))
     }
 
-    fn response(&self, PulledRecords { response, records, follower }: PulledRecords) -> Outcome {
+    fn response(
+        &self,
+        PulledRecords { response, records, follower, .. }: PulledRecords,
+    ) -> Outcome {
         if response.no_subscription {
             let remark =
                 "the group's current subscription is not known yet; it comes with a heartbeat";

@@ -8,7 +8,7 @@ use std::sync::{
 /// Limits the number of bytes in flight at a time.
 #[derive(Debug)]
 pub struct Budget {
-    used: AtomicUsize,
+    pub(super) used: AtomicUsize,
     bound: usize,
 }
 
@@ -30,6 +30,11 @@ impl Budget {
         self.used.load(Ordering::Relaxed)
     }
 
+    /// The limit.
+    pub fn bound(&self) -> usize {
+        self.bound
+    }
+
     /// Reserves `bytes`, or returns `None` if that would exceed the limit. A request larger than
     /// the whole budget succeeds when nothing else is in flight.
     pub fn take(self: &Arc<Self>, bytes: usize) -> Option<Lease> {
@@ -41,7 +46,7 @@ impl Budget {
 impl Lease {
     /// Reserves `bytes` more, or returns false if that would exceed the limit. The only lease of a
     /// budget may exceed it.
-    pub(crate) fn grow(&mut self, bytes: usize) -> bool {
+    pub fn grow(&mut self, bytes: usize) -> bool {
         let Budget { used, bound } = &*self.budget;
         let grown = used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |used| {
             let after = used.checked_add(bytes)?;

@@ -1,0 +1,93 @@
+//! Runs the rounds of a replica, one at a time: when pulls wait for one, and periodically.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use gateway::{ReadIndexClient, status::Refusal};
+use proto::hop_rpc::ReadIndexRequest;
+use raft::{LogIndex, NodeId};
+use tokio::time::{sleep, timeout};
+use tracing::info;
+
+use super::rounds::MAX_STALENESS;
+use crate::engine::Broker;
+
+/// The pause between rounds that no pull waits for.
+const INTERVAL: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
+
+enum Outcome {
+    Current,
+    /// Only the leader can serve pulls, for this reason.
+    Behind(String),
+    /// Forwarding would not help the pulls that wait for messages.
+    NoLeader,
+}
+
+/// Runs until dropped.
+pub(crate) async fn run(broker: Arc<Broker>, leader: ReadIndexClient) {
+    let (reads, mut roles) = (&broker.replica_reads, broker.role());
+    let (mut pause, mut snapshots) = (INTERVAL, 0);
+    loop {
+        tokio::select! {
+            () = reads.wanted.notified() => {}
+            () = sleep(pause), if !reads.pause_if_idle() => {}
+        }
+        let (began, role) = (Instant::now(), *roles.borrow());
+        let outcome = tokio::select! {
+            outcome = round(&broker, &leader, began + MAX_STALENESS) => outcome,
+            true = async { roles.wait_for(|now| *now != role).await.is_ok() } => Outcome::NoLeader,
+        };
+        pause = INTERVAL;
+        match outcome {
+            Outcome::Current => reads.round_succeeded(began),
+            Outcome::Behind(reason) => {
+                if reads.set_behind() {
+                    info!(reason, "classic pulls go to the leader for now");
+                    broker.readers.wake_all();
+                }
+            }
+            Outcome::NoLeader => pause = RETRY_DELAY,
+        }
+        // The messages in a snapshot wake no pulls.
+        let installed = broker.group.maintenance_stats().snapshots_installed;
+        if std::mem::replace(&mut snapshots, installed) != installed {
+            broker.readers.wake_all();
+        }
+    }
+}
+
+async fn round(broker: &Broker, leader: &ReadIndexClient, deadline: Instant) -> Outcome {
+    let reads = &broker.replica_reads;
+    let mut request = ReadIndexRequest::default();
+    request.conflicts_version = reads.begin_round();
+    request.served = reads.served.take();
+    if broker.is_leader() {
+        broker.add_served(request.served);
+        return broker.catch_up(deadline).await.map_or(Outcome::NoLeader, |()| Outcome::Current);
+    }
+    request.broker_name = broker.name().to_string();
+    let response = match leader.call(broker.name(), request, deadline).await {
+        Ok(response) => response,
+        Err(refusal @ (Refusal::Upstream { .. } | Refusal::Unauthenticated { .. })) => {
+            return Outcome::Behind(refusal.to_string());
+        }
+        Err(_) => return Outcome::NoLeader,
+    };
+    for topic in response.conflicts.iter().flat_map(|it| reads.set_conflicts(it)) {
+        broker.readers.wake_topic(&topic);
+    }
+    let (mut roles, responder) = (broker.role(), (response.term, Some(NodeId(response.leader))));
+    let caught_up = async {
+        // An index says nothing about a log that has diverged from the leader's.
+        let follows = roles.wait_for(|role| (role.term.0, role.leader) == responder).await.is_ok();
+        broker.group.applied(LogIndex(response.index)).await;
+        follows
+    };
+    match timeout(MAX_STALENESS, caught_up).await {
+        Ok(true) => Outcome::Current,
+        Ok(false) | Err(_) => Outcome::Behind("this replica is behind its leader".to_owned()),
+    }
+}

@@ -1,0 +1,106 @@
+//! The wire formats of the calls that share a stream.
+
+use std::time::Instant;
+
+use bytes::Bytes;
+use futures::{Stream, StreamExt, TryStreamExt};
+use prost::Message as _;
+use proto::{
+    BrokerName, SendMessageRequest, classic,
+    clock::millis,
+    forward::{self, forward_client::ForwardClient, result::Outcome},
+    hop_rpc::{Call, CallResult, Calls, classic_calls_client::ClassicCallsClient},
+    limits::GRPC_BYTES,
+    v2::SendMessageResponse,
+};
+use tonic::{Code, Status, metadata::MetadataMap, transport::Channel};
+
+use super::call_stream::{Results, Streamed};
+use crate::Caller;
+
+/// The sends of gRPC clients.
+pub(super) struct Sends;
+
+impl Streamed for Sends {
+    type Request = SendMessageRequest;
+    type Call = forward::Send;
+    type Response = SendMessageResponse;
+
+    fn call(caller: &Caller, group: &BrokerName, request: &Self::Request) -> Option<Self::Call> {
+        Some(forward::Send {
+            id: 0,
+            messages: request.messages.clone(),
+            timeout_ms: millis(caller.remaining(Instant::now())),
+            broker_name: group.as_str().to_owned(),
+            client_id: caller.client_id.as_ref()?.as_str().to_owned(),
+            language: caller.language.into(),
+            grant: grant(caller),
+        })
+    }
+
+    async fn open(
+        channel: Channel,
+        frames: impl Stream<Item = Vec<(u64, Self::Call)>> + Send + 'static,
+    ) -> Result<Results<Self::Response>, Status> {
+        let frames = frames.map(|calls| forward::Sends {
+            sends: calls.into_iter().map(|(id, send)| forward::Send { id, ..send }).collect(),
+        });
+        let result = |forward::Result { id, outcome }| match outcome {
+            Some(Outcome::Response(response)) => (id, Ok(response)),
+            Some(Outcome::Error(error)) => (id, Err(status(Some(error)))),
+            None => (id, Err(status(None))),
+        };
+        let mut client = ForwardClient::new(channel).max_decoding_message_size(GRPC_BYTES);
+        let frames = client.open(frames).await?.into_inner();
+        Ok(frames.map_ok(move |frame| frame.results.into_iter().map(result).collect()).boxed())
+    }
+}
+
+/// The short operations of classic clients.
+pub(super) struct ClassicCalls;
+
+impl Streamed for ClassicCalls {
+    type Request = classic::Request;
+    type Call = Call;
+    type Response = classic::Response;
+
+    fn call(caller: &Caller, group: &BrokerName, request: &Self::Request) -> Option<Call> {
+        let mut call = Call::default();
+        call.request = Some(request.clone());
+        call.timeout_ms = millis(caller.remaining(Instant::now()));
+        call.broker_name = group.to_string();
+        call.grant = grant(caller);
+        Some(call)
+    }
+
+    async fn open(
+        channel: Channel,
+        frames: impl Stream<Item = Vec<(u64, Call)>> + Send + 'static,
+    ) -> Result<Results<Self::Response>, Status> {
+        let frames = frames.map(|calls| {
+            let mut frame = Calls::default();
+            for (id, mut call) in calls {
+                call.id = id;
+                frame.calls.push(call);
+            }
+            frame
+        });
+        let result = |it: CallResult| (it.id, it.response.ok_or_else(|| status(it.error)));
+        // A frame may hold many lists of members.
+        let mut client = ClassicCallsClient::new(channel).max_decoding_message_size(usize::MAX);
+        let frames = client.open(frames).await?.into_inner();
+        Ok(frames.map_ok(move |frame| frame.results.into_iter().map(result).collect()).boxed())
+    }
+}
+
+fn grant(caller: &Caller) -> Option<Bytes> {
+    Some(caller.access.as_ref()?.grant()?.encode_to_vec().into())
+}
+
+fn status(error: Option<forward::Error>) -> Status {
+    let Some(forward::Error { code, message, metadata }) = error else {
+        return Status::unavailable("a result without an outcome");
+    };
+    let headers = http::HeaderMap::try_from(&metadata).unwrap_or_default();
+    Status::with_metadata(Code::from(code), message, MetadataMap::from_headers(headers))
+}
