@@ -118,8 +118,14 @@ mod tests {
 
     #[test]
     fn what_is_printed_can_be_read_again() {
-        let loaded = load(&["--set", "limits.test=1MiB", "--set", "limits.connections=7"], &[])
-            .expect("valid");
+        let settings = [
+            "limits.test=1MiB",
+            "limits.connections=7",
+            "limits.long_polls=8",
+            "limits.send_bytes=9MiB",
+            "limits.receive_bytes=10MiB",
+        ];
+        let loaded = load(settings.map(|it| ["--set", it]).as_flattened(), &[]).expect("valid");
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(&file, loaded.print()).expect("written");
         let path = file.path().to_str().expect("a path");
