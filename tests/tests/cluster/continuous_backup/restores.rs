@@ -31,8 +31,17 @@ async fn a_group_survives_the_loss_of_all_its_disks_twice() {
     for node in site.nodes() {
         assert_has(&failed_start(node).await, &format!("broker restore --from '{}'", site.url));
     }
+    // A backup replaces its predecessor once it has a message, and sends avoid a group that was down.
+    let send_to_restored_group = async || {
+        eventually("the restored group stores messages", TIMEOUT, async || {
+            assert_eq!(producer.send(50, 8).await, 50);
+            let stored = cluster.leader().await.0.metric("raftmq_sent_messages_total").await;
+            if matches!(stored, Ok(1.0..)) { Ok(()) } else { Err(format!("{stored:?}")) }
+        })
+        .await;
+    };
     site.restore("").await;
-    assert_eq!(producer.send(50, 8).await, 50);
+    send_to_restored_group().await;
     site.backed_up().await;
     site.lose_all_disks();
 
@@ -47,7 +56,7 @@ async fn a_group_survives_the_loss_of_all_its_disks_twice() {
     for node in site.nodes() {
         node.says(0, "backup restored").await;
     }
-    assert_eq!(producer.send(50, 8).await, 50);
+    send_to_restored_group().await;
     cluster.replicas_agree().await;
 
     // One lost disk is neither refused nor restored.
