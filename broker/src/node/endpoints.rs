@@ -129,13 +129,16 @@ impl HttpEndpoints for NodeEndpoints {
         }
         let status = self.broker.group.status();
         let caught_up = self.broker.group.has_caught_up();
-        let mut why = not_ready_reason(&status, &self.broker.group.health().borrow(), caught_up)?;
+        let diverged = self.broker.group.diverged_peers();
+        let refuses_leader = status.leader.is_some_and(|leader| diverged.contains(&leader));
+        let mut why = not_ready_reason(&status, &self.broker.group.health().borrow(), caught_up)
+            .or_else(|| refuses_leader.then(|| "no leader".to_owned()))?;
         for (node, mismatch) in &status.mismatches {
             why.push_str(&format!(
                 "; node {node} has an incompatible protocol version: {mismatch}"
             ));
         }
-        for node in self.broker.group.diverged_peers() {
+        for node in diverged {
             why.push_str(&format!("; the log has diverged from that of node {node}"));
         }
         Some(why)
