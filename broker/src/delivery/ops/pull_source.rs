@@ -79,8 +79,9 @@ impl Broker {
         ticket: Option<Ticket>,
         deadline: Instant,
     ) -> Result<(), Error> {
-        match ticket.filter(|_| !Bug::B05.is_injected()) {
+        match ticket {
             None => Ok(()),
+            Some(Ticket::Leader(_)) if Bug::B05.is_injected() => Ok(()),
             Some(Ticket::Leader(ticket)) => self.confirm_read(ticket, deadline).await,
             Some(Ticket::Follower(round)) => {
                 match self.replica_reads.confirm(round, deadline).await {
