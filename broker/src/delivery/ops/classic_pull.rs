@@ -232,7 +232,11 @@ impl Broker {
         };
         let mut open = self.open_pull(pull, max_bytes, source)?;
         open.trusts_backlog = !request.is_repositioned && !confirms_filter;
-        open.origin = TopicOrigin { id: request.topic_id, is_checked: !request.is_repositioned };
+        open.origin = TopicOrigin {
+            id: request.topic_id,
+            is_checked: !request.is_repositioned,
+            is_replaced: false,
+        };
         Ok(open)
     }
 

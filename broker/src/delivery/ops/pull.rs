@@ -152,11 +152,13 @@ impl Broker {
             // Continuing would skip the first messages of the new topic.
             if open.origin.is_replaced_by(topic_id)
                 && let Ok(held) = self.view.queue(&open.pull.topic, open.pull.queue)
-                && (held.start.next()..=held.end).contains(&open.pull.offset)
             {
-                return Ok(Step::Done(Pulled::misplaced(InvalidPullOffset::Reset {
-                    to: held.start,
-                })));
+                if open.pull.offset <= held.start {
+                    open.origin.is_replaced = false;
+                } else if open.pull.offset <= held.end {
+                    let reset = InvalidPullOffset::Reset { to: held.start };
+                    return Ok(Step::Done(Pulled::misplaced(reset)));
+                }
             }
             let max_bytes = open.max_bytes.min(self.response_allowance());
             match self.find_entries(&open.pull, source, protocol, max_bytes) {

@@ -47,13 +47,16 @@ pub enum InvalidPullOffset {
 pub(super) struct TopicOrigin {
     pub(super) id: Option<u32>,
     pub(super) is_checked: bool,
+    /// Kept across attempts: a follower may apply the new topic before its messages.
+    pub(super) is_replaced: bool,
 }
 
 impl TopicOrigin {
     /// Records the topic that has the name now. True if the offset belongs to a deleted one.
     pub(super) fn is_replaced_by(&mut self, now: Option<u32>) -> bool {
-        now.is_some_and(|now| self.id.replace(now).is_some_and(|before| before != now))
-            && self.is_checked
+        self.is_replaced |=
+            now.is_some_and(|now| self.id.replace(now).is_some_and(|before| before != now));
+        self.is_replaced && self.is_checked
     }
 }
 
