@@ -1,5 +1,5 @@
-//! What a replica needs to serve classic pulls from its own log: rounds that show its state to be
-//! current, and reports that keep the leader's statistics complete. See decision 31.
+//! Follower reads for classic pulls: batched read index requests, and delivery statistics that
+//! are reported to the leader. See decision 31.
 
 pub(crate) mod rounds;
 pub(crate) mod served;

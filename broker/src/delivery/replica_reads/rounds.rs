@@ -1,5 +1,5 @@
-//! The rounds of one replica. When a round has succeeded, the replica has applied every entry that
-//! was committed before it began. All pulls that arrived before then share it.
+//! Read index rounds. When one has succeeded, the replica has applied every entry that was
+//! committed before it began. All pulls that arrived before then share it.
 
 use std::{
     collections::{HashMap, HashSet},
