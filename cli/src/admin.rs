@@ -14,6 +14,7 @@ mod local_cluster;
 mod messages;
 mod metadata;
 mod migration;
+mod names;
 mod replication;
 mod security;
 mod server_command;

@@ -18,7 +18,7 @@ pub struct Scope {
     pub cluster: Option<String>,
     /// `ListGroups` may leave out every other consumer group.
     pub group: Option<ConsumerGroup>,
-    /// `ListTopics` may leave out every other topic.
+    /// `ListTopics` may leave out every other topic, and `QueryRoute` creates no topic on use.
     pub topic: Option<Topic>,
     /// `ListLiteTopics` asks only this broker group.
     pub broker: Option<BrokerName>,

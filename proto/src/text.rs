@@ -43,6 +43,15 @@ pub fn escaped(text: &str) -> String {
     line
 }
 
+/// The known name that a misspelt one most resembles, ignoring letter case; `None` if more than half
+/// of it would have to change.
+pub fn nearest<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    let name = name.to_lowercase();
+    let distances =
+        known.into_iter().map(|it| (strsim::osa_distance(&name, &it.to_lowercase()), it));
+    distances.min().filter(|(distance, _)| *distance <= name.len() / 2).map(|(_, it)| it)
+}
+
 /// Neither empty nor only white space.
 pub(crate) fn not_blank(text: &str) -> Result<(), InvalidText> {
     if text.is_empty() {

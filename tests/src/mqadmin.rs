@@ -38,5 +38,7 @@ pub async fn run(
 pub async fn json(cluster: &Cluster, through: &str, command: &str) -> Value {
     let (code, output) = run(cluster, through, &format!("{command} --json"), TIMEOUT).await;
     assert_eq!(code, 0, "{command}: {output}");
-    serde_json::from_str(&output).unwrap_or_else(|error| panic!("{command}: {error}: {output}"))
+    // The output includes standard error.
+    let json: String = output.lines().skip_while(|line| line.starts_with("warning: ")).collect();
+    serde_json::from_str(&json).unwrap_or_else(|error| panic!("{command}: {error}: {output}"))
 }

@@ -4,5 +4,6 @@
 pub(crate) mod commands;
 pub(crate) mod keys;
 pub(crate) mod ops;
+mod preview;
 pub(crate) mod state;
 pub(crate) mod task;

@@ -233,7 +233,7 @@ async fn a_quota_holds_back_and_is_told_and_lifted() {
 
 #[tokio::test]
 async fn what_is_kept_no_longer_is_not_delivered() {
-    let node = node().await;
+    let node = node().await.without_retention_grace().await;
     let client = node.client("c").await;
     put(&client, "t", 1, Permission::ReadWrite).await;
     client.sent(&[message("t", "old", "old")]).await;

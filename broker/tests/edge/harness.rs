@@ -44,6 +44,17 @@ impl Node {
         Node::started(config, dir).await
     }
 
+    /// Makes lowered retention limits apply at once.
+    pub(crate) async fn without_retention_grace(self) -> Node {
+        let (key, value) = ("log.retention_grace".to_owned(), Some("0s".to_owned()));
+        self.server
+            .broker()
+            .put_live_setting(key, value, 0, Instant::now() + TIMEOUT)
+            .await
+            .unwrap();
+        self
+    }
+
     async fn started(config: Config, dir: TempDir) -> Node {
         let server = Box::pin(Server::start(config.clone())).await.unwrap();
         let mut role = server.broker().role();

@@ -19,7 +19,7 @@ const ILLEGAL_OFFSET: i32 = 40019;
 const TOO_MANY_REQUESTS: i32 = 42900;
 
 async fn one_queue() -> Node {
-    Node::with(|config| config.auto_create_queues = 1).await
+    Node::with(|config| config.auto_create_queues = 1).await.without_retention_grace().await
 }
 
 async fn keep(client: &Client, ms: u64, bytes: u64) {

@@ -6,6 +6,7 @@ use super::{
     brokers::quotas,
     command::{Args, Command},
     command_line::parser,
+    names::Names,
     session::Session,
     topics::topic,
 };
@@ -13,13 +14,14 @@ use crate::{output::Report, security::SecurityArgs};
 
 /// Runs one command, unsigned and in plaintext. [`Invocation`](super::Invocation) adds credentials and TLS.
 pub async fn run(args: Args) -> Result<Report> {
-    run_in(args, None, None).await
+    run_in(args, None, None, Names::default()).await
 }
 
 pub(super) async fn run_in(
     args: Args,
     cluster: Option<&str>,
     security: Option<&SecurityArgs>,
+    names: Names,
 ) -> Result<Report> {
     match args.command {
         Command::Completion(command) => return command.run(parser::command()),
@@ -31,7 +33,7 @@ pub(super) async fn run_in(
     }
     let session = Session::open(&args.namesrv, args.secret_file.as_deref(), security).await?;
     let session = session.within(cluster).await?;
-    args.command.run(&session, &args.namesrv, args.json).await
+    names.check(&session, Box::pin(args.command.run(&session, &args.namesrv, args.json))).await
 }
 
 impl Command {
@@ -50,7 +52,7 @@ impl Command {
             Self::AddWritePerm(command) => command.run(session).await,
             Self::TopicRoute(command) => command.run(session).await,
             Self::SendMessage(command) => command.run(client_config()?).await,
-            Self::ConsumeMessage(command) => command.run(client_config()?).await,
+            Self::ConsumeMessage(command) => command.run(session, client_config()?).await,
             Self::ClusterList(command) => command.run(session).await,
             Self::UpdateSubGroup(command) => command.run(session).await,
             Self::GetConsumerConfig(command) => command.run(session).await,

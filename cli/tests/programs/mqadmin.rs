@@ -198,6 +198,7 @@ fn messages_are_shown_with_what_became_of_them() {
     assert_eq!(anywhere[0]["topic"], "audit", "all topics are searched");
     let absent = cluster.mqadmin("queryMsgById -i absent");
     assert!(stderr(&absent).contains("no topic has a message"), "{}", stderr(&absent));
+    cluster.json("updateTopic -t orders");
     let absent = cluster.mqadmin("queryMsgById -i absent -t orders");
     assert_eq!(absent.status.code(), Some(1));
     assert!(stderr(&absent).contains("no message with the id absent"), "{}", stderr(&absent));
@@ -209,6 +210,8 @@ fn messages_are_shown_with_what_became_of_them() {
 #[test]
 fn connections_are_listed_with_their_conflicts() {
     let cluster = Cluster::start();
+    cluster.json("updateTopic -t orders");
+    cluster.json("updateTopic -t other");
     let consumers = cluster.json("consumerConnection -g billing");
     assert_eq!(consumers["connections"][0]["topics"]["orders"], "a || b");
     assert_eq!(consumers["conflicts"][0], "billing: two filters");
@@ -220,6 +223,7 @@ fn connections_are_listed_with_their_conflicts() {
 #[test]
 fn transactions_are_listed_and_resolved() {
     let cluster = Cluster::start();
+    cluster.json("updateTopic -t orders");
     let all = cluster.json("txList -t orders");
     assert_eq!(all["transactions"][0]["state"], "pending");
     let parked = cluster.json("txList -t orders --parked");

@@ -2,13 +2,17 @@
 
 use proto::{
     Topic,
-    admin::{DescribeTopicRequest, PutTopicRequest, Retention, TopicInfo, change_request::Change},
+    admin::{
+        DescribeTopicRequest, PreviewRetentionRequest, PutTopicRequest, Retention, TopicInfo,
+        change_request::Change,
+    },
     clock::millis,
+    units::format_size,
     v2::{MessageType, Permission},
 };
 
 use crate::{
-    api::Problem,
+    api::{Api, Problem},
     http::{RequestContext, link},
     locale::{text, tr},
     pages::topics::retained,
@@ -50,7 +54,7 @@ pub(super) async fn fill(ctx: &mut RequestContext) -> Result<(), Problem> {
     );
     form.set("retention", format::retention(topic.retention_ms));
     if topic.retention_bytes > 0 {
-        form.set("retention_bytes", topic.retention_bytes);
+        form.set("retention_bytes", format_size(topic.retention_bytes));
     }
     format::message_types(&config.accepts).iter().for_each(|kind| form.check(kind, true));
     Ok(())
@@ -70,7 +74,7 @@ pub(super) async fn put(ctx: &RequestContext) -> Result<Plan, Problem> {
         "forever" => u64::MAX,
         _ => form.duration("retention")?.map_or(0, millis),
     };
-    let bytes = form.optional("retention_bytes")?.unwrap_or(0);
+    let bytes = form.size("retention_bytes")?.unwrap_or(0);
     let (queues, broker_names) = (form.required("queues")?, form.list("brokers"));
 
     let existing = existing(ctx).await?;
@@ -92,7 +96,8 @@ pub(super) async fn put(ctx: &RequestContext) -> Result<Plan, Problem> {
         if broker_names.is_empty() { tr("all").to_owned() } else { broker_names.join(", ") };
     let request =
         PutTopicRequest { config: Some(config), broker_names, create_only, ..Default::default() };
-    Ok(Plan::new(text(title, &[&name]), back, Step::PutTopic(request))
+    let changes_retention = retention.is_some() && !create_only;
+    let plan = Plan::new(text(title, &[&name]), back, Step::PutTopic(request))
         .then(retention.map(|retention| Step::Change(Change::PutRetention(retention))))
         .leading_to(page)
         .detail("Broker groups", brokers)
@@ -103,7 +108,28 @@ pub(super) async fn put(ctx: &RequestContext) -> Result<Plan, Problem> {
             "Retention",
             if ms == 0 { tr("broker default").into() } else { format::retention(ms) },
         )
-        .detail("Size limit", if bytes == 0 { tr("none").into() } else { format::bytes(bytes) }))
+        .detail("Size limit", if bytes == 0 { tr("none").into() } else { format::bytes(bytes) });
+    if !changes_retention {
+        return Ok(plan);
+    }
+    let mut preview = PreviewRetentionRequest::default();
+    (preview.topic, preview.ms) = (name, Some(ms));
+    preview.bytes = (bytes != before.retention_bytes).then_some(bytes);
+    Ok(warn_of_expiry(&ctx.api, plan, preview).await)
+}
+
+async fn warn_of_expiry(api: &Api, plan: Plan, request: PreviewRetentionRequest) -> Plan {
+    let Ok(preview) = api.call(request).await else {
+        return plan.warning("This change may delete unread messages. They could not be counted.");
+    };
+    let about = if preview.is_estimate { "≈ " } else { "" };
+    match preview.unread.values().sum::<u64>() {
+        0 => plan,
+        unread => plan
+            .warning("This change deletes unread messages. Setting it back within the grace period loses nothing.")
+            .detail("Unread messages that expire", format!("{about}{}", format::number(unread)))
+            .detail("Grace period", format::duration(preview.grace_ms)),
+    }
 }
 
 pub(super) async fn delete(ctx: &RequestContext) -> Result<Plan, Problem> {

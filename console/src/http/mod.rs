@@ -3,6 +3,7 @@
 mod app;
 pub(crate) mod guard;
 pub(crate) mod login;
+mod names;
 mod params;
 pub(crate) mod preferences;
 mod request;

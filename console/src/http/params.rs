@@ -3,9 +3,9 @@
 use std::{collections::BTreeMap, fmt::Display, str::FromStr, time::Duration};
 
 use axum::{body, extract::Request, http::StatusCode};
-use humantime_serde::re::humantime;
 use jiff::{civil::DateTime, tz::TimeZone};
 use minijinja::Value;
+use proto::units::{parse_duration, parse_size};
 
 use crate::{
     api::Problem,
@@ -78,7 +78,15 @@ impl Params {
         &self,
         name: &str,
     ) -> Result<Option<T>, Problem> {
-        let parsed = self.has(name).then(|| self.text(name).parse()).transpose();
+        self.parsed(name, str::parse)
+    }
+
+    fn parsed<T, E: Display>(
+        &self,
+        name: &str,
+        parse: fn(&str) -> Result<T, E>,
+    ) -> Result<Option<T>, Problem> {
+        let parsed = self.has(name).then(|| parse(self.text(name))).transpose();
         parsed.map_err(|error| invalid(name, error))
     }
 
@@ -88,7 +96,12 @@ impl Params {
 
     /// Such as `90s` or `3days`.
     pub(crate) fn duration(&self, name: &str) -> Result<Option<Duration>, Problem> {
-        Ok(self.optional::<humantime::Duration>(name)?.map(Into::into))
+        self.parsed(name, parse_duration)
+    }
+
+    /// Such as `512` or `10GiB`.
+    pub(crate) fn size(&self, name: &str) -> Result<Option<u64>, Problem> {
+        self.parsed(name, parse_size)
     }
 
     /// A date and time, as milliseconds since 1970. It is in UTC unless the field `zone` names another

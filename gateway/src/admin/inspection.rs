@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use proto::admin::{
     BrowseMessagesRequest, BrowseMessagesResponse, BrowsedMessage, Error, ListStatsRequest,
-    ListStatsResponse, MessageCursor, TrafficSample,
+    ListStatsResponse, MessageCursor, PreviewRetentionRequest, PreviewRetentionResponse,
+    TrafficSample,
 };
 
-use super::{Fanout, calls, merge::Responses};
+use super::{Fanout, calls, fanout::chosen, merge::Responses};
 use crate::Caller;
 
 /// Messages in a page, at most.
@@ -33,6 +34,30 @@ impl Fanout {
             merged.topics.extend(part.topics);
             merged.groups.extend(part.groups);
             merged.requires_operator_secret |= part.requires_operator_secret;
+        }
+        Ok(merged)
+    }
+
+    pub(super) async fn expiring(
+        &self,
+        caller: &Caller,
+        request: PreviewRetentionRequest,
+    ) -> Result<PreviewRetentionResponse, Error> {
+        let groups = match &request.setting {
+            Some(setting) if request.topic.is_empty() => {
+                let named = Some(setting.broker_name.clone()).filter(|name| !name.is_empty());
+                chosen(&self.groups(caller).await?, named.as_slice())?
+            }
+            _ => self.owners(caller, &request.topic, "").await?,
+        };
+        let parts = self.call_each_newer::<calls::PreviewRetention>(caller, groups, request).await;
+        let parts = Responses::of(parts, |part| part.error.take());
+        let mut merged = PreviewRetentionResponse::default();
+        merged.error = parts.error();
+        merged.grace_ms = parts.succeeded.iter().map(|part| part.grace_ms).min().unwrap_or(0);
+        merged.is_estimate = parts.succeeded.iter().any(|part| part.is_estimate);
+        for (topic, count) in parts.succeeded.into_iter().flat_map(|part| part.unread) {
+            *merged.unread.entry(topic).or_default() += count;
         }
         Ok(merged)
     }

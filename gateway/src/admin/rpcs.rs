@@ -17,15 +17,16 @@ use proto::{
         ListQuotasRequest, ListQuotasResponse, ListStatsRequest, ListStatsResponse,
         ListTimersRequest, ListTimersResponse, ListTopicsRequest, ListTopicsResponse,
         ListTransactionsRequest, ListTransactionsResponse, MakeSnapshotRequest,
-        MakeSnapshotResponse, NodeStatus, PutAttributesRequest, PutAttributesResponse,
-        PutGroupOptionsRequest, PutGroupOptionsResponse, PutGroupRequest, PutGroupResponse,
-        PutTopicRequest, PutTopicResponse, QueryMessagesRequest, QueryMessagesResponse,
-        RaftStatusRequest, RaftStatusResponse, RedriveDeadLettersRequest,
-        RedriveDeadLettersResponse, ResendDeadLettersRequest, ResendDeadLettersResponse,
-        ResetOffsetsRequest, ResetOffsetsResponse, ResolveTransactionRequest,
-        ResolveTransactionResponse, TrackMessageRequest, TrackMessageResponse, TrackRetriesRequest,
-        TrackRetriesResponse, TransferLeaderRequest, TransferLeaderResponse, UpdateTopicRequest,
-        UpdateTopicResponse, admin_server::Admin,
+        MakeSnapshotResponse, NodeStatus, PreviewRetentionRequest, PreviewRetentionResponse,
+        PutAttributesRequest, PutAttributesResponse, PutGroupOptionsRequest,
+        PutGroupOptionsResponse, PutGroupRequest, PutGroupResponse, PutTopicRequest,
+        PutTopicResponse, QueryMessagesRequest, QueryMessagesResponse, RaftStatusRequest,
+        RaftStatusResponse, RedriveDeadLettersRequest, RedriveDeadLettersResponse,
+        ResendDeadLettersRequest, ResendDeadLettersResponse, ResetOffsetsRequest,
+        ResetOffsetsResponse, ResolveTransactionRequest, ResolveTransactionResponse,
+        TrackMessageRequest, TrackMessageResponse, TrackRetriesRequest, TrackRetriesResponse,
+        TransferLeaderRequest, TransferLeaderResponse, UpdateTopicRequest, UpdateTopicResponse,
+        admin_server::Admin,
     },
 };
 use tonic::{Request, Response, Status};
@@ -403,6 +404,14 @@ impl Admin for Fanout {
     ) -> Result<Response<ListStatsResponse>, Status> {
         let caller = caller(&request);
         respond!(ListStatsResponse, self.stats(&caller, request.into_inner()).await)
+    }
+
+    async fn preview_retention(
+        &self,
+        request: Request<PreviewRetentionRequest>,
+    ) -> Result<Response<PreviewRetentionResponse>, Status> {
+        let caller = caller(&request);
+        respond!(PreviewRetentionResponse, self.expiring(&caller, request.into_inner()).await)
     }
 
     async fn browse_messages(

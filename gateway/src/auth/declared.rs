@@ -108,6 +108,10 @@ declare! {
             .chain(r.with_subscriptions.then(|| Permission::cluster(GET)));
     admin::ListGroupOptionsRequest, "ListGroupOptions",
         |r| (!r.group.is_empty()).then(|| Permission::group(&r.group, GET.or(PUT)));
+    admin::PreviewRetentionRequest, "PreviewRetention", |r| match r.topic.as_str() {
+        "" => [Permission::cluster(GET.or(UPDATE))],
+        topic => [Permission::topic(topic, GET.or(PUT))],
+    };
     admin::ListPendingRequest, "ListPending", |_| [Permission::cluster(GET)];
     // Leaders send it without an operator's token. It does no more than a consumer's first commit.
     admin::AddSubscriptionsRequest, "AddSubscriptions", |_| [Permission::cluster(UPDATE)];

@@ -52,8 +52,10 @@ impl AccessPoint {
         request: QueryRouteRequest,
     ) -> Result<QueryRouteResponse, Refusal> {
         let topic = Topic::from_resource(request.topic.as_ref())?;
-        // A user with only `Get` permission creates no topic on use.
-        let create = caller.may(&Permission::topic(topic.as_str(), Actions::PUB.or(Actions::SUB)));
+        // A user with only `Get` permission creates no topic on use, nor does a tool that sets
+        // `Scope::topic`.
+        let create = caller.scope.topic.is_none()
+            && caller.may(&Permission::topic(topic.as_str(), Actions::PUB.or(Actions::SUB)));
         let route = self.topic(caller, &topic, create).await?;
         let dialled = endpoints::dialled(request.endpoints.as_ref(), authority, caller.local);
         let read_counts = self.inner.queue_configs.read_counts(&self.inner.forwarder, &route).await;

@@ -167,6 +167,7 @@ async fn gives_up(cluster: &Cluster, group: &str, topic: &str, held: &Delivery) 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_wanted_outlives_the_files_that_it_was_stored_in() {
     let cluster = Cluster::of(3)
+        .set("log.retention_grace", "0s")
         .set("log.segment_size", "9MiB")
         .set("transaction.timeout", "10m")
         .start()

@@ -112,6 +112,24 @@ test('a time in a link is UTC unless the link names its zone', async () => {
   assert.equal((await new Client().get('/language?to=en&next=//other.raftmq.test')).headers.location, '/');
 });
 
+test('a lower retention limit shows the unread messages that it deletes', async () => {
+  await client.act('topic', topicForm('backlog'));
+  for (const body of ['one', 'two']) await client.act('send', { topic: 'backlog', body });
+  const preview = size => client.post('/actions/topic', { ...topicForm('backlog'), edit: 1, retention_bytes: size });
+  expect(await preview('10'), 200, /Unread messages that expire<\/dt><dd>2<[^]*Grace period<\/dt><dd>1m</);
+  const harmless = await preview('10 GiB');
+  expect(harmless, 200, /10.0 GiB/);
+  assert.doesNotMatch(harmless.text, /unread/i);
+});
+
+test('a misspelt name is an error with the nearest one', async () => {
+  await client.act('group', { name: 'backlog', max_attempts: 3 });
+  const paths = ['/topic?name', '/messages?topic', '/timers?topic', '/transactions?topic', '/lite-topics?topic',
+    '/group?name', '/lite-topics?topic=chat&group', '/actions/reset?group'];
+  for (const path of paths) expect(await client.get(`${path}=baklog`), 400, /baklog does not exist; did you mean backlog\?/);
+  assert.doesNotMatch(await client.page('/topics?q=bak'), /baklog/);
+});
+
 test('bad input gets a clear error', async () => {
   expect(await client.post('/actions/topic', topicForm('a b')), 400, /name: /);
   expect(await client.post('/actions/topic', { ...topicForm('t'), queues: -1 }), 400, /queues: /);

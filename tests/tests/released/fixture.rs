@@ -72,6 +72,10 @@ pub(crate) async fn write(fixture: &Path) {
     // The data directory has what follows in its log alone, the backup has it in its state.
     admin(&cluster, "snapshotNow -b broker-a").await;
     deliveries(&cluster, &mut expected).await;
+    // A release that refuses this setting has no grace period.
+    let (at, line) =
+        (node.addresses.client.to_string(), "updateBrokerConfig -k log.retention_grace -v 0s");
+    tests::mqadmin::run(&cluster, &at, line, CATCH_UP).await;
     wait_for(&cluster, "topicStatus -t trimmed", "\"min_offset\":1").await;
     level_6::write(&mut cluster).await;
     expected.has_level_6 = true;

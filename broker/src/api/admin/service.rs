@@ -21,15 +21,16 @@ use proto::{
         ListQuotasResponse, ListStatsRequest, ListStatsResponse, ListTimersRequest,
         ListTimersResponse, ListTopicsRequest, ListTopicsResponse, ListTransactionsRequest,
         ListTransactionsResponse, MakeSnapshotRequest, MakeSnapshotResponse, NodeStatus,
-        PutAttributesRequest, PutAttributesResponse, PutGroupOptionsRequest,
-        PutGroupOptionsResponse, PutGroupRequest, PutGroupResponse, PutTopicRequest,
-        PutTopicResponse, QueryMessagesRequest, QueryMessagesResponse, QueueInfo,
-        RaftStatusRequest, RaftStatusResponse, RedriveDeadLettersRequest,
-        RedriveDeadLettersResponse, ResendDeadLettersRequest, ResendDeadLettersResponse,
-        ResetOffsetsRequest, ResetOffsetsResponse, ResolveTransactionRequest,
-        ResolveTransactionResponse, TrackMessageRequest, TrackMessageResponse, TrackRetriesRequest,
-        TrackRetriesResponse, TransferLeaderRequest, TransferLeaderResponse, UpdateTopicRequest,
-        UpdateTopicResponse, admin_server::Admin, error::Fate as WireFate,
+        PreviewRetentionRequest, PreviewRetentionResponse, PutAttributesRequest,
+        PutAttributesResponse, PutGroupOptionsRequest, PutGroupOptionsResponse, PutGroupRequest,
+        PutGroupResponse, PutTopicRequest, PutTopicResponse, QueryMessagesRequest,
+        QueryMessagesResponse, QueueInfo, RaftStatusRequest, RaftStatusResponse,
+        RedriveDeadLettersRequest, RedriveDeadLettersResponse, ResendDeadLettersRequest,
+        ResendDeadLettersResponse, ResetOffsetsRequest, ResetOffsetsResponse,
+        ResolveTransactionRequest, ResolveTransactionResponse, TrackMessageRequest,
+        TrackMessageResponse, TrackRetriesRequest, TrackRetriesResponse, TransferLeaderRequest,
+        TransferLeaderResponse, UpdateTopicRequest, UpdateTopicResponse, admin_server::Admin,
+        error::Fate as WireFate,
     },
     v2::Code,
 };
@@ -559,6 +560,15 @@ impl Admin for LocalAdmin {
     ) -> Result<Response<ListStatsResponse>, Status> {
         self.leading()?;
         respond!(ListStatsResponse, stats::list(&self.broker, request.into_inner()).await)
+    }
+
+    async fn preview_retention(
+        &self,
+        request: Request<PreviewRetentionRequest>,
+    ) -> Result<Response<PreviewRetentionResponse>, Status> {
+        self.leading()?;
+        let preview = self.broker.preview_retention(request.into_inner(), deadline());
+        respond!(PreviewRetentionResponse, preview.await)
     }
 
     async fn browse_messages(

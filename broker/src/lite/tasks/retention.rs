@@ -15,23 +15,19 @@ use crate::{
     },
 };
 
-/// `bounds` are those of the parent's retention, or of an eviction with a `cause`. Returns whether
-/// messages may be left to delete.
+/// `bounds` are those of the parent's retention, or of an eviction with a `cause`. Lite topics
+/// without a send since `idle_before` expire too. Returns whether messages may be left to delete.
 pub(crate) async fn expire_all(
     broker: &Broker,
     topic: &Topic,
-    now: Timestamp,
+    idle_before: Option<Timestamp>,
     bounds: Option<(Timestamp, Timestamp)>,
     cause: Option<EvictionCause>,
 ) -> Result<bool, Error> {
     let view = broker.view();
-    let (count, attributes) =
-        view.read(|state| (state.lite_topic_count(topic), state.topic_attributes(topic)));
+    let count = view.read(|state| state.lite_topic_count(topic));
     let bounds = bounds.unwrap_or_default();
-    let idle_before = match attributes.expiration_s {
-        0 => bounds.0,
-        seconds => bounds.0.max(Timestamp(now.0.saturating_sub(u64::from(seconds) * 1000))),
-    };
+    let idle_before = bounds.0.max(idle_before.unwrap_or_default());
     let (mut next, mut more) = ((count > 0).then_some(FIRST_QUEUE), false);
     while let Some(from) = next {
         let expiry = view.read(|state| state.lite_expiry(topic, from, idle_before, bounds));

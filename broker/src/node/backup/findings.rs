@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use proto::{QueueId, QueueOffset, Timestamp, Topic};
+use proto::{QueueId, Timestamp};
 use raft::LogOffset;
 use raftmq_backup::format_time;
 
@@ -91,7 +91,7 @@ pub(super) fn expiring_messages(
         for queue in topic.queues_from(QueueId(0)) {
             ends.extend(state.older_than(name, queue, since, u64::MAX)?.map(|end| (queue, end)));
         }
-        if let count @ 1.. = unread(state, name, &ends) {
+        if let count @ 1.. = state.most_unread(name, &ends) {
             lines.push(format!(
                 "topic {name}: retention expires {count} unread messages at the start or within an \
                  hour; to read them, start every replica with --set log.retention_paused=true"
@@ -99,14 +99,4 @@ pub(super) fn expiring_messages(
         }
     }
     Ok(lines)
-}
-
-/// The messages below `ends` that the slowest consumer group has not read; all, if there is none.
-fn unread(state: &State, topic: &Topic, ends: &[(QueueId, QueueOffset)]) -> u64 {
-    match state.topics.find(topic).filter(|(id, _)| state.subscriptions.groups_of(*id).is_empty()) {
-        Some((_, topic)) => {
-            ends.iter().map(|(queue, end)| end.0 - topic.any_head(*queue).min.0).sum()
-        }
-        None => state.unread_below(topic, ends).into_values().max().unwrap_or(0),
-    }
 }

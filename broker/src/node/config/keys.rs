@@ -1,6 +1,6 @@
 //! The keys of all settings, with their help texts.
 
-use std::sync::LazyLock;
+use std::{sync::LazyLock, time::Duration};
 
 use gateway::{
     auth::keys as security,
@@ -26,8 +26,10 @@ const SETTINGS: &[&dyn AnySetting] = &[
     &METRICS_DETAIL,
     &POPS_BY_DEFAULT,
     &super::read_mode::READ_MODE,
+    &RETENTION_GRACE,
     &RETENTION_PAUSED,
     &ROCKETMQ_NAMESRV,
+    &ROCKETMQ_USER,
     &backup::URL,
     &backup::INTERVAL,
     &backup::SNAPSHOT_INTERVAL,
@@ -46,6 +48,13 @@ pub(super) const AUTO_REPLACE: Setting<bool> = Setting::new(
     "false",
     "A replica that starts with an empty data directory gets a new node id from the leader, and\nreplaces the member at its address. Set it on every replica.",
     |text| text.parse().map_err(|_| "expected true or false".to_owned()),
+);
+
+pub(crate) const RETENTION_GRACE: Setting<Duration> = Setting::new(
+    "log.retention_grace",
+    "1m",
+    "Delay before a retention limit that was lowered at run time deletes messages. Setting it back\nwithin this time loses nothing.",
+    proto::units::parse_duration,
 );
 
 pub(super) const RETENTION_PAUSED: Setting<bool> = Setting::new(
@@ -112,6 +121,13 @@ pub(crate) const ROCKETMQ_NAMESRV: Setting<Vec<String>> = Setting::new(
         let addresses = text.split([',', ';']).map(str::trim).filter(|it| !it.is_empty());
         addresses.map(|address| check_address(address).map(|()| address.to_owned())).collect()
     },
+);
+
+pub(crate) const ROCKETMQ_USER: Setting<String> = Setting::new(
+    "rocketmq.user",
+    "",
+    "If RocketMQ has ACLs: a user here whose keys are those of an admin there. The broker uses them\nonly to release the reads that an interrupted moveTopic rollback holds. Set it on every replica.",
+    |text| Ok(text.to_owned()),
 );
 
 #[cfg(test)]
@@ -305,6 +321,7 @@ pub(super) const LIVE: &[&str] = &[
     "log.retention_time",
     "log.dead_letter_retention_time",
     "log.retention_bytes",
+    "log.retention_grace",
     "limits.timers_per_second",
     "limits.invisible_min",
     "transaction.timeout",

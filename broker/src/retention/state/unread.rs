@@ -7,6 +7,18 @@ use proto::{ConsumerGroup, QueueId, QueueOffset, Topic, lite::is_lite};
 use crate::engine::State;
 
 impl State {
+    /// The messages below `ends` that the slowest consumer group has not read; all, if there is none.
+    pub(crate) fn most_unread(&self, topic: &Topic, ends: &[(QueueId, QueueOffset)]) -> u64 {
+        match self.topics.find(topic).filter(|(id, _)| self.subscriptions.groups_of(*id).is_empty())
+        {
+            Some((_, topic)) => ends
+                .iter()
+                .filter_map(|(queue, end)| end.0.checked_sub(topic.offsets(*queue)?.start.0))
+                .sum(),
+            None => self.unread_below(topic, ends).into_values().max().unwrap_or(0),
+        }
+    }
+
     /// For each consumer group of a topic, how many messages below an offset in each queue it has
     /// not consumed: undelivered or unacknowledged. Groups without any are left out.
     pub(crate) fn unread_below(

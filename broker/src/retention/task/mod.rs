@@ -7,6 +7,8 @@
 
 pub(crate) mod evictions;
 pub(crate) mod expire;
+mod grace;
+pub(crate) mod limits;
 mod relocate;
 pub(crate) mod rules;
 
@@ -29,6 +31,7 @@ use crate::{
     transactions::commands::{CheckTransactions, ExpireTransactions},
 };
 use expire::{MAX_MESSAGES_PER_COMMAND, PROPOSAL_TIMEOUT, QUEUES_AT_A_TIME, expire};
+use limits::{Limits, TopicLimits};
 use rules::{RecentSpans, Rules, cut};
 
 /// Interval between rounds.
@@ -52,8 +55,13 @@ pub(crate) async fn run(broker: Arc<Broker>) {
         );
     }
     let mut changed = broker.view().topics_changed();
-    let mut task =
-        Task { broker, heads: HashMap::new(), spans: RecentSpans::default(), over_limit: false };
+    let mut task = Task {
+        broker,
+        heads: HashMap::new(),
+        limits: Limits::default(),
+        spans: RecentSpans::default(),
+        over_limit: false,
+    };
     loop {
         changed.mark_unchanged();
         let more = match task.round().await {
@@ -85,6 +93,7 @@ struct Task {
     broker: Arc<Broker>,
     /// The cached first message of each queue.
     heads: HashMap<Topic, Vec<Head>>,
+    limits: Limits,
     spans: RecentSpans,
     /// Whether the log or the disk was over its limit in the last round.
     over_limit: bool,
@@ -93,8 +102,8 @@ struct Task {
 impl Task {
     /// Runs one round. Returns whether work may be left.
     async fn round(&mut self) -> Result<bool, Error> {
-        let (mut settings, kept) =
-            (self.broker.tunables().retention, self.broker.view().retention_stats());
+        let (mut settings, topics) = self.limits.update(&self.broker).await;
+        let kept = self.broker.view().retention_stats();
         let is_paused = self.broker.settings.book.is_retention_paused();
         let mut now = self.broker.view().clock().retention_time();
         if is_paused {
@@ -126,24 +135,25 @@ impl Task {
         self.over_limit = before.is_some();
         let rules = Rules { settings, now };
 
-        let topics = self.broker.view().topic_retentions();
         let mut more = false;
-        let known: HashSet<&Topic> = topics.iter().map(|(topic, ..)| topic).collect();
+        let known: HashSet<&Topic> = topics.iter().map(|it| &it.topic).collect();
         self.heads.retain(|topic, _| known.contains(topic));
-        for (topic, retention, queues) in topics {
+        for limits in &topics {
             // Most topics need no proposal, and thousands would hold up this thread.
             tokio::task::consume_budget().await;
-            let bounds = rules.bounds(&topic, retention.ms);
-            more |= self.expire_old(&topic, queues, bounds, None).await?;
-            more |= retention::expire_all(&self.broker, &topic, rules.now, bounds, None).await?;
+            let (topic, queues) = (&limits.topic, limits.queues);
+            let bounds = rules.bounds(topic, limits.retention.ms);
+            let idle = limits.lite_expiration_s.map(|s| Timestamp(now.0.saturating_sub(s * 1000)));
+            more |= self.expire_old(topic, queues, bounds, None).await?;
+            more |= retention::expire_all(&self.broker, topic, idle, bounds, None).await?;
             if let Some(before) = before {
                 let (bounds, cause) = (Some((before, before)), Some(cause));
-                more |= self.expire_old(&topic, queues, bounds, cause).await?;
-                more |= retention::expire_all(&self.broker, &topic, before, bounds, cause).await?;
+                more |= self.expire_old(topic, queues, bounds, cause).await?;
+                more |= retention::expire_all(&self.broker, topic, None, bounds, cause).await?;
             }
-            more |= !is_paused && self.evict_excess(&topic, retention).await?;
+            more |= !is_paused && self.evict_excess(topic, limits.retention).await?;
         }
-        more |= self.expire_parked(&rules).await?;
+        more |= self.expire_parked(&rules, &topics).await?;
         more |= relocate::relocate_oldest(&self.broker, self.over_limit).await?;
         Ok(more)
     }
@@ -184,11 +194,11 @@ impl Task {
         Ok(more)
     }
 
-    async fn expire_parked(&self, rules: &Rules) -> Result<bool, Error> {
+    async fn expire_parked(&self, rules: &Rules, topics: &[TopicLimits]) -> Result<bool, Error> {
         let view = self.broker.view();
-        let retention: HashMap<Topic, u64> = match view.unresolved().parked {
+        let retention: HashMap<&Topic, u64> = match view.unresolved().parked {
             0 => return Ok(false),
-            _ => view.topic_retentions().into_iter().map(|(topic, r, _)| (topic, r.ms)).collect(),
+            _ => topics.iter().map(|it| (&it.topic, it.retention.ms)).collect(),
         };
         let until = |topic: &Topic| rules.parked_until(topic, *retention.get(topic)?);
         let transactions = view.parked_before(MAX_TRANSACTIONS_PER_COMMAND, until);

@@ -26,15 +26,15 @@ const REPORT_DELAY: Duration = Duration::from_secs(3);
 
 /// The settings and the time of one round.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Rules {
-    pub(super) settings: RetentionSettings,
-    pub(super) now: Timestamp,
+pub(crate) struct Rules {
+    pub(crate) settings: RetentionSettings,
+    pub(crate) now: Timestamp,
 }
 
 impl Rules {
     /// Returns `(since, before)`: messages that entered before `since` expire, in queues whose
     /// first message entered before `before`.
-    pub(super) fn bounds(&self, topic: &Topic, ms: u64) -> Option<(Timestamp, Timestamp)> {
+    pub(crate) fn bounds(&self, topic: &Topic, ms: u64) -> Option<(Timestamp, Timestamp)> {
         retention_time(&self.settings, topic, ms).map(|ms| {
             let since = self.now.0.saturating_sub(ms);
             let step = (ms / STEP).min(millis(MAX_STEP));
@@ -62,7 +62,7 @@ pub(crate) fn retention_time(settings: &RetentionSettings, topic: &Topic, ms: u6
 }
 
 /// Bytes to evict from a topic that exceeds its size limit.
-pub(super) fn excess(kept: u64, bound: u64) -> Option<u64> {
+pub(crate) fn excess(kept: u64, bound: u64) -> Option<u64> {
     (kept > bound).then(|| kept - bound + bound / SLACK)
 }
 
@@ -87,7 +87,7 @@ impl RecentSpans {
 /// The first segment to keep; `None` if all fit. The active segment and the one before it are
 /// always kept. `span` is the log's extent on the disks, and `disk` the bytes by which they exceed
 /// their limit.
-pub(super) fn cut(
+pub(crate) fn cut(
     settings: &RetentionSettings,
     kept: &RetentionStats,
     span: Option<Range<LogOffset>>,

@@ -7,6 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use proto::units::{format_size, parse_size};
 use tokio::sync::watch;
 use tracing::{info, warn};
 
@@ -71,6 +72,9 @@ impl Broker {
         let current = self.view.live_setting_version(&key);
         let checked = self.settings.book.check(&self.view.live_settings(), &key, value.as_deref());
         checked.map_err(|why| Error::LiveSetting { why: why.to_string() })?;
+        // Replicas of earlier releases read fewer spellings of a size.
+        let size = value.as_deref().filter(|_| key == "log.retention_bytes");
+        let value = size.and_then(|text| parse_size(text).ok()).map(format_size).or(value);
         let version = next_version(version, current);
         let put = PutLiveSetting { version, key: key.clone(), value: value.clone() };
         match self.propose(&Command::PutLiveSetting(put), deadline).await? {

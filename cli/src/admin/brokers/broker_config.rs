@@ -4,14 +4,19 @@ use anyhow::Result;
 use clap::Args;
 use futures::future::join_all;
 use proto::admin::{
-    ConfigEntry, GetConfigRequest, GetConfigResponse, LiveSetting, change_request::Change,
+    ConfigEntry, GetConfigRequest, GetConfigResponse, LiveSetting, PreviewRetentionRequest,
+    change_request::Change,
 };
 use serde_json::json;
 
 use crate::{
-    admin::session::{
-        Session, change,
-        nodes::{BrokerSelector, Node},
+    admin::{
+        session::{
+            Session, change,
+            nodes::{BrokerSelector, Node},
+        },
+        topics::retention::{self, Preview},
+        ui::confirmation::Confirmation,
     },
     failure::Failure,
     output::{Report, Rows},
@@ -111,19 +116,32 @@ pub struct Update {
     /// Resets the setting to each node's startup value.
     #[arg(long = "own")]
     own: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 impl Update {
     /// The setting takes effect on each replica when it applies the change, and survives restarts.
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let brokers = self.of.brokers(session).await?;
-        for broker in &brokers {
-            let setting = LiveSetting {
-                key: self.key.clone(),
-                value: self.value.clone(),
-                broker_name: broker.clone(),
-                version: 0,
+        let setting = |broker: &String| LiveSetting {
+            key: self.key.clone(),
+            value: self.value.clone(),
+            broker_name: broker.clone(),
+            version: 0,
+        };
+        let settings: Vec<_> = brokers.iter().map(setting).collect();
+        let limit = retention::describe_setting(&self.key, self.value.as_deref());
+        if let Some(limit) = &limit {
+            let request = |setting: &LiveSetting| {
+                let mut request = PreviewRetentionRequest::default();
+                request.setting = Some(setting.clone());
+                request
             };
+            let preview = Preview::of(session, settings.iter().map(request).collect()).await;
+            preview.confirm(limit, "updateBrokerConfig with a higher value", &self.confirmation)?;
+        }
+        for setting in settings {
             change::change(session, Change::PutLiveSetting(setting)).await?;
         }
         let summary = match &self.value {
@@ -133,6 +151,7 @@ impl Update {
         let json = json!({
             "done": "updated", "key": self.key, "value": self.value, "brokers": brokers,
         });
-        Ok(Report::new(json).line(format!("{summary}, on {}", brokers.join(", "))))
+        let report = Report::new(json).line(format!("{summary}, on {}", brokers.join(", ")));
+        Ok(limit.into_iter().fold(report, Report::line))
     }
 }

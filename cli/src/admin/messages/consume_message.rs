@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::send_message::failure;
 use crate::{
-    admin::ui::time::TimeArg,
+    admin::{session::Session, topics::route, ui::time::TimeArg},
     output::{Report, Rows},
 };
 
@@ -60,7 +60,9 @@ pub struct Consume {
 
 impl Consume {
     /// Reads without consuming: nothing is committed or marked in flight.
-    pub(crate) async fn run(self, config: ClientConfig) -> Result<Report> {
+    pub(crate) async fn run(self, session: &Session, config: ClientConfig) -> Result<Report> {
+        // The consumer would create a missing topic on use.
+        route::queues(session, &self.topic).await?;
         let consumer =
             PullConsumer::builder(config, self.group.as_str()).initial_offset(InitialOffset::First);
         let consumer = consumer.build().await.map_err(|error| failure(&error))?;

@@ -38,8 +38,8 @@ pub struct Send {
     /// Its priority in a PRIORITY topic; higher ones are delivered first.
     #[arg(long = "priority", conflicts_with_all = ["lite_topic", "message_group", "delay_ms", "delay_level"])]
     priority: Option<u32>,
-    /// Delivery delay in milliseconds.
-    #[arg(long = "delayMs", conflicts_with = "delay_level")]
+    /// Delivery delay: milliseconds, or a duration such as 10m.
+    #[arg(long = "delayMs", value_parser = proto::units::parse_millis::<u64>, conflicts_with = "delay_level")]
     delay_ms: Option<u64>,
     /// Delay level, 1 to 18: 1 is 1 s, 18 is 2 h.
     #[arg(long = "delayLevel", value_parser = clap::value_parser!(u8).range(1..=18))]

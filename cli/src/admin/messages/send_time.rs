@@ -23,10 +23,18 @@ pub struct Check {
     #[arg(short = 'a', long = "amount", default_value_t = 100)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=100_000))]
     amount: u64,
-    /// Body size in bytes.
+    /// Body size, such as 512 or 4KiB.
     #[arg(short = 's', long = "size", default_value_t = 128)]
-    #[arg(value_parser = clap::value_parser!(u64).range(1..=4_194_304))]
+    #[arg(value_parser = body_size)]
     size: u64,
+}
+
+fn body_size(text: &str) -> Result<u64, String> {
+    const MAX_BODY_BYTES: u64 = 4 << 20;
+    match proto::units::parse_size(text)? {
+        size @ 1..=MAX_BODY_BYTES => Ok(size),
+        _ => Err("a body has 1 byte to 4MiB".to_owned()),
+    }
 }
 
 impl Check {

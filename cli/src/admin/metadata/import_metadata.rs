@@ -8,9 +8,11 @@ use std::{
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use proto::admin::{
-    GroupConfig, GroupOptions, ListQuotasRequest, PutGroupRequest, PutTopicRequest, Retention,
-    SwitchGroup, TopicConfig, TopicInfo, change_request::Change,
+    GroupConfig, GroupOptions, LimitedKind, ListQuotasRequest, PreviewRetentionRequest,
+    PutGroupRequest, PutTopicRequest, Retention, SwitchGroup, TopicConfig, TopicInfo,
+    change_request::Change,
 };
+use proto::lite::TopicAttributes;
 use serde_json::{Value, json};
 
 use super::file::{ImportedTopic, Metadata};
@@ -18,8 +20,12 @@ use crate::{
     admin::{
         consumers::{consumer_group, group_options},
         session::{Session, change},
-        topics::{attributes, lite, topic},
-        ui::progress,
+        topics::{
+            attributes, lite,
+            retention::{self, Preview},
+            topic,
+        },
+        ui::{confirmation::Confirmation, progress},
     },
     failure::Failure,
     output::{Report, Rows},
@@ -37,6 +43,8 @@ pub struct Import {
     /// Shows what would be created, and changes nothing.
     #[arg(long = "dryRun", alias = "dry-run")]
     dry_run: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 /// How an entry of the file compares with the cluster.
@@ -83,6 +91,10 @@ struct Plan {
     groups: Vec<Status>,
     /// Each step with the name of its topic or group.
     steps: Vec<(String, Step)>,
+    /// The retention limits that the steps set, in words.
+    limits: Vec<String>,
+    /// Those of them that concern existing topics.
+    previews: BTreeMap<String, PreviewRetentionRequest>,
 }
 
 impl Import {
@@ -94,6 +106,9 @@ impl Import {
         file.place(&broker_names(session).await?)?;
         let plan = Plan::of(session, &file).await?;
         let report = report(&file, &plan, self.dry_run);
+        if plan.warn_of_expiry(session).await && !self.dry_run {
+            self.confirmation.get_at_terminal("import the file")?;
+        }
         if !self.dry_run {
             plan.apply(session).await?;
         }
@@ -103,7 +118,9 @@ impl Import {
 
 /// Creates the topics, groups and settings that the cluster lacks.
 pub(crate) async fn import(session: &Session, metadata: &Metadata) -> Result<()> {
-    Plan::of(session, metadata).await?.apply(session).await
+    let plan = Plan::of(session, metadata).await?;
+    plan.warn_of_expiry(session).await;
+    plan.apply(session).await
 }
 
 fn parse(text: &str) -> Result<Metadata> {
@@ -132,9 +149,9 @@ impl Plan {
     async fn of(session: &Session, file: &Metadata) -> Result<Self> {
         let mut plan = Self::default();
         let known = topic::topics(session).await?;
-        let known: BTreeMap<_, _> = known.iter().map(|it| (topic::name(it), it)).collect();
+        let topics: BTreeMap<_, _> = known.iter().map(|it| (topic::name(it), it)).collect();
         for wanted in &file.topics {
-            plan.topic(wanted, known.get(wanted.config.topic.as_str()).copied());
+            plan.topic(wanted, topics.get(wanted.config.topic.as_str()).copied());
         }
         let known = consumer_group::groups(session).await?;
         let known: BTreeMap<_, _> = known.iter().map(|it| (&it.group, it)).collect();
@@ -152,6 +169,15 @@ impl Plan {
             if lite::attributes(session, wanted.kind(), &wanted.name).await?.is_empty() {
                 let name = format!("the attributes of {}", wanted.name);
                 plan.steps.push((name, Step::Attributes(wanted.clone())));
+                if wanted.kind() == LimitedKind::Topic
+                    && let seconds @ 1.. = TopicAttributes::parse(&wanted.values)?.expiration_s
+                {
+                    let limit = retention::describe_lite(seconds);
+                    plan.limits.push(format!("topic {}: {limit}", wanted.name));
+                    if topics.contains_key(wanted.name.as_str()) {
+                        plan.preview(&wanted.name).lite_expiration_s = Some(seconds);
+                    }
+                }
             }
         }
         if !file.quotas.is_empty() {
@@ -188,6 +214,11 @@ impl Plan {
         let sets_retention =
             (*ms > 0 || *bytes > 0) && old.is_none_or(|old| old.retention_version == 0);
         if sets_retention {
+            self.limits.push(format!("{name}: {}", retention::describe(*ms, *bytes)));
+            if old.is_some() {
+                let preview = self.preview(&config.topic);
+                (preview.ms, preview.bytes) = (Some(*ms), Some(*bytes));
+            }
             let retention =
                 Retention { topic: config.topic.clone(), ms: *ms, bytes: *bytes, version: 0 };
             self.steps.push((name, Step::Change(Change::PutRetention(retention))));
@@ -220,6 +251,18 @@ impl Plan {
             *wanted == GroupConfig { version: 0, switch_version: 0, disabled, ..old.clone() }
         });
         self.groups.push(Status::of(is_new, is_same));
+    }
+
+    fn preview(&mut self, topic: &str) -> &mut PreviewRetentionRequest {
+        let request = self.previews.entry(topic.to_owned()).or_default();
+        topic.clone_into(&mut request.topic);
+        request
+    }
+
+    /// Returns whether unread messages may expire.
+    async fn warn_of_expiry(&self, session: &Session) -> bool {
+        let preview = Preview::of(session, self.previews.values().cloned().collect()).await;
+        preview.warn("with the imported retention", "updateTopic with higher limits")
     }
 
     async fn apply(self, session: &Session) -> Result<()> {
@@ -300,6 +343,7 @@ fn report(file: &Metadata, plan: &Plan, dry_run: bool) -> Report {
         "not_imported": file.not_imported,
     }));
     report = report.rows(topic_rows).line("").rows(group_rows);
+    report = plan.limits.iter().fold(report, Report::line);
     for note in &file.not_imported {
         report = report.line(format!("not imported: {note}"));
     }

@@ -3,6 +3,7 @@
 pub(super) mod allocate;
 pub(super) mod lite;
 pub(super) mod queue_counts;
+pub(super) mod retention;
 pub(super) mod route;
 pub(super) mod topic;
 pub(super) mod write_permission;

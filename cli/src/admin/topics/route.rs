@@ -4,6 +4,7 @@ use anyhow::Result;
 use clap::Args;
 use proto::{
     Topic,
+    scope::Scope,
     v2::{
         Code, MessageQueue, MessageType, Permission, QueryRouteRequest, Resource,
         messaging_service_client::MessagingServiceClient,
@@ -26,19 +27,7 @@ pub struct Route {
 impl Route {
     /// Shows the route that a client gets from the same address.
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
-        let topic = Resource { name: self.topic.to_string(), ..Resource::default() };
-        let request = session
-            .operator
-            .request(QueryRouteRequest { topic: Some(topic), ..Default::default() });
-        let mut client = MessagingServiceClient::new(session.channel.clone());
-        let response = client.query_route(request).await;
-        let response =
-            response.map_err(|status| Failure::of_status(&status, &session.address))?.into_inner();
-        let status = response.status.unwrap_or_default();
-        if status.code != Code::Ok as i32 {
-            return Err(Failure::Rejected(status.message).into());
-        }
-        let mut queues = response.message_queues;
+        let mut queues = queues(session, &self.topic).await?;
         queues.sort_by(|a, b| (broker(a), a.id).cmp(&(broker(b), b.id)));
         let mut rows = Rows::new(["broker", "queue", "permission", "message types", "addresses"]);
         for queue in &queues {
@@ -55,6 +44,27 @@ impl Route {
     }
 }
 
+/// The queues in a topic's route. The scope keeps the topic from being created on use.
+pub(crate) async fn queues(session: &Session, topic: &Topic) -> Result<Vec<MessageQueue>> {
+    let mut scope = Scope::default();
+    scope.topic = Some(topic.clone());
+    let topic = Resource { name: topic.to_string(), ..Resource::default() };
+    let mut request =
+        session.operator.request(QueryRouteRequest { topic: Some(topic), ..Default::default() });
+    scope.write(request.metadata_mut());
+    let mut client = MessagingServiceClient::new(session.channel.clone());
+    let response = client.query_route(request).await;
+    let response =
+        response.map_err(|status| Failure::of_status(&status, &session.address))?.into_inner();
+    let status = response.status.unwrap_or_default();
+    match status.code() {
+        Code::Ok => Ok(response.message_queues),
+        Code::TooManyRequests => Err(Failure::NotDone(status.message).into()),
+        code if code >= Code::InternalError => Err(Failure::NotDone(status.message).into()),
+        _ => Err(Failure::Rejected(status.message).into()),
+    }
+}
+
 fn broker(queue: &MessageQueue) -> &str {
     queue.broker.as_ref().map_or("", |broker| &broker.name)
 }
@@ -66,7 +76,10 @@ fn types(queue: &MessageQueue) -> Vec<&'static str> {
 fn addresses(queue: &MessageQueue) -> Vec<String> {
     let endpoints = queue.broker.as_ref().and_then(|broker| broker.endpoints.as_ref());
     let addresses = endpoints.map(|endpoints| endpoints.addresses.as_slice()).unwrap_or_default();
-    addresses.iter().map(|address| format!("{}:{}", address.host, address.port)).collect()
+    addresses
+        .iter()
+        .map(|address| proto::address::join_address(&address.host, address.port))
+        .collect()
 }
 
 fn as_json(queue: &MessageQueue) -> Value {

@@ -6,13 +6,19 @@ use proto::{
     BrokerName, Topic,
     admin::{
         DescribeTopicRequest, DescribeTopicResponse, LimitedKind, ListTopicsRequest, Placement,
-        Retention, RetireTopic, TopicConfig, TopicInfo, UpdateTopicRequest, change_request::Change,
+        PreviewRetentionRequest, Retention, RetireTopic, TopicConfig, TopicInfo,
+        UpdateTopicRequest, change_request::Change,
     },
+    lite::TopicAttributes,
+    units::parse_size,
     v2::{MessageType, Permission},
 };
 use serde_json::{Value, json};
 
-use super::{attributes, lite, queue_counts};
+use super::{
+    attributes, lite, queue_counts,
+    retention::{self, Preview},
+};
 use crate::{
     admin::{
         session::{Session, change, resolve},
@@ -54,13 +60,15 @@ pub struct Update {
     /// true: a new topic is a FIFO topic, unless -a gives its type.
     #[arg(short = 'o', long = "order", num_args = 0..=1, default_missing_value = "true", value_parser = clap::builder::BoolishValueParser::new())]
     ordered: Option<bool>,
-    /// Retention time in milliseconds, or `forever`; 0 uses the brokers' setting [default for a new
-    /// topic: 0].
-    #[arg(long = "retentionMs", value_parser = retention_ms)]
+    /// Retention time: milliseconds, a duration such as 72h, or `forever`; 0 uses the brokers'
+    /// setting [default for a new topic: 0].
+    #[arg(long = "retentionMs", value_parser = retention::parse_time)]
     retention_ms: Option<u64>,
-    /// Retention size in bytes on each broker; 0 is unlimited [default for a new topic: 0].
-    #[arg(long = "retentionBytes")]
+    /// Retention size on each broker, such as 10GiB; 0 is unlimited [default for a new topic: 0].
+    #[arg(long = "retentionBytes", value_parser = parse_size::<u64>)]
     retention_bytes: Option<u64>,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 impl Update {
@@ -75,6 +83,11 @@ impl Update {
         let config = self.config(&changes, old.as_ref().and_then(|topic| topic.config.as_ref()))?;
         let of = (LimitedKind::Topic, self.topic.as_str());
         let lite_attributes = lite::edited(session, of, &changes.lite).await?;
+        let retention = self.retention(&changes, old.as_ref())?;
+        let lite = lite_attributes.as_ref().map(|it| TopicAttributes::parse(&it.values));
+        let expiration_s = lite.transpose()?.map(|it| it.expiration_s);
+        let limits =
+            self.confirm_limits(session, old.as_ref(), retention.as_ref(), expiration_s).await?;
         let mut request = UpdateTopicRequest::default();
         (request.topic, request.broker_names) = (self.topic.to_string(), broker_names);
         (request.read_queues, request.write_queues) = (self.read_queues, self.write_queues);
@@ -82,7 +95,6 @@ impl Update {
         request.accepts.clone_from(&config.accepts);
         let (topic, queues) = queue_counts::update(session, request, config).await?;
         lite::put(session, lite_attributes).await?;
-        let retention = self.retention(&changes, old.as_ref())?;
         if let Some(retention) = &retention {
             change::change(session, Change::PutRetention(retention.clone())).await?;
         }
@@ -96,11 +108,40 @@ impl Update {
         };
         let json = json!({ "done": done, "topic": as_json(&topic), "brokers": queue_counts::as_json(&queues) });
         let report = Report::new(json).line(format!("topic {} {done}", self.topic));
+        let report = limits.into_iter().fold(report, Report::line);
         let held = match self.read_queues.and(old) {
             Some(_) => describe(session, &self.topic).await?.queues,
             None => Vec::new(),
         };
         Ok(queue_counts::shown(report.rows(table(&[topic])), &queues, &held))
+    }
+
+    /// Asks before new limits delete unread messages. Returns the limits in words.
+    async fn confirm_limits(
+        &self,
+        session: &Session,
+        old: Option<&TopicInfo>,
+        new: Option<&Retention>,
+        lite_expiration_s: Option<u32>,
+    ) -> Result<Vec<String>> {
+        let (mut request, mut limits) = (PreviewRetentionRequest::default(), Vec::new());
+        let (mut undo, before) = (format!("updateTopic -t {}", self.topic), retention_of(old));
+        if let Some(new) = new {
+            limits.push(retention::describe(new.ms, new.bytes));
+            (request.ms, request.bytes) = (Some(new.ms), self.retention_bytes);
+        }
+        limits.extend(lite_expiration_s.map(retention::describe_lite));
+        undo += &match new.filter(|new| (new.ms, new.bytes) != (before.ms, before.bytes)) {
+            Some(_) if lite_expiration_s.is_none() => retention::as_flags(&before),
+            _ => " with higher limits".to_owned(),
+        };
+        if old.is_some() && !limits.is_empty() {
+            (request.topic, request.lite_expiration_s) =
+                (self.topic.to_string(), lite_expiration_s);
+            let preview = Preview::of(session, vec![request]).await;
+            preview.confirm(&limits.join("; "), &undo, &self.confirmation)?;
+        }
+        Ok(limits)
     }
 
     /// The cluster that `-c` names, or that all brokers of `-b` belong to.
@@ -213,6 +254,7 @@ impl UpdatePermission {
             ordered: None,
             retention_ms: None,
             retention_bytes: None,
+            confirmation: Confirmation::default(),
         };
         update.run(session).await
     }
@@ -272,29 +314,6 @@ fn retention_of(topic: Option<&TopicInfo>) -> Retention {
     })
 }
 
-/// The retention time of messages that never expire.
-const FOREVER: u64 = u64::MAX;
-
-fn retention_ms(text: &str) -> Result<u64, String> {
-    match text {
-        "forever" => Ok(FOREVER),
-        ms => ms.parse().map_err(|_| "write milliseconds, or forever".to_owned()),
-    }
-}
-
-/// Formats a topic's retention.
-fn retention_line(topic: &TopicInfo) -> String {
-    let time = match topic.retention_ms {
-        0 => "for the brokers' log.retention_time".to_owned(),
-        FOREVER => "for ever".to_owned(),
-        ms => format!("for {} s", ms as f64 / 1000.0),
-    };
-    match topic.retention_bytes {
-        0 => format!("messages are kept {time}"),
-        bytes => format!("messages are kept {time}, and {bytes} bytes of them on each broker"),
-    }
-}
-
 fn permission(number: u8) -> Result<Permission> {
     match number {
         2 => Ok(Permission::Write),
@@ -340,7 +359,8 @@ impl Status {
                 "max_offset": queue.max_offset,
             }));
         }
-        let line = response.topic.as_ref().map_or_else(String::new, retention_line);
+        let kept = retention_of(response.topic.as_ref());
+        let line = retention::describe(kept.ms, kept.bytes);
         let topic = response.topic.as_ref().map(as_json);
         let counts = queue_counts::list(session, self.topic.as_str()).await?;
         let mut json =
@@ -505,16 +525,6 @@ mod tests {
         assert_eq!(update("-t a --retentionMs forever").kept().unwrap(), Some(u64::MAX));
         assert_eq!(update("-t a -a +reserve.time=1").kept().unwrap(), Some(3_600_000));
         assert!(update("-t a --retentionMs 5 -a +reserve.time=1").kept().is_err());
-        let info = |ms, bytes| TopicInfo {
-            retention_ms: ms,
-            retention_bytes: bytes,
-            ..TopicInfo::default()
-        };
-        assert_eq!(retention_line(&info(1500, 0)), "messages are kept for 1.5 s");
-        assert_eq!(
-            retention_line(&info(FOREVER, 9)),
-            "messages are kept for ever, and 9 bytes of them on each broker"
-        );
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::io::{self, BufRead, IsTerminal, Write};
 use anyhow::{Result, bail};
 use clap::Args;
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct Confirmation {
     /// Skips the confirmation.
     #[arg(short = 'y', long = "yes")]
@@ -13,6 +13,12 @@ pub(crate) struct Confirmation {
 }
 
 impl Confirmation {
+    /// Prompts only if a user can see the question and answer it. Scripts go on.
+    pub(crate) fn get_at_terminal(&self, question: &str) -> Result<()> {
+        let is_interactive = io::stdin().is_terminal() && io::stderr().is_terminal();
+        if is_interactive { self.get(question) } else { Ok(()) }
+    }
+
     /// Prompts at the terminal. Without a terminal, `--yes` is required.
     pub(crate) fn get(&self, question: &str) -> Result<()> {
         if self.yes {

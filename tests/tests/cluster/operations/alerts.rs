@@ -123,7 +123,7 @@ async fn a_full_disk_raises_alerts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn evicted_unread_messages_raise_an_alert() {
-    let cluster = Cluster::of(1).start().await;
+    let cluster = Cluster::of(1).set("log.retention_grace", "0s").start().await;
     cluster.topic("orders", 1).await;
     send(&cluster, &cluster.producer("orders"), 100, |_| {}).await;
     receive(&cluster, "audit", "orders", Duration::from_mins(10)).await;

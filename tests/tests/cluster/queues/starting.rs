@@ -14,6 +14,7 @@ const RESTORED: Duration = Duration::from_secs(90);
 
 /// Lets every message expire, so that no queue is young any more.
 async fn expire_all(cluster: &Cluster) {
+    admin(cluster, "updateBrokerConfig -k log.retention_grace -v 0s").await;
     admin(cluster, &format!("updateTopic -t {TOPIC} --retentionMs 1")).await;
     eventually("the messages expire", DRAIN, async || match stored(cluster).await {
         0 => Ok(()),

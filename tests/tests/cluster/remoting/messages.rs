@@ -217,7 +217,8 @@ async fn the_largest_body_is_replicated_relocated_and_read_by_both_protocols() {
     const MAX: usize = 8 << 20;
     const LETTERS: &str = "%DLQ%billing";
     let cluster = Cluster::of(3).set("remoting.max_message_size", "8388608");
-    let cluster = cluster.set("log.segment_size", "41MiB").start().await;
+    let cluster =
+        cluster.set("log.segment_size", "41MiB").set("log.retention_grace", "0s").start().await;
     let mut client = connect(&cluster, 1).await;
     let body = "x".repeat(MAX);
     let refused = client.call(send(TOPIC, &format!("{body}x"))).await;

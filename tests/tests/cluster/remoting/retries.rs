@@ -108,7 +108,11 @@ async fn retries_store_no_body_and_survive_the_leader() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn retries_outlive_their_message_and_its_segment() {
-    let cluster = Cluster::of(1).set("log.segment_size", "9MiB").start().await;
+    let cluster = Cluster::of(1)
+        .set("log.retention_grace", "0s")
+        .set("log.segment_size", "9MiB")
+        .start()
+        .await;
     let (mut consumer, sent) = started(&cluster).await;
     consumer.ok(fail(ticket(&sent))).await;
     consumer.ok(send_back(ticket(&sent))).await;

@@ -1,0 +1,168 @@
+//! Retention limits in words, and the warning before a change that deletes unread messages.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use proto::{
+    admin::{PreviewRetentionRequest, Retention},
+    clock::millis,
+    units::{display_size, parse_duration, parse_millis, parse_size},
+};
+
+use super::queue_counts::if_served;
+use crate::{
+    admin::{session::Session, ui::confirmation::Confirmation},
+    failure::Failure,
+    terminal,
+};
+
+/// The retention time of messages that never expire.
+const FOREVER: u64 = u64::MAX;
+/// Maximum number of topics that a warning names.
+const TOPICS_SHOWN: usize = 5;
+
+/// Parses `--retentionMs`.
+pub(super) fn parse_time(text: &str) -> Result<u64, String> {
+    if text == "forever" { Ok(FOREVER) } else { parse_millis(text) }
+}
+
+/// A duration in the largest unit that divides it. Spelled out, so that a wrong unit is noticed.
+fn in_words(ms: u64) -> String {
+    let units = [("day", 86_400_000), ("hour", 3_600_000), ("minute", 60_000), ("second", 1000)];
+    let unit = units.into_iter().find(|(_, length)| ms.is_multiple_of(*length));
+    let (unit, length) = unit.unwrap_or(("millisecond", 1));
+    format!("{} {unit}{}", ms / length, if ms == length { "" } else { "s" })
+}
+
+/// Describes a topic's limits.
+pub(crate) fn describe(ms: u64, bytes: u64) -> String {
+    let time = match ms {
+        0 => "the brokers' log.retention_time".to_owned(),
+        FOREVER => "ever".to_owned(),
+        ms => in_words(ms),
+    };
+    match bytes {
+        0 => format!("messages are kept for {time}"),
+        _ => format!("messages are kept for {time}, up to {} on each broker", display_size(bytes)),
+    }
+}
+
+/// Describes `lite.topic.expiration`.
+pub(crate) fn describe_lite(expiration_s: u32) -> String {
+    match u64::from(expiration_s) * 1000 {
+        0 => "lite topics are kept as long as their messages".to_owned(),
+        ms => format!("lite topics are deleted when idle for {}", in_words(ms)),
+    }
+}
+
+/// The flags of `updateTopic` that set these limits, after a space.
+pub(super) fn as_flags(limits: &Retention) -> String {
+    let time = if limits.ms == FOREVER { "forever".to_owned() } else { limits.ms.to_string() };
+    format!(" --retentionMs {time} --retentionBytes {}", limits.bytes)
+}
+
+/// Describes a broker setting; `None` if it is no retention limit, or the value is invalid.
+pub(crate) fn describe_setting(key: &str, value: Option<&str>) -> Option<String> {
+    let time = || match value.map(parse_duration).transpose().ok()? {
+        None => Some("the time that each node was started with".to_owned()),
+        Some(time) if time.is_zero() => Some("ever".to_owned()),
+        Some(time) => Some(in_words(millis(time))),
+    };
+    Some(match key {
+        "log.retention_time" => format!("by default, messages are kept for {}", time()?),
+        "log.dead_letter_retention_time" => format!("dead letters are kept for {}", time()?),
+        "log.retention_bytes" => match value.map(parse_size::<u64>).transpose().ok()? {
+            None => "the log has the size limit that each node was started with".to_owned(),
+            Some(0) => "the log has no size limit".to_owned(),
+            Some(bytes) => format!("the log is limited to {}", display_size(bytes)),
+        },
+        _ => return None,
+    })
+}
+
+/// The effect of new limits on the stored messages.
+#[derive(Default)]
+pub(crate) struct Preview {
+    unread: BTreeMap<String, u64>,
+    is_estimate: bool,
+    grace_ms: Option<u64>,
+    /// Why the counts are incomplete. That must not block a change, which may be the undo.
+    failure: Option<String>,
+}
+
+impl Preview {
+    pub(crate) async fn of(session: &Session, requests: Vec<PreviewRetentionRequest>) -> Self {
+        let mut all = Self::default();
+        for request in requests {
+            let call = session
+                .call(request, |mut c, r| async move { if_served(c.preview_retention(r).await) });
+            all.failure = match call.await {
+                Ok(Some(part)) => {
+                    for (topic, count) in part.unread {
+                        *all.unread.entry(topic).or_default() += count;
+                    }
+                    all.is_estimate |= part.is_estimate;
+                    all.grace_ms = all.grace_ms.into_iter().chain([part.grace_ms]).min();
+                    part.error.map(|error| error.message)
+                }
+                Ok(None) => {
+                    Some("the server's release has no count and no grace period".to_owned())
+                }
+                Err(Failure::Rejected(why) | Failure::NotDone(why) | Failure::Unknown(why)) => {
+                    Some(why)
+                }
+            };
+            if all.failure.is_some() {
+                break;
+            }
+        }
+        all
+    }
+
+    /// Warns if unread messages may be deleted, and returns whether it did. `limits` describes the
+    /// change, and `undo` is the command that reverts it.
+    pub(crate) fn warn(&self, limits: &str, undo: &str) -> bool {
+        let total: u64 = self.unread.values().sum();
+        if let Some(why) = &self.failure {
+            let found = if total > 0 { format!(" ({total} so far)") } else { String::new() };
+            terminal::warn(&format!(
+                "{limits}: failed to count the unread messages that will expire{found}: {why}"
+            ));
+        } else if total > 0 {
+            let about = if self.is_estimate { "about " } else { "" };
+            let names: Vec<_> = self.unread.keys().take(TOPICS_SHOWN).map(String::as_str).collect();
+            let topics = match self.unread.len() - names.len() {
+                0 => names.join(", "),
+                more => format!("{} and {more} more", names.join(", ")),
+            };
+            let when = match self.grace_ms {
+                None | Some(0) => "at once: log.retention_grace is 0".to_owned(),
+                Some(ms) => format!("in {}; to keep them, run {undo} before then", in_words(ms)),
+            };
+            terminal::warn(&format!(
+                "{limits}: {about}{total} unread messages of {topics} will expire {when}"
+            ));
+        }
+        total > 0 || self.failure.is_some()
+    }
+
+    /// Like [`Self::warn`], and then asks at a terminal.
+    pub(crate) fn confirm(&self, limits: &str, undo: &str, ask: &Confirmation) -> Result<()> {
+        if self.warn(limits, undo) { ask.get_at_terminal("change the retention") } else { Ok(()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn limits_are_spelled_out() {
+        assert_eq!(describe(1500, 0), "messages are kept for 1500 milliseconds");
+        assert_eq!(describe(3_600_000, 0), "messages are kept for 1 hour");
+        assert_eq!(describe(FOREVER, 9), "messages are kept for ever, up to 9 B on each broker");
+        let letters = describe_setting("log.dead_letter_retention_time", Some("72m"));
+        assert_eq!(letters.unwrap(), "dead letters are kept for 72 minutes");
+        assert_eq!(describe_setting("max_delay", Some("72m")), None);
+    }
+}

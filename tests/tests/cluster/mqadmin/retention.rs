@@ -1,0 +1,140 @@
+//! Changes of retention: the warning, the question and the grace period.
+
+use std::path::Path;
+use std::time::Duration;
+
+use serde_json::Value;
+use tests::cluster::{CATCH_UP, ELECTION};
+use tests::eventually::throughout;
+use tests::mqadmin::{self, SOON};
+use tests::process::run_to_end;
+use tests::{Cluster, binaries, eventually};
+
+use crate::delivery::admin;
+
+/// A new leader starts a round of retention at once, and so does a change of a topic.
+const ROUND: Duration = Duration::from_secs(2);
+
+/// The output of a command, repeated while there is no leader.
+async fn output(cluster: &Cluster, line: &str) -> String {
+    let through = cluster.nameservers[0].address.to_string();
+    eventually(line, ELECTION, async || match mqadmin::run(cluster, &through, line, SOON).await {
+        (0, output) => Ok(output),
+        (_, output) => Err(output),
+    })
+    .await
+}
+
+async fn prints(cluster: &Cluster, line: &str, text: &str) {
+    let output = output(cluster, line).await;
+    assert!(output.contains(text), "{line}: {output}");
+}
+
+/// Sends ten messages of a little over 10 KiB each.
+async fn fill(cluster: &Cluster, topic: &str) {
+    admin(cluster, &format!("checkMsgSendRT -t {topic} -a 10 -s 10240")).await;
+}
+
+/// Checks the messages in `by-time`, `by-size` and `by-default`, and the lite topics of `chat`.
+async fn holds(cluster: &Cluster, expected: [u64; 4]) -> Result<(), String> {
+    let number = async |line: &str, pointer: &str| {
+        let output = output(cluster, &format!("{line} --json")).await;
+        let json: Value = serde_json::from_str(&output).expect("JSON");
+        json.pointer(pointer).and_then(Value::as_u64).expect("a number")
+    };
+    let mut found = Vec::new();
+    for topic in ["by-time", "by-size", "by-default"] {
+        found.push(10 - number(&format!("topicStatus -t {topic}"), "/queues/0/min_offset").await);
+    }
+    found.push(number("listLiteTopics -p chat", "/total").await);
+    if found == expected { Ok(()) } else { Err(format!("{found:?}")) }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lowered_limit_can_be_undone_after_a_failover_and_a_restart() {
+    let cluster = Cluster::of(3).start().await;
+    output(&cluster, "updateTopic -t chat -a +message.type=LITE --retentionMs forever").await;
+    output(&cluster, "sendMessage -t chat --liteTopic ann -p hello").await;
+    for topic in ["by-time", "by-size", "by-default"] {
+        cluster.topic(topic, 1).await;
+        fill(&cluster, topic).await;
+    }
+    let idle = "updateTopic -t chat -a +lite.topic.expiration=1s";
+    for line in [
+        "updateBrokerConfig -k log.retention_time -v 72ms",
+        idle,
+        "updateTopic -t by-time --retentionMs 72",
+        "updateTopic -t by-size --retentionMs forever --retentionBytes 10",
+    ] {
+        admin(&cluster, line).await;
+    }
+    let keeps_all = async |when: &str| {
+        cluster.leader().await;
+        throughout(when, ROUND, async || holds(&cluster, [10, 10, 10, 1]).await).await;
+    };
+    keeps_all("under the same leader").await;
+    prints(&cluster, idle, "idle for 1 second: 1 unread messages of chat").await;
+    cluster.leader().await.0.restart();
+    keeps_all("after a failover").await;
+    cluster.nodes.iter().for_each(|node| node.kill());
+    cluster.nodes.iter().for_each(|node| node.start());
+    keeps_all("after a restart").await;
+
+    prints(&cluster, "updateTopic -t by-time --retentionMs 72h", "kept for 3 days").await;
+    admin(&cluster, "updateBrokerConfig -k log.retention_grace -v 1s").await;
+    eventually("the other limits apply", CATCH_UP, async || holds(&cluster, [10, 0, 0, 0]).await)
+        .await;
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_counts_the_unread_messages_and_asks_at_a_terminal() {
+    let cluster = Cluster::of(1).groups(2).start().await;
+    output(&cluster, "updateTopic -t orders -b broker-a,broker-b -w 1").await;
+    output(&cluster, "updateTopic -t single -b broker-a -w 1").await;
+    fill(&cluster, "orders").await;
+    fill(&cluster, "single").await;
+    admin(&cluster, "updateSubGroup -g billing").await;
+    admin(&cluster, "resetOffsetByTime -g billing -t single -b broker-a -q 0 -o 3 --yes").await;
+
+    let file = cluster.scratch.path().join("topic.json");
+    let mut metadata = admin(&cluster, "exportMetadata").await;
+    metadata["topics"][0]["retention_ms"] = 1.into();
+    std::fs::write(&file, metadata.to_string()).expect("a file");
+    let import = format!("importMetadata {} --dryRun", file.display());
+    for (line, text) in [
+        (import.as_str(), "10 unread messages of orders will expire"),
+        (import.as_str(), "topic orders: messages are kept for 1 millisecond"),
+        ("updateBrokerConfig -k log.retention_time -v 1ms", "17 unread messages of orders, single"),
+        ("updateBrokerConfig -k log.retention_time -v 72m", "messages are kept for 72 minutes"),
+        (
+            "updateTopic -t single --retentionBytes 25KiB",
+            "25 KiB on each broker: 5 unread messages",
+        ),
+        ("updateTopic -t single --retentionBytes 1", "--retentionBytes 25600 before then"),
+        (
+            "updateTopic -t orders --retentionMs 1",
+            "10 unread messages of orders will expire in 1 minute",
+        ),
+    ] {
+        prints(&cluster, line, text).await;
+    }
+
+    let (program, at) = (binaries::program("mqadmin"), cluster.nameservers[0].address);
+    for (flags, answer, asks, ms) in [
+        ("1h", "n", false, 3_600_000),
+        ("2", "n", true, 3_600_000),
+        ("2", "y", true, 2),
+        ("3 --yes", "n", false, 3),
+    ] {
+        let line =
+            format!("{} updateTopic -n {at} -t orders --retentionMs {flags}", program.display());
+        let line = format!("echo {answer} | script -qec '{line}' /dev/null");
+        let (_, shown) =
+            run_to_end(Path::new("sh"), &["-c", &line], cluster.scratch.path(), SOON).await;
+        assert_eq!(shown.contains("[y/N]"), asks, "{line}: {shown}");
+        let status = admin(&cluster, "topicStatus -t orders").await;
+        assert_eq!(status["topic"]["retention_ms"], ms, "{line}: {shown}");
+    }
+    cluster.finish().await;
+}
