@@ -95,7 +95,7 @@ pub struct PulledRecords {
     pub records: Bytes,
     /// The node id of a follower that should serve the next pull.
     pub follower: Option<u64>,
-    /// Differs from that of an earlier topic with the same name.
+    /// As in tickets. It tells the topic from an earlier one with the same name.
     pub topic_id: Option<u32>,
 }
 

@@ -44,7 +44,7 @@ pub(super) type CursorKey = (ConsumerGroup, BrokerName, Queue);
 #[derive(Debug, Default)]
 pub(super) struct Cursor {
     pub(super) has_pulled: bool,
-    /// Where this node's broker ended the last response, and the id of its topic.
+    /// Where the last response ended, and the id of its topic.
     pub(super) read: Option<(u64, u32)>,
     /// [`Connection::filter_epoch`] at the last pull.
     pub(super) filter_epoch: u32,

@@ -52,6 +52,11 @@ impl EntryTicket {
         Self(queue << OFFSET_BITS | low(offset.0, OFFSET_BITS))
     }
 
+    /// The part of a topic id that tickets hold.
+    pub fn short_topic_id(topic_id: u32) -> u32 {
+        topic_id % (1 << TOPIC_BITS)
+    }
+
     /// The matching topic ids below `end`.
     pub fn topic_ids(self, end: u32) -> impl Iterator<Item = u32> {
         candidates(self.0 >> (QUEUE_BITS + OFFSET_BITS), TOPIC_BITS, end)

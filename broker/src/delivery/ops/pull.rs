@@ -6,7 +6,7 @@ use std::{
 };
 
 use gateway::capacity::Lease;
-use proto::{QueueId, QueueOffset, Topic, limits};
+use proto::{QueueId, QueueOffset, Topic, limits, remoting::EntryTicket};
 
 pub use super::pull_scan::InvalidPullOffset;
 use super::{
@@ -147,7 +147,8 @@ impl Broker {
             let may_park = may_wait
                 && (open.unconfirmed.is_none() || wait_until + CONFIRM_RESERVE <= deadline);
             let (topics_version, topic_id) = self.view.read(|state| {
-                (state.topics_version(), state.topics.id(&open.pull.topic).map(|id| id.0))
+                let id = state.topics.id(&open.pull.topic);
+                (state.topics_version(), id.map(|id| EntryTicket::short_topic_id(id.0)))
             });
             // Continuing would skip the first messages of the new topic.
             if open.origin.is_replaced_by(topic_id)

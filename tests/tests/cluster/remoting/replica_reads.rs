@@ -191,6 +191,21 @@ async fn an_offset_from_a_deleted_topic_skips_nothing_in_its_successor() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_forwarded_pull_skips_nothing_in_a_topic_that_was_created_again() {
+    let cluster = Cluster::of(3).set("read.mode", "leader").start().await;
+    started(&cluster, 3).await;
+    let mut client = connect(&cluster.followers().await[0]).await;
+    client.ok(pull(0)).await;
+    assert_eq!(client.call(pull(3)).await.code, NOT_FOUND);
+    admin(&cluster, &format!("deleteTopic -t {TOPIC} --yes")).await;
+    started(&cluster, 5).await;
+    let moved = client.call(pull(3)).await;
+    assert_eq!((moved.code, moved.field("nextBeginOffset")), (OFFSET_MOVED, Some("0")));
+    assert_eq!(records(client.ok(pull(0)).await.body).len(), 5);
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_quota_and_read_mode_leader_send_pulls_to_the_leader() {
     let cluster = Cluster::of(3).set("read.mode", "leader").start().await;
     started(&cluster, 40).await;

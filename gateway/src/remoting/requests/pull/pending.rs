@@ -9,7 +9,7 @@ use std::{
 use proto::{
     BrokerName,
     classic::{Response, request::Operation},
-    remoting::Frame,
+    remoting::{Frame, Ticket},
 };
 use tokio::time::timeout_at;
 
@@ -242,12 +242,14 @@ impl PendingPull {
         };
         let (host, cluster) =
             (store_host(&call.server, &call.connection, broker), call.server.cluster_of(broker));
+        let topic_id = check_topic(request, &mut response);
         let messages = std::mem::take(&mut response.messages);
         let (records, cut) = records::write(messages, &request.queue.topic, host, &cluster)?;
         response.offset = cut.map(|offset| offset.0).or(response.offset);
         Ok(Some(Box::new(PulledRecords {
             response,
             records: records.into(),
+            topic_id,
             ..Default::default()
         })))
     }
@@ -281,6 +283,20 @@ impl PendingPull {
     fn nothing(&self, code: i32) -> Frame {
         header(code, &Response::default(), self.request.offset.0)
     }
+}
+
+/// Returns the id of the topic that the leader's response continues in. If the pull's offset belongs
+/// to a deleted topic, moves the client to the new queue's start, which it would otherwise skip.
+fn check_topic(request: &ClassicPull, response: &mut Response) -> Option<u32> {
+    let expected = request.topic_id.filter(|_| !request.is_repositioned && !response.moved);
+    let first = response.messages.first().and_then(|stored| Ticket::from_bits(stored.ticket));
+    let Some(Ticket::Entry(ticket)) = first else { return expected };
+    let found = ticket.topic_ids(u32::MAX).next();
+    if expected.is_some() && found != expected && request.offset.0 > response.min_offset {
+        response.messages.clear();
+        (response.moved, response.offset) = (true, Some(response.min_offset));
+    }
+    found
 }
 
 pub(super) fn header(code: i32, pulled: &Response, next: u64) -> Frame {
