@@ -15,6 +15,7 @@ pub mod encoded_message;
 pub mod filter;
 pub mod framed;
 pub mod header;
+pub mod home;
 pub mod hop;
 pub mod limits;
 pub mod lite;

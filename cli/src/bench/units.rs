@@ -5,23 +5,8 @@ use std::time::Duration;
 /// Longer durations mean the same, and would overflow a deadline.
 const FOREVER: Duration = Duration::from_hours(100 * 365 * 24);
 
-/// `250ms`, `10s`, `2m`.
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
-    let (number, unit) = split(text);
-    let wrong = || format!("{text:?} is not a duration such as 250ms, 10s or 2m");
-    let number: u64 = number.parse().map_err(|_| wrong())?;
-    let duration = match unit {
-        "ms" => Duration::from_millis(number),
-        "s" => Duration::from_secs(number),
-        "m" => Duration::from_secs(number.saturating_mul(60)),
-        _ => return Err(wrong()),
-    };
-    Ok(duration.min(FOREVER))
-}
-
-fn split(text: &str) -> (&str, &str) {
-    let end = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    text.split_at(end)
+    Ok(proto::units::parse_duration(text)?.min(FOREVER))
 }
 
 /// Formats milliseconds with about three significant digits.
@@ -42,7 +27,7 @@ mod tests {
         assert_eq!(duration("250ms"), Ok(Duration::from_millis(250)));
         assert_eq!(duration("10s"), Ok(Duration::from_secs(10)));
         assert_eq!(duration("2m"), Ok(Duration::from_secs(120)));
-        for bad in ["10", "s", "1h", "1.5s"] {
+        for bad in ["10", "s", "-1s"] {
             assert!(duration(bad).is_err(), "{bad}");
         }
     }

@@ -41,6 +41,7 @@ impl EffectiveConfig {
         let toml = args.config.as_ref().filter(|_| properties.is_none());
         let types = SCHEMA.types(&Config::default());
         let mut layers = Layers::new(SCHEMA.keys(), &types, toml, given)?;
+        layers.expand_home(None)?;
         let effective = match Self::extract(&mut layers) {
             Err(ConfigError::Invalid { key, value, why }) => {
                 return Err(ConfigError::Invalid { key, value, why: layers.located(key, why) });

@@ -70,6 +70,7 @@ fn resolve(
         }
     }
     let mut layers = Layers::new(SCHEMA.keys(), &SCHEMA.types(&Config::default()), toml, given)?;
+    layers.expand_home(home)?;
     let preset = match layers.figment.extract_inner::<bool>("dev") {
         Ok(true) => Config::dev(),
         Ok(false) | Err(_) => Config::default(),

@@ -36,7 +36,7 @@ pub struct UpdateQuota {
     #[arg(long = "messages", default_value_t = 0)]
     messages: u64,
     /// Body bytes per second on each broker; 0 is unlimited.
-    #[arg(long = "bytes", default_value_t = 0)]
+    #[arg(long = "bytes", default_value_t = 0, value_parser = proto::units::parse_size::<u64>)]
     bytes: u64,
 }
 

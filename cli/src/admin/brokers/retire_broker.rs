@@ -29,7 +29,7 @@ pub(crate) struct Retire {
     #[arg(short = 'b', long = "brokerName")]
     broker: String,
     /// Waits this long for consumers to drain the broker.
-    #[arg(long = "wait", value_name = "SECONDS", default_value_t = 0)]
+    #[arg(long = "wait", value_name = "SECONDS", default_value_t = 0, value_parser = proto::units::parse_seconds::<u32>)]
     wait: u32,
     #[command(flatten)]
     confirmation: Confirmation,

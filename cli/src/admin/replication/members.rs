@@ -34,7 +34,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 #[derive(Debug, Args)]
 pub(crate) struct CatchUpTimeout {
     /// Seconds to wait for a replica to catch up.
-    #[arg(long = "timeout", default_value_t = 3600)]
+    #[arg(long = "timeout", default_value_t = 3600, value_parser = proto::units::parse_seconds::<u64>)]
     timeout: u64,
 }
 

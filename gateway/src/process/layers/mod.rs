@@ -4,6 +4,7 @@
 mod assignments;
 pub mod dialect;
 mod keys;
+mod paths;
 mod properties;
 
 use std::{
@@ -16,6 +17,7 @@ use figment::{
     error::Kind,
     providers::{Format, Serialized, Toml},
 };
+use proto::units::{format_size, parse_size};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
@@ -100,7 +102,7 @@ impl Layers {
     ) -> Result<Self, LayerError> {
         let mut layers = Self::default();
         if let Some(path) = file {
-            layers.add_file(keys, path)?;
+            layers.add_file(keys, defaults, path)?;
         }
         for mut assignment in given {
             assignment.key = keys.canonical(&assignment.key).to_owned();
@@ -117,7 +119,12 @@ impl Layers {
         Ok(layers)
     }
 
-    fn add_file(&mut self, keys: Keys, path: &Path) -> Result<(), LayerError> {
+    fn add_file(
+        &mut self,
+        keys: Keys,
+        defaults: &BTreeMap<String, Value>,
+        path: &Path,
+    ) -> Result<(), LayerError> {
         let (text, file) = (read_text(path)?, path.display().to_string());
         let malformed = |why: String| LayerError::message(format!("{file}: {why}"));
         let document = toml_edit::ImDocument::parse(text.as_str())
@@ -136,6 +143,12 @@ impl Layers {
             if !keys.has(&key) && !keys.has_table(&key) {
                 return Err(keys.unknown(key, location));
             }
+            // A number of bytes needs no quotes.
+            let default = defaults.get(&key).and_then(Value::as_str);
+            let is_size = default.is_some_and(|default| {
+                parse_size(default).is_ok_and(|bytes| format_size(bytes) == default)
+            });
+            let value = if is_size && value.is_number() { value.to_string().into() } else { value };
             self.figment =
                 std::mem::take(&mut self.figment).merge(Serialized::default(&key, value));
             self.origins.insert(key.clone(), file.clone());

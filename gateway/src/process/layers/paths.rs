@@ -1,0 +1,34 @@
+//! Settings that name a file or a directory.
+
+use std::path::{Path, PathBuf};
+
+use figment::providers::Serialized;
+
+use super::{LayerError, Layers};
+
+/// The endings of their keys.
+const SUFFIXES: [&str; 4] = ["_file", "_dir", "tls.certificates", "tls.key"];
+
+impl Layers {
+    /// Expands a leading `~` in paths; see [`proto::home::expand`].
+    ///
+    /// # Errors
+    /// A path cannot be expanded.
+    pub fn expand_home(&mut self, home: Option<&Path>) -> Result<(), LayerError> {
+        for key in self.origins.keys().filter(|key| SUFFIXES.iter().any(|it| key.ends_with(it))) {
+            let Ok(written) = self.figment.extract_inner::<PathBuf>(key) else { continue };
+            let path = proto::home::expand(&written, home).map_err(|why| {
+                LayerError::message(format!("{key} = {written:?}: {}", self.located(key, why)))
+            })?;
+            if path.starts_with("~") {
+                let found = std::path::absolute(&path).unwrap_or(written);
+                self.warnings.push(format!(
+                    "{key}: ~ is not expanded, because {} holds data. Write that path instead",
+                    found.display()
+                ));
+            }
+            self.figment = std::mem::take(&mut self.figment).merge(Serialized::default(key, path));
+        }
+        Ok(())
+    }
+}
