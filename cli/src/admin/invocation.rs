@@ -10,6 +10,7 @@ use super::{
     command::Args,
     command_line::parser::{CLUSTER, TIME_ZONE, WATCH, exit_with_usage_error, parse},
     dispatch::run_in,
+    names::Names,
     session::Session,
     ui::time::{self, TimeArg},
 };
@@ -81,7 +82,9 @@ impl Invocation {
             }
             let security = SecurityArgs::from_arg_matches(&self.matches)?;
             match Parsed::of(&self.matches)? {
-                Parsed::Released(args) => run_in(*args, self.cluster(), Some(&security)).await,
+                Parsed::Released(args) => {
+                    run_in(*args, self.cluster(), Some(&security), Names::of(&self.matches)).await
+                }
                 Parsed::Added(command) => {
                     let namesrv: &String =
                         self.matches.get_one("namesrv").expect("it has a default");
@@ -132,7 +135,12 @@ mod tests {
         let commands: Vec<String> =
             command().get_subcommands().map(|c| c.get_name().to_owned()).collect();
         let pages: Vec<&str> = manual::PAGES.iter().map(|page| page.name).collect();
+        let help = command().render_help().to_string();
         for name in &commands {
+            assert!(
+                help.contains(&format!("\n  {name} ")),
+                "{name} is not in command_line/help.rs"
+            );
             assert!(pages.contains(&name.as_str()), "{name} is not in command_line/manual.rs");
         }
         for page in &pages {

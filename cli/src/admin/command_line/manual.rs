@@ -20,7 +20,6 @@ const fn mutating(name: &'static str, example: &'static str) -> Page {
     Page { name, read_only: false, example }
 }
 
-/// In the order of `mqadmin --help`.
 pub(crate) const PAGES: &[Page] = &[
     mutating("updateTopic", "updateTopic -c DefaultCluster -t orders -w 8"),
     mutating("deleteTopic", "deleteTopic -c DefaultCluster -t orders --yes"),

@@ -1,14 +1,15 @@
 //! The complete clap definition of `mqadmin`: released and added commands, examples, shared flags.
 
-use std::ffi::OsString;
+use std::{ffi::OsString, path::PathBuf};
 
 use clap::{
     Arg, ArgMatches, CommandFactory, Subcommand,
+    builder::{PathBufValueParser, TypedValueParser},
     error::{ContextKind, ErrorKind},
     value_parser,
 };
 
-use super::{manual, rocketmq};
+use super::{help, manual, rocketmq};
 use crate::{
     admin::{added::Added, command::Args, ui::time},
     security::SecurityArgs,
@@ -60,8 +61,8 @@ pub(crate) fn command() -> clap::Command {
         .value_parser(time::parse_zone)
         .help("Time zone: local, UTC, +08:00 or Asia/Shanghai [default: UTC]");
     let all = Added::augment_subcommands(Args::command().arg(zone));
-    SecurityArgs::add_to(all).mut_subcommands(|command| {
-        let mut command = rocketmq::with_flags(command);
+    let all = SecurityArgs::add_to(all).mut_args(expanding_home).mut_subcommands(|command| {
+        let mut command = rocketmq::with_flags(command.mut_args(expanding_home));
         if SCOPED.contains(&command.get_name()) {
             let is_free = command.get_arguments().all(|arg| arg.get_short() != Some('c'));
             command = command.arg(
@@ -81,10 +82,24 @@ pub(crate) fn command() -> clap::Command {
             .value_name("SECONDS")
             .num_args(0..=1)
             .default_missing_value(WATCH_SECONDS)
-            .value_parser(value_parser!(u64).range(1..))
+            .value_parser(watch_seconds)
             .help("Repeats at this interval in seconds [without a number: 2] until interrupted");
         // RocketMQ's name for it.
         let has_interval = command.get_name() == "clusterList";
         command.arg(if has_interval { watch.short('i').alias("interval") } else { watch })
-    })
+    });
+    help::grouped(all)
+}
+
+fn watch_seconds(text: &str) -> Result<u64, String> {
+    let seconds = proto::units::parse_seconds(text)?;
+    if seconds > 0 { Ok(seconds) } else { Err("expected at least 1 s".to_owned()) }
+}
+
+/// Shells do not expand the `~` of `--flag=~/path`.
+fn expanding_home(arg: Arg) -> Arg {
+    if arg.get_value_parser().type_id() != value_parser!(PathBuf).type_id() {
+        return arg;
+    }
+    arg.value_parser(PathBufValueParser::new().try_map(|path| proto::home::expand(&path, None)))
 }

@@ -13,6 +13,8 @@ const HEAD: &str = "\
 Names and flags are those of RocketMQ's tool; a command that is [renamed or not needed](../migration/commands.md) here says so. `mqadmin help COMMAND` shows the flags and an example. Backups are [restored](restore.md) by `broker restore`.
 
 - Tables show control characters as escapes. `--json` prints one exact JSON document; its keys are stable, and new ones may be added.
+- Sizes and durations take [units](settings.md#sizes-durations-and-paths): `--retentionMs 72h`, `--bytes 10MiB`.
+- Read-only commands create nothing. An unknown topic or consumer group is an error that suggests the nearest name; `deleteTopic`, `deleteSubGroup` and `updateQuota` only warn.
 - `--watch [SECONDS]` repeats a read-only command.
 - Irreversible commands ask for confirmation; `--yes` skips it, and is required without a terminal.
 - Exit codes: 0 success, 1 rejected, 2 usage error, 3 not applied (retryable), 4 outcome unknown (check before retrying).
@@ -29,49 +31,9 @@ See also [credentials and TLS](security.md#credentials-and-tls-for-the-tools).
 /// Lines of one command's output that are shown.
 const LINES: usize = 14;
 
-/// The file, the title and the commands of each page.
-const PAGES: [(&str, &str, &str); 8] = [
-    (
-        "topics",
-        "Topics and quotas",
-        "updateTopic deleteTopic topicList topicStatus topicRoute topicClusterList updateTopicPerm listLiteTopics updateQuota quotaList",
-    ),
-    (
-        "messages",
-        "Messages",
-        "sendMessage consumeMessage printMsg queryMsgById queryMsgByKey queryMsgByOffset timerList txList txResolve",
-    ),
-    (
-        "consumers",
-        "Consumer groups",
-        "updateSubGroup deleteSubGroup getConsumerConfig consumerProgress resetOffsetByTime skipAccumulatedMessage cloneGroupOffset dlqRedrive popInflight",
-    ),
-    (
-        "monitoring",
-        "Status and clients",
-        "clusterList brokerStatus statsAll brokerConsumeStats checkMsgSendRT consumerConnection consumerStatus producerConnection allocateMQ",
-    ),
-    (
-        "replicas",
-        "Replicas",
-        "raftStatus transferLeader balanceLeaders drain addLearner promote demote removePeer replacePeer updatePeer verifyReplicas snapshotNow",
-    ),
-    (
-        "brokers",
-        "Brokers and local tools",
-        "getBrokerConfig updateBrokerConfig exportConfigs changeLogLevel wipeWritePerm addWritePerm retireBroker localCluster completion",
-    ),
-    (
-        "backup",
-        "Backup and migration",
-        "backup listBackups verifyBackup deleteBackup exportMetadata importMetadata moveTopic",
-    ),
-    (
-        "security",
-        "Security",
-        "initSecurity issueCertificate createUser updateUser deleteUser getUser listUser createAcl updateAcl deleteAcl getAcl listAcl importAcl",
-    ),
-];
+/// The page of each group of commands in `mqadmin --help`.
+const PAGES: [&str; 8] =
+    ["topics", "messages", "consumers", "monitoring", "replicas", "brokers", "backup", "security"];
 
 /// A command line and its output, by command.
 type Examples = BTreeMap<String, (String, String)>;
@@ -83,7 +45,7 @@ fn path(page: &str) -> PathBuf {
 /// The examples that the pages have.
 pub(crate) fn examples() -> Examples {
     let mut examples = Examples::new();
-    for (file, ..) in PAGES {
+    for file in PAGES {
         let text = fs::read_to_string(path(&format!("mqadmin/{file}"))).expect("a page");
         for block in text.split("```").filter_map(|block| block.strip_prefix("\n$ mqadmin ")) {
             let (line, output) = block.split_once('\n').expect("a command line");
@@ -104,13 +66,13 @@ pub(crate) fn write(examples: &Examples) {
 fn render(examples: &Examples) -> Vec<(PathBuf, String)> {
     let (common, mut pages) = (Help::of(&[]).flags, Vec::new());
     let mut index = [HEAD, COMMON_HEAD, &table(&common)].concat();
-    for (file, title, commands) in PAGES {
+    for (file, (title, commands)) in PAGES.iter().zip(super::groups()) {
         index += &format!("\n## {title}\n\n| command | purpose |\n|---|---|\n");
         let mut text = format!(
             "# mqadmin: {}\n\nThe [index](../mqadmin.md) has the other commands, and the flags that all share.\n",
             title.to_lowercase()
         );
-        for name in commands.split(' ') {
+        for name in &commands {
             let Help { about, mut flags } = Help::of(&[name]);
             flags.retain(|flag| !common.contains(flag));
             index +=

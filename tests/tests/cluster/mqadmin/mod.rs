@@ -8,25 +8,32 @@
 mod import_metadata;
 mod local_cluster;
 mod manual;
+mod retention;
+mod spellings;
 mod terminal;
 mod tour;
+mod typos;
 
 use std::collections::BTreeSet;
 use std::process::Command;
 
 use tests::binaries;
 
-/// The names of all commands, as `mqadmin --help` lists them.
-fn commands() -> Vec<String> {
+/// The headings of `mqadmin --help`, each with the names of its commands.
+fn groups() -> Vec<(String, Vec<String>)> {
     let help = Command::new(binaries::program("mqadmin")).arg("--help").output();
     let help = String::from_utf8(help.expect("it runs").stdout).expect("text");
-    let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-    let listed = listed.take_while(|line| !line.is_empty());
-    let names = listed
-        .filter(|line| line.starts_with("  ") && !line.starts_with("   "))
-        .filter_map(|line| line.split_whitespace().next())
-        .filter(|name| *name != "help");
-    names.map(str::to_owned).collect()
+    let sections = help.split("\n\n").filter_map(|section| section.split_once(":\n"));
+    let names = |lines: &str| {
+        let first_lines = lines.lines().filter(|line| !line.starts_with("   "));
+        first_lines.filter_map(|line| line.split_whitespace().next()).map(str::to_owned).collect()
+    };
+    let groups = sections.take_while(|(heading, _)| *heading != "Options");
+    groups.map(|(heading, lines)| (heading.to_owned(), names(lines))).collect()
+}
+
+fn commands() -> Vec<String> {
+    groups().into_iter().flat_map(|(_, names)| names).collect()
 }
 
 /// A command that nobody tries has no test, no schema and no page in the manual.
@@ -38,7 +45,7 @@ fn every_command_is_tried_and_shown() {
     let shown: BTreeSet<String> = manual::examples().into_keys().collect();
     for name in &commands {
         assert!(schema.contains_key(name), "{name} has no line in schema.txt: add it to tour.rs");
-        assert!(shown.contains(name), "{name} is not in the manual: add it to manual.rs");
+        assert!(shown.contains(name), "{name} is not in the manual: generate it again");
     }
     for name in schema.keys().chain(&shown) {
         assert!(commands.contains(name), "there is no command {name}");
