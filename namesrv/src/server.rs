@@ -179,7 +179,7 @@ impl NameServer {
             tasks.spawn(http_endpoints::serve_with_transport(
                 transport.clone(),
                 listener,
-                endpoints,
+                endpoints.clone(),
             ));
         }
         let registry = RegistryService::new(Arc::clone(&state), metrics);
@@ -210,6 +210,7 @@ impl NameServer {
         let (stopping, stopped) = oneshot::channel::<()>();
         let mut serve = Services::new(&gateway, admin, &users, self.log)
             .add_service(registry)
+            .readiness(move || endpoints.not_ready().is_none())
             .serve(incoming, async {
                 // Dropping the sender also signals shutdown.
                 stopped.await.unwrap_or(());
@@ -254,7 +255,7 @@ fn instance_id(address: SocketAddr) -> String {
 }
 
 async fn listen(address: &str) -> Result<TcpListener, Error> {
-    TcpListener::bind(address)
+    listener::bind(address)
         .await
         .map_err(|source| Error::Listen { address: address.to_owned(), source })
 }

@@ -25,7 +25,7 @@ pub(crate) struct SecuredPlatform {
 impl Platform for SecuredPlatform {
     fn listen<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Port>>> {
         Box::pin(async move {
-            let listener = TcpListener::bind(addr).await?;
+            let listener = gateway::listener::bind(addr).await?;
             Ok(Box::new(SecuredPort { listener, security: self.security.clone() }) as Box<dyn Port>)
         })
     }

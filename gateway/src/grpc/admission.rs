@@ -1,5 +1,5 @@
 //! The layer in front of all gRPC services: attaches an [`Access`] to each call, and applies the
-//! RPC's rule. The body of an unknown caller's request is never read.
+//! RPC's rule. The body of an unknown caller's request is never read, except for a health check.
 
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -73,7 +73,9 @@ where
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        let Some(authorizer) = &self.authorizer else {
+        let authorizer = self.authorizer.as_ref();
+        let Some(authorizer) = authorizer.filter(|_| !rules::is_public(request.uri().path()))
+        else {
             return Either::Left(self.inner.call(request));
         };
         // A node is never held: this node may need that call to become ready.
@@ -122,6 +124,7 @@ fn admit(
     let method = || format!("{:.METHOD_CHARS$}", path.rsplit('.').next().unwrap_or(path));
     let mut authorized = None;
     match if headers.contains_key(hop::HOP) { Some(Rule::Node) } else { rules::rule(path) } {
+        Some(Rule::Public) => {}
         Some(Rule::ByRequest) if access.is_known() => {}
         // A client may retry this one, and needs parts of its request in the response.
         Some(Rule::ByRequest) if access.users().is_empty() => {}
@@ -141,7 +144,6 @@ fn admit(
         }
         Some(Rule::Change(permission)) => {
             access.authorize(method(), vec![permission])?;
-            access.audit_change(&format_args!("{path}")).end(&format_args!("started"));
             authorized = Some(access.clone());
         }
         None => access.refuse(method(), Denial::Undeclared)?,

@@ -45,6 +45,11 @@ pub(super) struct Reservation {
 }
 
 impl Reservation {
+    /// Like [`Self::resize`], but never shrinks.
+    pub(super) fn grow(&mut self, bytes: usize) -> Result<(), Status> {
+        self.resize(bytes.max(self.bytes))
+    }
+
     pub(super) fn resize(&mut self, bytes: usize) -> Result<(), Status> {
         if bytes == self.bytes {
             return Ok(());

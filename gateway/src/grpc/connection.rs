@@ -4,7 +4,7 @@
 
 use std::{
     convert::Infallible,
-    future::poll_fn,
+    future::{poll_fn, ready},
     io,
     pin::pin,
     sync::{Arc, Mutex, MutexGuard},
@@ -20,12 +20,15 @@ use http::{Request, Response};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
-use tokio::{sync::watch, task::coop::unconstrained};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore, watch},
+    task::coop::unconstrained,
+};
 use tonic::{Status, body::Body, transport::server::Connected};
 use tower::{Service, ServiceExt, util::BoxCloneSyncService};
 use tracing::{debug, warn};
 
-use super::{http2, short_path, timeout};
+use super::{http2, rules, short_path, timeout};
 use crate::{
     Io,
     capacity::{
@@ -33,6 +36,9 @@ use crate::{
         account::{Account, Accounts},
     },
 };
+
+/// Concurrent health checks and watches of one connection. They need no credentials.
+const PUBLIC_CALLS: usize = 8;
 
 pub(super) type BoxService = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
 type Call = BoxFuture<'static, ()>;
@@ -62,6 +68,7 @@ pub(super) async fn serve_all(
 
 async fn serve(service: BoxService, io: Io, accounts: Accounts, mut stop: watch::Receiver<()>) {
     let (info, executor, service) = (io.connect_info(), Executor::default(), Mutex::new(service));
+    let public_calls = Arc::new(Semaphore::new(PUBLIC_CALLS));
     let handler = hyper::service::service_fn(|request: Request<Incoming>| {
         let mut request = request.map(Body::new);
         request.extensions_mut().insert(info);
@@ -69,8 +76,15 @@ async fn serve(service: BoxService, io: Io, accounts: Accounts, mut stop: watch:
         let is_short = short_path::Rpc::of(&request).is_some();
         executor.lock().next_is_short = is_short;
         let account = Arc::clone(&accounts.responses);
-        call(&mut service.lock().expect("no holder panics"), request, is_short)
-            .map_ok(|response| counted(response, account))
+        let acquire = || Arc::clone(&public_calls).try_acquire_owned();
+        let permit = rules::is_public(request.uri().path()).then(acquire);
+        let response = if let Some(Err(_)) = permit {
+            let why = format!("a connection may have {PUBLIC_CALLS} health checks in progress");
+            ready(Ok(Status::resource_exhausted(why).into_http())).boxed()
+        } else {
+            call(&mut service.lock().expect("no holder panics"), request, is_short)
+        };
+        response.map_ok(|response| counted(response, account, permit.and_then(Result::ok)))
     });
     let connection = http2::settings(executor.clone()).serve_connection(TokioIo::new(io), handler);
     let mut connection = Box::pin(connection);
@@ -95,10 +109,18 @@ async fn serve(service: BoxService, io: Io, accounts: Accounts, mut stop: watch:
     }
 }
 
-/// Counts each frame of a response until it is written to the socket.
-fn counted(response: Response<Body>, account: Arc<Account>) -> Response<Body> {
-    response
-        .map(|body| Body::new(body.map_frame(move |it| it.map_data(|data| account.track(data)))))
+/// Counts each frame of a response until it is written to the socket, and holds `permit` to its end.
+fn counted(
+    response: Response<Body>,
+    account: Arc<Account>,
+    permit: Option<OwnedSemaphorePermit>,
+) -> Response<Body> {
+    response.map(|body| {
+        Body::new(body.map_frame(move |frame| {
+            let _held = &permit;
+            frame.map_data(|data| account.track(data))
+        }))
+    })
 }
 
 /// Polls each call that was woken. They do not use up the task's budget, which the socket needs.

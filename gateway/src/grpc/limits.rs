@@ -22,6 +22,8 @@ use tonic::{Status, body::Body};
 
 use super::{
     arriving::{Arriving, Reservation},
+    gzip,
+    reflection::DESCRIPTOR_SETS,
     rules::{self, Rule},
     scanner::{Limit, Scanner, Shape},
 };
@@ -30,6 +32,8 @@ use crate::{auth::Access, listener::ConnectionInfo};
 const MIB: usize = 1 << 20;
 /// The 16 are for a message itself and its keys.
 const SEND_ENTRIES: usize = MESSAGES_PER_SEND * (USER_PROPERTIES + 16);
+/// For the calls that need no credentials.
+const PUBLIC: Limit = Limit { bytes: 256, entries: 128 };
 
 /// Each limit is well above what a valid request holds, so that a request which is only somewhat too
 /// large is decoded and gets RocketMQ's status.
@@ -51,7 +55,9 @@ fn limit(method: &str) -> Limit {
 
 /// By path. RPCs between nodes carry whole tables, and have only the limit of their service.
 static REQUESTS: LazyLock<HashMap<String, (Shape, Limit)>> = LazyLock::new(|| {
-    let set = FileDescriptorSet::decode(proto::FILE_DESCRIPTOR_SET).expect("our own descriptors");
+    // Concatenated messages decode as their union.
+    let set =
+        FileDescriptorSet::decode(&DESCRIPTOR_SETS.concat()[..]).expect("compiled descriptors");
     let mut types = HashMap::new();
     for file in &set.file {
         add_types(&format!(".{}", file.package()), &file.message_type, &mut types);
@@ -61,10 +67,12 @@ static REQUESTS: LazyLock<HashMap<String, (Shape, Limit)>> = LazyLock::new(|| {
         for service in &file.service {
             for method in &service.method {
                 let path = format!("/{}.{}/{}", file.package(), service.name(), method.name());
-                if !matches!(rules::rule(&path), Some(Rule::Node) | None) {
-                    let shape = Shape::of(method.input_type(), &types);
-                    requests.insert(path, (shape, limit(method.name())));
-                }
+                let limit = match rules::rule(&path) {
+                    Some(Rule::Node) | None => continue,
+                    Some(Rule::Public) => PUBLIC,
+                    Some(_) => limit(method.name()),
+                };
+                requests.insert(path, (Shape::of(method.input_type(), &types), limit));
             }
         }
     }
@@ -84,15 +92,21 @@ fn add_types<'a>(
 }
 
 /// Makes the request's body fail as soon as a message exceeds its RPC's limit, or its share of
-/// `arriving`.
-pub(super) fn apply(request: Request<Body>, arriving: &Arriving) -> Request<Body> {
+/// `arriving`. Decompresses it if necessary.
+pub(super) fn apply(mut request: Request<Body>, arriving: &Arriving) -> Request<Body> {
     let Some((shape, limit)) = REQUESTS.get(request.uri().path()) else { return request };
+    let is_gzip = gzip::take_header(request.headers_mut());
     let user = request.extensions().get::<Access>().and_then(Access::enforced_user);
     let peer = request.extensions().get::<ConnectionInfo>().and_then(|info| info.peer);
+    let scanner = Scanner::new(shape, *limit);
+    if is_gzip {
+        let reservation = arriving.reservation(user.cloned(), peer);
+        let plain = request.map(|body| gzip::decompressed(body, limit.bytes, reservation));
+        return plain.map(|body| Body::new(Limited { body, scanner, reservation: None }));
+    }
     // A forwarded request counts at its access point.
     let is_direct = user.is_some() || !request.headers().contains_key(proto::hop::HOP);
     let reservation = is_direct.then(|| arriving.reservation(user.cloned(), peer));
-    let scanner = Scanner::new(shape, *limit);
     request.map(|body| Body::new(Limited { body, scanner, reservation }))
 }
 
@@ -104,7 +118,7 @@ struct Limited {
 
 impl Limited {
     fn check(&mut self, data: &[u8]) -> Result<(), Status> {
-        self.scanner.scan(data).map_err(|exceeded| Status::out_of_range(exceeded.to_string()))?;
+        self.scanner.scan(data)?;
         let bytes = self.scanner.incomplete_bytes();
         self.reservation.as_mut().map_or(Ok(()), |reservation| reservation.resize(bytes))
     }

@@ -2,6 +2,7 @@
 
 use proto::{acl::Actions, admin, users::Permission};
 
+use super::reflection;
 use crate::auth::Declared;
 
 const MESSAGING: &str = "apache.rocketmq.v2.MessagingService";
@@ -11,6 +12,8 @@ const REGISTRY: &str = "raftmq.registry.v1.Registry";
 
 #[derive(Debug)]
 pub(super) enum Rule {
+    /// For any caller, with or without credentials.
+    Public,
     /// For authenticated nodes only.
     Node,
     /// The service authorizes the decoded request, which is [`Declared`].
@@ -50,6 +53,8 @@ pub(super) fn rule(path: &str) -> Option<Rule> {
         }
         // A backup holds every message and every secret key.
         ("raftmq.backup.v1.Backup", _) => Rule::Change(Permission::super_user()),
+        (reflection::V1 | reflection::V1_ALPHA, _) => Rule::Read(None),
+        _ if is_public(path) => Rule::Public,
         _ => return None,
     })
 }
@@ -67,6 +72,11 @@ pub fn is_administrative_change(path: &str) -> bool {
         };
     }
     proto::with_admin_rpcs!(changes)
+}
+
+/// Probes and balancers cannot sign their health checks.
+pub(super) fn is_public(path: &str) -> bool {
+    matches!(path, "/grpc.health.v1.Health/Check" | "/grpc.health.v1.Health/Watch")
 }
 
 pub(super) fn is_messaging(path: &str) -> bool {

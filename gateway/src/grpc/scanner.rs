@@ -5,9 +5,10 @@
 use std::collections::HashMap;
 
 use prost_types::{DescriptorProto, field_descriptor_proto::Label};
+use tonic::Status;
 
 /// The compression flag and the length that precede a message.
-const PREFIX_BYTES: usize = 5;
+pub(super) const PREFIX_BYTES: usize = 5;
 const VARINT_BYTES: usize = 10;
 /// The smallest list entry: a key and a length.
 const ENTRY_BYTES: usize = 2;
@@ -29,6 +30,14 @@ pub(super) enum Exceeded {
     Bytes { found: usize, max: usize },
     #[error("the request has more list entries than this RPC's limit of {max}")]
     Entries { max: usize },
+    #[error("the decompressed request has more bytes than this RPC's limit of {max}")]
+    Decompressed { max: usize },
+}
+
+impl From<Exceeded> for Status {
+    fn from(exceeded: Exceeded) -> Self {
+        Self::out_of_range(exceeded.to_string())
+    }
 }
 
 /// The fields of a message type that are lists or hold some.

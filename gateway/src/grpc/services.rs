@@ -21,7 +21,8 @@ use super::{
     admission::Admission,
     arriving::Arriving,
     connection::{self, BoxService},
-    limits,
+    health::{self, Readiness},
+    limits, reflection,
     short_path::ShortPath,
 };
 use crate::{
@@ -34,6 +35,9 @@ type BoxLayer = Box<dyn FnOnce(BoxService) -> BoxService + Send>;
 /// The gRPC services of a server, all behind [`Admission`].
 pub struct Services {
     routes: Routes,
+    /// Of the services in `routes`.
+    names: Vec<&'static str>,
+    is_ready: Readiness,
     access_point: AccessPoint,
     /// Innermost first.
     layers: Vec<BoxLayer>,
@@ -41,7 +45,7 @@ pub struct Services {
 
 impl Services {
     /// The services that every access point has: `MessagingService`, `Produce`, both `Admin`
-    /// services, `Users` and, on a broker, `Forward` and `ClassicCalls`.
+    /// services, `Users`, health, reflection and, on a broker, `Forward` and `ClassicCalls`.
     pub fn new<L: Local, D: Directory>(
         gateway: &Gateway<L, D>,
         admin: Arc<Protected<impl Admin>>,
@@ -58,29 +62,44 @@ impl Services {
         log: LogLevel,
     ) -> Self {
         let admin = Arc::new(DynAdmin(admin));
-        let mut routes = Routes::new(limits::messaging_server(access_point.clone()))
+        let empty = Self {
+            routes: Routes::default(),
+            names: Vec::new(),
+            is_ready: Box::new(|| true),
+            access_point: access_point.clone(),
+            layers: Vec::new(),
+        };
+        let mut services = empty
+            .add_service(limits::messaging_server(access_point.clone()))
             .add_service(limits::produce_server(access_point.clone()))
             .add_service(OfficialAdmin::new(Arc::clone(&admin), log).into_service())
             .add_service(UsersServer::from_arc(users))
             .add_service(AdminServer::from_arc(admin));
         if access_point.local().broker_name().is_some() {
             let classic = ClassicCallsServer::new(access_point.clone());
-            routes = routes
+            services = services
                 .add_service(limits::forward_server(access_point.clone()))
                 .add_service(classic.max_decoding_message_size(GRPC_BYTES));
         }
-        Self { routes, access_point: access_point.clone(), layers: Vec::new() }
+        services
     }
 
     /// Adds one of the server's own services.
     #[must_use]
-    pub fn add_service<S>(self, service: S) -> Self
+    pub fn add_service<S>(mut self, service: S) -> Self
     where
         S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
         S: NamedService + Clone + Send + Sync + 'static,
         S::Future: Send + 'static,
     {
+        self.names.push(S::NAME);
         Self { routes: self.routes.add_service(service), ..self }
+    }
+
+    /// Sets the condition under which `grpc.health.v1` reports SERVING. It must not block.
+    #[must_use]
+    pub fn readiness(self, is_ready: impl Fn() -> bool + Send + Sync + 'static) -> Self {
+        Self { is_ready: Box::new(is_ready), ..self }
     }
 
     /// Adds a layer that sees each call before [`Admission`] and before the layers added earlier.
@@ -112,11 +131,24 @@ impl Services {
         let capacity = Arc::clone(&self.access_point.inner.capacity);
         let arriving = Arriving::new(capacity.requests.bound());
         let admission = Admission(self.access_point.inner.authorizer.clone());
-        let services = ShortPath { access_point: self.access_point, routes: self.routes.prepare() };
+        let (reporter, health) = tonic_health::server::health_reporter();
+        let Self { routes, names, is_ready, access_point, layers } = self.add_service(health);
+        let routes = reflection::add_to(routes, &names).prepare();
+        let reporting =
+            health::report(reporter, names, is_ready, access_point.inner.closed()).boxed();
+        let services = ShortPath { access_point, routes };
         let limited = MapRequest::new(services, move |request| limits::apply(request, &arriving));
         let admitted = BoxService::new(admission.layer(limited));
-        let service = self.layers.into_iter().fold(admitted, |inner, layer| layer(inner));
-        Box::pin(connection::serve_all(service, capacity, incoming, shutdown).map(Ok))
+        let service = layers.into_iter().fold(admitted, |inner, layer| layer(inner));
+        let serving = connection::serve_all(service, capacity, incoming, shutdown).boxed();
+        Box::pin(async move {
+            tokio::select! {
+                // The status is set before the first call.
+                biased;
+                never = reporting => match never {},
+                () = serving => Ok(()),
+            }
+        })
     }
 }
 

@@ -19,11 +19,8 @@ use proto::v2::messaging_service_server::MessagingService;
 use tonic::{Status, body::Body, metadata::GRPC_CONTENT_TYPE, service::Routes};
 use tower::Service;
 
-use super::timeout;
+use super::{gzip, scanner::PREFIX_BYTES, timeout};
 use crate::access_point::AccessPoint;
-
-/// The compression flag and the length that precede a message.
-const PREFIX_BYTES: usize = 5;
 
 #[derive(Clone, Copy)]
 pub(super) enum Rpc {
@@ -32,14 +29,14 @@ pub(super) enum Rpc {
 }
 
 impl Rpc {
-    /// `None` for a call that tonic serves.
+    /// `None` for a call that tonic serves, or that is still compressed.
     pub(super) fn of(request: &Request<Body>) -> Option<Self> {
         let rpc = match request.uri().path() {
             "/apache.rocketmq.v2.MessagingService/SendMessage" => Self::Send,
             "/apache.rocketmq.v2.MessagingService/AckMessage" => Self::Ack,
             _ => return None,
         };
-        request.headers().get("grpc-encoding").is_none_or(|it| it == "identity").then_some(rpc)
+        request.headers().get(gzip::ENCODING).is_none_or(|it| it == "identity").then_some(rpc)
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Half of the official clients default to TLS, the other half to plaintext.
 
+mod bind;
 mod connection;
 mod descriptors;
 mod proxy_protocol;
@@ -21,12 +22,13 @@ use tokio_stream::wrappers::ReceiverStream;
 use tracing::{debug, warn};
 
 use self::refusals::Cause;
-#[doc(hidden)]
-pub use self::{connection::ConnectionInfo as Arrival, incoming_with_limit as incoming_at_most};
 pub use self::{
+    bind::bind,
     connection::{ConnectionInfo, Io},
     descriptors::raise_open_file_limit,
 };
+#[doc(hidden)]
+pub use self::{connection::ConnectionInfo as Arrival, incoming_with_limit as incoming_at_most};
 pub(crate) use self::{
     descriptors::{connection_limit, peer_connection_limit},
     refusals::Refusals,

@@ -39,7 +39,7 @@ impl ConnectionSetup {
         slot: OwnedSemaphorePermit,
     ) -> io::Result<Io> {
         socket.set_nodelay(true)?;
-        let (mut peer, local) = (socket.peer_addr()?, socket.local_addr()?);
+        let (mut peer, local) = (canonical(socket.peer_addr()?), canonical(socket.local_addr()?));
         let mut unread = Vec::new();
         if self.proxies.iter().any(|proxy| proxy.contains(peer.ip()))
             && matches!(Stream::first_byte(&socket).await?, b'P' | b'\r')
@@ -48,7 +48,8 @@ impl ConnectionSetup {
             socket.read_exact(&mut unread).await?;
             if proxy_protocol::is_header(&unread) {
                 let start = std::mem::take(&mut unread);
-                peer = proxy_protocol::read_source(start, &mut socket).await?.unwrap_or(peer);
+                peer =
+                    proxy_protocol::read_source(start, &mut socket).await?.map_or(peer, canonical);
             }
         }
         let keys = self.transport.keys();
@@ -100,6 +101,12 @@ impl ConnectionSetup {
         }
         error
     }
+}
+
+/// A dual-stack socket reports an IPv4 address as `::ffff:a.b.c.d`.
+fn canonical(mut address: SocketAddr) -> SocketAddr {
+    address.set_ip(address.ip().to_canonical());
+    address
 }
 
 /// Whether these first bytes of a connection are too few to be the start of a request.

@@ -2,7 +2,7 @@
 
 use std::{
     io,
-    net::{Ipv4Addr, Ipv6Addr, SocketAddr},
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
     time::{Duration, Instant},
 };
 
@@ -36,9 +36,11 @@ impl Transport {
     /// port mapping, that address works only from outside. Later calls have no effect.
     pub fn set_own_address(&self, advertised: &str, mut listener: SocketAddr) {
         if listener.ip().is_unspecified() {
-            listener.set_ip(match listener {
-                SocketAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
-                SocketAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
+            // `[::]` can be bound, and accepts IPv4, where IPv6 is disabled and `::1` is missing.
+            let is_ipv6 = listener.is_ipv6() && UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok();
+            listener.set_ip(match is_ipv6 {
+                true => Ipv6Addr::LOCALHOST.into(),
+                false => Ipv4Addr::LOCALHOST.into(),
             });
         }
         self.0.own_address.get_or_init(|| (advertised.to_owned(), listener));

@@ -30,7 +30,7 @@ use super::{DEADLINE, UNAUTHORIZED, client, message, until_sent};
 const AT_ONCE: Duration = Duration::from_secs(5);
 
 /// A message that holds, under the fields of `path`, this many bytes of empty entries.
-fn empty_entries(path: &[u32], bytes: usize) -> Vec<u8> {
+pub(super) fn empty_entries(path: &[u32], bytes: usize) -> Vec<u8> {
     let mut out = Vec::new();
     match path {
         [number] => {

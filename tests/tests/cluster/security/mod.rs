@@ -3,10 +3,12 @@
 mod connections;
 mod cost;
 mod every_rpc;
+mod gzip;
 mod official;
 mod raw;
 mod replication;
 mod rollout;
+mod standard_services;
 mod tenants;
 
 use std::net::SocketAddr;

@@ -1,14 +1,17 @@
 //! Calls any RPC, with a request that is built from its descriptor.
 
+use std::net::SocketAddr;
+
 use bytes::{Buf, BufMut, Bytes};
 use prost::Message as _;
 use prost::encoding::{bytes as length_delimited, uint64};
 use prost_types::field_descriptor_proto::Type;
 use prost_types::{DescriptorProto, FileDescriptorSet};
 use raftmq_client::Credentials;
+use tonic::client::Grpc;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
-use tonic::transport::Channel;
-use tonic::{Request, Status};
+use tonic::transport::{Channel, Endpoint};
+use tonic::{Request, Status, Streaming};
 
 pub(super) const TOPIC: &str = "orders";
 pub(super) const GROUP: &str = "billing";
@@ -18,6 +21,10 @@ pub(super) struct Call {
     /// `Service/Method` with the package.
     pub(super) path: String,
     pub(super) request: Bytes,
+}
+
+pub(super) fn channel(address: SocketAddr) -> Channel {
+    Endpoint::from_shared(format!("http://{address}")).expect("an address").connect_lazy()
 }
 
 /// One call for each RPC of each service, about [`TOPIC`] and [`GROUP`].
@@ -84,6 +91,16 @@ impl Call {
         user: Option<&Credentials>,
         headers: &[(&'static str, &str)],
     ) -> Result<Bytes, Status> {
+        let mut responses = self.open(Grpc::new(channel), user, headers).await?;
+        Ok(responses.message().await?.unwrap_or_default())
+    }
+
+    pub(super) async fn open(
+        &self,
+        mut client: Grpc<Channel>,
+        user: Option<&Credentials>,
+        headers: &[(&'static str, &str)],
+    ) -> Result<Streaming<Bytes>, Status> {
         let mut request = Request::new(tokio_stream::once(self.request.clone()));
         for (name, value) in [("x-mq-client-id", "raw")].iter().chain(headers) {
             request.metadata_mut().insert(*name, value.parse().expect("ASCII"));
@@ -91,10 +108,9 @@ impl Call {
         if let Some(user) = user {
             user.sign(request.metadata_mut());
         }
-        let mut client = tonic::client::Grpc::new(channel);
         client.ready().await.map_err(|error| Status::from_error(error.into()))?;
         let response = client.streaming(request, self.path.parse().expect("a path"), Raw).await?;
-        Ok(response.into_inner().message().await?.unwrap_or_default())
+        Ok(response.into_inner())
     }
 }
 
