@@ -37,8 +37,12 @@ pub async fn resolve_node_id(config: &mut Config, auto_replace: bool) -> Result<
         config.node_id = founder_id(config).unwrap_or(NodeId::UNASSIGNED);
     }
     if let Some(stored) = identity::read_either(&config.data_dir)? {
-        if stored.joined && !config.peers.contains_key(&stored.node) {
+        if stored.joined && !is_listed(config, stored.node) {
             join_as(config, stored.node);
+            if config.join.is_empty() {
+                // The list names this node alone, so there is no seed.
+                config.peers.extend(config.raft_addr.clone().map(|own| (stored.node, own)));
+            }
         } else if config.node_id == NodeId::UNASSIGNED {
             config.node_id = stored.node;
         }
@@ -66,6 +70,15 @@ pub async fn resolve_node_id(config: &mut Config, auto_replace: bool) -> Result<
     tracing::info!(node = %identity.node, "the data directory is empty; joining under a new id");
     config.node_id = identity.node;
     Ok(())
+}
+
+/// Whether the peer list's entry with this id stands for the node that joined under it. A list that
+/// was extended later may use the same number for another address.
+fn is_listed(config: &Config, joined: NodeId) -> bool {
+    config.peers.get(&joined).is_some_and(|listed| {
+        [joined, NodeId::UNASSIGNED].contains(&config.node_id)
+            || members_file::load(&config.data_dir).get(&joined) == Some(listed)
+    })
 }
 
 /// The node's id, if it would take part in a new group: it has no data, and no peer that responds

@@ -11,6 +11,7 @@
 pub(crate) mod error;
 mod listeners;
 mod raft_config;
+mod rejoin;
 
 use std::{
     path::Path,
@@ -235,6 +236,9 @@ impl Server {
         let state = machine.state();
         let replayed_from = state.read().applied().map_or(0, |log_id| log_id.index.0);
         let platform = Arc::clone(&raft_config.platform);
+        if effective.auto_replaces() {
+            rejoin::join_if_registered(&config, &mut raft_config).await?;
+        }
         raft::resolve_node_id(&mut raft_config, effective.auto_replaces()).await?;
         let node_id = raft_config.node_id.0;
         startup_endpoints.set_node_id(node_id);
@@ -329,7 +333,7 @@ impl Server {
         let serving = serve(
             &config,
             &gateway,
-            &broker,
+            (&broker, Arc::clone(&endpoints)),
             (log, guard),
             (listeners.ports, &security),
             (console, &mut tasks),
@@ -582,7 +586,7 @@ fn gateway_config(config: &Config, advertised: String, boot_id: u64) -> gateway:
 fn serve(
     config: &Config,
     gateway: &Gateway<GrpcAdapter, Arc<RemoteDirectory>>,
-    broker: &Arc<Broker>,
+    (broker, endpoints): (&Arc<Broker>, Arc<NodeEndpoints>),
     (log, guard): (LogLevel, Guard),
     (ports, security): (Vec<TcpListener>, &Security),
     (console, tasks): (Option<Console>, &mut JoinSet<()>),
@@ -619,6 +623,7 @@ fn serve(
         .add_service(replica_reads)
         .add_service(UserRecordService::server(Arc::clone(broker)))
         .add_service(BackupServer::new(backups))
+        .readiness(move || endpoints.not_ready().is_none())
         .layer(guard);
     let serving = services.serve(incoming, async {
         // A dropped sender also stops the server.

@@ -9,6 +9,7 @@ mod health;
 mod machine;
 pub(crate) mod prometheus;
 mod replacement;
+mod rescaling;
 mod slow_disk;
 mod unreadable_file;
 

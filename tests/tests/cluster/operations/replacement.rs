@@ -11,12 +11,12 @@ use tests::{Cluster, eventually, http, mqadmin};
 
 const TOPIC: &str = "orders";
 
-fn self_healing(replicas: u64) -> Plan {
+pub(super) fn self_healing(replicas: u64) -> Plan {
     Cluster::of(replicas).set("raft.auto_replace", "true")
 }
 
 /// Sets a command line without `--node-id`.
-fn omit_node_id(node: &Node, mut arguments: Vec<OsString>) {
+pub(super) fn omit_node_id(node: &Node, mut arguments: Vec<OsString>) {
     let own = [
         format!("--listen={}", node.addresses.client),
         format!("--metrics={}", node.addresses.metrics),
@@ -27,13 +27,13 @@ fn omit_node_id(node: &Node, mut arguments: Vec<OsString>) {
     node.process().set_arguments(arguments);
 }
 
-fn lose_volume(node: &Node) {
+pub(super) fn lose_volume(node: &Node) {
     node.kill();
     node.wipe();
 }
 
 /// Waits until the node is ready, and returns its id. By then it must be its address's only member.
-async fn ready_id(node: &Node) -> u64 {
+pub(super) async fn ready_id(node: &Node) -> u64 {
     eventually("the node is ready", CATCH_UP, async || {
         node.is_ready().await.then_some(()).ok_or_else(|| node.process().tail())
     })
@@ -45,7 +45,7 @@ async fn ready_id(node: &Node) -> u64 {
     status.node_id
 }
 
-async fn until_not_ready(node: &Node, reason: &str) {
+pub(super) async fn until_not_ready(node: &Node, reason: &str) {
     eventually(reason, CATCH_UP, async || {
         let response = format!("{:?}", http::get_async(node.addresses.metrics, "/ready").await);
         if response.contains(reason) { Ok(()) } else { Err(response) }
