@@ -16,7 +16,7 @@ minReadySeconds: 30
 # The broker groups, by broker name. `broker-a: null` drops the default one.
 groups:
   broker-a:
-    # 1, 3 or 5; fixed once the group exists.
+    # 1, 3 or 5; a later change adds or removes no member of the group.
     replicas: 3
     # With external.enabled: HOST:PORT at which outside clients reach this group. PORT becomes the
     # load balancer's port, or the node port.
@@ -26,6 +26,10 @@ groups:
 security:
   # The Secret with the files of `mqadmin initSecurity`. Empty: RELEASE-security.
   secretName: ""
+  # A kubernetes.io/tls Secret, such as cert-manager's, in place of node.pem, node.key and ca.pem.
+  tlsSecretName: ""
+  # The key of the CA's certificate in it. Empty: ca.pem of the first Secret.
+  tlsCaKey: ca.crt
   # enforce, or audit, which lets in clients without credentials.
   authMode: enforce
   # required, mutual, or optional, which also accepts plaintext.
@@ -52,6 +56,16 @@ broker:
   tolerations: []
   priorityClassName: ""
   podAnnotations: {}
+  podSecurityContext:
+    runAsNonRoot: true
+    # null on OpenShift, which assigns its own.
+    fsGroup: 999
+    fsGroupChangePolicy: OnRootMismatch
+    seccompProfile: {type: RuntimeDefault}
+  containerSecurityContext:
+    allowPrivilegeEscalation: false
+    readOnlyRootFilesystem: true
+    capabilities: {drop: [ALL]}
 
 # Continuous backup: docs/operations/backup.md. Further backup.* settings go in broker.config.
 backup:
@@ -88,11 +102,28 @@ namesrv:
   tolerations: []
   priorityClassName: ""
   podAnnotations: {}
+  podSecurityContext:
+    runAsNonRoot: true
+    # null on OpenShift, which assigns its own.
+    fsGroup: 999
+    fsGroupChangePolicy: OnRootMismatch
+    seccompProfile: {type: RuntimeDefault}
+  containerSecurityContext:
+    allowPrivilegeEscalation: false
+    readOnlyRootFilesystem: true
+    capabilities: {drop: [ALL]}
 
 console:
   enabled: true
   # Further host names by which browsers reach it, such as an Ingress's.
   hosts: []
+
+# For all Services. Empty: the cluster's primary family. Pods listen on both.
+service:
+  # SingleStack, PreferDualStack or RequireDualStack.
+  ipFamilyPolicy: ""
+  # Such as [IPv6, IPv4]. Kubernetes refuses a change of the first.
+  ipFamilies: []
 
 # One Service for the NameServers and one for each broker group, for clients outside the cluster.
 external:

@@ -2,6 +2,7 @@
 
 import json
 import secrets
+import shutil
 import ssl
 import urllib.request
 from contextlib import ExitStack
@@ -37,6 +38,7 @@ def start(cleanup: ExitStack) -> None:
 
     create_bridge()
     home = WORK / ".kube"
+    shutil.rmtree(home, ignore_errors=True)
     for line in [
         f"set-cluster test --server={SERVER} --insecure-skip-tls-verify",
         f"set-credentials test --token={TOKEN}",
@@ -52,7 +54,8 @@ def start(cleanup: ExitStack) -> None:
         "--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none", f"--cert-dir={home}",
         f"--token-auth-file={home}/tokens.csv", f"--service-account-key-file={home}/accounts.key",
         f"--service-account-signing-key-file={home}/accounts.key", "--service-account-issuer=test",
-        "--service-cluster-ip-range=10.96.0.0/24", "--disable-admission-plugins=ServiceAccount,TaintNodesByCondition",
+        "--service-cluster-ip-range=10.96.0.0/24,fd00:96::/112",
+        "--disable-admission-plugins=ServiceAccount,TaintNodesByCondition",
     )
     eventually("the API server is ready", lambda: run("kubectl", "get", "--raw=/readyz"))
     # Claims stay unbound: the stand-in kubelet gives each a directory.

@@ -15,18 +15,21 @@ from typing import Any
 
 from control_plane import CORE, NAMESPACE, api
 from image import shipped_image
-from network import GATEWAY, Address, Host, Names, forward
+from network import GATEWAY, Address, Host, Names, forward, with_port
 from processes import WORK, Process
 
 DOMAIN = f"{NAMESPACE}.svc.cluster.local"
 SYNC_SECONDS = 0.5
+# As on OpenShift, the user and fsGroup of a pod that names no fsGroup.
+ASSIGNED_ID = 1000680000
 
 
 class Pod:
-    def __init__(self, manifest: Any, names: Names) -> None:
+    def __init__(self, manifest: Any, host: Host) -> None:
         self.name, self.spec = manifest["metadata"]["name"], manifest["spec"]
         self.container = self.spec["containers"][0]
-        self.host, self.deleted, self.restarts = Host(names), threading.Event(), 0
+        self.host, self.deleted, self.restarts = host, threading.Event(), 0
+        self.group = self.spec["securityContext"].get("fsGroup", ASSIGNED_ID)
         self.secrets, self.secret_version = self._directory(f"secret-{manifest['metadata']['uid']}"), ""
         volumes = {volume["name"]: self._volume(volume) for volume in self.spec["volumes"]}
         mounts = {mount["mountPath"]: volumes[mount["name"]] for mount in self.container["volumeMounts"]}
@@ -38,7 +41,8 @@ class Pod:
         for source in self.container.get("envFrom", []):
             data = api(f"{CORE}/secrets/{source['secretRef']['name']}")["data"]
             env |= {name: base64.b64decode(value).decode() for name, value in data.items()}
-        self.enter = shipped_image().enter(self.host, mounts, env)
+        user = f"{ASSIGNED_ID}:{ASSIGNED_ID}" if self.group == ASSIGNED_ID else ""
+        self.enter = shipped_image().enter(self.host, mounts, env, user)
         words = self.container["command"] + self.container["args"]
         self.command = [*self.enter, *(re.sub(r"\$\((\w+)\)", lambda name: env[name[1]], word) for word in words)]
         self.process = Process(self.name, self.command)
@@ -46,13 +50,13 @@ class Pod:
     def _directory(self, name: str) -> Path:
         path = WORK / name
         path.mkdir(exist_ok=True)
-        os.chown(path, 0, self.spec["securityContext"]["fsGroup"])
+        os.chown(path, 0, self.group)
         path.chmod(0o2775)
         return path
 
     def _volume(self, volume: Any) -> Path:
-        if "secret" in volume:
-            self.secret = volume["secret"]
+        if "projected" in volume:
+            self.projected = volume["projected"]
             self._project_secret()
             return self.secrets
         claim = api(f"{CORE}/persistentvolumeclaims/{volume['persistentVolumeClaim']['claimName']}")
@@ -60,15 +64,17 @@ class Pod:
 
     def _project_secret(self) -> None:
         """Swaps all files at once through the link `..data`, as kubelet does."""
-        secret = api(f"{CORE}/secrets/{self.secret['secretName']}")
-        if secret["metadata"]["resourceVersion"] == self.secret_version:
+        sources = [source["secret"] for source in self.projected["sources"]]
+        secrets = [api(f"{CORE}/secrets/{source['name']}") for source in sources]
+        version = " ".join(secret["metadata"]["resourceVersion"] for secret in secrets)
+        if version == self.secret_version:
             return
-        self.secret_version = secret["metadata"]["resourceVersion"]
+        self.secret_version = version
         files = Path(tempfile.mkdtemp(dir=self.secrets, prefix=".."))
         files.chmod(0o2755)
-        for item in self.secret["items"]:
+        for item, secret in [(item, secret) for source, secret in zip(sources, secrets) for item in source["items"]]:
             (files / item["path"]).write_bytes(base64.b64decode(secret["data"][item["key"]]))
-            (files / item["path"]).chmod(self.secret["defaultMode"])
+            (files / item["path"]).chmod(self.projected["defaultMode"])
             with suppress(FileExistsError):
                 (self.secrets / item["path"]).symlink_to(f"..data/{item['path']}")
         (self.secrets / "..new").symlink_to(files.name)
@@ -76,7 +82,7 @@ class Pod:
 
     def get(self, path: str, port_name: str = "metrics") -> bytes:
         port = next(port["containerPort"] for port in self.container["ports"] if port["name"] == port_name)
-        with urllib.request.urlopen(f"http://{self.host.ip}:{port}{path}", timeout=1) as response:
+        with urllib.request.urlopen(f"http://{with_port(self.host.ip, port)}{path}", timeout=1) as response:
             return bytes(response.read())
 
     def passes(self, probe: str) -> bool:
@@ -121,8 +127,8 @@ class Pod:
 
 
 class Kubelet:
-    def __init__(self) -> None:
-        self.names, self.stopped = Names("cluster"), threading.Event()
+    def __init__(self, ipv6: bool = False) -> None:
+        self.names, self.stopped, self.ipv6 = Names("cluster"), threading.Event(), ipv6
         # The latest pod of each name.
         self.pods: dict[str, Pod] = {}
         self.supervisors: dict[str, Future[None]] = {}
@@ -135,7 +141,7 @@ class Kubelet:
             for manifest in api(f"{CORE}/pods?fieldSelector=spec.nodeName!=")["items"]:
                 name, uid = manifest["metadata"]["name"], manifest["metadata"]["uid"]
                 if uid not in self.supervisors:
-                    self.pods[name] = Pod(manifest, self.names)
+                    self.pods[name] = Pod(manifest, Host(self.names, ipv6=self.ipv6))
                     self.supervisors[uid] = self.threads.submit(self.pods[name].supervise)
                 if "deletionTimestamp" in manifest["metadata"]:
                     self.pods[name].deleted.set()

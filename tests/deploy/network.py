@@ -12,11 +12,16 @@ from processes import WORK, Command, run
 SUBNET = "192.0.2"
 # The test's own address.
 GATEWAY = f"{SUBNET}.254"
+PREFIX_V6 = "2001:db8::"
 # Addresses from 100 on are free for other uses.
 NUMBERS = itertools.cycle(range(1, 100))
 HOSTS_FILE_BYTES = 4096
 
 Address = tuple[str, int]
+
+
+def with_port(ip: str, port: int) -> str:
+    return f"[{ip}]:{port}" if ":" in ip else f"{ip}:{port}"
 
 
 @cache
@@ -27,7 +32,8 @@ def create_bridge() -> None:
         ip link add name switch address 02:00:00:00:00:01 up type bridge
         ip address add {GATEWAY}/24 dev switch
         ip route add default dev switch
-        sysctl net.ipv4.ip_forward=1 net.ipv4.conf.all.route_localnet=1
+        ip address add {PREFIX_V6}254/64 dev switch nodad
+        sysctl net.ipv6.conf.all.forwarding=1 net.ipv4.ip_forward=1 net.ipv4.conf.all.route_localnet=1
     """)
 
 
@@ -47,17 +53,21 @@ class Names:
 
 
 class Host:
-    def __init__(self, names: Names, hostname: str = "localhost") -> None:
+    """Has an address of one family. With IPv4, IPv6 is disabled even on loopback."""
+
+    def __init__(self, names: Names, hostname: str = "localhost", ipv6: bool = False) -> None:
         create_bridge()
         number = next(NUMBERS)
-        self.names, self.ip, self.namespace = names, f"{SUBNET}.{number}", f"host{number}"
+        prefix, mask = (PREFIX_V6, "64 nodad") if ipv6 else (f"{SUBNET}.", "24")
+        self.names, self.ip, self.namespace = names, f"{prefix}{number}", f"host{number}"
         run("sh", "-e", stdin=f"""
             ip netns add {self.namespace}
             ip link add name {self.namespace} master switch up type veth peer name lan0 netns {self.namespace}
-            ip -n {self.namespace} address add {self.ip}/24 dev lan0
+            ip netns exec {self.namespace} sysctl net.ipv6.conf.all.disable_ipv6={int(not ipv6)}
+            ip -n {self.namespace} address add {self.ip}/{mask} dev lan0
             ip -n {self.namespace} link set lo up
             ip -n {self.namespace} link set lan0 up
-            ip -n {self.namespace} route add default via {GATEWAY}
+            ip -n {self.namespace} route add default via {prefix}254
         """)
         # The prefix that runs a command on this host.
         self.enter: Command = [
@@ -82,14 +92,15 @@ class Host:
 def forward(targets: Mapping[Address, list[Address]]) -> None:
     """Sends each new connection to a random target, as kube-proxy and published ports do."""
     rules = "\n".join(
-        f"ip daddr {ip} tcp dport {port} numgen random mod {len(choices) - index} 0 dnat to {to_ip}:{to_port}"
+        f"{'ip6' if ':' in ip else 'ip'} daddr {ip} tcp dport {port} numgen random mod {len(choices) - index} 0 "
+        f"dnat to {with_port(*target)}"
         for (ip, port), choices in targets.items()
-        for index, (to_ip, to_port) in enumerate(choices)
+        for index, target in enumerate(choices)
     )
     run("nft", "-f", "-", stdin=f"""
-        table ip services
-        flush table ip services
-        table ip services {{
+        table inet services
+        flush table inet services
+        table inet services {{
             chain arriving {{ type nat hook prerouting priority -100; {rules}
             }}
             chain own {{ type nat hook output priority -100; {rules}

@@ -1,5 +1,6 @@
 """What the chart renders, and which values it refuses."""
 
+import re
 import unittest
 
 from processes import ARCHIVE, CommandError, run
@@ -26,6 +27,7 @@ class Chart(unittest.TestCase):
             ("external.enabled=true", "groups.broker-a.externalAddress"),
             (twice, "the same externalAddress"),
             ("broker.config.listen=a:1", "listen is set by the chart"),
+            ("service.ipFamilies={ipv6}", "ipFamilies"),
             ("backup.url=file:///backups", "url"),
             ("restore.allowPartial=true", "need restore.from"),
             ("restore.from=s3://b,restore.backupIds.pay=a", "no broker group pay"),
@@ -48,6 +50,28 @@ class Chart(unittest.TestCase):
             'secretRef: {name: "keys"}', 'serviceAccountName: "mq"', "key: s3.pem", "/etc/raftmq/security/s3.pem",
         ]:
             self.assertEqual(rendered.count(text), 1, text)
+
+    def test_ip_families_reach_every_service(self):
+        self.assertNotIn("ipFamil", render())
+        values = "service.ipFamilyPolicy=RequireDualStack,service.ipFamilies={IPv6,IPv4}"
+        rendered = render("--set", values, "--set", "external.enabled=true,groups.broker-a.externalAddress=[2001:db8::1]:10911")
+        for text in ["kind: Service\n", 'ipFamilyPolicy: "RequireDualStack"', 'ipFamilies: ["IPv6","IPv4"]']:
+            self.assertEqual(rendered.count(text), 6, text)
+
+    def test_security_contexts_are_merged_with_the_defaults(self):
+        rendered = render("--set", "broker.podSecurityContext.fsGroup=null,namesrv.containerSecurityContext.runAsUser=1000680000")
+        for text, count in [('"fsGroup":', 1), ('"runAsUser":1000680000', 1), ('"runAsNonRoot":true', 2), ('"drop":["ALL"]', 2)]:
+            self.assertEqual(rendered.count(text), count, text)
+
+    def test_values_that_an_older_release_lacks_have_their_defaults(self):
+        contexts = [f"{server}.{of}SecurityContext" for server in ["broker", "namesrv"] for of in ["pod", "container"]]
+        missing = [f"--set={key}=null" for key in ["service", "security.tlsCaKey", *contexts]]
+        self.assertEqual(render("--set=security.tlsSecretName=tls", *missing), render("--set=security.tlsSecretName=tls"))
+
+    def test_the_ca_comes_from_either_secret(self):
+        for flags, key in [([], '"ca.crt"'), (["--set=security.tlsCaKey="], "ca.pem")]:
+            rendered = render("--set=security.tlsSecretName=tls", *flags)
+            self.assertEqual(re.findall(r"key: (\S+), path: ca.pem", rendered), [key] * 2)
 
     def test_the_alerts_are_a_rule_or_a_config_map(self):
         for flags, kind in [([], "ConfigMap"), (["-a", "monitoring.coreos.com/v1/PrometheusRule"], "PrometheusRule")]:

@@ -13,6 +13,17 @@ from processes import ARCHIVE, CACHE, WORK, CommandError, eventually, run
 
 NAMES = [f"mq{number}.example.com" for number in (1, 2, 3)]
 FLOATING = "192.0.2.100"
+NO_IPV6 = """
+#include <errno.h>
+#include <sys/socket.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+int socket(int family, int type, int protocol) {
+    if (family != AF_INET6) return syscall(SYS_socket, family, type, protocol);
+    errno = EAFNOSUPPORT;
+    return -1;
+}
+"""
 
 
 class Machine(Host):
@@ -40,7 +51,7 @@ class Machine(Host):
 class Machines(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        names = Names("machines")
+        names = cls.names = Names("machines")
         cls.machines = [Machine(names, name) for name in NAMES]
         names.set((machine.ip, name) for machine, name in zip(cls.machines, NAMES))
         once, cls.install, check = blocks("docs/operations/deploy.md", "Three machines")[:3]
@@ -94,6 +105,9 @@ class Machines(unittest.TestCase):
             ("", "broker.toml exists; nothing was changed"),
             ("--hosts a,b", "three different names"),
             ("--self mq4", "mq4 is not in --hosts"),
+            ("--namesrv mq1:9876", "needs --broker-name"),
+            ("--broker-name b --namesrv mq1", "list of HOST:PORT"),
+            ("--broker-name a/b", "1 to 127 letters"),
             ("--security /tmp", "cluster.secret is missing"),
         ]:
             with self.subTest(flags), self.assertRaisesRegex(CommandError, reason):
@@ -119,3 +133,27 @@ class Machines(unittest.TestCase):
         self.assertIsNot(self.holder(), victim)
         self.assertGreater(victim.status()["node_id"], 3)
         run(*self.admin, "verifyReplicas")
+
+    def test_three_more_machines_add_a_broker_group(self):
+        # The last test by its name: the others expect one broker group.
+        names = [f"mq{number}.example.com" for number in (4, 5, 6)]
+        added = [Machine(self.names, name) for name in names]
+        self.names.set((machine.ip, name) for machine, name in zip(self.machines + added, NAMES + names))
+        once, install = blocks("docs/operations/deploy.md", "A further broker group")
+        self.machines[0].shell(once)
+        # The first has a kernel without IPv6.
+        run("cc", "-shared", "-fPIC", "-xc", "-", "-o", added[0].root / "no_ipv6.so", stdin=NO_IPV6)
+        (added[0].root / "etc/ld.so.preload").write_text("/no_ipv6.so\n")
+        for machine in added:
+            self.addCleanup(machine.kill_all)
+            shutil.copytree(self.machines[0].root / "root/security-b", machine.root / "root/security-b")
+            machine.shell(install)
+            self.assertEqual(list(machine.root.glob("etc/**/*namesrv*")), [])
+        for machine in added:
+            eventually("it is ready", lambda: machine.get(5557, "/ready"))
+        self.assertIn("has no IPv6", (added[0].root / "var/log/raftmq-broker.log").read_text())
+        for machine in self.machines:
+            eventually("it knows both leaders", lambda: "raftmq_namesrv_leaders 2\n" in machine.get(5556, "/metrics"))
+        eventually("the topic is created", lambda: run(*self.admin, "updateTopic", "-t", "more", "-b", "broker-b"))
+        run(*self.admin, "sendMessage", "-t", "more", "-p", "hello")
+        self.assertIn("hello", run(*self.admin, "consumeMessage", "-t", "more"))

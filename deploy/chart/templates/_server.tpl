@@ -9,13 +9,14 @@ preStop, preStopSeconds, externalPort and externalAnnotations.
 {{- $isBroker := eq .binary "broker" }}
 {{- $backup := and $isBroker $all.backup | default dict }}
 {{- $selector := include "raftmq.selector" . }}
+{{- $contexts := include "raftmq.securityContexts" $values | fromYaml }}
 {{- if gt (len (print .root.Release.Name .component)) 51 }}
 {{- fail (printf "%s-%s is longer than a StatefulSet's limit of 52 characters" .root.Release.Name .component) }}
 {{- end }}
-{{- $listen := printf "0.0.0.0:%d" .ports.client }}
+{{- $listen := printf "[::]:%d" .ports.client }}
 {{- $settings := merge .settings (dict
-  "listen" (ternary (printf "%s,0.0.0.0:%d" $listen .ports.external) $listen $all.external.enabled)
-  "metrics" (printf "0.0.0.0:%d" .ports.metrics)
+  "listen" (ternary (printf "%s,[::]:%d" $listen .ports.external) $listen $all.external.enabled)
+  "metrics" (printf "[::]:%d" .ports.metrics)
   "auth.mode" $all.security.authMode
   "auth.secret_file" "/etc/raftmq/security/cluster.secret"
   "tls.mode" $all.security.tlsMode
@@ -53,11 +54,7 @@ spec:
       serviceAccountName: {{ quote . }}
       {{- end }}
       terminationGracePeriodSeconds: {{ add .preStopSeconds 45 }}
-      securityContext:
-        runAsNonRoot: true
-        fsGroup: 999
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+      securityContext: {{ toJson $contexts.podSecurityContext }}
       {{- range $key, $value := pick $values "nodeSelector" "tolerations" "priorityClassName" }}
       {{- if $value }}
       {{ $key }}: {{ toJson $value }}
@@ -139,10 +136,7 @@ spec:
                 command: {{ toJson .preStop }}
           {{- end }}
           resources: {{ toJson $values.resources }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+          securityContext: {{ toJson $contexts.containerSecurityContext }}
           volumeMounts:
             - {name: security, mountPath: /etc/raftmq/security, readOnly: true}
             {{- if $isBroker }}
@@ -150,12 +144,25 @@ spec:
             {{- end }}
       volumes:
         - name: security
-          secret:
-            secretName: {{ include "raftmq.secret" .root }}
+          projected:
             defaultMode: 0440
-            items:
-              {{- range list "cluster.secret" "ca.pem" "node.pem" "node.key" (ternary "admin.yml" "" $isBroker) $backup.caKey | compact | uniq }}
-              - {key: {{ . }}, path: {{ . }}}
+            sources:
+              {{- $issued := include "raftmq.tlsFiles" .root | fromYaml }}
+              - secret:
+                  name: {{ include "raftmq.secret" .root | quote }}
+                  items:
+                    {{- range list "cluster.secret" "ca.pem" "node.pem" "node.key" (ternary "admin.yml" "" $isBroker) $backup.caKey | compact | uniq }}
+                    {{- if not (hasKey $issued .) }}
+                    - {key: {{ . }}, path: {{ . }}}
+                    {{- end }}
+                    {{- end }}
+              {{- with $issued }}
+              - secret:
+                  name: {{ quote $all.security.tlsSecretName }}
+                  items:
+                    {{- range $path, $key := . }}
+                    - {key: {{ quote $key }}, path: {{ $path }}}
+                    {{- end }}
               {{- end }}
   {{- with $values.storage }}
   volumeClaimTemplates:
@@ -183,6 +190,7 @@ apiVersion: v1
 kind: Service
 metadata: {{- include "raftmq.metadata" . | nindent 2 }}
 spec:
+  {{- include "raftmq.ipFamilies" .root }}
   selector: {{- $selector | nindent 4 }}
   ports:
     {{- range $name, $port := .servicePorts }}
@@ -195,6 +203,7 @@ kind: Service
 metadata: {{- include "raftmq.metadata" (dict "root" .root "component" .component "suffix" "external") | nindent 2 }}
   annotations: {{ merge (dict) (.externalAnnotations | default dict) $all.external.annotations | toJson }}
 spec:
+  {{- include "raftmq.ipFamilies" .root }}
   type: {{ $all.external.type }}
   {{- with $all.external.loadBalancerSourceRanges }}
   loadBalancerSourceRanges: {{ toJson . }}

@@ -40,11 +40,13 @@
 {{- end }}
 
 {{- /* The data is below the mount point, which belongs to root and so cannot be made private. */}}
+{{- /* With raft_advertise, a pod that `kubectl scale` adds cannot take itself for the only peer. */}}
 {{- $settings := dict
   "cluster" $.Values.cluster
   "broker_name" $group
   "raft_peers" (join "," $peers)
-  "raft_listen" "0.0.0.0:10912"
+  "raft_listen" "[::]:10912"
+  "raft_advertise" (printf "$(POD_NAME).%s:10912" $podDomain)
   "advertise" (printf "$(POD_NAME).%s:8081%s" $podDomain $external)
   "remoting.advertise" (printf "%s.%s:10911%s" $name (include "raftmq.domain" $) $external)
   "data_dir" "/var/lib/raftmq/data"

@@ -1,7 +1,7 @@
 {{- $console := printf "%s-console.%s" .Release.Name (include "raftmq.domain" .) }}
 {{- $settings := dict
   "addresses" (include "raftmq.nameServers" .)
-  "console" (ternary "0.0.0.0:9880" "" .Values.console.enabled)
+  "console" (ternary "[::]:9880" "" .Values.console.enabled)
   "console_hosts" (prepend .Values.console.hosts $console | join ",") }}
 {{- /* The pause lets the Services withdraw the pod before its port closes. */}}
 {{- include "raftmq.server" (dict
@@ -18,6 +18,7 @@ apiVersion: v1
 kind: Service
 metadata: {{- include "raftmq.metadata" (dict "root" . "component" "console") | nindent 2 }}
 spec:
+  {{- include "raftmq.ipFamilies" . }}
   # A login is valid on one NameServer.
   sessionAffinity: ClientIP
   selector: {{- include "raftmq.selector" (dict "root" . "component" "namesrv") | nindent 4 }}

@@ -51,7 +51,7 @@ fn the_example_settings_are_understood() {
     assert!(all.contains("broker_name = \"broker-a\""), "{all}");
     let path = deploy("namesrv.toml");
     let all = settings("namesrv", &["--config", path.to_str().expect("a path")]);
-    assert!(all.contains("listen = \"0.0.0.0:9876\""), "{all}");
+    assert!(all.contains("listen = \"[::]:9876\""), "{all}");
 }
 
 #[test]
