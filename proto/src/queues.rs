@@ -5,7 +5,7 @@ use std::{fmt, time::Duration};
 
 use crate::{
     Topic,
-    admin::{Pending, QueueConfig, TopicOptions, pending::Kind, topic_move::Stage},
+    admin::{Pending, QueueConfig, TopicMove, TopicOptions, pending::Kind, topic_move::Stage},
     remoting::retrying_group,
     v2::Permission,
 };
@@ -82,6 +82,17 @@ impl Stage {
     #[must_use]
     pub fn sends_to_raftmq(self) -> bool {
         (Self::SwitchedHeld..=Self::RollingBack).contains(&self)
+    }
+}
+
+impl TopicMove {
+    /// Whether new messages are held back from consumers in its stage.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_in_hold_stage(&self) -> bool {
+        use Stage::{RolledBackHeld, RollingBack, SwitchedHeld, Switching};
+        self.ordered
+            && matches!(self.stage(), Switching | SwitchedHeld | RollingBack | RolledBackHeld)
     }
 }
 

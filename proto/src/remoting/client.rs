@@ -29,6 +29,14 @@ pub enum Error {
     Body(serde_json::Error),
 }
 
+/// Turns a response that reports no success into an error.
+pub fn require_success(response: Frame) -> Result<Frame, Error> {
+    match response {
+        response @ Frame { code: 0, .. } => Ok(response),
+        Frame { code, remark, .. } => Err(Error::Refused { code, remark }),
+    }
+}
+
 trait Stream: AsyncRead + AsyncWrite + fmt::Debug + Send + Sync + Unpin {}
 impl<T: AsyncRead + AsyncWrite + fmt::Debug + Send + Sync + Unpin> Stream for T {}
 
@@ -54,11 +62,12 @@ impl Connection {
 
     /// Returns the response if it reports success.
     pub async fn call(&mut self, request: Frame) -> Result<Frame, Error> {
-        let response = timeout(REQUEST_TIMEOUT, self.exchange(request)).await;
-        match response.map_err(io::Error::from)?? {
-            response @ Frame { code: 0, .. } => Ok(response),
-            Frame { code, remark, .. } => Err(Error::Refused { code, remark }),
-        }
+        require_success(self.call_unchecked(request).await?)
+    }
+
+    /// Returns the response, whatever its code.
+    pub async fn call_unchecked(&mut self, request: Frame) -> io::Result<Frame> {
+        timeout(REQUEST_TIMEOUT, self.exchange(request)).await?
     }
 
     /// Returns the parsed body of the response.

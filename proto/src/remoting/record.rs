@@ -82,17 +82,36 @@ pub fn write(
 /// it is truncated.
 #[doc(hidden)]
 pub fn split_properties<'a>(input: &mut &'a [u8]) -> Option<(u64, &'a [u8])> {
+    split(input).map(|parts| (parts.offset, parts.properties))
+}
+
+/// The parts of a record that tools read.
+#[doc(hidden)]
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Parts<'a> {
+    pub offset: u64,
+    pub stored: Timestamp,
+    pub body: &'a [u8],
+    pub properties: &'a [u8],
+}
+
+/// Splits the first record off `input`; `None` if it is truncated.
+#[doc(hidden)]
+pub fn split<'a>(input: &mut &'a [u8]) -> Option<Parts<'a>> {
     let size = input.get(..4)?.get_u32() as usize;
     let record = input.split_off(..size)?;
     let (magic, offset) = (record.get(4..8)?.get_u32(), record.get(20..28)?.get_u64());
-    let ipv6_hosts = (record.get(36..40)?.get_i32() & (BORN_HOST_V6 | STORE_HOST_V6)).count_ones();
+    let sys_flag = record.get(36..40)?.get_i32();
+    let stored = record.get(if sys_flag & BORN_HOST_V6 == 0 { 56..64 } else { 68..76 })?.get_u64();
+    let ipv6_hosts = (sys_flag & (BORN_HOST_V6 | STORE_HOST_V6)).count_ones();
     let mut rest = record.get(84 + 12 * ipv6_hosts as usize..)?;
     let mut field = |length_bytes| {
         let length = usize::try_from(rest.try_get_uint(length_bytes).ok()?).ok()?;
         rest.split_off(..length)
     };
-    let (_body, _topic) = (field(4)?, field(if magic == MAGIC_LONG_TOPIC { 2 } else { 1 })?);
-    Some((offset, field(2)?))
+    let (body, _topic) = (field(4)?, field(if magic == MAGIC_LONG_TOPIC { 2 } else { 1 })?);
+    Some(Parts { offset, stored: Timestamp(stored), body, properties: field(2)? })
 }
 
 struct Record<'a> {
