@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, bail};
-use proto::remoting::Frame;
+use proto::remoting::{Frame, client::require_success};
 use raftmq_client::{ClientCertificate, ClientConfig, Credentials, Tls, Transport};
 use tonic::{
     Request,
@@ -76,13 +76,22 @@ impl Connector {
     }
 
     /// Makes one signed remoting request.
-    pub(crate) async fn call_remoting(&self, address: &str, mut request: Frame) -> Result<Frame> {
+    pub(crate) async fn call_remoting(&self, address: &str, request: Frame) -> Result<Frame> {
+        Ok(require_success(self.call_remoting_unchecked(address, request).await?)?)
+    }
+
+    /// Returns the response, whatever its code.
+    pub(crate) async fn call_remoting_unchecked(
+        &self,
+        address: &str,
+        mut request: Frame,
+    ) -> Result<Frame> {
         if let Some(credentials) = &self.credentials {
             request = credentials.sign_frame(request);
         }
         proto::net::first_lookup(address).await;
         let connect = Box::pin(self.transport.connect_remoting(address));
-        Ok(tokio::time::timeout(CONNECT_TIMEOUT, connect).await??.call(request).await?)
+        Ok(tokio::time::timeout(CONNECT_TIMEOUT, connect).await??.call_unchecked(request).await?)
     }
 
     /// An SDK configuration with the same credentials and TLS settings.

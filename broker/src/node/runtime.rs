@@ -3,7 +3,10 @@
 use gateway::transport::Transport;
 use proto::clock::wall_now;
 
-use super::metrics::rates::{Rates, Windows};
+use super::{
+    metrics::rates::{Rates, Windows},
+    rocketmq::seen_brokers,
+};
 use crate::{engine::Broker, traffic::commands::Series};
 
 /// The key of the kernel's boot id, which all brokers on a machine share.
@@ -92,6 +95,7 @@ impl Broker {
         table.extend(expiry.map(|time| ("certificateExpiry", time.0.to_string())));
         table.extend(self.metrics.name_servers.entries().into_iter().filter(|it| !it.1.is_empty()));
         table.extend(raft::BootId::current().map(|id| (MACHINE_ID, format!("{:032x}", id.0))));
+        table.extend(seen_brokers::runtime_entry(&self.settings.book));
         table.extend(rate_entries(rates));
         table.extend(self.metrics.latency.entries());
         table.extend(self.metrics.backup.get().into_iter().flat_map(|backup| backup.entries()));

@@ -19,6 +19,8 @@ const READY: &str = "boot success";
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Layout {
     Single,
+    /// `old-a` and `old-b`, which store traces.
+    TwoMasters,
     /// `old-a` with a slave, and `old-b`; with ACLs.
     MasterSlave,
     DLedger,
@@ -87,6 +89,9 @@ impl Apache {
         let mut controller = None;
         let confs = match layout {
             Layout::Single => vec![String::new()],
+            Layout::TwoMasters => {
+                ["", "brokerName=old-b"].map(|own| format!("traceTopicEnable=true\n{own}")).into()
+            }
             Layout::MasterSlave => {
                 let acl = access_control(&home, is_version_4);
                 ["", "brokerId=1\nbrokerRole=SLAVE", "brokerName=old-b"]
@@ -123,8 +128,11 @@ impl Apache {
             home.server(&name, &format!("broker.BrokerStartup -c {name}"), READY).await
         }))
         .await;
-        let names: &[_] =
-            if layout == Layout::MasterSlave { &["old-a", "old-b"] } else { &["old-a"] };
+        let names: &[_] = if matches!(layout, Layout::MasterSlave | Layout::TwoMasters) {
+            &["old-a", "old-b"]
+        } else {
+            &["old-a"]
+        };
         let apache = Self { brokers, name_servers, _controller: controller, names, home };
         if layout == Layout::MasterSlave && !is_version_4 {
             let user = json!({ "username": "application", "password": secret_key("application"), "userType": "Normal" });

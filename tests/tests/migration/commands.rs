@@ -10,43 +10,11 @@ use tests::{
 };
 
 use crate::{
-    apache::{Apache, Layout, NAME_SERVERS, TIMEOUT, await_route, call, master, request},
+    apache::{Apache, Layout, NAME_SERVERS, TIMEOUT, await_route, call, request},
+    holds,
+    requests::{at, commit, expect, pull, send},
     site::Site,
 };
-
-async fn at(broker: &str, request: Frame) -> Result<Frame, String> {
-    call(&master(broker).await?, request).await
-}
-
-/// `properties` are `NAME=VALUE;`.
-fn send(topic: &str, properties: &str) -> Frame {
-    let properties = properties.replace('=', "\u{1}").replace(';', "\u{2}");
-    request(310, "a=producer c=TBW102 d=4 e=0 f=0 h=0 j=0")
-        .with("b", topic)
-        .with("g", proto::clock::wall_now().0)
-        .with("i", properties)
-        .with_body("payload")
-}
-
-fn pull(topic: &str) -> Frame {
-    let fields = "consumerGroup=reader queueId=0 queueOffset=0 maxMsgNums=1 sysFlag=4 commitOffset=0 \
-                  suspendTimeoutMillis=0 subscription=* subVersion=0";
-    request(11, fields).with("topic", topic)
-}
-
-async fn commit(broker: &str, topic: &str, offset: u64) {
-    let commit = request(15, "consumerGroup=billing queueId=0").with("topic", topic);
-    at(broker, commit.with("commitOffset", offset)).await.unwrap();
-}
-
-/// Runs moveTopic with short waits, and checks its exit code and parts of its output.
-async fn expect(site: &Site, arguments: &str, code: i32, parts: &[&str]) -> String {
-    let wait = if code == 0 { 120 } else { 3 };
-    let output =
-        site.move_topic(&format!("{arguments} --routeRefresh 1 --wait {wait}"), code).await;
-    assert!(parts.iter().all(|part| output.contains(part)), "{arguments}: {parts:?}: {output}");
-    output
-}
 
 #[test]
 fn with_rocketmq_4_9() {
@@ -61,7 +29,9 @@ fn with_rocketmq_5_5() {
 async fn run(servers: String, is_version_5: bool) {
     let mut apache = Apache::start(servers, Layout::Single).await;
     let site = Site::join(&apache, Layout::Single, Cluster::of(3)).await;
-    for topic in ["imported", "orders", "ledger", "later", "%DLQ%billing", "%RETRY%billing"] {
+    for topic in
+        ["imported", "orders", "ledger", "later", "ordered", "%DLQ%billing", "%RETRY%billing"]
+    {
         apache.topic(topic, "").await;
     }
     apache.on_masters(Frame::new(200).with_body(r#"{"groupName":"billing"}"#)).await;
@@ -70,6 +40,7 @@ async fn run(servers: String, is_version_5: bool) {
     pending_messages(&site, is_version_5).await;
     offline_group(&site).await;
     held_reads(&site).await;
+    holds::end_without_a_command(&site, "old-a=6 broker-a=4").await;
     if is_version_5 {
         apache.topic("compacted", "+cleanup.policy=COMPACTION").await;
         expect(&site, "announce -t compacted", 1, &["blocker (topics): compacted"]).await;

@@ -2,6 +2,10 @@
 
 mod apache;
 mod commands;
+mod evidence;
+mod holds;
 mod load;
+mod proxy;
+mod requests;
 mod site;
 mod under_load;

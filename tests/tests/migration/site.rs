@@ -31,7 +31,7 @@ impl Site {
             site.await_masters().await;
             return site;
         }
-        let secured = Secured::start(plan, &[]).await;
+        let secured = Secured::start(plan.set("rocketmq.user", "operator"), &[]).await;
         let tools = apache.home.write(
             "operator.yml",
             &format!("accessKey: operator\nsecretKey: {}", secret_key("operator")),
@@ -85,6 +85,16 @@ impl Site {
 
     pub(crate) async fn move_topic(&self, arguments: &str, expected: i32) -> String {
         self.mqadmin(&format!("moveTopic {arguments} --yes {}", self.flags), expected).await
+    }
+
+    /// Waits until the output of `status` has this text.
+    pub(crate) async fn await_status(&self, topic: &str, text: &str) {
+        eventually(text, TIMEOUT, async || {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            let output = self.move_topic(&format!("status -t {topic}"), 0).await;
+            if output.contains(text) { Ok(()) } else { Err(output) }
+        })
+        .await;
     }
 
     pub(crate) async fn stage(&self, topic: &str) -> String {

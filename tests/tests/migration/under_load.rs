@@ -99,6 +99,7 @@ fn run(servers: String, java: &str, layout: Layout, cluster: &str, test: &str) {
             tests::assert_timing!(has_faults || effect < TAKES_EFFECT_MS, "{action}: {effect} ms");
             assert_eq!(output.contains("all topics have moved"), action == "finish");
         }
+        site.move_topic("verify --all", 0).await;
         if has_faults {
             site.kill_leaders().await;
         }

@@ -31,7 +31,7 @@ pub(super) struct OldBrokers {
     /// Their topics, including those of a broker that is down.
     pub(super) topics: BTreeSet<String>,
     /// Every broker that was ever listed.
-    names: BTreeSet<String>,
+    pub(super) names: BTreeSet<String>,
     missing_since: Option<Instant>,
 }
 

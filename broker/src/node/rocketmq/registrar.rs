@@ -25,7 +25,9 @@ use tokio::{
 use tracing::{error, info, warn};
 
 use super::{
+    holds,
     old_brokers::{OldBrokers, Presence},
+    seen_brokers::Recorder,
     topics::{Table, Topics},
 };
 use crate::{
@@ -93,13 +95,18 @@ pub(crate) fn register(broker: &Arc<Broker>, client_addresses: &[String], tasks:
     let remoting = &broker.settings.book.startup().config.remoting;
     let listener = remoting.listener_index(0);
     let own = client_addresses.get(listener).unwrap_or(&client_addresses[0]);
-    for name_server in broker.settings.book.values().get(&ROCKETMQ_NAMESRV) {
+    let name_servers = broker.settings.book.values().get(&ROCKETMQ_NAMESRV);
+    if !name_servers.is_empty() {
+        tasks.spawn(holds::run(Arc::clone(broker)));
+    }
+    for name_server in name_servers {
         let registrar = Registrar {
             broker: Arc::clone(broker),
             name_server,
             master_address: remoting.advertised_at(listener).unwrap_or(own).to_owned(),
             own_address: own.clone(),
             old: OldBrokers::default(),
+            seen: Recorder::default(),
             topics: Topics::default(),
             last: None,
             due: Instant::now(),
@@ -124,6 +131,7 @@ struct Registrar {
     master_address: String,
     own_address: String,
     old: OldBrokers,
+    seen: Recorder,
     topics: Topics,
     /// The last registration on the current connection, and its data version.
     last: Option<(Registration, u64)>,
@@ -163,6 +171,7 @@ impl Registrar {
             }
             let before = self.old.presence;
             self.old.observe(&info, Instant::now());
+            self.seen.record(&self.broker.settings.book, &self.old.names).await;
             if self.old.presence != before {
                 self.due = Instant::now();
             }

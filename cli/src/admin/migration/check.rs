@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{
+    drain::Cache,
     raftmq::Target,
     rocketmq::{
         broker::{GET_BROKER_CONFIG, OldBroker, Settings, parse_settings},
@@ -15,6 +16,7 @@ use super::{
         consumers::Member,
     },
     topic::{Order, Topic},
+    traces::TRACE_TOPIC,
 };
 use crate::admin::{security::users::Users, session::Session};
 
@@ -75,18 +77,20 @@ pub(super) async fn run(
     target: &Target,
     old: &OldCluster<'_>,
     topics: &[Topic<'_>],
+    cache: &mut Cache,
 ) -> Result<BTreeSet<Finding>> {
     let (mut check, mut sources) = (Check::default(), BTreeMap::new());
     for topic in topics {
         check.topic = Some(topic.name.to_owned());
         check.topic_kind(topic).await?;
-        check.consumers(topic).await?;
+        check.consumers(topic, cache).await?;
         sources.extend(topic.sources.iter().map(|source| (&source.broker.name, source.broker)));
     }
     check.topic = None;
-    for reason in old.unavailable.values() {
+    for reason in old.unknown_brokers() {
         check.block("brokers", reason);
     }
+    check.findings.extend(rollback_access(target, old));
     for broker in sources.values() {
         match broker.query::<Producers>(Frame::new(GET_ALL_PRODUCER_INFO)).await {
             Ok(producers) => check.clients.extend(producers.data.into_values().flatten()),
@@ -116,6 +120,18 @@ pub(super) async fn run(
         }
     }
     Ok(check.findings)
+}
+
+/// A note if the brokers here cannot end the hold of an interrupted rollback.
+pub(super) fn rollback_access(target: &Target, old: &OldCluster<'_>) -> Option<Finding> {
+    let text = "RocketMQ has ACLs, and rocketmq.user is not set on every replica: an interrupted \
+                rollback of an ordered topic holds its reads until it is repeated";
+    (target.users.contains("") && old.brokers.iter().any(OldBroker::has_acls)).then(|| Finding {
+        blocks: false,
+        kind: "access",
+        topic: None,
+        text: text.to_owned(),
+    })
 }
 
 impl Check {
@@ -164,24 +180,31 @@ impl Check {
         Ok(())
     }
 
-    async fn consumers(&mut self, topic: &Topic<'_>) -> Result<()> {
+    async fn consumers(&mut self, topic: &Topic<'_>, cache: &mut Cache) -> Result<()> {
         for group in topic.groups().await? {
             let (name, members) = (&group.name, group.members(topic.name));
             self.clients.extend_from_slice(members);
-            let Some(member) = members.first() else {
-                self.note(
-                    "clients",
-                    format!("group {name} is offline: finish waits for its backlog"),
-                );
-                continue;
+            let pops = match members.first() {
+                None => cache.scans.inventory(topic.old).await.has_popped(topic.name, name),
+                Some(member) => {
+                    group.pops()
+                        || group
+                            .running_info(topic.old.client, member)
+                            .await
+                            .is_ok_and(|it| it.pops())
+                }
             };
-            if group.pops()
-                || group.running_info(topic.old.client, member).await.is_ok_and(|it| it.pops())
-            {
+            if pops {
                 self.block(
                     "clients",
                     format!("group {name} pops or uses Apache's proxy; use the cut-over"),
                 );
+            } else if members.is_empty() {
+                let state = match topic.old.has_proxy() {
+                    true => "offline or behind Apache's proxy: finish waits until it reads here",
+                    false => "offline: finish waits for its backlog",
+                };
+                self.note("clients", format!("group {name} is {state}"));
             } else if group.broadcasts() {
                 self.note("clients", format!("group {name} broadcasts: a member that is offline during the move skips messages"));
             }
@@ -262,7 +285,7 @@ impl Check {
                 "RocketMQ accepts clients without TLS, and tls.mode refuses them here",
             );
         }
-        match (has_users || broker.is_enabled("aclEnable"), enforces) {
+        match (broker.has_acls(), enforces) {
             (false, false) => {}
             (false, true) => self.block(
                 "access",
@@ -279,6 +302,12 @@ impl Check {
                 );
                 if let Some(cluster) = ours.get("cluster").filter(|it| **it != broker.cluster) {
                     self.note("access", format!("consumers that reply to requests need Pub on {cluster}{REPLY_SUFFIX} here"));
+                }
+                if broker.topics().contains_key(TRACE_TOPIC) {
+                    self.note(
+                        "access",
+                        format!("clients that write traces need Pub on {TRACE_TOPIC} here"),
+                    );
                 }
                 let code = if has_users { AUTH_LIST_USER } else { GET_BROKER_CLUSTER_ACL_CONFIG };
                 match broker.query(Frame::new(code)).await {

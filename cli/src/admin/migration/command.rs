@@ -1,4 +1,4 @@
-//! The flags of moveTopic, the choice of topics, and the actions that change nothing.
+//! The flags of moveTopic, the choice of topics, and the start of each action.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,17 +7,24 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use clap::{Args, ValueEnum, value_parser};
-use proto::admin::topic_move::Stage;
+use clap::{Args, ValueEnum};
+use proto::{admin::topic_move::Stage, units::parse_seconds};
+use tokio::time::sleep;
 
 use super::{
     check,
+    drain::Cache,
+    plan::{Goal, Plan, Progress},
     raftmq::{NewCluster, Target},
-    report::{Status, TopicStatus},
-    rocketmq::{client::Client, cluster::OldCluster, pending::Scans},
-    run::{Run, is_complete},
-    stages::{Goal, Plan, Progress},
-    topic::{Access, Order, Side, Topic},
+    report::{Status, TopicStatus, print_line},
+    rocketmq::{
+        client::Client,
+        cluster::{KnownBrokers, OldCluster},
+    },
+    run::{POLL_INTERVAL, Run},
+    status::{all_finished, left_to_do},
+    topic::{Order, Topic},
+    traces,
 };
 use crate::{
     admin::{
@@ -30,6 +37,11 @@ use crate::{
     output::Report,
     security::required_credentials,
 };
+
+/// The default of `--holdTimeout` in route refreshes: one for the producers to follow, two that the
+/// consumers may lag, and a margin.
+const HOLD_REFRESHES: u32 = 4;
+const MIN_DEFAULT_HOLD_SECONDS: u32 = 120;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Action {
@@ -45,6 +57,8 @@ enum Action {
     Rollback,
     /// Shows each topic's stage and what is left to drain.
     Status,
+    /// With --all: succeeds only if RocketMQ's brokers can be stopped.
+    Verify,
 }
 
 #[derive(Debug, Args)]
@@ -53,7 +67,7 @@ pub(crate) struct MoveTopic {
     /// Topics, comma-separated.
     #[arg(short = 't', long = "topic", value_delimiter = ',', required_unless_present = "all")]
     topics: Vec<String>,
-    /// All topics of RocketMQ; for rollback and status, all whose move has begun.
+    /// All topics of RocketMQ; for rollback, all whose move has begun.
     #[arg(long, conflicts_with = "topics")]
     all: bool,
     #[command(flatten)]
@@ -70,12 +84,19 @@ pub(crate) struct MoveTopic {
     /// Consumer groups that are not waited for, comma-separated. They may miss messages.
     #[arg(long = "skipGroup", value_name = "GROUPS", value_delimiter = ',')]
     skipped: Vec<String>,
+    /// RocketMQ brokers that are down for good, comma-separated. Their messages are given up.
+    #[arg(long = "skipBroker", value_name = "BROKERS", value_delimiter = ',')]
+    skipped_brokers: Vec<String>,
     /// Gives up after this long. Repeat the command to continue.
-    #[arg(long, value_name = "SECONDS", default_value_t = 1800)]
+    #[arg(long, value_name = "SECONDS", default_value_t = 1800, value_parser = parse_seconds::<u32>)]
     wait: u32,
     /// Must exceed every client's pollNameServerInterval and heartbeatBrokerInterval.
-    #[arg(long = "routeRefresh", value_name = "SECONDS", default_value_t = 35, value_parser = value_parser!(u32).range(1..))]
+    #[arg(long = "routeRefresh", value_name = "SECONDS", default_value_t = 35, value_parser = positive_seconds)]
     route_refresh: u32,
+    /// If the command ends while an ordered topic's reads are held, the broker releases them after
+    /// this long [default: 4 times --routeRefresh, and at least 120].
+    #[arg(long = "holdTimeout", value_name = "SECONDS", value_parser = positive_seconds)]
+    hold_timeout: Option<u32>,
     /// Begins the move despite the blockers that check lists.
     #[arg(long = "ignoreCheck")]
     ignore_check: bool,
@@ -86,12 +107,23 @@ pub(crate) struct MoveTopic {
     confirmation: Confirmation,
 }
 
+fn positive_seconds(text: &str) -> Result<u32, String> {
+    match parse_seconds(text)? {
+        0 => Err("must be at least 1 second".to_owned()),
+        seconds => Ok(seconds),
+    }
+}
+
 impl MoveTopic {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        ensure!(
+            self.action != Action::Verify || self.all && !self.force,
+            "verify needs --all, and takes no --force"
+        );
         let credentials = self.from_credentials.as_deref().map(required_credentials).transpose()?;
-        let (new, mut status) = (NewCluster::read(session).await?, Status::default());
+        let new = NewCluster::read(session).await?;
         if self.all && self.action == Action::Status && new.moved_topics().is_empty() {
-            return Ok(status.report());
+            return Ok(Status::default().report());
         }
         let target = Target::find(session, &self.to).await?;
         let name_servers: Vec<_> = match &self.from {
@@ -100,46 +132,149 @@ impl MoveTopic {
         };
         ensure!(!name_servers.is_empty(), "--from has no address");
         let client = Client::new(name_servers, credentials);
-        let old = OldCluster::read(&client)
-            .await
-            .context("read RocketMQ's NameServers (--from chooses others)")?;
-        let names = self.select(&old, &new)?;
-        let mut topics: Vec<_> =
-            names.iter().map(|name| Topic::new(name, &old, &new, &self.skipped)).collect();
-        let mut scans = Scans::default();
-        for topic in &topics {
-            status.topics.insert(topic.name.to_owned(), self.describe(topic, &mut scans).await);
-        }
+        let seen = &target.seen_brokers | &new.sources();
+        let mut brokers = KnownBrokers { seen, skipped: self.skipped_brokers.clone() };
         let goal = match self.action {
             Action::Status => {
-                status.is_complete = is_complete(&old, &new);
-                return Ok(status.report());
+                let old = read_old(&client, &mut brokers).await?;
+                return Ok(Box::pin(self.status(&old, &new, &mut Cache::default()))
+                    .await?
+                    .report());
             }
+            Action::Verify => return Box::pin(self.verify(session, &client, brokers)).await,
             Action::Check => {
-                status.findings = check::run(session, &target, &old, &topics).await?;
-                return Ok(match status.findings.iter().filter(|it| it.blocks).count() {
-                    0 => status.report(),
-                    count => status.report().failing(format!("blockers found: {count}")),
-                });
+                let old = read_old(&client, &mut brokers).await?;
+                return Box::pin(self.check(&target, &old, &new)).await;
             }
             Action::Announce => Goal::Announce,
             Action::Switch => Goal::Switch,
             Action::Finish => Goal::Finish,
             Action::Rollback => Goal::Rollback,
         };
+        Box::pin(self.move_to(goal, &target, &new, &client, brokers)).await
+    }
 
+    fn wait(&self) -> Duration {
+        Duration::from_secs(self.wait.into())
+    }
+
+    async fn check(
+        &self,
+        target: &Target,
+        old: &OldCluster<'_>,
+        new: &NewCluster<'_>,
+    ) -> Result<Report> {
+        let names = self.select(old, new)?;
+        let (topics, mut status) = self.describe(&names, old, new).await;
+        status.findings =
+            check::run(new.session, target, old, &topics, &mut Cache::default()).await?;
+        Ok(match status.findings.iter().filter(|it| it.blocks).count() {
+            0 => status.report(),
+            count => status.report().failing(format!("blockers found: {count}")),
+        })
+    }
+
+    async fn status(
+        &self,
+        old: &OldCluster<'_>,
+        new: &NewCluster<'_>,
+        cache: &mut Cache,
+    ) -> Result<Status> {
+        let names = self.select(old, new)?;
+        let (topics, mut status) = self.describe(&names, old, new).await;
+        for (topic, row) in topics.iter().zip(status.topics.values_mut()) {
+            row.waits =
+                left_to_do(topic, cache).await.unwrap_or_else(|error| vec![format!("{error:#}")]);
+            if self.action == Action::Verify && row.waits.is_empty() && !topic.is_finished() {
+                row.waits.push("it is not finished; run moveTopic finish".to_owned());
+            }
+        }
+        status.add_unknown_brokers(old);
+        if self.all {
+            status.add_cluster_findings(old, new, &self.skipped, cache).await;
+        }
+        status.is_complete = all_finished(old, new) && !status.has_blockers();
+        Ok(status)
+    }
+
+    /// Reads the system queues to their ends. Success takes two readings, since a message that
+    /// RocketMQ revives is in no queue for a moment.
+    async fn verify(
+        &self,
+        session: &Session,
+        client: &Client,
+        mut brokers: KnownBrokers,
+    ) -> Result<Report> {
+        let (began, mut cache, mut was_complete) = (Instant::now(), Cache::default(), false);
+        loop {
+            let old = read_old(client, &mut brokers).await?;
+            cache.scans.begin_poll();
+            if cache.scans.inventory(&old).await.is_partial && began.elapsed() < self.wait() {
+                continue;
+            }
+            let status = self.status(&old, &NewCluster::read(session).await?, &mut cache).await?;
+            if was_complete || !status.is_complete {
+                return Ok(status.verdict());
+            }
+            was_complete = true;
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Whether to wait for a stopped broker first, because a move begins with the topics, queues
+    /// and consumer groups of all brokers. Not while a hold needs the command.
+    fn needs_all_brokers(&self, old: &OldCluster<'_>, new: &NewCluster<'_>) -> bool {
+        let names = match self.all {
+            true => &old.user_topics() | &new.moved_topics(),
+            false => self.topics.iter().cloned().collect(),
+        };
+        self.action != Action::Rollback
+            && !self.force
+            && !self.ignore_check
+            && (names.is_empty()
+                || names.iter().any(|it| new.record(it).stage() == Stage::NotStarted))
+            && !names.iter().any(|it| new.record(it).is_in_hold_stage())
+    }
+
+    async fn move_to(
+        &self,
+        goal: Goal,
+        target: &Target,
+        new: &NewCluster<'_>,
+        client: &Client,
+        mut brokers: KnownBrokers,
+    ) -> Result<Report> {
+        let (session, began) = (new.session, Instant::now());
+        let mut old = read_old(client, &mut brokers).await?;
+        if !old.missing.is_empty() && self.needs_all_brokers(&old, new) {
+            old.missing.values().for_each(|reason| print_line(&format!("waiting: {reason}")));
+            while !old.unknown_brokers().is_empty() && began.elapsed() < self.wait() {
+                sleep(POLL_INTERVAL).await;
+                old = read_old(client, &mut brokers).await?;
+            }
+        }
+        let wait = self.wait().saturating_sub(began.elapsed());
+        let (names, mut cache) = (self.select(&old, new)?, Cache::default());
+        let (mut topics, mut status) = self.describe(&names, &old, new).await;
+        if goal == Goal::Rollback
+            && topics.iter().any(|it| self.ordered.unwrap_or(it.record.ordered))
+            && let Some(finding) = check::rollback_access(target, &old)
+        {
+            print_line(&format!("warning: {}", finding.text));
+            status.findings.insert(finding);
+        }
         topics.retain(|topic| topic.record.stage() == Stage::NotStarted);
         if goal != Goal::Rollback && !topics.is_empty() {
-            status.findings = check::run(session, &target, &old, &topics).await?;
+            status.findings = check::run(session, target, &old, &topics, &mut cache).await?;
         }
         let mut moving: BTreeMap<_, _> = status
             .topics
             .iter()
-            .map(|(name, it)| (name.clone(), Progress::new(it.stage)))
+            .map(|(name, it)| (name.clone(), Progress::new(it.record.stage())))
             .collect();
         for blocker in status.findings.iter().filter(|it| it.blocks && !self.ignore_check) {
             let blocked = status.topics.iter_mut().filter(|(name, it)| {
-                it.stage == Stage::NotStarted
+                it.record.stage() == Stage::NotStarted
                     && blocker.topic.as_ref().is_none_or(|topic| topic == *name)
             });
             for (name, topic) in blocked {
@@ -154,16 +289,24 @@ impl MoveTopic {
             let names = listed(&Vec::from_iter(moving.keys().cloned()));
             self.confirmation.get(&format!("move {names} to {to}{how}"))?;
         }
+        if goal != Goal::Rollback && !moving.is_empty() {
+            traces::create_topic(&old, new, target).await.context("create the trace topic")?;
+        }
+        let default_hold =
+            self.route_refresh.saturating_mul(HOLD_REFRESHES).max(MIN_DEFAULT_HOLD_SECONDS);
         let plan = Plan {
             goal,
             ordered: self.ordered,
             force: self.force,
             refresh: Duration::from_secs(self.route_refresh.into()),
-            scans,
+            hold_timeout_seconds: self.hold_timeout.unwrap_or(default_hold),
+            cache,
             load: target.brokers.keys().map(|name| (name.clone(), new.queues_on(name))).collect(),
         };
-        let run = Run { session, client: &client, skipped: &self.skipped, plan, moving, status };
-        Ok(Box::pin(run.until(Instant::now() + Duration::from_secs(self.wait.into()))).await)
+        let (skipped, now) = (&self.skipped, Instant::now());
+        let run =
+            Run { session, client, skipped, brokers, next_renewal: now, plan, moving, status };
+        Ok(Box::pin(run.until(now + wait)).await)
     }
 
     fn select(&self, old: &OldCluster<'_>, new: &NewCluster<'_>) -> Result<BTreeSet<String>> {
@@ -171,47 +314,49 @@ impl MoveTopic {
         if let Some(reason) = unavailable.filter(|_| old.brokers.is_empty() && !self.force) {
             bail!("{reason}");
         }
-        if !self.all || !matches!(self.action, Action::Rollback | Action::Status) {
+        if !self.all || self.action != Action::Rollback {
             known.extend(old.user_topics());
         }
+        let note = old.unknown_brokers().first().map(|it| format!(" ({it})")).unwrap_or_default();
         if let Some(name) = self.topics.iter().find(|name| !known.contains(*name)) {
-            let note = unavailable.map(|reason| format!(" ({reason})")).unwrap_or_default();
             bail!(Failure::Rejected(format!("RocketMQ has no application topic {name:?}{note}")));
         }
         known.retain(|name| self.all || self.topics.contains(name));
         ensure!(
-            !known.is_empty() || self.action == Action::Rollback,
-            "RocketMQ has no application topics"
+            !known.is_empty() || matches!(self.action, Action::Rollback | Action::Verify),
+            "RocketMQ has no application topics{note}"
         );
         Ok(known)
     }
 
-    async fn describe(&self, topic: &Topic<'_>, scans: &mut Scans) -> TopicStatus {
-        let (stage, mut ordered, mut waits) =
-            (topic.record.stage(), topic.record.ordered, Vec::new());
-        if stage == Stage::NotStarted {
-            ordered = self.ordered.unwrap_or(matches!(topic.order().await, Ok(Order::Ordered)));
-        } else if self.action == Action::Status {
-            waits =
-                left_to_do(topic, scans).await.unwrap_or_else(|error| vec![format!("{error:#}")]);
+    async fn describe<'a>(
+        &'a self,
+        names: &'a BTreeSet<String>,
+        old: &'a OldCluster<'a>,
+        new: &'a NewCluster<'a>,
+    ) -> (Vec<Topic<'a>>, Status) {
+        let (mut topics, mut status) = (Vec::new(), Status::default());
+        for name in names {
+            let topic = Topic::new(name, old, new, &self.skipped);
+            let mut record = topic.record.clone();
+            if record.stage() == Stage::NotStarted {
+                record.ordered =
+                    self.ordered.unwrap_or(matches!(topic.order().await, Ok(Order::Ordered)));
+            }
+            status.topics.insert(name.clone(), TopicStatus { record, waits: Vec::new() });
+            topics.push(topic);
         }
-        TopicStatus { stage, ordered, waits }
+        (topics, status)
     }
 }
 
-async fn left_to_do(topic: &Topic<'_>, scans: &mut Scans) -> Result<Vec<String>> {
-    let stage = topic.record.stage();
-    if stage == Stage::Finished && topic.has_access(Access::Closed) {
-        // A Java consumer whose send-back fails copies the message to the retry topic of any broker.
-        return topic.pending(Side::RocketMq, scans).await;
+async fn read_old<'a>(client: &'a Client, brokers: &mut KnownBrokers) -> Result<OldCluster<'a>> {
+    let old = OldCluster::read(client, brokers)
+        .await
+        .context("read RocketMQ's NameServers (--from chooses others)")?;
+    if let Some(name) = brokers.skipped.iter().find(|name| !brokers.seen.contains(*name)) {
+        let known = listed(&Vec::from_iter(brokers.seen.iter().cloned()));
+        bail!("--skipBroker: no RocketMQ broker is named {name:?}; known are {known}");
     }
-    topic.require_all_sources()?;
-    let side = if stage.sends_to_raftmq() { Side::RocketMq } else { Side::RaftMq };
-    topic.verify_routes(side, false).await?;
-    let mut left = topic.backlog(side, &topic.queues(side).await?).await?;
-    left.extend(match stage <= Stage::Announced {
-        true => topic.absent_consumers(side).await?,
-        false => topic.pending(side, scans).await?,
-    });
-    Ok(left)
+    Ok(old)
 }

@@ -3,14 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, anyhow, bail};
-use futures::future::join_all;
-use proto::admin::{ListQueueConfigsRequest, Pending, QueueConfig, TopicMove, UpdateTopicRequest};
+use futures::future::{join_all, try_join};
+use proto::{
+    admin::{
+        GroupProgressRequest, ListQueueConfigsRequest, Pending, QueueConfig, TopicMove,
+        UpdateTopicRequest,
+    },
+    remoting::{Frame, client::require_success},
+};
 use tokio::sync::Mutex;
 
 use super::rocketmq::consumers::Group;
 use crate::{
     admin::{
-        brokers::{broker_config, retire_broker},
+        brokers::{broker_config, retire_broker, stats::stats},
         session::{
             Session,
             nodes::{BrokerSelector, Node},
@@ -28,16 +34,21 @@ pub(super) struct Target {
     pub(super) brokers: BTreeMap<String, Node>,
     /// Their `rocketmq.namesrv`.
     pub(super) name_servers: BTreeSet<String>,
+    /// Each node's `rocketmq.user`.
+    pub(super) users: BTreeSet<String>,
+    /// The RocketMQ brokers that any node has seen.
+    pub(super) seen_brokers: BTreeSet<String>,
 }
 
 impl Target {
     pub(super) async fn find(session: &Session, selector: &BrokerSelector) -> Result<Self> {
         let nodes = selector.nodes(session).await?;
-        let configs = join_all(nodes.iter().map(|node| broker_config::config(session, node))).await;
+        let read = |node| try_join(broker_config::config(session, node), stats(session, node));
+        let configs = join_all(nodes.iter().map(read)).await;
         let (mut target, mut errors) = (Self::default(), BTreeMap::new());
         for (node, config) in nodes.into_iter().zip(configs) {
-            let entries = match config {
-                Ok(config) => config.entries,
+            let (entries, runtime) = match config {
+                Ok((config, stats)) => (config.entries, stats.runtime),
                 Err(error) => {
                     errors.insert(node.broker, error);
                     continue;
@@ -63,6 +74,16 @@ impl Target {
                 )));
             }
             (target.cluster, target.name_servers) = own;
+            target.users.insert(value("rocketmq.user").to_owned());
+            for entry in runtime {
+                match entry.key.as_str() {
+                    "rocketmqBrokers" => target
+                        .seen_brokers
+                        .extend(entry.value.split_terminator(',').map(str::to_owned)),
+                    "rocketmqBrokersError" => bail!("{}: {}", node.title(), entry.value),
+                    _ => {}
+                }
+            }
             target.brokers.insert(node.broker.clone(), node);
         }
         errors.retain(|broker, _| !target.brokers.contains_key(broker));
@@ -107,6 +128,15 @@ impl<'a> NewCluster<'a> {
         self.topics.keys().filter(|name| !self.record(name).sources.is_empty()).cloned().collect()
     }
 
+    /// The RocketMQ brokers that had those topics.
+    pub(super) fn sources(&self) -> BTreeSet<String> {
+        self.topics
+            .keys()
+            .flat_map(|name| self.record(name).sources)
+            .map(|it| it.broker_name)
+            .collect()
+    }
+
     /// The queues of all topics on a broker group.
     pub(super) fn queues_on(&self, broker: &str) -> u32 {
         let hosted = self.topics.values().flatten().filter(|host| host.broker_name == broker);
@@ -126,24 +156,50 @@ impl<'a> NewCluster<'a> {
         Ok(known[broker].iter().filter(|it| it.topic == topic).cloned().collect())
     }
 
-    /// A consumer group as one broker group sees it. Any of its nodes asks the leader.
+    /// A consumer group's committed offsets, by broker group and queue id.
+    pub(super) async fn committed(
+        &self,
+        group: &str,
+        topic: &str,
+    ) -> Result<BTreeMap<(String, u32), u64>> {
+        let request = GroupProgressRequest { group: group.to_owned(), topic: topic.to_owned() };
+        let response =
+            self.session.call(request, |mut c, r| async move { c.group_progress(r).await }).await?;
+        Failure::of(response.error)?;
+        let queues = response.queues.into_iter();
+        Ok(queues.map(|it| ((it.broker_name, it.queue_id), it.committed_offset)).collect())
+    }
+
+    /// A consumer group as one broker group sees it.
     pub(super) async fn group(&self, broker: &str, name: &str) -> Result<Group> {
+        let parse = |address: &str, response| {
+            Group::parse(name, address, require_success(response).map_err(Into::into))
+        };
+        let group = self.query(broker, Group::request(name), parse).await;
+        group.with_context(|| format!("list the members of {name} on {broker}"))
+    }
+
+    /// Sends a classic request to a broker group's nodes in turn, until `parse` accepts a response.
+    /// It also gets the node's address.
+    pub(super) async fn query<T>(
+        &self,
+        broker: &str,
+        request: Frame,
+        parse: impl Fn(&str, Frame) -> Result<T>,
+    ) -> Result<T> {
         let (groups, mut found) =
             (self.session.broker_groups().await?, Err(anyhow!("no node is known")));
         let nodes =
             groups.into_iter().find(|it| it.broker_name == broker).unwrap_or_default().members;
         for node in nodes {
             let (connector, address) = (&self.session.operator.connector, &node.client_address);
-            found = Group::parse(
-                name,
-                address,
-                connector.call_remoting(address, Group::request(name)).await,
-            );
+            let response = connector.call_remoting_unchecked(address, request.clone()).await;
+            found = response.and_then(|response| parse(address, response));
             if found.is_ok() {
                 break;
             }
         }
-        found.with_context(|| format!("list the members of {name} on {broker}"))
+        found
     }
 }
 

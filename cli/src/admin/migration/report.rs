@@ -5,7 +5,7 @@ use std::{
     io::{self, Write},
 };
 
-use proto::{admin::topic_move::Stage, text::escaped};
+use proto::{admin::TopicMove, text::escaped};
 use serde_json::json;
 
 use super::check::Finding;
@@ -14,23 +14,39 @@ use crate::output::{Report, Rows};
 /// Maximum lines of one progress update.
 const PROGRESS_LINES: usize = 20;
 
+/// Prints to standard error. A closed terminal does not end the command.
+pub(super) fn print_line(text: &str) {
+    let _ = writeln!(io::stderr(), "{}", escaped(text));
+}
+
 #[derive(Default)]
 pub(super) struct TopicStatus {
-    pub(super) stage: Stage,
-    pub(super) ordered: bool,
+    pub(super) record: TopicMove,
     /// What it waits for, or why it was refused.
     pub(super) waits: Vec<String>,
 }
 
 impl TopicStatus {
     fn stage_name(&self) -> String {
-        self.stage.as_str_name().to_lowercase()
+        self.record.stage().as_str_name().to_lowercase()
     }
 
-    fn is_held(&self) -> bool {
-        use Stage::{RolledBackHeld, RollingBack, SwitchedHeld, Switching};
-        self.ordered
-            && matches!(self.stage, Switching | SwitchedHeld | RollingBack | RolledBackHeld)
+    fn hold_warning(&self, name: &str) -> Option<String> {
+        if self.record.hold_expired {
+            return Some(format!(
+                "the last hold of {name} ended by --holdTimeout; a consumer that lagged then may \
+                 have got messages out of order"
+            ));
+        }
+        let bound = match self.record.hold_timeout_seconds {
+            0 => String::new(),
+            seconds => {
+                format!("; after {seconds} s without one, they are released even out of order")
+            }
+        };
+        self.record.is_in_hold_stage().then(|| {
+            format!("new messages of {name} are held until moveTopic switch or rollback runs to its end{bound}")
+        })
     }
 }
 
@@ -38,32 +54,55 @@ impl TopicStatus {
 pub(super) struct Status {
     pub(super) topics: BTreeMap<String, TopicStatus>,
     pub(super) findings: BTreeSet<Finding>,
-    /// Every topic of RocketMQ is finished.
+    /// Every topic of RocketMQ is finished, and nothing else was found.
     pub(super) is_complete: bool,
 }
 
 impl Status {
     pub(super) fn print_progress(&self) {
         let waiting = self.topics.iter().filter(|(_, topic)| !topic.waits.is_empty());
-        let mut text =
-            format!("waiting for {} of {} topics\n", waiting.clone().count(), self.topics.len());
+        print_line(&format!(
+            "waiting for {} of {} topics",
+            waiting.clone().count(),
+            self.topics.len()
+        ));
         for (name, topic) in waiting.take(PROGRESS_LINES) {
-            text +=
-                &escaped(&format!("  {name} ({}): {}", topic.stage_name(), topic.waits.join("; ")));
-            text.push('\n');
+            print_line(&format!("  {name} ({}): {}", topic.stage_name(), topic.waits.join("; ")));
         }
-        // A closed terminal must not leave reads held.
-        let _ = io::stderr().write_all(text.as_bytes());
+    }
+
+    pub(super) fn has_blockers(&self) -> bool {
+        self.findings.iter().any(|it| it.blocks)
+            || self.topics.values().any(|it| !it.waits.is_empty())
     }
 
     pub(super) fn report(&self) -> Report {
+        match self.is_complete {
+            true => self.details().line("all topics have moved: stop RocketMQ's brokers once moveTopic verify --all succeeds"),
+            false => self.details(),
+        }
+    }
+
+    /// The report of `verify`.
+    pub(super) fn verdict(&self) -> Report {
+        match self.is_complete {
+            true => self.details().line(
+                "RocketMQ's brokers can be stopped; keep its NameServers while clients use them",
+            ),
+            false => self.details().failing("RocketMQ's brokers cannot be stopped yet"),
+        }
+    }
+
+    fn details(&self) -> Report {
         let (mut rows, mut topics) =
             (Rows::new(["topic", "stage", "ordered", "waiting for"]), Vec::new());
         for (name, topic) in &self.topics {
-            let (stage, TopicStatus { ordered, waits, .. }) = (topic.stage_name(), topic);
-            topics.push(
-                json!({ "topic": name, "stage": stage, "ordered": ordered, "waiting_for": waits }),
-            );
+            let (stage, waits) = (topic.stage_name(), &topic.waits);
+            let TopicMove { ordered, hold_expired, .. } = topic.record;
+            topics.push(json!({
+                "topic": name, "stage": stage, "ordered": ordered, "waiting_for": waits,
+                "hold_expired": hold_expired,
+            }));
             rows.push([
                 name.clone(),
                 stage,
@@ -89,14 +128,7 @@ impl Status {
         } else {
             report.rows(rows)
         };
-        for (name, _) in self.topics.iter().filter(|(_, topic)| topic.is_held()) {
-            report = report.line(format!(
-                "warning: new messages of {name} are held until moveTopic switch or rollback runs to its end"
-            ));
-        }
-        match self.is_complete {
-            true => report.line("all topics have moved: stop RocketMQ's brokers once moveTopic status --all waits for nothing"),
-            false => report,
-        }
+        let warnings = self.topics.iter().filter_map(|(name, topic)| topic.hold_warning(name));
+        warnings.fold(report, |report, text| report.line(format!("warning: {text}")))
     }
 }

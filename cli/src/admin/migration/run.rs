@@ -6,14 +6,19 @@ use std::{
 };
 
 use anyhow::Result;
-use proto::admin::topic_move::Stage;
 
 use super::{
-    raftmq::NewCluster,
+    hold,
+    plan::{Goal, Plan, Progress},
+    raftmq::{NewCluster, recording},
     report::Status,
-    rocketmq::{client::Client, cluster::OldCluster},
-    stages::{self, Goal, Plan, Progress, Step},
-    topic::{Access, Topic},
+    rocketmq::{
+        client::Client,
+        cluster::{KnownBrokers, OldCluster},
+    },
+    stages::{self, Step},
+    status::all_finished,
+    topic::Topic,
 };
 use crate::{
     admin::{session::Session, topics::write_permission::listed},
@@ -21,28 +26,20 @@ use crate::{
     output::Report,
 };
 
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The interval after a change, in which it usually reaches the NameServers.
 const STEP_INTERVAL: Duration = Duration::from_millis(100);
 /// Steps that need no wait continue for this long after `--wait`.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
-
-/// Whether every topic of RocketMQ is finished.
-pub(super) fn is_complete(old: &OldCluster<'_>, new: &NewCluster<'_>) -> bool {
-    let is_finished = |name: &String| {
-        let topic = Topic::new(name, old, new, &[]);
-        topic.record.stage() == Stage::Finished && topic.has_access(Access::Closed)
-    };
-    old.unavailable.is_empty()
-        && !old.brokers.is_empty()
-        && old.user_topics().union(&new.moved_topics()).all(is_finished)
-}
+const RENEWALS_PER_TIMEOUT: u32 = 4;
 
 pub(super) struct Run<'a> {
     pub(super) session: &'a Session,
     pub(super) client: &'a Client,
     pub(super) skipped: &'a [String],
+    pub(super) brokers: KnownBrokers,
+    pub(super) next_renewal: Instant,
     pub(super) plan: Plan,
     /// The topics that are neither done nor refused.
     pub(super) moving: BTreeMap<String, Progress>,
@@ -86,17 +83,40 @@ impl Run<'_> {
         }
     }
 
+    /// Renews the holds of this command's topics when that is due, even while RocketMQ is down.
+    async fn renew_holds(&mut self) -> Result<()> {
+        let (now, timeout) = (Instant::now(), self.plan.hold_timeout_seconds);
+        if now < self.next_renewal {
+            return Ok(());
+        }
+        let new = NewCluster::read(self.session).await?;
+        for name in self.moving.keys() {
+            let mut record = new.record(name);
+            if hold::renew(&mut record, timeout) {
+                new.update(recording(name, record)).await?;
+            }
+        }
+        self.next_renewal = now + Duration::from_secs(timeout.into()) / RENEWALS_PER_TIMEOUT;
+        Ok(())
+    }
+
     /// Reads both clusters, and makes one step for each topic. Returns whether one advanced.
     async fn poll(&mut self) -> Result<bool> {
-        let (old, new) =
-            (OldCluster::read(self.client).await?, NewCluster::read(self.session).await?);
-        self.status.is_complete = self.plan.goal == Goal::Finish && is_complete(&old, &new);
-        self.plan.scans.begin_poll();
+        self.renew_holds().await?;
+        let old = OldCluster::read(self.client, &mut self.brokers).await?;
+        let new = NewCluster::read(self.session).await?;
+        self.status.is_complete = self.plan.goal == Goal::Finish && all_finished(&old, &new);
+        self.plan.cache.scans.begin_poll();
         let mut has_advanced = false;
-        for (name, status) in &mut self.status.topics {
-            let Some(progress) = self.moving.get_mut(name) else { continue };
+        for name in &Vec::from_iter(self.moving.keys().cloned()) {
+            self.renew_holds().await?;
+            let Some((progress, status)) =
+                self.moving.get_mut(name).zip(self.status.topics.get_mut(name))
+            else {
+                continue;
+            };
             let topic = Topic::new(name, &old, &new, self.skipped);
-            status.ordered = topic.record.ordered;
+            status.record.clone_from(&topic.record);
             let step = Box::pin(stages::step(topic, &mut self.plan, progress)).await;
             has_advanced |= matches!(step, Ok(Step::Advanced));
             let (has_ended, waits) = match step {
@@ -108,7 +128,8 @@ impl Run<'_> {
                     vec![format!("{error:#}")],
                 ),
             };
-            (status.stage, status.waits) = (progress.stage, waits);
+            status.record.set_stage(progress.stage);
+            status.waits = waits;
             if has_ended {
                 self.moving.remove(name);
             }

@@ -3,11 +3,6 @@
 //! The stage is stored with the topic before RocketMQ is changed, and every step can be repeated. Waits
 //! are timed by this process alone, so they start over after an interruption.
 
-use std::{
-    collections::BTreeMap,
-    time::{Duration, Instant},
-};
-
 use anyhow::{Result, ensure};
 use proto::{
     admin::topic_move::Stage,
@@ -15,65 +10,18 @@ use proto::{
 };
 
 use super::{
-    drain::total,
+    hold,
+    plan::{Goal, Plan, Progress},
+    queues::total,
     raftmq::{record_on, recording},
-    rocketmq::pending::Scans,
     topic::{Access, Order, Side, Topic},
 };
 use crate::failure::Failure;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Goal {
-    Announce,
-    Switch,
-    Finish,
-    Rollback,
-}
 
 pub(super) enum Step {
     Done,
     Advanced,
     Waiting(Vec<String>),
-}
-
-/// The state of a command for all of its topics.
-pub(super) struct Plan {
-    pub(super) goal: Goal,
-    pub(super) ordered: Option<bool>,
-    pub(super) force: bool,
-    /// Within this time, every client has refreshed its routes.
-    pub(super) refresh: Duration,
-    pub(super) scans: Scans,
-    /// The number of queues on each broker group.
-    pub(super) load: BTreeMap<String, u32>,
-}
-
-/// The state of a command for one topic.
-pub(super) struct Progress {
-    pub(super) stage: Stage,
-    /// The stage of an update whose outcome is unknown.
-    attempted: Stage,
-    is_imported: bool,
-    /// Since when the routes are as the stage needs them, and the draining side has this many messages.
-    stable: Option<(Instant, u64)>,
-}
-
-impl Progress {
-    pub(super) fn new(stage: Stage) -> Self {
-        Self { stage, attempted: stage, is_imported: false, stable: None }
-    }
-
-    /// After a change or an error, clients may have missed a route.
-    pub(super) fn restart_wait(&mut self) {
-        self.stable = None;
-    }
-
-    /// The seconds until the topic has been stable for `time`; `None` if it has.
-    fn seconds_left(&mut self, messages: u64, time: Duration) -> Option<u64> {
-        self.stable.take_if(|(_, before)| *before != messages);
-        let (since, _) = self.stable.get_or_insert((Instant::now(), messages));
-        time.checked_sub(since.elapsed()).map(|left| left.as_secs() + 1)
-    }
 }
 
 fn refused(reason: impl Into<String>) -> Failure {
@@ -89,7 +37,12 @@ pub(super) async fn step(
     let stage = topic.record.stage();
     let is_expected = [progress.stage, progress.attempted].contains(&stage);
     progress.stage = stage;
-    ensure!(is_expected, refused("another command has changed the topic's stage"));
+    let cause = if topic.record.hold_expired {
+        "--holdTimeout or another command"
+    } else {
+        "another command"
+    };
+    ensure!(is_expected, refused(format!("{cause} has changed the topic's stage")));
     let step = Mover { topic, plan, progress }.step().await;
     if !matches!(step, Ok(Step::Waiting(_))) {
         progress.restart_wait();
@@ -122,10 +75,17 @@ impl Mover<'_> {
             _ if !is_recorded => return self.enter(stage).await,
             (Stage::Announcing | Stage::Announced, Goal::Rollback) => return Ok(Step::Done),
             (_, Goal::Announce) if stage != Stage::Announcing => return Ok(Step::Done),
-            (Stage::Finished, Goal::Switch | Goal::Finish)
-                if self.topic.has_access(Access::Closed) =>
-            {
-                return Ok(Step::Done);
+            (Stage::Finished, Goal::Switch | Goal::Finish) if self.topic.is_finished() => {
+                let may_reopen = goal == Goal::Finish && !self.plan.force;
+                if !may_reopen
+                    || self
+                        .topic
+                        .stranded(&mut self.plan.cache)
+                        .await?
+                        .is_none_or(|it| it.is_empty())
+                {
+                    return Ok(Step::Done);
+                }
             }
             _ if self.plan.force => {}
             _ => self.topic.require_all_sources()?,
@@ -153,13 +113,17 @@ impl Mover<'_> {
             Stage::RollingBack => self.roll_back().await,
             Stage::RolledBackHeld => {
                 self.route_to_rocketmq(Access::WriteOnly).await?;
-                let waits = self.drained(Side::RaftMq, false).await?;
+                let waits = self.hold_waits(Side::RaftMq).await?;
+                if waits.is_empty() {
+                    // Before the stage changes, since no lease covers the next one.
+                    self.topic.put_access(Access::Original).await?;
+                }
                 self.enter_after(waits, Stage::RolledBack).await
             }
             Stage::RolledBack => {
                 self.route_to_rocketmq(Access::Original).await?;
                 let waits =
-                    if rolls_back { self.drained(Side::RaftMq, true).await? } else { Vec::new() };
+                    if rolls_back { self.drain_waits(Side::RaftMq).await? } else { Vec::new() };
                 self.enter_after(waits, Stage::Announced).await
             }
             _ => Err(refused("its stage is unknown to this mqadmin").into()),
@@ -168,6 +132,7 @@ impl Mover<'_> {
 
     async fn enter(&mut self, stage: Stage) -> Result<Step> {
         self.topic.record.set_stage(stage);
+        hold::renew(&mut self.topic.record, self.plan.hold_timeout_seconds);
         self.progress.attempted = stage;
         self.topic.new.update(recording(self.topic.name, self.topic.record.clone())).await?;
         self.progress.stage = stage;
@@ -215,7 +180,8 @@ impl Mover<'_> {
         if self.plan.force {
             return self.enter(Stage::Switched).await;
         }
-        let waits = topic.absent_consumers(Side::RaftMq).await?;
+        let mut waits = topic.old.unknown_brokers();
+        waits.extend(topic.absent_consumers(Side::RaftMq).await?);
         if self.plan.ordered.is_none() {
             self.topic.record.ordered = match topic.order().await? {
                 Order::Unknown(reason) => return Err(refused(reason).into()),
@@ -231,11 +197,12 @@ impl Mover<'_> {
                 "an ordered topic moves to one broker group; close it on the others with updateTopic -b BROKER -w 0"
             )
         );
-        self.require_groups_online().await?;
+        waits.extend(self.waits_before_hold(Side::RocketMq).await?);
         self.enter_after(waits, Stage::Switching).await
     }
 
-    async fn require_groups_online(&self) -> Result<()> {
+    /// A hold begins only if the side that it waits for can be drained soon.
+    async fn waits_before_hold(&mut self, side: Side) -> Result<Vec<String>> {
         for group in self.topic.groups().await? {
             ensure!(
                 !group.members(self.topic.name).is_empty(),
@@ -246,7 +213,7 @@ impl Mover<'_> {
                 ))
             );
         }
-        Ok(())
+        self.topic.slow_consumers(side, self.plan.refresh * 2, &mut self.plan.cache).await
     }
 
     async fn switch_in_order(&mut self) -> Result<Step> {
@@ -260,7 +227,7 @@ impl Mover<'_> {
 
     async fn release_raftmq(&mut self) -> Result<Step> {
         self.route_to_raftmq().await?;
-        let waits = self.drained(Side::RocketMq, false).await?;
+        let waits = self.hold_waits(Side::RocketMq).await?;
         if waits.is_empty() {
             self.topic.hold_reads(false).await?;
         }
@@ -272,7 +239,16 @@ impl Mover<'_> {
         if self.plan.goal == Goal::Switch {
             return Ok(Step::Done);
         }
-        let waits = self.drained(Side::RocketMq, true).await?;
+        if self.topic.has_new_groups().await? {
+            self.topic.import_groups().await?;
+        }
+        let mut waits = self.drain_waits(Side::RocketMq).await?;
+        if !self.plan.force {
+            waits.extend(self.topic.old.unknown_brokers());
+            // Reported as a wait: a consumer that fails to respond has not missed a route.
+            let readers = self.topic.unproven_readers(&mut self.plan.cache).await;
+            waits.extend(readers.unwrap_or_else(|error| vec![format!("{error:#}")]));
+        }
         if waits.is_empty() {
             self.topic.put_access(Access::Closed).await?;
             let messages = total(&self.topic.queues(Side::RocketMq).await?);
@@ -280,13 +256,15 @@ impl Mover<'_> {
                 // A send came first. The next step opens the queues again.
                 return Ok(Step::Advanced);
             }
+            self.topic.record.drained_messages = (!self.plan.force).then_some(messages);
         }
         self.enter_after(waits, Stage::Finished).await
     }
 
     async fn begin_rollback(&mut self) -> Result<Step> {
+        let mut waits = Vec::new();
         if self.topic.record.ordered && !self.plan.force {
-            self.require_groups_online().await?;
+            waits = self.waits_before_hold(Side::RaftMq).await?;
             for group in self.topic.groups().await? {
                 ensure!(
                     !group.broadcasts(),
@@ -298,7 +276,7 @@ impl Mover<'_> {
                 );
             }
         }
-        self.enter(Stage::RollingBack).await
+        self.enter_after(waits, Stage::RollingBack).await
     }
 
     async fn roll_back(&mut self) -> Result<Step> {
@@ -348,21 +326,37 @@ impl Mover<'_> {
         }
     }
 
-    /// RocketMQ accepts sends by a stale route indefinitely, so only a pause shows that they have ended.
-    async fn drained(&mut self, side: Side, with_pending: bool) -> Result<Vec<String>> {
+    /// What must happen on a side before the messages that the other side holds are released.
+    async fn hold_waits(&mut self, side: Side) -> Result<Vec<String>> {
         if self.plan.force {
             return Ok(Vec::new());
         }
-        let mut waits = match with_pending {
-            true => self.topic.pending(side, &mut self.plan.scans).await?,
-            false => Vec::new(),
-        };
+        let queues = self.progress.barrier.advance(&self.topic, side).await?;
+        let mut waits = self.topic.backlog(side, &queues, None, &mut self.plan.cache).await?;
+        waits.extend(self.quiet_wait(side, total(&queues)));
+        Ok(waits)
+    }
+
+    async fn drain_waits(&mut self, side: Side) -> Result<Vec<String>> {
+        if self.plan.force {
+            return Ok(Vec::new());
+        }
+        let mut waits = self.topic.pending(side, &mut self.plan.cache).await?;
         let queues = self.topic.queues(side).await?;
-        waits.extend(self.topic.backlog(side, &queues).await?);
-        if let Some(seconds) = self.progress.seconds_left(total(&queues), self.plan.refresh) {
-            let side = if side == Side::RocketMq { "RocketMQ" } else { "RaftMQ" };
-            waits.push(format!("{seconds} s more without a new message in {side}"));
+        waits.extend(self.topic.backlog(side, &queues, None, &mut self.plan.cache).await?);
+        // A message that RocketMQ revives is in no queue for a moment.
+        let was_drained = std::mem::replace(&mut self.progress.was_drained, waits.is_empty());
+        waits.extend(self.quiet_wait(side, total(&queues)));
+        if waits.is_empty() && !was_drained {
+            waits.push("a second reading to confirm the drain".to_owned());
         }
         Ok(waits)
+    }
+
+    /// RocketMQ accepts sends by a stale route indefinitely, so only a pause shows that they have ended.
+    fn quiet_wait(&mut self, side: Side, messages: u64) -> Option<String> {
+        let seconds = self.progress.seconds_left(messages, self.plan.refresh)?;
+        let side = if side == Side::RocketMq { "RocketMQ" } else { "RaftMQ" };
+        Some(format!("{seconds} s more without a new message in {side}"))
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use anyhow::{Result, anyhow, bail};
 use futures::future::join_all;
 use proto::{
-    admin::{MoveSource, QueueConfig, TopicMove, UpdateTopicRequest, topic_move::Stage},
+    admin::{MoveSource, QueueConfig, TopicMove, topic_move::Stage},
     remoting::routes::{READ, WRITE},
 };
 
@@ -113,11 +113,8 @@ impl<'a> Topic<'a> {
     /// A broker that is down may have messages, and is writable when it returns.
     pub(super) fn require_all_sources(&self) -> Result<()> {
         for MoveSource { broker_name: name, .. } in &self.record.sources {
-            if let Some(reason) = self.old.unavailable.get(name) {
+            if let Some(reason) = self.old.unavailable.get(name).or(self.old.missing.get(name)) {
                 bail!("{reason}");
-            }
-            if self.old.brokers.iter().all(|broker| broker.name != *name) {
-                bail!("{name} is not registered with RocketMQ's NameServers");
             }
         }
         Ok(())
@@ -166,24 +163,13 @@ impl<'a> Topic<'a> {
         self.sources.iter().all(|source| source.config_for(access) == *source.config)
     }
 
+    pub(super) fn is_finished(&self) -> bool {
+        self.record.stage() == Stage::Finished && self.has_access(Access::Closed)
+    }
+
     /// Updates all sources at once, also those that would not change.
     pub(super) async fn put_access(&self, access: Access) -> Result<()> {
         let puts = self.sources.iter().map(|it| it.broker.put_topic(it.config_for(access)));
         join_all(Vec::from_iter(puts)).await.into_iter().collect()
-    }
-
-    /// Holds or releases the reads in RaftMQ. Held queues look empty to consumers.
-    pub(super) async fn hold_reads(&self, hold: bool) -> Result<()> {
-        for host in self.hosts {
-            if host.write_queues > 0 && hold != (host.read_queues == 0) {
-                let mut request = UpdateTopicRequest::default();
-                (request.topic, request.broker_names) =
-                    (self.name.to_owned(), vec![host.broker_name.clone()]);
-                request.read_queues = Some(if hold { 0 } else { host.write_queues });
-                request.write_queues = Some(host.write_queues);
-                self.new.update(request).await?;
-            }
-        }
-        Ok(())
     }
 }

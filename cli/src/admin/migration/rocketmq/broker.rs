@@ -93,6 +93,8 @@ impl<'a> OldBroker<'a> {
         name: &str,
         address: &str,
     ) -> Result<Self> {
+        // First, since a pop that has moved an offset has already stored its checkpoint as a timer.
+        let offsets = client.query(address, Frame::new(GET_ALL_CONSUMER_OFFSET)).await?;
         let runtime: RuntimeInfo =
             client.query(address, Frame::new(GET_BROKER_RUNTIME_INFO)).await?;
         Ok(Self {
@@ -104,7 +106,7 @@ impl<'a> OldBroker<'a> {
             groups: client.query(address, Frame::new(GET_ALL_SUBSCRIPTIONGROUP_CONFIG)).await?,
             runtime: runtime.table,
             topics: client.query(address, Frame::new(GET_ALL_TOPIC_CONFIG)).await?,
-            offsets: client.query(address, Frame::new(GET_ALL_CONSUMER_OFFSET)).await?,
+            offsets,
         })
     }
 
@@ -124,10 +126,20 @@ impl<'a> OldBroker<'a> {
         self.settings.get(setting).is_some_and(|value| value == "true")
     }
 
-    /// 0 if the group has no offset in the queue.
-    pub(crate) fn committed(&self, group: &str, topic: &str, queue: u32) -> u64 {
-        let queues = self.offsets.offset_table.get(&format!("{topic}@{group}"));
-        queues.and_then(|it| u64::try_from(*it.get(&queue.to_string())?).ok()).unwrap_or(0)
+    pub(crate) fn has_acls(&self) -> bool {
+        self.is_enabled("authenticationEnabled") || self.is_enabled("aclEnable")
+    }
+
+    pub(crate) fn committed(&self, group: &str, topic: &str, queue: u32) -> Option<u64> {
+        let queues = self.offsets.offset_table.get(&format!("{topic}@{group}"))?;
+        u64::try_from(*queues.get(&queue.to_string())?).ok()
+    }
+
+    /// The consumer groups that have offsets in the topic.
+    pub(crate) fn readers(&self, topic: &str) -> Vec<&str> {
+        let prefix = format!("{topic}@");
+        let keys = self.offsets.offset_table.range(prefix.clone()..);
+        keys.map_while(|(key, _)| key.strip_prefix(&prefix)).collect()
     }
 
     /// The offsets that a queue holds.

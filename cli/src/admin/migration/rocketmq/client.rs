@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result};
 use proto::remoting::{
     Frame,
-    client::{Connection, Error},
+    client::{Connection, Error, require_success},
     json,
 };
 use raftmq_client::Credentials;
@@ -23,7 +23,14 @@ impl Client {
         Self { name_servers, credentials, idle: Mutex::default() }
     }
 
-    pub(crate) async fn call(&self, address: &str, mut request: Frame) -> Result<Frame> {
+    pub(crate) async fn call(&self, address: &str, request: Frame) -> Result<Frame> {
+        let code = request.code;
+        require_success(self.call_unchecked(address, request).await?)
+            .with_context(|| format!("request {code} to RocketMQ at {address}"))
+    }
+
+    /// Returns the response, whatever its code.
+    pub(crate) async fn call_unchecked(&self, address: &str, mut request: Frame) -> Result<Frame> {
         let code = request.code;
         if let Some(credentials) = &self.credentials {
             request = credentials.sign_frame(request);
@@ -35,8 +42,8 @@ impl Client {
                 .await
                 .with_context(|| format!("connect to RocketMQ at {address}"))?,
         };
-        let response = connection.call(request).await;
-        if !matches!(response, Err(Error::Io(_))) {
+        let response = connection.call_unchecked(request).await;
+        if response.is_ok() {
             self.idle.lock().await.insert(address.to_owned(), connection);
         }
         response.with_context(|| format!("request {code} to RocketMQ at {address}"))

@@ -22,6 +22,15 @@ use super::{
 use crate::admin::metadata::rocketmq_metadata::{is_system_group, is_system_topic};
 
 const QUERY_TOPIC_CONSUME_BY_WHO: i32 = 300;
+/// Apache's proxy creates it in cluster mode.
+const PROXY_TOPIC: &str = "DefaultHeartBeatSyncerTopic";
+
+/// The RocketMQ brokers that a command knows of, whether or not a NameServer lists them.
+pub(crate) struct KnownBrokers {
+    pub(crate) seen: BTreeSet<String>,
+    /// Those of `--skipBroker`.
+    pub(crate) skipped: Vec<String>,
+}
 
 pub(crate) struct OldCluster<'a> {
     pub(crate) client: &'a Client,
@@ -30,6 +39,8 @@ pub(crate) struct OldCluster<'a> {
     pub(crate) brokers: Vec<OldBroker<'a>>,
     /// The listed brokers that could not be read, and why.
     pub(crate) unavailable: BTreeMap<String, String>,
+    /// The same for those that were seen before, and are not listed now.
+    pub(crate) missing: BTreeMap<String, String>,
     /// By broker and name.
     groups: Mutex<BTreeMap<(String, String), Arc<Group>>>,
 }
@@ -41,19 +52,33 @@ struct GroupList {
 }
 
 impl<'a> OldCluster<'a> {
-    pub(crate) async fn read(client: &'a Client) -> Result<Self> {
+    pub(crate) async fn read(client: &'a Client, known: &mut KnownBrokers) -> Result<Self> {
         let mut listings = Vec::<ClusterInfo>::new();
         for address in &client.name_servers {
             listings.push(client.query(address, ClusterInfo::request()).await?);
         }
         let names: BTreeSet<_> = listings.iter().flat_map(ClusterInfo::rocketmq_brokers).collect();
+        known.seen.extend(names.iter().map(|(_, name)| (*name).to_owned()));
+        let mut missing = BTreeMap::new();
+        for name in
+            known.seen.iter().filter(|name| names.iter().all(|(_, it)| *it != name.as_str()))
+        {
+            let reason = format!(
+                "{name} is not registered with RocketMQ's NameServers, and may have messages; start \
+                 it, or give them up with --skipBroker {name}"
+            );
+            missing.insert(name.clone(), reason);
+        }
         let (mut reads, mut brokers, mut unavailable) = (Vec::new(), Vec::new(), BTreeMap::new());
         for (cluster, name) in names {
             match listings.iter().find_map(|info| info.address(name, 0)) {
                 Some(address) => reads.push(async move {
                     (name, OldBroker::read(client, cluster, name, address).await)
                 }),
-                None => drop(unavailable.insert(name.to_owned(), format!("{name} has no master"))),
+                None => drop(unavailable.insert(
+                    name.to_owned(),
+                    format!("{name} has no master; start one, or see --skipBroker"),
+                )),
             }
         }
         for (name, read) in join_all(reads).await {
@@ -66,7 +91,21 @@ impl<'a> OldCluster<'a> {
                 }
             }
         }
-        Ok(Self { client, listings, brokers, unavailable, groups: Mutex::default() })
+        for name in &known.skipped {
+            unavailable.remove(name);
+            missing.remove(name);
+        }
+        Ok(Self { client, listings, brokers, unavailable, missing, groups: Mutex::default() })
+    }
+
+    /// One line for each broker whose topics and messages are unknown.
+    pub(crate) fn unknown_brokers(&self) -> Vec<String> {
+        self.unavailable.values().chain(self.missing.values()).cloned().collect()
+    }
+
+    /// Brokers do not list the consumers behind a proxy, so those look offline.
+    pub(crate) fn has_proxy(&self) -> bool {
+        !self.hosts(PROXY_TOPIC).is_empty()
     }
 
     /// The topics of applications.

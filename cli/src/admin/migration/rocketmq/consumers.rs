@@ -10,7 +10,10 @@ use proto::remoting::{
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::client::{Client, refusal_code};
+use super::{
+    client::{Client, refusal_code},
+    pull::Filter,
+};
 
 const GET_CONSUMER_CONNECTION_LIST: i32 = 203;
 const GET_CONSUMER_RUNNING_INFO: i32 = 307;
@@ -36,7 +39,7 @@ pub(crate) struct Group {
     connection_set: Vec<Member>,
     consume_type: String,
     message_model: String,
-    subscription_table: BTreeMap<String, Value>,
+    subscription_table: BTreeMap<String, Filter>,
 }
 
 impl Group {
@@ -56,6 +59,15 @@ impl Group {
     /// Empty if the group is offline, or no longer subscribes to the topic.
     pub(crate) fn members(&self, topic: &str) -> &[Member] {
         if self.subscription_table.contains_key(topic) { &self.connection_set } else { &[] }
+    }
+
+    pub(crate) fn is_online(&self) -> bool {
+        !self.connection_set.is_empty()
+    }
+
+    /// Matches all messages if the group is offline.
+    pub(crate) fn filter(&self, topic: &str) -> Filter {
+        self.subscription_table.get(topic).cloned().unwrap_or_default()
     }
 
     pub(crate) fn broadcasts(&self) -> bool {

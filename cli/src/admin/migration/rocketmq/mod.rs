@@ -5,3 +5,6 @@ pub(super) mod client;
 pub(super) mod cluster;
 pub(super) mod consumers;
 pub(super) mod pending;
+mod pop;
+pub(super) mod pull;
+mod system_queues;

@@ -1,186 +1,250 @@
-//! Counts a topic's half messages, delayed messages and retries on a RocketMQ broker.
+//! Counts the half messages, delayed messages, retries and unacknowledged messages in RocketMQ.
 //!
 //! RocketMQ keeps them in system queues that all topics share, and counts them only in total. So those
 //! queues are pulled, without committing, and each message is attributed to its topic.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
+    fmt,
     ops::Range,
-    time::{Duration, Instant},
+    time::Instant,
 };
 
-use anyhow::{Context, Result};
-use proto::{
-    clock::wall_now,
-    remoting::{
-        Frame,
-        properties::{self, REAL_TOPIC, RETRY_TOPIC, TIMER_OUT_MS},
-        record,
-    },
+use anyhow::Result;
+use proto::remoting::properties::{REAL_TOPIC, RETRY_TOPIC, TAGS, TIMER_OUT_MS};
+
+use super::{
+    broker::OldBroker,
+    cluster::OldCluster,
+    pop::{self, CHECKPOINT_TAG, Delivery, RETRY_PREFIX, REVIVE_PREFIX},
+    pull::{Filter, Message, PULL_BATCH, Pull, SCAN_TIME},
+    system_queues::{Kind, SystemQueue, system_queues},
 };
 
-use super::broker::OldBroker;
+/// The settings with which a broker keeps messages where no request counts them.
+const HIDDEN_BY: [(&str, Kind); 2] =
+    [("transRocksDBEnable", Kind::Half), ("popConsumerKVServiceEnable", Kind::Popped)];
 
-const PULL_MESSAGE: i32 = 11;
-/// In a pull's sysFlag: the request has its own subscription.
-const WITH_SUBSCRIPTION: u32 = 4;
-const PULL_BATCH: u32 = 32;
-const HALF_TOPIC: &str = "RMQ_SYS_TRANS_HALF_TOPIC";
-const HALF_GROUP: &str = "CID_RMQ_SYS_TRANS";
-const SCHEDULE_TOPIC: &str = "SCHEDULE_TOPIC_XXXX";
-const TIMER_TOPIC: &str = "rmq_sys_wheel_timer";
-/// A timer counts as pending for this long after it is due, which covers the skew of clocks.
-const TIMER_MARGIN_MS: u64 = 30_000;
-/// How long one queue is pulled in each poll.
-const SCAN_TIME: Duration = Duration::from_secs(2);
+/// Messages of one kind on one broker.
+pub(crate) struct Pending {
+    /// `None` if they may belong to any topic.
+    pub(crate) topic: Option<String>,
+    /// `None` if they are not for one consumer group.
+    pub(crate) group: Option<String>,
+    text: String,
+}
+
+impl fmt::Display for Pending {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+/// The findings of one poll, on all brokers that are available.
+#[derive(Default)]
+pub(crate) struct Inventory {
+    pub(crate) pending: Vec<Pending>,
+    /// A scan has run out of time, and continues in the next poll.
+    pub(crate) is_partial: bool,
+    /// Topics, each with a consumer group that has popped it.
+    popped: BTreeSet<(String, String)>,
+}
+
+impl Inventory {
+    pub(crate) fn has_popped(&self, topic: &str, group: &str) -> bool {
+        self.popped.contains(&(topic.to_owned(), group.to_owned()))
+    }
+
+    fn add_unknown(&mut self, group: Option<&str>, text: String) {
+        self.pending.push(Pending { topic: None, group: group.map(str::to_owned), text });
+    }
+
+    fn add_counts(&mut self, broker: &str, mut tally: Tally) {
+        for delivery in std::mem::take(&mut tally.delivered) {
+            let count = u64::from(!tally.acked.contains(&delivery));
+            tally.add(Kind::Popped, delivery.application_topic(), Some(&delivery.group), count);
+        }
+        for ((kind, topic, group), count) in tally.counts {
+            if let (Kind::Popped | Kind::PopRetry, Some(group)) = (kind, &group) {
+                self.popped.insert((topic.clone(), group.clone()));
+            }
+            if count > 0 {
+                let reader =
+                    group.as_ref().map(|it| format!(" for group {it}")).unwrap_or_default();
+                let text = format!("{count} {} on {broker}{reader}", kind.plural());
+                self.pending.push(Pending { topic: Some(topic), group, text });
+            }
+        }
+    }
+}
+
+/// The pending contents of one broker's system queues.
+#[derive(Default)]
+struct Tally {
+    /// By kind, topic and consumer group.
+    counts: BTreeMap<(Kind, String, Option<String>), u64>,
+    delivered: BTreeSet<Delivery>,
+    acked: BTreeSet<Delivery>,
+}
+
+impl Tally {
+    fn add(&mut self, kind: Kind, topic: &str, group: Option<&str>, count: u64) {
+        *self.counts.entry((kind, topic.to_owned(), group.map(str::to_owned))).or_default() +=
+            count;
+    }
+
+    fn add_scan(&mut self, kind: Kind, scan: &Scan) {
+        for (content, places) in &scan.pending {
+            match content {
+                Content::Message { topic, group } => {
+                    self.add(kind, topic, group.as_deref(), places.len() as u64);
+                }
+                Content::Checkpoint(delivery) => self.delivered.extend([delivery.clone()]),
+                Content::Ack(delivery) => self.acked.extend([delivery.clone()]),
+            }
+        }
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Scans {
+    /// By broker address, system topic and queue id.
+    queues: BTreeMap<(String, String, u32), Scan>,
+    inventory: Option<Inventory>,
+}
+
+impl Scans {
+    pub(crate) fn begin_poll(&mut self) {
+        self.inventory = None;
+    }
+
+    /// Scans every broker, whatever its topics: a Java consumer whose send-back fails copies the
+    /// message to the retry topic of any broker.
+    pub(crate) async fn inventory(&mut self, old: &OldCluster<'_>) -> &Inventory {
+        if self.inventory.is_none() {
+            let mut found = Inventory::default();
+            for broker in &old.brokers {
+                if let Err(error) = self.scan(broker, &mut found).await {
+                    found.add_unknown(None, format!("{}: {error:#}", broker.name));
+                }
+            }
+            self.inventory = Some(found);
+        }
+        self.inventory.get_or_insert_default()
+    }
+
+    async fn scan(&mut self, broker: &OldBroker<'_>, found: &mut Inventory) -> Result<()> {
+        let (name, mut tally) = (&broker.name, Tally::default());
+        let mut time_left = SCAN_TIME;
+        for queue in system_queues(broker)? {
+            let held = broker.range(queue.topic, queue.id).await?;
+            let wanted = queue.from.max(held.start)..held.end;
+            if let Some(topic) = queue.group.and_then(|it| pop::retried_topic(queue.topic, it)) {
+                tally.add(queue.kind, topic, queue.group, wanted.end.saturating_sub(wanted.start));
+                continue;
+            }
+            let key = (broker.address.clone(), queue.topic.to_owned(), queue.id);
+            let (scan, began) = (self.queues.entry(key).or_default(), Instant::now());
+            let outcome = scan.advance(broker, &queue, wanted, began + time_left).await;
+            time_left = time_left.saturating_sub(began.elapsed());
+            tally.add_scan(queue.kind, scan);
+            if let count @ 1.. = held.end.saturating_sub(scan.pulled.end) {
+                found.is_partial |= outcome.is_ok();
+                let reason =
+                    outcome.err().map_or("not read yet".to_owned(), |it| format!("{it:#}"));
+                let text = format!(
+                    "{count} messages in {} on {name} may be pending: {reason}",
+                    queue.topic
+                );
+                found.add_unknown(queue.group, text);
+            }
+        }
+        found.add_counts(name, tally);
+        for (setting, kind) in HIDDEN_BY.iter().filter(|(setting, _)| broker.is_enabled(setting)) {
+            let text = format!(
+                "{name} keeps {} in RocksDB, where they cannot be counted; drain them and turn \
+                 {setting} off, or see --force",
+                kind.plural()
+            );
+            found.add_unknown(None, text);
+        }
+        Ok(())
+    }
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Content {
+    Message { topic: String, group: Option<String> },
+    Checkpoint(Delivery),
+    Ack(Delivery),
+}
+
+fn contents(queue: &SystemQueue<'_>, message: &Message) -> Result<Vec<Content>> {
+    // An application may send a message on to another topic, with its properties.
+    let destination = match queue.kind {
+        Kind::Half | Kind::Delayed | Kind::Timer => {
+            message.property(REAL_TOPIC).unwrap_or(queue.topic)
+        }
+        Kind::Retry | Kind::Popped | Kind::PopRetry => queue.topic,
+    };
+    if destination.starts_with(REVIVE_PREFIX) {
+        let is_checkpoint = message.property(TAGS) == Some(CHECKPOINT_TAG);
+        let content = if is_checkpoint { Content::Checkpoint } else { Content::Ack };
+        return Ok(pop::deliveries(&message.body)?.into_iter().map(content).collect());
+    }
+    let group = destination.strip_prefix(RETRY_PREFIX);
+    let topic = group.and(message.property(RETRY_TOPIC)).unwrap_or(destination);
+    Ok(vec![Content::Message { topic: topic.to_owned(), group: group.map(str::to_owned) }])
+}
 
 /// The part of one system queue that was pulled so far.
 #[derive(Default)]
 struct Scan {
     pulled: Range<u64>,
-    /// The offset and the due time of each pending message, by topic.
-    pending: BTreeMap<String, Vec<(u64, u64)>>,
-    /// In this poll: the messages that are not pulled yet, and the reason.
-    remainder: Option<(u64, String)>,
-}
-
-/// By broker address, system topic and queue id.
-#[derive(Default)]
-pub(crate) struct Scans(BTreeMap<(String, String, u32), Scan>);
-
-/// The messages of a system queue that are pending: from an offset, and due from a time on.
-struct SystemQueue {
-    kind: &'static str,
-    topic: String,
-    id: u32,
-    from: u64,
-    due_from: u64,
-}
-
-impl Scans {
-    pub(crate) fn begin_poll(&mut self) {
-        self.0.values_mut().for_each(|scan| scan.remainder = None);
-    }
-
-    /// Describes what is pending for the topic and these consumer groups; empty if nothing is.
-    pub(crate) async fn pending(
-        &mut self,
-        broker: &OldBroker<'_>,
-        topic: &str,
-        groups: &[&str],
-    ) -> Result<Vec<String>> {
-        let (mut counts, mut left, name) = (BTreeMap::<_, usize>::new(), Vec::new(), &broker.name);
-        for queue in system_queues(broker, groups)? {
-            let key = (broker.address.clone(), queue.topic.clone(), queue.id);
-            let scan = self.0.entry(key).or_default();
-            if scan.remainder.is_none() {
-                scan.advance(broker, &queue).await?;
-            }
-            *counts.entry(queue.kind).or_default() += scan.pending.get(topic).map_or(0, Vec::len);
-            if let Some((count @ 1.., reason)) = &scan.remainder {
-                left.push(format!("{count} {} on {name} may belong to it: {reason}", queue.kind));
-            }
-        }
-        counts.retain(|_, count| *count > 0);
-        left.extend(counts.iter().map(|(kind, count)| format!("{count} {kind} on {name}")));
-        if broker.is_enabled("transRocksDBEnable") {
-            left.push(format!(
-                "{name} keeps half messages in RocksDB, where they cannot be counted; see --force"
-            ));
-        }
-        Ok(left)
-    }
-}
-
-fn system_queues(broker: &OldBroker<'_>, groups: &[&str]) -> Result<Vec<SystemQueue>> {
-    let queue = |kind, topic: &str, id, from| SystemQueue {
-        kind,
-        topic: topic.to_owned(),
-        id,
-        from,
-        due_from: 0,
-    };
-    let number = |key: &str| {
-        let first = broker.runtime.get(key).and_then(|value| value.split(',').next());
-        first.and_then(|number| number.parse::<u64>().ok()).unwrap_or(0)
-    };
-    let mut queues =
-        vec![queue("half messages", HALF_TOPIC, 0, broker.committed(HALF_GROUP, HALF_TOPIC, 0))];
-    let levels = broker.settings.get("messageDelayLevel");
-    let levels = levels.with_context(|| format!("{} reports no messageDelayLevel", broker.name))?;
-    for (id, _) in (0..).zip(levels.split_whitespace()) {
-        // A level has no entry before its first delivery.
-        let from = number(&format!("scheduleMessageOffset_{}", id + 1));
-        queues.push(queue("delayed messages or retries", SCHEDULE_TOPIC, id, from));
-    }
-    if number("timerCongestNum") > 0
-        || number("timerOffsetBehind") > 0
-        || broker.is_enabled("timerRocksDBEnable")
-    {
-        let behind_ms = number("timerReadBehind").saturating_mul(1000);
-        let due_from = wall_now().0.saturating_sub(behind_ms).saturating_sub(TIMER_MARGIN_MS);
-        queues.push(SystemQueue { due_from, ..queue("timer messages", TIMER_TOPIC, 0, 0) });
-    }
-    for group in groups {
-        let topic = format!("%RETRY%{group}");
-        for id in 0..broker.topics().get(&topic).map_or(0, |config| config.read_queue_nums) {
-            queues.push(queue("retries", &topic, id, broker.committed(group, &topic, id)));
-        }
-    }
-    Ok(queues)
+    /// The offset and the due time of each pending message.
+    pending: BTreeMap<Content, Vec<(u64, u64)>>,
 }
 
 impl Scan {
-    async fn advance(&mut self, broker: &OldBroker<'_>, queue: &SystemQueue) -> Result<()> {
-        let held = broker.range(&queue.topic, queue.id).await?;
-        let from = queue.from.max(held.start);
+    /// Pulls at least once, so that a long queue does not keep the others from being read.
+    async fn advance(
+        &mut self,
+        broker: &OldBroker<'_>,
+        queue: &SystemQueue<'_>,
+        wanted: Range<u64>,
+        until: Instant,
+    ) -> Result<()> {
         // Progress goes back when a broker restarts.
-        if from < self.pulled.start {
+        if wanted.start < self.pulled.start {
             *self = Self::default();
         }
-        self.pulled = from..self.pulled.end.max(from);
-        let (until, mut reason) = (Instant::now() + SCAN_TIME, "not read yet".to_owned());
-        while self.pulled.end < held.end && Instant::now() < until {
-            if let Err(error) = self.pull(broker, queue).await {
-                reason = format!("{error:#}");
+        self.pulled = wanted.start..self.pulled.end.max(wanted.start);
+        self.pending.retain(|_, places| {
+            places.retain(|(offset, due)| *offset >= wanted.start && *due >= queue.due_from);
+            !places.is_empty()
+        });
+        while self.pulled.end < wanted.end {
+            let pull =
+                Pull { offset: self.pulled.end, max: PULL_BATCH, filter: &Filter::default() };
+            let request = pull.request(queue.topic, queue.id);
+            let batch =
+                pull.parse(broker.client.call_unchecked(&broker.address, request).await?)?;
+            for message in &batch.messages {
+                let due = message
+                    .property(TIMER_OUT_MS)
+                    .and_then(|it| it.parse().ok())
+                    .unwrap_or(u64::MAX);
+                if due >= queue.due_from {
+                    for content in contents(queue, message)? {
+                        self.pending.entry(content).or_default().push((message.offset, due));
+                    }
+                }
+                self.pulled.end = message.offset.saturating_add(1);
+            }
+            self.pulled.end = batch.next;
+            if Instant::now() >= until {
                 break;
             }
-        }
-        for messages in self.pending.values_mut() {
-            messages.retain(|(offset, due)| *offset >= from && *due >= queue.due_from);
-        }
-        self.remainder = Some((held.end.saturating_sub(self.pulled.end), reason));
-        Ok(())
-    }
-
-    async fn pull(&mut self, broker: &OldBroker<'_>, queue: &SystemQueue) -> Result<()> {
-        let request = Frame::new(PULL_MESSAGE)
-            .with("consumerGroup", "TOOLS_CONSUMER")
-            .with("topic", &queue.topic)
-            .with("queueId", queue.id)
-            .with("queueOffset", self.pulled.end)
-            .with("maxMsgNums", PULL_BATCH)
-            .with("sysFlag", WITH_SUBSCRIPTION)
-            .with("commitOffset", 0)
-            .with("suspendTimeoutMillis", 0)
-            .with("subscription", "*")
-            .with("subVersion", 0)
-            .with("expressionType", "TAG");
-        let response = broker.client.call(&broker.address, request).await?;
-        let mut records = &response.body[..];
-        while !records.is_empty() {
-            let (offset, text) =
-                record::split_properties(&mut records).context("a pulled message is truncated")?;
-            let text = String::from_utf8_lossy(text);
-            let properties: BTreeMap<_, _> = properties::parse(&text).collect();
-            let due =
-                properties.get(TIMER_OUT_MS).and_then(|it| it.parse().ok()).unwrap_or(u64::MAX);
-            // An application may send a retried message on to another topic, with its properties.
-            let real = properties.get(REAL_TOPIC).filter(|it| !it.starts_with("%RETRY%"));
-            if let Some(topic) = real.or(properties.get(RETRY_TOPIC)) {
-                self.pending.entry((*topic).to_owned()).or_default().push((offset, due));
-            }
-            self.pulled.end = offset.max(self.pulled.end) + 1;
         }
         Ok(())
     }

@@ -1,0 +1,118 @@
+//! Holds back the new messages of an ordered topic until the previous side is consumed.
+//!
+//! A hold is a lease: the command renews it, and the broker ends one that is not renewed.
+
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use proto::{
+    admin::{TopicMove, UpdateTopicRequest},
+    clock::{millis, wall_now},
+    remoting::properties::{PRODUCER_GROUP, REAL_TOPIC, TIMER_OUT_MS, TRANSACTION},
+};
+
+use super::{
+    drain::Cache,
+    queues::Queues,
+    rocketmq::pull::{Filter, Message, PULL_BATCH, Pull, SCAN_TIME},
+    topic::{Side, Topic},
+};
+
+/// Begins or renews the hold, if the record's stage has one. Returns whether it has.
+pub(super) fn renew(record: &mut TopicMove, timeout_seconds: u32) -> bool {
+    if record.is_in_hold_stage() {
+        (record.hold_timeout_seconds, record.hold_expired) = (timeout_seconds, false);
+        record.hold_renewals = record.hold_renewals.wrapping_add(1);
+    }
+    record.is_in_hold_stage()
+}
+
+/// The end of the messages that must be consumed before the held ones.
+///
+/// Delayed messages do not move it. They have no order relative to later sends, and may keep
+/// falling due for days.
+#[derive(Default)]
+pub(super) struct Barrier {
+    queues: Queues,
+    checked: Queues,
+}
+
+impl Barrier {
+    /// Returns the side's queues as they were after the last send.
+    pub(super) async fn advance(&mut self, topic: &Topic<'_>, side: Side) -> Result<Queues> {
+        let now = topic.queues(side).await?;
+        if self.may_have_sends(topic, side, &now).await {
+            self.queues.clone_from(&now);
+        }
+        self.checked = now;
+        Ok(self.queues.clone())
+    }
+
+    async fn may_have_sends(&self, topic: &Topic<'_>, side: Side, now: &Queues) -> bool {
+        let filter = &Filter::default();
+        for (queue, held) in now {
+            let Some(mut offset) = self.checked.get(queue).map(|it| it.end) else { return true };
+            let until = Instant::now() + SCAN_TIME;
+            while offset < held.end {
+                let Ok(batch) =
+                    topic.pull(side, queue, Pull { offset, max: PULL_BATCH, filter }).await
+                else {
+                    return true;
+                };
+                if Instant::now() > until
+                    || !batch.messages.iter().all(|it| was_delayed(it, topic.name))
+                {
+                    return true;
+                }
+                offset = batch.next;
+            }
+        }
+        false
+    }
+}
+
+fn was_delayed(message: &Message, topic: &str) -> bool {
+    // A committed transaction has passed through a system queue too.
+    let is_transaction =
+        message.property(TRANSACTION).or(message.property(PRODUCER_GROUP)).is_some();
+    match message.property(REAL_TOPIC) {
+        Some(real) => real == topic && !is_transaction,
+        None => message.property(TIMER_OUT_MS).is_some(),
+    }
+}
+
+impl Topic<'_> {
+    /// The consumers that are more than `max_lag` behind, so that a hold would not be short.
+    pub(super) async fn slow_consumers(
+        &self,
+        side: Side,
+        max_lag: Duration,
+        cache: &mut Cache,
+    ) -> Result<Vec<String>> {
+        let from_ms = wall_now().0.saturating_sub(millis(max_lag));
+        let mut waits = self.backlog(side, &self.queues(side).await?, Some(from_ms), cache).await?;
+        if !waits.is_empty() {
+            waits.push(format!(
+                "nothing is held until all consumers are less than {} s behind; see --skipGroup \
+                 and --ordered false",
+                max_lag.as_secs()
+            ));
+        }
+        Ok(waits)
+    }
+
+    /// Holds or releases the reads in RaftMQ. Held queues look empty to consumers.
+    pub(super) async fn hold_reads(&self, hold: bool) -> Result<()> {
+        for host in self.hosts {
+            if host.write_queues > 0 && hold != (host.read_queues == 0) {
+                let mut request = UpdateTopicRequest::default();
+                (request.topic, request.broker_names) =
+                    (self.name.to_owned(), vec![host.broker_name.clone()]);
+                request.read_queues = Some(if hold { 0 } else { host.write_queues });
+                request.write_queues = Some(host.write_queues);
+                self.new.update(request).await?;
+            }
+        }
+        Ok(())
+    }
+}

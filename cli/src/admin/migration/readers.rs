@@ -1,0 +1,103 @@
+//! Lists the consumers of a topic that are not known to read one side.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+
+use super::{
+    drain::Cache,
+    queues::{Position, on_broker},
+    topic::{Side, Topic},
+};
+
+impl Topic<'_> {
+    /// The consumer groups of RocketMQ without evidence that they read each broker group here.
+    ///
+    /// The evidence is a consumed message; or connected members, while there is nothing for them.
+    /// A group that is known to be offline does not delay `finish`, since it misses nothing yet.
+    pub(super) async fn unproven_readers(&self, cache: &mut Cache) -> Result<Vec<String>> {
+        let mut unproven = self.absent_consumers(Side::RaftMq).await?;
+        let all_queues = self.queues(Side::RaftMq).await?;
+        for group in self.groups().await?.iter().filter(|it| !it.broadcasts()) {
+            let name = &group.name;
+            for host in self.hosts.iter().filter(|host| host.write_queues > 0) {
+                let (broker, mut position) = (&host.broker_name, Position::default());
+                if host.subscriptions.iter().any(|it| it.group == *name) {
+                    position.offsets = self.new.committed(name, self.name).await?;
+                }
+                let queues = on_broker(&all_queues, broker);
+                if queues
+                    .iter()
+                    .any(|(queue, held)| position.offsets.get(queue) > Some(&held.start))
+                {
+                    continue;
+                }
+                let here = self.new.group(broker, name).await?;
+                if !here.members(self.name).is_empty() {
+                    position.filter = here.filter(self.name);
+                    let lag =
+                        self.lag(Side::RaftMq, &queues, &position, &mut cache.unmatched).await;
+                    if lag.count > 0 && !here.broadcasts() {
+                        unproven.push(format!(
+                            "group {name} has consumed none of its {} messages on {broker}; check \
+                             how it chooses its queues, or see --skipGroup",
+                            lag.count
+                        ));
+                    }
+                } else if self.is_finished()
+                    || group.is_online()
+                    || self.old.has_proxy()
+                    || cache.scans.inventory(self.old).await.has_popped(self.name, name)
+                {
+                    unproven.push(format!(
+                        "group {name} is not known to read from {broker}: it is offline, behind \
+                         Apache's proxy, or has fixed queues; let it consume here, or see --skipGroup"
+                    ));
+                }
+            }
+        }
+        Ok(unproven)
+    }
+
+    /// The consumers that would miss messages if the side got sends now.
+    pub(super) async fn absent_consumers(&self, side: Side) -> Result<Vec<String>> {
+        let brokers: Vec<_> = match side {
+            Side::RaftMq => self.hosts.iter().map(|host| &host.broker_name).collect(),
+            Side::RocketMq => self.sources.iter().map(|source| &source.broker.name).collect(),
+        };
+        let mut absent = Vec::new();
+        for group in self.groups().await? {
+            let (name, members) = (&group.name, group.members(self.name));
+            if side == Side::RaftMq {
+                for broker in &brokers {
+                    let here = self.new.group(broker, name).await?;
+                    let connected: BTreeSet<_> =
+                        here.members(self.name).iter().map(|it| &it.client_id).collect();
+                    let missing: Vec<_> =
+                        members.iter().filter(|it| !connected.contains(&it.client_id)).collect();
+                    if let Some(first) = missing.first() {
+                        absent.push(format!(
+                            "{} members of group {name} are not connected to {broker}, such as {}; \
+                             they must reach it by the route, or see --skipGroup",
+                            missing.len(),
+                            first.client_id
+                        ));
+                    }
+                }
+            }
+            if !group.broadcasts() {
+                continue;
+            }
+            // They start a new queue at its end.
+            for member in members {
+                let offsets = group.running_info(self.old.client, member).await?.offsets(self.name);
+                let unread =
+                    brokers.iter().filter(|it| !offsets.contains_key(&((**it).clone(), 0)));
+                absent.extend(unread.map(|broker| {
+                    format!("{} of group {name} does not read from {broker} yet", member.client_id)
+                }));
+            }
+        }
+        Ok(absent)
+    }
+}
