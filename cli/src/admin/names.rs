@@ -17,7 +17,7 @@ enum Check {
     /// The command creates them.
     #[default]
     Never,
-    /// The servers would return an empty result.
+    /// The servers would return an empty result, or offsets of 0.
     Before,
     /// The command is valid without them, so a missing one is only a warning.
     Warn,
@@ -38,8 +38,10 @@ impl Names {
         let Some((command, flags)) = matches.subcommand() else { return Self::default() };
         let check = match command {
             "updateTopic" | "updateSubGroup" => Check::Never,
-            "consumerConnection" | "consumerProgress" | "dlqRedrive" | "listLiteTopics"
-            | "popInflight" | "producerConnection" | "statsAll" | "txList" => Check::Before,
+            "cloneGroupOffset" | "consumerConnection" | "consumerProgress" | "dlqRedrive"
+            | "listLiteTopics" | "popInflight" | "producerConnection" | "statsAll" | "txList" => {
+                Check::Before
+            }
             "deleteSubGroup" | "deleteTopic" | "updateQuota" => Check::Warn,
             _ => Check::AfterRejection,
         };

@@ -269,6 +269,7 @@ fn delayed_messages_are_listed_in_the_order_of_their_delivery() {
 #[test]
 fn what_cannot_be_undone_is_not_done_unasked() {
     let cluster = Cluster::start();
+    cluster.json("updateTopic -t orders");
     for command in [
         "deleteTopic -t orders",
         "deleteTopic -t orders -b broker-a",
@@ -333,6 +334,7 @@ fn a_broker_is_closed_for_what_other_brokers_take_too() {
 fn a_group_is_put_where_another_one_is() {
     use admin::reset_offsets_request::To;
     let cluster = Cluster::start();
+    cluster.json("updateTopic -t orders");
     let made = cluster.json("cloneGroupOffset -s billing -d audit -t orders --yes");
     assert_eq!(made["queues"][0]["to"], 7);
     let resets = cluster.fake.0.lock().unwrap().resets.clone();

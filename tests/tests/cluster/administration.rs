@@ -87,6 +87,7 @@ async fn conflicting_subscriptions_are_reported() {
     let cluster = Cluster::of(1).start().await;
     cluster.topic("orders", 2).await;
     let access_point = cluster.nameservers[0].address.to_string();
+    json(&cluster, &access_point, "updateSubGroup -g billing").await;
     let consumer = |language: Language, filter: &str| -> Official {
         let options = [
             ("endpoints", access_point.as_str()),
