@@ -17,7 +17,7 @@ pub enum ProposeError {
     /// Not applied: too many proposals are pending, or the deadline passed while it was queued.
     #[error("overloaded")]
     Overloaded,
-    /// Not applied: the leader's disk is full.
+    /// Not applied: the leader's disk is full, or that of a follower which the quorum needs.
     #[error("disk full")]
     DiskFull,
     /// Not applied: the node is stopping.

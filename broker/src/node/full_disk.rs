@@ -9,12 +9,19 @@ use crate::engine::Broker;
 
 /// Interval between checks.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// Successive checks that must find successors before the next one acts. Equal disks fill together,
+/// and another replica's report is up to 3 s old. A transfer to a full replica helps nobody, and leaves
+/// the sends in flight with an unknown outcome, because the new leader refuses their retries.
+const CONFIRMATIONS: u32 = 4;
 
 /// Runs until dropped.
 pub(super) async fn run(broker: Arc<Broker>) {
     let own = broker.group.status().node_id;
+    let mut checks: u32 = 0;
     loop {
-        for successor in broker.disk().successors_of(own) {
+        let successors = broker.disk().successors_of(own);
+        checks = if successors.is_empty() { 0 } else { checks.saturating_add(1) };
+        for successor in successors.into_iter().filter(|_| checks > CONFIRMATIONS) {
             match broker.group.transfer_leader(Some(successor)).await {
                 Ok(leader) => {
                     info!(%leader, "the disk is full: leadership transferred");

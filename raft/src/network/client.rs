@@ -307,7 +307,12 @@ impl Client {
                     }
                 }
                 Ok(Ok(None)) => return None,
-                Ok(Err(status)) => return Some(Err(self.failed(&status))),
+                Ok(Err(status)) => {
+                    if status.code() == Code::ResourceExhausted {
+                        self.shared.presence.record_disk_rejection(self.target);
+                    }
+                    return Some(Err(self.failed(&status)));
+                }
                 Err(_) => match responses.liveness.check(responses.sent.oldest(), Instant::now()) {
                     Action::Wait => {}
                     Action::Ping => responses.ping.notify_one(),

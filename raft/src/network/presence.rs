@@ -13,7 +13,7 @@ use std::time::Duration;
 use proto::Timestamp;
 use proto::raft_rpc as rpc;
 use proto::wire::Mismatch;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Code;
 
@@ -66,6 +66,8 @@ struct Peer {
     born_in_term: u64,
     /// Its disk space, and when that was reported.
     disk: Option<(DiskSpace, Instant)>,
+    /// When it last rejected entries for lack of disk space.
+    rejected_at: Option<Instant>,
     /// Its wall clock, if its release reports one, and when that report arrived.
     clock: Option<(Option<Timestamp>, Instant)>,
     /// When it last reported that it leads a quorum; `None` if it has denied that since.
@@ -89,6 +91,7 @@ const UNKNOWN: Peer = Peer {
     feature_level: None,
     born_in_term: 0,
     disk: None,
+    rejected_at: None,
     clock: None,
     led_quorum: None,
     dial_error: None,
@@ -102,11 +105,16 @@ const UNKNOWN: Peer = Peer {
 pub(crate) struct Presence {
     peers: Mutex<BTreeMap<NodeId, Peer>>,
     changed: watch::Sender<u64>,
+    disk_rejection: Notify,
 }
 
 impl Default for Presence {
     fn default() -> Presence {
-        Presence { peers: Mutex::new(BTreeMap::new()), changed: watch::Sender::new(0) }
+        Presence {
+            peers: Mutex::new(BTreeMap::new()),
+            changed: watch::Sender::new(0),
+            disk_rejection: Notify::new(),
+        }
     }
 }
 
@@ -238,6 +246,21 @@ impl Presence {
     pub(crate) fn disk(&self, node: NodeId, age: Duration) -> Option<DiskSpace> {
         let (space, at) = self.peers.lock().expect("no holder panics").get(&node)?.disk?;
         (at.elapsed() <= age).then_some(space)
+    }
+
+    /// Records that a follower has rejected entries for lack of disk space.
+    pub(super) fn record_disk_rejection(&self, node: NodeId) {
+        self.update(node, |peer| peer.rejected_at = Some(Instant::now()));
+        self.disk_rejection.notify_one();
+    }
+
+    pub(crate) async fn next_disk_rejection(&self) {
+        self.disk_rejection.notified().await;
+    }
+
+    pub(crate) fn was_full_within(&self, node: NodeId, age: Duration) -> bool {
+        let peers = self.peers.lock().expect("no holder panics");
+        peers.get(&node).and_then(|peer| peer.rejected_at).is_some_and(|at| at.elapsed() <= age)
     }
 
     /// Records a peer's version mismatch, and logs it once.

@@ -51,6 +51,7 @@ pub(crate) enum Declined {
     TooLarge { bytes: usize },
     Overloaded,
     Closed,
+    QuorumFull,
 }
 
 #[derive(Debug)]
@@ -68,6 +69,8 @@ pub(crate) struct Batcher<A> {
     is_spacing: bool,
     unapplied_bytes: usize,
     closed: bool,
+    /// No quorum has disk space for the entries in flight.
+    pub(super) is_quorum_full: bool,
 }
 
 impl<A> Batcher<A> {
@@ -84,6 +87,7 @@ impl<A> Batcher<A> {
             is_spacing: false,
             unapplied_bytes: 0,
             closed: false,
+            is_quorum_full: false,
         }
     }
 
@@ -96,6 +100,9 @@ impl<A> Batcher<A> {
         }
         if len > self.limits.command_bytes {
             return Err(Declined::TooLarge { bytes: len });
+        }
+        if self.is_quorum_full {
+            return Err(Declined::QuorumFull);
         }
         let full = self.unacked.commands >= self.limits.unacked_commands
             || self.unacked.bytes + len > self.limits.unacked_bytes;

@@ -109,6 +109,7 @@ impl<O: Send + 'static> Proposals<O> {
             }
             Declined::Overloaded => ProposeError::Overloaded,
             Declined::Closed => ProposeError::Stopped,
+            Declined::QuorumFull => ProposeError::DiskFull,
         }
     }
 
@@ -117,6 +118,14 @@ impl<O: Send + 'static> Proposals<O> {
         for queued in self.batcher().drain() {
             // The proposer may have stopped waiting.
             let _ = queued.ack.send(Err(error.clone()));
+        }
+    }
+
+    /// While set, refuses the commands that are in no entry yet.
+    pub(crate) fn set_quorum_full(&self, is_full: bool) {
+        self.batcher().is_quorum_full = is_full;
+        if is_full {
+            self.abort(&ProposeError::DiskFull);
         }
     }
 

@@ -4,6 +4,7 @@ pub(crate) mod catch_up;
 mod distance;
 pub(crate) mod empty;
 pub(crate) mod fatal;
+mod full_quorum;
 pub(crate) mod group;
 pub(crate) mod handles;
 pub(crate) mod health;

@@ -13,7 +13,7 @@ use super::handles::Consensus;
 use super::health::HealthMonitor;
 use super::open::{Opened, store_sync_status, sync_status};
 use super::shared::Shared;
-use super::{catch_up, distance, history_check};
+use super::{catch_up, distance, full_quorum, history_check};
 use crate::Error;
 use crate::bootstrap::restored::all_restored;
 use crate::clock::monitor::ClockMonitor;
@@ -115,6 +115,10 @@ impl Services {
         let batcher = proposals.clone();
         tasks.spawn(distance::run(shared.clone(), raft.clone(), move |it| {
             batcher.set_round_trip(it);
+        }));
+        let batcher = proposals.clone();
+        tasks.spawn(full_quorum::run(shared.clone(), raft.clone(), move |it| {
+            batcher.set_quorum_full(it);
         }));
         let rounds = Rounds::new(barrier, raft.clone(), shared.links.clone());
         tasks.spawn_on(rounds.run(), &shared.callers);
