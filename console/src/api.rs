@@ -2,6 +2,7 @@
 
 use std::{
     fmt::Display,
+    net::IpAddr,
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, Ordering},
@@ -11,7 +12,11 @@ use std::{
 
 use axum::http::StatusCode;
 use futures::{StreamExt, future::BoxFuture, stream};
-use gateway::{admin::NodeAdmin, auth::Access, transport::Transport};
+use gateway::{
+    admin::{NodeAdmin, Origin},
+    auth::Access,
+    transport::Transport,
+};
 use proto::{
     SendMessageRequest, Timestamp,
     acl::Actions,
@@ -126,6 +131,7 @@ rpcs! {
     admin.list_stats(ListStatsRequest) -> ListStatsResponse, READ_TIMEOUT;
     admin.list_lite_topics(ListLiteTopicsRequest) -> ListLiteTopicsResponse, READ_TIMEOUT;
     admin.browse_messages(BrowseMessagesRequest) -> BrowseMessagesResponse, LONG_TIMEOUT;
+    admin.preview_retention(PreviewRetentionRequest) -> PreviewRetentionResponse, LONG_TIMEOUT;
     admin.track_retries(TrackRetriesRequest) -> TrackRetriesResponse, LONG_TIMEOUT;
     admin.resend_dead_letters(ResendDeadLettersRequest) -> ResendDeadLettersResponse, LONG_TIMEOUT;
     users.list_users(ListUsersRequest) -> ListUsersResponse, READ_TIMEOUT;
@@ -146,16 +152,18 @@ pub(crate) struct Api {
     services: Arc<Services>,
     /// `None` while `auth.mode` is off.
     access: Option<Access>,
+    origin: Origin,
     pub(crate) scope: Scope,
     problems: Mutex<Vec<Problem>>,
     requires_operator_secret: AtomicBool,
 }
 
 impl Api {
-    pub(crate) fn new(services: Arc<Services>, access: Option<Access>) -> Self {
+    pub(crate) fn new(services: Arc<Services>, access: Option<Access>, source: IpAddr) -> Self {
         Self {
             services,
             access,
+            origin: Origin::new("console", source),
             scope: Scope::default(),
             problems: Mutex::default(),
             requires_operator_secret: AtomicBool::new(false),
@@ -281,6 +289,7 @@ impl Api {
         let mut request = Request::new(message);
         request.set_timeout(timeout);
         self.scope.write(request.metadata_mut());
+        request.extensions_mut().insert(self.origin);
         if let Some(access) = &self.access {
             request.extensions_mut().insert(access.clone());
         }

@@ -1,11 +1,11 @@
-//! The audit log: refusals and administrative changes, as log events with the target `audit`, and
-//! their counters.
+//! The audit log: events with the target `audit`, and their counters. Refusals are logged here, and
+//! changes in `admin::audit`.
 
 use std::{
     collections::HashSet,
     fmt::Display,
     net::IpAddr,
-    sync::Mutex,
+    sync::{LazyLock, Mutex},
     time::{Duration, Instant},
 };
 
@@ -14,10 +14,13 @@ use prometheus_client::{
     metrics::{counter::Counter, family::Family},
     registry::Registry,
 };
-use tracing::{info, warn};
+use tracing::warn;
 
 /// The `tracing` target of audit events.
 pub(crate) const TARGET: &str = "audit";
+
+/// The administrative changes in the log of this process.
+pub(crate) static CHANGES: LazyLock<Counter> = LazyLock::new(Counter::default);
 
 /// Identical refusals are logged once per interval; all are counted.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
@@ -65,7 +68,6 @@ pub(crate) struct Subject<'a> {
 #[derive(Debug)]
 pub(crate) struct Audit {
     refusals: Family<ReasonLabel, Counter>,
-    changes: Counter,
     recent: Mutex<Recent>,
 }
 
@@ -86,7 +88,7 @@ impl Default for Audit {
             refusals.get_or_create(&reason.label()).inc_by(0);
         }
         let recent = Recent { since: Instant::now(), seen: HashSet::new(), suppressed: 0 };
-        Self { refusals, changes: Counter::default(), recent: Mutex::new(recent) }
+        Self { refusals, recent: Mutex::new(recent) }
     }
 }
 
@@ -95,11 +97,7 @@ impl Audit {
     pub(crate) fn register(&self, registry: &mut Registry) {
         let help = "Requests and connections refused, or in audit mode those that would be";
         registry.register("auth_refusals", help, self.refusals.clone());
-        registry.register(
-            "admin_changes",
-            "Administrative changes requested",
-            self.changes.clone(),
-        );
+        registry.register("admin_changes", "Administrative changes requested", CHANGES.clone());
     }
 
     /// Records a refusal. If `enforced` is false, it did not take effect.
@@ -116,15 +114,23 @@ impl Audit {
         drop(recent);
         let Subject { user, source, operation } = of;
         let event = if enforced { "refused" } else { "would be refused" };
-        warn!(target: TARGET, user, %source, operation, reason = %why, suppressed, "{event}");
+        let (user, reason) = (printable(user), printable(&why.to_string()));
+        warn!(target: TARGET, user, %source, operation, reason, suppressed, "{event}");
     }
+}
 
-    /// Records an administrative change and its outcome.
-    pub(crate) fn changed(&self, of: Subject<'_>, request: &str, outcome: &str) {
-        self.changes.inc();
-        let Subject { user, source, operation } = of;
-        info!(target: TARGET, user, %source, operation, request, outcome, "administrative change");
+/// Writes unprintable characters as JSON's `\uXXXX`. The text format would use Rust's escapes for them,
+/// which log parsers reject.
+pub(crate) fn printable(text: &str) -> String {
+    let mut result = String::with_capacity(text.len());
+    for c in text.chars() {
+        if c == '\0' || c.escape_debug().len() > 2 {
+            result.extend(c.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")));
+        } else {
+            result.push(c);
+        }
     }
+    result
 }
 
 impl Recent {

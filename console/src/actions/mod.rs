@@ -89,7 +89,7 @@ pub(crate) async fn confirm(mut ctx: RequestContext) -> Response {
     ctx.api.scope.cluster.clone_from(&plan.cluster);
     let (shown, action) = (plan.to_value(), plan.title.english());
     let (results, failure) = plan.execute(&ctx.api).await;
-    // The gateway audits neither sends nor anything while auth.mode is off.
+    // The gateway audits each change of the plan, but no sends.
     let outcome = failure.as_ref().map_or("done", |problem| &problem.message);
     tracing::info!(target: "audit", user, source = %ctx.peer.ip, action, outcome, "console action");
     failure.into_iter().for_each(|problem| ctx.api.report(problem));

@@ -10,7 +10,7 @@ use axum::{
 use minijinja::{Value, context};
 use proto::{acl::Actions, users::Permission};
 
-use super::{App, Params, Peer, link, login};
+use super::{App, Params, Peer, link, login, names};
 use crate::{
     api::{Api, Problem},
     view,
@@ -41,7 +41,7 @@ impl FromRequest<Arc<App>> for RequestContext {
             return Err(Redirect::to(&link("/login", &[("next", next)])).into_response());
         }
         let (api, path) =
-            (Api::new(Arc::clone(&app.services), access), request.uri().path().into());
+            (Api::new(Arc::clone(&app.services), access, peer.ip), request.uri().path().into());
         let mut ctx = Self {
             app: Arc::clone(app),
             api,
@@ -53,6 +53,7 @@ impl FromRequest<Arc<App>> for RequestContext {
         ctx.params = Params::read(request).await.map_err(|problem| ctx.fail(problem))?;
         let cluster = ctx.params.text("cluster");
         ctx.api.scope.cluster = (!cluster.is_empty()).then(|| cluster.to_owned());
+        names::check(&mut ctx.api, &ctx.path, &ctx.params).await;
         Ok(ctx)
     }
 }

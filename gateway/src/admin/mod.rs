@@ -1,6 +1,7 @@
 //! The admin API of an access point: each call goes to the leaders of the broker groups involved,
 //! and their responses are merged.
 
+pub(crate) mod audit;
 mod calls;
 mod erased;
 mod fanout;
@@ -25,6 +26,10 @@ mod users;
 
 pub(crate) use self::fanout::Fanout;
 pub use self::{
-    nodes::NodeAdmin, official::OfficialAdmin, protected::Protected, service::AdminFanout,
+    audit::{Origin, audit_backup},
+    nodes::NodeAdmin,
+    official::OfficialAdmin,
+    protected::Protected,
+    service::AdminFanout,
     switch::AdminSwitch,
 };

@@ -21,9 +21,10 @@ use proto::{
         list_message_request::SearchKey,
     },
 };
+use serde_json::json;
 use tonic::{Request, Response, Status};
 
-use super::fanout::rejected;
+use super::{audit::Record, fanout::rejected};
 use crate::{
     LogLevel,
     status::{self, Refusal},
@@ -295,7 +296,16 @@ impl<A: RaftMqAdmin> Admin for OfficialAdmin<A> {
         &self,
         request: Request<ChangeLogLevelRequest>,
     ) -> Result<Response<ChangeLogLevelResponse>, Status> {
-        self.log.handle(request.into_inner()).map(Response::new)
+        let resource = "Setting:tracing.filter".to_owned();
+        let mut record = Record::of(&request, "Admin/ChangeLogLevel", "ChangeLogLevel", resource);
+        record.old = Some(json!({ "value": self.log.filter() }));
+        let result = self.log.handle(request.into_inner());
+        record.new = Some(json!({ "value": self.log.filter() }));
+        match &result {
+            Ok(_) => record.end(None),
+            Err(status) => record.end_with_status(status),
+        }
+        result.map(Response::new)
     }
 
     async fn describe_topic_status(

@@ -1,6 +1,6 @@
-//! Authorizes every admin call, audits changes, and filters listings.
+//! Authorizes every admin call, and filters listings.
 
-use std::{any::Any, fmt::Debug};
+use std::any::Any;
 
 use proto::{
     acl::Actions,
@@ -43,11 +43,7 @@ macro_rules! protect {
 }
 proto::with_admin_rpcs!(protect);
 
-async fn protect<
-    R: Declared + Debug,
-    T: Any + Debug,
-    F: Future<Output = Result<Response<T>, Status>>,
->(
+async fn protect<R: Declared, T: Any, F: Future<Output = Result<Response<T>, Status>>>(
     mut request: Request<R>,
     call: impl FnOnce(Request<R>) -> F,
 ) -> Result<Response<T>, Status> {
@@ -58,11 +54,7 @@ async fn protect<
         .authorize(R::OPERATION, request.get_ref().permissions())
         .map_err(|denial| status::denied(&denial))?;
     request.extensions_mut().insert(access.clone());
-    let change = R::IS_CHANGE.then(|| access.audit_change(request.get_ref()));
     let mut result = call(request).await;
-    if let Some(change) = change {
-        change.end(&result.as_ref().map(Response::get_ref).map_err(Status::message));
-    }
     // Listings made internally by another operation are not filtered.
     if let Ok(response) = &mut result
         && access.operation() == R::OPERATION

@@ -13,7 +13,7 @@ use proto::{
     users::{self, users_server::Users},
 };
 
-use super::Fanout;
+use super::{Fanout, audit::Audited};
 use crate::{Directory, delegate::delegate, transport::Transport};
 
 /// Implements `raftmq.admin.v1.Admin` and `raftmq.users.v1.Users` by calling the leaders of the
@@ -53,7 +53,7 @@ macro_rules! admin_fanout {
         impl<D: Directory> Admin for AdminFanout<D> {
             delegate! {$(
                 fn $rpc(this, request: admin::$request) -> admin::$response {
-                    Admin::$rpc(&*this.inner, request)
+                    Audited { admin: &*this.inner, fanout: &this.inner }.$rpc(request)
                 }
             )*}
         }

@@ -11,7 +11,7 @@ use proto::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{AdminFanout, Fanout};
+use super::{AdminFanout, Fanout, audit::Audited};
 use crate::{
     Directory,
     delegate::{RpcFuture, delegate},
@@ -101,13 +101,15 @@ impl Switch<'_> {
 macro_rules! switch {
     (@route $switch:ident.cluster_status($call:ident)) => { Box::pin($switch.all_groups($call)) };
     (@route $switch:ident.query_messages($call:ident)) => { Box::pin($switch.query($call)) };
-    (@route $switch:ident.$rpc:ident($call:ident)) => { Admin::$rpc($switch.fanout, $call) };
+    (@route $switch:ident.$rpc:ident($call:ident)) => {
+        Audited { admin: $switch.fanout, fanout: $switch.fanout }.$rpc($call)
+    };
     ($($name:ident $rpc:ident($request:ident) -> $response:ident;)*) => {
         impl<'a> Switch<'a> {
             $(fn $rpc(self, request: Request<admin::$request>) -> RpcFuture<'a, admin::$response> {
                 let is_forwarded = request.metadata().contains_key(hop::HOP);
                 if is_forwarded || NODE_LOCAL_RPCS.contains(&stringify!($name)) {
-                    self.local.$rpc(request)
+                    Audited { admin: self.local, fanout: self.fanout }.$rpc(request)
                 } else {
                     switch!(@route self.$rpc(request))
                 }

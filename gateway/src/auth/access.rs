@@ -14,9 +14,6 @@ use super::{
 };
 use crate::audit::{Reason, Subject};
 
-/// Characters of a request or a response in the audit log.
-const AUDIT_TEXT_CHARS: usize = 2000;
-
 /// The principal of one request, and the permissions that the request was authorized for.
 #[derive(Clone)]
 pub struct Access {
@@ -261,12 +258,6 @@ impl Access {
         Some(Grant { user, key_id, source, operation, permissions })
     }
 
-    /// Starts the audit record of an administrative change, which the receiving node logs.
-    pub(crate) fn audit_change(&self, request: &dyn fmt::Debug) -> AuditedChange<'_> {
-        let outcome = "unknown: the caller left".to_owned();
-        AuditedChange { access: self, request: audit_text(request), outcome }
-    }
-
     /// The user's name as claimed; empty for a node, and without credentials.
     pub fn user(&self) -> &str {
         match &self.principal {
@@ -348,32 +339,6 @@ impl Access {
 /// The user in an effective client id, in enforce mode.
 pub(crate) fn user_of(client_id: &str) -> Option<&str> {
     Some(client_id.split_once(':')?.0)
-}
-
-/// Written to the audit log when dropped, so that a cancelled change is recorded too.
-pub(crate) struct AuditedChange<'a> {
-    access: &'a Access,
-    request: String,
-    outcome: String,
-}
-
-impl AuditedChange<'_> {
-    pub(crate) fn end(mut self, outcome: &dyn fmt::Debug) {
-        self.outcome = audit_text(outcome);
-    }
-}
-
-impl Drop for AuditedChange<'_> {
-    fn drop(&mut self) {
-        let Self { access, request, outcome } = self;
-        if !access.forwarded {
-            access.authorizer.audit.changed(access.subject(), request, outcome);
-        }
-    }
-}
-
-fn audit_text(value: &dyn fmt::Debug) -> String {
-    format!("{value:?}").chars().take(AUDIT_TEXT_CHARS).collect()
 }
 
 fn decide_for(

@@ -3,7 +3,10 @@
 //! The level applies to our own crates; libraries keep the level from `tracing.filter`. It lasts
 //! until the next change or the end of the process.
 
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    sync::{Arc, Mutex},
+};
 
 use proto::v2::{ChangeLogLevelRequest, ChangeLogLevelResponse, change_log_level_request::Level};
 use tonic::Status;
@@ -19,6 +22,7 @@ type Reload = dyn Fn(&str) -> Result<(), String> + Send + Sync;
 #[derive(Clone, Default)]
 pub struct LogLevel {
     configured: String,
+    current: Arc<Mutex<String>>,
     reload: Option<Arc<Reload>>,
 }
 
@@ -29,7 +33,13 @@ impl LogLevel {
         configured: &str,
         reload: impl Fn(&str) -> Result<(), String> + Send + Sync + 'static,
     ) -> Self {
-        Self { configured: configured.to_owned(), reload: Some(Arc::new(reload)) }
+        let current = Arc::new(Mutex::new(configured.to_owned()));
+        Self { configured: configured.to_owned(), current, reload: Some(Arc::new(reload)) }
+    }
+
+    /// The directives in effect.
+    pub(crate) fn filter(&self) -> String {
+        self.current.lock().expect("no holder panics").clone()
     }
 
     /// Handles the `ChangeLogLevel` RPC.
@@ -50,7 +60,11 @@ impl LogLevel {
         let Some(reload) = &self.reload else {
             return Err(Status::failed_precondition("the log level of this process is fixed"));
         };
-        reload(&directives(&self.configured, name(level))).map_err(Status::internal)
+        let mut current = self.current.lock().expect("no holder panics");
+        let filter = directives(&self.configured, name(level));
+        reload(&filter).map_err(Status::internal)?;
+        *current = filter;
+        Ok(())
     }
 }
 
@@ -82,8 +96,6 @@ fn directives(configured: &str, level: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
-
     use super::*;
 
     fn request(level: i32) -> ChangeLogLevelRequest {

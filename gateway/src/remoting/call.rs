@@ -24,6 +24,7 @@ use super::{
 };
 use crate::{
     Caller,
+    admin::Origin,
     auth::Access,
     capacity::{PollKind, PollShare},
     status::remoting::{Rejection, SUCCESS},
@@ -160,6 +161,16 @@ impl Call {
     ) -> Result<(), Rejection> {
         let Some(access) = &mut self.caller.access else { return Ok(()) };
         Ok(access.authorize(operation, permissions.into_iter().collect())?)
+    }
+
+    /// Wraps `message` with the caller's identity, for the admin services and the audit log.
+    pub(super) fn as_request<T>(&self, message: T) -> tonic::Request<T> {
+        let mut request = tonic::Request::new(message);
+        request.extensions_mut().insert(Origin::new("remoting", self.caller.peer.ip()));
+        if let Some(access) = &self.caller.access {
+            request.extensions_mut().insert(access.clone());
+        }
+        request
     }
 
     /// Counts a long poll against its user's share.

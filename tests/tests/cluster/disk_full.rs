@@ -201,6 +201,7 @@ async fn a_full_follower_that_the_log_has_left_behind_comes_back_by_itself() {
     }
     let full = follower.status().await.expect("it lives");
     let through = cluster.nameservers[0].address.to_string();
+    mqadmin::json(&cluster, &through, "updateBrokerConfig -k log.retention_grace -v 0s").await;
     let keep_less = "updateBrokerConfig -b broker-a -k log.retention_bytes -v 27MiB";
     mqadmin::json(&cluster, &through, keep_less).await;
     let (_, leader) = eventually("the log has left it behind", CATCH_UP, async || {

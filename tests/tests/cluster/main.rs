@@ -9,6 +9,7 @@
 mod acknowledged;
 mod administration;
 mod architecture;
+mod audit;
 mod backup;
 mod bad_input;
 mod broken_disks;
@@ -23,6 +24,7 @@ mod deploy;
 mod disk_full;
 mod exchange;
 mod extremes;
+mod filling_disks;
 mod fixture;
 mod flipped_bits;
 mod follower_reads;

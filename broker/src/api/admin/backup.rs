@@ -241,6 +241,7 @@ fn refusal(error: &BackupError) -> Status {
 #[tonic::async_trait]
 impl Backup for BackupService {
     async fn mark(&self, request: Request<MarkRequest>) -> Result<Response<MarkResponse>, Status> {
+        gateway::admin::audit_backup(&request, "Backup/Mark", self.broker.name().as_str());
         self.check_name(&request.into_inner().broker_name)?;
         let confirmed = self.broker.group.read_barrier(Instant::now() + MARK_TIMEOUT).await;
         confirmed.map_err(|error| gateway::status::refusal(&leader_error(&Error::from(error))))?;
@@ -254,6 +255,7 @@ impl Backup for BackupService {
         &self,
         request: Request<Streaming<TakeRequest>>,
     ) -> Result<Response<Self::TakeStream>, Status> {
+        gateway::admin::audit_backup(&request, "Backup/Take", self.broker.name().as_str());
         let (responses, outbound) = mpsc::channel(CHANNEL_CAPACITY);
         tokio::spawn(self.clone().serve(request.into_inner(), responses));
         Ok(Response::new(ReceiverStream::new(outbound)))

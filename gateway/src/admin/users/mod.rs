@@ -14,14 +14,17 @@ use proto::{
     admin::{Error, error::Fate},
     clock,
     users::{
-        ChangeUserRequest, ChangeUserResponse, ListUsersRequest, ListUsersResponse, ReadRequest,
-        Record, WriteRequest, change_user_request::Change, users_server::Users,
+        Account, ChangeUserRequest, ChangeUserResponse, ListUsersRequest, ListUsersResponse,
+        ReadRequest, Record, WriteRequest, change_user_request::Change, users_server::Users,
     },
 };
+use serde_json::Value;
 use tonic::{Request, Response, Status};
 
 use super::{
-    Fanout, calls,
+    Fanout,
+    audit::{self, to_json},
+    calls,
     fanout::{caller, rejected},
 };
 use crate::{
@@ -85,6 +88,7 @@ impl Fanout {
         access: &Access,
         name: &str,
         change: &Change,
+        audited: &mut audit::Record,
     ) -> Result<bool, Error> {
         acl::check_user_name(name).map_err(|error| rejected(error.to_string()))?;
         let mut unchanged = true;
@@ -95,6 +99,8 @@ impl Fanout {
                 found.add(Record::clone(&known));
             }
             let before = found.records.remove(name).unwrap_or_default();
+            // After a conflict, this may be the first attempt's own write.
+            audited.old.get_or_insert_with(|| account_json(before.account.as_ref()));
             let account = edit::edited(before.account.as_ref(), change.clone())
                 .map_err(|error| rejected(format!("user {name}: {error}")))?;
             if name == access.user()
@@ -112,6 +118,7 @@ impl Fanout {
             }
             // Each of these leaders has authorized the caller, whose own key may now be changing.
             let node = Caller::this_node(caller.deadline);
+            let new = account_json(record.account.as_ref());
             let request = WriteRequest { record: Some(record), base_version };
             for (written, group) in found.reached.iter().enumerate() {
                 let response = self
@@ -121,7 +128,7 @@ impl Fanout {
                     .and_then(|response| response.error.map_or(Ok(response.conflict), Err))
                 {
                     Ok(true) => continue 'attempt,
-                    Ok(false) => {}
+                    Ok(false) => audited.new = Some(new.clone()),
                     Err(error) if written == 0 => return Err(error),
                     Err(error) => found.failures.push(error.message),
                 }
@@ -149,6 +156,27 @@ impl ClusterUsers {
     }
 }
 
+fn account_json(account: Option<&Account>) -> Value {
+    account.map_or(Value::Null, |account| to_json("Account", account))
+}
+
+fn audit_record(request: &Request<ChangeUserRequest>) -> audit::Record {
+    let (message, operation) = (request.get_ref(), ChangeUserRequest::OPERATION);
+    let action = match message.change {
+        Some(Change::Create(_)) => "CreateUser",
+        Some(Change::Replace(_)) => "ReplaceUser",
+        Some(Change::Update(_)) => "UpdateUser",
+        Some(Change::Delete(_)) => "DeleteUser",
+        Some(Change::PutPolicies(_)) => "PutPolicies",
+        Some(Change::DeletePolicies(_)) => "DeletePolicies",
+        None => operation,
+    };
+    let mut record =
+        audit::Record::of(request, operation, action, format!("User:{}", message.name));
+    record.request = Some(to_json("ChangeUserRequest", message));
+    record
+}
+
 /// Enforces access in audit mode too: a user created by an attacker then would outlast that mode.
 fn authorized<R: Declared>(request: &Request<R>) -> Result<(Caller, Access), Status> {
     let mut caller = caller(request);
@@ -169,14 +197,16 @@ impl Users for Fanout {
         request: Request<ChangeUserRequest>,
     ) -> Result<Response<ChangeUserResponse>, Status> {
         let (caller, access) = authorized(&request)?;
+        let mut audited = audit_record(&request);
         let request = request.into_inner();
-        let audited = access.audit_change(&request);
         let changed = match &request.change {
-            Some(change) => self.edit_user(&caller, &access, &request.name, change).await,
+            Some(change) => {
+                self.edit_user(&caller, &access, &request.name, change, &mut audited).await
+            }
             None => Err(rejected("the change is missing".to_owned())),
         };
         let response = ChangeUserResponse { unchanged: changed == Ok(true), error: changed.err() };
-        audited.end(&response);
+        audited.end(response.error.as_ref());
         Ok(Response::new(response))
     }
 

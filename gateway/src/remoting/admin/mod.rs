@@ -53,11 +53,8 @@ use admin;
 /// Wraps `message` with the caller's identity, scoped to the cluster of the broker that the caller
 /// dialled.
 async fn request<T>(call: &mut Call, message: T) -> Result<Request<T>, Rejection> {
-    let mut request = Request::new(message);
+    let mut request = call.as_request(message);
     request.set_timeout(ADMIN_TIMEOUT);
-    if let Some(access) = &call.caller.access {
-        request.extensions_mut().insert(access.clone());
-    }
     // The service checks the permissions of the message; the response needs only a user.
     call.authorize("Administration", [])?;
     if call.server.leaders.own_group().is_none()

@@ -1,6 +1,7 @@
 //! The requests of producers and consumers. Each handler authorizes its request first.
 
 pub(super) mod assignment;
+mod commit_audit;
 pub(super) mod locks;
 pub(super) mod members;
 pub(super) mod offsets;

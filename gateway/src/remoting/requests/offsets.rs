@@ -1,13 +1,14 @@
 //! Offsets of consumer groups and of queues.
 
 use proto::{
-    ConsumerGroup, Queue, QueueId, QueueOffset,
+    BrokerName, ConsumerGroup, Queue, QueueId, QueueOffset,
     acl::Actions,
     classic::{self, Response, commit::Rewind, request::Operation},
     remoting::{self, Frame, Header},
     users::Permission,
 };
 
+use super::commit_audit;
 use crate::{
     remoting::{
         call::{Call, Outcome, on_topic, success, wire},
@@ -73,20 +74,11 @@ pub(in crate::remoting) fn repeated_update(call: &mut Call, header: &Header) -> 
 }
 
 /// Stores an offset, whether it is ahead of the group's or behind it, or responds why not.
-///
-/// The first call to the leader can only advance the offset, so it is harmless if it is repeated or
-/// arrives late. A second call moves the offset back.
 pub(in crate::remoting) async fn update(call: &mut Call, change: Option<Change>) -> Outcome {
     let (group, queue): (ConsumerGroup, _) = (call.required("consumerGroup")?, call.queue()?);
     authorize_update(call, &group, &queue)?;
     let offset: u64 = call.required("commitOffset")?;
     let key = (group, call.broker_group().await?, queue);
-    let is_awaited = is_awaited(&call.frame);
-    let commit = |rewind: Rewind| {
-        let (group, queue) = (key.0.to_string(), wire(&key.2));
-        let commit = classic::Commit { group, queue, offset, rewind: rewind.into() };
-        call.at(&key.1, Operation::Commit(commit))
-    };
     if let Some(change) = &change {
         change.await_turn().await;
     }
@@ -96,6 +88,27 @@ pub(in crate::remoting) async fn update(call: &mut Call, change: Option<Change>)
     });
     let is_consumer =
         has_pulled || call.server.clients.is_member(call.connection.id, key.0.as_str());
+    if is_awaited(&call.frame) && !is_consumer {
+        let commit = Box::pin(store(call, &key, offset, is_consumer));
+        return Box::pin(commit_audit::audited(call, &key, offset, commit)).await;
+    }
+    store(call, &key, offset, is_consumer).await
+}
+
+/// The first call to the leader can only advance the offset, so it is harmless if it is repeated or
+/// arrives late. A second call moves the offset back.
+async fn store(
+    call: &Call,
+    key: &(ConsumerGroup, BrokerName, Queue),
+    offset: u64,
+    is_consumer: bool,
+) -> Outcome {
+    let is_awaited = is_awaited(&call.frame);
+    let commit = |rewind: Rewind| {
+        let (group, queue) = (key.0.to_string(), wire(&key.2));
+        let commit = classic::Commit { group, queue, offset, rewind: rewind.into() };
+        call.at(&key.1, Operation::Commit(commit))
+    };
     let mut stored = commit(Rewind::Never).await?;
     // A tool may replace a reset, and a consumer must follow it. A leader of an older release
     // reports no offset.
@@ -116,7 +129,7 @@ pub(in crate::remoting) async fn update(call: &mut Call, change: Option<Change>)
             stored.offset()
         )));
     }
-    call.connection.cursor(&key, |cursor| cursor.stored = Some(offset));
+    call.connection.cursor(key, |cursor| cursor.stored = Some(offset));
     Ok(success())
 }
 

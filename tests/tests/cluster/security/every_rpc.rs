@@ -211,6 +211,12 @@ async fn every_rpc_is_refused_without_the_right_credentials_and_served_with_them
         }
     }
     assert_eq!(served.len(), calls.len(), "each RPC is served somewhere");
+    let changes = crate::audit::log::changes(&follower.process().log());
+    for call in calls.iter().filter(|call| gateway::is_administrative_change(&call.path)) {
+        let path = call.path.replace("ResetGroupOffset", "ResetOffsets");
+        let mut operations = changes.iter().filter_map(|it| it["operation"].as_str());
+        assert!(operations.any(|it| path.ends_with(it)), "{path} is not audited");
+    }
     eventually("the owner's deletion is in the audit log", DEADLINE, async || {
         let log = leader.process().log();
         let parts = ["administrative change", "owner", "DeleteTopic"];

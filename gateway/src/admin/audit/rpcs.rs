@@ -1,0 +1,146 @@
+//! Runs the RPCs of the admin service, and records those that change something.
+
+use std::time::Instant;
+
+use proto::{
+    admin::{self, Error, admin_server::Admin},
+    hop,
+};
+use serde_json::{Value, json};
+use tonic::{Request, Status};
+
+use super::{
+    changes::{self, Change, Subject, if_audited},
+    json::{REDACTED, to_json},
+    record::{Origin, Record},
+    values,
+};
+use crate::{
+    Caller,
+    admin::Fanout,
+    auth::{Access, Declared},
+    delegate::RpcFuture,
+    listener::ConnectionInfo,
+};
+
+/// Calls `admin`, and reads the old and new values through `fanout`.
+#[derive(Clone, Copy)]
+pub(in crate::admin) struct Audited<'a> {
+    pub(in crate::admin) admin: &'a dyn Admin,
+    pub(in crate::admin) fanout: &'a Fanout,
+}
+
+macro_rules! audited {
+    ($($name:ident $rpc:ident($request:ident) -> $response:ident;)*) => {
+        impl<'a> Audited<'a> {$(
+            pub(in crate::admin) fn $rpc(
+                self,
+                request: Request<admin::$request>,
+            ) -> RpcFuture<'a, admin::$response> {
+                if_audited!($rpc {
+                    if !is_from_client(&request) {
+                        return self.admin.$rpc(request);
+                    }
+                    let (metadata, extensions, message) = request.into_parts();
+                    let mut head = Request::from_parts(metadata, extensions, ());
+                    Box::pin(async move {
+                        let change = changes::$rpc(&message);
+                        let asked = to_json(stringify!($request), &message);
+                        let running = self.begin(&mut head, stringify!($name), change, asked).await;
+                        let result = self.admin.$rpc(head.map(|()| message)).await;
+                        let response = result.as_ref().map(|it| {
+                            (it.get_ref().error.as_ref(), to_json(stringify!($response), it.get_ref()))
+                        });
+                        self.end(running, response).await;
+                        result
+                    })
+                } else {
+                    const _: () = assert!(
+                        !admin::$request::IS_CHANGE,
+                        concat!(stringify!($name), " needs a row in admin/audit/changes.rs"),
+                    );
+                    self.admin.$rpc(request)
+                })
+            }
+        )*}
+    };
+}
+proto::with_admin_rpcs!(audited);
+
+/// A change between its two reads.
+struct Running {
+    caller: Caller,
+    change: Change,
+    record: Record,
+}
+
+impl Audited<'_> {
+    async fn begin(
+        self,
+        head: &mut Request<()>,
+        operation: &'static str,
+        change: Change,
+        mut request: Value,
+    ) -> Running {
+        let caller = Caller::of(head);
+        let old = match change.subject {
+            Subject::Offsets | Subject::Task => None,
+            _ => Some(values::read(self.fanout, &caller, &change).await),
+        };
+        // The read counts against the caller's timeout.
+        head.set_timeout(caller.remaining(Instant::now()));
+        // No live setting is a secret, but the value of any other key may be one.
+        let by_group = old.as_ref().and_then(Value::as_object);
+        if let Some(value) = request.pointer_mut("/put_live_setting/value")
+            && !by_group.is_some_and(|it| it.values().any(Value::is_object))
+        {
+            *value = REDACTED.into();
+        }
+        let resource = format!("{}:{}", change.kind, change.name);
+        let mut record = Record::of(head, operation, change.action, resource);
+        (record.request, record.old) = (Some(request), old);
+        Running { caller, change, record }
+    }
+
+    async fn end(self, running: Running, response: Result<(Option<&Error>, Value), &Status>) {
+        let Running { caller, change, mut record } = running;
+        let (error, response) = match response {
+            Ok(response) => response,
+            Err(status) => return record.end_with_status(status),
+        };
+        record.end(error);
+        match change.subject {
+            Subject::Task => record.result = Some(response),
+            Subject::Offsets => {
+                record.old = Some(offsets(&response, "from_offset"));
+                record.new = Some(offsets(&response, "to_offset"));
+            }
+            // The leader learns of it only with the node's next report.
+            Subject::Drain { on, .. } if error.is_none() => {
+                record.new = Some(json!({ change.name: { "drained": on } }));
+            }
+            // Also after an error, since some broker groups may have applied the change.
+            _ => record.new = Some(values::read(self.fanout, &caller, &change).await),
+        }
+    }
+}
+
+/// One field of the queues of a reset, by broker group and queue id.
+fn offsets(response: &Value, field: &str) -> Value {
+    let mut offsets = json!({});
+    for queue in response["queues"].as_array().into_iter().flatten() {
+        let broker = queue["broker_name"].as_str().unwrap_or_default();
+        offsets[broker][queue["queue_id"].to_string()] = queue[field].clone();
+    }
+    offsets
+}
+
+/// False for this node's own calls, and for those that another node has received and audits. While
+/// `auth.mode` is off, only the header identifies a node.
+fn is_from_client<T>(request: &Request<T>) -> bool {
+    let extensions = request.extensions();
+    let may_be_node = extensions.get::<Access>().is_none()
+        || extensions.get::<ConnectionInfo>().is_some_and(|info| info.node);
+    let is_forwarded = may_be_node && request.metadata().contains_key(hop::HOP);
+    Origin::of(request).is_some() && !is_forwarded
+}

@@ -1,0 +1,157 @@
+//! Reads the current value of a change's subject from the leaders.
+
+use std::time::{Duration, Instant};
+
+use futures::future::{BoxFuture, join_all};
+use proto::{
+    BrokerName, TransactionId,
+    admin::{
+        GetConfigRequest, ListAttributesRequest, ListGroupOptionsRequest, ListGroupsRequest,
+        ListQueueConfigsRequest, ListQuotasRequest, ListTopicsRequest, ListTransactionsRequest,
+        RaftStatusRequest, RaftStatusResponse,
+    },
+};
+use serde_json::{Value, json};
+
+use super::{
+    changes::{Change, Subject},
+    json::to_json,
+    record::UNKNOWN,
+};
+use crate::{
+    Caller,
+    admin::{Fanout, calls},
+    forward::retry::Retry,
+};
+
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
+/// A read takes at most one part in this many of the caller's remaining time.
+const TIMEOUT_SHARE: u32 = 4;
+
+/// The value in each broker group: `null` where the subject does not exist, and [`UNKNOWN`] where it
+/// could not be read.
+pub(super) fn read<'a>(
+    fanout: &'a Fanout,
+    caller: &Caller,
+    change: &'a Change,
+) -> BoxFuture<'a, Value> {
+    let now = Instant::now();
+    // As this node, because a caller may be allowed to change what it may not read.
+    let mut node = Caller::this_node(now + READ_TIMEOUT.min(caller.remaining(now) / TIMEOUT_SHARE));
+    node.scope.cluster.clone_from(&caller.scope.cluster);
+    (node.scope.topic, node.scope.group) = (change.name.parse().ok(), change.name.parse().ok());
+    Box::pin(async move {
+        let Ok(mut groups) = fanout.groups(&node).await else { return UNKNOWN.into() };
+        groups.retain(|it| change.brokers.is_empty() || change.brokers.contains(&it.to_string()));
+        let reads = groups.iter().map(|group| {
+            let reader = Reader { fanout, node: &node, group, name: &change.name };
+            // A broker group that is down must not delay every change of the others.
+            let is_awaited = groups.len() == 1
+                || fanout.forwarder.directory.group(group).is_some_and(|it| it.leader.is_some());
+            async move {
+                let value = if is_awaited { reader.value(&change.subject).await } else { None };
+                (group.to_string(), value.unwrap_or_else(|| UNKNOWN.into()))
+            }
+        });
+        join_all(reads.collect::<Vec<_>>()).await.into_iter().collect()
+    })
+}
+
+/// Reads from one leader. Each method returns `None` if that fails.
+struct Reader<'a> {
+    fanout: &'a Fanout,
+    node: &'a Caller,
+    group: &'a BrokerName,
+    name: &'a str,
+}
+
+macro_rules! call {
+    ($reader:ident, $rpc:ident, $request:expr) => {{
+        let Reader { fanout, node, group, .. } = $reader;
+        let response = fanout.call::<calls::$rpc>(node, group, Retry::Idempotent, $request).await;
+        response.ok().filter(|it| it.error.is_none())?
+    }};
+}
+
+impl Reader<'_> {
+    async fn value(&self, subject: &Subject) -> Option<Value> {
+        let name = self.name;
+        let found = match *subject {
+            Subject::Topic => return self.topic().await,
+            Subject::Group => {
+                let all = call!(self, ListGroups, ListGroupsRequest {}).groups;
+                all.iter().find(|it| it.group == name).map(|it| to_json("GroupConfig", it))
+            }
+            Subject::GroupOptions => {
+                let mut request = ListGroupOptionsRequest::default();
+                request.group = name.to_owned();
+                let all = call!(self, ListGroupOptions, request).options;
+                all.iter().find(|it| it.group == name).map(|it| to_json("GroupOptions", it))
+            }
+            Subject::Attributes(kind) => {
+                let request = ListAttributesRequest { kind: kind.into(), name: name.to_owned() };
+                let all = call!(self, ListAttributes, request).attributes;
+                all.iter().find(|it| it.name == name).map(|it| json!(it.values))
+            }
+            Subject::Quota(kind) => {
+                let all = call!(self, ListQuotas, ListQuotasRequest {}).quotas;
+                let quota = all.iter().find(|it| it.kind() == kind && it.name == name);
+                quota.map(|it| to_json("Quota", it))
+            }
+            Subject::Setting => {
+                let all = call!(self, GetConfig, GetConfigRequest {}).entries;
+                let entry = all.iter().find(|it| it.live && it.key == name);
+                entry.map(|it| json!({ "value": it.value, "origin": it.origin }))
+            }
+            Subject::Transaction => {
+                let id: TransactionId = name.parse().ok()?;
+                let after = TransactionId { number: id.number.saturating_sub(1), ..id }.to_string();
+                let request = ListTransactionsRequest { after, ..Default::default() };
+                let all = call!(self, ListTransactions, request).transactions;
+                all.iter().find(|it| it.transaction_id == name).map(|it| to_json("Transaction", it))
+            }
+            Subject::Members => {
+                let nodes = self.raft().await?.members.into_iter().filter_map(|it| it.node);
+                Some(nodes.map(|it| to_json("NodeStatus", &it)).collect())
+            }
+            Subject::Leader => {
+                let leader_id = self.raft().await?.leader_id;
+                Some(json!({ "leader_id": leader_id }))
+            }
+            Subject::Drain { node_id, .. } => {
+                let mut all = self.raft().await?.members.into_iter();
+                let peer = all.find(|it| it.node.as_ref().is_some_and(|it| it.node_id == node_id));
+                peer.map(|it| json!({ "drained": it.drained }))
+            }
+            Subject::Offsets | Subject::Task => return None,
+        };
+        Some(found.unwrap_or_default())
+    }
+
+    async fn topic(&self) -> Option<Value> {
+        let Some(name) = &self.node.scope.topic else { return Some(Value::Null) };
+        let mut request = ListQueueConfigsRequest::default();
+        request.topic = name.to_string();
+        let (topics, queues) = tokio::join!(
+            async { Some(call!(self, ListTopics, ListTopicsRequest {}).topics) },
+            async { Some(call!(self, ListQueueConfigs, request).queues) },
+        );
+        let mut topics = topics?.into_iter();
+        let info = topics.find(|it| it.config.as_ref().is_some_and(|it| it.topic == name.as_str()));
+        let Some(info) = info else { return Some(Value::Null) };
+        let queues = to_json("QueueConfig", queues?.first()?);
+        Some(json!({
+            "read_queues": queues["read_queues"],
+            "write_queues": queues["write_queues"],
+            "permission": queues["permission"],
+            "options": queues["options"],
+            "accepts": to_json("TopicConfig", &info.config?)["accepts"],
+            "retention_ms": info.retention_ms,
+            "retention_bytes": info.retention_bytes,
+        }))
+    }
+
+    async fn raft(&self) -> Option<RaftStatusResponse> {
+        Some(call!(self, RaftStatus, RaftStatusRequest { broker_name: self.group.to_string() }))
+    }
+}
