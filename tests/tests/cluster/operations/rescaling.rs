@@ -91,6 +91,7 @@ async fn three_replicas_grow_to_seven() {
 async fn one_of_three_replicas_never_leads_alone_with_or_without_its_data() {
     let cluster = start(3, 3).await;
     let first = &cluster.nodes[0];
+    first.stop().await;
     rescale(&cluster, 1);
     first.start();
     until_not_ready(first, "no leader with a quorum").await;
