@@ -55,12 +55,6 @@ pub(crate) fn describe_lite(expiration_s: u32) -> String {
     }
 }
 
-/// The flags of `updateTopic` that set these limits, after a space.
-pub(super) fn as_flags(limits: &Retention) -> String {
-    let time = if limits.ms == FOREVER { "forever".to_owned() } else { limits.ms.to_string() };
-    format!(" --retentionMs {time} --retentionBytes {}", limits.bytes)
-}
-
 /// Describes a broker setting; `None` if it is no retention limit, or the value is invalid.
 pub(crate) fn describe_setting(key: &str, value: Option<&str>) -> Option<String> {
     let time = || match value.map(parse_duration).transpose().ok()? {
@@ -117,6 +111,23 @@ impl Preview {
             }
         }
         all
+    }
+
+    /// The command that keeps a topic's unread messages. It restores the previous limits, unless
+    /// those would delete some too, as after two mistakes in a row.
+    pub(super) async fn undo(&self, session: &Session, previous: Retention) -> String {
+        let Retention { topic, mut ms, mut bytes, .. } = previous;
+        if !self.unread.is_empty() {
+            let mut request = PreviewRetentionRequest::default();
+            (request.topic, request.ms, request.bytes) = (topic.clone(), Some(ms), Some(bytes));
+            let restored = Self::of(session, vec![request]).await;
+            let ends_in_grace = ms > 0 && Some(ms) <= self.grace_ms;
+            if ends_in_grace || !restored.unread.is_empty() || restored.failure.is_some() {
+                (ms, bytes) = (FOREVER, 0);
+            }
+        }
+        let time = if ms == FOREVER { "forever".to_owned() } else { ms.to_string() };
+        format!("updateTopic -t {topic} --retentionMs {time} --retentionBytes {bytes}")
     }
 
     /// Warns if unread messages may be deleted, and returns whether it did. `limits` describes the

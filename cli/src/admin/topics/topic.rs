@@ -125,20 +125,19 @@ impl Update {
         lite_expiration_s: Option<u32>,
     ) -> Result<Vec<String>> {
         let (mut request, mut limits) = (PreviewRetentionRequest::default(), Vec::new());
-        let (mut undo, before) = (format!("updateTopic -t {}", self.topic), retention_of(old));
         if let Some(new) = new {
             limits.push(retention::describe(new.ms, new.bytes));
             (request.ms, request.bytes) = (Some(new.ms), self.retention_bytes);
         }
         limits.extend(lite_expiration_s.map(retention::describe_lite));
-        undo += &match new.filter(|new| (new.ms, new.bytes) != (before.ms, before.bytes)) {
-            Some(_) if lite_expiration_s.is_none() => retention::as_flags(&before),
-            _ => " with higher limits".to_owned(),
-        };
         if old.is_some() && !limits.is_empty() {
             (request.topic, request.lite_expiration_s) =
                 (self.topic.to_string(), lite_expiration_s);
             let preview = Preview::of(session, vec![request]).await;
+            let mut undo = preview.undo(session, retention_of(old)).await;
+            if lite_expiration_s.is_some() {
+                undo += " -a -lite.topic.expiration";
+            }
             preview.confirm(&limits.join("; "), &undo, &self.confirmation)?;
         }
         Ok(limits)

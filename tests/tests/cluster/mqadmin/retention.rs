@@ -111,7 +111,9 @@ async fn a_change_counts_the_unread_messages_and_asks_at_a_terminal() {
             "updateTopic -t single --retentionBytes 25KiB",
             "25 KiB on each broker: 5 unread messages",
         ),
-        ("updateTopic -t single --retentionBytes 1", "--retentionBytes 25600 before then"),
+        ("updateTopic -t single --retentionBytes 1", "forever --retentionBytes 0 before then"),
+        ("updateTopic -t single --retentionBytes 1MiB", "up to 1 MiB on each broker"),
+        ("updateTopic -t single --retentionBytes 1", "0 --retentionBytes 1048576 before then"),
         (
             "updateTopic -t orders --retentionMs 1",
             "10 unread messages of orders will expire in 1 minute",
