@@ -28,6 +28,7 @@ class Chart(unittest.TestCase):
             (twice, "the same externalAddress"),
             ("broker.config.listen=a:1", "listen is set by the chart"),
             ("service.ipFamilies={ipv6}", "ipFamilies"),
+            ("service.ipFamilies={IPv6,IPv4}", "need service.ipFamilyPolicy"),
             ("backup.url=file:///backups", "url"),
             ("restore.allowPartial=true", "need restore.from"),
             ("restore.from=s3://b,restore.backupIds.pay=a", "no broker group pay"),

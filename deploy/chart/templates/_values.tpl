@@ -22,6 +22,9 @@ ca.pem: {{ quote . }}
 
 {{/* Fields of a Service's spec. */}}
 {{- define "raftmq.ipFamilies" }}
+{{- if and (gt (len ((.Values.service).ipFamilies | default list)) 1) (not (hasSuffix "DualStack" (.Values.service.ipFamilyPolicy | default ""))) }}
+{{- fail "two service.ipFamilies need service.ipFamilyPolicy PreferDualStack or RequireDualStack" }}
+{{- end }}
 {{- range $key, $value := .Values.service }}
 {{- if $value }}
   {{ $key }}: {{ toJson $value }}
