@@ -8,7 +8,10 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use clap::Parser;
+use clap::{
+    Parser,
+    builder::{PathBufValueParser, TypedValueParser},
+};
 use gateway::layers::Properties;
 use proto::BrokerName;
 
@@ -76,6 +79,7 @@ pub struct Convert {
     security_dir: String,
     /// Writes the files into this directory instead. Existing ones are not overwritten.
     #[arg(long, value_name = "DIR")]
+    #[arg(value_parser = PathBufValueParser::new().try_map(|path| proto::home::expand(&path, None)))]
     out: Option<PathBuf>,
 }
 

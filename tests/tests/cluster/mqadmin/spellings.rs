@@ -47,6 +47,8 @@ fn a_tilde_is_expanded_unless_the_literal_path_holds_data() {
     assert_prints(&run(dir, "broker --dev --data-dir ~mq/a --print-config"), "only ~/ is expanded");
     assert!(run(dir, "mqadmin initSecurity --dir=~/keys --hosts localhost").status.success());
     assert!(dir.join("home/keys/ca.key").exists() && !dir.join("~").exists());
+    fs::write(dir.join("home/n.toml"), "workers = 7").unwrap();
+    assert_prints(&run(dir, "namesrv --config=~/n.toml --print-config"), "workers = 7");
 
     fs::create_dir_all(dir.join("~/mq/raft")).unwrap();
     assert_prints(&run(dir, line), "data_dir = \"~/mq\"");
