@@ -131,6 +131,7 @@ async fn every_rpc_is_refused_without_the_right_credentials_and_served_with_them
             cluster.nameservers[0].status().await.expect("routes"),
         )
     };
+    let began = std::time::Instant::now();
     let before = state().await;
     for address in places {
         let channel = endpoint(address).connect_lazy();
@@ -190,7 +191,9 @@ async fn every_rpc_is_refused_without_the_right_credentials_and_served_with_them
             .iter()
             .all(|part| line.contains(part))
     };
-    assert_eq!(log.lines().filter(audited).count(), 1, "{log}");
+    // Equal refusals are logged once in 10 s.
+    let intervals = 1 + began.elapsed().as_secs() / 10;
+    assert!((1..=intervals).contains(&(log.lines().filter(audited).count() as u64)), "{log}");
 
     let mut served = std::collections::BTreeSet::new();
     for address in places.into_iter().chain([follower.addresses.raft]) {
