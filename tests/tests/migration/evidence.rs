@@ -32,11 +32,12 @@ fn with_rocketmq_5_5() {
             apache.topic(topic, "").await;
         }
         apache.on_masters(Frame::new(200).with_body(r#"{"groupName":"billing"}"#)).await;
+        let _proxy = proxy::start(&apache).await;
         let site = Site::join(&apache, Layout::TwoMasters, Cluster::of(3)).await;
         let mut passed = vec![passes(stopped_broker(&mut apache, &site)).await];
         let mut clients = start_clients(&apache, &site, &class_path).await;
         passed.extend(<[bool; 5]>::from(tokio::join!(
-            passes(proxy::unacknowledged_messages(&apache, &site)),
+            passes(proxy::unacknowledged_messages(&site)),
             passes(holds::end_while_delayed_messages_fall_due(&site, &clients)),
             passes(holds::end_although_a_consumer_filters(&site, &clients)),
             passes(late_topic_and_retries(&site)),
@@ -46,17 +47,26 @@ fn with_rocketmq_5_5() {
         clients.resume();
         assert!(!passed.contains(&false), "{passed:?}");
 
+        at("old-a", send("filtered", "TAGS=other;")).await.unwrap();
         let output = site.move_topic(&format!("finish --all {WAITS}"), 0).await;
         assert!(output.contains("all topics have moved"), "{output}");
-        expect(&site, "verify --all", 0, &["can be stopped"]).await;
+        expect(&site, "verify --all", 0, &["can be stopped", "group filtered leaves 1 messages"])
+            .await;
         // Of a topic that RocketMQ never had.
         at("old-a", send("%RETRY%billing", "RETRY_TOPIC=own;")).await.unwrap();
         expect(&site, "verify --all", 1, &["own: 1 retries on old-a"]).await;
         commit("old-a", "%RETRY%billing", 1).await;
 
+        // Its earlier offset may stem from a reset.
+        at("broker-a", send("orders", "")).await.unwrap();
+        expect(&site, "verify --all", 1, &["billing is not known to read"]).await;
+        commit("broker-a", "orders", 2).await;
+
         apache.brokers.pop();
         await_route("orders", "old-a=0 broker-a=6").await;
-        expect(&site, "verify --all", 1, &["old-b is not registered"]).await;
+        for command in ["verify --all", "finish -t orders"] {
+            expect(&site, command, 1, &["old-b is not registered"]).await;
+        }
         expect(&site, "verify --all --skipBroker old-c", 1, &["no RocketMQ broker is named"]).await;
         expect(&site, "verify --all --skipBroker old-b", 0, &["can be stopped"]).await;
         apache.brokers.clear();

@@ -6,6 +6,7 @@ use proto::{remoting::Frame, v2};
 use serde_json::json;
 use tests::{
     eventually,
+    process::Process,
     rocketmq::PROXY,
     rpc::{Rpc, duration, resource},
 };
@@ -51,14 +52,17 @@ async fn receive(rpc: &Rpc, broker: &str, count: usize) -> Vec<v2::AckMessageEnt
     entries
 }
 
-pub(crate) async fn unacknowledged_messages(apache: &Apache, site: &Site) {
+pub(crate) async fn start(apache: &Apache) -> Process {
     let config = json!({
         "rocketMQClusterName": "DefaultCluster", "namesrvAddr": NAME_SERVERS.join(";"),
         "localServeAddr": "127.0.0.1", "remotingAccessAddr": "127.0.0.1",
     });
     apache.home.write("proxy.json", &config.to_string());
     let line = "proxy.ProxyStartup -pm cluster -pc proxy.json";
-    let _proxy = apache.home.server("proxy", line, "startup successfully").await;
+    apache.home.server("proxy", line, "startup successfully").await
+}
+
+pub(crate) async fn unacknowledged_messages(site: &Site) {
     let proxied = Rpc::new(PROXY.parse().unwrap());
     let subscription = v2::Subscription { group: Some(resource(GROUP)), ..Default::default() };
     let settings = v2::Settings {

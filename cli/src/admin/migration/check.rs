@@ -201,6 +201,7 @@ impl Check {
                 );
             } else if members.is_empty() {
                 let state = match topic.old.has_proxy() {
+                    _ if group.is_online() => "not subscribed: finish waits until it reads here",
                     true => "offline or behind Apache's proxy: finish waits until it reads here",
                     false => "offline: finish waits for its backlog",
                 };

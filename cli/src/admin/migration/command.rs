@@ -189,6 +189,11 @@ impl MoveTopic {
                 row.waits.push("it is not finished; run moveTopic finish".to_owned());
             }
         }
+        for topic in topics.iter().filter(|_| self.action == Action::Verify) {
+            if status.topics[topic.name].waits.is_empty() {
+                status.add_passed_over(topic).await?;
+            }
+        }
         status.add_unknown_brokers(old);
         if self.all {
             status.add_cluster_findings(old, new, &self.skipped, cache).await;
@@ -213,10 +218,13 @@ impl MoveTopic {
                 continue;
             }
             let status = self.status(&old, &NewCluster::read(session).await?, &mut cache).await?;
-            if was_complete || !status.is_complete {
+            let commit_time = self.wait().min(Duration::from_secs(self.route_refresh.into()) * 2);
+            let awaits_commit =
+                std::mem::take(&mut cache.awaits_commit) && began.elapsed() < commit_time;
+            if !awaits_commit && (was_complete || !status.is_complete) {
                 return Ok(status.verdict());
             }
-            was_complete = true;
+            was_complete = status.is_complete;
             sleep(POLL_INTERVAL).await;
         }
     }
@@ -355,7 +363,7 @@ async fn read_old<'a>(client: &'a Client, brokers: &mut KnownBrokers) -> Result<
         .await
         .context("read RocketMQ's NameServers (--from chooses others)")?;
     if let Some(name) = brokers.skipped.iter().find(|name| !brokers.seen.contains(*name)) {
-        let known = listed(&Vec::from_iter(brokers.seen.iter().cloned()));
+        let known = Vec::from_iter(brokers.seen.iter().cloned()).join(", ");
         bail!("--skipBroker: no RocketMQ broker is named {name:?}; known are {known}");
     }
     Ok(old)

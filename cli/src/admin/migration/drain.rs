@@ -1,6 +1,6 @@
 //! Lists what a topic still has on one side.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use proto::admin::pending::Kind;
@@ -11,11 +11,16 @@ use super::{
     topic::{Side, Topic},
 };
 
-/// What a command has pulled so far, so that each poll continues from there.
+/// What a command has read so far, so that each poll continues from there.
 #[derive(Default)]
 pub(super) struct Cache {
     pub(super) scans: Scans,
     pub(super) unmatched: Unmatched,
+    /// The sum of a consumer group's offsets in RaftMQ when they were first read, by topic, consumer
+    /// group and broker group.
+    pub(super) first_offsets: BTreeMap<[String; 3], u64>,
+    /// A consumer group may prove with its next commit that it reads RaftMQ.
+    pub(super) awaits_commit: bool,
 }
 
 impl Topic<'_> {
@@ -44,8 +49,10 @@ impl Topic<'_> {
                     let source = self.sources.iter().find(|it| it.broker.name == queue.0)?;
                     Some((queue.clone(), source.broker.committed(name, self.name, queue.1)?))
                 });
-                let note =
-                    if members.is_empty() { ", which is offline (see --skipGroup)" } else { "" };
+                let note = match members {
+                    [] => format!(", which {} (see --skipGroup)", group.absence()),
+                    _ => String::new(),
+                };
                 readers.push((
                     format!("group {name}{note}"),
                     position(offsets.collect(), group.filter(self.name)),

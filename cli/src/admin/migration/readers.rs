@@ -14,6 +14,7 @@ impl Topic<'_> {
     /// The consumer groups of RocketMQ without evidence that they read each broker group here.
     ///
     /// The evidence is a consumed message; or connected members, while there is nothing for them.
+    /// A reset moves offsets too, so those of a group without members must advance or be at the end.
     /// A group that is known to be offline does not delay `finish`, since it misses nothing yet.
     pub(super) async fn unproven_readers(&self, cache: &mut Cache) -> Result<Vec<String>> {
         let mut unproven = self.absent_consumers(Side::RaftMq).await?;
@@ -26,14 +27,19 @@ impl Topic<'_> {
                     position.offsets = self.new.committed(name, self.name).await?;
                 }
                 let queues = on_broker(&all_queues, broker);
-                if queues
-                    .iter()
-                    .any(|(queue, held)| position.offsets.get(queue) > Some(&held.start))
-                {
+                let offset = |queue| position.offsets.get(queue).copied().unwrap_or(0);
+                let has_offsets = queues.iter().any(|(queue, held)| offset(queue) > held.start);
+                let is_at_end =
+                    queues.iter().all(|(queue, held)| offset(queue).max(held.start) >= held.end);
+                let sum: u64 = queues.keys().map(offset).sum();
+                let key = [self.name.to_owned(), name.clone(), broker.clone()];
+                let has_advanced = sum > *cache.first_offsets.entry(key).or_insert(sum);
+                let here = self.new.group(broker, name).await?;
+                let is_subscribed = !here.members(self.name).is_empty();
+                if has_offsets && (is_subscribed || is_at_end || has_advanced) {
                     continue;
                 }
-                let here = self.new.group(broker, name).await?;
-                if !here.members(self.name).is_empty() {
+                if is_subscribed {
                     position.filter = here.filter(self.name);
                     let lag =
                         self.lag(Side::RaftMq, &queues, &position, &mut cache.unmatched).await;
@@ -49,6 +55,7 @@ impl Topic<'_> {
                     || self.old.has_proxy()
                     || cache.scans.inventory(self.old).await.has_popped(self.name, name)
                 {
+                    cache.awaits_commit |= has_offsets;
                     unproven.push(format!(
                         "group {name} is not known to read from {broker}: it is offline, behind \
                          Apache's proxy, or has fixed queues; let it consume here, or see --skipGroup"

@@ -77,6 +77,11 @@ impl Mover<'_> {
             (_, Goal::Announce) if stage != Stage::Announcing => return Ok(Step::Done),
             (Stage::Finished, Goal::Switch | Goal::Finish) if self.topic.is_finished() => {
                 let may_reopen = goal == Goal::Finish && !self.plan.force;
+                let unknown = self.topic.old.unknown_brokers();
+                // Once all brokers are stopped, the move is over.
+                if may_reopen && !unknown.is_empty() && !self.topic.old.brokers.is_empty() {
+                    return Ok(Step::Waiting(unknown));
+                }
                 if !may_reopen
                     || self
                         .topic
@@ -207,9 +212,10 @@ impl Mover<'_> {
             ensure!(
                 !group.members(self.topic.name).is_empty(),
                 refused(format!(
-                    "group {} is offline, and its backlog would hold the reads of all groups; start it, \
-                     or give up its order with --skipGroup",
-                    group.name
+                    "group {} {}, and its backlog would hold the reads of all groups; let it \
+                     subscribe, or give up its order with --skipGroup",
+                    group.name,
+                    group.absence()
                 ))
             );
         }

@@ -6,6 +6,7 @@ use proto::admin::topic_move::Stage;
 use super::{
     check::Finding,
     drain::Cache,
+    queues::on_broker,
     raftmq::NewCluster,
     report::Status,
     rocketmq::{broker::OldBroker, cluster::OldCluster},
@@ -74,6 +75,27 @@ impl Status {
         }
     }
 
+    /// Notes the consumer groups that `finish` let stay before the end of a topic's queues.
+    pub(super) async fn add_passed_over(&mut self, topic: &Topic<'_>) -> Result<()> {
+        let queues = topic.queues(Side::RocketMq).await?;
+        for broker in topic.sources.iter().map(|source| source.broker) {
+            for group in broker.readers(topic.name) {
+                let left = on_broker(&queues, &broker.name).into_iter().map(|((_, id), held)| {
+                    let offset = broker.committed(group, topic.name, id).unwrap_or(0);
+                    held.end.saturating_sub(offset.max(held.start))
+                });
+                if let count @ 1.. = left.sum::<u64>() {
+                    let text = format!(
+                        "group {group} leaves {count} messages on {}, by its filter or --skipGroup",
+                        broker.name
+                    );
+                    self.find(false, "messages", Some(&topic.name.to_owned()), text);
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Adds what the rows of the topics do not show.
     pub(super) async fn add_cluster_findings(
         &mut self,
@@ -87,6 +109,9 @@ impl Status {
             if !has_row && it.group.as_ref().is_none_or(|group| !skipped.contains(group)) {
                 self.find(true, "messages", it.topic.as_ref(), it.to_string());
             }
+        }
+        for group in skipped {
+            self.find(false, "clients", None, format!("--skipGroup leaves out group {group}"));
         }
         if let Some(name) = traces::missing_topic(old, new) {
             let text = format!("only RocketMQ stores traces; run updateTopic -t {name} -w 1");

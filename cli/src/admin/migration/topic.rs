@@ -145,8 +145,9 @@ impl<'a> Topic<'a> {
             }
             let Some(member) = group.members(self.name).first() else {
                 found = found.and(Ok(Order::Unknown(format!(
-                    "{UNKNOWN_ORDER}: group {} is offline",
-                    group.name
+                    "{UNKNOWN_ORDER}: group {} {}",
+                    group.name,
+                    group.absence()
                 ))));
                 continue;
             };

@@ -70,8 +70,8 @@ struct RuntimeInfo {
     table: Settings,
 }
 
-/// Consumer offsets and delay progress are read here, and the ends of queues later. So a message that
-/// moves from one queue to another is seen in at least one.
+/// Consumer offsets are read here, then the progress of delays, and the ends of queues last. So a
+/// message that moves from one queue to another is seen in at least one.
 pub(crate) struct OldBroker<'a> {
     pub(crate) client: &'a Client,
     pub(crate) name: String,
@@ -80,7 +80,6 @@ pub(crate) struct OldBroker<'a> {
     pub(crate) settings: Settings,
     /// In the format of `subscriptionGroup.json`.
     pub(crate) groups: Value,
-    pub(super) runtime: Settings,
     topics: Topics,
     /// By `topic@group` and queue id.
     offsets: OffsetTable<BTreeMap<String, i64>>,
@@ -93,10 +92,8 @@ impl<'a> OldBroker<'a> {
         name: &str,
         address: &str,
     ) -> Result<Self> {
-        // First, since a pop that has moved an offset has already stored its checkpoint as a timer.
+        // Before the topics, so that these include the retry topics of all that is committed.
         let offsets = client.query(address, Frame::new(GET_ALL_CONSUMER_OFFSET)).await?;
-        let runtime: RuntimeInfo =
-            client.query(address, Frame::new(GET_BROKER_RUNTIME_INFO)).await?;
         Ok(Self {
             client,
             name: name.to_owned(),
@@ -104,7 +101,6 @@ impl<'a> OldBroker<'a> {
             address: address.to_owned(),
             settings: parse_settings(&client.call(address, Frame::new(GET_BROKER_CONFIG)).await?),
             groups: client.query(address, Frame::new(GET_ALL_SUBSCRIPTIONGROUP_CONFIG)).await?,
-            runtime: runtime.table,
             topics: client.query(address, Frame::new(GET_ALL_TOPIC_CONFIG)).await?,
             offsets,
         })
@@ -112,6 +108,11 @@ impl<'a> OldBroker<'a> {
 
     pub(crate) async fn query<T: DeserializeOwned>(&self, request: Frame) -> Result<T> {
         self.client.query(&self.address, request).await
+    }
+
+    /// Expensive: RocketMQ 5 sums up its whole timer wheel for it.
+    pub(super) async fn runtime(&self) -> Result<Settings> {
+        Ok(self.query::<RuntimeInfo>(Frame::new(GET_BROKER_RUNTIME_INFO)).await?.table)
     }
 
     pub(crate) fn topics(&self) -> &BTreeMap<String, TopicConfig> {

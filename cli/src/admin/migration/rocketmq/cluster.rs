@@ -22,6 +22,7 @@ use super::{
 use crate::admin::metadata::rocketmq_metadata::{is_system_group, is_system_topic};
 
 const QUERY_TOPIC_CONSUME_BY_WHO: i32 = 300;
+const SYSTEM_BUSY: i32 = 2;
 /// Apache's proxy creates it in cluster mode.
 const PROXY_TOPIC: &str = "DefaultHeartBeatSyncerTopic";
 
@@ -86,6 +87,7 @@ impl<'a> OldCluster<'a> {
                 Ok(broker) => brokers.push(broker),
                 Err(error) => {
                     let hint = refusal_code(&error)
+                        .filter(|code| *code != SYSTEM_BUSY)
                         .map_or("", |_| "; with ACLs, --fromCredentials must name an admin");
                     unavailable.insert(name.to_owned(), format!("{name}: {error:#}{hint}"));
                 }

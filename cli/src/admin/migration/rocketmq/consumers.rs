@@ -65,7 +65,15 @@ impl Group {
         !self.connection_set.is_empty()
     }
 
-    /// Matches all messages if the group is offline.
+    /// Why it has no members for a topic.
+    pub(crate) fn absence(&self) -> &'static str {
+        match self.is_online() {
+            true => "reports no subscription, so its queues and filter are unknown",
+            false => "is offline",
+        }
+    }
+
+    /// Matches all messages if the group reports no subscription.
     pub(crate) fn filter(&self, topic: &str) -> Filter {
         self.subscription_table.get(topic).cloned().unwrap_or_default()
     }

@@ -136,7 +136,7 @@ impl Scans {
     async fn scan(&mut self, broker: &OldBroker<'_>, found: &mut Inventory) -> Result<()> {
         let (name, mut tally) = (&broker.name, Tally::default());
         let mut time_left = SCAN_TIME;
-        for queue in system_queues(broker)? {
+        for queue in system_queues(broker).await? {
             let held = broker.range(queue.topic, queue.id).await?;
             let wanted = queue.from.max(held.start)..held.end;
             if let Some(topic) = queue.group.and_then(|it| pop::retried_topic(queue.topic, it)) {

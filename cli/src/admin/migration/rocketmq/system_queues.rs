@@ -49,7 +49,7 @@ pub(super) struct SystemQueue<'a> {
     pub(super) group: Option<&'a str>,
 }
 
-pub(super) fn system_queues<'a>(broker: &'a OldBroker<'_>) -> Result<Vec<SystemQueue<'a>>> {
+pub(super) async fn system_queues<'a>(broker: &'a OldBroker<'_>) -> Result<Vec<SystemQueue<'a>>> {
     let queue = |kind, topic: &'a str, id, from| SystemQueue {
         kind,
         topic,
@@ -58,8 +58,9 @@ pub(super) fn system_queues<'a>(broker: &'a OldBroker<'_>) -> Result<Vec<SystemQ
         due_from: 0,
         group: None,
     };
+    let runtime = broker.runtime().await?;
     let number = |key: &str| {
-        let first = broker.runtime.get(key).and_then(|value| value.split(',').next());
+        let first = runtime.get(key).and_then(|value| value.split(',').next());
         first.and_then(|number| number.parse::<u64>().ok()).unwrap_or(0)
     };
     let checked = broker.committed(HALF_GROUP, HALF_TOPIC, 0).unwrap_or(0);
