@@ -6,14 +6,27 @@ use prost::Message;
 use prost_reflect::{
     DescriptorPool, DynamicMessage, FieldDescriptor, ReflectMessage, Value as Field,
 };
+use prost_types::FileDescriptorSet;
 use serde_json::Value;
 
 pub(super) const REDACTED: &str = "redacted";
 const PACKAGES: [&str; 2] = ["raftmq.admin.v1", "raftmq.users.v1"];
 const SECRET: &str = "raftmq.users.v1.Secret";
 
+/// Only these packages and their imports, without comments: all descriptors would take 5 MiB.
 static DESCRIPTORS: LazyLock<DescriptorPool> = LazyLock::new(|| {
-    DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).expect("the build has validated them")
+    let mut set =
+        FileDescriptorSet::decode(proto::FILE_DESCRIPTOR_SET).expect("compiled descriptors");
+    let mut imports = Vec::<String>::new();
+    // A file follows its imports.
+    for mut file in std::mem::take(&mut set.file).into_iter().rev() {
+        if PACKAGES.contains(&file.package()) || imports.iter().any(|it| it == file.name()) {
+            imports.extend_from_slice(&file.dependency);
+            file.source_code_info = None;
+            set.file.insert(0, file);
+        }
+    }
+    DescriptorPool::from_file_descriptor_set(set).expect("the build has validated them")
 });
 
 /// `name` is the type of `message` in `admin.proto` or `users.proto`. Secrets are redacted; unset
