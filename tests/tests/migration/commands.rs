@@ -51,6 +51,7 @@ async fn run(servers: String, is_version_5: bool) {
     await_route("later", "broker-a=6").await;
     expect(&site, "finish -t later", 1, &["old-a is not registered"]).await;
     expect(&site, "finish -t later --force", 0, &["finished"]).await;
+    expect(&site, "finish -t later", 1, &["finished", "old-a is not registered"]).await;
     await_route("DefaultCluster-raftmq_REPLY_TOPIC", "broker-a=6").await;
     let ours = site.cluster.nameservers[0].address.to_string();
     call(&ours, request(105, "topic=DefaultCluster-raftmq_REPLY_TOPIC")).await.unwrap();

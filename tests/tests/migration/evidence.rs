@@ -72,6 +72,11 @@ fn with_rocketmq_5_5() {
         apache.brokers.clear();
         await_route(TRACE_TOPIC, "broker-a=6").await;
         new_traces_arrive().await;
+        for command in ["finish --all", "finish -t orders"] {
+            expect(&site, command, 1, &["old-a is not registered", "old-b is not registered"])
+                .await;
+        }
+        expect(&site, "finish --all --skipBroker old-a,old-b", 0, &["finished"]).await;
         site.cluster.no_panics();
     });
 }

@@ -318,10 +318,10 @@ impl MoveTopic {
     }
 
     fn select(&self, old: &OldCluster<'_>, new: &NewCluster<'_>) -> Result<BTreeSet<String>> {
-        let (mut known, unavailable) = (new.moved_topics(), old.unavailable.values().next());
-        if let Some(reason) = unavailable.filter(|_| old.brokers.is_empty() && !self.force) {
-            bail!("{reason}");
+        if old.brokers.is_empty() && !old.unavailable.is_empty() && !self.force {
+            bail!("{}", old.unknown_brokers().join("; "));
         }
+        let mut known = new.moved_topics();
         if !self.all || self.action != Action::Rollback {
             known.extend(old.user_topics());
         }

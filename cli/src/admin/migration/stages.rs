@@ -78,8 +78,7 @@ impl Mover<'_> {
             (Stage::Finished, Goal::Switch | Goal::Finish) if self.topic.is_finished() => {
                 let may_reopen = goal == Goal::Finish && !self.plan.force;
                 let unknown = self.topic.old.unknown_brokers();
-                // Once all brokers are stopped, the move is over.
-                if may_reopen && !unknown.is_empty() && !self.topic.old.brokers.is_empty() {
+                if may_reopen && !unknown.is_empty() {
                     return Ok(Step::Waiting(unknown));
                 }
                 if !may_reopen
