@@ -20,12 +20,26 @@ fn a_broker_ends_them_despite_acls() {
     let servers = rocketmq::install();
     on_loopback_only("holds::a_broker_ends_them_despite_acls", async {
         let apache = Apache::start(servers, Layout::MasterSlave).await;
-        apache.topic("ordered", "").await;
+        for topic in ["ordered", "refused"] {
+            apache.topic(topic, "").await;
+        }
         apache.on_masters(Frame::new(200).with_body(r#"{"groupName":"billing"}"#)).await;
         let site = Site::join(&apache, Layout::MasterSlave, Cluster::of(3).groups(2)).await;
+        do_not_begin_without_a_user(&site).await;
+        site.restart_with("rocketmq.user=operator").await;
         end_without_a_command(&site, "old-a=6 old-b=6 broker-a=4").await;
         site.cluster.no_panics();
     });
+}
+
+/// Without a user, no broker could end the hold of a rollback.
+async fn do_not_begin_without_a_user(site: &Site) {
+    expect(site, "finish -t refused --ordered true --force", 0, &["finished"]).await;
+    expect(site, "rollback -t refused", 1, &["refused for", "rocketmq.user is not set"]).await;
+    site.restart_with("rocketmq.user=operater").await;
+    expect(site, "rollback -t refused", 1, &["refused for", "operater, who is no user"]).await;
+    assert_eq!(site.stage("refused").await, "finished");
+    expect(site, "rollback -t refused --ordered false", 0, &["announced"]).await;
 }
 
 /// Each command outlasts its timeout, so it must renew its hold.

@@ -1,6 +1,6 @@
 //! A RaftMQ cluster that has joined a RocketMQ cluster.
 
-use std::time::Duration;
+use std::{ffi::OsString, time::Duration};
 
 use serde_json::Value;
 use tests::{
@@ -21,17 +21,20 @@ pub(crate) struct Site {
     pub(crate) cluster: Cluster,
     /// mqadmin's credentials for both clusters.
     flags: String,
+    /// The nodes' arguments for access control.
+    security: Vec<OsString>,
 }
 
 impl Site {
     pub(crate) async fn join(apache: &Apache, layout: Layout, plan: Plan) -> Self {
         let plan = plan.set("rocketmq.namesrv", &NAME_SERVERS.join(";"));
         if layout != Layout::MasterSlave {
-            let site = Self { cluster: plan.start().await, flags: String::new() };
+            let site =
+                Self { cluster: plan.start().await, flags: String::new(), security: Vec::new() };
             site.await_masters().await;
             return site;
         }
-        let secured = Secured::start(plan.set("rocketmq.user", "operator"), &[]).await;
+        let secured = Secured::start(plan, &[]).await;
         let tools = apache.home.write(
             "operator.yml",
             &format!("accessKey: operator\nsecretKey: {}", secret_key("operator")),
@@ -50,7 +53,17 @@ impl Site {
             secured.user(user, &resources).await;
         }
         let flags = format!("{flags} --credentials-file {}", secured.file("admin.yml").display());
-        Self { cluster: secured.cluster, flags }
+        Self { security: secured.settings("enforce", &[]), cluster: secured.cluster, flags }
+    }
+
+    /// Restarts all nodes with one further `KEY=VALUE`.
+    pub(crate) async fn restart_with(&self, setting: &str) {
+        for node in &self.cluster.nodes {
+            let setting = vec!["--set".into(), setting.into()];
+            node.process().set_extra([self.security.clone(), setting].concat());
+            node.restart();
+        }
+        self.await_masters().await;
     }
 
     /// Waits until RocketMQ lists each group's leader as its master.

@@ -65,8 +65,11 @@ fn run(servers: String, java: &str, layout: Layout, cluster: &str, test: &str) {
         for topic in TOPICS {
             apache.topic(topic, "").await;
         }
-        let site =
-            Site::join(&apache, layout, Cluster::of(3).groups(2).set("cluster", cluster)).await;
+        let mut plan = Cluster::of(3).groups(2).set("cluster", cluster);
+        if layout == Layout::MasterSlave {
+            plan = plan.set("rocketmq.user", "operator");
+        }
+        let site = Site::join(&apache, layout, plan).await;
         let mut load = Load::start(&apache, &programs, site.cluster.scratch.path()).await;
         eprintln!("{}", site.move_topic("check --all", 0).await);
 

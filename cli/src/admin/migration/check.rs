@@ -90,7 +90,14 @@ pub(super) async fn run(
     for reason in old.unknown_brokers() {
         check.block("brokers", reason);
     }
-    check.findings.extend(rollback_access(target, old));
+    if old.has_acls()
+        && let Some(reason) = target.missing_user(session).await
+    {
+        check.note(
+            "access",
+            format!("{reason}, so an ordered topic cannot be rolled back in order"),
+        );
+    }
     for broker in sources.values() {
         match broker.query::<Producers>(Frame::new(GET_ALL_PRODUCER_INFO)).await {
             Ok(producers) => check.clients.extend(producers.data.into_values().flatten()),
@@ -120,18 +127,6 @@ pub(super) async fn run(
         }
     }
     Ok(check.findings)
-}
-
-/// A note if the brokers here cannot end the hold of an interrupted rollback.
-pub(super) fn rollback_access(target: &Target, old: &OldCluster<'_>) -> Option<Finding> {
-    let text = "RocketMQ has ACLs, and rocketmq.user is not set on every replica: an interrupted \
-                rollback of an ordered topic holds its reads until it is repeated";
-    (target.users.contains("") && old.brokers.iter().any(OldBroker::has_acls)).then(|| Finding {
-        blocks: false,
-        kind: "access",
-        topic: None,
-        text: text.to_owned(),
-    })
 }
 
 impl Check {

@@ -264,13 +264,6 @@ impl MoveTopic {
         let wait = self.wait().saturating_sub(began.elapsed());
         let (names, mut cache) = (self.select(&old, new)?, Cache::default());
         let (mut topics, mut status) = self.describe(&names, &old, new).await;
-        if goal == Goal::Rollback
-            && topics.iter().any(|it| self.ordered.unwrap_or(it.record.ordered))
-            && let Some(finding) = check::rollback_access(target, &old)
-        {
-            print_line(&format!("warning: {}", finding.text));
-            status.findings.insert(finding);
-        }
         topics.retain(|topic| topic.record.stage() == Stage::NotStarted);
         if goal != Goal::Rollback && !topics.is_empty() {
             status.findings = check::run(session, target, &old, &topics, &mut cache).await?;
@@ -308,6 +301,7 @@ impl MoveTopic {
             force: self.force,
             refresh: Duration::from_secs(self.route_refresh.into()),
             hold_timeout_seconds: self.hold_timeout.unwrap_or(default_hold),
+            missing_user: target.missing_user(session).await,
             cache,
             load: target.brokers.keys().map(|name| (name.clone(), new.queues_on(name))).collect(),
         };

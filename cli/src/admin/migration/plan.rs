@@ -25,6 +25,8 @@ pub(super) struct Plan {
     /// Within this time, every client has refreshed its routes.
     pub(super) refresh: Duration,
     pub(super) hold_timeout_seconds: u32,
+    /// Why the brokers here cannot sign requests to RocketMQ.
+    pub(super) missing_user: Option<String>,
     pub(super) cache: Cache,
     /// The number of queues on each broker group.
     pub(super) load: BTreeMap<String, u32>,

@@ -17,6 +17,7 @@ use super::rocketmq::consumers::Group;
 use crate::{
     admin::{
         brokers::{broker_config, retire_broker, stats::stats},
+        security::users::Users,
         session::{
             Session,
             nodes::{BrokerSelector, Node},
@@ -35,7 +36,7 @@ pub(super) struct Target {
     /// Their `rocketmq.namesrv`.
     pub(super) name_servers: BTreeSet<String>,
     /// Each node's `rocketmq.user`.
-    pub(super) users: BTreeSet<String>,
+    users: BTreeSet<String>,
     /// The RocketMQ brokers that any node has seen.
     pub(super) seen_brokers: BTreeSet<String>,
 }
@@ -88,6 +89,19 @@ impl Target {
         }
         errors.retain(|broker, _| !target.brokers.contains_key(broker));
         errors.into_values().next().map_or(Ok(target), Err)
+    }
+
+    /// Why some node cannot sign a request to RocketMQ. A failed lookup of a user proves nothing.
+    pub(super) async fn missing_user(&self, session: &Session) -> Option<String> {
+        for name in &self.users {
+            if name.is_empty() {
+                return Some("rocketmq.user is not set on every replica".to_owned());
+            }
+            if Users(session.clone()).list(name).await.is_ok_and(|found| found.is_empty()) {
+                return Some(format!("rocketmq.user is {name}, who is no user here"));
+            }
+        }
+        None
     }
 }
 

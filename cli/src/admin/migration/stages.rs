@@ -99,6 +99,9 @@ impl Mover<'_> {
             !rolls_back || !self.topic.sources.is_empty(),
             refused("no RocketMQ broker has the topic")
         );
+        if rolls_back && (Stage::Switching..Stage::RollingBack).contains(&stage) {
+            self.require_releasable_hold()?;
+        }
         // A switch or a rollback that has begun is completed first, whatever the goal: the held messages
         // must be consumed before any later ones.
         match stage {
@@ -264,6 +267,19 @@ impl Mover<'_> {
             self.topic.record.drained_messages = (!self.plan.force).then_some(messages);
         }
         self.enter_after(waits, Stage::Finished).await
+    }
+
+    /// A rollback holds reads in RocketMQ. If its command ends, a broker here must release them.
+    fn require_releasable_hold(&self) -> Result<(), Failure> {
+        let needs_user = self.topic.record.ordered && !self.plan.force && self.topic.old.has_acls();
+        match &self.plan.missing_user {
+            Some(reason) if needs_user => Err(refused(format!(
+                "RocketMQ has ACLs and {reason}, so an interrupted rollback would hold its \
+                 consumers indefinitely; set it to an admin of RocketMQ, or give up the order \
+                 with --ordered false"
+            ))),
+            _ => Ok(()),
+        }
     }
 
     async fn begin_rollback(&mut self) -> Result<Step> {

@@ -105,6 +105,10 @@ impl<'a> OldCluster<'a> {
         self.unavailable.values().chain(self.missing.values()).cloned().collect()
     }
 
+    pub(crate) fn has_acls(&self) -> bool {
+        self.brokers.iter().any(OldBroker::has_acls)
+    }
+
     /// Brokers do not list the consumers behind a proxy, so those look offline.
     pub(crate) fn has_proxy(&self) -> bool {
         !self.hosts(PROXY_TOPIC).is_empty()
