@@ -5,7 +5,7 @@
 
 use std::{
     collections::BTreeSet,
-    fs::{self, OpenOptions},
+    fs::{self, File, OpenOptions},
     io::{self, Write},
     path::{Path, PathBuf},
 };
@@ -35,7 +35,9 @@ fn add(path: &Path, names: &BTreeSet<String>) -> io::Result<()> {
         // The line break comes first, so that it also ends a torn line.
         file.write_all(format!("\n{name}").as_bytes())?;
     }
-    file.sync_all()
+    file.sync_all()?;
+    // The file may be new.
+    File::open(path.with_file_name("."))?.sync_all()
 }
 
 /// The names for `brokerStatus`; `None` unless this node has joined a RocketMQ cluster.
