@@ -47,6 +47,7 @@ pub(crate) async fn list(
                 let mut wire = Subscription::default();
                 (wire.topic, wire.group) = (topic.name().to_string(), group.to_string());
                 wire.since_ms = since.0;
+                wire.has_consumed = Some(state.has_consumed(group, topic.name()));
                 subscriptions.entry(topic.name()).or_default().push(wire);
             }
         }

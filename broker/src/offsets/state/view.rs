@@ -78,6 +78,17 @@ impl State {
         self.subscriptions.reset(group, topic, queue).filter(|reset| reset.pending)
     }
 
+    /// Whether the group is beyond both the start and the last reset of any queue of the topic.
+    pub(crate) fn has_consumed(&self, group: &ConsumerGroup, topic: &Topic) -> bool {
+        let Some((group, (id, topic))) = self.groups.id(group).zip(self.topics.find(topic)) else {
+            return false;
+        };
+        (0..).map(QueueId).zip(topic.heads()).any(|(queue, head)| {
+            let reset = self.subscriptions.reset(group, id, queue);
+            self.committed((group, id, queue)) > reset.map_or(head.min, |it| it.to.max(head.min))
+        })
+    }
+
     /// The group's backlog in the queue at `now`; `None` if there is no such queue.
     ///
     /// # Errors
@@ -150,7 +161,23 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::state::script::{Script, commit, group, handle, topic};
+    use crate::{
+        engine::state::script::{Script, commit, group, handle, reset, topic},
+        offsets::commands::ResetTo,
+    };
+
+    #[test]
+    fn a_reset_is_not_consumption() {
+        let mut script = Script::with_messages(3);
+        let has_consumed = |script: &Script| script.state.has_consumed(&group(), &topic());
+        script.execute(commit(0, 0));
+        assert!(!has_consumed(&script));
+        script.execute(reset(&[(0, ResetTo::Offset(QueueOffset(2)))]));
+        let granted = script.pops_range(2..3);
+        assert!(!has_consumed(&script));
+        script.acks(&[handle(&granted[0])]);
+        assert!(has_consumed(&script));
+    }
 
     #[test]
     fn a_backlog_is_what_is_ready_and_what_is_in_flight() {
