@@ -57,7 +57,7 @@ fn with_rocketmq_5_5() {
         expect(&site, "verify --all", 1, &["own: 1 retries on old-a"]).await;
         commit("old-a", "%RETRY%billing", 1).await;
 
-        // Its earlier offset may stem from a reset.
+        // A tool may have committed its earlier offset.
         at("broker-a", send("orders", "")).await.unwrap();
         expect(&site, "verify --all", 1, &["billing is not known to read"]).await;
         commit("broker-a", "orders", 2).await;
@@ -145,7 +145,16 @@ async fn late_topic_and_retries(site: &Site) {
         "{status}"
     );
     expect(site, "switch -t late --ordered false", 0, &[]).await;
-    consume_here("late").await;
+    at("broker-a", send("late", "")).await.unwrap();
+    site.mqadmin("skipAccumulatedMessage -t late -g billing --yes", 0).await;
+    let unproven = "billing is not known to read";
+    expect(site, "status -t late", 0, &[unproven]).await;
+    expect(site, "finish -t late", 1, &[unproven]).await;
+    // Commits count again once a pull has followed the reset.
+    let follow = pull("late").with("consumerGroup", "billing").with("queueOffset", 1);
+    at("broker-a", follow).await.unwrap_err();
+    at("broker-a", send("late", "")).await.unwrap();
+    commit("broker-a", "late", 2).await;
     expect(site, "finish -t late", 0, &["finished"]).await;
     at("old-b", send("%RETRY%billing", "RETRY_TOPIC=late;")).await.unwrap();
     for (command, code) in [("status -t late", 0), ("status --all", 0), ("verify --all", 1)] {

@@ -14,7 +14,8 @@ impl Topic<'_> {
     /// The consumer groups of RocketMQ without evidence that they read each broker group here.
     ///
     /// The evidence is a consumed message; or connected members, while there is nothing for them.
-    /// A reset moves offsets too, so those of a group without members must advance or be at the end.
+    /// Offsets that stem from a reset do not count. A tool may also commit offsets as a consumer
+    /// does, so those of a group without members must advance or be at the end.
     /// A group that is known to be offline does not delay `finish`, since it misses nothing yet.
     pub(super) async fn unproven_readers(&self, cache: &mut Cache) -> Result<Vec<String>> {
         let mut unproven = self.absent_consumers(Side::RaftMq).await?;
@@ -23,7 +24,8 @@ impl Topic<'_> {
             let name = &group.name;
             for host in self.hosts.iter().filter(|host| host.write_queues > 0) {
                 let (broker, mut position) = (&host.broker_name, Position::default());
-                if host.subscriptions.iter().any(|it| it.group == *name) {
+                let subscription = host.subscriptions.iter().find(|it| it.group == *name);
+                if subscription.is_some_and(|it| it.has_consumed != Some(false)) {
                     position.offsets = self.new.committed(name, self.name).await?;
                 }
                 let queues = on_broker(&all_queues, broker);
@@ -45,8 +47,9 @@ impl Topic<'_> {
                         self.lag(Side::RaftMq, &queues, &position, &mut cache.unmatched).await;
                     if lag.count > 0 && !here.broadcasts() {
                         unproven.push(format!(
-                            "group {name} has consumed none of its {} messages on {broker}; check \
-                             how it chooses its queues, or see --skipGroup",
+                            "group {name} has consumed none of its {} messages on {broker}, or \
+                             none since a reset; check how it chooses its queues, or see \
+                             --skipGroup",
                             lag.count
                         ));
                     }
