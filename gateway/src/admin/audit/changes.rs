@@ -1,4 +1,4 @@
-//! What each changing request of the admin service acts on.
+//! The action and the resource of each admin request that changes something.
 
 use proto::{
     TransactionId,
