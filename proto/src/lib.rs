@@ -19,6 +19,8 @@ pub mod home;
 pub mod hop;
 pub mod limits;
 pub mod lite;
+#[doc(hidden)]
+pub mod lookup;
 pub mod message;
 #[doc(hidden)]
 pub mod mock;

@@ -166,7 +166,7 @@ const SYSTEM_GROUP_PREFIX: &str = "CID_RMQ_SYS_";
 /// Prefixes of the topics that belong to a consumer group.
 const GROUP_TOPIC_PREFIXES: [&str; 2] = ["%RETRY%", DEAD_LETTERS];
 /// Prefix of a consumer group's dead-letter topic.
-const DEAD_LETTERS: &str = "%DLQ%";
+pub(crate) const DEAD_LETTERS: &str = "%DLQ%";
 
 /// The consumer group whose retries or dead letters a topic holds; `None` for other topics.
 pub fn owning_group(topic: &str) -> Option<&str> {

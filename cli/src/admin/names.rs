@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail};
 use clap::ArgMatches;
-use proto::{ConsumerGroup, Topic, admin::DescribeTopicRequest, name::owning_group, text::nearest};
+use proto::{ConsumerGroup, Topic, admin::DescribeTopicRequest, lookup::Lookup, text::nearest};
 
 use super::{
     consumers::{connections::connections, consumer_group},
@@ -78,22 +78,16 @@ impl Names {
     /// A failed or forbidden lookup proves nothing, and leaves the result to the command.
     async fn first_missing(&self, session: &Session) -> Option<String> {
         for group in &self.groups {
-            if lacks_group(session, group).await {
+            if finds_nothing(session, Lookup::of_group(group)).await {
                 let known = consumer_group::groups(session).await.unwrap_or_default();
                 let known = known.iter().map(|it| it.group.as_str());
                 return Some(missing("consumer group", group.as_str(), known));
             }
         }
-        for name in self.topics.iter().map(Topic::as_str) {
-            // A consumer group's retry and dead-letter topics appear with their first message.
-            if let Some(Ok(owner)) = owning_group(name).map(str::parse)
-                && !lacks_group(session, &owner).await
-            {
-                continue;
-            }
-            if lacks_topic(session, name.to_owned()).await {
+        for name in &self.topics {
+            if finds_nothing(session, Lookup::of_topic(name)).await {
                 let known = topic::topics(session).await.unwrap_or_default();
-                return Some(missing("topic", name, known.iter().map(topic::name)));
+                return Some(missing("topic", name.as_str(), known.iter().map(topic::name)));
             }
         }
         None
@@ -111,17 +105,29 @@ fn missing<'a>(kind: &str, name: &str, known: impl Iterator<Item = &'a str>) -> 
     }
 }
 
-async fn lacks_topic(session: &Session, topic: String) -> bool {
-    let request = DescribeTopicRequest { topic };
-    let response = session.call(request, |mut c, r| async move { c.describe_topic(r).await }).await;
-    response.is_ok_and(|it| matches!(Failure::of(it.error), Err(Failure::Rejected(_))))
-}
-
-/// Offsets and dead letters outlast a group's settings, and broadcasting consumers store nothing.
-async fn lacks_group(session: &Session, group: &ConsumerGroup) -> bool {
-    let name = group.as_str();
-    consumer_group::find(session, group).await.is_ok_and(|it| it.is_none())
-        && consumer_group::queues(session, name, None).await.is_ok_and(|it| it.is_empty())
-        && connections(session).await.is_ok_and(|it| it.connections.iter().all(|c| c.group != name))
-        && lacks_topic(session, format!("%DLQ%{name}")).await
+async fn finds_nothing(session: &Session, lookups: Vec<Lookup>) -> bool {
+    for lookup in lookups {
+        let is_empty = match lookup {
+            Lookup::Topic(name) => {
+                let request = DescribeTopicRequest { topic: name.to_string() };
+                let call =
+                    session.call(request, |mut c, r| async move { c.describe_topic(r).await });
+                call.await
+                    .is_ok_and(|it| matches!(Failure::of(it.error), Err(Failure::Rejected(_))))
+            }
+            Lookup::Settings(group) => {
+                consumer_group::find(session, &group).await.is_ok_and(|it| it.is_none())
+            }
+            Lookup::Offsets(group) => consumer_group::queues(session, group.as_str(), None)
+                .await
+                .is_ok_and(|it| it.is_empty()),
+            Lookup::Members(group) => connections(session)
+                .await
+                .is_ok_and(|it| it.connections.iter().all(|c| c.group != group.as_str())),
+        };
+        if !is_empty {
+            return false;
+        }
+    }
+    true
 }

@@ -1,10 +1,9 @@
 //! Reports a topic or consumer group in a request that does not exist, with the nearest name.
 
 use proto::{
-    ConsumerGroup, Topic,
     acl::Actions,
     admin::{GroupProgressRequest, ListConnectionsRequest, ListGroupsRequest, ListTopicsRequest},
-    name::owning_group,
+    lookup::Lookup,
     text::nearest,
     users::Permission,
 };
@@ -44,16 +43,42 @@ async fn groups(api: &Api) -> Option<Vec<String>> {
     Some(complete(api, ListGroupsRequest {}).await?.groups.into_iter().map(|it| it.group).collect())
 }
 
-async fn missing_topic(api: &mut Api, name: &str) -> Option<Problem> {
-    let topic: Topic = name.parse().ok()?;
-    // Retry and dead-letter topics appear with their first message.
-    if owning_group(name).is_some() || !api.may(&Permission::topic(name, Actions::GET)) {
-        return None;
+async fn finds_nothing(api: &mut Api, lookups: Vec<Lookup>) -> bool {
+    for lookup in lookups {
+        let is_empty = match lookup {
+            Lookup::Topic(topic) => {
+                api.scope.topic = Some(topic.clone());
+                let found = topics(api).await;
+                api.scope.topic = None;
+                found.is_some_and(|all| all.iter().all(|it| it != topic.as_str()))
+            }
+            Lookup::Settings(group) => {
+                api.scope.group = Some(group.clone());
+                let found = groups(api).await;
+                api.scope.group = None;
+                api.may(&Permission::group(group.as_str(), Actions::GET))
+                    && found.is_some_and(|all| all.iter().all(|it| it != group.as_str()))
+            }
+            Lookup::Offsets(group) => {
+                let request =
+                    GroupProgressRequest { group: group.to_string(), topic: String::new() };
+                complete(api, request).await.is_some_and(|it| it.queues.is_empty())
+            }
+            Lookup::Members(group) => {
+                let found = complete(api, ListConnectionsRequest {}).await;
+                found.is_some_and(|it| it.connections.iter().all(|c| c.group != group.as_str()))
+            }
+        };
+        if !is_empty {
+            return false;
+        }
     }
-    api.scope.topic = Some(topic);
-    let found = topics(api).await;
-    api.scope.topic = None;
-    if found?.iter().any(|it| it == name) {
+    true
+}
+
+async fn missing_topic(api: &mut Api, name: &str) -> Option<Problem> {
+    let lookups = Lookup::of_topic(&name.parse().ok()?);
+    if !api.may(&Permission::topic(name, Actions::GET)) || !finds_nothing(api, lookups).await {
         return None;
     }
     let known = topics(api).await.unwrap_or_default();
@@ -64,24 +89,7 @@ async fn missing_topic(api: &mut Api, name: &str) -> Option<Problem> {
 }
 
 async fn missing_group(api: &mut Api, name: &str) -> Option<Problem> {
-    let group: ConsumerGroup = name.parse().ok()?;
-    if !api.may(&Permission::group(name, Actions::GET)) {
-        return None;
-    }
-    api.scope.group = Some(group);
-    let found = groups(api).await;
-    api.scope.group = None;
-    // Offsets and dead letters outlast a group's settings, and broadcasting consumers store nothing.
-    let progress = GroupProgressRequest { group: name.to_owned(), topic: String::new() };
-    if found?.iter().any(|it| it == name)
-        || !complete(api, progress).await?.queues.is_empty()
-        || complete(api, ListConnectionsRequest {})
-            .await?
-            .connections
-            .iter()
-            .any(|c| c.group == name)
-        || topics(api).await?.iter().any(|topic| owning_group(topic) == Some(name))
-    {
+    if !finds_nothing(api, Lookup::of_group(&name.parse().ok()?)).await {
         return None;
     }
     let known = groups(api).await.unwrap_or_default();

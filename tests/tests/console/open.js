@@ -127,6 +127,7 @@ test('a misspelt name is an error with the nearest one', async () => {
   const paths = ['/topic?name', '/messages?topic', '/timers?topic', '/transactions?topic', '/lite-topics?topic',
     '/group?name', '/lite-topics?topic=chat&group', '/actions/reset?group'];
   for (const path of paths) expect(await client.get(`${path}=baklog`), 400, /baklog does not exist; did you mean backlog\?/);
+  expect(await client.get('/messages?topic=%25DLQ%25baklog'), 400, /%DLQ%baklog does not exist/);
   assert.doesNotMatch(await client.page('/topics?q=bak'), /baklog/);
 });
 
