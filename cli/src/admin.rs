@@ -2,11 +2,11 @@
 //!
 //! Names and flags are RocketMQ's; the calls go over `raftmq.admin.v1` to any access point.
 
-mod added;
 mod backup;
 mod brokers;
 mod command;
 mod command_line;
+mod compat;
 mod consumers;
 mod dispatch;
 mod invocation;
@@ -22,6 +22,6 @@ mod session;
 mod topics;
 mod ui;
 
-pub use command::{Args, Command};
-pub use dispatch::run;
+#[doc(hidden)]
+pub use compat::{Args, Command, run};
 pub use invocation::{Invocation, main};

@@ -6,13 +6,14 @@
 use std::{net::SocketAddr, process::ExitCode};
 
 use anyhow::Result;
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{Parser, Subcommand};
 
 use crate::{connect::Connector, output::Report, security::SecurityArgs, terminal};
 
 mod bit_set;
 mod ceiling;
 mod cluster;
+mod compat;
 mod connection;
 mod consume;
 mod disk;
@@ -30,17 +31,23 @@ mod scenario;
 mod template;
 mod units;
 
+#[doc(hidden)]
+pub use compat::{Args, run};
 pub use load::LoadArgs;
 
+/// A parsed command line.
 #[derive(Debug, Parser)]
 #[command(name = "mqbench", version, about = "Benchmarks a RaftMQ or RocketMQ 5 cluster.")]
-pub struct Args {
+pub struct Invocation {
     /// Print JSON instead of tables.
     #[arg(long, global = true)]
-    pub json: bool,
+    json: bool,
+
+    #[command(flatten)]
+    security: SecurityArgs,
 
     #[command(subcommand)]
-    pub command: Command,
+    command: Command,
 }
 
 #[derive(Debug, Subcommand)]
@@ -105,55 +112,39 @@ pub async fn main() -> ExitCode {
     terminal::finish("mqbench", invocation.run().await, as_json)
 }
 
-/// Runs one command, unsigned and in plaintext. [`Invocation`] adds credentials and TLS.
-pub async fn run(args: Args) -> Result<Report> {
-    run_with(args, &Connector::default()).await
-}
-
-/// The command line with the flags for credentials and TLS.
-#[derive(Debug)]
-pub struct Invocation {
-    args: Args,
-    security: SecurityArgs,
-}
-
 impl Invocation {
     /// Parses this process's arguments. Prints an error and exits if they are invalid.
     pub fn of_process() -> Self {
-        let matches = SecurityArgs::add_to(Args::command()).get_matches();
-        let args = Args::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-        let security =
-            SecurityArgs::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-        Self { args, security }
+        Self::parse()
     }
 
     /// Whether the output is JSON.
     pub fn as_json(&self) -> bool {
-        self.args.json
+        self.json
     }
 
     /// Runs the command.
     pub async fn run(self) -> Result<Report> {
-        run_with(self.args, &self.security.connector()?).await
+        run_with(self.command, &self.security.connector()?, self.json).await
     }
 }
 
-async fn run_with(args: Args, connector: &Connector) -> Result<Report> {
-    match args.command {
+async fn run_with(command: Command, connector: &Connector, as_json: bool) -> Result<Report> {
+    match command {
         Command::Produce { load, ceiling, latency } => {
             let load = if latency { load.one_at_a_time() } else { load };
-            scenario::produce(connector, &load, &ceiling, args.json).await
+            scenario::produce(connector, &load, &ceiling, as_json).await
         }
         Command::Consume { load, consume } => {
-            scenario::consume(connector, &load, &consume, args.json).await
+            scenario::consume(connector, &load, &consume, as_json).await
         }
         Command::Both { load, consume } => {
-            scenario::both(connector, &load, &consume, args.json).await
+            scenario::both(connector, &load, &consume, as_json).await
         }
         Command::SendToReceive { load, round_trip } => {
             scenario::send_to_receive(connector, &load, &round_trip).await
         }
-        Command::Hop { load, hop } => scenario::hop(connector, &load, &hop, args.json).await,
+        Command::Hop { load, hop } => scenario::hop(connector, &load, &hop, as_json).await,
         Command::Echo { listen, as_child } => echo::serve_until_interrupted(listen, as_child).await,
     }
 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use clap::{Args, Command, builder::BoolishValueParser};
+use clap::{Args, builder::BoolishValueParser};
 use raftmq_client::{ClientCertificate, Credentials, Tls};
 
 use crate::{connect::Connector, terminal, yaml};
@@ -43,12 +43,6 @@ pub(crate) struct SecurityArgs {
 }
 
 impl SecurityArgs {
-    /// Adds the flags to a command. They cannot be fields of the public `Args`, which callers
-    /// construct.
-    pub(crate) fn add_to(command: Command) -> Command {
-        Self::augment_args(command)
-    }
-
     /// Reads the files.
     pub(crate) fn connector(&self) -> Result<Connector> {
         let read = |path: &Path| fs::read(path).with_context(|| format!("read {}", path.display()));

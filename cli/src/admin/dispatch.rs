@@ -1,43 +1,46 @@
-//! Runs a released command.
+//! Runs a command.
+
+use std::path::Path;
 
 use anyhow::Result;
 
 use super::{
-    brokers::quotas,
-    command::{Args, Command},
-    command_line::parser,
-    names::Names,
-    session::Session,
+    brokers::quotas, command::Command, command_line::parser, names::Names, session::Session,
     topics::topic,
 };
 use crate::{output::Report, security::SecurityArgs};
 
-/// Runs one command, unsigned and in plaintext. [`Invocation`](super::Invocation) adds credentials and TLS.
-pub async fn run(args: Args) -> Result<Report> {
-    run_in(args, None, None, Names::default()).await
-}
-
-pub(super) async fn run_in(
-    args: Args,
-    cluster: Option<&str>,
-    security: Option<&SecurityArgs>,
-    names: Names,
-) -> Result<Report> {
-    match args.command {
-        Command::Completion(command) => return command.run(parser::command()),
-        Command::LocalCluster(command) => return command.run(args.json).await,
-        Command::InitSecurity(command) => return command.run(),
-        Command::IssueCertificate(command) => return command.run(),
-        Command::ImportAcl(command) if command.dry_run => return command.preview(),
-        _ => {}
-    }
-    let session = Session::open(&args.namesrv, args.secret_file.as_deref(), security).await?;
-    let session = session.within(cluster).await?;
-    names.check(&session, Box::pin(args.command.run(&session, &args.namesrv, args.json))).await
+/// The parts of a command line that apply to any command.
+pub(super) struct Context<'a> {
+    pub(super) namesrv: &'a str,
+    pub(super) secret_file: Option<&'a Path>,
+    pub(super) as_json: bool,
+    /// `None`: unsigned and in plaintext.
+    pub(super) security: Option<&'a SecurityArgs>,
+    /// The cluster that the command is limited to.
+    pub(super) cluster: Option<&'a str>,
+    pub(super) names: Names,
 }
 
 impl Command {
-    async fn run(self, session: &Session, namesrv: &str, as_json: bool) -> Result<Report> {
+    pub(super) async fn run(self, context: Context<'_>) -> Result<Report> {
+        let Context { namesrv, secret_file, as_json, security, cluster, mut names } = context;
+        match self {
+            Self::Completion(command) => return command.run(parser::command()),
+            Self::LocalCluster(command) => return command.run(as_json).await,
+            Self::InitSecurity(command) => return command.run(),
+            Self::IssueCertificate(command) => return command.run(),
+            Self::StoredBackups(command) => return Box::pin(command.run(as_json)).await,
+            Self::ImportAcl(command) if command.dry_run => return command.preview(),
+            // Its topics and consumer groups may exist only in RocketMQ.
+            Self::MoveTopic(_) => names = Names::default(),
+            _ => {}
+        }
+        let session = Session::open(namesrv, secret_file, security).await?.within(cluster).await?;
+        names.check(&session, Box::pin(self.run_in(&session, namesrv, as_json))).await
+    }
+
+    async fn run_in(self, session: &Session, namesrv: &str, as_json: bool) -> Result<Report> {
         let client_config = || session.operator.connector.client_config(namesrv);
         match self {
             Self::UpdateTopic(command) => command.run(session).await,
@@ -109,10 +112,13 @@ impl Command {
             Self::GetAcl(command) => command.run(session).await,
             Self::ListAcl(command) => command.run(session).await,
             Self::ImportAcl(command) => command.run(session).await,
-            Self::InitSecurity(command) => command.run(),
-            Self::IssueCertificate(command) => command.run(),
-            Self::LocalCluster(command) => command.run(as_json).await,
-            Self::Completion(command) => command.run(parser::command()),
+            Self::RetireBroker(command) => command.run(session).await,
+            Self::MoveTopic(command) => Box::pin(command.run(session)).await,
+            Self::Completion(_)
+            | Self::LocalCluster(_)
+            | Self::InitSecurity(_)
+            | Self::IssueCertificate(_)
+            | Self::StoredBackups(_) => unreachable!("it runs without a session"),
         }
     }
 }

@@ -1,20 +1,18 @@
 //! A parsed `mqadmin` command line, and the entry point that runs it.
 
-use std::{path::PathBuf, process::ExitCode, time::Duration};
+use std::{process::ExitCode, time::Duration};
 
 use anyhow::Result;
-use clap::{ArgMatches, FromArgMatches, Subcommand};
+use clap::{ArgMatches, FromArgMatches};
 
 use super::{
-    added::Added,
     command::Args,
-    command_line::parser::{CLUSTER, TIME_ZONE, WATCH, exit_with_usage_error, parse},
-    dispatch::run_in,
+    command_line::parser::{CLUSTER, WATCH, exit_with_usage_error, parse},
+    dispatch::Context,
     names::Names,
-    session::Session,
     ui::time::{self, TimeArg},
 };
-use crate::{output::Report, security::SecurityArgs, terminal};
+use crate::{output::Report, terminal};
 
 /// The `main` of `mqadmin`. It starts the runtime here, so that the binary does not compile the
 /// commands' futures again.
@@ -34,26 +32,12 @@ pub struct Invocation {
     matches: ArgMatches,
 }
 
-enum Parsed {
-    Released(Box<Args>),
-    Added(Added),
-}
-
-impl Parsed {
-    fn of(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        match matches.subcommand_name().is_some_and(Added::has_subcommand) {
-            true => Added::from_arg_matches(matches).map(Self::Added),
-            false => Args::from_arg_matches(matches).map(|args| Self::Released(Box::new(args))),
-        }
-    }
-}
-
 impl Invocation {
     /// Parses this process's arguments. Prints an error and exits if they are invalid.
     pub fn of_process() -> Self {
         let matches = parse(std::env::args_os().collect())
             .unwrap_or_else(|error| exit_with_usage_error(&error));
-        if let Err(error) = Parsed::of(&matches) {
+        if let Err(error) = Args::from_arg_matches(&matches) {
             error.exit();
         }
         Self { matches }
@@ -73,31 +57,24 @@ impl Invocation {
 
     /// Runs the command once.
     pub async fn run(&self) -> Result<Report> {
-        let zone = self.matches.get_one(TIME_ZONE).cloned();
+        let args = Args::from_arg_matches(&self.matches)?;
         let run = async {
             if let Some((_, flags)) = self.matches.subcommand() {
                 let times =
                     flags.ids().filter_map(|id| flags.try_get_one::<TimeArg>(id.as_str()).ok()?);
                 times.for_each(|time| time.warn_if_ambiguous());
             }
-            let security = SecurityArgs::from_arg_matches(&self.matches)?;
-            match Parsed::of(&self.matches)? {
-                Parsed::Released(args) => {
-                    run_in(*args, self.cluster(), Some(&security), Names::of(&self.matches)).await
-                }
-                Parsed::Added(command) => {
-                    let namesrv: &String =
-                        self.matches.get_one("namesrv").expect("it has a default");
-                    let secret_file = self.matches.get_one("secret_file").map(PathBuf::as_path);
-                    let session = async {
-                        let session = Session::open(namesrv, secret_file, Some(&security)).await?;
-                        session.within(self.cluster()).await
-                    };
-                    command.run(Box::pin(session), self.as_json()).await
-                }
-            }
+            let context = Context {
+                namesrv: &args.namesrv,
+                secret_file: args.secret_file.as_deref(),
+                as_json: args.json,
+                security: Some(&args.security),
+                cluster: self.cluster(),
+                names: Names::of(&self.matches),
+            };
+            args.command.run(context).await
         };
-        time::ZONE.scope(zone, Box::pin(run)).await
+        time::ZONE.scope(args.time_zone, Box::pin(run)).await
     }
 
     /// The cluster that the command is limited to.
@@ -125,7 +102,7 @@ mod tests {
     fn invocation(line: &str) -> Result<Invocation, clap::Error> {
         let words = std::iter::once("mqadmin").chain(line.split_whitespace());
         let matches = command().try_get_matches_from(words)?;
-        Parsed::of(&matches)?;
+        Args::from_arg_matches(&matches)?;
         Ok(Invocation { matches })
     }
 
@@ -135,7 +112,7 @@ mod tests {
         let commands: Vec<String> =
             command().get_subcommands().map(|c| c.get_name().to_owned()).collect();
         let pages: Vec<&str> = manual::PAGES.iter().map(|page| page.name).collect();
-        let help = command().render_help().to_string();
+        let help = parse(vec!["mqadmin".into(), "--help".into()]).unwrap_err().to_string();
         for name in &commands {
             assert!(
                 help.contains(&format!("\n  {name} ")),
@@ -147,6 +124,14 @@ mod tests {
             assert!(commands.iter().any(|name| name == page), "there is no command {page}");
         }
         assert_eq!(commands.len(), pages.len());
+    }
+
+    #[test]
+    fn every_way_to_ask_for_help_groups_the_commands() {
+        for line in ["mqadmin", "mqadmin -h", "mqadmin --help", "mqadmin help"] {
+            let help = parse(line.split(' ').map(Into::into).collect()).unwrap_err().to_string();
+            assert!(help.contains("\nTopics and quotas:\n"), "{line}: {help}");
+        }
     }
 
     #[test]

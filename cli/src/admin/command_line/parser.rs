@@ -1,21 +1,17 @@
-//! The complete clap definition of `mqadmin`: released and added commands, examples, shared flags.
+//! The complete clap definition of `mqadmin`: commands, examples, shared flags.
 
 use std::{ffi::OsString, path::PathBuf};
 
 use clap::{
-    Arg, ArgMatches, CommandFactory, Subcommand,
+    Arg, ArgMatches, CommandFactory,
     builder::{PathBufValueParser, TypedValueParser},
     error::{ContextKind, ErrorKind},
     value_parser,
 };
 
 use super::{help, manual, rocketmq};
-use crate::{
-    admin::{added::Added, command::Args, ui::time},
-    security::SecurityArgs,
-};
+use crate::admin::command::Args;
 
-pub(crate) const TIME_ZONE: &str = "timeZone";
 pub(crate) const CLUSTER: &str = "clusterName";
 /// Commands that span clusters and have no flag for one in RocketMQ.
 const SCOPED: [&str; 6] =
@@ -26,10 +22,10 @@ const WATCH_SECONDS: &str = "2";
 
 /// Parses a command line whose command is in any letter case, as RocketMQ allows.
 pub(crate) fn parse(words: Vec<OsString>) -> Result<ArgMatches, clap::Error> {
-    let commands = command();
-    let parsed = commands.clone().try_get_matches_from(&words);
+    let parsed = parse_exact(&words);
     let unknown = parsed.as_ref().err().and_then(|error| error.get(ContextKind::InvalidSubcommand));
     let Some(unknown) = unknown.map(ToString::to_string) else { return parsed };
+    let commands = command();
     let mut names =
         commands.get_subcommands().flat_map(|one| one.get_all_aliases().chain([one.get_name()]));
     let name = names.find(|name| name.eq_ignore_ascii_case(&unknown));
@@ -39,7 +35,17 @@ pub(crate) fn parse(words: Vec<OsString>) -> Result<ArgMatches, clap::Error> {
     };
     let mut words = words;
     words[position] = name.into();
-    command().try_get_matches_from(words)
+    parse_exact(&words)
+}
+
+/// The grouped help is slow to render, so only a command line that asks for help is parsed with it.
+fn parse_exact(words: &[OsString]) -> Result<ArgMatches, clap::Error> {
+    command().try_get_matches_from(words).or_else(|error| match error.kind() {
+        ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
+            help::grouped(command()).try_get_matches_from(words)
+        }
+        _ => Err(error),
+    })
 }
 
 /// Exits with a usage error. For a command that only RocketMQ has, it names the alternative.
@@ -52,16 +58,7 @@ pub(crate) fn exit_with_usage_error(error: &clap::Error) -> ! {
 
 /// All commands, with their examples. Read-only ones have `--watch`.
 pub(crate) fn command() -> clap::Command {
-    let zone = Arg::new(TIME_ZONE)
-        .long(TIME_ZONE)
-        .global(true)
-        .env("RAFTMQ_TIME_ZONE")
-        .value_name("ZONE")
-        .allow_hyphen_values(true)
-        .value_parser(time::parse_zone)
-        .help("Time zone: local, UTC, +08:00 or Asia/Shanghai [default: UTC]");
-    let all = Added::augment_subcommands(Args::command().arg(zone));
-    let all = SecurityArgs::add_to(all).mut_args(expanding_home).mut_subcommands(|command| {
+    Args::command().mut_args(expanding_home).mut_subcommands(|command| {
         let mut command = rocketmq::with_flags(command.mut_args(expanding_home));
         if SCOPED.contains(&command.get_name()) {
             let is_free = command.get_arguments().all(|arg| arg.get_short() != Some('c'));
@@ -87,8 +84,7 @@ pub(crate) fn command() -> clap::Command {
         // RocketMQ's name for it.
         let has_interval = command.get_name() == "clusterList";
         command.arg(if has_interval { watch.short('i').alias("interval") } else { watch })
-    });
-    help::grouped(all)
+    })
 }
 
 fn watch_seconds(text: &str) -> Result<u64, String> {
