@@ -13,7 +13,7 @@ use std::{
 
 use anyhow::Context;
 use broker::{
-    config::{Args, Command, Convert, EffectiveConfig, TracingFormat},
+    config::{Args, Command, Convert, EffectiveConfig},
     server::{Server, ServerError},
 };
 use clap::{CommandFactory, FromArgMatches};
@@ -75,10 +75,9 @@ fn end(ended: anyhow::Result<()>) -> ! {
 fn serve(args: &Args) -> anyhow::Result<()> {
     let (effective, warnings) =
         EffectiveConfig::load(args, layers::environment()).context("settings")?;
-    let config = &effective.startup().config;
-    let filter = &config.tracing.filter;
-    let log = logging::start(filter, config.tracing.format == TracingFormat::Json)
-        .with_context(|| format!("tracing.filter = {filter:?}"))?;
+    let (filter, as_json) = effective.tracing();
+    let log =
+        logging::start(filter, as_json).with_context(|| format!("tracing.filter = {filter:?}"))?;
     for warning in warnings {
         tracing::warn!("{warning}");
     }
@@ -87,7 +86,7 @@ fn serve(args: &Args) -> anyhow::Result<()> {
         return Ok(io::stdout().write_all(effective.print().as_bytes())?);
     }
     listener::raise_open_file_limit();
-    let workers = start_threads("broker", config.workers)?;
+    let workers = start_threads("broker", effective.workers())?;
     let (core, control) = (start_threads("raft-core", 1)?, start_threads("raft-control", 1)?);
     let runtimes = Runtimes::new(core.handle().clone(), control.handle().clone());
     let apply = start_threads("raft-apply", 1)?;

@@ -17,7 +17,6 @@ use crate::{
         consumer_groups::GroupSettingsCache, queue_configs::QueueConfigCache, suspects::Suspects,
         topics::TopicCache,
     },
-    server_config::SettingValues,
 };
 
 /// A handle to a running access point. `routing` and `grpc` implement its operations.
@@ -45,7 +44,6 @@ impl AccessPoint {
 /// State shared by requests and background tasks.
 pub(crate) struct State {
     pub(crate) config: Config,
-    pub(crate) settings: SettingValues,
     pub(crate) authorizer: Option<Arc<Authorizer>>,
     pub(crate) capacity: Arc<Capacity>,
     pub(crate) forwarder: Forwarder,
@@ -67,11 +65,10 @@ impl State {
     pub(crate) fn new(
         security: &Security,
         config: Config,
-        settings: SettingValues,
+        capacity: Arc<Capacity>,
         local: Arc<dyn Local>,
         directory: Arc<dyn Directory>,
     ) -> Self {
-        let capacity = local.capacity().unwrap_or_else(|| Capacity::of_name_server(&settings));
         Self {
             authorizer: security.authorizer().cloned(),
             registry: Registry::new(
@@ -81,7 +78,6 @@ impl State {
             classic_clients: Arc::default(),
             reports: Arc::new(DeliveryReports::new(config.boot_id)),
             config,
-            settings,
             forwarder: Forwarder {
                 local,
                 directory,

@@ -31,7 +31,6 @@ use crate::{
     clients::{session, telemetry},
     delegate::delegate,
     grpc::limits,
-    server_config::SettingValues,
 };
 
 /// An access point. Clones share its state; its leader sessions end when the last clone is dropped.
@@ -51,19 +50,20 @@ impl<L: Local, D: Directory> Gateway<L, D> {
     /// Like [`Self::start`], with this server's security; it also syncs users from the leaders.
     /// Serve it through [`crate::server::Services`], or behind [`crate::Admission`].
     pub fn start_secured(security: &Security, config: Config, local: L, directory: D) -> Self {
-        Self::start_with(security, config, SettingValues::default(), local, directory)
+        let capacity = local.capacity().unwrap_or_else(Capacity::with_defaults);
+        Self::start_limited(security, config, capacity, local, directory)
     }
 
-    /// Like [`Self::start_secured`], with the server's values of the [`crate::server_config`] settings.
-    pub fn start_with(
+    /// Like [`Self::start_secured`], with the limits of a node that has no broker.
+    pub fn start_limited(
         security: &Security,
         config: Config,
-        settings: SettingValues,
+        capacity: Arc<Capacity>,
         local: L,
         directory: D,
     ) -> Self {
         let (local, directory) = (Arc::new(local), Arc::new(directory));
-        let access_point = start(security, config, settings, local.clone(), directory.clone());
+        let access_point = start(security, config, capacity, local.clone(), directory.clone());
         Self { access_point, local, directory }
     }
 
@@ -124,11 +124,11 @@ impl<L: Local, D: Directory> Gateway<L, D> {
 fn start(
     security: &Security,
     config: Config,
-    settings: SettingValues,
+    capacity: Arc<Capacity>,
     local: Arc<dyn Local>,
     directory: Arc<dyn Directory>,
 ) -> AccessPoint {
-    let state = Arc::new(State::new(security, config, settings, local, directory));
+    let state = Arc::new(State::new(security, config, capacity, local, directory));
     let mut tasks = JoinSet::new();
     tasks.spawn(session::run_all(Arc::clone(&state)));
     tasks.spawn(session::expire(Arc::clone(&state)));
@@ -201,7 +201,6 @@ impl<L, D> fmt::Debug for Gateway<L, D> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Gateway")
             .field("config", &self.access_point.inner.config)
-            .field("settings", &self.access_point.inner.settings)
             .finish_non_exhaustive()
     }
 }

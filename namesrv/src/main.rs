@@ -6,7 +6,7 @@ use anyhow::Context;
 use clap::Parser;
 use gateway::{LogLevel, layers, listener, logging};
 use namesrv::{
-    config::{Args, EffectiveConfig},
+    config::{Args, Settings},
     server::NameServer,
 };
 use tokio::signal::unix::{SignalKind, signal};
@@ -26,31 +26,30 @@ fn main() -> ExitCode {
 }
 
 fn start(args: &Args) -> anyhow::Result<()> {
-    let (effective, warnings) = EffectiveConfig::load(args, layers::environment())?;
-    let config = &effective.config;
-    let filter = &config.tracing.filter;
-    let log = logging::start(filter, config.tracing.format == "json")
-        .with_context(|| format!("tracing.filter = {filter:?}"))?;
+    let (settings, warnings) = Settings::load(args, layers::environment())?;
+    let (filter, as_json) = settings.tracing();
+    let log =
+        logging::start(filter, as_json).with_context(|| format!("tracing.filter = {filter:?}"))?;
     for warning in warnings {
         tracing::warn!("{warning}");
     }
     if args.print_config {
-        let printed = std::io::stdout().write_all(effective.print().as_bytes());
+        let printed = std::io::stdout().write_all(settings.print().as_bytes());
         return printed.context("print the settings");
     }
     listener::raise_open_file_limit();
     tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(config.workers)
+        .worker_threads(settings.workers())
         .enable_all()
         .build()
         .context("start the runtime")?
-        .block_on(run(effective, log))
+        .block_on(run(settings, log))
 }
 
-async fn run(effective: EffectiveConfig, log: LogLevel) -> anyhow::Result<()> {
+async fn run(settings: Settings, log: LogLevel) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("listen for SIGINT")?;
-    let server = NameServer::bind_with(effective).await?.logging(log);
+    let server = NameServer::open(settings).await?.logging(log);
     let metrics = server.metrics_address().map(tracing::field::display);
     info!(listen = ?server.addresses()?, metrics, "serving");
     server

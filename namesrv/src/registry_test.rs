@@ -333,7 +333,7 @@ fn only_watchers_that_accept_changes_are_sent_changes() {
     for cluster in ["", "DefaultCluster"] {
         let state = crate::state::State::new(1);
         state.register(&with_topics(report(1, 4, 1), 1, &["a", "b"]));
-        let (_, cursor) = state.changes_since(cluster, 0, None);
+        let (_, cursor) = state.next_response(cluster, 0, None, false);
         state.register_since(&changes(), Some(1));
         for (accepts, expected) in [(true, [("b", 0), ("c", 1)]), (false, [("a", 1), ("c", 1)])] {
             let (response, _) = state.next_response(cluster, 0, Some(&cursor), accepts);

@@ -5,11 +5,12 @@ use std::{future::Future, net::SocketAddr, sync::Arc, time::Duration};
 use futures::future::BoxFuture;
 use gateway::{
     AdminFanout, Gateway, LogLevel, NoLocal, Protected, Security, SecurityError, SharedDirectory,
+    capacity::Capacity,
     http_endpoints::{self, HttpEndpoints},
     listener, otlp,
     remoting::Remoting,
     server::Services,
-    server_config::SettingValues,
+    server_config::ServerConfig,
     transport::TransportError,
 };
 use proto::{limits::GRPC_BYTES, registry::registry_server::RegistryServer};
@@ -19,7 +20,7 @@ use tokio::{net::TcpListener, sync::oneshot, task::JoinSet, time::timeout};
 use tracing::{info, warn};
 
 use crate::{
-    config::{Config, EffectiveConfig, keys::CONNECTIONS},
+    config::Settings,
     grpc::RegistryService,
     metrics::{Metrics, Sample},
     state::State,
@@ -64,8 +65,7 @@ impl From<listener::TlsError> for Error {
 /// A NameServer whose ports are open.
 #[derive(Debug)]
 pub struct NameServer {
-    config: Config,
-    values: SettingValues,
+    config: Settings,
     /// In the order of the `listen` setting.
     listeners: Vec<TcpListener>,
     metrics_listener: Option<TcpListener>,
@@ -75,14 +75,8 @@ pub struct NameServer {
 }
 
 impl NameServer {
-    /// Like [`Self::bind_with`], with defaults for the settings that are not fields of `config`.
-    pub async fn bind(config: Config) -> Result<Self, Error> {
-        Self::bind_with(config.into()).await
-    }
-
     /// Opens the ports. Nothing is served yet.
-    pub async fn bind_with(effective: EffectiveConfig) -> Result<Self, Error> {
-        let EffectiveConfig { config, values } = effective;
+    pub async fn open(config: Settings) -> Result<Self, Error> {
         let mut listeners = Vec::new();
         for address in config.listeners() {
             listeners.push(listen(address).await?);
@@ -99,7 +93,6 @@ impl NameServer {
         let security = Security::load(config.security(), addresses)?;
         Ok(Self {
             config,
-            values,
             listeners,
             metrics_listener,
             console,
@@ -198,15 +191,14 @@ impl NameServer {
             Arc::clone(&admin),
             Arc::clone(&users),
         );
-        let effective = EffectiveConfig { config: self.config.clone(), values: self.values };
-        let remoting = remoting.with_name_server_settings(effective.texts());
+        let remoting = remoting.with_name_server_settings(self.config.texts());
         let mut listeners = self.listeners;
         let classic = listeners.get(self.config.remoting.listener_index(0)).or(listeners.first());
         if let Some(Ok(address)) = classic.map(TcpListener::local_addr) {
             listeners.extend(self.config.remoting.bind_vip(address).await);
         }
         let incoming =
-            remoting.divert(security.incoming(listeners, effective.values.get(&CONNECTIONS)));
+            remoting.divert(security.incoming(listeners, self.config.limits.connections));
         let (stopping, stopped) = oneshot::channel::<()>();
         let mut serve = Services::new(&gateway, admin, &users, self.log)
             .add_service(registry)
@@ -240,9 +232,10 @@ impl NameServer {
         let listen = &self.config.listen;
         let mut config = gateway::Config::new(format!("namesrv {listen} {boot_id:016x}"), boot_id);
         config.route_mode = self.config.route_mode()?;
-        config.clients_max = self.config.limits.clients;
-        let (values, directory) = (self.values.clone(), Arc::clone(state.directory()));
-        Ok(Gateway::start_with(&self.security, config, values, NoLocal, directory))
+        let (limits, directory) = (&self.config.limits, Arc::clone(state.directory()));
+        config.clients_max = limits.clients;
+        let capacity = Capacity::new(limits.long_polls, limits.send_bytes, limits.receive_bytes);
+        Ok(Gateway::start_limited(&self.security, config, capacity, NoLocal, directory))
     }
 }
 

@@ -111,20 +111,11 @@ impl State {
     /// The groups and topics of `cluster`, or of all clusters if it is empty, with the addresses
     /// for the listener at index `listener`.
     pub fn snapshot(&self, cluster: &str, listener: usize) -> SnapshotResponse {
-        self.changes_since(cluster, listener, None).0
+        self.next_response(cluster, listener, None, false).0
     }
 
-    /// The changes since `cursor`, and the next cursor. Without a cursor, a full snapshot.
-    pub fn changes_since(
-        &self,
-        cluster: &str,
-        listener: usize,
-        cursor: Option<&WatchCursor>,
-    ) -> (SnapshotResponse, WatchCursor) {
-        self.next_response(cluster, listener, cursor, false)
-    }
-
-    /// Like [`Self::changes_since`]. A watcher that `accepts_changes` gets only the changed topics.
+    /// The changes since `cursor`, and the next cursor. Without a cursor, a full snapshot. A
+    /// watcher that `accepts_changes` gets only the changed topics.
     pub(crate) fn next_response(
         &self,
         cluster: &str,

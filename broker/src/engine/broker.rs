@@ -34,7 +34,7 @@ use crate::{
         replica_reads::rounds::ReplicaReads,
     },
     node::{
-        config::{EffectiveConfig, Loaded, read_mode::READ_MODE},
+        config::EffectiveConfig,
         disk::{Disk, DiskSettings},
         metrics::registry::Metrics,
     },
@@ -91,8 +91,8 @@ pub struct Settings {
 
 impl Settings {
     /// Derives the settings from a node's configuration and its `advertised` address.
-    pub fn new(loaded: Loaded, advertised: String) -> Self {
-        let config = &loaded.config;
+    pub(crate) fn of(book: EffectiveConfig, advertised: String) -> Self {
+        let config = &book.config;
         Settings {
             name: config.broker_name.parse().expect("validated"),
             advertised,
@@ -106,7 +106,7 @@ impl Settings {
             receive_bytes: config.limits.receive_bytes.bytes(),
             clients: config.limits.clients,
             fault: Fault::holding(config.hold().expect("validated")),
-            book: EffectiveConfig::new(loaded),
+            book,
         }
     }
 }
@@ -174,7 +174,7 @@ impl Broker {
         waiting: Arc<ReceiveWaiters>,
         metrics: Arc<Metrics>,
     ) -> Arc<Self> {
-        let (merged, values) = settings.book.merge_all(&view.live_settings());
+        let merged = settings.book.overridden(&view.live_settings());
         Arc::new(Broker {
             disk: Disk::new(settings.disk),
             ack_merger: Arc::default(),
@@ -186,7 +186,7 @@ impl Broker {
             ),
             cold_reads: Arc::new(Semaphore::new(READ_THREADS)),
             large_reads: Arc::new(Semaphore::new(READ_THREADS)),
-            replica_reads: ReplicaReads::new(values.get(&READ_MODE)),
+            replica_reads: ReplicaReads::new(merged.config.read.mode),
             clients: Mutex::new(Clients::new(settings.clients)),
             announce_period: Mutex::default(),
             confirmation_cutoffs: Mutex::default(),

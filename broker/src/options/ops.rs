@@ -15,7 +15,7 @@ use crate::{
     Error,
     clients::ops::classic_registry::{broadcasts, consumer},
     engine::{Added, Broker, commands::level, error::Failure},
-    node::config::keys::POPS_BY_DEFAULT,
+    node::config::RequestMode,
 };
 
 impl Broker {
@@ -61,7 +61,7 @@ impl Broker {
     /// Earlier releases always pop, so the mode does not change with each leader of an upgrade.
     fn pops_by_default(&self) -> bool {
         self.view.level() < level::REQUEST_MODES
-            || self.settings.book.values().get(&POPS_BY_DEFAULT)
+            || self.settings.book.config.classic.default_request_mode == RequestMode::Pop
     }
 
     /// See [`remoting::is_pop_mode`].

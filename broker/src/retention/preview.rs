@@ -81,7 +81,7 @@ fn of_setting(broker: &Broker, setting: &LiveSetting) -> Vec<(Topic, Cutoffs)> {
     }
     live.remove(&setting.key);
     live.extend(setting.value.clone().map(|value| (setting.key.clone(), value)));
-    let settings = tunables(&config.merge(&live).config).retention;
+    let settings = tunables(&config.overridden(&live).config).retention;
     let cut = rules::cut(&settings, &view.retention_stats(), None, 0);
     let evicted_before = cut.and_then(|base| view.segment_started(base));
     let rules = Rules { settings, now: view.now() };

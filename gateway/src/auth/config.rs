@@ -25,30 +25,18 @@ pub enum AuthMode {
     Enforce,
 }
 
-/// Documented in [`keys`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct AuthConfig {
-    pub mode: AuthMode,
-    pub secret_file: PathBuf,
-    pub initial_user_file: PathBuf,
-    #[serde(with = "humantime_serde")]
-    pub max_clock_skew: Duration,
-    pub client_utc_offsets: String,
-    pub trusted_proxies: String,
-}
-
-impl Default for AuthConfig {
-    fn default() -> Self {
-        Self {
-            mode: AuthMode::Off,
-            secret_file: PathBuf::new(),
-            initial_user_file: PathBuf::new(),
-            max_clock_skew: Duration::from_mins(5),
-            client_utc_offsets: "any".to_owned(),
-            trusted_proxies: String::new(),
-        }
+crate::declare_settings! {
+    /// The `auth` table.
+    #[derive(PartialEq, Eq)]
+    #[non_exhaustive]
+    pub struct AuthConfig in auth {
+        mode: AuthMode = AuthMode::Off, keys::MODE.doc;
+        secret_file: PathBuf = PathBuf::new(), keys::SECRET_FILE.doc;
+        initial_user_file: PathBuf = PathBuf::new(), keys::INITIAL_USER_FILE.doc;
+        #[serde(with = "humantime_serde")]
+        max_clock_skew: Duration = Duration::from_mins(5), keys::MAX_CLOCK_SKEW.doc;
+        client_utc_offsets: String = "any".into(), keys::CLIENT_UTC_OFFSETS.doc;
+        trusted_proxies: String = String::new(), keys::TRUSTED_PROXIES.doc;
     }
 }
 

@@ -1,10 +1,8 @@
 //! The documentation of the security settings that both servers have.
 
+#[doc(hidden)]
+pub use crate::compat::keys::AUTH_KEYS;
 use crate::layers::{Key, key};
-
-/// The keys of the `auth` table, in print order.
-pub const AUTH_KEYS: &[Key] =
-    &[MODE, SECRET_FILE, INITIAL_USER_FILE, MAX_CLOCK_SKEW, CLIENT_UTC_OFFSETS, TRUSTED_PROXIES];
 
 pub const MODE: Key = key(
     "auth.mode",

@@ -13,40 +13,13 @@ use prometheus_client::{
     metrics::MetricType,
     registry::Registry,
 };
-use proto::{remoting::FRAME_BYTES, units::parse_size};
+use proto::remoting::FRAME_BYTES;
 
 use self::account::{Account, Accounts};
 pub use self::{
     budget::{Budget, Lease},
     polls::{PollKind, PollShare, PollShares},
 };
-use crate::server_config::{Setting, SettingValues};
-
-/// A NameServer's `limits.long_polls`.
-pub const LONG_POLLS: Setting<usize> = Setting::new(
-    "limits.long_polls",
-    "100000",
-    "Pulls and receive calls that wait at brokers; more get TOO_MANY_REQUESTS.",
-    |text| positive(text.parse().unwrap_or(0)),
-);
-/// A NameServer's `limits.send_bytes`.
-pub const SEND_BYTES: Setting<usize> = Setting::new(
-    "limits.send_bytes",
-    "64MiB",
-    "The requests in progress hold at most twice this; more wait, or get TOO_MANY_REQUESTS.",
-    |text| positive(parse_size(text)?),
-);
-/// A NameServer's `limits.receive_bytes`.
-pub const RECEIVE_BYTES: Setting<usize> = Setting::new(
-    "limits.receive_bytes",
-    "256MiB",
-    "Bytes of responses that clients have not read yet; more get TOO_MANY_REQUESTS.",
-    |text| positive(parse_size(text)?),
-);
-
-fn positive(value: usize) -> Result<usize, String> {
-    Some(value).filter(|value| *value > 0).ok_or_else(|| "expected a number above 0".to_owned())
-}
 
 /// The budgets of one node, which its access point and its broker share.
 #[derive(Debug)]
@@ -70,8 +43,9 @@ impl Capacity {
         })
     }
 
-    pub(crate) fn of_name_server(values: &SettingValues) -> Arc<Self> {
-        Self::new(values.get(&LONG_POLLS), values.get(&SEND_BYTES), values.get(&RECEIVE_BYTES))
+    /// For an access point that is given no limits.
+    pub(crate) fn with_defaults() -> Arc<Self> {
+        Self::new(100_000, 64 << 20, 256 << 20)
     }
 
     /// The budget of `limits.receive_bytes`.

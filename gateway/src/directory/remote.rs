@@ -82,12 +82,7 @@ impl RemoteDirectory {
         self.inner.update(|table| table.put_groups(OWN, vec![group]));
     }
 
-    /// Sets the topics that this node's group hosts; call it on every change.
-    pub fn observe_topics(&self, topics: Vec<TopicRoute>) {
-        self.update_topics(TopicUpdate::all(topics));
-    }
-
-    /// Like [`Self::observe_topics`], at a cost that follows the size of the update.
+    /// Updates the topics that this node's group hosts; call it on every change.
     pub fn update_topics(&self, topics: TopicUpdate) {
         self.inner.update(|table| table.put_topics(OWN, topics));
     }

@@ -22,7 +22,7 @@ impl TopicUpdate {
         Self { routes, is_complete }
     }
 
-    pub(super) fn all(routes: Vec<TopicRoute>) -> Self {
+    pub(crate) fn all(routes: Vec<TopicRoute>) -> Self {
         let routes = routes.into_iter().map(|it| (it.topic.clone(), Some(Arc::new(it))));
         Self::new(routes.collect(), true)
     }

@@ -24,7 +24,7 @@ pub const VIP_KEY: Key = key(
     "remoting.vip",
     "Also listen two ports below the first listener, where RocketMQ's Dashboard connects by default.\nOn by default for a broker with --dev, with a broker.conf, or on port 10911.",
 );
-const LISTENER_KEY: Key = key(
+pub(crate) const LISTENER_KEY: Key = key(
     "remoting.listener",
     "Classic clients get the brokers' addresses for this listener, counted from 1, and remoting.vip\nlistens below it instead of the first. 0: for the listener that the client connected to.",
 );
@@ -43,22 +43,19 @@ pub enum RemotingRoute {
     AccessPoint,
 }
 
-/// Documented in [`Self::KEYS`].
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct RemotingConfig {
-    pub route: RemotingRoute,
-    pub advertise: String,
-    pub vip: bool,
-    #[serde(default)]
-    listener: usize,
+crate::declare_settings! {
+    /// The `remoting` table.
+    #[derive(PartialEq, Eq)]
+    #[non_exhaustive]
+    pub struct RemotingConfig in remoting {
+        route: RemotingRoute = RemotingRoute::Broker, ROUTE_KEY.doc;
+        advertise: String = String::new(), ADVERTISE_KEY.doc;
+        vip: bool = false, VIP_KEY.doc;
+        listener: usize = 0, LISTENER_KEY.doc;
+    }
 }
 
 impl RemotingConfig {
-    /// The keys of the table, in print order.
-    pub const KEYS: &[Key] = &[ROUTE_KEY, ADVERTISE_KEY, VIP_KEY, LISTENER_KEY];
-
     /// # Errors
     /// An advertised address is not `host:port`.
     pub fn validate(&self) -> Result<(), InvalidSetting> {

@@ -39,6 +39,7 @@ use futures::{Stream, StreamExt};
 use proto::{admin::admin_server::Admin, users::users_server::Users};
 use tokio::{sync::Semaphore, task::JoinSet};
 
+pub(crate) use self::config::LISTENER_KEY;
 use self::{clients::Clients, leaders::Leaders, sends::lanes::Lanes, server::Server};
 pub use self::{
     compression::{Compression, decompress, gunzip},

@@ -2,10 +2,8 @@
 
 use std::path::PathBuf;
 
-use clap::{
-    Parser,
-    builder::{PathBufValueParser, TypedValueParser},
-};
+use clap::Parser;
+use gateway::layers::path_flag;
 
 /// A NameServer: tracks broker leaders and topic routes, and is an access point for every client.
 /// It is stateless: any number may run, and any of them may fail.
@@ -27,7 +25,7 @@ pub struct Args {
     pub addresses: Option<String>,
     /// A TOML file with any of the keys that --print-config shows, or RocketMQ's namesrv.properties.
     #[arg(long, short = 'c', alias = "configFile", value_name = "FILE", env = "RAFTMQ_CONFIG")]
-    #[arg(value_parser = PathBufValueParser::new().try_map(|path| proto::home::expand(&path, None)))]
+    #[arg(value_parser = path_flag())]
     pub config: Option<PathBuf>,
     /// Any setting by its key, for example --set route.mode=direct
     #[arg(long, value_name = "KEY=VALUE")]

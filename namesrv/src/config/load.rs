@@ -1,28 +1,13 @@
 //! Loads the settings from all layers and validates them.
 
 use gateway::{
-    layers::{Assignment, LayerError, Layers, Properties, Values, assignments},
-    server_config::SettingValues,
+    layers::{Assignment, LayerError, Properties, assignments},
+    server_config::ServerConfig,
 };
 
-use super::{Args, Config, ConfigError, keys::SCHEMA};
+use super::{Args, ConfigError, Settings};
 
-/// All settings of a NameServer.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct EffectiveConfig {
-    pub config: Config,
-    /// The settings that are not fields of `config`.
-    pub values: SettingValues,
-}
-
-impl From<Config> for EffectiveConfig {
-    fn from(config: Config) -> Self {
-        Self { config, values: SettingValues::default() }
-    }
-}
-
-impl EffectiveConfig {
+impl Settings {
     /// Loads and validates the settings, and returns them with warnings about ignored input.
     /// `environment` holds the variables of the process or of a test.
     ///
@@ -39,38 +24,25 @@ impl EffectiveConfig {
             given.splice(..0, translate(properties)?);
         }
         let toml = args.config.as_ref().filter(|_| properties.is_none());
-        let types = SCHEMA.types(&Config::default());
-        let mut layers = Layers::new(SCHEMA.keys(), &types, toml, given)?;
+        let mut layers = Self::layers(toml, given)?;
         layers.expand_home(None)?;
-        let effective = match Self::extract(&mut layers) {
+        let merged = Self::default().overlay(&mut layers);
+        let settings = match merged.and_then(|settings| settings.validate().map(|()| settings)) {
             Err(ConfigError::Invalid { key, value, why }) => {
                 return Err(ConfigError::Invalid { key, value, why: layers.located(key, why) });
             }
             result => result?,
         };
         if let Some(mut rest) = properties {
-            layers.warnings.extend(rest.take_misspelt(SCHEMA.keys(), &effective.texts()));
+            layers.warnings.extend(rest.take_misspelt(Settings::keys(), &settings.texts()));
             layers.warnings.extend(rest.ignored());
         }
-        Ok((effective, layers.warnings))
-    }
-
-    /// Every setting's value, as text.
-    pub(crate) fn texts(&self) -> Values {
-        SCHEMA.texts(&self.config, &self.values)
-    }
-
-    fn extract(layers: &mut Layers) -> Result<Self, ConfigError> {
-        let mut values = SettingValues::default();
-        SCHEMA.take(layers, &mut values)?;
-        let config = layers.extract(&Config::default()).map_err(ConfigError::Parse)?;
-        config.validate()?;
-        Ok(Self { config, values })
+        Ok((settings, layers.warnings))
     }
 
     /// Every setting with its value and help text, as a file that `--config` reads.
     pub fn print(&self) -> String {
-        SCHEMA.keys().print(&SCHEMA.flat(&self.config, &self.values))
+        Settings::keys().print(&self.flat())
     }
 }
 
@@ -81,7 +53,7 @@ fn translate(properties: &mut Properties) -> Result<Vec<Assignment>, LayerError>
         properties.take("listenPort").map_or(Ok(9876), |entry| entry.parse("a port number"))?;
     let mut settings = vec![properties.implied("listen", format!("{host}:{port}"))];
     settings.extend(properties.take_tls()?);
-    settings.extend(properties.take_native(SCHEMA.keys()));
+    settings.extend(properties.take_native(Settings::keys()));
     Ok(settings)
 }
 
@@ -90,37 +62,28 @@ mod tests {
     use clap::Parser;
 
     use super::*;
-    use crate::config::keys::TEST_SETTING;
 
-    fn load(
-        arguments: &[&str],
-        environment: &[(&str, &str)],
-    ) -> Result<EffectiveConfig, ConfigError> {
+    fn load(arguments: &[&str], environment: &[(&str, &str)]) -> Result<Settings, ConfigError> {
         let arguments = std::iter::once(&"namesrv").chain(arguments);
         let args = Args::try_parse_from(arguments).expect("known flags");
         let environment = environment.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));
-        Ok(EffectiveConfig::load(&args, environment)?.0)
-    }
-
-    fn load_with(arguments: &[&str], environment: &[(&str, &str)]) -> Result<Config, ConfigError> {
-        Ok(load(arguments, environment)?.config)
+        Ok(Settings::load(&args, environment)?.0)
     }
 
     fn error(arguments: &[&str], environment: &[(&str, &str)]) -> String {
-        load_with(arguments, environment).expect_err("must be refused").to_string()
+        load(arguments, environment).expect_err("must be refused").to_string()
     }
 
     #[test]
     fn every_setting_is_documented_and_every_documented_key_is_one() {
-        let mut keys: Vec<&str> = SCHEMA.keys().0.iter().map(|key| key.name).collect();
+        let mut keys: Vec<&str> = Settings::keys().0.iter().map(|key| key.name).collect();
         keys.sort_unstable();
-        assert_eq!(keys, SCHEMA.types(&Config::default()).keys().collect::<Vec<_>>());
+        assert_eq!(keys, Settings::default().flat().keys().collect::<Vec<_>>());
     }
 
     #[test]
     fn what_is_printed_can_be_read_again() {
         let settings = [
-            "limits.test=1MiB",
             "limits.connections=7",
             "limits.long_polls=8",
             "limits.send_bytes=9MiB",
@@ -130,34 +93,37 @@ mod tests {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(&file, loaded.print()).expect("written");
         let path = file.path().to_str().expect("a path");
-        assert_eq!(load(&["--config", path], &[]).expect("valid"), loaded);
+        assert_eq!(load(&["--config", path], &[]).expect("valid").flat(), loaded.flat());
     }
 
     #[test]
-    fn a_declared_setting_is_loaded_validated_and_printed() {
-        assert_eq!(load(&[], &[]).expect("valid").values.get(&TEST_SETTING), 4096);
-        let loaded = load(&[], &[("RAFTMQ_LIMITS__TEST", "512")]).expect("valid");
-        assert_eq!(loaded.values.get(&TEST_SETTING), 512);
-        assert!(loaded.print().contains("# For tests.\ntest = 512\n\n[tracing]"));
-        let text = error(&["--set", "limits.test=big"], &[]);
-        assert!(text.starts_with("limits.test = ") && text.ends_with("(set in --set)"), "{text}");
+    fn a_setting_with_a_parser_is_loaded_validated_and_printed() {
+        assert_eq!(load(&[], &[]).expect("valid").limits.receive_bytes, 256 << 20);
+        let loaded = load(&[], &[("RAFTMQ_LIMITS__RECEIVE_BYTES", "512")]).expect("valid");
+        assert_eq!(loaded.limits.receive_bytes, 512);
+        assert!(loaded.print().contains("TOO_MANY_REQUESTS.\nreceive_bytes = 512\n\n[tracing]"));
+        let text = error(&["--set", "limits.receive_bytes=big"], &[]);
+        assert!(
+            text.starts_with("limits.receive_bytes = ") && text.ends_with("(set in --set)"),
+            "{text}"
+        );
     }
 
     #[test]
     fn later_layers_win() {
         let environment = [("RAFTMQ_LISTEN", "e:1"), ("RAFTMQ_ROUTE__MODE", "split")];
-        let config = load_with(&["--set", "listen=s:1"], &environment).expect("valid");
+        let config = load(&["--set", "listen=s:1"], &environment).expect("valid");
         assert_eq!((config.listen.as_str(), config.route.mode.as_str()), ("s:1", "split"));
         let config =
-            load_with(&["--set", "listen=s:1", "--listen", "f:1"], &environment).expect("valid");
+            load(&["--set", "listen=s:1", "--listen", "f:1"], &environment).expect("valid");
         assert_eq!(config.listen, "f:1");
     }
 
     #[test]
     fn the_address_list_is_rocketmqs_variable_or_this_one() {
-        let config = load_with(&[], &[("NAMESRV_ADDR", "a:1;b:2")]).expect("valid");
+        let config = load(&[], &[("NAMESRV_ADDR", "a:1;b:2")]).expect("valid");
         assert_eq!(config.address_list(), ["a:1", "b:2"]);
-        assert_eq!(load_with(&[], &[]).expect("valid").address_list(), ["127.0.0.1:9876"]);
+        assert_eq!(load(&[], &[]).expect("valid").address_list(), ["127.0.0.1:9876"]);
     }
 
     #[test]
@@ -168,8 +134,7 @@ mod tests {
             "{text}"
         );
         let variable = [("RAFTMQ_LISTNE".to_owned(), "a:1".to_owned())];
-        let (_, warnings) =
-            EffectiveConfig::load(&Args::default(), variable).expect("only a warning");
+        let (_, warnings) = Settings::load(&Args::default(), variable).expect("only a warning");
         assert!(warnings[0].contains("RAFTMQ_LISTNE"), "{warnings:?}");
     }
 
@@ -180,7 +145,7 @@ mod tests {
         std::io::Write::write_all(&mut file, text.as_bytes()).expect("written");
         let arguments = ["-c", file.path().to_str().expect("a path")];
         assert!(error(&arguments, &[]).contains("tls.ca_file"));
-        let config = load_with(&arguments, &[("RAFTMQ_TLS__CA_FILE", "ca")]).expect("valid");
+        let config = load(&arguments, &[("RAFTMQ_TLS__CA_FILE", "ca")]).expect("valid");
         assert_eq!(config.tls.mode, gateway::transport::TlsMode::Required);
         assert_eq!((config.tls.certificates, config.tls.key), ("c".into(), "k".into()));
     }

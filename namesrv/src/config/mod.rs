@@ -2,110 +2,23 @@
 //!
 //! Layers, later ones win: defaults, the file (`--config`, `RAFTMQ_CONFIG`), the environment
 //! (`NAMESRV_ADDR`, then `RAFTMQ_...`), `--set KEY=VALUE`, flags. An unknown key is an error,
-//! except
-//! in the environment, where it is a warning.
+//! except in the environment, where it is a warning.
 
 mod args;
-pub(crate) mod keys;
 mod load;
-
-use std::{path::PathBuf, time::Duration};
+pub(crate) mod settings;
 
 use gateway::{
-    RouteMode, SecurityConfig,
-    auth::{AuthConfig, InvalidSetting},
-    layers::LayerError,
-    otlp,
-    remoting::RemotingConfig,
-    server_config,
-    transport::TlsMode,
+    RouteMode, SecurityConfig, auth::InvalidSetting, layers::LayerError, otlp, server_config,
 };
 use proto::address::split_address;
-use serde::{Deserialize, Serialize};
 
-pub use self::{args::Args, load::EffectiveConfig};
+pub use self::{args::Args, settings::Settings};
 #[doc(hidden)]
-pub use crate::compat::{load, load_with_warnings, print};
-
-/// The settings, documented in `keys.rs`. This struct is released and can gain no field: a new
-/// setting is a [`gateway::server_config::Setting`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Config {
-    pub listen: String,
-    pub metrics: String,
-    pub console: String,
-    pub console_hosts: String,
-    pub addresses: String,
-    pub workers: usize,
-    pub route: RouteConfig,
-    pub auth: AuthConfig,
-    pub remoting: RemotingConfig,
-    pub tls: TlsFiles,
-    pub limits: Limits,
-    pub tracing: TracingConfig,
-    pub otlp: OtlpConfig,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct RouteConfig {
-    pub mode: String,
-}
-
-/// With empty paths, a self-signed certificate is generated at startup.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct TlsFiles {
-    pub certificates: PathBuf,
-    pub key: PathBuf,
-    pub ca_file: PathBuf,
-    pub mode: TlsMode,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Limits {
-    pub clients: usize,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct TracingConfig {
-    pub filter: String,
-    pub format: String,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct OtlpConfig {
-    pub endpoint: String,
-    #[serde(with = "humantime_serde")]
-    pub interval: Duration,
-}
-
-impl Default for Config {
-    fn default() -> Self {
-        Self {
-            listen: "127.0.0.1:9876".to_owned(),
-            metrics: String::new(),
-            console: String::new(),
-            console_hosts: String::new(),
-            addresses: String::new(),
-            workers: server_config::default_workers(),
-            route: RouteConfig { mode: RouteMode::default().to_string() },
-            auth: AuthConfig::default(),
-            remoting: RemotingConfig::default(),
-            tls: TlsFiles::default(),
-            limits: Limits { clients: gateway::CLIENTS_MAX },
-            tracing: TracingConfig { filter: "info".to_owned(), format: "text".to_owned() },
-            otlp: OtlpConfig {
-                endpoint: String::new(),
-                interval: server_config::OTLP_INTERVAL_DEFAULT,
-            },
-        }
-    }
-}
+pub use crate::compat::{
+    Config, EffectiveConfig, Limits, OtlpConfig, RouteConfig, TlsFiles, TracingConfig, load,
+    load_with_warnings, print,
+};
 
 /// The settings are invalid. Nothing was started.
 #[derive(Debug, thiserror::Error)]
@@ -132,9 +45,19 @@ impl From<InvalidSetting> for ConfigError {
     }
 }
 
-impl Config {
+impl Settings {
+    /// The value of `workers`.
+    pub fn workers(&self) -> usize {
+        self.workers
+    }
+
+    /// The value of `tracing.filter`, and whether `tracing.format` is `json`.
+    pub fn tracing(&self) -> (&str, bool) {
+        (&self.tracing.filter, self.tracing.format == "json")
+    }
+
     /// Checks each value, and the constraints between them.
-    pub fn validate(&self) -> Result<(), ConfigError> {
+    pub(crate) fn validate(&self) -> Result<(), ConfigError> {
         let invalid = |key, value: &str, why: &str| {
             Err(ConfigError::Invalid { key, value: value.to_owned(), why: why.to_owned() })
         };
@@ -178,29 +101,34 @@ impl Config {
     }
 
     pub(crate) fn security(&self) -> SecurityConfig<'_> {
-        let TlsFiles { certificates: certificate_file, key: key_file, ca_file, mode } = &self.tls;
+        let settings::TlsFiles { certificates: certificate_file, key: key_file, ca_file, mode } =
+            &self.tls;
         SecurityConfig { auth: &self.auth, tls_mode: *mode, certificate_file, key_file, ca_file }
     }
 
     /// The parsed `route.mode`.
-    pub fn route_mode(&self) -> Result<RouteMode, gateway::UnknownRouteMode> {
+    pub(crate) fn route_mode(&self) -> Result<RouteMode, gateway::UnknownRouteMode> {
         self.route.mode.parse()
     }
 
     /// The parsed `otlp.endpoint`; `None` if export is off.
-    pub fn otlp_endpoint(&self) -> Result<Option<otlp::Endpoint>, String> {
+    pub(crate) fn otlp_endpoint(&self) -> Result<Option<otlp::Endpoint>, String> {
         server_config::parse_otlp_endpoint(&self.otlp.endpoint)
     }
 
     /// The addresses of `listen`, in order.
-    pub fn listeners(&self) -> Vec<&str> {
-        self.listen.split([',', ';']).map(str::trim).collect()
+    pub(crate) fn listeners(&self) -> Vec<&str> {
+        listeners(&self.listen)
     }
 
     /// All NameServers of the cluster; only this one if `addresses` is empty.
-    pub fn address_list(&self) -> Vec<String> {
+    pub(crate) fn address_list(&self) -> Vec<String> {
         let listed = self.addresses.split([';', ',']).map(str::trim).filter(|a| !a.is_empty());
         let list: Vec<String> = listed.map(str::to_owned).collect();
         if list.is_empty() { vec![self.listeners()[0].to_owned()] } else { list }
     }
+}
+
+pub(crate) fn listeners(listen: &str) -> Vec<&str> {
+    listen.split([',', ';']).map(str::trim).collect()
 }

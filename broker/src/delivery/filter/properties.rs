@@ -53,7 +53,7 @@ impl View {
 
 impl Broker {
     fn filter_cluster(&self) -> &str {
-        &self.settings.book.startup().config.cluster
+        &self.settings.book.config.cluster
     }
 
     /// `None` for tags, and for retries and dead letters: entries that point to one stored message

@@ -23,7 +23,6 @@ use super::{
 use crate::{
     Error,
     engine::{Broker, broker::RESPONSE_BYTES, commands::level, error::Failure},
-    node::config::keys::MAX_PULL_MESSAGES,
 };
 
 /// How long a pull waits for the heartbeat that carries its subscription.
@@ -222,7 +221,7 @@ impl Broker {
             offset: request.offset,
             filter,
             batch: (request.max_messages as usize)
-                .clamp(1, self.settings.book.values().get(&MAX_PULL_MESSAGES)),
+                .clamp(1, self.settings.book.config.classic.max_pull_messages),
             wait_until: request.wait_until,
             deadline: request.deadline,
         };

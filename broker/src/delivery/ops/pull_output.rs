@@ -76,7 +76,7 @@ impl Broker {
         size: &mut ResponseSize,
     ) -> Result<Output, Error> {
         let Pull { topic, queue, filter, .. } = pull;
-        let cluster = &self.settings.book.startup().config.cluster;
+        let cluster = &self.settings.book.config.cluster;
         let mut writer =
             Writer::new(pull, &entries[..entries.len().min(pull.batch)], format, cluster);
         let (ticket, attempts) = self.view.read(|state| {

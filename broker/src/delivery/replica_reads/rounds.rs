@@ -11,7 +11,7 @@ use proto::{ConsumerGroup, Topic, hop_rpc::Conflicts};
 use tokio::{sync::Notify, time::timeout_at};
 
 use super::served::Served;
-use crate::node::config::read_mode::Reads;
+use crate::node::config::Reads;
 
 /// No pull is served from a state that may lack entries which were committed this long ago.
 pub(super) const MAX_STALENESS: Duration = Duration::from_secs(2);

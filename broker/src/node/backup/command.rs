@@ -17,7 +17,7 @@ use crate::engine::{
     store::{Rocks, RocksConfig},
 };
 use crate::node::{
-    config::{self, EffectiveConfig, Peers, Size, backup as settings},
+    config::{self, EffectiveConfig, Peers, Size},
     data_dir::{DataDir, LOST_FOUND},
 };
 
@@ -71,7 +71,7 @@ impl Restore {
             restored.last.index,
             restored.group,
             started.elapsed().as_secs_f64(),
-            job.config.startup().config.data_dir.display(),
+            job.config.config.data_dir.display(),
             Size(restored.segment_size),
         )?;
         Ok(out.flush()?)
@@ -104,12 +104,12 @@ impl Restore {
 
     fn into_job(self) -> anyhow::Result<RestoreJob> {
         let config = self.settings()?;
-        let (values, own) = (config.values(), &config.startup().config);
+        let own = &config.config;
         anyhow::ensure!(
             own.join.0.is_empty(),
             "a restore creates a group: replace join by raft_peers"
         );
-        let url = values.get(&settings::RESTORE_FROM).or(values.get(&settings::URL));
+        let url = own.restore.from.as_ref().or(own.backup.url.as_ref());
         let from = self.from.or(url.map(|url| url.to_string().into()));
         let from = from.context("give --from, or set restore.from or backup.url")?;
         let data_dir = DataDir::lock(&own.data_dir)?;

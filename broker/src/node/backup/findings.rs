@@ -82,7 +82,7 @@ pub(super) fn expiring_messages(
 ) -> Result<Vec<String>, store::Error> {
     let live = state.live_settings().map(|(key, value)| (key.to_owned(), value.to_owned()));
     let (settings, mut lines) =
-        (tunables(&config.merge(&live.collect()).config).retention, Vec::new());
+        (tunables(&config.overridden(&live.collect()).config).retention, Vec::new());
     for topic in state.topics().filter(|_| !config.is_retention_paused()) {
         let name = topic.name();
         let Some(ms) = retention_time(&settings, name, topic.retention().ms) else { continue };

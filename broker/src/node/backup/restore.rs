@@ -31,7 +31,7 @@ use crate::{
     },
     history::commands::EndHistory,
     node::{
-        config::{EffectiveConfig, backup as settings},
+        config::EffectiveConfig,
         data_dir::{self, DataDir},
     },
 };
@@ -57,11 +57,11 @@ pub(super) struct Selection {
 impl Selection {
     /// Completes the flags with the settings.
     pub(super) fn or_settings(self, config: &EffectiveConfig) -> Self {
-        let values = config.values();
+        let restore = &config.config.restore;
         Selection {
-            until: self.until.or(values.get(&settings::RESTORE_UNTIL)),
-            backup_id: self.backup_id.or(values.get(&settings::RESTORE_BACKUP_ID)),
-            allow_partial: self.allow_partial || values.get(&settings::RESTORE_ALLOW_PARTIAL),
+            until: self.until.or(restore.until),
+            backup_id: self.backup_id.or(restore.backup_id.clone()),
+            allow_partial: self.allow_partial || restore.allow_partial,
         }
     }
 }
@@ -86,7 +86,7 @@ impl RestoreJob {
     /// Replaces a state that has no log. Blocks, outside any runtime.
     pub(super) fn run(&self, print: fn(Note)) -> Result<RestoreSummary> {
         // The backup may hold secret keys.
-        data_dir::make_private(&self.config.startup().config.data_dir)?;
+        data_dir::make_private(&self.config.config.data_dir)?;
         let staged = StagedRestore::resume(&self.raft)?;
         self.data_dir.remove_state().context("clear the state")?;
         match self.build(&staged, &mut Progress { print, phase: "", at: Instant::now() }) {
@@ -182,7 +182,7 @@ impl RestoreJob {
         let state = shared.read();
         let mut warnings = findings::lost_messages(&state, lost)?;
         warnings.extend(findings::expiring_messages(&state, &self.config, wall_now())?);
-        warnings.extend(space::eviction_warning(&self.data_dir, &self.config.startup().config));
+        warnings.extend(space::eviction_warning(&self.data_dir, &self.config.config));
         warnings.into_iter().map(Note::Warning).for_each(progress.print);
         let (time, digest) = (format_time(state.log_time()), state.digest());
         (progress.print)(Note::Progress(format!(

@@ -11,10 +11,7 @@ use super::{
     restore::{Note, RestoreJob, Selection},
     task::BackupTask,
 };
-use crate::node::{
-    config::{EffectiveConfig, backup as settings},
-    data_dir::DataDir,
-};
+use crate::node::{config::EffectiveConfig, data_dir::DataDir};
 
 /// Returns the uploader, if `backup.url` is set. A node with data starts without contacting the store.
 pub(crate) async fn prepare(
@@ -22,10 +19,10 @@ pub(crate) async fn prepare(
     raft: &raft::Config,
     data_dir: &DataDir,
 ) -> Result<Option<BackupTask>> {
-    let (values, dir) = (effective.values(), &effective.startup().config.data_dir);
-    let (url, from) = (values.get(&settings::URL), values.get(&settings::RESTORE_FROM));
+    let (config, dir) = (&effective.config, &effective.config.data_dir);
+    let (url, from) = (config.backup.url.clone(), config.restore.from.clone());
     let selection = Selection::default().or_settings(effective);
-    let lost = values.get(&settings::RESTORE_LOST_NODES);
+    let lost = config.restore.lost_nodes.clone();
     ensure!(
         from.is_some() || selection == Selection::default() && lost.is_empty(),
         "the other restore settings need restore.from"

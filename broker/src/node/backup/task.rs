@@ -18,7 +18,7 @@ use tokio::{runtime::Runtime, time::timeout};
 
 use crate::{
     engine::{Broker, State},
-    node::{config::backup as settings, metrics::backup::BackupMetrics},
+    node::metrics::backup::BackupMetrics,
 };
 
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
@@ -70,11 +70,11 @@ pub(crate) async fn flush(broker: &Broker) {
 }
 
 async fn follow_role(broker: Arc<Broker>, store: Store, metrics: Arc<BackupMetrics>) {
-    let (values, config) = (broker.settings.book.values(), &broker.settings.book.startup().config);
+    let config = &broker.settings.book.config;
     let schedule = Schedule::new(
-        values.get(&settings::INTERVAL),
-        values.get(&settings::SNAPSHOT_INTERVAL),
-        values.get(&settings::KEEP),
+        config.backup.interval,
+        config.backup.snapshot_interval,
+        config.backup.keep,
         config.raft.snapshot_rate.0,
     );
     let mut role = broker.role();
@@ -127,7 +127,7 @@ impl Replica for Leader {
     }
 
     fn segment_size(&self) -> u64 {
-        self.broker.settings.book.startup().config.log.segment_size.0
+        self.broker.settings.book.config.log.segment_size.0
     }
 
     fn log_span(&self) -> Range<LogOffset> {
@@ -185,7 +185,7 @@ impl Replica for Leader {
             let (store, dir) = (self.broker.view.read(State::store), files.dir());
             tokio::task::spawn_blocking(move || store.verify_checkpoint(&dir)).await??;
             let manifest = Manifest {
-                cluster: self.broker.settings.book.startup().config.cluster.clone(),
+                cluster: self.broker.settings.book.config.cluster.clone(),
                 broker_name: self.broker_name().to_owned(),
                 node_id: self.broker.group.status().node_id.0,
                 segment_size: self.segment_size(),

@@ -2,10 +2,8 @@
 
 use std::path::PathBuf;
 
-use clap::{
-    Parser, Subcommand,
-    builder::{PathBufValueParser, TypedValueParser},
-};
+use clap::{Parser, Subcommand};
+use gateway::layers::path_flag;
 
 use crate::node::backup::command::Restore;
 use crate::node::inspect::Inspect;
@@ -69,7 +67,7 @@ pub struct Args {
     /// A TOML file with any of the keys that --print-config shows, or RocketMQ's broker.conf or
     /// rmq-proxy.json.
     #[arg(long, short = 'c', alias = "configFile", value_name = "FILE", env = "RAFTMQ_CONFIG")]
-    #[arg(value_parser = PathBufValueParser::new().try_map(|path| proto::home::expand(&path, None)))]
+    #[arg(value_parser = path_flag())]
     pub config: Option<PathBuf>,
     /// Any setting by its key, for example --set raft.heartbeat_interval=100ms
     #[arg(long, value_name = "KEY=VALUE")]

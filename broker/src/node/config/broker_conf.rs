@@ -9,6 +9,7 @@ use gateway::{
         dialect::{BROKER, Dialect},
     },
     remoting::VIP_KEY,
+    server_config::ServerConfig,
 };
 use proto::{
     address::{join_address, split_address, strip_brackets},
@@ -17,7 +18,6 @@ use proto::{
 
 use super::{
     Config,
-    keys::SCHEMA,
     units::{Peers, dledger_id},
 };
 
@@ -54,7 +54,7 @@ pub(super) fn translate(
     given: &mut Vec<Assignment>,
     proxy: ProxyListeners,
 ) -> Result<Translation, LayerError> {
-    given.splice(..0, file.take_native(SCHEMA.keys()));
+    given.splice(..0, file.take_native(Config::keys()));
     let is_given = |key: &str| given.iter().any(|setting| setting.key == key);
     let mut translation = Translation::new(file, &BROKER);
     translation.access_control(is_given("auth.mode"))?;
@@ -99,7 +99,7 @@ impl Translation {
     pub(super) fn into_warnings(self, values: &Values) -> Vec<String> {
         let Self { mut file, dialect, mut warnings, .. } = self;
         warnings.extend(dialect.review(&mut file, values));
-        warnings.extend(file.take_misspelt(SCHEMA.keys(), values));
+        warnings.extend(file.take_misspelt(Config::keys(), values));
         warnings.extend(file.ignored());
         warnings
     }

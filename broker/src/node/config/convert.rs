@@ -8,11 +8,8 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use clap::{
-    Parser,
-    builder::{PathBufValueParser, TypedValueParser},
-};
-use gateway::layers::Properties;
+use clap::Parser;
+use gateway::layers::{Properties, path_flag};
 use proto::BrokerName;
 
 use super::{
@@ -79,7 +76,7 @@ pub struct Convert {
     security_dir: String,
     /// Writes the files into this directory instead. Existing ones are not overwritten.
     #[arg(long, value_name = "DIR")]
-    #[arg(value_parser = PathBufValueParser::new().try_map(|path| proto::home::expand(&path, None)))]
+    #[arg(value_parser = path_flag())]
     out: Option<PathBuf>,
 }
 

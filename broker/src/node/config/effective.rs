@@ -1,19 +1,22 @@
 //! A node's effective settings: its startup settings, the replicated overrides that administrators
 //! set at run time, and the origin of each value.
 
-use std::collections::BTreeMap;
+use std::{
+    any::Any,
+    collections::BTreeMap,
+    panic::AssertUnwindSafe,
+    sync::{Arc, OnceLock},
+};
 
 use gateway::{
-    layers::{Key, text},
-    server_config::SettingValues,
+    layers::{Assignment, Key, text},
+    server_config::ServerConfig,
 };
 use serde_json::Value;
 
 use super::{
-    Args, Config, ConfigError, Loaded, ReadMode,
-    keys::{self, SCHEMA},
-    load,
-    read_mode::READ_MODE,
+    Args, Config, ConfigError, TracingFormat, load,
+    settings::{HIDDEN, LIVE},
 };
 
 /// The origin of a value that was not set.
@@ -26,18 +29,21 @@ const PROGRAM: &str = "program";
 /// A node's startup settings, over which replicated overrides are merged.
 #[derive(Debug, Clone)]
 pub struct EffectiveConfig {
-    startup: Loaded,
-    values: SettingValues,
+    pub(crate) config: Config,
+    /// For each key that was set: the file, variable, `--set` or flag that set it.
+    pub(crate) origins: BTreeMap<String, String>,
+    /// Storage for `compat`, whose accessors return references to converted settings.
+    pub(crate) converted: Arc<AssertUnwindSafe<OnceLock<Box<dyn Any + Send + Sync>>>>,
 }
 
 /// The startup settings with the replicated overrides applied.
 #[derive(Debug)]
-pub struct MergedConfig {
+pub(crate) struct Overridden {
     /// The settings in effect.
-    pub config: Config,
+    pub(crate) config: Config,
     /// Overrides that conflict with this node's startup settings, with the reason; they are not
     /// applied.
-    pub refused: Vec<(String, ConfigError)>,
+    pub(crate) refused: Vec<(String, ConfigError)>,
 }
 
 /// A setting as it is listed to operators.
@@ -58,40 +64,41 @@ pub struct Entry {
 impl EffectiveConfig {
     /// Whether `admin.secret_file` is set.
     pub(crate) fn has_admin_secret(&self) -> bool {
-        !self.startup.config.admin.secret_file.as_os_str().is_empty()
+        !self.config.admin.secret_file.as_os_str().is_empty()
     }
 
     /// The value of `raft.auto_replace`.
     pub fn auto_replaces(&self) -> bool {
-        self.values.get(&keys::AUTO_REPLACE)
+        self.config.raft.auto_replace
     }
 
     /// The value of `raft.balance_leaders`.
     pub(crate) fn balances_leaders(&self) -> bool {
-        self.values.get(&keys::BALANCE_LEADERS)
+        self.config.raft.balance_leaders
     }
 
     /// The value of `log.retention_paused`.
     pub(crate) fn is_retention_paused(&self) -> bool {
-        self.values.get(&keys::RETENTION_PAUSED)
+        self.config.log.retention_paused
     }
 
     /// The group's address for classic clients, or one for each listener; may be empty.
     pub(crate) fn remoting_address(&self) -> &str {
-        self.startup.config.remoting.group_address().unwrap_or_default()
+        self.config.remoting.group_address().unwrap_or_default()
     }
 
-    /// Wraps startup settings. Those that [`Config`] has no field for keep their defaults.
-    pub fn new(startup: Loaded) -> Self {
-        let mut values = SettingValues::default();
-        match startup.config.read.mode {
-            ReadMode::Follower => values.set(&READ_MODE, "follower"),
-            ReadMode::Leader if startup.origins.contains_key("read.mode") => {
-                values.set(&READ_MODE, "leader");
-            }
-            ReadMode::Leader => {}
-        }
-        EffectiveConfig { startup, values }
+    /// The value of `workers`.
+    pub fn workers(&self) -> usize {
+        self.config.workers
+    }
+
+    /// The value of `tracing.filter`, and whether `tracing.format` is `json`.
+    pub fn tracing(&self) -> (&str, bool) {
+        (&self.config.tracing.filter, self.config.tracing.format == TracingFormat::Json)
+    }
+
+    pub(crate) fn of(config: Config, origins: BTreeMap<String, String>) -> Self {
+        EffectiveConfig { config, origins, converted: Arc::default() }
     }
 
     /// Loads and validates the startup settings, and returns them with warnings about ignored input.
@@ -103,45 +110,28 @@ impl EffectiveConfig {
         args: &Args,
         environment: impl IntoIterator<Item = (String, String)>,
     ) -> Result<(Self, Vec<String>), ConfigError> {
-        let (startup, values, warnings) = load::load_layers(args, environment)?;
-        Ok((EffectiveConfig { startup, values }, warnings))
-    }
-
-    /// The startup settings that are fields of [`Config`], with the origins of all.
-    pub fn startup(&self) -> &Loaded {
-        &self.startup
-    }
-
-    /// The startup settings that are not fields of [`Config`].
-    pub fn values(&self) -> &SettingValues {
-        &self.values
+        load::load_layers(args, environment)
     }
 
     /// The startup settings with their help texts, as a file that `--config` reads.
     pub fn print(&self) -> String {
-        let (mut values, defaults) = (SCHEMA.flat(&self.startup.config, &self.values), defaults());
+        let (mut values, defaults) = (self.config.flat(), Config::default().flat());
         values.retain(|key, value| {
-            !keys::HIDDEN.contains(&key.as_str()) || defaults.get(key) != Some(value)
+            !HIDDEN.contains(&key.as_str()) || defaults.get(key) != Some(value)
         });
-        SCHEMA.keys().print(&values)
+        Config::keys().print(&values)
     }
 
     /// Applies the overrides `live` to the startup settings.
-    pub fn merge(&self, live: &BTreeMap<String, String>) -> MergedConfig {
-        self.merge_all(live).0
-    }
-
-    /// Like [`Self::merge`], and also returns the settings that are not fields of [`Config`].
-    pub fn merge_all(&self, live: &BTreeMap<String, String>) -> (MergedConfig, SettingValues) {
-        let mut values = self.values.clone();
-        let mut merged = MergedConfig { config: self.startup.config.clone(), refused: Vec::new() };
+    pub(crate) fn overridden(&self, live: &BTreeMap<String, String>) -> Overridden {
+        let mut merged = Overridden { config: self.config.clone(), refused: Vec::new() };
         for (key, value) in live {
-            match set(&merged.config, &values, key, value) {
-                Ok(changed) => (merged.config, values) = changed,
+            match set(&merged.config, key, value) {
+                Ok(changed) => merged.config = changed,
                 Err(why) => merged.refused.push((key.clone(), why)),
             }
         }
-        (merged, values)
+        merged
     }
 
     /// Checks an override on top of `live`. A `value` of `None` removes the override.
@@ -155,24 +145,21 @@ impl EffectiveConfig {
         value: Option<&str>,
     ) -> Result<(), ConfigError> {
         match value {
-            Some(value) => {
-                let (merged, values) = self.merge_all(live);
-                set(&merged.config, &values, key, value).map(drop)
-            }
+            Some(value) => set(&self.overridden(live).config, key, value).map(drop),
             None => check_live(key),
         }
     }
 
     /// Every setting, in the order of `--print-config`.
     pub fn entries(&self, live: &BTreeMap<String, String>) -> Vec<Entry> {
-        let (merged, values) = self.merge_all(live);
-        let (values, defaults) = (SCHEMA.flat(&merged.config, &values), defaults());
+        let merged = self.overridden(live);
+        let (values, defaults) = (merged.config.flat(), Config::default().flat());
         let refused = |key: &str| merged.refused.iter().any(|(refused, _)| refused == key);
         let origin = |key: &str| {
             if live.contains_key(key) && !refused(key) {
                 return REPLICATED.to_owned();
             }
-            let set = self.startup.origins.get(key).cloned();
+            let set = self.origins.get(key).cloned();
             let unset = if values.get(key) == defaults.get(key) { DEFAULT } else { PROGRAM };
             set.unwrap_or_else(|| unset.to_owned())
         };
@@ -180,34 +167,26 @@ impl EffectiveConfig {
             key: key.name,
             value: text(values.get(key.name).unwrap_or(&Value::Null)),
             origin: origin(key.name),
-            live: keys::LIVE.contains(&key.name),
+            live: LIVE.contains(&key.name),
             meaning: key.doc,
         };
-        let hidden = |key: &Key| keys::HIDDEN.contains(&key.name) && origin(key.name) == DEFAULT;
-        SCHEMA.keys().0.iter().filter(|key| !hidden(key)).map(entry).collect()
+        let hidden = |key: &Key| HIDDEN.contains(&key.name) && origin(key.name) == DEFAULT;
+        Config::keys().0.iter().filter(|key| !hidden(key)).map(entry).collect()
     }
 }
 
-fn defaults() -> BTreeMap<String, Value> {
-    SCHEMA.flat(&Config::default(), &SettingValues::default())
-}
-
-fn set(
-    config: &Config,
-    values: &SettingValues,
-    key: &str,
-    value: &str,
-) -> Result<(Config, SettingValues), ConfigError> {
+fn set(config: &Config, key: &str, value: &str) -> Result<Config, ConfigError> {
     check_live(key)?;
-    load::set(config, values, key, value)
+    let [key, value, origin] = [key, value, "the change"].map(str::to_owned);
+    load::assign(config, Assignment { key, value, origin })
 }
 
 fn check_live(key: &str) -> Result<(), ConfigError> {
-    if !SCHEMA.keys().has(key) {
-        return Err(SCHEMA.keys().unknown(key.to_owned(), "the change".to_owned()).into());
+    if !Config::keys().has(key) {
+        return Err(Config::keys().unknown(key.to_owned(), "the change".to_owned()).into());
     }
-    if !keys::LIVE.contains(&key) {
-        return Err(ConfigError::NotLive { key: key.to_owned(), live: keys::LIVE.join(", ") });
+    if !LIVE.contains(&key) {
+        return Err(ConfigError::NotLive { key: key.to_owned(), live: LIVE.join(", ") });
     }
     Ok(())
 }
@@ -219,7 +198,6 @@ mod tests {
     use clap::Parser;
 
     use super::*;
-    use crate::node::config::keys::TEST_SETTING;
 
     fn none() -> BTreeMap<String, String> {
         BTreeMap::new()
@@ -258,7 +236,7 @@ mod tests {
 
     #[test]
     fn what_is_laid_over_is_checked_like_everything_else() {
-        let effective = EffectiveConfig::new(Config::dev().into());
+        let effective = EffectiveConfig::of(Config::dev(), none());
         assert!(effective.check(&none(), "max_delay", Some("1h")).is_ok());
         assert!(effective.check(&none(), "max_delay", None).is_ok());
         for (key, value, expected) in [
@@ -278,9 +256,9 @@ mod tests {
     fn what_does_not_go_with_a_nodes_own_settings_leaves_them_as_they_are() {
         let mut config = Config::dev();
         config.log.segment_size.0 = 1 << 30;
-        let effective = EffectiveConfig::new(config.into());
+        let effective = EffectiveConfig::of(config, none());
         let all = live(&[("log.retention_bytes", "1GiB"), ("max_delay", "1h")]);
-        let merged = effective.merge(&all);
+        let merged = effective.overridden(&all);
         assert_eq!(merged.refused.len(), 1);
         assert_eq!(merged.config.log.retention_bytes.0, 0);
         assert_eq!(merged.config.max_delay, Duration::from_hours(1));
@@ -292,36 +270,39 @@ mod tests {
     }
 
     #[test]
-    fn a_declared_setting_is_loaded_validated_printed_listed_and_overridden() {
-        assert_eq!(load(&["--dev"]).expect("good settings").values().get(&TEST_SETTING), 4096);
-        let error = load(&["--dev", "--set", "limits.test=big"]).expect_err("no size").to_string();
-        assert!(error.starts_with("limits.test = ") && error.ends_with("--set)"), "{error}");
+    fn a_setting_with_a_parser_is_loaded_validated_printed_listed_and_overridden() {
+        const KEY: &str = "log.retention_grace";
+        let grace = |config: &Config| config.log.retention_grace.as_secs();
+        let with = |value| load(&["--dev", "--set", &format!("{KEY}={value}")]);
+        assert_eq!(grace(&load(&["--dev"]).expect("good settings").config), 60);
+        let error = with("long").expect_err("no duration").to_string();
+        assert!(error.starts_with(&format!("{KEY} = ")) && error.ends_with("--set)"), "{error}");
 
-        let effective = load(&["--dev", "--set", "limits.test=512"]).expect("good settings");
-        assert_eq!(effective.values().get(&TEST_SETTING), 512);
-        assert!(effective.print().contains("# For tests.\ntest = 512\n\n[transaction]"));
-        let listed = |live| origin(&effective.entries(live), "limits.test");
-        let (none, overrides) = (none(), live(&[("limits.test", "1MiB"), ("max_delay", "1h")]));
-        assert_eq!(listed(&none), ("512".into(), "--set".into()));
+        let effective = with("90s").expect("good settings");
+        assert_eq!(grace(&effective.config), 90);
+        assert!(effective.print().contains("loses nothing.\nretention_grace = \"90s\"\n\n"));
+        let listed = |live| origin(&effective.entries(live), KEY);
+        let (none, overrides) = (none(), live(&[(KEY, "2m"), ("max_delay", "1h")]));
+        assert_eq!(listed(&none), ("90s".into(), "--set".into()));
 
-        assert!(effective.check(&none, "limits.test", Some("big")).is_err());
-        assert_eq!(effective.merge_all(&overrides).1.get(&TEST_SETTING), 1 << 20);
-        assert_eq!(listed(&overrides), ("1MiB".into(), "replicated".into()));
+        assert!(effective.check(&none, KEY, Some("long")).is_err());
+        assert_eq!(grace(&effective.overridden(&overrides).config), 120);
+        assert_eq!(listed(&overrides), ("2m".into(), "replicated".into()));
     }
 
     #[test]
     fn printed_settings_can_be_loaded_again() {
         let config = Config { cluster: "a \"quoted\" name".into(), ..Config::dev() };
-        let printed = EffectiveConfig::new(config.clone().into()).print();
+        let printed = EffectiveConfig::of(config.clone(), none()).print();
         let mut file = tempfile::NamedTempFile::new().expect("a file");
         file.write_all(printed.as_bytes()).expect("write");
         let path = file.path().to_str().expect("a path");
-        assert_eq!(load(&["--config", path]).expect("good settings").startup().config, config);
+        assert_eq!(load(&["--config", path]).expect("good settings").config.flat(), config.flat());
     }
 
     #[test]
     fn fault_settings_are_printed_only_when_set() {
-        let print = |config: &Config| EffectiveConfig::new(config.clone().into()).print();
+        let print = |config: &Config| EffectiveConfig::of(config.clone(), none()).print();
         let mut config = Config::dev();
         assert!(!print(&config).contains("[fault]"));
         config.fault.hold = "after Fire 1s".into();
@@ -330,6 +311,6 @@ mod tests {
 
     #[test]
     fn every_key_that_can_be_changed_exists() {
-        assert!(keys::LIVE.iter().all(|key| SCHEMA.keys().has(key)));
+        assert!(LIVE.iter().all(|key| Config::keys().has(key)));
     }
 }

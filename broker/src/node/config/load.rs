@@ -1,47 +1,28 @@
 //! Loads the settings from all layers, over the defaults or the `--dev` preset, and validates them.
 
 use std::{
-    collections::{BTreeMap, btree_map::Entry},
+    collections::btree_map::Entry,
     path::{Path, PathBuf},
 };
 
 use gateway::{
-    layers::{Assignment, LayerError, Layers, Properties, assignments, flat},
+    layers::{Assignment, LayerError, Layers, Properties, assignments},
     remoting::VIP_KEY,
-    server_config::SettingValues,
+    server_config::ServerConfig,
 };
 
 use super::{
-    Args, Config, ConfigError,
+    Args, Config, ConfigError, EffectiveConfig,
     broker_conf::{self, ProxyListeners, Translation},
-    default_dir,
-    keys::SCHEMA,
-    proxy_json,
-    read_mode::READ_MODE,
+    default_dir, proxy_json,
     units::dledger_id,
 };
-
-/// Settings and their origins.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Loaded {
-    /// The validated settings.
-    pub config: Config,
-    /// For each key that was set: the file, variable, `--set` or flag that set it.
-    pub origins: BTreeMap<String, String>,
-}
-
-impl From<Config> for Loaded {
-    /// For settings built in code, which have no origins.
-    fn from(config: Config) -> Self {
-        Loaded { config, origins: BTreeMap::new() }
-    }
-}
 
 /// Loads and validates the settings, and returns them with warnings about ignored input.
 pub(super) fn load_layers(
     args: &Args,
     environment: impl IntoIterator<Item = (String, String)>,
-) -> Result<(Loaded, SettingValues, Vec<String>), ConfigError> {
+) -> Result<(EffectiveConfig, Vec<String>), ConfigError> {
     let environment: Vec<_> = environment.into_iter().collect();
     let home = default_dir::home(&environment);
     let given = assignments(environment, "namesrv", &args.set, args.assignments());
@@ -55,7 +36,7 @@ pub(super) fn load_layers(
 pub(super) fn check_broker_conf(file: Properties) -> Result<Vec<String>, ConfigError> {
     let mut given = Vec::new();
     let file = broker_conf::translate(file, &mut given, ProxyListeners::default())?;
-    Ok(resolve(None, vec![file], given, None)?.2)
+    Ok(resolve(None, vec![file], given, None)?.1)
 }
 
 fn resolve(
@@ -63,36 +44,36 @@ fn resolve(
     mut files: Vec<Translation>,
     mut given: Vec<Assignment>,
     home: Option<&Path>,
-) -> Result<(Loaded, SettingValues, Vec<String>), ConfigError> {
+) -> Result<(EffectiveConfig, Vec<String>), ConfigError> {
     for node_id in given.iter_mut().filter(|setting| setting.key == "node_id") {
         if let Some(id) = dledger_id(&node_id.value) {
             node_id.value = id.to_string();
         }
     }
-    let mut layers = Layers::new(SCHEMA.keys(), &SCHEMA.types(&Config::default()), toml, given)?;
+    let mut layers = Config::layers(toml, given)?;
     layers.expand_home(home)?;
     let preset = match layers.figment.extract_inner::<bool>("dev") {
         Ok(true) => Config::dev(),
         Ok(false) | Err(_) => Config::default(),
     };
-    let (mut config, mut values) = apply(&mut layers, &preset, SettingValues::default())?;
+    let mut config = apply(&mut layers, &preset)?;
     let (mut origins, mut warnings) = (layers.origins, layers.warnings);
     for setting in files.iter_mut().flat_map(|file| file.optional.drain(..)) {
         if let Entry::Vacant(unset) = origins.entry(setting.key.clone()) {
             let origin = setting.origin.clone();
-            match assign(&config, &values, setting) {
+            match assign(&config, setting) {
                 Ok(changed) => {
-                    (config, values) = changed;
+                    config = changed;
                     unset.insert(origin);
                 }
                 Err(error) => warnings.push(broker_conf::not_applied(&error, unset.key())),
             }
         }
     }
-    let texts = SCHEMA.texts(&config, &values);
+    let texts = config.texts();
     warnings.extend(files.into_iter().flat_map(|file| file.into_warnings(&texts)));
     if config.dev {
-        let (plain, preset) = (flat(&Config::default()), flat(&Config::dev()));
+        let (plain, preset) = (Config::default().flat(), Config::dev().flat());
         let set = preset.into_iter().filter(|(key, value)| plain.get(key) != Some(value));
         for (key, _) in set {
             origins.entry(key).or_insert_with(|| "--dev".to_owned());
@@ -109,7 +90,7 @@ fn resolve(
         config.remoting.vip = true;
         origins.insert(VIP_KEY.name.to_owned(), "listen".to_owned());
     }
-    Ok((Loaded { config, origins }, values, warnings))
+    Ok((EffectiveConfig::of(config, origins), warnings))
 }
 
 /// Adds the settings of RocketMQ's files to `given`. There are no such files if `path` is TOML.
@@ -127,45 +108,19 @@ fn translate(
     }
 }
 
-/// Applies `layers` to `config` and `values`, and validates the result.
-fn apply(
-    layers: &mut Layers,
-    config: &Config,
-    mut values: SettingValues,
-) -> Result<(Config, SettingValues), ConfigError> {
-    let mut extract = || {
-        SCHEMA.take(layers, &mut values)?;
-        let mut config = layers.extract(config).map_err(ConfigError::Parse)?;
-        config.read.mode = values.get(&READ_MODE).mode();
-        config.validate().map(|()| config)
-    };
-    match extract() {
+/// Applies `layers` to `config`, and validates the result.
+fn apply(layers: &mut Layers, config: &Config) -> Result<Config, ConfigError> {
+    match config.overlay(layers).and_then(|config| config.validate().map(|()| config)) {
         Err(ConfigError::Invalid { key, value, why }) => {
             Err(ConfigError::Invalid { key, value, why: layers.located(key, why) })
         }
-        result => Ok((result?, values)),
+        result => result,
     }
 }
 
-/// Returns the settings with `key` set to `value`.
-pub(super) fn set(
-    config: &Config,
-    values: &SettingValues,
-    key: &str,
-    value: &str,
-) -> Result<(Config, SettingValues), ConfigError> {
-    let (key, value, origin) = (key.to_owned(), value.to_owned(), "the change".to_owned());
-    assign(config, values, Assignment { key, value, origin })
-}
-
-fn assign(
-    config: &Config,
-    values: &SettingValues,
-    setting: Assignment,
-) -> Result<(Config, SettingValues), ConfigError> {
-    let given = vec![setting];
-    let mut layers = Layers::new(SCHEMA.keys(), &SCHEMA.types(&Config::default()), None, given)?;
-    apply(&mut layers, config, values.clone())
+/// Returns `config` with one setting changed.
+pub(super) fn assign(config: &Config, setting: Assignment) -> Result<Config, ConfigError> {
+    apply(&mut Config::layers(None, vec![setting])?, config)
 }
 
 #[cfg(test)]
@@ -173,7 +128,7 @@ mod tests {
     use std::{collections::BTreeSet, io::Write, time::Duration};
 
     use super::*;
-    use crate::node::config::{Size, keys::ROCKETMQ_NAMESRV};
+    use crate::node::config::Size;
 
     fn args(list: &[&str]) -> Args {
         use clap::Parser;
@@ -197,8 +152,8 @@ mod tests {
 
     #[test]
     fn documentation_and_settings_name_the_same_keys() {
-        let documented: BTreeSet<&str> = SCHEMA.keys().0.iter().map(|key| key.name).collect();
-        let config = SCHEMA.types(&Config::default());
+        let documented: BTreeSet<&str> = Config::keys().0.iter().map(|key| key.name).collect();
+        let config = Config::default().flat();
         assert_eq!(documented, config.keys().map(String::as_str).collect());
     }
 
@@ -239,7 +194,7 @@ mod tests {
         assert!(error.contains("listne") && error.contains("\"listen\""), "{error}");
 
         let environment = variables(&[("RAFTMQ_RAFT__HARTBEAT_INTERVAL", "1s")]);
-        let (_, _, warnings) = load_layers(&args(&of_three()), environment).expect("a warning");
+        let (_, warnings) = load_layers(&args(&of_three()), environment).expect("a warning");
         assert!(warnings[0].contains("raft.heartbeat_interval"), "{warnings:?}");
 
         let mut file = tempfile::NamedTempFile::new().expect("a file");
@@ -294,15 +249,15 @@ mod tests {
             let mut file = tempfile::NamedTempFile::new().expect("a file");
             write!(file, "[rocketmq]\nnamesrv = {value}").expect("write");
             let list = ["--dev", "--config", file.path().to_str().expect("a path")];
-            let (_, values, _) = load_layers(&args(&list), []).expect("good settings");
-            assert_eq!(values.get(&ROCKETMQ_NAMESRV), ["a:1", "b:2"]);
+            let config = load(&args(&list), []).expect("good settings");
+            assert_eq!(config.rocketmq.namesrv, ["a:1", "b:2"]);
         }
     }
 
     #[test]
     fn dev_needs_nothing_else_and_yields_to_flags() {
         let config = load(&args(&["--dev"]), []).expect("good settings");
-        assert_eq!(config, Config::dev());
+        assert_eq!(config.flat(), Config::dev().flat());
         let config = load(&args(&["--dev", "--broker-name", "mine"]), []).expect("good settings");
         assert_eq!(config.broker_name, "mine");
         assert!(config.auto_create_topics);

@@ -3,11 +3,14 @@
 
 use std::path::Path;
 
-use gateway::layers::{Assignment, LayerError, Properties, dialect::PROXY};
+use gateway::{
+    layers::{Assignment, LayerError, Properties, dialect::PROXY},
+    server_config::ServerConfig,
+};
 
 use super::{
+    Config,
     broker_conf::{self, ProxyListeners, Translation},
-    keys::SCHEMA,
 };
 
 const DEFAULT_GRPC_PORT: u16 = 8081;
@@ -25,7 +28,7 @@ pub(super) fn translate(
     mut file: Properties,
     given: &mut Vec<Assignment>,
 ) -> Result<[Translation; 2], LayerError> {
-    given.splice(..0, file.take_native(SCHEMA.keys()));
+    given.splice(..0, file.take_native(Config::keys()));
     let mut proxy = Translation::new(file, &PROXY);
     let broker_conf = match proxy.file.take("brokerConfigPath") {
         Some(entry) => Some(entry.value.into()),

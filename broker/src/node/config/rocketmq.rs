@@ -94,8 +94,10 @@ pub(super) fn instead(key: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use gateway::server_config::ServerConfig;
+
     use super::*;
-    use crate::node::config::keys;
+    use crate::node::config::Config;
 
     #[test]
     fn who_knows_rocketmqs_settings_is_told_ours() {
@@ -104,7 +106,7 @@ mod tests {
         assert_eq!(instead("listen"), None);
         for (theirs, equivalent) in KEYS {
             if let Key(ours) = equivalent {
-                assert!(keys::SCHEMA.keys().has(ours), "{theirs}: there is no {ours}");
+                assert!(Config::keys().has(ours), "{theirs}: there is no {ours}");
             }
         }
     }

@@ -24,7 +24,7 @@ const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 impl Config {
     /// Checks the constraints that the fields' types do not enforce.
-    pub fn validate(&self) -> Result<(), ConfigError> {
+    pub(crate) fn validate(&self) -> Result<(), ConfigError> {
         self.check_identity()?;
         self.check_addresses()?;
         self.check_timing()?;
@@ -286,7 +286,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::node::config::{Peers, PerListener, RaftConfig};
+    use crate::node::config::{Peers, PerListener, settings::RaftConfig};
 
     fn refused(config: &Config) -> String {
         config.validate().expect_err("a refusal").to_string()

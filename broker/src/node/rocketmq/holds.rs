@@ -22,7 +22,6 @@ use tracing::warn;
 
 use crate::{
     engine::{Broker, State},
-    node::config::keys::{ROCKETMQ_NAMESRV, ROCKETMQ_USER},
     topics::{
         commands::{QueueCounts, TopicConfig},
         ops::admin::TopicSpec,
@@ -152,9 +151,9 @@ async fn allow_reads(broker: &Broker, topic: &Topic, source: &MoveSource) -> Res
 }
 
 async fn master(broker: &Broker, name: &str) -> Option<String> {
-    let name_servers = broker.settings.book.values().get(&ROCKETMQ_NAMESRV);
+    let name_servers = &broker.settings.book.config.rocketmq.namesrv;
     for name_server in name_servers {
-        if let Ok(mut connection) = Connection::open(&name_server).await
+        if let Ok(mut connection) = Connection::open(name_server).await
             && let Ok(info) = connection.query::<ClusterInfo>(ClusterInfo::request()).await
             && let Some(address) = info.address(name, 0)
         {
@@ -165,12 +164,12 @@ async fn master(broker: &Broker, name: &str) -> Option<String> {
 }
 
 fn credentials(broker: &Broker) -> Result<Option<Credentials>> {
-    let user = broker.settings.book.values().get(&ROCKETMQ_USER);
+    let user = &broker.settings.book.config.rocketmq.user;
     if user.is_empty() {
         return Ok(None);
     }
     let secret =
-        broker.view().read(|state| state.users().get(&user)?.account.as_ref()?.secret.clone());
+        broker.view().read(|state| state.users().get(user)?.account.as_ref()?.secret.clone());
     let secret = secret.with_context(|| format!("rocketmq.user: there is no user {user}"))?;
     Ok(Some(Credentials::new(user, secret.key)))
 }

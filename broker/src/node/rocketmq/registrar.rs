@@ -32,7 +32,7 @@ use super::{
 };
 use crate::{
     engine::Broker,
-    node::config::{Config, EffectiveConfig, keys::ROCKETMQ_NAMESRV},
+    node::config::{Config, EffectiveConfig},
 };
 
 const REGISTER_BROKER: i32 = 103;
@@ -80,10 +80,10 @@ fn check_name(config: &Config, name_server: &str, info: &ClusterInfo) -> Result<
 
 /// An unreachable NameServer is checked later, by its task.
 pub(crate) async fn check_broker_name(effective: &EffectiveConfig) -> Result<(), NameTaken> {
-    let checks = effective.values().get(&ROCKETMQ_NAMESRV).into_iter().map(async |address| {
+    let checks = effective.config.rocketmq.namesrv.clone().into_iter().map(async |address| {
         let info = async { Connection::open(&address).await?.query(ClusterInfo::request()).await };
         match timeout(STARTUP_CHECK_TIMEOUT, info).await {
-            Ok(Ok(info)) => check_name(&effective.startup().config, &address, &info),
+            Ok(Ok(info)) => check_name(&effective.config, &address, &info),
             Ok(Err(_)) | Err(_) => Ok(()),
         }
     });
@@ -92,10 +92,10 @@ pub(crate) async fn check_broker_name(effective: &EffectiveConfig) -> Result<(),
 
 /// `client_addresses` has the advertised address of each listener.
 pub(crate) fn register(broker: &Arc<Broker>, client_addresses: &[String], tasks: &mut JoinSet<()>) {
-    let remoting = &broker.settings.book.startup().config.remoting;
+    let remoting = &broker.settings.book.config.remoting;
     let listener = remoting.listener_index(0);
     let own = client_addresses.get(listener).unwrap_or(&client_addresses[0]);
-    let name_servers = broker.settings.book.values().get(&ROCKETMQ_NAMESRV);
+    let name_servers = broker.settings.book.config.rocketmq.namesrv.clone();
     if !name_servers.is_empty() {
         tasks.spawn(holds::run(Arc::clone(broker)));
     }
@@ -197,7 +197,7 @@ impl Registrar {
     }
 
     fn config(&self) -> &Config {
-        &self.broker.settings.book.startup().config
+        &self.broker.settings.book.config
     }
 
     /// Registers if that is due, or if the NameServer has lost this node.

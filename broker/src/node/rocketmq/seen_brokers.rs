@@ -13,13 +13,13 @@ use std::{
 use tokio::task::spawn_blocking;
 use tracing::warn;
 
-use crate::node::config::{EffectiveConfig, keys::ROCKETMQ_NAMESRV};
+use crate::node::config::EffectiveConfig;
 
 /// One name a line. The task of each NameServer appends to it, so a name may repeat.
 const FILE: &str = "rocketmq-brokers";
 
 fn path(config: &EffectiveConfig) -> PathBuf {
-    config.startup().config.data_dir.join(FILE)
+    config.config.data_dir.join(FILE)
 }
 
 fn read(path: &Path) -> io::Result<BTreeSet<String>> {
@@ -42,7 +42,7 @@ fn add(path: &Path, names: &BTreeSet<String>) -> io::Result<()> {
 
 /// The names for `brokerStatus`; `None` unless this node has joined a RocketMQ cluster.
 pub(crate) fn runtime_entry(config: &EffectiveConfig) -> Option<(&'static str, String)> {
-    let (has_joined, path) = (!config.values().get(&ROCKETMQ_NAMESRV).is_empty(), path(config));
+    let (has_joined, path) = (!config.config.rocketmq.namesrv.is_empty(), path(config));
     has_joined.then(|| match read(&path) {
         Ok(names) => ("rocketmqBrokers", Vec::from_iter(names).join(",")),
         Err(error) => ("rocketmqBrokersError", format!("read {}: {error}", path.display())),

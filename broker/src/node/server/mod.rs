@@ -71,7 +71,7 @@ use crate::{
         Broker, View, broker::Settings, commands::level, machine::Machine, signals::Signals, store,
     },
     history,
-    node::config::{Config, EffectiveConfig, Flush, Loaded, RouteMode, keys::METRICS_DETAIL},
+    node::config::{Config, EffectiveConfig, Flush, RouteMode},
     topics,
     users::{ops::publish, task::UserSync},
 };
@@ -118,22 +118,6 @@ impl Server {
     /// # Errors
     /// See [`ServerError`]. A failed start changes nothing that would prevent a start with
     /// corrected settings.
-    pub async fn start(config: Config) -> Result<Server, ServerError> {
-        Server::start_logging(config.into(), LogLevel::default()).await
-    }
-
-    /// Like [`Server::start`], in a process whose log level can be changed.
-    ///
-    /// # Errors
-    /// See [`ServerError`].
-    pub async fn start_logging(loaded: Loaded, log: LogLevel) -> Result<Server, ServerError> {
-        Server::start_with(EffectiveConfig::new(loaded), log).await
-    }
-
-    /// Like [`Self::start_logging`], including the settings that are not fields of [`Config`].
-    ///
-    /// # Errors
-    /// See [`ServerError`].
     pub fn start_with(
         effective: EffectiveConfig,
         log: LogLevel,
@@ -168,8 +152,7 @@ impl Server {
         effective: EffectiveConfig,
         log: LogLevel,
     ) -> Result<Server, ServerError> {
-        let loaded = effective.startup().clone();
-        let config = loaded.config.clone();
+        let config = effective.config.clone();
         let started = Instant::now();
         if commitlog::FAULT_INJECTION
             && let Some(bug) = config.bug().expect("validated")
@@ -247,12 +230,10 @@ impl Server {
         let view = View::new(state, group.reader(), group.clock(), signals);
         let labels =
             NodeLabels { cluster: config.cluster.clone(), node_id: config.broker_name.clone() };
-        let metrics =
-            Arc::new(Metrics::with_detail(labels, effective.values().get(&METRICS_DETAIL)));
+        let metrics = Arc::new(Metrics::with_detail(labels, config.metrics_detail));
         metrics.add_security(&security);
         publish::publish_users(&view, &security, &config);
-        let settings =
-            Settings { book: effective.clone(), ..Settings::new(loaded, advertised.clone()) };
+        let settings = Settings::of(effective.clone(), advertised.clone());
         let broker = Broker::new(settings, group, view, waiting, metrics);
         broker.metrics.add_capacity(&broker.capacity);
 
@@ -264,10 +245,9 @@ impl Server {
             },
         ));
         let boot_id = rand::random();
-        let gateway = Gateway::start_with(
+        let gateway = Gateway::start_secured(
             &security,
             gateway_config(&config, advertised, boot_id),
-            effective.values().clone(),
             GrpcAdapter::new(Arc::clone(&broker)),
             Arc::clone(&directory),
         );

@@ -15,7 +15,6 @@ use super::{
 use crate::{
     engine::Broker,
     lite::commands::Attributes,
-    node::config::keys::RETENTION_GRACE,
     retention::commands::Retention,
     settings::{
         commands::{SettingKey, SettingKind},
@@ -34,7 +33,7 @@ pub(crate) fn default_time_key(topic: &Topic) -> &'static str {
 impl Broker {
     /// The current value of `log.retention_grace`.
     pub(crate) fn retention_grace(&self) -> Duration {
-        self.settings.book.merge_all(&self.view.live_settings()).1.get(&RETENTION_GRACE)
+        self.settings.book.overridden(&self.view.live_settings()).config.log.retention_grace
     }
 }
 

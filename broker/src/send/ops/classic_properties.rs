@@ -18,7 +18,7 @@ use proto::{
     v2::{self, MessageType},
 };
 
-use crate::{Error, engine::Broker, node::config::keys::ROCKETMQ_NAMESRV};
+use crate::{Error, engine::Broker};
 
 /// Properties that select a feature which does not exist here, with the name of the refusal.
 const UNSUPPORTED: [(&str, &str); 4] = [
@@ -116,12 +116,11 @@ impl Broker {
     /// may have the same name, and would not find the requester. Returns whether the message changed.
     pub(super) fn keep_reply_here(&self, message: &mut Message) -> bool {
         let settings = &self.settings.book;
-        if !has(message, properties::REPLY_TO_CLIENT)
-            || settings.values().get(&ROCKETMQ_NAMESRV).is_empty()
+        if !has(message, properties::REPLY_TO_CLIENT) || settings.config.rocketmq.namesrv.is_empty()
         {
             return false;
         }
-        let cluster = format!("{}{CLUSTER_SUFFIX}", settings.startup().config.cluster);
+        let cluster = format!("{}{CLUSTER_SUFFIX}", settings.config.cluster);
         message
             .classic
             .get_or_insert_default()

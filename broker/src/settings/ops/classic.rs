@@ -6,7 +6,7 @@ use proto::{limits, remoting::delay::DelayLevels};
 
 use crate::{
     engine::Broker,
-    node::config::{Config, DELAY_LEVELS, EffectiveConfig, MAX_MESSAGE_SIZE},
+    node::config::{Config, EffectiveConfig},
 };
 
 /// The default of RocketMQ's `timerMaxDelaySec`. That of `max_delay` is its gRPC proxy's.
@@ -36,9 +36,9 @@ impl ClassicSettings {
 
     pub(crate) fn new(effective: &EffectiveConfig) -> Self {
         Self {
-            delay_levels: effective.values().get(&DELAY_LEVELS),
-            max_message_size: effective.values().get(&MAX_MESSAGE_SIZE),
-            max_stored: command_bytes(&effective.startup().config) - RELOCATION_BYTES,
+            delay_levels: effective.config.classic.delay_levels.clone(),
+            max_message_size: effective.config.classic.max_message_size,
+            max_stored: command_bytes(&effective.config) - RELOCATION_BYTES,
         }
     }
 }
@@ -56,7 +56,7 @@ impl Broker {
         const KEY: &str = "max_delay";
         let max_delay = self.tunables().rules.max_delay;
         let is_set = max_delay != limits::DELAY
-            || self.settings.book.startup().origins.contains_key(KEY)
+            || self.settings.book.origins.contains_key(KEY)
             || self.view.read(|state| state.live_settings().any(|(key, _)| key == KEY));
         if is_set { max_delay } else { TIMER_MAX }
     }

@@ -15,7 +15,7 @@ use super::tunables::{Tunables, tunables};
 use crate::{
     Error,
     engine::{Broker, Command, Outcome, View, unexpected},
-    node::config::{Entry, read_mode::READ_MODE},
+    node::config::Entry,
     settings::commands::PutLiveSetting,
     settings::ops::put::next_version,
 };
@@ -46,8 +46,8 @@ impl Broker {
     }
 
     fn apply_live_settings(&self) {
-        let (effective, values) = self.settings.book.merge_all(&self.view.live_settings());
-        self.replica_reads.set_mode(values.get(&READ_MODE));
+        let effective = self.settings.book.overridden(&self.view.live_settings());
+        self.replica_reads.set_mode(effective.config.read.mode);
         for (key, why) in &effective.refused {
             warn!(key, %why, "a replicated setting conflicts with this node's settings, and is ignored here");
         }

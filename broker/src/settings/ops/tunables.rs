@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use proto::message::Rules;
 
-use crate::node::config::{Config, ReadMode};
+use crate::node::config::{Config, Reads};
 
 /// Default retention, for topics without their own.
 #[derive(Debug, Clone, Copy)]
@@ -56,7 +56,7 @@ pub(crate) fn tunables(config: &Config) -> Tunables {
     Tunables {
         auto_create_topics: config.auto_create_topics,
         auto_create_queues: config.auto_create_queues,
-        follower_reads: config.read.mode == ReadMode::Follower,
+        follower_reads: config.read.mode == Reads::Follower,
         rules: Rules { max_delay: config.max_delay, ..Rules::default() },
         timers_per_second: config.limits.timers_per_second,
         invisible_min: config.limits.invisible_min,

@@ -24,6 +24,7 @@ use serde_json::Value;
 pub use self::{
     assignments::{Assignment, NotAnAssignment, assignments, environment},
     keys::{Key, Keys, Values, key},
+    paths::path_flag,
     properties::Properties,
 };
 
@@ -179,9 +180,9 @@ impl Layers {
                     Some(Value::Number(default)) => {
                         format!("expected a whole number in the setting's range, such as {default}")
                     }
+                    Some(Value::Object(_)) | None => "expected a table of settings".to_owned(),
                     Some(default) if default != "" => format!("expected a value such as {default}"),
                     Some(_) => "expected text in quotes".to_owned(),
-                    None => "expected a table of settings".to_owned(),
                 }
             };
             Box::new(format!("{key}: {}", self.located(&key, why)).into())

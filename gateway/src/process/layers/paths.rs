@@ -2,12 +2,18 @@
 
 use std::path::{Path, PathBuf};
 
+use clap::builder::{PathBufValueParser, TypedValueParser};
 use figment::providers::Serialized;
 
 use super::{LayerError, Layers};
 
 /// The endings of their keys.
 const SUFFIXES: [&str; 4] = ["_file", "_dir", "tls.certificates", "tls.key"];
+
+/// The parser of a flag that takes a path. Shells do not expand the `~` of `--flag=~/path`.
+pub fn path_flag() -> impl TypedValueParser<Value = PathBuf> {
+    PathBufValueParser::new().try_map(|path| proto::home::expand(&path, None))
+}
 
 impl Layers {
     /// Expands a leading `~` in paths; see [`proto::home::expand`].

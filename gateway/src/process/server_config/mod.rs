@@ -1,22 +1,18 @@
-//! The settings that brokers and NameServers share, and the way to add a setting.
+//! The declaration of a server's settings, and the parts that brokers and NameServers share.
 //!
-//! The servers' `Config` structs are released and can gain no field, so a new setting is a
-//! [`Setting`]:
-//!
-//! 1. Declare it and add it to `SETTINGS`: in `shared.rs` here for both servers, or in one server's
-//!    `config/keys.rs`.
-//! 2. Read it with [`SettingValues::get`]. The values are in the access point's `State::settings`, and
-//!    in each server's `EffectiveConfig`.
-//! 3. Regenerate `docs/operations/configuration.md`.
-//!
-//! The server's [`Schema`] then loads it from every layer, validates it and prints it.
+//! A setting is a row of [`declare_settings!`](crate::declare_settings), which makes it a field of
+//! the server's struct. [`ServerConfig`] loads it from every layer and prints it.
 
+mod declare;
 mod schema;
 mod setting;
 mod shared;
 
 pub use self::{
+    declare::{ServerConfig, Table},
     schema::Schema,
     setting::{AnySetting, Setting, SettingValues},
     shared::*,
 };
+#[doc(hidden)]
+pub use crate::compat::keys::{OTLP_KEYS, ROUTE_KEYS, TRACING_KEYS};

@@ -1,15 +1,10 @@
-//! A setting that is not a field of a config struct: its declaration and its value.
+//! The parser of a setting, and the texts that it is given.
 
 use std::{collections::BTreeMap, fmt};
 
 use crate::layers::{Key, key};
 
-/// The declaration of a setting: key, default, help text and validation.
-///
-/// ```text
-/// const BUFFER: Setting<usize> =
-///     Setting::new("limits.buffer", "4KiB", "Size of the buffer.", proto::units::parse_size);
-/// ```
+/// A setting with a parser, as [`declare_settings!`](crate::declare_settings) records it.
 #[derive(Debug)]
 pub struct Setting<T> {
     key: Key,
@@ -27,6 +22,14 @@ impl<T> Setting<T> {
         parse: fn(&str) -> Result<T, String>,
     ) -> Self {
         Self { key: key(name, help), default, parse }
+    }
+
+    /// The parsed default.
+    ///
+    /// # Panics
+    /// It is invalid.
+    pub fn default_value(&self) -> T {
+        (self.parse)(self.default).expect("a default is valid")
     }
 }
 
@@ -70,13 +73,9 @@ impl SettingValues {
         (setting.parse)(self.text(setting)).expect("values are validated when they are loaded")
     }
 
-    /// Sets a value from code.
-    ///
-    /// # Panics
-    /// It is invalid.
-    pub fn set(&mut self, setting: &dyn AnySetting, text: &str) {
-        assert_eq!(setting.check(text), Ok(()), "the value of {}", setting.key().name);
-        self.0.insert(setting.key().name, text.to_owned());
+    /// Sets a value from code. It must be valid.
+    pub fn set(&mut self, key: &'static str, text: &str) {
+        self.0.insert(key, text.to_owned());
     }
 
     pub(super) fn text(&self, setting: &dyn AnySetting) -> &str {

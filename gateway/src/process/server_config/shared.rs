@@ -1,24 +1,13 @@
-//! Declarations of the settings that both servers have. The `auth` and `remoting` tables are
-//! declared in their own modules.
+//! Help texts, parsers and checks of the settings that both servers have. The `auth` and
+//! `remoting` tables are declared in their own modules.
 
 use std::time::Duration;
 
-use super::setting::AnySetting;
 use crate::{
     auth::InvalidSetting,
     layers::{Key, key},
     otlp::{Endpoint, INTERVAL_MIN},
 };
-
-/// The settings of both servers that are not fields of their `Config`. New ones go here.
-pub(super) const SETTINGS: &[&dyn AnySetting] = &[
-    #[cfg(test)]
-    &TEST_SETTING,
-];
-
-#[cfg(test)]
-pub(super) const TEST_SETTING: super::setting::Setting<u64> =
-    super::setting::Setting::new("limits.shared", "4KiB", "Shared.", proto::units::parse_size);
 
 /// The key `workers`.
 pub const WORKERS_KEY: Key = key(
@@ -33,31 +22,39 @@ pub fn default_workers() -> usize {
     std::thread::available_parallelism().map_or(WORKERS_DEFAULT, usize::from)
 }
 
-/// The keys of the `route` table.
-pub const ROUTE_KEYS: &[Key] = &[key(
+/// The key `route.mode`.
+pub const ROUTE_MODE: Key = key(
     "route.mode",
     "Addresses in the routes of gRPC clients. access-point: the one that the client dialled.\nsplit: producers are spread over the replicas. direct: the leader's.",
-)];
+);
 
 /// The help text of the TLS certificate, whose key differs between the servers.
 pub const CERTIFICATE_HELP: &str =
     "PEM file with the certificate chain. Empty: self-signed at each start.";
 
-/// The keys of the `tracing` table.
-pub const TRACING_KEYS: &[Key] = &[
-    key("tracing.filter", "Log level: error, warn, info, debug or trace; or one per module."),
-    key("tracing.format", "Format of the log on stderr: text or json."),
-];
+/// The key `tracing.filter`.
+pub const TRACING_FILTER: Key =
+    key("tracing.filter", "Log level: error, warn, info, debug or trace; or one per module.");
+/// The key `tracing.format`.
+pub const TRACING_FORMAT: Key = key("tracing.format", "Format of the log on stderr: text or json.");
 
-const OTLP_ENDPOINT: Key = key(
+/// The key `otlp.endpoint`.
+pub const OTLP_ENDPOINT: Key = key(
     "otlp.endpoint",
     "http://HOST:PORT of an OpenTelemetry collector to push metrics to (OTLP over HTTP).\nEmpty: off.",
 );
-const OTLP_INTERVAL: Key = key("otlp.interval", "Time between pushes; at least 1 s.");
-/// The keys of the `otlp` table.
-pub const OTLP_KEYS: &[Key] = &[OTLP_ENDPOINT, OTLP_INTERVAL];
+/// The key `otlp.interval`.
+pub const OTLP_INTERVAL: Key = key("otlp.interval", "Time between pushes; at least 1 s.");
 /// The default of `otlp.interval`, which is RocketMQ's.
 pub const OTLP_INTERVAL_DEFAULT: Duration = Duration::from_mins(1);
+
+/// Parses a switch.
+///
+/// # Errors
+/// The text is neither `true` nor `false`.
+pub fn parse_bool(text: &str) -> Result<bool, String> {
+    text.parse().map_err(|_| "expected true or false".to_owned())
+}
 
 /// Parses `otlp.endpoint`; `None` if export is off.
 ///
