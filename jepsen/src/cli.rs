@@ -2,13 +2,12 @@
 
 mod campaign;
 mod check;
+mod checkpoint;
 mod ci;
 mod doctor;
 mod export;
-mod floors;
 mod gaps;
 mod index;
-mod ledger;
 mod operator;
 mod run;
 mod run_dir;
@@ -17,6 +16,7 @@ mod serve;
 mod shrink;
 mod sim;
 mod soak;
+mod thresholds;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -50,7 +50,7 @@ enum Command {
     Ci {
         #[command(flatten)]
         campaign: campaign::Campaign,
-        /// Only two short runs at a low rate, without simulations and injected bugs.
+        /// Only three short runs at a low rate, without simulations and injected bugs.
         #[arg(long)]
         short: bool,
     },
@@ -91,7 +91,7 @@ enum Command {
     /// Checks recorded runs; writes results.json, report.html and the history slice of each
     /// anomaly.
     ///
-    /// Exit code: 0 valid, 1 invalid, 2 unknown, 3 the record itself is broken, 64 usage.
+    /// Exit code: 0 valid, 1 invalid, 2 unknown, 3 the recorded run is unreadable, 64 usage.
     Check {
         /// Directories with test.json and history.jsonl.
         #[arg(required = true)]
@@ -161,13 +161,13 @@ enum Format {
     Elle,
 }
 
-/// Runs the program.
+/// Parses the command line and runs the subcommand.
 #[must_use]
 pub fn main() -> ExitCode {
     let args = match Args::try_parse() {
         Ok(args) => args,
         Err(error) => {
-            // What cannot be printed cannot be reported either.
+            // A failure to print cannot be reported.
             let _ = error.print();
             return ExitCode::from(if error.use_stderr() { USAGE } else { 0 });
         }

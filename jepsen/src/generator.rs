@@ -35,16 +35,16 @@ use crate::history::{Call, Key, Message, Outcome, Resolution};
 
 const MS: u64 = 1_000_000;
 
-/// One client, with one request under way at most.
+/// The generator of one client, which has at most one operation in flight.
 pub trait Client: Send {
-    /// What it asks next, if anything. `now` is in ns since the start; `draining`: faults and
-    /// senders are done, and what is left is read to the end.
+    /// The next operation, if any. `now` is in ns since the start. `draining` is set once faults
+    /// and sends have ended, and the remaining messages are being read.
     fn call(&mut self, now: u64, draining: bool, random: &mut StdRng) -> Option<Call>;
-    /// What its ledger says of a transaction, when the cluster asks.
+    /// The ledger's response to a transaction check.
     fn resolution(&mut self, _tx: Message) -> Resolution {
         Resolution::Undecided
     }
-    /// How that ended.
+    /// Reports the outcome of an operation.
     fn told(&mut self, _call: &Call, _outcome: &Outcome) {}
 }
 
@@ -62,13 +62,12 @@ impl Keys {
         Self { from: 0, count }
     }
 
-    /// The `nth` of them, beginning again after the last.
+    /// The `nth` key, wrapping around.
     #[must_use]
     pub fn nth(self, nth: u32) -> Key {
         self.from + nth % self.count
     }
 
-    /// All of them.
     pub fn all(self) -> impl Iterator<Item = Key> {
         self.from..self.from + self.count
     }

@@ -4,13 +4,14 @@
 //! majority healthy unless the fault targets one. A fault that cannot be injected safely is
 //! recorded as skipped.
 
-mod acts;
 mod backup;
 mod budget;
 mod class;
 mod clock;
 mod damage;
 mod disk;
+mod dispatch;
+mod duplication;
 mod engine;
 mod errors;
 mod faketime;
@@ -27,7 +28,6 @@ mod scenario;
 mod schedule;
 mod shaping;
 mod transfer;
-mod twice;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -50,87 +50,87 @@ pub use preflight::missing;
 pub use proofs::proofs;
 pub use scenario::{PREFIX as SCENARIO, RETENTION, Scenario, play};
 pub use schedule::{Schedule, Step};
-pub(crate) use transfer::to as transfer_to;
+pub(crate) use transfer::transfer_to;
 
-/// What faults are made with.
+/// The resources with which faults are injected.
 #[derive(Debug)]
 pub struct Tools {
     pub cluster: Arc<Cluster>,
     pub rules: Rules,
     pub recorder: Arc<Recorder>,
     pub watch: Arc<Watch>,
-    /// The wall clocks of the nodes, where a run moves them.
+    /// The nodes' wall clocks, in runs with clock faults.
     pub clocks: Option<ClockFiles>,
-    /// The memory of the nodes, by their places, where a run takes it away.
+    /// The nodes' cgroups by node index, in runs with memory pressure.
     pub memory: Vec<Memory>,
     pub holds: Holds,
-    /// Directory of the programs that nodes are upgraded to, where they begin as others.
+    /// The directory of the binaries to upgrade to, if nodes start on an earlier release.
     pub upgrade: Option<PathBuf>,
-    /// The seed of the run, for what is the same all the time.
+    /// The run's seed, for choices that are fixed throughout the run.
     pub seed: u64,
-    /// Whether damage may hit any node, and not only a minority that is always the same.
+    /// Whether corruption may hit any node, instead of a fixed minority.
     pub beyond_model: bool,
-    /// For what scenarios ask by themselves.
+    /// For the queries that scenarios issue.
     pub asks: Asks,
-    /// Changes of the membership that were made.
+    /// The number of completed membership changes.
     pub changes: AtomicU64,
-    /// Commands that clients of this run cause.
+    /// The commands that this run's clients cause.
     pub commands: Vec<&'static str>,
     pub proofs: Proofs,
 }
 
-/// Does something to each of these nodes, off the threads that clients need.
-async fn on_each<T: Send + 'static>(
+/// The indices of some of the cluster's nodes or NameServers.
+type Indices = BTreeSet<usize>;
+
+/// Runs a blocking action for each of these nodes, off the clients' threads.
+async fn on_each<T, C: FromIterator<T> + Send + 'static>(
     tools: &Arc<Tools>,
-    places: &BTreeSet<usize>,
-    what: impl Fn(&Tools, usize) -> Result<T> + Send + 'static,
-) -> Result<Vec<T>> {
-    let (tools, places) = (Arc::clone(tools), places.clone());
-    tokio::task::spawn_blocking(move || {
-        places.into_iter().map(|place| what(&tools, place)).collect()
-    })
-    .await?
+    indices: &Indices,
+    action: impl Fn(&Tools, usize) -> Result<T> + Send + 'static,
+) -> Result<C> {
+    let (tools, indices) = (Arc::clone(tools), indices.clone());
+    let run = move || indices.into_iter().map(|index| action(&tools, index)).collect();
+    tokio::task::spawn_blocking(run).await?
 }
 
-/// What a fault turned out to be once it was installed.
+/// The measured effect of an installed fault.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Effect {
     pub lost_bytes: Option<u64>,
     pub skew_ms: Option<u64>,
     pub round_trip_ms: Option<u64>,
-    /// It had no effect: there was nothing that it could have been done to, or the call that was to fail
-    /// never came.
+    /// The fault had no effect: it had nothing to act on, or the call that was to fail was never
+    /// made.
     pub skipped: bool,
 }
 
-/// The nodes, by their places, that a fault was aimed at.
+/// The nodes and NameServers that a fault hits.
 #[derive(Debug, Clone, Default)]
-struct Aim {
-    places: BTreeSet<usize>,
-    nameservers: BTreeSet<usize>,
+struct Victims {
+    indices: Indices,
+    nameservers: Indices,
     leader: bool,
 }
 
-/// What is held for which fault.
+/// The active packet delays, by fault.
 #[derive(Debug, Default)]
-pub struct Holds(Mutex<BTreeMap<u64, Vec<Held>>>);
+pub struct Holds(Mutex<BTreeMap<u64, Vec<ActiveDelay>>>);
 
 #[derive(Debug)]
-struct Held {
+struct ActiveDelay {
     hold: Hold,
-    place: usize,
-    /// How many packets had overtaken others on that machine before.
+    index: usize,
+    /// The machine's count of out-of-order packets before the fault.
     before: u64,
 }
 
-/// Counts by their names in histories.
+/// Counters of the faults' effects, by their names in the history.
 #[derive(Debug, Default)]
 pub struct Proofs(Mutex<BTreeMap<String, u64>>);
 
-/// Who asks: processes of their own, each for one question.
+/// State for scenarios' queries. Each query is a separate process in the history.
 #[derive(Debug)]
 pub struct Asks {
     pub known: Arc<Known>,
-    /// The next number of a process.
     pub process: AtomicU64,
 }

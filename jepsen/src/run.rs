@@ -1,11 +1,10 @@
 //! One test run: a dedicated cluster, clients, faults, final reads, and their history.
 
-mod answering;
-mod apart;
 mod calibration;
+mod child;
+mod disk_archive;
 mod drain;
-mod evidence;
-mod inside;
+mod isolation;
 mod metrics;
 mod options;
 mod progress;
@@ -15,14 +14,15 @@ mod recorder;
 mod scratch;
 mod session;
 mod setup;
-mod shape;
 mod store;
+mod transaction_checks;
 mod watch;
 mod worker;
+mod workloads;
 
-pub use apart::{Ended, judged, run_apart};
-pub use evidence::{Keep, keep_disks};
-pub use inside::{RUN_ID, enter};
+pub use child::{Ended, judged, run_apart};
+pub use disk_archive::{Keep, keep_disks};
+pub use isolation::{RUN_ID, enter};
 pub use options::{Options, programs};
 pub use protocol::Protocol;
 pub use recorder::Recorder;
@@ -30,9 +30,9 @@ pub use scratch::{scratch, stale};
 pub use session::run;
 pub use store::directory;
 pub use watch::Watch;
-pub(crate) use worker::ask;
+pub(crate) use worker::perform_once;
 
-/// Says how a run goes.
-pub(crate) fn note(what: &str) {
-    println!("{what}");
+/// Prints a progress message.
+pub(crate) fn note(message: &str) {
+    println!("{message}");
 }

@@ -20,25 +20,24 @@ use crate::judge::{Judgement, Kind, Recovery, Validity};
 use crate::nemesis::{Class, SCENARIO, missing};
 use crate::run::{Ended, judged, programs, run_apart};
 
-/// Beside its faults, a run starts a cluster, reads everything to the end and judges.
-pub(super) const BESIDE: u64 = 45;
+/// The time that a run needs for startup, final reads and checking, in seconds.
+pub(super) const OVERHEAD_S: u64 = 45;
 
-/// Between two faults where there is little time, in seconds.
-pub(super) const DENSE: f32 = 0.5;
-/// Requests per second that two processors answer in time, so that times can be judged.
+/// The nemesis interval of short runs, in seconds.
+pub(super) const SHORT_INTERVAL: f32 = 0.5;
+/// A request rate that two CPUs serve promptly, so that timing can be checked.
 pub(super) const RATE: u64 = 4_000;
-/// How many times over there are clients: many wait at a time, so that one write to a disk serves many
-/// of them.
-pub(super) const MANY: u32 = 12;
-/// Fewer where they acknowledge one by one what is theirs for a second, and on five nodes.
-pub(super) const SOME: u32 = 6;
-/// The most that the last reads of a run may take, in seconds.
-const LAST_READS: u64 = 90;
+/// A high client multiplier, so that one disk write serves many concurrent requests.
+pub(super) const MANY_CLIENTS: u32 = 12;
+/// A lower one, for five nodes and for consumers that ack each message within a one-second lease.
+pub(super) const FEWER_CLIENTS: u32 = 6;
+/// The longest time limit for a run's final reads, in seconds.
+const MAX_FINAL_READS_S: u64 = 90;
 
-/// What the disks of two clusters at a time may take, in MiB.
+/// The disk space for two concurrent clusters, in MiB.
 const DISKS_MIB: u64 = 4_096;
 
-/// What runs of a campaign share.
+/// The options that a campaign's runs share.
 #[derive(Debug, Clone, Args)]
 pub(super) struct Campaign {
     /// Seed from which all runs' seeds are derived; chosen and printed if absent.
@@ -62,40 +61,40 @@ pub(super) struct Campaign {
 }
 
 impl Campaign {
-    /// Says why this machine cannot make all of these faults, and returns the exit code; nothing where it
-    /// can.
-    pub(super) fn lacks(&self, classes: &[Class]) -> Result<Option<u8>> {
-        let mut lacks = missing(classes, &programs(self.bin.as_deref())?);
-        let place = self.disks.display();
-        let disks = rustix::fs::statvfs(&self.disks).with_context(|| place.to_string())?;
+    /// If this machine cannot inject all these faults, prints the reasons and returns the exit
+    /// code.
+    pub(super) fn unmet_needs(&self, classes: &[Class]) -> Result<Option<u8>> {
+        let mut unmet = missing(classes, &programs(self.bin.as_deref())?);
+        let directory = self.disks.display();
+        let disks = rustix::fs::statvfs(&self.disks).with_context(|| directory.to_string())?;
         let free = disks.f_bavail * disks.f_frsize / (1 << 20);
         if free < DISKS_MIB {
-            lacks.push(format!("disks of nodes take {DISKS_MIB} MiB, and {place} has {free}"));
+            unmet
+                .push(format!("the nodes' disks need {DISKS_MIB} MiB; {directory} has {free} MiB"));
         }
-        if lacks.is_empty() {
+        if unmet.is_empty() {
             return Ok(None);
         }
-        println!("unknown: this machine cannot make what has to be shown");
-        lacks.iter().for_each(|why| println!("  {why}"));
+        println!("unknown: this machine cannot inject the required faults");
+        unmet.iter().for_each(|why| println!("  {why}"));
         println!("0 passed, 1 failed, 0 skipped");
         Ok(Some(UNKNOWN))
     }
 }
 
-/// One run of a campaign.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Leg {
+pub(super) struct RunSpec {
     pub workload: String,
     pub nemesis: String,
     pub nodes: u8,
     pub seconds: u64,
-    /// Between two faults, in seconds.
+    /// The nemesis interval, in seconds.
     pub interval: f32,
-    /// Requests per second, unless the campaign was given another rate.
+    /// Requests per second, unless the campaign's `--rate` overrides it.
     pub rate: u64,
-    /// Faults at a time.
+    /// Concurrent faults.
     pub lanes: u64,
-    /// How many times over there are clients, if not as the rate needs it.
+    /// The client multiplier. By default the rate determines it.
     pub crowds: Option<u32>,
     pub seed: u64,
     /// Classic clients, and brokers with `raft.auto_replace`.
@@ -103,20 +102,19 @@ pub(super) struct Leg {
     pub classic: bool,
 }
 
-/// What came of it.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Done {
-    pub leg: Leg,
+pub(super) struct RunResult {
+    pub leg: RunSpec,
     pub code: u8,
     pub took: Duration,
-    /// Kept by the run itself.
+    /// Stored in the run's own directory.
     #[serde(skip)]
     pub judgement: Option<Judgement>,
     #[serde(flatten)]
     timing: Timing,
 }
 
-/// Which runs `test-all` consists of.
+/// The runs that `test-all` consists of.
 #[derive(Debug, Clone, Args)]
 pub(super) struct Matrix {
     /// Workloads, separated by commas.
@@ -141,7 +139,7 @@ pub(super) struct Matrix {
     nodes: u8,
 }
 
-/// Every workload under every package of faults.
+/// Runs every workload under every fault package.
 pub(super) fn test_all(campaign: &Campaign, matrix: &Matrix) -> Result<u8> {
     let mut random = seeds(campaign);
     let mut packages: Vec<String> =
@@ -154,19 +152,19 @@ pub(super) fn test_all(campaign: &Campaign, matrix: &Matrix) -> Result<u8> {
         matrix.workload.iter().flat_map(|w| nemeses.iter().map(move |n| (w, n)))
     {
         for _ in 0..matrix.count {
-            let leg = Leg {
+            let leg = RunSpec {
                 workload: workload.clone(),
                 nemesis: nemesis.clone(),
                 nodes: matrix.nodes,
                 seconds: matrix.time,
-                interval: DENSE,
+                interval: SHORT_INTERVAL,
                 rate: RATE,
                 lanes: 1,
                 crowds: None,
                 classic: false,
                 seed: random.random_range(0..1 << 32),
             };
-            let until = Instant::now() + Duration::from_secs(matrix.time + 2 * BESIDE);
+            let until = Instant::now() + Duration::from_secs(matrix.time + 2 * OVERHEAD_S);
             done.push(run(campaign, leg, until)?);
         }
     }
@@ -181,7 +179,7 @@ pub(super) fn seeds(campaign: &Campaign) -> StdRng {
     StdRng::seed_from_u64(seed)
 }
 
-pub(super) fn run(campaign: &Campaign, leg: Leg, until: Instant) -> Result<Done> {
+pub(super) fn run(campaign: &Campaign, leg: RunSpec, until: Instant) -> Result<RunResult> {
     let store = leg.store(&campaign.store);
     fs::create_dir_all(&store).with_context(|| store.display().to_string())?;
     let log = store.join("jepsen.log");
@@ -197,7 +195,7 @@ pub(super) fn run(campaign: &Campaign, leg: Leg, until: Instant) -> Result<Done>
         ("--nemesis-interval", leg.interval.to_string()),
         ("--lanes", leg.lanes.to_string()),
         ("--time-limit", limit.to_string()),
-        ("--final-time-limit", (leg.seconds + 10).min(LAST_READS).to_string()),
+        ("--final-time-limit", (leg.seconds + 10).min(MAX_FINAL_READS_S).to_string()),
         ("--disks", campaign.disks.display().to_string()),
     ];
     if leg.classic {
@@ -217,7 +215,7 @@ pub(super) fn run(campaign: &Campaign, leg: Leg, until: Instant) -> Result<Done>
     let timing = fs::read_to_string(store.join("latest").join(TIMING)).ok();
     let timing: Timing =
         timing.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
-    let done = Done { leg, code, took, judgement, timing };
+    let done = RunResult { leg, code, took, judgement, timing };
     println!("{}", done.line());
     if done.code != 0 {
         println!("{}", tail(&log));
@@ -227,16 +225,16 @@ pub(super) fn run(campaign: &Campaign, leg: Leg, until: Instant) -> Result<Done>
     Ok(done)
 }
 
-impl Leg {
-    /// Where its record is, below the store of the campaign.
+impl RunSpec {
+    /// The run's store, below the campaign's.
     fn store(&self, campaign: &Path) -> PathBuf {
         campaign.join(format!("{}-{}", self.workload, self.seed))
     }
 }
 
-impl Done {
-    /// With what the record says, below the store of its campaign.
-    pub(super) fn judged_in(mut self, campaign: &Path) -> Self {
+impl RunResult {
+    /// Loads the run's results from the campaign's store.
+    pub(super) fn with_results(mut self, campaign: &Path) -> Self {
         self.judgement = judged(&self.leg.store(campaign));
         self
     }
@@ -251,7 +249,7 @@ impl Done {
         format!("{} seed {}: {verdict}, {:.0?}", self.leg.workload, self.leg.seed, self.took)
     }
 
-    /// Whether nothing is wrong but that something took too long.
+    /// Whether slow recovery is the only anomaly.
     pub(super) fn is_only_slow(&self) -> bool {
         let kinds = self.judgement.as_ref().map(Judgement::kinds).unwrap_or_default();
         self.code == INVALID
@@ -259,8 +257,7 @@ impl Done {
             && kinds.keys().all(|kind| *kind == Kind::SlowRecovery)
     }
 
-    /// Whether the run itself could not do all that it should.
-    fn is_broken(&self) -> bool {
+    fn is_harness_failure(&self) -> bool {
         self.judgement.as_ref().is_none_or(|judgement| judgement.harness.is_some())
     }
 
@@ -268,16 +265,16 @@ impl Done {
         self.judgement.as_ref().map_or(&[], |judgement| &judgement.recoveries)
     }
 
-    fn count(&self, what: &str) -> u64 {
+    fn count(&self, name: &str) -> u64 {
         let Some(judgement) = &self.judgement else { return 0 };
         let mut findings = [&judgement.coverage, &judgement.availability]
             .into_iter()
             .chain(judgement.property.values());
-        findings.find_map(|finding| finding.counts.get(what)).copied().unwrap_or(0)
+        findings.find_map(|finding| finding.counts.get(name)).copied().unwrap_or(0)
     }
 }
 
-/// The end of a log.
+/// The last lines of a log, indented.
 fn tail(log: &Path) -> String {
     const LINES: usize = 25;
     let text = fs::read_to_string(log).unwrap_or_default();
@@ -286,54 +283,52 @@ fn tail(log: &Path) -> String {
     last.iter().map(|line| format!("    {line}\n")).collect()
 }
 
-/// What the runs of a campaign did together.
+/// The totals over a campaign's runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub(super) struct Totals {
     pub operations: u64,
     /// Installed faults of each class.
     pub faults: BTreeMap<String, u64>,
-    /// How long nobody could write when the leader was taken away, by how it went.
+    /// Write downtime after losing the leader, by cause.
     pub gaps: BTreeMap<&'static str, Gaps>,
-    /// What the slowest of a hundred sends takes while a follower is away, half of the time and in percent
-    /// of what it takes while nothing is broken.
+    /// The median of send p99 while a follower is unavailable, in percent of the fault-free p99.
     pub slower_percent: Option<u64>,
     pub leader_changes: u64,
-    /// Nodes whose power failed.
+    /// Power failures of nodes.
     pub power_cycles: u64,
     pub lost_bytes: u64,
     pub membership_changes: u64,
     pub snapshots: u64,
-    /// Those that a replica took over from another.
+    /// Snapshots installed from a peer.
     pub installs: u64,
     pub segment_rolls: u64,
-    /// Leaders that were killed right before or after a command.
+    /// Leaders killed just before or after a command.
     pub moments: u64,
-    /// How often each scenario came about.
+    /// How often each scenario's condition occurred.
     pub scenarios: BTreeMap<String, u64>,
-    /// In which a majority was up.
+    /// Seconds in which a majority was up.
     pub seconds: u64,
-    /// Those of them in which something was sent.
+    /// Of those, seconds with a successful send.
     pub served_seconds: u64,
-    /// Seconds without a send in which a leader had just been taken away.
+    /// Seconds without a send during a failover.
     pub excused_seconds: u64,
-    /// To consumers who acknowledge one by one.
+    /// Deliveries to consumers that ack individual messages.
     pub deliveries: u64,
-    /// Those of them that came although somebody had tried to acknowledge the message before.
+    /// Of those, deliveries after an attempt to ack the message.
     pub unwanted_deliveries: u64,
-    /// To judge all of them.
+    /// The total time spent checking.
     pub judged_ms: u64,
-    /// Of memory, for the run that took most.
+    /// The highest peak memory of any run.
     pub memory_mib: u64,
-    /// Of the disk, for all histories.
     pub history_bytes: u64,
     pub anomalies: u64,
     pub harness_failures: u64,
 }
 
 impl Totals {
-    pub(super) fn of(done: &[Done]) -> Self {
-        let sum = |what: &str| done.iter().map(|run| run.count(what)).sum::<u64>();
-        let recoveries: Vec<&Recovery> = done.iter().flat_map(Done::recoveries).collect();
+    pub(super) fn of(done: &[RunResult]) -> Self {
+        let sum = |name: &str| done.iter().map(|run| run.count(name)).sum::<u64>();
+        let recoveries: Vec<&Recovery> = done.iter().flat_map(RunResult::recoveries).collect();
         let mut totals = Self {
             operations: sum("operations"),
             leader_changes: sum("leader changes under faults"),
@@ -352,7 +347,7 @@ impl Totals {
             judged_ms: done.iter().map(|run| run.timing.judged_ms).sum(),
             memory_mib: done.iter().map(|run| run.timing.memory_mib).max().unwrap_or(0),
             history_bytes: done.iter().map(|run| run.timing.history_bytes).sum(),
-            harness_failures: done.iter().filter(|run| run.is_broken()).count() as u64,
+            harness_failures: done.iter().filter(|run| run.is_harness_failure()).count() as u64,
             gaps: gaps(&recoveries),
             slower_percent: slower(&recoveries),
             ..Self::default()
@@ -362,8 +357,8 @@ impl Totals {
                 *totals.faults.entry(recovery.class.clone()).or_default() += 1;
             }
             let counts = judgement.coverage.counts.iter();
-            for (what, count) in counts.filter(|(what, _)| what.starts_with(SCENARIO)) {
-                *totals.scenarios.entry(what.clone()).or_default() += count;
+            for (name, count) in counts.filter(|(name, _)| name.starts_with(SCENARIO)) {
+                *totals.scenarios.entry(name.clone()).or_default() += count;
             }
             if judgement.valid == Validity::Invalid {
                 totals.anomalies += judgement.kinds().values().sum::<u64>();
@@ -373,8 +368,8 @@ impl Totals {
     }
 }
 
-/// The figures of all runs, for people.
-pub(super) fn print(done: &[Done], totals: &Totals) {
+/// Prints a table of the runs, and their totals.
+pub(super) fn print(done: &[RunResult], totals: &Totals) {
     let mut table = Table::new();
     table.load_style(presets::UTF8_HORIZONTAL_ONLY);
     table.set_header([
@@ -384,7 +379,7 @@ pub(super) fn print(done: &[Done], totals: &Totals) {
         "leaders",
         "lost bytes",
         "longest gap",
-        "judged",
+        "check time",
         "verdict",
     ]);
     for run in done {
@@ -409,17 +404,19 @@ pub(super) fn print(done: &[Done], totals: &Totals) {
     let all: Vec<String> =
         totals.faults.iter().map(|(class, count)| format!("{class} {count}")).collect();
     println!("faults: {}", all.join(", "));
-    for (way, Gaps { count, median_ms, longest_ms }) in &totals.gaps {
-        println!("leader {way}: {count} times, no send for {median_ms} ms, {longest_ms} at most");
+    for (cause, Gaps { count, median_ms, longest_ms }) in &totals.gaps {
+        println!(
+            "leader {cause}: {count} times, write downtime p50 {median_ms} ms, max {longest_ms} ms"
+        );
     }
     if let Some(percent) = totals.slower_percent {
-        println!("follower away: the slowest of 100 sends takes {percent} % of its usual time");
+        println!("follower unavailable: send p99 is {percent} % of the fault-free p99");
     }
     println!("anomalies: {}", totals.anomalies);
 }
 
-/// The last line, and the exit code; `others` are the codes of what was no run.
-pub(super) fn conclude(done: &[Done], others: Vec<u8>) -> u8 {
+/// Prints the summary line and returns the exit code. `others` are the exit codes of further steps.
+pub(super) fn conclude(done: &[RunResult], others: Vec<u8>) -> u8 {
     let mut codes = others;
     codes.extend(done.iter().map(|run| run.code));
     let passed = codes.iter().filter(|code| **code == 0).count();

@@ -11,8 +11,8 @@ use crate::judge::{CHECKERS, Judgement, Slice, Validity, judge_with, slice};
 use crate::report;
 
 pub(super) fn run(dirs: &[PathBuf], only: &[String], json: bool, dry_run: bool) -> Result<u8> {
-    if let Some(stranger) = only.iter().find(|name| !CHECKERS.contains(&name.as_str())) {
-        eprintln!("jepsen: no checker is called {stranger}; there are {}", CHECKERS.join(", "));
+    if let Some(unknown) = only.iter().find(|name| !CHECKERS.contains(&name.as_str())) {
+        eprintln!("jepsen: no checker is named {unknown}; expected one of {}", CHECKERS.join(", "));
         return Ok(USAGE);
     }
     let mut codes = Vec::new();
@@ -49,9 +49,9 @@ pub(super) fn code(judgement: &Judgement) -> u8 {
     }
 }
 
-/// An anomaly is worse than a broken record, and that is worse than a doubt.
+/// The most severe exit code: invalid, then harness failure, then unknown.
 pub(super) fn worst(codes: &[u8]) -> u8 {
-    // Whatever is no verdict is a failure of the harness.
+    // Any other exit code is a harness failure.
     let known = |code: &u8| if *code <= UNKNOWN { *code } else { HARNESS };
     let codes: Vec<u8> = codes.iter().map(known).collect();
     [INVALID, HARNESS, UNKNOWN].into_iter().find(|code| codes.contains(code)).unwrap_or(VALID)
@@ -60,7 +60,7 @@ pub(super) fn worst(codes: &[u8]) -> u8 {
 pub(super) fn check(dir: &Path, only: &[String], dry_run: bool) -> Result<Judgement> {
     let run = RunDir::open(dir)?;
     let judgement = judge_with(&run.plan, &run.record, only);
-    // What some checkers say is no verdict on the run.
+    // The results of a subset of the checkers are not a verdict on the run.
     if dry_run || !only.is_empty() {
         return Ok(judgement);
     }
@@ -75,7 +75,7 @@ pub(super) fn check(dir: &Path, only: &[String], dry_run: bool) -> Result<Judgem
     write(&dir.join("report.html"), &page)?;
     let anomalies = dir.join("anomalies");
     if anomalies.exists() {
-        // What an earlier judgement found says nothing about this one.
+        // Remove the slices of an earlier check.
         fs::remove_dir_all(&anomalies).with_context(|| anomalies.display().to_string())?;
     }
     if !slices.is_empty() {
@@ -97,11 +97,11 @@ mod tests {
     use super::worst;
 
     #[test]
-    fn the_worst_run_decides() {
+    fn the_most_severe_exit_code_wins() {
         assert_eq!(worst(&[0, 0]), 0);
         assert_eq!(worst(&[0, 2]), 2);
         assert_eq!(worst(&[2, 3, 0]), 3);
         assert_eq!(worst(&[3, 1, 2]), 1);
-        assert_eq!(worst(&[0, 101]), 3, "a panic is no pass");
+        assert_eq!(worst(&[0, 101]), 3, "a panic is a harness failure");
     }
 }

@@ -14,41 +14,41 @@ use rand::RngExt;
 use serde_json::Value;
 
 use super::campaign::{
-    Campaign, DENSE, Done, Leg, MANY, RATE, SOME, Totals, conclude, print, run, seeds,
+    Campaign, FEWER_CLIENTS, MANY_CLIENTS, RATE, RunResult, RunSpec, SHORT_INTERVAL, Totals,
+    conclude, print, run, seeds,
 };
-use super::floors::Floors;
+use super::thresholds::Thresholds;
 use super::{doctor, selftest};
 use crate::exit::{HARNESS, UNKNOWN, VALID};
 use crate::nemesis::Class;
 use crate::selftest::Place;
 
-/// No run is added after this, however little evidence there is.
+/// No further run starts after this time, even if the campaign is inconclusive.
 const LIMIT: Duration = Duration::from_mins(12);
-/// Timeout of one run.
 const RUN_TIMEOUT: Duration = Duration::from_secs(150);
 
-/// Forty simulated groups, the same each time.
+/// The fixed seeds of the forty simulations.
 const SEEDS: &str = "1..41";
-/// Where runs stay that were not valid, until there are others.
+/// The directory that keeps the latest runs that were not valid.
 const FAILED: &str = "failed";
 /// Timeout of all runs with injected bugs.
 const INJECTED_TIMEOUT: Duration = Duration::from_mins(5);
-/// Seeds that are tried until a sown bug is found.
-const SOWN_SEEDS: [u64; 2] = [1, 2];
+/// The seeds to try until an injected bug is detected.
+const INJECTED_SEEDS: [u64; 2] = [1, 2];
 
-/// What `timeout` ends with when it ended the program.
+/// The exit code of `timeout` when it ends the command.
 const TIMED_OUT: i32 = 124;
 
-/// Simulated groups, which are right however long they take.
+/// Background simulations, whose results do not depend on the machine's speed.
 struct Simulation {
     process: Child,
-    said: PathBuf,
+    log: PathBuf,
 }
 
 impl Simulation {
     fn start(campaign: &Campaign) -> Result<Self> {
-        let said = campaign.store.join("sim.log");
-        let output = File::create(&said).with_context(|| said.display().to_string())?;
+        let log = campaign.store.join("sim.log");
+        let output = File::create(&log).with_context(|| log.display().to_string())?;
         let process = Command::new("setpriv")
             .args(["--pdeathsig", "TERM", "chrt", "--idle", "0", "timeout"])
             .arg(LIMIT.as_secs().to_string())
@@ -58,29 +58,28 @@ impl Simulation {
             .stdout(output.try_clone()?)
             .stderr(output)
             .spawn()
-            .context("this program, once more")?;
-        Ok(Self { process, said })
+            .context("failed to start jepsen sim")?;
+        Ok(Self { process, log })
     }
 
     fn end(mut self) -> Result<u8> {
         let status = self.process.wait()?;
-        print!("{}", fs::read_to_string(&self.said)?);
+        print!("{}", fs::read_to_string(&self.log)?);
         if status.code() == Some(TIMED_OUT) {
-            println!("not all groups were simulated within {LIMIT:?}");
+            println!("the simulations did not finish within {LIMIT:?}");
             return Ok(UNKNOWN);
         }
         Ok(status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(HARNESS))
     }
 }
 
-/// The suite finds bugs that were sown.
-fn sown(campaign: &Campaign) -> Result<u8> {
+fn detect_injected_bugs(campaign: &Campaign) -> Result<u8> {
     selftest::fast(&Place {
         bin: campaign.bin.clone(),
         store: campaign.store.join("selftest"),
         disks: campaign.disks.clone(),
         jobs: 2,
-        seeds: SOWN_SEEDS.to_vec(),
+        seeds: INJECTED_SEEDS.to_vec(),
         controls: false,
         until: Some(Instant::now() + INJECTED_TIMEOUT),
     })
@@ -90,74 +89,74 @@ fn sown(campaign: &Campaign) -> Result<u8> {
 type Composite = (&'static str, &'static str, u8, u32);
 
 struct Plan {
-    legs: &'static [Composite],
-    /// Of faults in each run.
+    composites: &'static [Composite],
+    /// The duration of each run's faults.
     seconds: u64,
     rate: u64,
-    floors: Floors,
+    thresholds: Thresholds,
 }
 
-const FULL: Plan = Plan { legs: &LEGS, seconds: 28, rate: RATE, floors: FLOORS };
+const FULL: Plan =
+    Plan { composites: &COMPOSITES, seconds: 28, rate: RATE, thresholds: THRESHOLDS };
 
 /// The run with classic clients, in which a broker with a wiped disk replaces itself.
 const CLASSIC: Composite = ("log+txn", "kill,part-leader,member-replace,transfer", 3, 2);
 /// Orderly consumers commit one message at a time.
 const CLASSIC_RATE: u64 = 600;
 const SHORT: Plan = Plan {
-    legs: &[
+    composites: &[
         ("log+offset+txn", "kill,pause,part-leader,power-all,transfer", 3, 2),
         ("queue+fifo+idem", "kill,part-one,power,member-replace,transfer", 3, 2),
         CLASSIC,
     ],
     seconds: 20,
     rate: 1_500,
-    floors: Floors {
+    thresholds: Thresholds {
         operations: 20_000,
         faults: 10,
         leader_changes: 4,
         power_cycles: 1,
-        ..Floors::NONE
+        ..Thresholds::NONE
     },
 };
 
-/// The composite runs: together they have all workloads, each under the faults that threaten it most.
-const LEGS: [Composite; 5] = [
+/// The composite runs. They cover all workloads, each under the faults that threaten it most.
+const COMPOSITES: [Composite; 5] = [
     (
         "log+offset",
         "kill,pause,part-leader,part-one-way,power-all,torn,\
          eio-sync,bitflip-log,transfer,member-replace,backup",
         3,
-        MANY,
+        MANY_CLIENTS,
     ),
     (
         "queue+meta",
         "kill,pause,part-bridge,part-halves,power-all,\
          clock-bump,transfer,ns-kill,member-remove,backup",
         5,
-        SOME,
+        FEWER_CLIENTS,
     ),
     (
         "fifo+idem",
         "transfer,kill,part-one,enospc,power,bitflip-state,member-demote,backup",
         3,
-        SOME,
+        FEWER_CLIENTS,
     ),
     (
         "txn+broadcast",
         "kill,restart,part-leader,power-majority,fsfreeze,clock-strobe,transfer,backup",
         3,
-        MANY,
+        MANY_CLIENTS,
     ),
     (
         "delay+rebalance",
         "kill,transfer,clock-leap,reset,part-clients,power,ns-kill,member-demote,backup",
         3,
-        SOME,
+        FEWER_CLIENTS,
     ),
 ];
 
-/// What all runs together have to reach.
-const FLOORS: Floors = Floors {
+const THRESHOLDS: Thresholds = Thresholds {
     operations: 150_000,
     faults: 50,
     classes: 12,
@@ -169,11 +168,11 @@ const FLOORS: Floors = Floors {
     snapshots: 20,
     memory_mib: Some(4_096),
     operation_bytes: None,
-    ..Floors::NONE
+    ..Thresholds::NONE
 };
 
-/// Removes what earlier calls left: histories are large, and results of another version may not even
-/// be readable. The last runs that were not valid stay, out of the way.
+/// Removes earlier campaigns' runs: histories are large, and another version's results may be
+/// unreadable. The latest runs that were not valid move to [`FAILED`].
 fn clear(store: &Path) -> Result<()> {
     let Ok(entries) = fs::read_dir(store) else { return Ok(()) };
     let (failed, mut has_failed) = (store.join(FAILED), false);
@@ -181,7 +180,7 @@ fn clear(store: &Path) -> Result<()> {
         let path = entry?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let leg = |(workload, ..): &Composite| name.starts_with(&format!("{workload}-"));
-        if name != "selftest" && !LEGS.iter().chain(SHORT.legs).any(leg) {
+        if name != "selftest" && !COMPOSITES.iter().chain(SHORT.composites).any(leg) {
             continue;
         }
         if name == "selftest" || is_valid(&path) {
@@ -198,7 +197,7 @@ fn clear(store: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Whether the latest run in a directory came to its end, and showed what it should.
+/// Whether the latest run in a directory finished and was valid.
 fn is_valid(leg: &Path) -> bool {
     let results = fs::read_to_string(leg.join("latest/results.json")).unwrap_or_default();
     let results: Value = serde_json::from_str(&results).unwrap_or_default();
@@ -207,8 +206,8 @@ fn is_valid(leg: &Path) -> bool {
 
 pub(super) fn ci(campaign: &Campaign, short: bool) -> Result<u8> {
     let (began, plan) = (Instant::now(), if short { SHORT } else { FULL });
-    let classes = plan.legs.iter().flat_map(|leg| leg.1.split(',')).flat_map(Class::of);
-    if let Some(code) = campaign.lacks(&classes.collect::<Vec<_>>())? {
+    let classes = plan.composites.iter().flat_map(|leg| leg.1.split(',')).flat_map(Class::of);
+    if let Some(code) = campaign.unmet_needs(&classes.collect::<Vec<_>>())? {
         return Ok(code);
     }
     doctor::clean(&campaign.disks)?;
@@ -216,24 +215,24 @@ pub(super) fn ci(campaign: &Campaign, short: bool) -> Result<u8> {
     fs::create_dir_all(&campaign.store)?;
     let simulation = (!short).then(|| Simulation::start(campaign)).transpose()?;
     let mut random = seeds(campaign);
-    let (mut done, mut codes) = (Vec::new(), vec![UNKNOWN; plan.legs.len()]);
-    for index in (0..plan.legs.len()).cycle() {
-        let reached = plan.floors.are_reached(&Totals::of(&done));
+    let (mut done, mut codes) = (Vec::new(), vec![UNKNOWN; plan.composites.len()]);
+    for index in (0..plan.composites.len()).cycle() {
+        let reached = plan.thresholds.are_reached(&Totals::of(&done));
         if is_conclusive(&codes, reached) || LIMIT < began.elapsed() {
             break;
         }
         if codes[index] == VALID && codes.contains(&UNKNOWN) {
             continue;
         }
-        let (workload, nemesis, nodes, crowds) = plan.legs[index];
-        let classic = plan.legs[index] == CLASSIC;
-        let leg = Leg {
+        let (workload, nemesis, nodes, crowds) = plan.composites[index];
+        let classic = plan.composites[index] == CLASSIC;
+        let leg = RunSpec {
             classic,
             workload: workload.to_owned(),
             nemesis: nemesis.to_owned(),
             nodes,
             seconds: plan.seconds,
-            interval: DENSE,
+            interval: SHORT_INTERVAL,
             rate: if classic { CLASSIC_RATE } else { plan.rate },
             lanes: 1,
             crowds: Some(crowds),
@@ -249,22 +248,22 @@ pub(super) fn ci(campaign: &Campaign, short: bool) -> Result<u8> {
     let path = campaign.store.join("ci.json");
     fs::write(&path, results).with_context(|| path.display().to_string())?;
     super::index::run(&campaign.store)?;
-    codes.push(plan.floors.judge(&totals));
+    codes.push(plan.thresholds.report(&totals));
     if let Some(simulation) = simulation {
-        codes.extend([sown(campaign)?, simulation.end()?]);
+        codes.extend([detect_injected_bugs(campaign)?, simulation.end()?]);
     }
-    println!("{:.0?} in all", began.elapsed());
+    println!("total time: {:.0?}", began.elapsed());
     Ok(conclude(&[], codes))
 }
 
-/// Whether a run has failed, or each composite is valid and the floors are reached.
-fn is_conclusive(codes: &[u8], floors_reached: bool) -> bool {
+/// Whether a run has failed, or each composite is valid and the thresholds are reached.
+fn is_conclusive(codes: &[u8], thresholds_reached: bool) -> bool {
     let has_failed = codes.iter().any(|code| ![VALID, UNKNOWN].contains(code));
-    has_failed || floors_reached && !codes.contains(&UNKNOWN)
+    has_failed || thresholds_reached && !codes.contains(&UNKNOWN)
 }
 
 /// Write gaps depend on the machine, so they are only reported here; `jepsen soak` bounds them.
-fn code_without_write_gaps(done: &Done) -> u8 {
+fn code_without_write_gaps(done: &RunResult) -> u8 {
     let Some(judgement) = done.judgement.as_ref().filter(|_| done.is_only_slow()) else {
         return done.code;
     };
@@ -279,7 +278,7 @@ fn code_without_write_gaps(done: &Done) -> u8 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::floors::repeatable;
+    use crate::cli::thresholds::repeatable;
 
     fn enough() -> Totals {
         let classes = repeatable().take(12).map(|class| (class.name().to_owned(), 5));
@@ -307,8 +306,8 @@ mod tests {
     }
 
     #[test]
-    fn too_little_of_anything_proves_nothing() {
-        assert_eq!(FLOORS.judge(&enough()), 0);
+    fn any_missed_threshold_is_inconclusive() {
+        assert_eq!(THRESHOLDS.report(&enough()), 0);
         let less: [fn(&mut Totals); 10] = [
             |totals| totals.operations -= 1,
             |totals| totals.faults.values_mut().for_each(|count| *count = 4),
@@ -324,23 +323,23 @@ mod tests {
         for less in less {
             let mut totals = enough();
             less(&mut totals);
-            assert_eq!(FLOORS.judge(&totals), UNKNOWN, "{totals:?}");
+            assert_eq!(THRESHOLDS.report(&totals), UNKNOWN, "{totals:?}");
         }
     }
 
     #[test]
-    fn the_runs_name_faults_that_there_are_and_have_every_workload() {
+    fn the_runs_name_known_faults_and_cover_every_workload() {
         let classes = |(_, nemesis, ..): &(&str, &'static str, u8, u32)| nemesis.split(',');
-        for word in LEGS.iter().chain(SHORT.legs).flat_map(classes) {
+        for word in COMPOSITES.iter().chain(SHORT.composites).flat_map(classes) {
             assert!(!Class::of(word).is_empty(), "{word}");
         }
-        let workloads: Vec<&str> = LEGS.iter().flat_map(|leg| leg.0.split('+')).collect();
+        let workloads: Vec<&str> = COMPOSITES.iter().flat_map(|leg| leg.0.split('+')).collect();
         assert_eq!(workloads.len(), 10);
     }
 
     #[test]
-    fn each_workload_meets_what_threatens_it_most() {
-        // With a hyphen at its end, a word stands for all that begin with it.
+    fn each_workload_runs_under_its_main_threats() {
+        // A word that ends in a hyphen matches all classes with that prefix.
         let threats = [
             ("queue", "kill pause part- power- clock- transfer"),
             (
@@ -357,7 +356,7 @@ mod tests {
             ("meta", "ns-"),
         ];
         for (workload, threats) in threats {
-            let leg = LEGS.iter().find(|leg| leg.0.split('+').any(|w| w == workload));
+            let leg = COMPOSITES.iter().find(|leg| leg.0.split('+').any(|w| w == workload));
             let (_, nemesis, ..) = leg.expect("a run with this workload");
             let met: Vec<Class> = nemesis.split(',').flat_map(Class::of).collect();
             for threat in threats.split(' ') {

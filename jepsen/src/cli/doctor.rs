@@ -13,102 +13,101 @@ use serde::Serialize;
 
 use crate::db::Memory;
 
-/// How long one trial may take, in seconds.
-const PATIENCE_S: &str = "10";
+const PROBE_TIMEOUT_S: &str = "10";
 
-/// Something that faults need.
+/// A machine capability that faults require.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Ability {
     pub name: &'static str,
-    /// What cannot be done without it.
+    /// The faults that depend on it.
     pub faults: &'static str,
     pub able: bool,
-    /// What was found, or what is missing.
+    /// The probe's result or error.
     pub detail: String,
 }
 
-/// A trial: a shell script that succeeds where the ability is there.
-struct Trial {
+/// A shell script that succeeds if the capability is available.
+struct Probe {
     name: &'static str,
     faults: &'static str,
     script: &'static str,
 }
 
-const TRIALS: &[Trial] = &[
-    Trial {
+const PROBES: &[Probe] = &[
+    Probe {
         name: "network name spaces",
         faults: "partitions between nodes",
         script: "unshare -n ip link set lo up",
     },
-    Trial {
+    Probe {
         name: "network name spaces without root",
-        faults: "the same, for anybody",
+        faults: "the same, for unprivileged users",
         script: "unshare -Urnm ip link set lo up",
     },
-    Trial {
+    Probe {
         name: "virtual cables",
         faults: "an address per node",
         script: "unshare -n sh -ec 'ip link add one type veth peer name two; ip link set one up'",
     },
-    Trial {
+    Probe {
         name: "nftables",
         faults: "partitions, one-way cuts, loss",
         script: "unshare -n sh -ec 'for f in inet bridge; do nft add table $f t; nft add chain $f t c \"{ type filter hook input priority 0; }\"; nft add rule $f t c ip saddr 10.77.0.2 drop; done'",
     },
-    Trial {
+    Probe {
         name: "packet queues",
-        faults: "packets that come late, twice, or in another order",
+        faults: "delayed, duplicated and reordered packets",
         script: "unshare -n sh -ec 'ip link set lo up; iptables -A INPUT -j NFQUEUE --queue-num 7 --queue-bypass; iptables -t mangle -A PREROUTING -p tcp -j TEE --gateway 127.0.0.1'",
     },
-    Trial {
+    Probe {
         name: "traffic control",
-        faults: "links that carry little",
+        faults: "bandwidth limits",
         script: "unshare -n sh -ec 'ip link add one type veth peer name two; tc qdisc add dev one root tbf rate 1mbit burst 16kb latency 300ms'",
     },
-    Trial {
+    Probe {
         name: "loop devices",
         faults: "power loss, a full disk, a frozen disk",
         script: "unshare -m sh -ec 'd=$(mktemp -d); trap \"umount $d/m 2>/dev/null; rm -rf $d\" EXIT; truncate -s 8M $d/i; mkfs.ext4 -q $d/i; mkdir $d/m; mount -o loop $d/i $d/m; touch $d/m/f'",
     },
-    Trial {
+    Probe {
         name: "FUSE",
         faults: "power loss that tears and reorders writes",
-        // Nobody answers there: it goes with the name space, and nobody may look at it.
+        // The mount has no server, so it must not be accessed. It disappears with the namespace.
         script: "d=$(mktemp -d); trap 'rmdir $d' EXIT; unshare -m sh -ec \"exec 3<>/dev/fuse; mount -i -t fuse -o fd=3,rootmode=40000,user_id=0,group_id=0 torn $d\"",
     },
-    Trial {
+    Probe {
         name: "libfaketime",
         faults: "wall clocks that jump and drift",
         script: "d=$(mktemp -d); trap 'rm -rf $d' EXIT; test \"$(faketime -f '@2001-02-03 04:05:06' date +%Y)\" = 2001",
     },
 ];
 
-/// Tries everything.
+/// Probes all capabilities.
 #[must_use]
 pub fn abilities() -> Vec<Ability> {
     let root = rustix::process::geteuid().is_root();
     let mut all = vec![Ability {
         name: "root",
-        faults: "everything below at full strength",
+        faults: "full support for the faults below",
         able: root,
         detail: if root { "yes" } else { "some faults need it" }.into(),
     }];
     all.push(signals());
-    all.extend(TRIALS.iter().map(|trial| {
-        let (able, detail) = attempt(trial.script);
-        Ability { name: trial.name, faults: trial.faults, able, detail }
+    all.extend(PROBES.iter().map(|probe| {
+        let (able, detail) = run_probe(probe.script);
+        Ability { name: probe.name, faults: probe.faults, able, detail }
     }));
     all.push(memory());
     all
 }
 
-/// A control group is made, and is gone again.
+/// Creates and removes a cgroup.
 fn memory() -> Ability {
     let name = format!("rj-doctor-{}", std::process::id());
-    let tried = Memory::create(&name).and_then(|group| group.relieve());
-    let tried = tried.and(Memory::remove_all(&name));
-    let detail = tried.as_ref().map_or_else(|error| format!("{error:#}"), |()| "tried".into());
-    Ability { name: "control groups", faults: "pressure on memory", able: tried.is_ok(), detail }
+    let result = Memory::create(&name).and_then(|group| group.relieve());
+    let result = result.and(Memory::remove_all(&name));
+    let detail = result.as_ref().map_or_else(|error| format!("{error:#}"), |()| "tried".into());
+    Ability { name: "control groups", faults: "memory pressure", able: result.is_ok(), detail }
 }
 
 fn signals() -> Ability {
@@ -117,33 +116,33 @@ fn signals() -> Ability {
     Ability { name: "processes", faults: "kills, pauses, restarts", able, detail }
 }
 
-fn attempt(script: &str) -> (bool, String) {
-    // Runs of somebody who is not root are in a name space in which he is.
+fn run_probe(script: &str) -> (bool, String) {
+    // An unprivileged user's runs execute as root in a user namespace, so the probes do too.
     let inside: &[&str] =
         if rustix::process::geteuid().is_root() { &[] } else { &["unshare", "-Urnm"] };
-    let tried = Command::new("timeout")
-        .args(["-k", "1", PATIENCE_S])
+    let result = Command::new("timeout")
+        .args(["-k", "1", PROBE_TIMEOUT_S])
         .args(inside)
         .args(["sh", "-ec", script])
         .stdin(Stdio::null())
         .output();
-    match tried {
+    match result {
         Ok(output) if output.status.success() => (true, "tried".into()),
         Ok(output) => {
-            let said = String::from_utf8_lossy(&output.stderr).trim().replace('\n', "; ");
-            (false, if said.is_empty() { format!("{}", output.status) } else { said })
+            let stderr_text = String::from_utf8_lossy(&output.stderr).trim().replace('\n', "; ");
+            (false, if stderr_text.is_empty() { format!("{}", output.status) } else { stderr_text })
         }
         Err(error) => (false, format!("timeout: {error}")),
     }
 }
 
-/// What figures of a run depend on.
+/// The machine properties that a run's measurements depend on.
 #[derive(Serialize)]
 struct Machine {
     cores: usize,
     memory_mib: u64,
     kernel: String,
-    /// Whether `/dev/shm` takes files: disks of runs that have to be fast lie there.
+    /// Whether `/dev/shm` is writable. Runs that must be fast keep their disks there.
     shared_memory: bool,
 }
 
@@ -155,7 +154,7 @@ fn machine() -> Machine {
     let probe = format!("/dev/shm/jepsen-doctor-{}", std::process::id());
     let shared = OpenOptions::new().create_new(true).write(true).open(&probe).is_ok();
     if shared {
-        // It was made a moment ago, by this process.
+        // This process has just created it.
         let _ = fs::remove_file(&probe);
     }
     Machine {
@@ -166,12 +165,12 @@ fn machine() -> Machine {
     }
 }
 
-/// Removes the directories of runs whose process is gone. Their processes, networks and mounts went
-/// with it.
+/// Removes the directories of runs whose process has exited. Their child processes, networks and
+/// mounts ended with it.
 pub(super) fn clean(disks: &Path) -> Result<u8> {
     let stale = crate::run::stale(disks)?;
     for path in &stale {
-        // Its control groups are called like it.
+        // The names of its cgroups start with the directory's.
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         Memory::remove_all(&format!("{name}-"))?;
         fs::remove_dir_all(path)?;
@@ -189,7 +188,7 @@ pub(super) fn run(json: bool) -> Result<u8> {
         return Ok(0);
     }
     let Machine { cores, memory_mib, kernel, shared_memory } = machine;
-    let shared = if shared_memory { "" } else { ", /dev/shm takes no files" };
+    let shared = if shared_memory { "" } else { ", /dev/shm is not writable" };
     println!("{cores} cores, {memory_mib} MiB, kernel {kernel}{shared}");
     for ability in abilities {
         let able = if ability.able { "yes" } else { "no " };

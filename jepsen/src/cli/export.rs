@@ -29,7 +29,9 @@ fn write(run: &RunDir, format: Format, to: &mut impl Write) -> Result<()> {
             let exported = elle(&run.record, &mut *to)?;
             let Exported { appends, reads, parts, left_out, alike } = exported;
             eprintln!(
-                "{appends} appends, {reads} reads of whole queues; no reads of their own are {parts} of parts, {left_out} that began elsewhere, and {alike} that showed hardly more than the one before"
+                "{appends} appends, {reads} reads of whole queues; not exported separately: \
+                 {parts} partial reads, {left_out} non-contiguous reads, \
+                 {alike} near-duplicate reads"
             );
         }
     }

@@ -7,18 +7,18 @@ use serde::Serialize;
 
 use crate::judge::Recovery;
 
-/// What takes a leader away, by how it goes: the words are those of the classes of faults.
-const WAYS: [(&str, &[&str]); 3] = [
+/// The causes of losing a leader, each with its fault classes.
+const CAUSES: [(&str, &[&str]); 3] = [
     ("killed", &["kill", "moment", "power"]),
     ("paused or cut off", &["pause", "part-leader", "part-halves", "part-one-way"]),
     ("stopped or relieved", &["restart", "transfer"]),
 ];
 
-/// What takes a follower away, or keeps it from following.
+/// The fault classes that stop a follower or keep it from replicating.
 const FOLLOWERS: &[&str] =
     &["kill", "pause", "restart", "part-one", "power", "fsfreeze", "slow-disk"];
 
-/// The gaps of one way.
+/// The write downtimes of one cause.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 pub(super) struct Gaps {
     pub count: usize,
@@ -26,7 +26,7 @@ pub(super) struct Gaps {
     pub longest_ms: u64,
 }
 
-/// The gaps by how the leader went, where nothing else was broken meanwhile.
+/// Write downtime by cause, over the faults that no other fault overlapped.
 pub(super) fn gaps(recoveries: &[&Recovery]) -> BTreeMap<&'static str, Gaps> {
     let of = |classes: &[&str]| {
         let alone = recoveries.iter().filter(|r| r.leader && r.alone);
@@ -39,11 +39,10 @@ pub(super) fn gaps(recoveries: &[&Recovery]) -> BTreeMap<&'static str, Gaps> {
             longest_ms: *gaps.last()?,
         })
     };
-    WAYS.into_iter().filter_map(|(way, classes)| Some((way, of(classes)?))).collect()
+    CAUSES.into_iter().filter_map(|(cause, classes)| Some((cause, of(classes)?))).collect()
 }
 
-/// How long the slowest of a hundred sends takes while a follower is away, half of the time and in
-/// percent of what it takes while nothing is broken.
+/// The median of send p99 while a follower is unavailable, in percent of the fault-free p99.
 pub(super) fn slower(recoveries: &[&Recovery]) -> Option<u64> {
     let alone = recoveries.iter().filter(|r| !r.leader && r.alone);
     let hit = alone.filter(|r| FOLLOWERS.contains(&r.class.as_str()));
@@ -72,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn gaps_are_those_of_leaders_that_were_hit_alone() {
+    fn gaps_count_only_isolated_leader_faults() {
         let all = [
             recovery("kill", 90, true, true),
             recovery("moment", 300, true, true),
@@ -86,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn followers_that_were_hit_alone_slow_sends() {
+    fn slowdown_counts_only_isolated_follower_faults() {
         let all = [
             recovery("kill", 10, false, true),
             recovery("slow-disk", 900, false, true),

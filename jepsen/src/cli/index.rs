@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use crate::judge::Judgement;
 use crate::report;
 
-/// How deep runs may lie below the store.
+/// The maximum depth of run directories below the store.
 const DEPTH: usize = 4;
 
 pub(super) fn run(store: &Path) -> Result<u8> {
@@ -22,7 +22,7 @@ pub(super) fn run(store: &Path) -> Result<u8> {
         let judgement: Judgement = match serde_json::from_str(&text) {
             Ok(judgement) => judgement,
             Err(error) => {
-                println!("{} is left out: {error}", name.display());
+                println!("skipping {}: {error}", name.display());
                 continue;
             }
         };
@@ -43,7 +43,7 @@ fn collect(dir: &Path, depth: usize, found: &mut Vec<PathBuf>) -> Result<()> {
         let entries = fs::read_dir(dir).with_context(|| format!("read {}", dir.display()))?;
         for entry in entries {
             let entry = entry.with_context(|| format!("read {}", dir.display()))?;
-            // Links lead to runs that are found by themselves.
+            // Skip symlinks: their runs are found directly.
             if entry.file_type().with_context(|| dir.display().to_string())?.is_dir() {
                 collect(&entry.path(), depth - 1, found)?;
             }

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use rand::RngExt;
 
-use super::run::TOLD;
+use super::run::VERDICT_BASE;
 use crate::exit::{HARNESS, INVALID, UNKNOWN, VALID};
 use crate::judge::Validity;
 use crate::nemesis::{Class, missing};
@@ -13,7 +13,7 @@ use crate::run::{RUN_ID, directory, enter, programs};
 pub(super) fn run(options: &Options) -> Result<u8> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     if let Ok(id) = std::env::var(RUN_ID) {
-        return Ok(TOLD + runtime.block_on(inside(options, &id))?);
+        return Ok(VERDICT_BASE + runtime.block_on(run_isolated(options, &id))?);
     }
     let needed = if options.has(Nemesis::Disks) { Class::of("enospc") } else { Vec::new() };
     let missing = missing(&needed, &programs(options.bin.as_deref())?);
@@ -21,7 +21,7 @@ pub(super) fn run(options: &Options) -> Result<u8> {
         let id = format!("{:08x}", rand::rng().random::<u32>());
         let arguments: Vec<String> = std::env::args().skip(1).collect();
         let code = runtime.block_on(enter(&id, &options.disks, &arguments))?;
-        let code = code.and_then(|code| code.checked_sub(TOLD));
+        let code = code.and_then(|code| code.checked_sub(VERDICT_BASE));
         code.filter(|code| *code <= HARNESS).unwrap_or(HARNESS)
     } else {
         println!("unknown: {}", missing.join("; "));
@@ -31,7 +31,7 @@ pub(super) fn run(options: &Options) -> Result<u8> {
     Ok(code)
 }
 
-async fn inside(options: &Options, id: &str) -> Result<u8> {
+async fn run_isolated(options: &Options, id: &str) -> Result<u8> {
     let seed = options.seed.unwrap_or_else(|| rand::rng().random_range(0..1 << 32));
     let dir = directory(&options.store, "operator", &options.nemesis_names(), seed)?;
     println!("{}: operator run, seed {seed}", dir.display());

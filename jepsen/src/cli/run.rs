@@ -14,22 +14,20 @@ use crate::exit::{HARNESS, INVALID, UNKNOWN, USAGE};
 use crate::nemesis::{Class, missing};
 use crate::run::{Keep, Options, RUN_ID, enter, keep_disks, programs, run as record};
 
-/// Put on top of a verdict from inside the name spaces: `unshare` and panics have codes of their own,
-/// 1 among them.
-pub(super) const TOLD: u8 = 10;
+/// Added to the exit code of the isolated process, to distinguish a verdict from the exit codes of
+/// `unshare` and panics, which include 1.
+pub(super) const VERDICT_BASE: u8 = 10;
 
-/// What is written beside the results.
+/// The file for [`Timing`], beside the results.
 pub(super) const TIMING: &str = "timing.json";
 
-/// What the harness itself took.
+/// The harness's own time, peak memory and disk use.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Timing {
-    /// To read the record, judge it, and write the report.
+    /// The time to read the history, check it, and write the report.
     pub judged_ms: u64,
-    /// Of memory, at most.
     pub memory_mib: u64,
-    /// Of the disk, for the history.
     pub history_bytes: u64,
 }
 
@@ -40,16 +38,15 @@ pub(super) fn run(mut options: Options) -> Result<u8> {
     }
     let seed = *options.seed.get_or_insert_with(|| rand::rng().random_range(0..1 << 32));
     if let Ok(id) = std::env::var(RUN_ID) {
-        return inside(&options, &id, seed).map(|code| TOLD + code);
+        return run_isolated(&options, &id, seed).map(|code| VERDICT_BASE + code);
     }
     let programs = programs(options.bin.as_deref())?;
     let mut missing = missing(&options.needed()?, &programs);
     if options.needed()?.contains(&Class::Upgrade) && !options.begins_with_others_than(&programs) {
-        missing
-            .push("upgrade needs a directory with another broker to begin with: --prev-bin".into());
+        missing.push("upgrade needs --prev-bin: a directory with a different broker".into());
     }
     if !missing.is_empty() {
-        println!("unknown: this machine cannot make what was asked for");
+        println!("unknown: this machine cannot inject the requested faults");
         missing.iter().for_each(|why| println!("  {why}"));
         println!("0 passed, 1 failed, 0 skipped");
         return Ok(UNKNOWN);
@@ -57,21 +54,22 @@ pub(super) fn run(mut options: Options) -> Result<u8> {
     let id = format!("{:08x}", rand::rng().random::<u32>());
     let mut arguments: Vec<String> = std::env::args().skip(1).collect();
     arguments.extend(["--seed".into(), seed.to_string()]);
-    // The last one counts, and an earlier one would be refused as a second.
+    // A second `--seed` would be refused.
     if std::env::args().any(|argument| argument == "--seed" || argument.starts_with("--seed=")) {
         arguments.truncate(arguments.len() - 2);
     }
-    // A parent of its own, which stays for as long as the run does: the system ends the run with it.
+    // The run's parent thread must outlive it: the kernel kills the run when that thread exits.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let code = runtime.block_on(enter(&id, &options.disks, &arguments))?;
-    let verdict = code.and_then(|code| code.checked_sub(TOLD)).filter(|code| *code <= HARNESS);
+    let verdict =
+        code.and_then(|code| code.checked_sub(VERDICT_BASE)).filter(|code| *code <= HARNESS);
     if verdict.is_none() {
         println!("0 passed, 1 failed, 0 skipped");
     }
     Ok(verdict.unwrap_or(HARNESS))
 }
 
-fn inside(options: &Options, id: &str, seed: u64) -> Result<u8> {
+fn run_isolated(options: &Options, id: &str, seed: u64) -> Result<u8> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let command = format!("jepsen {}", shlex::try_join(arguments.iter().map(String::as_str))?);
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
@@ -79,8 +77,8 @@ fn inside(options: &Options, id: &str, seed: u64) -> Result<u8> {
     let recorded = runtime.block_on(async {
         tokio::select! {
             recorded = record(options, id, &command) => recorded,
-            () = async { too_long(options.time_limit).await; thaw(options, id) } => {
-                Err(anyhow!("not done within {} s; the seed was {seed}", options.time_limit))
+            () = async { time_limit_passed(options.time_limit).await; thaw(options, id) } => {
+                Err(anyhow!("timed out after {} s; the seed was {seed}", options.time_limit))
             }
             interrupted = interrupted(options, id) => {
                 interrupted?;
@@ -89,12 +87,12 @@ fn inside(options: &Options, id: &str, seed: u64) -> Result<u8> {
             }
         }
     });
-    // Clients that still wait for a node that is gone are not waited for.
+    // Do not wait for clients that are blocked on a dead node.
     runtime.shutdown_background();
     let dir = match recorded {
         Ok(dir) => dir,
         Err(error) => {
-            // What a node did last is on its disk, and nowhere else.
+            // Only the disks show the nodes' last actions.
             let dir = options.store.join("latest");
             if keep != Keep::Never && dir.join("nodes").exists() {
                 pack_disks(options, id, &dir);
@@ -102,7 +100,7 @@ fn inside(options: &Options, id: &str, seed: u64) -> Result<u8> {
             return Err(error);
         }
     };
-    let code = judge(&dir)?;
+    let code = check_and_report(&dir)?;
     let keeps = match options.keep {
         Keep::Always => true,
         Keep::Fail => [INVALID, HARNESS].contains(&code),
@@ -118,13 +116,13 @@ fn inside(options: &Options, id: &str, seed: u64) -> Result<u8> {
 fn pack_disks(options: &Options, id: &str, dir: &Path) {
     match keep_disks(&options.disks, id, dir) {
         Ok(path) => println!("disks: {}", path.display()),
-        // What is known of the run stands without them.
-        Err(error) => eprintln!("jepsen: the disks are not kept: {error:#}"),
+        // The verdict does not depend on the disks.
+        Err(error) => eprintln!("jepsen: failed to archive the disks: {error:#}"),
     }
 }
 
-/// Ends when a run has taken too long; never where there is no limit.
-async fn too_long(seconds: u64) {
+/// Completes after the time limit, or never if it is 0.
+async fn time_limit_passed(seconds: u64) {
     if seconds == 0 {
         return std::future::pending().await;
     }
@@ -137,16 +135,16 @@ async fn interrupted(options: &Options, id: &str) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Who writes to a frozen disk cannot be killed, and this run would wait for it for ever.
+/// Thaws all disks. A process that writes to a frozen disk cannot be killed, so the run would hang.
 fn thaw(options: &Options, id: &str) {
     for node in 1..=options.nodes {
         let disk = crate::run::scratch(&options.disks, id).join(format!("n{node}"));
-        // Hardly any of them is frozen; the others say so.
+        // This fails for disks that are not frozen, which is most of them.
         let _ = crate::net::run("fsfreeze", &format!("-u {}", disk.display()));
     }
 }
 
-fn judge(dir: &Path) -> Result<u8> {
+fn check_and_report(dir: &Path) -> Result<u8> {
     let since = Instant::now();
     let judgement = check(dir, &[], false).with_context(|| dir.display().to_string())?;
     let took = Timing {

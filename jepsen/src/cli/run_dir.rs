@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 
 use crate::history::{Event, Plan, Record, events, read};
 
-/// A recorded run. Its events are paired while they are read, so that a long history is held once.
+/// A recorded run. Events are paired while they are read, so a long history is in memory only once.
 #[derive(Debug)]
 pub struct RunDir {
     pub path: PathBuf,
@@ -23,17 +23,17 @@ impl RunDir {
         let plan = fs::read_to_string(&name).with_context(|| format!("read {}", name.display()))?;
         let plan: Plan = serde_json::from_str(&plan).with_context(|| name.display().to_string())?;
         let (name, file) = history(path)?;
-        let mut broken = None;
-        let sound = events(file).map_while(|event| event.map_err(|e| broken = Some(e)).ok());
-        let record = Record::of(sound);
-        if let Some(error) = broken {
+        let mut read_error = None;
+        let readable = events(file).map_while(|event| event.map_err(|e| read_error = Some(e)).ok());
+        let record = Record::of(readable);
+        if let Some(error) = read_error {
             return Err(error).with_context(|| name.display().to_string());
         }
         let record = record.with_context(|| name.display().to_string())?;
         Ok(Self { path: path.to_owned(), plan, record })
     }
 
-    /// The events themselves, for those who show or export them.
+    /// The raw events, for reports and exports.
     pub fn events(&self) -> Result<Vec<Event>> {
         let (name, file) = history(&self.path)?;
         read(file).with_context(|| name.display().to_string())

@@ -9,15 +9,15 @@ use clap::Args;
 use crate::exit::USAGE;
 use crate::selftest::{self, CASES, Case, FAST, Place, SIMULATED, Simulated};
 
-/// Which bugs, and where.
+/// The arguments of `jepsen selftest`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct Selftest {
     /// Bugs and positive controls by name, such as B07 or PC1 [default: all].
     names: Vec<String>,
-    /// Only the fast ones.
+    /// Only the fast cases.
     #[arg(long, conflicts_with = "names")]
     fast: bool,
-    /// Maximum number of seeds to try per bug.
+    /// Seeds to try for each bug until it is detected, comma-separated.
     #[arg(long, value_delimiter = ',', default_values_t = [1, 2, 3])]
     seeds: Vec<u64>,
     /// Parallel runs.
@@ -42,15 +42,18 @@ pub(super) fn run(args: &Selftest) -> Result<u8> {
     let known = |name: &str| {
         CASES.iter().any(|case| case.name == name) || SIMULATED.iter().any(|bug| bug.name == name)
     };
-    if let Some(stranger) = args.names.iter().find(|name| !known(name)) {
-        eprintln!("jepsen: nothing is called {stranger}; there are {}", all().join(", "));
+    if let Some(unknown) = args.names.iter().find(|name| !known(name)) {
+        eprintln!(
+            "jepsen: no bug or control is named {unknown}; expected one of {}",
+            all().join(", ")
+        );
         return Ok(USAGE);
     }
     let wanted = |name: &str| match args.fast {
         true => FAST.contains(&name),
         false => args.names.is_empty() || args.names.iter().any(|wanted| wanted == name),
     };
-    let place = Place {
+    let config = Place {
         bin: args.bin.clone(),
         store: args.store.clone(),
         disks: args.disks.clone(),
@@ -59,24 +62,24 @@ pub(super) fn run(args: &Selftest) -> Result<u8> {
         controls: true,
         until: None,
     };
-    conclude(&place, &wanted, args.json)
+    conclude(&config, &wanted, args.json)
 }
 
-/// The fast ones, in about a minute: for `ci`, whose own runs show that nothing is found without
-/// bugs. Prints what came of them; the exit code is that of `jepsen selftest`.
-pub(super) fn fast(place: &Place) -> Result<u8> {
-    let place = Place { controls: false, ..place.clone() };
-    conclude(&place, &|name| FAST.contains(&name), false)
+/// Runs the fast cases in about a minute, without control runs: the runs of `ci` serve as those.
+/// Prints the results, and returns the exit code of `jepsen selftest`.
+pub(super) fn fast(config: &Place) -> Result<u8> {
+    let config = Place { controls: false, ..config.clone() };
+    conclude(&config, &|name| FAST.contains(&name), false)
 }
 
-fn conclude(place: &Place, wanted: &dyn Fn(&str) -> bool, json: bool) -> Result<u8> {
+fn conclude(config: &Place, wanted: &dyn Fn(&str) -> bool, json: bool) -> Result<u8> {
     let cases: Vec<&'static Case> = CASES.iter().filter(|case| wanted(case.name)).collect();
     let simulated: Vec<&'static Simulated> =
         SIMULATED.iter().filter(|bug| wanted(bug.name)).collect();
-    let mut report = selftest::run(place, &cases, &simulated)?;
+    let mut report = selftest::run(config, &cases, &simulated)?;
     report.sort();
     let results = report.json();
-    let file = place.store.join("selftest.json");
+    let file = config.store.join("selftest.json");
     fs::write(&file, serde_json::to_string_pretty(&results)?)
         .with_context(|| file.display().to_string())?;
     match json {

@@ -17,7 +17,6 @@ use hyper::{Method, Request, Response, StatusCode, header};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::TcpListener;
 
-/// Timeout for reading a request's head.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Serves the files below a directory until the process is stopped.
@@ -49,16 +48,16 @@ async fn serve(root: PathBuf, port: u16) -> Result<u8> {
 fn respond<B>(root: &Path, request: &Request<B>) -> Response<Full<Bytes>> {
     let path = request.uri().path().strip_prefix('/').filter(|_| request.method() == Method::GET);
     let (status, kind, body) = match path.map(|path| find(root, path)) {
-        None => (StatusCode::BAD_REQUEST, "text/plain", "only GET is understood\n".into()),
+        None => (StatusCode::BAD_REQUEST, "text/plain", "only GET is supported\n".into()),
         Some(Ok((kind, body))) => (StatusCode::OK, kind, body),
-        Some(Err(_)) => (StatusCode::NOT_FOUND, "text/plain", "there is no such file\n".into()),
+        Some(Err(_)) => (StatusCode::NOT_FOUND, "text/plain", "file not found\n".into()),
     };
     let response = Response::builder().status(status);
     let response = response.header(header::CONTENT_TYPE, format!("{kind}; charset=utf-8"));
     response.body(Full::from(body)).expect("the header is valid")
 }
 
-/// A file below `root`, with its type. A directory is its page, or what it holds.
+/// A file below `root`, with its content type. A directory yields its report, index or listing.
 fn find(root: &Path, path: &str) -> std::io::Result<(&'static str, Vec<u8>)> {
     let path = root.join(path).canonicalize()?;
     if !path.starts_with(root) {
@@ -81,7 +80,7 @@ fn find(root: &Path, path: &str) -> std::io::Result<(&'static str, Vec<u8>)> {
 }
 
 fn kind(path: &Path) -> &'static str {
-    match path.extension().and_then(|ending| ending.to_str()) {
+    match path.extension().and_then(|extension| extension.to_str()) {
         Some("html") => "text/html",
         Some("json") => "application/json",
         _ => "text/plain",
@@ -93,10 +92,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_below_are_served_and_no_others() {
+    fn only_files_below_the_root_are_served() {
         let dir = tempfile::tempdir().expect("a directory");
         let root = dir.path().join("store").canonicalize();
-        assert!(root.is_err(), "it is not there yet");
+        assert!(root.is_err(), "it does not exist yet");
         fs::create_dir_all(dir.path().join("store/run")).expect("a directory");
         let root = dir.path().join("store").canonicalize().expect("a directory");
         fs::write(dir.path().join("secret"), "no").expect("a file");

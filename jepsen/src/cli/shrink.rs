@@ -15,14 +15,14 @@ use crate::nemesis::{Schedule, Step};
 use crate::run::run_apart;
 use crate::shrink::minimal;
 
-/// The schedule that is left, in the directory of the run.
+/// The file for the minimized schedule, in the run's directory.
 const SHRUNK: &str = "shrunk.json";
-/// Options of the run that are replaced; whom faults hit is in their schedule.
+/// The run's options that attempts replace. The schedule already contains the targets.
 const REPLACED: [&str; 4] = ["--schedule", "--targets", "--store", "--keep"];
-/// Where attempts are kept, below the directory of the run.
+/// The directory for attempts, below the run's.
 const ATTEMPTS: &str = "shrink";
 
-/// What to make smaller, and how sure to be.
+/// The arguments of `jepsen shrink`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct Shrink {
     /// The directory of an invalid run.
@@ -45,34 +45,34 @@ pub(super) fn run(args: &Shrink) -> Result<u8> {
     let kinds: BTreeSet<Kind> =
         read::<Judgement>(&args.dir, "results.json")?.kinds().into_keys().collect();
     let refused = if kinds.is_empty() {
-        Some("nothing went wrong in it")
+        Some("it has no anomaly")
     } else if schedule.steps.is_empty() {
-        Some("it has no schedule of faults")
+        Some("it has no fault schedule")
     } else if args.repeats < args.shows {
-        Some("more runs are to go wrong than there are")
+        Some("--shows exceeds --repeats")
     } else {
         None
     };
     if let Some(why) = refused {
-        eprintln!("jepsen: {} cannot be made smaller: {why}", args.dir.display());
+        eprintln!("jepsen: cannot shrink {}: {why}", args.dir.display());
         return Ok(USAGE);
     }
     let attempt = Attempt {
         args,
-        options: options(&plan.command).context("the command of this run cannot be read")?,
+        options: options(&plan.command).context("failed to parse the run's command line")?,
         kinds,
         until: Instant::now() + Duration::from_secs(args.time * 60),
     };
     let mut count = 0;
     let steps = minimal(&schedule.steps, |steps| {
         count += 1;
-        attempt.shows(count, steps)
+        attempt.reproduces(count, steps)
     })?;
     let path = args.dir.join(SHRUNK);
     let (before, after) = (schedule.steps.len(), steps.len());
     fs::write(&path, serde_json::to_string_pretty(&Schedule { steps })?)
         .with_context(|| path.display().to_string())?;
-    println!("{after} of {before} faults are left, after {count} smaller schedules:");
+    println!("{after} of {before} faults remain after trying {count} smaller schedules:");
     let options = shlex::try_join(attempt.options.iter().map(String::as_str))?;
     println!("jepsen run {options} --schedule {}", path.display());
     Ok(0)
@@ -93,7 +93,7 @@ fn options(command: &str) -> Option<Vec<String>> {
         if !REPLACED.contains(&name) {
             kept.push(word);
         } else if name == word {
-            // Its value is a word of its own.
+            // Skip its value, which is a separate argument.
             words.next();
         }
     }
@@ -108,17 +108,17 @@ struct Attempt<'a> {
 }
 
 impl Attempt<'_> {
-    /// Whether enough runs with these faults go wrong as the first one did; `None` when there is no
-    /// time left to find out.
-    fn shows(&self, nth: usize, steps: &[Step]) -> Result<Option<bool>> {
+    /// Whether enough runs with these faults reproduce an anomaly of the original run. `None` if
+    /// the time limit passes first.
+    fn reproduces(&self, nth: usize, steps: &[Step]) -> Result<Option<bool>> {
         let store = self.args.dir.join(ATTEMPTS).join(nth.to_string());
         fs::create_dir_all(&store).with_context(|| store.display().to_string())?;
         let schedule = store.join("schedule.json");
         let text = serde_json::to_string_pretty(&Schedule { steps: steps.to_vec() })?;
         fs::write(&schedule, text).with_context(|| schedule.display().to_string())?;
         let log = File::create(store.join("jepsen.log"))?;
-        let (mut wrong, mut left) = (0, self.args.repeats);
-        while wrong < self.args.shows && self.args.shows <= wrong + left {
+        let (mut failures, mut left) = (0, self.args.repeats);
+        while failures < self.args.shows && self.args.shows <= failures + left {
             if self.until < Instant::now() {
                 return Ok(None);
             }
@@ -126,13 +126,13 @@ impl Attempt<'_> {
             let replaced = ["--keep", "never", "--schedule"].map(str::to_owned);
             let options = self.options.iter().cloned().chain(replaced);
             let options = options.chain([schedule.display().to_string()]);
-            // A run that did not come to its end shows nothing.
+            // An unfinished run reproduces nothing.
             let found = run_apart(options, &store, &log)?.judgement;
             let kinds = found.map(|judgement| judgement.kinds()).unwrap_or_default();
-            wrong += u32::from(kinds.keys().any(|kind| self.kinds.contains(kind)));
+            failures += u32::from(kinds.keys().any(|kind| self.kinds.contains(kind)));
         }
-        let shows = self.args.shows <= wrong;
-        let word = if shows { "still goes wrong" } else { "is well" };
+        let shows = self.args.shows <= failures;
+        let word = if shows { "reproduced" } else { "not reproduced" };
         println!("{} faults: {word}", steps.len());
         Ok(Some(shows))
     }

@@ -13,12 +13,12 @@ use tokio::process::Command;
 use super::check::worst;
 use crate::exit::{HARNESS, INVALID, USAGE, VALID};
 
-/// The program that runs one seed; it lies beside this one.
+/// The binary that runs one seed, in the same directory as this one.
 const PROGRAM: &str = "jepsen-sim";
-/// The longest that a simulated second may take.
-const REAL_TIME: Duration = Duration::from_secs(20);
+/// The timeout per simulated second.
+const TIMEOUT_PER_SECOND: Duration = Duration::from_secs(20);
 
-/// Which seeds, and how.
+/// The arguments of `jepsen sim`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct Simulation {
     /// One seed.
@@ -44,7 +44,6 @@ pub(super) struct Simulation {
     journal: Option<PathBuf>,
 }
 
-/// Consecutive seeds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Seeds(std::ops::Range<u64>);
 
@@ -56,16 +55,15 @@ impl FromStr for Seeds {
         let bounds = bounds.and_then(|(from, to)| Some((from.parse().ok()?, to.parse().ok()?)));
         match bounds {
             Some((from, to)) if from < to => Ok(Self(from..to)),
-            Some(_) => Err("there is no seed in it".into()),
+            Some(_) => Err("the range is empty".into()),
             None => Err("expected FROM..TO, as in 1..41".into()),
         }
     }
 }
 
-/// What came of one seed.
-struct Done {
+struct SeedResult {
     code: u8,
-    said: String,
+    text: String,
 }
 
 pub(super) fn run(args: &Simulation) -> Result<u8> {
@@ -80,12 +78,12 @@ pub(super) fn run(args: &Simulation) -> Result<u8> {
     let began = Instant::now();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let codes = runtime.block_on(async {
-        let runs = seeds.map(|seed| one(args, &program, seed));
+        let runs = seeds.map(|seed| run_seed(args, &program, seed));
         let mut runs = stream::iter(runs).buffer_unordered(args.jobs.into());
         let mut codes = Vec::new();
         while let Some(done) = runs.next().await {
             let done = done?;
-            print!("{}", done.said);
+            print!("{}", done.text);
             codes.push(done.code);
             if done.code == USAGE {
                 break;
@@ -102,15 +100,15 @@ pub(super) fn run(args: &Simulation) -> Result<u8> {
     Ok(worst(&codes))
 }
 
-async fn one(args: &Simulation, program: &Path, seed: u64) -> Result<Done> {
-    let mut done = once(args, program, seed).await?;
+async fn run_seed(args: &Simulation, program: &Path, seed: u64) -> Result<SeedResult> {
+    let mut done = simulate(args, program, seed).await?;
     if args.meta && done.0.code != USAGE && done.0.code != HARNESS {
-        let again = once(args, program, seed).await?;
+        let again = simulate(args, program, seed).await?;
         if again.0.code == HARNESS {
             done.0 = again.0;
         } else if let Some(line) = first_difference(&done.1, &again.1) {
             done.0.code = INVALID;
-            done.0.said += &format!("seed {seed}: NOT DETERMINISTIC from here on:\n{line}\n");
+            done.0.text += &format!("seed {seed}: NOT DETERMINISTIC from here on:\n{line}\n");
         }
     }
     let (mut done, journal) = done;
@@ -121,16 +119,16 @@ async fn one(args: &Simulation, program: &Path, seed: u64) -> Result<Done> {
         let bug = args.bug.as_ref().map(|bug| format!(" --bug {bug}")).unwrap_or_default();
         let meta = if args.meta { " --meta" } else { "" };
         let time = args.time;
-        done.said += &format!("REPRODUCE: jepsen sim --seed {seed} --time {time}{bug}{meta}\n");
+        done.text += &format!("REPRODUCE: jepsen sim --seed {seed} --time {time}{bug}{meta}\n");
     }
     Ok(done)
 }
 
-/// What came of a seed, and everything that happened.
-async fn once(args: &Simulation, program: &Path, seed: u64) -> Result<(Done, String)> {
-    let dir = tempfile::tempdir().context("a directory for the nodes")?;
+/// Simulates a seed once, and returns its result and journal.
+async fn simulate(args: &Simulation, program: &Path, seed: u64) -> Result<(SeedResult, String)> {
+    let dir = tempfile::tempdir().context("failed to create the nodes' directory")?;
     let journal = dir.path().join("journal");
-    // Ends when this process is gone, however that ended.
+    // The child is killed when this process exits, for any reason.
     let mut command = Command::new("setpriv");
     command.args(["--pdeathsig", "KILL"]).arg(program);
     command.arg("--seed").arg(seed.to_string()).arg("--time").arg(args.time.to_string());
@@ -139,26 +137,26 @@ async fn once(args: &Simulation, program: &Path, seed: u64) -> Result<(Done, Str
         command.arg("--bug").arg(bug);
     }
     command.stdin(Stdio::null()).kill_on_drop(true);
-    let patience = REAL_TIME * u32::try_from(args.time).unwrap_or(u32::MAX);
-    let Ok(output) = tokio::time::timeout(patience, command.output()).await else {
-        let said = format!("seed {seed}: harness failure: not through after {patience:?}\n");
-        return Ok((Done { code: HARNESS, said }, String::new()));
+    let limit = TIMEOUT_PER_SECOND * u32::try_from(args.time).unwrap_or(u32::MAX);
+    let Ok(output) = tokio::time::timeout(limit, command.output()).await else {
+        let text = format!("seed {seed}: harness failure: timed out after {limit:?}\n");
+        return Ok((SeedResult { code: HARNESS, text }, String::new()));
     };
     let output = output.with_context(|| program.display().to_string())?;
     let code = output.status.code().and_then(|code| u8::try_from(code).ok());
-    // Nodes that were broken on purpose say so, which is of use where something is wrong.
+    // The nodes log errors under injected faults, which are useful only if the run failed.
     if code != Some(0) || std::env::var_os("RUST_LOG").is_some() {
         eprint!("{}", String::from_utf8_lossy(&output.stderr));
     }
-    let mut said = String::from_utf8_lossy(&output.stdout).into_owned();
+    let mut text = String::from_utf8_lossy(&output.stdout).into_owned();
     if code.is_none() {
-        said += &format!("seed {seed}: harness failure: {}\n", output.status);
+        text += &format!("seed {seed}: harness failure: {}\n", output.status);
     }
     let journal = std::fs::read_to_string(journal).unwrap_or_default();
-    Ok((Done { code: code.unwrap_or(HARNESS), said }, journal))
+    Ok((SeedResult { code: code.unwrap_or(HARNESS), text }, journal))
 }
 
-/// Where two journals part.
+/// Describes the first line at which two journals differ.
 fn first_difference(one: &str, other: &str) -> Option<String> {
     if one == other {
         return None;
@@ -176,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn seeds_are_a_range_that_is_not_empty() {
+    fn seeds_are_a_non_empty_range() {
         assert_eq!("3..7".parse(), Ok(Seeds(3..7)));
         for bad in ["3", "7..3", "3..3", "a..b", "3..=4"] {
             assert!(bad.parse::<Seeds>().is_err(), "{bad}");
@@ -184,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn journals_part_at_their_first_difference() {
+    fn the_first_difference_of_journals_is_reported() {
         assert_eq!(first_difference("a\nb\n", "a\nb\n"), None);
         assert!(first_difference("a\nb\n", "a\nc\n").is_some_and(|text| text.contains("2: c")));
         assert!(first_difference("a\nb\n", "a\n").is_some());

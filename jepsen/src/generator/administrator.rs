@@ -6,20 +6,19 @@ use rand::rngs::StdRng;
 use super::{Client, MS};
 use crate::history::Call;
 
-/// A setting is a register for this long; then another one is.
-const REGISTER: u64 = 3_000 * MS;
-/// Whose settings are registers in turn: a quota's, a consumer group's, a topic's.
+/// How long a register is used before the next one.
+const REGISTER_LIFETIME: u64 = 3_000 * MS;
+/// The kinds of settings that serve as registers, in rotation.
 const KINDS: [&str; 3] = ["quota", "group", "topic"];
-/// Topics that one administrator has at least before it removes one.
-const TOPICS: usize = 3;
+/// An administrator removes a topic only if it has more than this many.
+const MIN_TOPICS: usize = 3;
 
-/// Someone with administrative rights.
 #[derive(Debug)]
 pub struct Administrator {
     pub number: u64,
-    /// The topic whose route it asks for.
+    /// The topic whose route it queries.
     pub topic: String,
-    /// Whether settings can be set under a condition.
+    /// Whether it generates compare-and-set operations.
     pub conditions: bool,
     pub next: u64,
     pub mine: Vec<u64>,
@@ -34,7 +33,7 @@ impl Administrator {
 
 impl Client for Administrator {
     fn call(&mut self, now: u64, draining: bool, random: &mut StdRng) -> Option<Call> {
-        let number = now / REGISTER;
+        let number = now / REGISTER_LIFETIME;
         let kind = KINDS[usize::try_from(number % 3).expect("below three")];
         let register = format!("{kind}-{number}");
         let set = String::from("topics");
@@ -52,7 +51,7 @@ impl Client for Administrator {
                 self.mine.push(element);
                 Call::Add { set, element }
             }
-            5 if TOPICS < self.mine.len() => {
+            5 if MIN_TOPICS < self.mine.len() => {
                 let element = self.mine.swap_remove(random.random_range(0..self.mine.len()));
                 Call::Remove { set, element }
             }

@@ -8,18 +8,18 @@ use rand::rngs::StdRng;
 use super::{Client, Keys};
 use crate::history::{Answer, Call, Key, Outcome};
 
-/// Commits rising offsets, each once, and asks for them.
+/// Commits increasing offsets, each once, and queries them.
 ///
-/// An offset never goes back, so a commit below another one changes nothing. For such offsets to be
-/// registers, one client alone commits to each queue.
+/// Offsets never decrease, so a lower commit has no effect. To make them behave as registers, only
+/// one client commits to each queue.
 #[derive(Debug)]
 pub struct Committer {
     pub group: String,
     pub keys: Keys,
-    /// It commits to every `of`-th queue, beginning with this one.
+    /// It commits to every `of`-th queue, starting at this one.
     pub nth: u32,
     pub of: u32,
-    /// Offsets cannot be committed beyond the end of a queue: it asks for the end first.
+    /// Whether commits beyond a queue's end are refused, so that it must query the end first.
     pub bounded: bool,
     pub next: BTreeMap<Key, u64>,
     pub ends: BTreeMap<Key, u64>,

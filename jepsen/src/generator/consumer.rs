@@ -8,30 +8,30 @@ use rand::rngs::StdRng;
 use super::{Client, Keys};
 use crate::history::{Answer, Call, Message, Outcome};
 
-/// How long a patient consumer waits for a message, in ms: the least that official clients ask for.
-const PATIENCE_MS: u64 = 5_000;
-/// Of the answers to receives that are named, this share is lost before anybody looks at them.
-const LOST: f64 = 0.03;
+/// The shortest long-poll timeout that official clients use, in ms.
+const LONG_POLL_MS: u64 = 5_000;
+/// The share of responses to receives with an attempt id that are discarded, as if lost.
+const LOST_RESPONSE_SHARE: f64 = 0.03;
 
-/// A member of a consumer group that pops.
+/// A consumer group member that pops.
 #[derive(Debug)]
 pub struct Consumer {
     pub group: String,
     pub keys: Keys,
-    /// Has messages that it never gets done.
+    /// Whether some messages are poison, which it never acks.
     pub poisoned: bool,
     pub invisible_ms: u64,
     pub wait_ms: u64,
-    /// Until when it waits as long as official clients do, in ns since the start. Whoever waits long shows
-    /// little of what is ready, so nobody does towards the end.
+    /// Until when it long-polls as official clients do, in ns since the start. Long polls reveal
+    /// little about which messages are ready, so they stop well before the end.
     pub patient_until: u64,
-    /// When it reads the dead-letter queue of its group, in ns since the start; never if absent.
+    /// When it reads its group's dead-letter queue, in ns since the start.
     pub dead_letters_at: Option<u64>,
-    /// Names its receives, and repeats one whose answer it did not get, or lost.
+    /// Whether receives carry an attempt id, and are repeated if the response is missing or lost.
     pub names_attempts: bool,
-    /// The receive whose answer it has or waits for, and whether it did not get one.
+    /// The latest receive that may be repeated, and whether it was indeterminate.
     pub last: Option<(Call, bool)>,
-    /// What it was given and has not dealt with: message, handle, and whether it never will.
+    /// Unprocessed deliveries: the message, its handle, and whether it is poison.
     pub held: VecDeque<(Message, u64, bool)>,
     pub turn: u32,
 }
@@ -55,7 +55,7 @@ impl Consumer {
     }
 }
 
-/// A message that its consumers never get done.
+/// Whether consumers always fail to process this message.
 fn is_poison(id: Message) -> bool {
     id.count() % 97 == 41
 }
@@ -63,21 +63,21 @@ fn is_poison(id: Message) -> bool {
 impl Client for Consumer {
     fn call(&mut self, now: u64, draining: bool, random: &mut StdRng) -> Option<Call> {
         let group = self.group.clone();
-        if let Some((call, unanswered)) = self.last.take()
-            && (unanswered || random.random_bool(LOST))
+        if let Some((call, is_indeterminate)) = self.last.take()
+            && (is_indeterminate || random.random_bool(LOST_RESPONSE_SHARE))
         {
             self.held.clear();
             return Some(call);
         }
         if let Some((id, handle, poison)) = self.held.pop_front() {
-            let careless = !draining;
-            if poison || careless && random.random_bool(0.05) {
-                let half_more = self.invisible_ms + self.invisible_ms / 2;
-                let invisible_ms = if random.random_bool(0.5) { 0 } else { half_more };
+            let misbehaves = !draining;
+            if poison || misbehaves && random.random_bool(0.05) {
+                let extended = self.invisible_ms + self.invisible_ms / 2;
+                let invisible_ms = if random.random_bool(0.5) { 0 } else { extended };
                 return Some(Call::ChangeInvisible { group, id, handle, invisible_ms });
             }
-            if careless && random.random_bool(0.03) {
-                // It crashes with what it holds.
+            if misbehaves && random.random_bool(0.03) {
+                // Simulates a crash, which abandons the held messages.
                 self.held.clear();
                 return None;
             }
@@ -91,7 +91,7 @@ impl Client for Consumer {
         let key = self.keys.nth(self.turn);
         let attempt_id = self.names_attempts.then(|| format!("{:016x}", random.random::<u64>()));
         let invisible_ms = self.invisible_ms;
-        let wait_ms = if now < self.patient_until { PATIENCE_MS } else { self.wait_ms };
+        let wait_ms = if now < self.patient_until { LONG_POLL_MS } else { self.wait_ms };
         Some(Call::Receive { group, key, invisible_ms, wait_ms, attempt_id })
     }
 
@@ -100,8 +100,8 @@ impl Client for Consumer {
             (_, Outcome::Ok(Answer::Receive { deliveries, .. })) => {
                 let poison = |id| self.poisoned && is_poison(id);
                 self.held.extend(deliveries.iter().map(|d| (d.id, d.handle, poison(d.id))));
-                let lasts = self.names_attempts && !deliveries.is_empty();
-                self.last = lasts.then(|| (call.clone(), false));
+                let is_repeatable = self.names_attempts && !deliveries.is_empty();
+                self.last = is_repeatable.then(|| (call.clone(), false));
             }
             (Call::Receive { .. }, Outcome::Unknown(_)) if self.names_attempts => {
                 self.last = Some((call.clone(), true));

@@ -9,21 +9,21 @@ use super::Client;
 use super::presence::{Presence, Turn};
 use crate::history::{Answer, Call, Key, Outcome};
 
-/// How far a member has come in a queue of its share.
+/// A member's position in an assigned queue.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Place {
-    /// Where it reads on; unknown until it has asked where its group was.
+pub struct Position {
+    /// The next offset to read; `None` until it has queried the group's offset.
     pub next: Option<u64>,
-    /// Up to here it has committed, or found it so.
+    /// The last offset that it committed, or found committed.
     pub committed: u64,
 }
 
-/// A member of a group that shares its queues out.
+/// A member of a group whose queues are assigned exclusively.
 #[derive(Debug)]
 pub struct Member {
     pub presence: Presence,
-    /// What it has to read.
-    pub share: BTreeMap<Key, Place>,
+    /// Its assigned queues.
+    pub share: BTreeMap<Key, Position>,
 }
 
 impl Member {
@@ -32,15 +32,15 @@ impl Member {
         Self { presence, share: BTreeMap::new() }
     }
 
-    /// Reads on in a queue of its share, or says how far it has come.
+    /// Polls a random assigned queue, or commits its position.
     fn read(&mut self, random: &mut StdRng) -> Option<Call> {
         let nth = random.random_range(0..self.share.len().max(1));
-        let (key, place) = self.share.iter_mut().nth(nth)?;
+        let (key, position) = self.share.iter_mut().nth(nth)?;
         let (group, key) = (self.presence.group.clone(), *key);
-        Some(match place.next {
+        Some(match position.next {
             None => Call::Resume { group, key },
-            Some(next) if place.committed < next && random.random_bool(0.25) => {
-                place.committed = next;
+            Some(next) if position.committed < next && random.random_bool(0.25) => {
+                position.committed = next;
                 Call::Commit { group, key, offset: next }
             }
             Some(next) => Call::Poll { key, from: Some(next), group: Some(group) },
@@ -74,11 +74,11 @@ impl Client for Member {
                 }
             }
             (Call::Resume { key, .. }, Answer::Resume { offset }) => {
-                self.share.insert(*key, Place { next: Some(*offset), committed: *offset });
+                self.share.insert(*key, Position { next: Some(*offset), committed: *offset });
             }
             (Call::Poll { key, .. }, Answer::Poll { entries, .. }) => {
-                if let (Some(place), Some(last)) = (self.share.get_mut(key), entries.last()) {
-                    place.next = Some(last.offset.saturating_add(1));
+                if let (Some(position), Some(last)) = (self.share.get_mut(key), entries.last()) {
+                    position.next = Some(last.offset.saturating_add(1));
                 }
             }
             _ => {}
@@ -94,19 +94,19 @@ mod tests {
     use crate::generator::MS;
 
     #[test]
-    fn who_stood_still_goes_on_where_it_was() {
-        let place = Place { next: Some(5), committed: 5 };
+    fn a_stalled_member_resumes_at_its_position() {
+        let position = Position { next: Some(5), committed: 5 };
         let presence = Presence {
             inside: true,
             still_until: 10 * MS,
             ..Presence::new("billing", "member-1", 0)
         };
-        let mut member = Member { share: [(7, place)].into(), ..Member::new(presence) };
+        let mut member = Member { share: [(7, position)].into(), ..Member::new(presence) };
         let mut random = StdRng::seed_from_u64(1);
         assert_eq!(member.call(9 * MS, false, &mut random), None);
-        let reads_on = Call::Poll { key: 7, from: Some(5), group: Some("billing".into()) };
+        let resumed = Call::Poll { key: 7, from: Some(5), group: Some("billing".into()) };
         assert!(
-            (0..50).any(|_| member.call(10 * MS, false, &mut random).as_ref() == Some(&reads_on))
+            (0..50).any(|_| member.call(10 * MS, false, &mut random).as_ref() == Some(&resumed))
         );
     }
 }

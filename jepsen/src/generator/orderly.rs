@@ -7,7 +7,7 @@ use rand::rngs::StdRng;
 use super::{Client, Keys};
 use crate::history::{Answer, Call, Message, Outcome};
 
-/// How long classic clients trust a queue lock. Nobody else may get its messages meanwhile.
+/// How long classic clients trust a queue lock. No other consumer may get its messages meanwhile.
 const LOCK_MS: u64 = 30_000;
 
 /// Acks every message in order, and repeats an ack until it succeeds: a committed offset covers all

@@ -6,48 +6,48 @@ use rand::rngs::StdRng;
 use super::MS;
 use crate::history::{Call, Change};
 
-/// How long it works at a time.
-const WORKS: std::ops::Range<u64> = 0..2_000 * MS;
+/// The duration of an active period.
+const ACTIVE: std::ops::Range<u64> = 0..2_000 * MS;
 
-/// How long it stays away once it has left: often longer than others may take to get its share.
+/// The absence after leaving, often longer than the others may take to acquire its queues.
 const AWAY: std::ops::Range<u64> = 0..12_000 * MS;
 
-/// How long it stands still at a time: the others may get what it had meanwhile, and it does not know.
-/// Shorter than members have to agree in ([`crate::history::Limits::rebalance_ms`]): who leads since may
-/// not have heard of it.
-const STILL: std::ops::Range<u64> = 500 * MS..4_500 * MS;
+/// The duration of a stall, in which its queues may be reassigned without its knowledge. It is
+/// shorter than [`crate::history::Limits::rebalance_ms`], because a new leader may not know the
+/// member.
+const STALL: std::ops::Range<u64> = 500 * MS..4_500 * MS;
 
-/// Of the times when it stops working, this share it stands still, and leaves at the others.
-const STOPS: f64 = 0.25;
+/// The share of active periods that end in a stall. The others end with leaving.
+const STALL_SHARE: f64 = 0.25;
 
-/// A member, and where it is. Times are in ns since the start.
+/// A member's lifecycle. Times are in ns since the start.
 #[derive(Debug)]
 pub struct Presence {
     pub group: String,
     pub member: String,
-    /// Never leaves once it is in.
+    /// Whether it never leaves after joining.
     pub stays: bool,
-    /// When it goes for good, without a word; never if absent.
+    /// When it crashes permanently, without deregistering.
     pub crashes_at: Option<u64>,
-    /// When it stops to come and go, and is in.
+    /// From this time on it stays in the group.
     pub settles_at: u64,
     pub inside: bool,
-    /// Until when it works.
+    /// The end of the current active period.
     pub works_until: u64,
-    /// When it may come back.
+    /// When it may rejoin.
     pub back_at: u64,
-    /// Until when it stands still. Then it goes on with what it had.
+    /// The end of the current stall, after which it resumes with its old assignment.
     pub still_until: u64,
 }
 
-/// What a member does at one moment.
+/// A member's next action.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Turn {
-    /// Nothing.
+    /// None: it is stalled or absent.
     Rests,
-    /// It comes or goes: whatever it had is not its own any more.
+    /// It joins, leaves or crashes, and loses its assignment.
     Changes(Call),
-    /// What members are for.
+    /// It consumes.
     Works,
 }
 
@@ -67,13 +67,13 @@ impl Presence {
         }
     }
 
-    /// What it does now.
+    /// Advances the lifecycle to `now`.
     pub fn turn(&mut self, now: u64, random: &mut StdRng) -> Turn {
         if now < self.still_until || !self.inside && now < self.back_at {
             return Turn::Rests;
         }
         if !self.inside {
-            self.works_until = now + random.random_range(WORKS);
+            self.works_until = now + random.random_range(ACTIVE);
             return self.changes(Change::Join);
         }
         if self.crashes_at.is_some_and(|at| at < now) {
@@ -83,9 +83,9 @@ impl Presence {
         if self.stays || self.settles_at <= now || now < self.works_until {
             return Turn::Works;
         }
-        if random.random_bool(STOPS) {
-            self.still_until = self.settles_at.min(now + random.random_range(STILL));
-            self.works_until = self.still_until + random.random_range(WORKS);
+        if random.random_bool(STALL_SHARE) {
+            self.still_until = self.settles_at.min(now + random.random_range(STALL));
+            self.works_until = self.still_until + random.random_range(ACTIVE);
             return Turn::Rests;
         }
         self.back_at = self.settles_at.min(now + random.random_range(AWAY));
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_comes_goes_and_settles() {
+    fn a_member_joins_leaves_and_settles() {
         let mut random = StdRng::seed_from_u64(1);
         let mut member = Presence::new("billing", "member-1", 60_000 * MS);
         let (mut changes, mut rests) = (Vec::new(), 0);
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn who_crashed_does_not_come_back() {
+    fn a_crashed_member_does_not_rejoin() {
         let mut random = StdRng::seed_from_u64(1);
         let mut member =
             Presence { crashes_at: Some(5), ..Presence::new("billing", "member-1", u64::MAX) };

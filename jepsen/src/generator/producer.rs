@@ -8,22 +8,22 @@ use crate::history::{Call, Message, Outcome};
 
 /// The shortest and the longest delay, in ms.
 const DELAYS: (u64, u64) = (200, 20_000);
-/// Messages are due so long after senders end, at most, in ms.
+/// Messages are due at most this long after sends end, in ms.
 pub(crate) const DUE_WITHIN: u64 = 4_000;
-/// Of the calls of a sender of delayed messages, this share takes one back.
-const RECALLS: f64 = 0.05;
+/// The share of recalls among the operations of a producer of delayed messages.
+const RECALL_SHARE: f64 = 0.05;
 
-/// How messages are delayed.
+/// The clock parameters for delayed messages.
 #[derive(Debug, Clone, Copy)]
 pub struct Delays {
     /// The wall clock at time 0, in ms since the epoch.
     pub wall_start_ms: u64,
-    /// When senders end, in ns since the start.
+    /// When sends end, in ns since the start.
     pub ends: u64,
 }
 
 impl Delays {
-    /// When a message of now is to be delivered, in ms since the epoch.
+    /// A random delivery time for a message sent now, in ms since the epoch.
     fn due(self, now: u64, random: &mut StdRng) -> u64 {
         let (shortest, longest) = DELAYS;
         let longest = longest.min(self.ends.saturating_sub(now) / MS + DUE_WITHIN);
@@ -31,22 +31,22 @@ impl Delays {
     }
 }
 
-/// A sender of numbered messages.
+/// A producer of numbered messages.
 #[derive(Debug)]
 pub struct Producer {
     pub sender: u32,
     pub keys: Keys,
     pub batches: bool,
-    /// How many message groups it sends to; none if 0.
+    /// The number of message groups that it sends to, or 0.
     pub message_groups: u32,
     pub delays: Option<Delays>,
-    /// Sends again what it knows nothing of, until that is stored.
+    /// Whether it retries an indeterminate send until it succeeds.
     pub again: bool,
-    /// When its topic gets more queues, in ns since the start, and how many it has then.
+    /// When it extends its topic, in ns since the start, and the new number of queues.
     pub grows: Option<(u64, u32)>,
     pub next: u32,
     pub repeat: Option<Call>,
-    /// The send under way repeats one that may have been done.
+    /// Whether the send in flight is the retry of an indeterminate one.
     pub in_doubt: bool,
     pub sent: Vec<Message>,
 }
@@ -86,7 +86,7 @@ impl Client for Producer {
         if let Some(call) = self.repeat.take() {
             return Some(call);
         }
-        if self.delays.is_some() && !self.sent.is_empty() && random.random_bool(RECALLS) {
+        if self.delays.is_some() && !self.sent.is_empty() && random.random_bool(RECALL_SHARE) {
             let id = self.sent[random.random_range(0..self.sent.len())];
             return Some(Call::Recall { id });
         }
@@ -98,7 +98,7 @@ impl Client for Producer {
             let of = random.random_range(0..self.message_groups);
             crate::history::message_group(self.sender, of)
         });
-        // A message group lives in one queue.
+        // A message group stays in one queue.
         let nth = if message_group.is_some() { self.sender } else { nth };
         let key = self.keys.nth(nth);
         Some(Call::Send { key, ids, message_group, deliver_at })
@@ -115,7 +115,7 @@ impl Client for Producer {
             (Call::Send { .. }, Outcome::Unknown(_)) if self.again => {
                 (self.repeat, self.in_doubt) = (Some(call.clone()), true);
             }
-            // That this attempt was refused tells nothing of the first.
+            // A failed retry leaves the first attempt indeterminate.
             (Call::Send { .. }, Outcome::Failed(_)) if self.in_doubt => {
                 self.repeat = Some(call.clone());
             }

@@ -8,14 +8,12 @@ use rand::rngs::StdRng;
 use super::{Client, Keys};
 use crate::history::{Answer, Call, Key, Message, Outcome};
 
-/// Look-ups that a reader has in mind at most.
-const LOOKUPS: usize = 64;
+const MAX_LOOKUPS: usize = 64;
 
-/// A reader of queues.
 #[derive(Debug)]
 pub struct Reader {
     pub keys: Keys,
-    /// Looks back at random places, asks for bounds, looks messages up.
+    /// Whether it also polls random earlier offsets, queries bounds, and looks messages up.
     pub seeks: bool,
     pub next: BTreeMap<Key, u64>,
     pub lookups: Vec<(Key, Message)>,
@@ -54,10 +52,10 @@ impl Client for Reader {
         if let (Call::Poll { key, .. }, Outcome::Ok(Answer::Poll { entries, .. })) = (call, outcome)
             && let Some(last) = entries.last()
         {
-            // Who looked back goes on where it was: the end is where reads can be stale.
+            // After a seek it resumes at its furthest offset, since stale reads occur at the end.
             let next = self.next.entry(*key).or_default();
             *next = last.offset.saturating_add(1).max(*next);
-            if self.lookups.len() < LOOKUPS {
+            if self.lookups.len() < MAX_LOOKUPS {
                 self.lookups.push((*key, last.id));
             }
         }

@@ -9,41 +9,39 @@ use rand::rngs::StdRng;
 use super::{Client, Keys};
 use crate::history::{Call, Message, Outcome, Resolution};
 
-/// Of the transactions, this share commits.
-const COMMITS: f64 = 0.7;
-/// Of the producers that decided, this share says nothing and waits to be asked.
-const SILENT: f64 = 0.2;
+const COMMIT_SHARE: f64 = 0.7;
+/// The share of decided transactions whose end is not sent, so that the broker must check them.
+const UNSENT_END_SHARE: f64 = 0.2;
 const ACCOUNTS: u32 = 4;
-/// Of so many transactions, the producer of one asks for the opposite of what it was just told is done,
-/// and somebody else asks for the opposite of one while its producer ends it.
-const CONTRARY: u64 = 8;
-/// Of so many transactions, the producer of one does not know yet when it is asked for the first time.
-const HESITANT: u64 = 4;
+/// One transaction in this many gets the opposite end from its producer after the first is
+/// confirmed. Another gets the opposite end concurrently from a second client.
+const CONFLICT_EVERY: u64 = 8;
+/// One transaction in this many is still undecided at its first check.
+const UNDECIDED_EVERY: u64 = 4;
 
-/// What producers of transactions decided: their own book, which survives everything.
+/// The producers' local record of transaction decisions, which survives all faults.
 #[derive(Debug, Default)]
 pub struct Ledger {
     decided: BTreeMap<Message, Resolution>,
-    /// Transactions whose producer fell silent, and since when.
-    silent: Vec<(Message, u64)>,
-    /// Ends that whoever comes next asks for, against the producer that asks for the opposite.
-    rivals: Vec<Call>,
-    /// Transactions of which some end was confirmed.
-    over: BTreeSet<Message>,
-    /// Transactions whose producer did not know yet.
-    hesitated: BTreeSet<Message>,
+    /// Transactions that may need a check because no end was confirmed, and since when.
+    unresolved: Vec<(Message, u64)>,
+    /// Conflicting ends, which the next client sends concurrently with the producer's.
+    conflicting_ends: Vec<Call>,
+    /// Transactions with a confirmed end.
+    ended: BTreeSet<Message>,
+    reported_undecided: BTreeSet<Message>,
 }
 
 impl Ledger {
-    /// What the producer of a transaction answers; undecided if it has to be asked again.
+    /// The response to a transaction check. `Undecided` requires another check.
     pub fn answer(&mut self, tx: Message) -> Resolution {
-        if tx.count() % HESITANT == 2 && self.hesitated.insert(tx) {
+        if tx.count() % UNDECIDED_EVERY == 2 && self.reported_undecided.insert(tx) {
             return Resolution::Undecided;
         }
         self.resolve(tx)
     }
 
-    /// What was decided of a transaction; one that nobody decided is rolled back from now on.
+    /// A transaction's decision. An undecided transaction is rolled back permanently.
     pub fn resolve(&mut self, tx: Message) -> Resolution {
         *self.decided.entry(tx).or_insert(Resolution::Rollback)
     }
@@ -56,7 +54,7 @@ fn opposite(resolution: Resolution) -> Resolution {
     }
 }
 
-fn open(ledger: &Mutex<Ledger>) -> MutexGuard<'_, Ledger> {
+fn lock(ledger: &Mutex<Ledger>) -> MutexGuard<'_, Ledger> {
     ledger.lock().expect("no holder panics")
 }
 
@@ -67,9 +65,9 @@ pub struct Teller {
     keys: Keys,
     next: u32,
     ledger: Arc<Mutex<Ledger>>,
-    then: Option<Call>,
-    /// The opposite of an end that was confirmed: it has to be refused.
-    contrary: Option<Call>,
+    next_call: Option<Call>,
+    /// The opposite of a confirmed end, which must be refused.
+    opposite_end: Option<Call>,
     now: u64,
 }
 
@@ -81,8 +79,8 @@ impl Teller {
             keys,
             next: 0,
             ledger: Arc::clone(ledger),
-            then: None,
-            contrary: None,
+            next_call: None,
+            opposite_end: None,
             now: 0,
         }
     }
@@ -91,28 +89,28 @@ impl Teller {
 impl Client for Teller {
     fn call(&mut self, now: u64, draining: bool, random: &mut StdRng) -> Option<Call> {
         self.now = now;
-        let rival = || open(&self.ledger).rivals.pop();
-        if let Some(contrary) = self.contrary.take().or_else(rival) {
-            return Some(contrary);
+        let conflicting_end = || lock(&self.ledger).conflicting_ends.pop();
+        if let Some(opposite_end) = self.opposite_end.take().or_else(conflicting_end) {
+            return Some(opposite_end);
         }
-        match self.then.take() {
+        match self.next_call.take() {
             Some(Call::Decide { tx, .. }) => {
-                let commits = random.random_bool(COMMITS);
+                let commits = random.random_bool(COMMIT_SHARE);
                 let resolution = if commits { Resolution::Commit } else { Resolution::Rollback };
-                // Who was asked before it decided has answered for it.
-                let resolution = *open(&self.ledger).decided.entry(tx).or_insert(resolution);
+                // An earlier transaction check has already fixed the decision.
+                let resolution = *lock(&self.ledger).decided.entry(tx).or_insert(resolution);
                 return Some(Call::Decide { tx, resolution });
             }
             Some(end) => {
-                if let (Call::End { tx, .. }, true) = (&end, random.random_bool(SILENT)) {
-                    open(&self.ledger).silent.push((*tx, now));
+                if let (Call::End { tx, .. }, true) = (&end, random.random_bool(UNSENT_END_SHARE)) {
+                    lock(&self.ledger).unresolved.push((*tx, now));
                     return None;
                 }
                 if let Call::End { tx, resolution } = &end
-                    && tx.count() % CONTRARY == 5
+                    && tx.count() % CONFLICT_EVERY == 5
                 {
-                    let rival = Call::End { tx: *tx, resolution: opposite(*resolution) };
-                    open(&self.ledger).rivals.push(rival);
+                    let conflicting_end = Call::End { tx: *tx, resolution: opposite(*resolution) };
+                    lock(&self.ledger).conflicting_ends.push(conflicting_end);
                 }
                 return Some(end);
             }
@@ -131,35 +129,36 @@ impl Client for Teller {
 
     fn told(&mut self, call: &Call, outcome: &Outcome) {
         if let (Call::End { tx, .. }, Outcome::Ok(_)) = (call, outcome) {
-            open(&self.ledger).over.insert(*tx);
+            lock(&self.ledger).ended.insert(*tx);
         }
         match (call, outcome) {
             (Call::Prepare { tx, .. }, Outcome::Ok(_)) => {
                 let resolution = Resolution::Undecided;
-                self.then = Some(Call::Decide { tx: *tx, resolution });
+                self.next_call = Some(Call::Decide { tx: *tx, resolution });
             }
-            // Its half message may exist, and nobody will say what becomes of it.
+            // The half message may exist, and no end will be sent for it.
             (Call::Prepare { tx, .. }, Outcome::Unknown(_)) => {
-                open(&self.ledger).silent.push((*tx, self.now));
+                lock(&self.ledger).unresolved.push((*tx, self.now));
             }
             (Call::Decide { tx, resolution }, Outcome::Ok(_)) => {
-                self.then = Some(Call::End { tx: *tx, resolution: *resolution });
+                self.next_call = Some(Call::End { tx: *tx, resolution: *resolution });
             }
             (Call::End { tx, resolution }, _)
-                if open(&self.ledger).decided.get(tx) != Some(resolution) => {}
-            (Call::End { tx, resolution }, Outcome::Ok(_)) if tx.count() % CONTRARY == 3 => {
+                if lock(&self.ledger).decided.get(tx) != Some(resolution) => {}
+            (Call::End { tx, resolution }, Outcome::Ok(_)) if tx.count() % CONFLICT_EVERY == 3 => {
                 let resolution = opposite(*resolution);
-                self.contrary = Some(Call::End { tx: *tx, resolution });
+                self.opposite_end = Some(Call::End { tx: *tx, resolution });
             }
             (Call::End { tx, .. }, Outcome::Unknown(_) | Outcome::Failed(_)) => {
-                open(&self.ledger).silent.push((*tx, self.now));
+                lock(&self.ledger).unresolved.push((*tx, self.now));
             }
             _ => {}
         }
     }
 }
 
-/// Is asked about what fell silent, by a cluster that asks `after` ns, and answers from the ledger.
+/// Generates the checks of a cluster whose transactions time out in `after` ns, and responds from
+/// the ledger.
 #[derive(Debug)]
 pub struct Questions {
     pub ledger: Arc<Mutex<Ledger>>,
@@ -168,13 +167,13 @@ pub struct Questions {
 
 impl Client for Questions {
     fn call(&mut self, now: u64, _: bool, _: &mut StdRng) -> Option<Call> {
-        let mut ledger = open(&self.ledger);
-        let due = ledger.silent.iter().position(|(_, at)| at + self.after < now)?;
-        let (tx, _) = ledger.silent.remove(due);
-        (!ledger.over.contains(&tx)).then_some(Call::Check { tx })
+        let mut ledger = lock(&self.ledger);
+        let due = ledger.unresolved.iter().position(|(_, at)| at + self.after < now)?;
+        let (tx, _) = ledger.unresolved.remove(due);
+        (!ledger.ended.contains(&tx)).then_some(Call::Check { tx })
     }
 
     fn resolution(&mut self, tx: Message) -> Resolution {
-        open(&self.ledger).resolve(tx)
+        lock(&self.ledger).resolve(tx)
     }
 }

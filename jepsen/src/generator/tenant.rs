@@ -8,7 +8,7 @@ use rand::rngs::StdRng;
 use super::{Client, MS};
 use crate::history::{Call, Outcome, Revocation};
 
-/// How long a user has its right, and how long it is without: well beyond the 5 s that a revocation
+/// How long a permission stays granted, and how long revoked: well beyond the 5 s that a revocation
 /// may take.
 const GRANTED: Range<u64> = 500 * MS..3_000 * MS;
 const REVOKED: Range<u64> = 7_000 * MS..14_000 * MS;

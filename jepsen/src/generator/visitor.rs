@@ -6,7 +6,7 @@ use super::presence::{Presence, Turn};
 use super::{Client, Consumer};
 use crate::history::{Call, Outcome};
 
-/// A member of a group whose queues are everybody's.
+/// A member of a group in which every member pops from all queues.
 #[derive(Debug)]
 pub struct Visitor {
     pub presence: Presence,
@@ -18,7 +18,7 @@ impl Client for Visitor {
         match self.presence.turn(now, random) {
             Turn::Rests => None,
             Turn::Changes(call) => {
-                // What it held comes to others when its time is over.
+                // Its held messages are redelivered once their invisible duration expires.
                 self.consumer.held.clear();
                 Some(call)
             }

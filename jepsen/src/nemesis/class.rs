@@ -27,7 +27,7 @@ pub enum Target {
     NameServers,
 }
 
-/// For how long a fault lasts, in ms.
+/// The range of a fault's duration, in ms.
 type Lasts = std::ops::Range<u64>;
 
 macro_rules! classes {
@@ -39,40 +39,39 @@ macro_rules! classes {
         }
 
         impl Class {
-            /// All of them.
             pub const ALL: &[Self] = &[$(Self::$class),*];
 
-            /// As in histories.
+            /// The name in histories and in `--nemesis`.
             #[must_use]
             pub fn name(self) -> &'static str {
                 match self { $(Self::$class => $name),* }
             }
 
-            /// The name that stands for it and its relatives.
+            /// The name of its group of related classes.
             #[must_use]
             pub fn package(self) -> &'static str {
                 match self { $(Self::$class => $package),* }
             }
 
-            /// What the machine has to be able to do.
+            /// The machine capability that it requires.
             #[must_use]
             pub fn need(self) -> Need {
                 match self { $(Self::$class => $need),* }
             }
 
-            /// Whom it may hit; more often those that are named more often.
+            /// Its possible targets. A repeated target is chosen more often.
             #[must_use]
             pub fn targets(self) -> &'static [Target] {
                 match self { $(Self::$class => &[$(Target::$target),+]),* }
             }
 
-            /// How long it lasts, in ms.
+            /// The range of its duration, in ms.
             #[must_use]
             pub fn lasts(self) -> Lasts {
                 match self { $(Self::$class => $lasts),* }
             }
 
-            /// What it does, in a sentence.
+            /// A one-sentence description.
             #[must_use]
             pub fn meaning(self) -> &'static str {
                 match self { $(Self::$class => concat!($($doc),+)),* }
@@ -82,128 +81,128 @@ macro_rules! classes {
 }
 
 classes! {
-    /// SIGKILL, and a start later.
+    /// Kills a node with SIGKILL, and restarts it later.
     Kill = "kill", "kill", Need::Nothing, [Leader, Leader, Follower], 300..1_500;
-    /// SIGKILL for everybody at once.
+    /// Kills all nodes at once.
     KillAll = "kill-all", "kill", Need::Nothing, [All], 100..600;
-    /// SIGKILL for a leader that is held right before or after a command, which nobody has heard of.
+    /// Kills a leader that is held just before or after a command, unknown to any other process.
     Moment = "moment", "moment", Need::Build, [Leader], 300..1_500;
-    /// SIGSTOP, and SIGCONT later.
+    /// Pauses a node with SIGSTOP, and resumes it later.
     Pause = "pause", "pause", Need::Nothing, [Leader, Leader, Follower], 500..3_500;
-    /// SIGKILL for so many at once that the others can do nothing.
+    /// Kills a majority at once.
     KillMost = "kill-majority", "majority", Need::Nothing, [Majority], 100..600;
-    /// So many stand still that the others can do nothing.
+    /// Pauses a majority.
     PauseMost = "pause-majority", "majority", Need::Nothing, [Majority], 500..3_000;
-    /// The power of so many is cut at once that the others can do nothing, who keep what they had.
+    /// Cuts the power of a majority at once. The other nodes keep their data.
     PowerMost = "power-majority", "majority", Need::OwnDisk, [Majority], 50..600;
-    /// The same where of what was not synced any part is gone.
+    /// Cuts the power of a majority at once, with torn writes.
     TornMost = "torn-majority", "majority", Need::TornDisk, [Majority], 50..600;
-    /// SIGTERM, and a start once it has ended.
+    /// Stops a node with SIGTERM, and restarts it once it has exited.
     Restart = "restart", "restart", Need::Nothing, [Leader, Leader, Follower], 200..600;
-    /// SIGTERM and start with another program, one after the other.
+    /// Restarts each node in turn on the new binary.
     Upgrade = "upgrade", "upgrade", Need::Nothing, [Cluster], 100..200;
-    /// SIGTERM and start, one after the other.
+    /// Restarts each node in turn with SIGTERM.
     Rolling = "restart-rolling", "restart", Need::Nothing, [Cluster], 100..200;
-    /// The leader is cut off from the other nodes, and clients still reach it.
+    /// Partitions the leader from the other nodes. Clients still reach it.
     PartLeader = "part-leader", "part", Need::Network, [Leader], 2_000..3_500;
-    /// One node is cut off from the other nodes.
+    /// Partitions a follower from the other nodes.
     PartOne = "part-one", "part", Need::Network, [Follower], 500..2_500;
-    /// The nodes fall into two parts, the smaller one with the leader in it.
+    /// Splits the nodes into two components, with the leader in the minority.
     PartHalves = "part-halves", "part", Need::Network, [Leader], 2_000..3_500;
-    /// What the leader sends does not arrive, and it hears everybody.
+    /// Drops a node's packets to its peers. It still receives theirs.
     PartOneWay = "part-one-way", "part", Need::Network, [Leader, Follower], 1_000..3_000;
-    /// Each node reaches its neighbours alone.
+    /// Lets each node reach only its neighbours in a ring.
     PartRing = "part-ring", "part", Need::Network, [Cluster], 1_500..3_000;
-    /// Two halves that reach each other over one node.
+    /// Splits the nodes into two halves, with one bridge node that reaches both.
     PartBridge = "part-bridge", "part", Need::Network, [Cluster], 1_500..3_000;
-    /// Clients do not reach the leader, which everybody else does.
+    /// Partitions the leader from the clients only.
     PartClients = "part-clients", "part", Need::Network, [Leader], 1_000..2_500;
-    /// A share of all packets between nodes is dropped.
+    /// Drops a share of all packets between nodes.
     Loss = "loss", "loss", Need::Network, [Cluster], 1_000..3_000;
-    /// Whatever a node gets comes late.
+    /// Delays a node's incoming packets.
     Delay = "delay", "delay", Need::Packets, [Leader, Follower], 1_000..3_000;
-    /// Whatever a node gets comes late, and in another order than it was sent.
+    /// Delays and reorders a node's incoming packets.
     Reorder = "reorder", "delay", Need::Packets, [Leader, Follower], 1_000..3_000;
-    /// Whatever a node gets comes twice.
+    /// Duplicates a node's incoming packets.
     Duplicate = "duplicate", "delay", Need::Packets, [Leader, Follower], 1_000..3_000;
-    /// Connections to a node are reset.
+    /// Resets the connections to a node.
     Reset = "reset", "reset", Need::Network, [Leader, Follower], 200..800;
-    /// Whatever a node gets comes at a low rate.
+    /// Limits a node's incoming bandwidth.
     Bandwidth = "bandwidth", "bandwidth", Need::Shaping, [Leader, Follower], 1_000..3_000;
-    /// The leadership is handed over, again and again.
+    /// Transfers leadership repeatedly.
     Transfer = "transfer", "transfer", Need::Nothing, [Cluster], 800..2_000;
-    /// A NameServer is killed.
+    /// Kills a NameServer.
     NsKill = "ns-kill", "ns", Need::Nothing, [NameServer], 500..2_500;
-    /// All NameServers are killed, which those who are connected to brokers do not notice.
+    /// Kills all NameServers. Clients that are connected to brokers are unaffected.
     NsKillAll = "ns-kill-all", "ns", Need::Nothing, [NameServers], 500..2_500;
-    /// A NameServer is stopped, and goes on later.
+    /// Pauses a NameServer, and resumes it later.
     NsPause = "ns-pause", "ns", Need::Nothing, [NameServer], 500..2_500;
-    /// No broker reaches a NameServer, which clients do: it tells them what was.
+    /// Partitions a NameServer from the brokers, so that it serves stale routes to clients.
     NsPart = "ns-part", "ns", Need::Network, [NameServer], 1_000..3_500;
-    /// Power is cut: what was not synced is gone.
+    /// Cuts a node's power, which loses its unsynced data.
     Power = "power", "power", Need::OwnDisk, [Leader, Leader, Follower], 100..600;
-    /// The power of everybody is cut at once.
+    /// Cuts the power of all nodes at once.
     PowerAll = "power-all", "power", Need::OwnDisk, [All], 50..400;
-    /// Power is cut, and of what was not synced any part is gone: writes are torn and out of order.
+    /// Cuts a node's power and loses any part of its unsynced data: writes are torn and reordered.
     Torn = "torn", "torn", Need::TornDisk, [Leader, Leader, Follower], 100..600;
-    /// The same for everybody at once.
+    /// Cuts the power of all nodes at once, with torn writes.
     TornAll = "torn-all", "torn", Need::TornDisk, [All], 50..400;
-    /// Not a block is free on the disk.
+    /// Fills a node's disk to the last block.
     Full = "enospc", "enospc", Need::OwnDisk, [Leader, Follower], 800..2_000;
-    /// The disk takes no writes for a while; who writes waits.
+    /// Freezes a node's file system, so that writes block.
     Freeze = "fsfreeze", "freeze", Need::OwnDisk, [Leader, Follower], 500..4_000;
-    /// The disk takes long for everything.
+    /// Slows a node's disk with repeated short freezes.
     SlowDisk = "slow-disk", "slow", Need::OwnDisk, [Leader, Follower], 800..2_500;
-    /// A sync of the log answers EIO, once.
+    /// Fails one sync of the log with EIO.
     ErrorSync = "eio-sync", "eio", Need::Build, [Leader, Follower], 1_000..2_000;
-    /// A write to the log answers EIO, once.
+    /// Fails one write to the log with EIO.
     ErrorWrite = "eio-write", "eio", Need::Build, [Leader, Follower], 1_000..2_000;
-    /// A read of the log answers EIO, once.
+    /// Fails one read of the log with EIO.
     ErrorRead = "eio-read", "eio", Need::Build, [Leader, Follower], 1_000..2_000;
-    /// A bit flips in a file of the log of a node that is down.
+    /// Flips a bit in a log segment of a stopped node.
     FlipLog = "bitflip-log", "bitflip", Need::Nothing, [One], 100..600;
-    /// A bit flips in a table of the state of a node that is down.
+    /// Flips a bit in a state file of a stopped node.
     FlipState = "bitflip-state", "bitflip", Need::Nothing, [One], 100..600;
-    /// A bit flips in the snapshot of a node that is down.
+    /// Flips a bit in the snapshot of a stopped node.
     FlipSnapshot = "bitflip-snapshot", "bitflip", Need::Nothing, [One], 100..600;
-    /// A bit flips in one slot of a node's vote and term.
+    /// Flips a bit in one slot of a node's hard state (term and vote).
     FlipHardState = "bitflip-hardstate", "bitflip", Need::Nothing, [One], 100..600;
-    /// A bit flips in one copy of who a node is.
+    /// Flips a bit in one copy of a node's identity file.
     FlipIdentity = "bitflip-identity", "bitflip", Need::Nothing, [One], 100..600;
-    /// A file of the log of a node that is down loses its end.
+    /// Truncates a log segment of a stopped node.
     TruncateLog = "truncate-log", "truncate", Need::Nothing, [One], 100..600;
-    /// A table of the state of a node that is down loses its end.
+    /// Truncates a state file of a stopped node.
     TruncateState = "truncate-state", "truncate", Need::Nothing, [One], 100..600;
-    /// A file of the snapshot of a node that is down loses its end.
+    /// Truncates a snapshot file of a stopped node.
     TruncateSnapshot = "truncate-snapshot", "truncate", Need::Nothing, [One], 100..600;
-    /// The vote of a node that is down loses its second copy, or a part of it.
+    /// Truncates a stopped node's hard state, removing all or part of its second slot.
     TruncateHardState = "truncate-hardstate", "truncate", Need::Nothing, [One], 100..600;
-    /// One copy of the identity of a node that is down loses its end.
+    /// Truncates one copy of a stopped node's identity file.
     TruncateIdentity = "truncate-identity", "truncate", Need::Nothing, [One], 100..600;
-    /// A replica loses its vote, and gets it back.
+    /// Demotes a voter to a learner, and promotes it again.
     Demote = "member-demote", "member", Need::Nothing, [Leader, Follower], 300..1_000;
-    /// A replica is removed for good, and a new one added in its place.
+    /// Removes a replica permanently, and adds a new one.
     Remove = "member-remove", "member", Need::Nothing, [Leader, Follower], 300..1_000;
-    /// A replica loses its disk, and a new one replaces it.
+    /// Wipes a replica's disk, and replaces it with a new replica.
     Replace = "member-replace", "member", Need::Nothing, [Leader, Follower], 300..1_000;
-    /// A copy is asked of each node, which makes a snapshot for it.
+    /// Requests a backup from each node, which makes it take a snapshot.
     Backup = "backup", "backup", Need::Nothing, [Cluster], 100..300;
-    /// The wall clock jumps.
+    /// Moves a node's wall clock forward or back.
     ClockBump = "clock-bump", "clock", Need::Clock, [Leader, Follower], 500..2_000;
-    /// The wall clock jumps by days or years, forward and back.
+    /// Moves a node's wall clock by days or years, both forward and back.
     ClockLeap = "clock-leap", "clock", Need::Clock, [Leader, Follower], 2_000..7_000;
-    /// The wall clock jumps to and fro.
+    /// Moves a node's wall clock back and forth rapidly.
     ClockStrobe = "clock-strobe", "clock", Need::Clock, [Leader, Follower], 800..2_500;
-    /// The wall clock runs too fast.
+    /// Makes a node's wall clock run fast.
     ClockDrift = "clock-drift", "clock", Need::Clock, [Leader, Follower], 1_000..3_000;
-    /// Others want the processors.
+    /// Keeps all CPUs busy.
     Cpu = "cpu", "cpu", Need::Nothing, [Cluster], 800..2_000;
-    /// A node has no more memory than it uses: copies of files go, and who needs more waits.
+    /// Limits a node's memory to its current use: cached pages are evicted, and allocations stall.
     Memory = "memory", "memory", Need::Memory, [Leader, Follower], 800..2_500;
 }
 
 impl Class {
-    /// The classes that a word stands for: one of that name, or those of a package.
+    /// The classes in the package named `word`, or else the class of that name.
     #[must_use]
     pub fn of(word: &str) -> Vec<Self> {
         let named = Self::ALL.iter().filter(|class| class.name() == word);
@@ -215,21 +214,21 @@ impl Class {
         named
     }
 
-    /// Those of its [`Self::targets`] that are among these; all of them if `only` is empty.
+    /// Its [`Self::targets`] that are in `only`, or all of them if `only` is empty.
     #[must_use]
     pub fn targets_among(self, only: &[Target]) -> Vec<Target> {
         let all = self.targets().iter().copied();
         all.filter(|target| only.is_empty() || only.contains(target)).collect()
     }
 
-    /// Whether it is meant to leave no majority.
+    /// Whether it deliberately impairs a majority.
     #[must_use]
     pub fn takes_majority(self) -> bool {
         let all = matches!(self, Self::KillAll | Self::PowerAll | Self::TornAll);
         all || self.targets() == [Target::Majority]
     }
 
-    /// Whether it touches all nodes a little, so that nothing else may be broken meanwhile.
+    /// Whether it partly impairs every node, so that no other fault may overlap it.
     #[must_use]
     pub fn is_everywhere(self) -> bool {
         matches!(
@@ -238,7 +237,7 @@ impl Class {
         )
     }
 
-    /// Whether it needs five nodes to be something else than another class.
+    /// Whether it needs five nodes to differ from other classes.
     #[must_use]
     pub fn needs_five(self) -> bool {
         matches!(self, Self::PartRing | Self::PartBridge)
@@ -250,7 +249,7 @@ mod tests {
     use super::Class;
 
     #[test]
-    fn a_word_stands_for_a_package_or_for_one_class() {
+    fn a_name_selects_a_package_or_one_class() {
         assert_eq!(Class::of("kill"), [Class::Kill, Class::KillAll]);
         assert_eq!(Class::of("kill-all"), [Class::KillAll]);
         assert_eq!(Class::of("part-leader"), [Class::PartLeader]);

@@ -11,17 +11,17 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::budget::Budget;
-use super::{Aim, Class, Effect, Schedule, Step, Target, Tools, acts, damage};
+use super::{Class, Effect, Schedule, Step, Target, Tools, Victims, damage, dispatch};
 use crate::history::{Body, Fault, Phase, Process};
 
-/// A fault without a safe target waits so long for one, so often.
-const AGAIN: Duration = Duration::from_millis(300);
+/// A fault without a safe target is retried at this interval, up to [`ATTEMPTS`] times.
+const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 const ATTEMPTS: usize = 60;
-/// How long a leader is waited for, when one is to be hit.
-const LEADER: Duration = Duration::from_secs(2);
+/// How long a fault waits for a leader before it chooses its victims.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Carries the steps out, each when its time comes; returns when everything is healed again. An
-/// error is one of this machine, and not of the cluster.
+/// Executes each step at its time, and returns once all faults are healed. An error is a harness
+/// failure, not a failure of the cluster.
 pub async fn run(tools: &Arc<Tools>, schedule: &Schedule) -> Result<()> {
     let budget = Arc::new(Mutex::new(Budget::of(tools.cluster.nodes.len())));
     let start = Instant::now();
@@ -37,7 +37,7 @@ pub async fn run(tools: &Arc<Tools>, schedule: &Schedule) -> Result<()> {
     let mut result = Ok(());
     while let Some(done) = steps.join_next().await {
         let done = done.unwrap_or_else(|panic| Err(panic.into()));
-        // The others heal what they broke before the first error is told.
+        // The other faults are healed before the first error is returned.
         result = result.and(done);
     }
     result
@@ -53,50 +53,50 @@ struct Active<'a> {
 impl Active<'_> {
     async fn run(&self) -> Result<()> {
         let mut random = StdRng::seed_from_u64(self.step.seed);
-        let mut aim = None;
+        let mut victims = None;
         for _ in 0..ATTEMPTS {
-            aim = self.aim(&mut random).await;
-            if aim.is_some() {
+            victims = self.choose_victims(&mut random).await;
+            if victims.is_some() {
                 break;
             }
-            sleep(AGAIN).await;
+            sleep(RETRY_INTERVAL).await;
         }
-        let Some(aim) = aim else {
-            self.tell(Phase::Skipped, &Aim::default(), &Effect::default());
+        let Some(victims) = victims else {
+            self.record(Phase::Skipped, &Victims::default(), &Effect::default());
             return Ok(());
         };
         self.tools.watch.breaks();
-        self.tell(Phase::Invoked, &aim, &Effect::default());
-        let what = (self.fault, &self.step);
-        let installed = acts::install(self.tools, what, &aim, &mut random).await;
+        self.record(Phase::Invoked, &victims, &Effect::default());
+        let planned = (self.fault, &self.step);
+        let installed = dispatch::install(self.tools, planned, &victims, &mut random).await;
         if let Ok(effect) = &installed
             && !effect.skipped
         {
-            self.tell(Phase::Installed, &aim, effect);
+            self.record(Phase::Installed, &victims, effect);
             sleep(Duration::from_millis(self.step.lasts_ms)).await;
         }
-        let healed = acts::heal(self.tools, what, &aim).await;
-        let none = Effect::default();
-        match (&installed, &healed) {
-            // There was nothing that it could have been done to, or what it waited for never came.
-            (Ok(Effect { skipped: true, .. }), Ok(())) => self.tell(Phase::Skipped, &aim, &none),
-            (_, Ok(())) => self.tell(Phase::Healed, &aim, &none),
-            (_, Err(_)) => self.tell(Phase::Indeterminate, &aim, &none),
-        }
+        let healed = dispatch::heal(self.tools, planned, &victims).await;
+        let phase = match (&installed, &healed) {
+            // The fault had nothing to act on, or its trigger never occurred.
+            (Ok(Effect { skipped: true, .. }), Ok(())) => Phase::Skipped,
+            (_, Ok(())) => Phase::Healed,
+            (_, Err(_)) => Phase::Indeterminate,
+        };
+        self.record(phase, &victims, &Effect::default());
         self.tools.watch.heals();
-        self.budget.lock().await.give_back(self.fault);
+        self.budget.lock().await.release(self.fault);
         installed?;
         healed?;
         Ok(())
     }
 
-    fn tell(&self, phase: Phase, aim: &Aim, effect: &Effect) {
-        let class = self.step.class;
-        tell(self.tools, self.fault, (class.name(), class.takes_majority()), phase, aim, effect);
+    fn record(&self, phase: Phase, victims: &Victims, effect: &Effect) {
+        let class = (self.step.class.name(), self.step.class.takes_majority());
+        record(self.tools, self.fault, class, phase, victims, effect);
     }
 
-    /// Chooses whom to hit and takes them from the budget.
-    async fn aim(&self, random: &mut StdRng) -> Option<Aim> {
+    /// Chooses the victims and reserves them in the budget.
+    async fn choose_victims(&self, random: &mut StdRng) -> Option<Victims> {
         let (class, nodes) = (self.step.class, self.tools.cluster.nodes.len());
         if class.needs_five() && nodes < 5 {
             return None;
@@ -104,57 +104,57 @@ impl Active<'_> {
         let leader = self.leader().await;
         let mut budget = self.budget.lock().await;
         let impaired = budget.impaired();
-        let fragile = match damage::is_damage(class) && !self.tools.beyond_model {
-            true => damage::fragile(nodes, self.tools.seed),
+        let corruptible = match damage::is_corruption(class) && !self.tools.beyond_model {
+            true => damage::corruptible(nodes, self.tools.seed),
             false => (0..nodes).collect(),
         };
-        let mut aim = Aim::default();
+        let (mut victims, nameservers) = (Victims::default(), self.tools.cluster.nameservers.len());
         match self.step.target {
             Target::Leader => {
-                let other = || (0..nodes).find(|place| !impaired.contains(place));
-                aim.places.insert(leader.or_else(other)?);
+                let other = || (0..nodes).find(|index| !impaired.contains(index));
+                victims.indices.insert(leader.or_else(other)?);
             }
             Target::Follower | Target::One => {
                 let free: Vec<usize> = (0..nodes)
                     .filter(|n| self.step.target == Target::One || Some(*n) != leader)
-                    .filter(|n| !impaired.contains(n) && fragile.contains(n))
+                    .filter(|n| !impaired.contains(n) && corruptible.contains(n))
                     .collect();
-                aim.places.insert(*free.get(random.random_range(0..free.len().max(1)))?);
+                victims.indices.insert(*free.get(random.random_range(0..free.len().max(1)))?);
             }
             Target::Majority => {
                 let mut free: Vec<usize> = (0..nodes).collect();
-                while aim.places.len() <= nodes / 2 {
-                    aim.places.insert(free.swap_remove(random.random_range(0..free.len())));
+                while victims.indices.len() <= nodes / 2 {
+                    victims.indices.insert(free.swap_remove(random.random_range(0..free.len())));
                 }
             }
-            Target::All => aim.places.extend(0..nodes),
+            Target::All => victims.indices.extend(0..nodes),
             Target::Cluster => {}
             Target::NameServer => {
-                let count = self.tools.cluster.nameservers.len();
-                aim.nameservers.insert(random.random_range(0..count));
+                victims.nameservers.insert(random.random_range(0..nameservers));
             }
-            Target::NameServers => aim.nameservers.extend(0..self.tools.cluster.nameservers.len()),
+            Target::NameServers => victims.nameservers.extend(0..nameservers),
         }
         if class == Class::PartHalves {
-            // As many beside it as may be cut off.
+            // Extend the leader's side to the largest minority.
             let minority = (nodes - 1) / 2;
-            let others = (0..nodes).filter(|n| !aim.places.contains(n) && !impaired.contains(n));
+            let others =
+                (0..nodes).filter(|n| !victims.indices.contains(n) && !impaired.contains(n));
             let others: Vec<usize> = others.take(minority.saturating_sub(1)).collect();
-            aim.places.extend(others);
+            victims.indices.extend(others);
         }
-        aim.leader = leader.is_some_and(|leader| aim.places.contains(&leader))
+        victims.leader = leader.is_some_and(|leader| victims.indices.contains(&leader))
             || matches!(class, Class::Transfer | Class::Rolling | Class::Upgrade);
-        let alone = class.takes_majority() || class.is_everywhere();
-        budget.take(self.fault, &aim.places, alone).then_some(aim)
+        let exclusive = class.takes_majority() || class.is_everywhere();
+        budget.reserve(self.fault, &victims.indices, exclusive).then_some(victims)
     }
 
-    /// Who leads; waits a while for somebody where it matters.
+    /// The running leader, waiting up to [`LEADER_TIMEOUT`] for one.
     async fn leader(&self) -> Option<usize> {
         let since = Instant::now();
         loop {
-            let leader = self.tools.watch.leader().map(|(place, _)| place);
-            let active = leader.filter(|place| self.tools.cluster.nodes[*place].is_active());
-            if active.is_some() || LEADER < since.elapsed() {
+            let leader = self.tools.watch.leader().map(|(index, _)| index);
+            let active = leader.filter(|index| self.tools.cluster.nodes[*index].is_active());
+            if active.is_some() || LEADER_TIMEOUT < since.elapsed() {
                 return active;
             }
             sleep(Duration::from_millis(50)).await;
@@ -162,24 +162,24 @@ impl Active<'_> {
     }
 }
 
-/// Records how far a fault has got; `majority`: whether so many are hit that nobody can serve.
-pub(super) fn tell(
+/// Records a phase of a fault. `majority` is whether it leaves the cluster without a quorum.
+pub(super) fn record(
     tools: &Tools,
     fault: u64,
     (class, majority): (&str, bool),
     phase: Phase,
-    aim: &Aim,
+    victims: &Victims,
     effect: &Effect,
 ) {
-    let nodes = aim.places.iter().map(|place| tools.cluster.nodes[*place].name.clone());
+    let nodes = victims.indices.iter().map(|index| tools.cluster.nodes[*index].name.clone());
     let nameservers =
-        aim.nameservers.iter().map(|nth| tools.cluster.nameservers[*nth].name.clone());
+        victims.nameservers.iter().map(|nth| tools.cluster.nameservers[*nth].name.clone());
     let fault = Fault {
         fault,
         class: class.to_owned(),
         targets: nodes.chain(nameservers).collect(),
         phase,
-        leader: aim.leader,
+        leader: victims.leader,
         majority,
         lost_bytes: effect.lost_bytes,
         skew_ms: effect.skew_ms,

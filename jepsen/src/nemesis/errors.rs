@@ -1,7 +1,6 @@
 //! Disk I/O errors. The broker's `fault.disk` hook fails one system call, so no layer between the
 //! broker and a real disk is needed.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,56 +8,56 @@ use anyhow::Result;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
-use super::{Aim, Class, Effect, Tools, processes, transfer};
+use super::{Class, Effect, Indices, Tools, Victims, processes, transfer};
 use crate::history::Observation;
 
-/// Which of the calls after the start fails: soon, or once the node has had time to lead.
-const SOON: std::ops::Range<u64> = 5..120;
-const LEADING: std::ops::Range<u64> = 200..400;
-/// What a node says of it.
-const MARK: &str = "a call fails as asked for";
-/// What a node says when it cannot write or sync its log any more, and how soon.
-const STOPS: &str = "log stops";
-const STOPS_WITHIN: Duration = Duration::from_secs(5);
-/// How long a node may take to lead, and the call to come: a busy disk syncs 60 times a second.
-const LEADS: Duration = Duration::from_secs(3);
-const COMES: Duration = Duration::from_secs(7);
+/// Which call after startup fails: an early one, or one after the node has had time to lead.
+const EARLY_CALLS: std::ops::Range<u64> = 5..120;
+const LATE_CALLS: std::ops::Range<u64> = 200..400;
+/// Logged when the injected error occurs.
+const TRIGGERED: &str = "a call fails as asked for";
+/// Logged when a node can no longer write or sync its log, and the timeout for that.
+const LOG_STOPS: &str = "log stops";
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeouts for the node to lead, and for the failing call: a busy disk syncs 60 times a second.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
+const TRIGGER_TIMEOUT: Duration = Duration::from_secs(7);
 
-/// Starts the nodes again with a disk that will fail, and waits for that. A broker ends when it cannot
-/// write or sync, and says so: what it does not know to be stored it must not acknowledge.
+/// Restarts the nodes with a pending disk error, and waits for it. A broker that cannot write or
+/// sync must log that and exit, since it must not acknowledge data that may not be durable.
 pub(super) async fn arm(
     tools: &Arc<Tools>,
     class: Class,
-    aim: &Aim,
+    victims: &Victims,
     random: &mut StdRng,
 ) -> Result<Effect> {
     let mut effect = Effect { skipped: true, ..Effect::default() };
-    // Reads are few, whoever leads.
+    // Reads are rare, even on the leader.
     let (call, leading) = match class {
-        Class::ErrorSync => ("sync", LEADING),
-        Class::ErrorWrite => ("write", LEADING),
-        _ => ("read", SOON),
+        Class::ErrorSync => ("sync", LATE_CALLS),
+        Class::ErrorWrite => ("write", LATE_CALLS),
+        _ => ("read", EARLY_CALLS),
     };
-    let range = if aim.leader { leading } else { SOON };
-    processes::stop(tools, &aim.places).await?;
-    for place in &aim.places {
-        let node = &tools.cluster.nodes[*place];
+    let range = if victims.leader { leading } else { EARLY_CALLS };
+    processes::stop(tools, &victims.indices).await?;
+    for index in &victims.indices {
+        let node = &tools.cluster.nodes[*index];
         node.let_end(true);
         let fault = format!("fault.disk={call} {}", random.random_range(range.clone()));
-        let (before, stopped) = (node.says(MARK), node.says(STOPS));
+        let (before, stopped) = (node.says(TRIGGERED), node.says(LOG_STOPS));
         node.set_extra(vec!["--set".into(), fault.into()]);
         node.start();
-        if aim.leader {
-            transfer::hand_to(tools, *place, LEADS).await;
+        if victims.leader {
+            transfer::make_leader(tools, *index, LEADER_TIMEOUT).await;
         }
-        if !processes::says(node, MARK, before, COMES).await {
+        if !processes::wait_for_log(node, TRIGGERED, before, TRIGGER_TIMEOUT).await {
             continue;
         }
         effect.skipped = false;
         tools.proofs.add(class, 1);
-        // What it cannot read it gets from others, and goes on.
+        // After a read error, the node fetches the data from a peer and continues.
         let stops = class != Class::ErrorRead;
-        if stops && !processes::says(node, STOPS, stopped, STOPS_WITHIN).await {
+        if stops && !processes::wait_for_log(node, LOG_STOPS, stopped, STOP_TIMEOUT).await {
             let (node, what) = (node.name.clone(), format!("a failed {call}"));
             tools.recorder.observe(Observation::Unnoticed { node, what });
         }
@@ -66,13 +65,13 @@ pub(super) async fn arm(
     Ok(effect)
 }
 
-/// Disks are well again.
-pub(super) async fn disarm(tools: &Arc<Tools>, places: &BTreeSet<usize>) -> Result<()> {
-    // First of all: whoever watches may start them again at any moment.
-    places.iter().for_each(|place| tools.cluster.nodes[*place].set_extra(Vec::new()));
-    processes::kill(tools, places).await?;
-    for place in places {
-        let node = &tools.cluster.nodes[*place];
+/// Restarts the nodes without the disk error.
+pub(super) async fn disarm(tools: &Arc<Tools>, indices: &Indices) -> Result<()> {
+    // Clear the setting first: the watch may restart the nodes at any time.
+    indices.iter().for_each(|index| tools.cluster.nodes[*index].set_extra(Vec::new()));
+    processes::kill(tools, indices).await?;
+    for index in indices {
+        let node = &tools.cluster.nodes[*index];
         node.let_end(false);
         node.start();
     }

@@ -1,6 +1,5 @@
 //! Network partitions, packet loss and connection resets.
 
-use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,10 +8,10 @@ use anyhow::Result;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
-use super::{Class, Tools, on_each};
+use super::{Class, Indices, Tools, on_each};
 use crate::net::{Cut, packets};
 
-/// Whatever a machine gets by TCP is answered with a reset.
+/// Rejects all of a machine's incoming TCP packets with a reset.
 const RESETS: &str = "table inet resets {
   chain answers {
     type filter hook input priority 0
@@ -20,36 +19,35 @@ const RESETS: &str = "table inet resets {
   }
 }
 ";
-/// Packets that are lost, of a hundred.
+/// The range of packet loss, in percent.
 const LOSS: std::ops::Range<u8> = 5..31;
 
-/// Installs the cuts of a class; all of them in one step.
+/// Installs all cuts of a class atomically.
 pub(super) async fn cut(
     tools: &Arc<Tools>,
     fault: u64,
     class: Class,
-    places: &BTreeSet<usize>,
+    indices: &Indices,
     random: &mut StdRng,
 ) -> Result<()> {
     let nodes: Vec<Ipv4Addr> = tools.cluster.nodes.iter().map(|node| node.address).collect();
     let percent = random.random_range(LOSS);
-    let cuts = cuts(class, &nodes, places, tools.cluster.switch.here(), percent);
+    let cuts = cuts(class, &nodes, indices, tools.cluster.switch.here(), percent);
     set(tools, fault, Some(class), cuts).await
 }
 
-/// Cuts NameServers off from all brokers.
-pub(super) async fn cut_off(
+pub(super) async fn isolate_nameservers(
     tools: &Arc<Tools>,
     fault: u64,
-    nameservers: &BTreeSet<usize>,
+    nameservers: &Indices,
 ) -> Result<()> {
     let cluster = &tools.cluster;
-    let addresses = nameservers.iter().map(|place| cluster.nameservers[*place].address);
+    let addresses = nameservers.iter().map(|index| cluster.nameservers[*index].address);
     let brokers = |server| cluster.nodes.iter().flat_map(move |n| Cut::between(server, n.address));
     set(tools, fault, Some(Class::NsPart), addresses.flat_map(brokers).collect()).await
 }
 
-pub(super) async fn mend(tools: &Arc<Tools>, fault: u64) -> Result<()> {
+pub(super) async fn heal(tools: &Arc<Tools>, fault: u64) -> Result<()> {
     set(tools, fault, None, Vec::new()).await
 }
 
@@ -62,60 +60,57 @@ async fn set(tools: &Arc<Tools>, fault: u64, class: Option<Class>, cuts: Vec<Cut
 fn cuts(
     class: Class,
     nodes: &[Ipv4Addr],
-    places: &BTreeSet<usize>,
+    indices: &Indices,
     clients: Ipv4Addr,
     percent: u8,
 ) -> Vec<Cut> {
     let count = nodes.len();
     let pairs = (0..count).flat_map(|one| (one + 1..count).map(move |other| (one, other)));
     let both = |(one, other): (usize, usize)| Cut::between(nodes[one], nodes[other]);
-    let inside = |place: usize| places.contains(&place);
+    let inside = |index: usize| indices.contains(&index);
     match class {
         Class::PartClients => {
-            places.iter().flat_map(|place| Cut::between(nodes[*place], clients)).collect()
+            indices.iter().flat_map(|index| Cut::between(nodes[*index], clients)).collect()
         }
         Class::PartOneWay => {
             let others = |from: usize| (0..count).filter(move |to| *to != from);
-            let from = places.iter().copied();
+            let from = indices.iter().copied();
             from.flat_map(|from| others(from).map(move |to| (from, to)))
                 .map(|(from, to)| Cut::one_way(nodes[from], nodes[to]))
                 .collect()
         }
-        // Neighbours in a ring see each other.
+        // Only neighbours in the ring stay connected.
         Class::PartRing => pairs
             .filter(|(one, other)| other - one != 1 && other - one != count - 1)
             .flat_map(both)
             .collect(),
-        // The one in the middle sees everybody.
+        // The middle node reaches all others.
         Class::PartBridge => {
             let middle = count / 2;
             pairs.filter(|(one, other)| *one < middle && middle < *other).flat_map(both).collect()
         }
         Class::Loss => pairs.flat_map(both).map(|cut| Cut { percent, ..cut }).collect(),
-        // The chosen ones on one side, the others on the other.
+        // The victims are on one side, and all other nodes on the other.
         _ => pairs.filter(|(one, other)| inside(*one) != inside(*other)).flat_map(both).collect(),
     }
 }
 
-/// Answers whatever a node gets by TCP with a reset, for so long.
-pub(super) async fn reset(
-    tools: &Arc<Tools>,
-    places: &BTreeSet<usize>,
-    lasts_ms: u64,
-) -> Result<()> {
-    let nft = |tools: &Tools, place: usize, what: &str, script: &str| {
-        tools.cluster.switch.run_on(tools.cluster.machine(place), &format!("nft {what}"), script)
+/// Resets the nodes' incoming TCP connections for `lasts_ms`.
+pub(super) async fn reset(tools: &Arc<Tools>, indices: &Indices, lasts_ms: u64) -> Result<()> {
+    let nft = |tools: &Tools, index: usize, arguments: &str, script: &str| {
+        let cluster = &tools.cluster;
+        cluster.switch.run_on(cluster.machine(index), &format!("nft {arguments}"), script)
     };
-    on_each(tools, places, move |tools, place| nft(tools, place, "-f -", RESETS)).await?;
+    let _: Vec<_> =
+        on_each(tools, indices, move |tools, index| nft(tools, index, "-f -", RESETS)).await?;
     tokio::time::sleep(Duration::from_millis(lasts_ms)).await;
-    on_each(tools, places, move |tools, place| {
-        let said = nft(tools, place, "list table inet resets", "");
-        nft(tools, place, "delete table inet resets", "")?;
-        tools.proofs.add(Class::Reset, packets(&said?)?);
+    on_each(tools, indices, move |tools, index| {
+        let listing = nft(tools, index, "list table inet resets", "");
+        nft(tools, index, "delete table inet resets", "")?;
+        tools.proofs.add(Class::Reset, packets(&listing?)?);
         Ok(())
     })
     .await
-    .map(drop)
 }
 
 #[cfg(test)]
@@ -131,13 +126,13 @@ mod tests {
         !cuts.iter().any(|cut| cut.from == nodes[from] && cut.to == nodes[to])
     }
 
-    fn of(class: Class, places: &[usize]) -> Vec<Cut> {
-        let places = places.iter().copied().collect();
-        cuts(class, &nodes(), &places, Ipv4Addr::new(10, 77, 0, 254), 20)
+    fn of(class: Class, indices: &[usize]) -> Vec<Cut> {
+        let indices = indices.iter().copied().collect();
+        cuts(class, &nodes(), &indices, Ipv4Addr::new(10, 77, 0, 254), 20)
     }
 
     #[test]
-    fn cuts_separate_whom_they_should() {
+    fn partitions_separate_the_intended_nodes() {
         let leader = of(Class::PartLeader, &[1]);
         assert!(!reaches(&leader, 1, 0) && !reaches(&leader, 3, 1) && reaches(&leader, 0, 2));
         let halves = of(Class::PartHalves, &[0, 4]);

@@ -1,7 +1,6 @@
 //! Leader crashes at critical points. `fault.hold` holds the leader just before or after a client's
 //! command, while no other process knows of it, and it is killed there or slightly later.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,20 +9,21 @@ use anyhow::Result;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
-use super::{Class, Effect, Tools, processes, transfer};
+use super::{Class, Effect, Indices, Tools, processes, transfer};
 use crate::history::Workload;
 
-/// How long a leader is held, once each time that it runs.
-const HELD: &str = "800ms";
-/// The kill comes within this of the moment, in ms: mostly while it is held, sometimes after.
-const SPREAD: Range<u64> = 0..1_000;
-/// What a leader that is held says.
-const MARK: &str = "held by fault.hold";
-/// How long a node may take to lead, and a command to come.
-const LEADS: Duration = Duration::from_secs(3);
-const COMES: Duration = Duration::from_secs(2);
+/// How long a leader is held, once per process.
+const HOLD_DURATION: &str = "800ms";
+/// The delay from the start of the hold to the kill, in ms: usually within the hold, sometimes
+/// after it.
+const KILL_DELAY_MS: Range<u64> = 0..1_000;
+/// Logged by a leader when it is held.
+const TRIGGERED: &str = "held by fault.hold";
+/// Timeouts for the node to lead, and for the command to arrive.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
+const TRIGGER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The commands that the clients of a workload cause all the time.
+/// The commands that a workload's clients cause continually.
 #[must_use]
 pub fn commands(workload: Workload) -> &'static [&'static str] {
     match workload {
@@ -39,30 +39,30 @@ pub fn commands(workload: Workload) -> &'static [&'static str] {
     }
 }
 
-/// Has each of them lead, with such a moment before it, and kills it there.
+/// Restarts each node with a hold, makes it the leader, and kills it at the hold.
 pub(super) async fn kill(
     tools: &Arc<Tools>,
-    places: &BTreeSet<usize>,
+    indices: &Indices,
     random: &mut StdRng,
 ) -> Result<Effect> {
     let mut effect = Effect { skipped: true, ..Effect::default() };
-    processes::stop(tools, places).await?;
-    for place in places {
-        let node = &tools.cluster.nodes[*place];
+    processes::stop(tools, indices).await?;
+    for index in indices {
+        let node = &tools.cluster.nodes[*index];
         let side = ["before", "after"][random.random_range(0..2)];
         let command = tools.commands[random.random_range(0..tools.commands.len())];
-        let before = node.says(MARK);
-        let hold = format!("fault.hold={side} {command} {HELD}");
+        let before = node.says(TRIGGERED);
+        let hold = format!("fault.hold={side} {command} {HOLD_DURATION}");
         node.set_extra(vec!["--set".into(), hold.into()]);
         node.start();
-        transfer::hand_to(tools, *place, LEADS).await;
-        if processes::says(node, MARK, before, COMES).await {
+        transfer::make_leader(tools, *index, LEADER_TIMEOUT).await;
+        if processes::wait_for_log(node, TRIGGERED, before, TRIGGER_TIMEOUT).await {
             effect.skipped = false;
             tools.proofs.add(Class::Moment, 1);
-            tokio::time::sleep(Duration::from_millis(random.random_range(SPREAD))).await;
+            tokio::time::sleep(Duration::from_millis(random.random_range(KILL_DELAY_MS))).await;
         }
         node.set_extra(Vec::new());
     }
-    processes::kill(tools, places).await?;
+    processes::kill(tools, indices).await?;
     Ok(effect)
 }

@@ -1,29 +1,29 @@
 //! The machine capabilities that each fault requires.
 
-/// What a fault needs.
+/// A machine capability that a fault requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Need {
     Nothing,
-    /// Rules in the switch.
+    /// Firewall rules on the switch.
     Network,
-    /// A file system per node, which takes root.
+    /// A file system per node, which requires root.
     OwnDisk,
-    /// A file system that is served by a program.
+    /// A FUSE file system.
     TornDisk,
-    /// Queues at the ports of the switch.
+    /// Queueing disciplines on the switch's ports.
     Shaping,
-    /// A library between a program and the clock.
+    /// libfaketime.
     Clock,
-    /// Packets that the kernel hands over.
+    /// NFQUEUE, which passes packets to user space.
     Packets,
-    /// A control group per node, and a file system of its own.
+    /// A cgroup and a file system per node.
     Memory,
-    /// A broker that fails when it is told to, which a release build refuses.
+    /// A broker built with fault injection, which release builds lack.
     Build,
 }
 
 impl Need {
-    /// The names of the abilities that `jepsen doctor` tries.
+    /// The names of the corresponding probes of `jepsen doctor`.
     pub(super) fn abilities(self) -> &'static [&'static str] {
         match self {
             Self::Nothing | Self::Build => &[],

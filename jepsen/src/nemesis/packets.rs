@@ -1,6 +1,5 @@
 //! Packet delay and reordering.
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,30 +10,28 @@ use rand::rngs::StdRng;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::{Class, Effect, Held, Tools};
+use super::{ActiveDelay, Class, Effect, Indices, Tools};
 use crate::net::{Hold, Late};
 
-/// How long packets are delayed, in ms: below what an election waits for, so that the group goes on
-/// with a member that is merely far away.
+/// The packet delay, in ms. It is below the election timeout, so the node is merely slow.
 const DELAY_MS: std::ops::Range<u64> = 20..150;
-/// Those that overtake each other wait for anything between these, in ms.
-const APART_MS: (u64, std::ops::Range<u64>) = (2, 10..60);
-/// How long a connection may take to come about.
-const PATIENCE: Duration = Duration::from_secs(3);
-/// What the system calls packets that came before others that were sent earlier.
-const OVERTOOK: &str = "TCPOFOQueue";
+/// The minimum delay of reordered packets, and the range of their maximum delay, in ms.
+const REORDER_MS: (u64, std::ops::Range<u64>) = (2, 10..60);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The kernel's counter of out-of-order packets.
+const OUT_OF_ORDER: &str = "TCPOFOQueue";
 
-/// Whatever these nodes get comes late; measured, so that it is known to.
+/// Delays these nodes' incoming packets, and verifies the delay by measuring it.
 pub(super) async fn hold(
     tools: &Arc<Tools>,
     fault: u64,
     class: Class,
-    places: &BTreeSet<usize>,
+    indices: &Indices,
     random: &mut StdRng,
 ) -> Result<Effect> {
     let late = match class {
         Class::Reorder => {
-            let (least, most) = APART_MS;
+            let (least, most) = REORDER_MS;
             Late {
                 least: Duration::from_millis(least),
                 most: Duration::from_millis(random.random_range(most)),
@@ -45,24 +42,24 @@ pub(super) async fn hold(
             Late { least: delay, most: delay }
         }
     };
-    let (with, on) = (Arc::clone(tools), places.clone());
+    let (with, on) = (Arc::clone(tools), indices.clone());
     let begun = tokio::task::spawn_blocking(move || {
-        for place in on {
-            let (switch, machine) = (with.cluster.switch, with.cluster.machine(place));
-            let before = overtaken(&with, place)?;
+        for index in on {
+            let (switch, machine) = (with.cluster.switch, with.cluster.machine(index));
+            let before = out_of_order_packets(&with, index)?;
             let hold = Hold::begin(switch, machine, late)?;
             let mut held = with.holds.0.lock().expect("no holder panics");
-            held.entry(fault).or_default().push(Held { hold, place, before });
+            held.entry(fault).or_default().push(ActiveDelay { hold, index, before });
         }
         Ok::<_, anyhow::Error>(())
     });
     begun.await??;
     let mut longest = Duration::ZERO;
-    for place in places {
-        let took = round_trip(tools.cluster.nodes[*place].client).await?;
+    for index in indices {
+        let took = round_trip(tools.cluster.nodes[*index].client).await?;
         ensure!(
             late.least <= took,
-            "packets are to come {late:?}, and took {took:?} there and back"
+            "the packet delay should be {late:?}, but the round trip took {took:?}"
         );
         longest = longest.max(took);
     }
@@ -70,14 +67,14 @@ pub(super) async fn hold(
     Ok(Effect { round_trip_ms: Some(round_trip_ms), ..Effect::default() })
 }
 
-/// Everything comes as it is sent again.
-pub(super) async fn let_go(tools: &Arc<Tools>, fault: u64) -> Result<()> {
+/// Removes the delay, and counts the reordered packets.
+pub(super) async fn heal(tools: &Arc<Tools>, fault: u64) -> Result<()> {
     let tools = Arc::clone(tools);
     tokio::task::spawn_blocking(move || {
         let held = tools.holds.0.lock().expect("no holder panics").remove(&fault);
-        for Held { hold, place, before } in held.into_iter().flatten() {
+        for ActiveDelay { hold, index, before } in held.into_iter().flatten() {
             hold.end()?;
-            let more = overtaken(&tools, place)?.saturating_sub(before);
+            let more = out_of_order_packets(&tools, index)?.saturating_sub(before);
             tools.proofs.add(Class::Reorder, more);
         }
         Ok(())
@@ -85,28 +82,28 @@ pub(super) async fn let_go(tools: &Arc<Tools>, fault: u64) -> Result<()> {
     .await?
 }
 
-/// How long a connection takes to come about, which is the time there and back. One that is refused
-/// went as far.
+/// Measures the round-trip time by connecting. A refused connection takes a round trip too.
 async fn round_trip(to: SocketAddr) -> Result<Duration> {
     let began = Instant::now();
-    // Either answer will do.
-    let _ = timeout(PATIENCE, TcpStream::connect(to)).await.context("nothing comes through")?;
+    let _ = timeout(CONNECT_TIMEOUT, TcpStream::connect(to))
+        .await
+        .context("the connection timed out")?;
     Ok(began.elapsed())
 }
 
-/// How many packets have overtaken others on their way to a node, since its machine is there.
-fn overtaken(tools: &Tools, place: usize) -> Result<u64> {
-    let machine = tools.cluster.machine(place);
+/// The number of out-of-order packets that a node's machine has received in total.
+fn out_of_order_packets(tools: &Tools, index: usize) -> Result<u64> {
+    let machine = tools.cluster.machine(index);
     let table = tools.cluster.switch.run_on(machine, "cat /proc/self/net/netstat", "")?;
-    counter(&table, OVERTOOK).with_context(|| format!("no {OVERTOOK} in the system's counters"))
+    counter(&table, OUT_OF_ORDER).with_context(|| format!("no {OUT_OF_ORDER} in /proc/net/netstat"))
 }
 
-/// A counter of a table that has a line of names above each line of figures.
+/// Reads a counter from a table in which each line of values follows a line of names.
 fn counter(table: &str, wanted: &str) -> Option<u64> {
     let lines: Vec<&str> = table.lines().collect();
     lines.chunks_exact(2).find_map(|pair| {
-        let place = pair[0].split_whitespace().position(|name| name == wanted)?;
-        pair[1].split_whitespace().nth(place)?.parse().ok()
+        let column = pair[0].split_whitespace().position(|name| name == wanted)?;
+        pair[1].split_whitespace().nth(column)?.parse().ok()
     })
 }
 

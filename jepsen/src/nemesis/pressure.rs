@@ -1,19 +1,18 @@
 //! CPU contention and memory pressure.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-use super::proofs::waits_for_processors;
-use super::{Class, Tools, on_each};
+use super::proofs::cpu_wait_times;
+use super::{Class, Indices, Tools, on_each};
 use crate::db::Memory;
 use crate::run::note;
 
-/// As many threads as there are processors spin for so long.
-pub(super) fn processors(tools: &Arc<Tools>, lasts_ms: u64) -> Result<()> {
-    let before = waits_for_processors(tools);
+/// Spins one thread per CPU for `lasts_ms`.
+pub(super) fn contend_for_cpus(tools: &Arc<Tools>, lasts_ms: u64) -> Result<()> {
+    let before = cpu_wait_times(tools);
     let lasts = Duration::from_millis(lasts_ms);
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     for nth in 0..threads {
@@ -25,7 +24,7 @@ pub(super) fn processors(tools: &Arc<Tools>, lasts_ms: u64) -> Result<()> {
                     std::hint::spin_loop();
                 }
             })
-            .context("a thread that only spins")?;
+            .context("failed to start a spinning thread")?;
     }
     let tools = Arc::clone(tools);
     tokio::spawn(async move {
@@ -33,33 +32,32 @@ pub(super) fn processors(tools: &Arc<Tools>, lasts_ms: u64) -> Result<()> {
         let since = |(thread, waited): (&u64, &u64)| {
             waited.saturating_sub(before.get(thread).copied().unwrap_or(0))
         };
-        let waited: u64 = waits_for_processors(&tools).iter().map(since).sum();
+        let waited: u64 = cpu_wait_times(&tools).iter().map(since).sum();
         tools.proofs.add(Class::Cpu, waited / 1_000_000);
     });
     Ok(())
 }
 
-/// These nodes have no more memory than they use now.
-pub(super) async fn squeeze(tools: &Arc<Tools>, places: &BTreeSet<usize>) -> Result<()> {
-    for place in places {
-        // Not only page faults meet the limit: a write that finds no page is an error of the disk.
-        tools.cluster.nodes[*place].let_end(true);
+/// Limits these nodes to the memory that they currently use.
+pub(super) async fn squeeze(tools: &Arc<Tools>, indices: &Indices) -> Result<()> {
+    for index in indices {
+        // The limit can also fail a write that cannot allocate a page, which is a disk error.
+        tools.cluster.nodes[*index].let_end(true);
     }
-    on_each(tools, places, |tools, place| {
-        let freed = memory(tools, place)?.squeeze()?;
-        note(&format!("memory: {} gave back {freed} bytes", tools.cluster.nodes[place].name));
+    on_each(tools, indices, |tools, index| {
+        let freed = memory(tools, index)?.squeeze()?;
+        note(&format!("memory: reclaimed {freed} bytes from {}", tools.cluster.nodes[index].name));
         Ok(())
     })
     .await
-    .map(drop)
 }
 
-pub(super) async fn relieve(tools: &Arc<Tools>, places: &BTreeSet<usize>) -> Result<()> {
-    on_each(tools, places, |tools, place| memory(tools, place)?.relieve()).await?;
-    places.iter().for_each(|place| tools.cluster.nodes[*place].let_end(false));
+pub(super) async fn relieve(tools: &Arc<Tools>, indices: &Indices) -> Result<()> {
+    let () = on_each(tools, indices, |tools, index| memory(tools, index)?.relieve()).await?;
+    indices.iter().for_each(|index| tools.cluster.nodes[*index].let_end(false));
     Ok(())
 }
 
-fn memory(tools: &Tools, place: usize) -> Result<&Memory> {
-    tools.memory.get(place).context("this run cannot take memory away")
+fn memory(tools: &Tools, index: usize) -> Result<&Memory> {
+    tools.memory.get(index).context("this run has no memory faults")
 }

@@ -1,29 +1,29 @@
 //! Counters that show that faults had an effect. A partition that dropped no packet, or a slow disk
 //! that received no write, tests nothing.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs;
 
 use anyhow::Result;
 
-use super::{Class, ClockFiles, Proofs, Tools};
+use super::{Class, ClockFiles, Indices, Proofs, Tools};
 use crate::db::{Member, Memory};
 
 impl Proofs {
-    /// Faults of this class met something so many times more.
+    /// Adds to the effect counter of a class.
     pub(super) fn add(&self, class: Class, count: u64) {
-        if let Some(what) = class.proof() {
-            *self.0.lock().expect("no holder panics").entry(what).or_default() += count;
+        if let Some(name) = class.proof() {
+            *self.0.lock().expect("no holder panics").entry(name).or_default() += count;
         }
     }
 }
 
 impl Class {
-    /// The name of the count that shows that faults of this class met something. The others show it by
-    /// themselves: a process that is killed is gone.
+    /// The name of the counter that shows this class's effect. `None` if the effect is evident, as
+    /// for a kill.
     #[must_use]
     pub fn proof(self) -> Option<String> {
-        let own = |what: &str| Some(format!("{what}_{}", self.name().replace('-', "_")));
+        let own = |name: &str| Some(format!("{name}_{}", self.name().replace('-', "_")));
         let count = match self {
             Self::PartLeader
             | Self::PartOne
@@ -53,13 +53,13 @@ impl Class {
     }
 }
 
-/// Everything that was counted in a run.
+/// All effect counters of a run.
 pub fn proofs(tools: &Tools) -> Result<BTreeMap<String, u64>> {
     let mut counts = tools.proofs.0.lock().expect("no holder panics").clone();
     counts.extend(tools.rules.dropped()?);
     let mut add = |class: Class, count: u64| {
-        if let Some(what) = class.proof().filter(|_| 0 < count) {
-            counts.insert(what, count);
+        if let Some(name) = class.proof().filter(|_| 0 < count) {
+            counts.insert(name, count);
         }
     };
     add(Class::ClockBump, tools.clocks.as_ref().map_or(0, ClockFiles::seen));
@@ -69,19 +69,19 @@ pub fn proofs(tools: &Tools) -> Result<BTreeMap<String, u64>> {
     Ok(counts)
 }
 
-/// Threads that wait for the disks of these nodes at this moment, and nothing can wake them.
-pub(super) fn held_by_disks(tools: &Tools, places: &BTreeSet<usize>) -> u64 {
-    let nodes = || places.iter().map(|place| &tools.cluster.nodes[*place]);
-    // Where writes can be torn, it is their server that waits.
+/// The number of these nodes' threads that are in uninterruptible disk wait.
+pub(super) fn threads_in_disk_wait(tools: &Tools, indices: &Indices) -> u64 {
+    let nodes = || indices.iter().map(|index| &tools.cluster.nodes[*index]);
+    // On a disk with torn writes, the FUSE server blocks instead of the broker.
     let servers = nodes().filter_map(|node| node.disk().ok()?.torn().ok()?.server());
     let pids = nodes().filter_map(Member::pid).chain(servers);
-    // The state follows the name, which may hold anything.
+    // The state follows the name, which may contain anything.
     let state = |stat: &str| stat.rsplit(") ").next().and_then(|rest| rest.chars().next());
     threads(pids, "stat").filter(|(_, stat)| state(stat) == Some('D')).count() as u64
 }
 
-/// For how long each thread of all nodes has waited for a processor so far, in ns.
-pub(super) fn waits_for_processors(tools: &Tools) -> BTreeMap<u64, u64> {
+/// The total time that each thread of each node has waited for a CPU, in ns.
+pub(super) fn cpu_wait_times(tools: &Tools) -> BTreeMap<u64, u64> {
     let pids = tools.cluster.nodes.iter().filter_map(Member::pid);
     let waited = |times: &str| times.split_ascii_whitespace().nth(1)?.parse().ok();
     threads(pids, "schedstat")
@@ -89,7 +89,7 @@ pub(super) fn waits_for_processors(tools: &Tools) -> BTreeMap<u64, u64> {
         .collect()
 }
 
-/// What the system tells in this file of each thread of these processes. One may end while it is asked.
+/// Reads a `/proc` file of each thread of these processes, skipping threads that exit meanwhile.
 fn threads(
     pids: impl Iterator<Item = u32>,
     file: &'static str,

@@ -3,12 +3,12 @@
 //! Each scenario verifies that its target condition occurred and records that in the history. A run
 //! in which it did not is inconclusive.
 
-mod asks;
 mod damage;
+mod filler;
 mod leaders;
 mod members;
-mod noise;
 mod power;
+mod queries;
 mod scene;
 
 use std::sync::Arc;
@@ -19,9 +19,9 @@ use super::{Class, Tools};
 use crate::history::Observation;
 use scene::Scene;
 
-pub use noise::RETENTION;
+pub use filler::RETENTION;
 
-/// How scenarios are called in the option `--nemesis`.
+/// The prefix of scenario names in `--nemesis`.
 pub const PREFIX: &str = "scenario:";
 
 macro_rules! scenarios {
@@ -33,28 +33,27 @@ macro_rules! scenarios {
         }
 
         impl Scenario {
-            /// All of them.
             pub const ALL: &[Self] = &[$(Self::$scenario),*];
 
-            /// As it is asked for, without [`PREFIX`].
+            /// The name in `--nemesis`, without [`PREFIX`].
             #[must_use]
             pub fn name(self) -> &'static str {
                 match self { $(Self::$scenario => $name),* }
             }
 
-            /// What it does, in a sentence.
+            /// A one-sentence description.
             #[must_use]
             pub fn meaning(self) -> &'static str {
                 match self { $(Self::$scenario => concat!($($doc),+)),* }
             }
 
-            /// How many nodes it takes at least.
+            /// The minimum number of nodes.
             #[must_use]
             pub fn nodes(self) -> u8 {
                 match self { $(Self::$scenario => $nodes),* }
             }
 
-            /// The faults that it is made of.
+            /// The fault classes that it uses.
             #[must_use]
             pub fn classes(self) -> &'static [Class] {
                 match self { $(Self::$scenario => &[$(Class::$class),*]),* }
@@ -68,89 +67,88 @@ macro_rules! scenarios {
 }
 
 scenarios! {
-    /// One node is cut off, another one loses power, and with these two for a majority the group
-    /// goes on without the one that has everything.
+    /// Partitions one node and cuts another's power. These two then form a majority without the
+    /// node that has all entries.
     PartKill = "nats-part-kill", 3, [PartOne, Power], power::part_kill;
-    /// The same with nodes that stand still.
+    /// Like nats-part-kill, with pauses instead of partitions.
     PauseKill = "nats-pause-kill", 3, [Pause, Power], power::pause_kill;
-    /// The leader is cut off from the others while clients read from it and write to its successor.
+    /// Partitions the leader while clients read from it and write to its successor.
     StaleLeader = "stale-leader", 3, [PartLeader], leaders::stale;
-    /// The leader stands still until there is another one, goes on, and is asked at once.
+    /// Pauses the leader until another is elected, then resumes it and reads from it at once.
     PauseLease = "pause-lease", 3, [Pause], leaders::pause_lease;
-    /// A voter loses power a moment after an election, twice.
+    /// Cuts a voter's power just after an election, twice.
     VoteAmnesia = "vote-amnesia", 3, [Kill, Power], power::vote_amnesia;
-    /// A follower comes back so late that it needs a snapshot, and then has to lead.
+    /// Keeps a follower down until it needs a snapshot, then makes it the leader.
     SnapshotLag = "snapshot-lag", 3, [Kill], damage::snapshot_lag;
-    /// A bit flips in the middle of a follower's log, and then it has to lead.
+    /// Flips a bit in the middle of a follower's log, then makes it the leader.
     FlipThenElect = "bitflip-then-elect", 3, [FlipLog], damage::flip_then_elect;
-    /// A replica whose log had to be cut where it was damaged, and one that was away, are a majority
-    /// for a while: nobody may lead until the one is back that has everything.
+    /// Forms a majority from a replica that truncated its corrupt log and one that was partitioned.
+    /// No leader may be elected until the node with all entries returns.
     DamagedVoter = "damaged-voter", 3, [PartOne, Kill], damage::damaged_voter;
-    /// The log lets go of its oldest files, and then everybody loses power.
+    /// Cuts the power of all nodes after the log has purged its oldest segments.
     PurgeThenPower = "purge-then-power", 3, [PowerAll], power::after_purge;
-    /// A sync of the log fails, and then the power does.
+    /// Fails a sync of the log, then cuts the power.
     Fsyncgate = "fsyncgate", 3, [ErrorSync, Power], damage::fsyncgate;
-    /// The leader's disk is full, and has space again.
+    /// Fills the leader's disk, then frees the space.
     FullRecovers = "enospc-recover", 3, [Full], damage::full_recovers;
-    /// One of five is cut off, three are killed, and a fourth is removed.
+    /// Partitions one of five nodes, kills three, and removes a fourth.
     MemberPartKill = "member-part-kill", 5, [PartOne, Kill, Remove], members::part_kill;
-    /// Each node in turn loses power under load, three times round.
+    /// Cuts each node's power in turn under load, for three rounds.
     RollingPower = "rolling-power", 3, [Power], power::rolling;
-    /// The leadership is handed over twice in a row, and who had it is killed.
+    /// Transfers leadership twice in a row, and kills the previous leader.
     TransferKill = "double-transfer-kill", 3, [Kill], leaders::transfer_kill;
-    /// A follower's clock jumps ahead by five minutes, and then it has to lead.
+    /// Moves a follower's clock five minutes ahead, then makes it the leader.
     ClockLead = "clock-jump-lead", 3, [ClockBump], leaders::clock_lead;
-    /// Everybody loses power, and once more while they recover.
+    /// Cuts the power of all nodes, and again during their recovery.
     PowerTwice = "all-power-twice", 3, [PowerAll], power::twice;
-    /// Votes are taken and given again and again, with snapshots in between.
+    /// Demotes and promotes voters repeatedly, with snapshots in between.
     ReconfStorm = "reconf-storm", 3, [Demote, Backup], members::storm;
 }
 
 impl Scenario {
-    /// The scenario of this name.
     #[must_use]
     pub fn of(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|scenario| scenario.name() == name)
     }
 
-    /// Whether the log lets go of what clients wrote: only who does not read it can tell what is
-    /// right then.
+    /// Whether it purges the clients' messages. Only a workload that does not read them can be
+    /// checked.
     #[must_use]
     pub fn cuts_log(self) -> bool {
         matches!(self, Self::SnapshotLag | Self::PurgeThenPower)
     }
 
-    /// The workloads in which what it breaks would show.
+    /// The workloads that would reveal its anomalies.
     #[must_use]
     pub fn workload(self) -> &'static str {
         match self {
             _ if self.cuts_log() => "meta",
-            // Time decides what is due, and whose a message is.
+            // Time determines when messages are due and when leases expire.
             Self::ClockLead => "delay+queue",
-            // Five nodes leave no more room on a small machine.
+            // Five nodes leave no capacity for more on a small machine.
             Self::MemberPartKill => "log",
             _ => "log+offset",
         }
     }
 
-    /// What the history counts when it came about.
+    /// The name of the history's counter for the scenario's condition.
     #[must_use]
     pub fn proof(self) -> String {
         format!("{PREFIX}{}", self.name())
     }
 }
 
-/// Plays these scenarios one after the other, each on a cluster that is whole.
+/// Runs the scenarios in sequence, each on a healthy cluster.
 pub async fn play(tools: &Arc<Tools>, scenarios: &[Scenario]) -> Result<()> {
     let mut scene = Scene::new(tools);
     for scenario in scenarios {
-        scene.whole().await?;
+        scene.wait_until_ready().await?;
         let played = scenario.play(&mut scene).await;
-        // Whatever it left broken, the cluster is to come back.
-        let mended = scene.mend().await;
-        let came_about = played.with_context(|| scenario.proof())?;
-        mended?;
-        let count = u64::from(came_about);
+        // Heal any faults that it left, even if it failed.
+        let healed = scene.heal_all().await;
+        let occurred = played.with_context(|| scenario.proof())?;
+        healed?;
+        let count = u64::from(occurred);
         tools.recorder.observe(Observation::Count { what: scenario.proof(), count });
     }
     Ok(())
@@ -161,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_is_found_by_its_name() {
+    fn each_scenario_is_found_by_its_name() {
         for scenario in Scenario::ALL {
             assert_eq!(Scenario::of(scenario.name()), Some(*scenario));
             assert!(!scenario.classes().is_empty());

@@ -11,46 +11,44 @@ use rand::rngs::StdRng;
 use super::Tools;
 use crate::client::Rpc;
 
-/// Between two requests, in ms.
-const PAUSE: std::ops::Range<u64> = 100..400;
-/// Between two requests for one leader.
-const AGAIN: Duration = Duration::from_millis(200);
-/// How long one request may take.
-const ANSWER: Duration = Duration::from_secs(2);
+/// The interval between the transfers of a storm, in ms.
+const STORM_INTERVAL_MS: std::ops::Range<u64> = 100..400;
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Asks for another leader for so long. A request that is refused is part of life: the fault is
-/// that many are asked for.
+/// Requests random transfers for `lasts_ms`. Refusals are expected: the fault is the frequency of
+/// the requests.
 pub(super) async fn storm(tools: &Arc<Tools>, lasts_ms: u64, random: &mut StdRng) -> Result<()> {
     let since = Instant::now();
     while since.elapsed() < Duration::from_millis(lasts_ms) {
         let nodes = &tools.cluster.nodes;
-        let (asked, wanted) =
+        let (via, wanted) =
             (random.random_range(0..nodes.len()), random.random_range(0..nodes.len()));
-        to(&tools.cluster.rpc(&nodes[asked]), tools.cluster.broker_name(), nodes[wanted].id())
-            .await;
-        tokio::time::sleep(Duration::from_millis(random.random_range(PAUSE))).await;
+        let (rpc, node_id) = (tools.cluster.rpc(&nodes[via]), nodes[wanted].id());
+        transfer_to(&rpc, tools.cluster.broker_name(), node_id).await;
+        tokio::time::sleep(Duration::from_millis(random.random_range(STORM_INTERVAL_MS))).await;
     }
     Ok(())
 }
 
-/// Hands the leadership to a node; whether it leads within `patience`.
-pub(super) async fn hand_to(tools: &Tools, place: usize, patience: Duration) -> bool {
+/// Transfers leadership to a node, with retries. Returns false on timeout.
+pub(super) async fn make_leader(tools: &Tools, index: usize, timeout: Duration) -> bool {
     let since = Instant::now();
-    while since.elapsed() < patience {
-        if tools.watch.leader().is_some_and(|(leader, _)| leader == place) {
+    while since.elapsed() < timeout {
+        if tools.watch.leader().is_some_and(|(leader, _)| leader == index) {
             return true;
         }
-        let node = &tools.cluster.nodes[place];
-        to(&tools.cluster.rpc(node), tools.cluster.broker_name(), node.id()).await;
-        tokio::time::sleep(AGAIN).await;
+        let node = &tools.cluster.nodes[index];
+        transfer_to(&tools.cluster.rpc(node), tools.cluster.broker_name(), node.id()).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
     false
 }
 
-/// Asks for a leader by its id; whether it now leads.
-pub(crate) async fn to(rpc: &Rpc, broker_name: &str, node_id: u64) -> bool {
+/// Requests one transfer to `node_id`, and returns whether it succeeded.
+pub(crate) async fn transfer_to(rpc: &Rpc, broker_name: &str, node_id: u64) -> bool {
     let request = TransferLeaderRequest { broker_name: broker_name.to_owned(), node_id };
     let mut admin = rpc.signed_admin();
-    let answer = tokio::time::timeout(ANSWER, admin.transfer_leader(request)).await;
-    matches!(answer, Ok(Ok(done)) if done.get_ref().error.is_none())
+    let response = tokio::time::timeout(REQUEST_TIMEOUT, admin.transfer_leader(request)).await;
+    matches!(response, Ok(Ok(done)) if done.get_ref().error.is_none())
 }

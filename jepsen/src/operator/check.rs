@@ -1,8 +1,8 @@
 //! The checker of an operator run.
 //!
-//! An acknowledged message may leave its queue only through a deletion that reports what it
+//! An acknowledged message may leave its queue only through a deletion that reports the messages it
 //! deletes: the run is too short for retention, and a majority never runs out of disk. A consumer
-//! group must receive every message from its starting position on: the run has no filters and no
+//! group must receive every message from its starting position on: the run has no filters or
 //! resets.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +14,7 @@ use super::history::{Action, Event, Line, Mode, Outcome, Protocol};
 use crate::history::Message;
 use crate::judge::Validity;
 
-/// Acknowledged sends that each protocol needs for the run to count.
+/// The minimum number of acknowledged sends per protocol for a conclusive run.
 const MIN_SENDS: usize = 50;
 /// Examples that an anomaly lists.
 const MAX_EXAMPLES: usize = 3;
@@ -46,7 +46,7 @@ struct Anomaly {
 pub(crate) struct Verdict {
     pub(crate) valid: Validity,
     anomalies: Vec<Anomaly>,
-    /// Why the run proves too little.
+    /// The reasons why the run is inconclusive.
     doubts: Vec<String>,
     acknowledged: BTreeMap<Protocol, usize>,
     actions: BTreeMap<Action, usize>,
@@ -140,7 +140,7 @@ impl<'a> Facts<'a> {
     }
 
     /// Whether a consumer must get this message.
-    fn is_owed(&self, sent: &Sent, mode: Mode, progress: &Progress) -> bool {
+    fn must_deliver(&self, sent: &Sent, mode: Mode, progress: &Progress) -> bool {
         match mode {
             // A deletion that is not forced waits for these.
             Mode::Pop | Mode::Clustering => {
@@ -172,7 +172,7 @@ pub(super) fn check(history: &[Line], required: &[Action]) -> Verdict {
         let missing = facts.sent.iter().filter(|sent| {
             sent.topic == topic
                 && !progress.delivered.contains(&sent.id)
-                && facts.is_owed(sent, mode, progress)
+                && facts.must_deliver(sent, mode, progress)
         });
         let missing = missing.map(|sent| format!("{} sent at {} ms", sent.id, sent.began_ms));
         match mode {

@@ -61,7 +61,7 @@ impl Client {
         }
     }
 
-    /// Like real clients, it moves on to the queue's first offset if `offset` is gone.
+    /// Like real clients, skips to the queue's first offset if `offset` has expired.
     pub(super) async fn pull(
         &mut self,
         group: &str,

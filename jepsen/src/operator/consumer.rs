@@ -19,11 +19,11 @@ use crate::history::Queue;
 const ROUTE_LIFETIME: Duration = Duration::from_secs(8);
 /// Between two passes over the queues.
 const PAUSE: Duration = Duration::from_secs(1);
-/// The same for broadcasting consumers, which are thereby behind the other groups.
+/// The same for broadcasting consumers, so that they lag behind the other groups.
 const BROADCAST_PAUSE: Duration = Duration::from_secs(5);
 const INVISIBLE: Duration = Duration::from_secs(4);
-/// A group is drained after so long without a message or an error. More than [`INVISIBLE`], so
-/// that the messages of a lost response have come again.
+/// A group is drained after this long without a message or an error. It exceeds [`INVISIBLE`], so
+/// that the messages of a lost response have been redelivered.
 const QUIET: Duration = Duration::from_secs(7);
 const RECEIVE_BATCH: i32 = 32;
 /// Requests for one queue in one pass.
@@ -103,7 +103,7 @@ impl<'a> Consumer<'a> {
         }
     }
 
-    /// Loses what a restart of the consumer's process loses.
+    /// Discards the state that a restart of the consumer's process would lose.
     fn disconnect(&mut self) {
         (self.route, self.offsets, self.committed) = Default::default();
         if let Client::Remoting(client) = &mut self.client {
@@ -175,7 +175,7 @@ impl<'a> Consumer<'a> {
             v2::AckMessageEntry { message_id: it.message_id, receipt_handle, ..Default::default() }
         });
         if count > 0 {
-            // A message whose acknowledgement fails comes again.
+            // A message whose ack fails is redelivered.
             rpc.ack(&self.group, self.topic, entries.collect()).await?;
         }
         Ok(count)

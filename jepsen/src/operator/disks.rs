@@ -16,7 +16,7 @@ use crate::db::{Cluster, Disk, Member};
 
 /// Longer than the interval of retention, so that an eviction would happen.
 const FAULT: Duration = Duration::from_secs(8);
-/// A slow disk blocks writes for so long, then passes them for [`SLOW_GAP`].
+/// A slow disk blocks writes for this long, then passes them for [`SLOW_GAP`].
 const SLOW_STALL: Duration = Duration::from_secs(2);
 const SLOW_GAP: Duration = Duration::from_millis(20);
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -26,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Clone, Copy)]
 enum Fault {
-    /// Another program uses the disk up to this percentage.
+    /// Another process fills the disk to this percentage.
     Full(u64),
     Slow,
 }
@@ -43,27 +43,27 @@ pub(super) async fn inject(
         round.shuffle(&mut random);
         for fault in round {
             let (is_leader, follower) = (random.random(), random.random_range(0..2));
-            let place = on(cluster, move |cluster| Ok(pick(cluster, is_leader, follower))).await?;
+            let index = on(cluster, move |cluster| Ok(pick(cluster, is_leader, follower))).await?;
             let action = match fault {
                 Fault::Full(percent) => {
-                    on_disk(cluster, place, move |disk| disk.fill_to(percent)).await?;
+                    on_disk(cluster, index, move |disk| disk.fill_to(percent)).await?;
                     sleep(FAULT).await;
-                    on_disk(cluster, place, Disk::empty).await?;
+                    on_disk(cluster, index, Disk::empty).await?;
                     Action::FullDisk
                 }
                 Fault::Slow => {
                     for _ in 0..FAULT.as_secs() / SLOW_STALL.as_secs() {
-                        on_disk(cluster, place, Disk::freeze).await?;
+                        on_disk(cluster, index, Disk::freeze).await?;
                         sleep(SLOW_STALL).await;
-                        on_disk(cluster, place, Disk::thaw).await?;
+                        on_disk(cluster, index, Disk::thaw).await?;
                         sleep(SLOW_GAP).await;
                     }
                     Action::SlowDisk
                 }
             };
-            let what = format!("{fault:?} on {} for {FAULT:?}", cluster.nodes[place].name);
+            let what = format!("{fault:?} on {} for {FAULT:?}", cluster.nodes[index].name);
             history.record(Event::Nemesis { action, what, deletes: vec![], outcome: Outcome::Ok });
-            recover(cluster, place).await?;
+            recover(cluster, index).await?;
         }
         if Instant::now() > until {
             return Ok(());
@@ -71,15 +71,16 @@ pub(super) async fn inject(
     }
 }
 
-/// The place of the leader, or of the first or second follower.
+/// The index of the leader, or of the first or second follower.
 fn pick(cluster: &Cluster, is_leader: bool, follower: usize) -> usize {
     let leads = |node: &Member| node.status().is_ok_and(|status| status.role == Role::Leader);
     let leader = cluster.nodes.iter().position(leads).unwrap_or_default();
     if is_leader { leader } else { (leader + 1 + follower) % cluster.nodes.len() }
 }
 
-/// Restarts the replica if its full disk ended it, and waits until all have been ready for a while.
-async fn recover(cluster: &Arc<Cluster>, place: usize) -> Result<()> {
+/// Restarts the replica if it exited on a full disk, and waits until all have been ready for
+/// [`HEALTHY`].
+async fn recover(cluster: &Arc<Cluster>, index: usize) -> Result<()> {
     let since = Instant::now();
     let mut ready_since = since;
     while ready_since.elapsed() < HEALTHY {
@@ -87,7 +88,7 @@ async fn recover(cluster: &Arc<Cluster>, place: usize) -> Result<()> {
             since.elapsed() < RECOVERY_TIMEOUT,
             "the replicas did not recover from a disk fault"
         );
-        cluster.nodes[place].start();
+        cluster.nodes[index].start();
         if !on(cluster, |cluster| Ok(cluster.nodes.iter().all(Member::is_ready))).await? {
             ready_since = Instant::now();
         }
@@ -98,10 +99,10 @@ async fn recover(cluster: &Arc<Cluster>, place: usize) -> Result<()> {
 
 async fn on_disk(
     cluster: &Arc<Cluster>,
-    place: usize,
+    index: usize,
     work: impl FnOnce(&Disk) -> Result<()> + Send + 'static,
 ) -> Result<()> {
-    on(cluster, move |cluster| work(cluster.nodes[place].disk()?)).await
+    on(cluster, move |cluster| work(cluster.nodes[index].disk()?)).await
 }
 
 /// Runs blocking work.

@@ -18,7 +18,7 @@ pub(super) enum Protocol {
     Remoting,
 }
 
-/// What the nemeses do.
+/// The actions of the nemeses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Action {
@@ -39,7 +39,7 @@ pub(super) enum Outcome {
     Ok,
     /// Not applied, and a client does not retry it.
     Refused(String),
-    /// Retryable, or of unknown outcome.
+    /// Retryable or indeterminate.
     Failed(String),
 }
 
@@ -51,9 +51,9 @@ pub(super) enum Mode {
     Pop,
     /// Pulls and commits over remoting, with the default starting position.
     Clustering,
-    /// Pulls each queue from its beginning, and keeps its offsets to itself.
+    /// Pulls each queue from its beginning, and stores its offsets locally.
     Broadcast(Protocol),
-    /// Reads every queue from its beginning when all else is over.
+    /// Reads every queue from its beginning at the end of the run.
     FinalRead,
 }
 

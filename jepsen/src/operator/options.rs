@@ -18,7 +18,7 @@ pub(crate) enum Nemesis {
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// What to do to the cluster, separated by commas.
+    /// Nemeses to run, comma-separated.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "queues,disks")]
     nemesis: Vec<Nemesis>,
     /// Seconds after which no further round of changes and faults begins.

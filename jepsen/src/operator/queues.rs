@@ -118,7 +118,7 @@ async fn retire(mqadmin: &Mqadmin<'_>, stages: &Stages) -> Result<()> {
         mqadmin.attempt(Action::Retire, &line, &[Placement { topic, broker: SECOND }]).await
     };
     repeat(async || delete(PAYMENTS).await).await?;
-    // Now only the offline groups stand in the way of deleting this topic.
+    // Now only the offline groups block the deletion of this topic.
     let is_deleted = delete(ORDERS).await? == Outcome::Ok;
     let has_retire_broker = mqadmin.run("retireBroker --help").await? == Outcome::Ok;
     if !has_retire_broker {

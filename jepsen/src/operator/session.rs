@@ -149,7 +149,7 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// What happened before a step failed is still checked.
+    /// Records a failed step. The history up to it is still checked.
     fn note(&self, step: Result<()>) {
         if let Err(error) = step {
             self.history.record(Event::Incomplete { why: format!("{error:#}") });

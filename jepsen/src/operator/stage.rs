@@ -12,7 +12,7 @@ pub(super) enum Stage {
     Returned,
     /// Producers stop.
     Ending,
-    /// Every send has ended; consumers read what is left.
+    /// Every send has completed, and consumers read the remaining messages.
     Draining,
 }
 
@@ -31,6 +31,6 @@ impl Stages {
 
     /// Every step of a run is bounded, and the last stage follows them.
     pub(super) async fn reached(&self, stage: Stage) {
-        self.0.subscribe().wait_for(|now| *now >= stage).await.expect("the sender is here");
+        self.0.subscribe().wait_for(|now| *now >= stage).await.expect("self holds the sender");
     }
 }

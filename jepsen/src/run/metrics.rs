@@ -14,20 +14,18 @@ use tokio::task::JoinSet;
 use super::recorder::Recorder;
 use crate::db::{Cluster, http};
 
-/// Between two looks at one process.
-const PAUSE: Duration = Duration::from_secs(1);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A line of `nodes/NAME.metrics.jsonl`.
 #[derive(Debug, Serialize)]
-struct Look {
-    /// Nanoseconds since the beginning of the history.
+struct Sample {
+    /// Nanoseconds since the start of the history.
     time: u64,
-    /// What is not as it was in the line before.
+    /// The metrics that changed since the previous line.
     changed: BTreeMap<String, f64>,
 }
 
-/// Writes down what each process of the cluster measures, until the tasks are dropped. Who does not
-/// answer is left out, and asked again.
+/// Records each process's metrics until the tasks are dropped. A failed scrape skips one sample.
 pub(super) fn measure(
     cluster: &Cluster,
     recorder: &Arc<Recorder>,
@@ -42,31 +40,31 @@ pub(super) fn measure(
             let mut known = BTreeMap::new();
             loop {
                 if let Ok(page) = http::get_async(address, "/metrics").await {
-                    let look = Look { time: recorder.now(), changed: changes(&page, &mut known) };
-                    let line = serde_json::to_string(&look).expect("names and numbers");
+                    let sample =
+                        Sample { time: recorder.now(), changed: changes(&page, &mut known) };
+                    let line = serde_json::to_string(&sample).expect("names and numbers serialize");
                     if let Err(error) = writeln!(file, "{line}") {
-                        println!("{} ends here: {error}", path.display());
+                        println!("failed to write {}; sampling stops: {error}", path.display());
                         return;
                     }
                 }
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(SAMPLE_INTERVAL).await;
             }
         });
     }
     Ok(measuring)
 }
 
-/// The figures of a page in Prometheus's text format that are not as they are `known`, which they are
-/// afterwards.
+/// Parses Prometheus's text format, updates `known`, and returns the metrics that changed.
 fn changes(page: &str, known: &mut BTreeMap<String, f64>) -> BTreeMap<String, f64> {
     let lines = page.lines().filter(|line| !line.starts_with('#'));
-    let figures = lines.filter_map(|line| {
+    let metrics = lines.filter_map(|line| {
         let (name, value) = line.rsplit_once(' ')?;
-        // JSON has no word for what is not a number.
+        // JSON cannot represent NaN or infinity.
         Some((name, value.parse().ok().filter(|value: &f64| value.is_finite())?))
     });
     let mut changed = BTreeMap::new();
-    for (name, value) in figures {
+    for (name, value) in metrics {
         if known.get(name) != Some(&value) {
             known.insert(name.to_owned(), value);
             changed.insert(name.to_owned(), value);
@@ -80,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_has_what_changed() {
+    fn a_sample_has_only_changed_metrics() {
         let mut known = BTreeMap::new();
         let page = "# TYPE sends counter\nsends{topic=\"a b\"} 1\nlag 2.5\nage NaN\n";
         let first = changes(page, &mut known);

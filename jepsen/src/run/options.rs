@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 use clap::Args;
 
-use super::evidence::Keep;
+use super::disk_archive::Keep;
 use super::protocol::Protocol;
-use super::shape::CROWDS;
+use super::workloads::CROWDS;
 use crate::history::Workload;
 use crate::nemesis::{Class, SCENARIO, Scenario, Schedule, Target};
 
@@ -22,7 +22,7 @@ pub struct Options {
     /// acl, lite, or a combination such as log+offset.
     #[arg(long, short, default_value = "log")]
     pub workload: String,
-    /// The protocol that clients speak.
+    /// The clients' protocol.
     #[arg(long, value_enum, default_value = "grpc")]
     pub protocol: Protocol,
     /// Faults to inject: classes or packages of `jepsen nemeses`, comma-separated; `none`, `all`;
@@ -88,14 +88,14 @@ pub struct Options {
     /// Time limit in seconds for the whole run.
     #[arg(long, default_value_t = 0)]
     pub time_limit: u64,
-    /// Minimum coverage: WHAT=COUNT, for leader-changes, lost-bytes, or any other counter of the
+    /// Minimum coverage: NAME=COUNT, for leader-changes, lost-bytes, or any other counter of the
     /// results.
     #[arg(long)]
     pub want: Vec<String>,
 }
 
 impl Options {
-    /// Whether `--prev-bin` has a broker, and not the very one of `programs`.
+    /// Whether `--prev-bin` has a broker other than the one in `programs`.
     #[must_use]
     pub fn begins_with_others_than(&self, programs: &Path) -> bool {
         let broker = |directory: &Path| directory.join("broker").canonicalize().ok();
@@ -103,7 +103,7 @@ impl Options {
         earlier.is_some() && earlier != broker(programs)
     }
 
-    /// The workloads by their names.
+    /// Parses `--workload`.
     pub fn workloads(&self) -> Result<Vec<Workload>> {
         let workloads = self.named_workloads()?;
         let supported = |workload| OVER_REMOTING.contains(workload);
@@ -132,12 +132,10 @@ impl Options {
             let workloads = all.iter().map(|(_, workload)| *workload);
             return Ok(workloads.filter(|workload| Workload::Mix.includes(*workload)).collect());
         }
-        let of = |word: &str| {
-            let found = all.iter().find(|(name, _)| *name == word);
-            match found {
-                Some((_, workload)) => Ok(*workload),
-                None => bail!("no workload is called {word}; there are {}, mix", names(&all)),
-            }
+        let names = || all.map(|(name, _)| name).join(", ");
+        let of = |word: &str| match all.iter().find(|(name, _)| *name == word) {
+            Some((_, workload)) => Ok(*workload),
+            None => bail!("no workload is named {word}; expected one of {}, mix", names()),
         };
         self.workload.split('+').map(of).collect()
     }
@@ -146,33 +144,33 @@ impl Options {
         self.nemesis.split(',').filter(|word| *word != "none" && !word.is_empty())
     }
 
-    /// The scenarios by their names, in this order.
+    /// The scenarios in `--nemesis`, in order.
     pub fn scenarios(&self) -> Result<Vec<Scenario>> {
         let names = self.words().filter_map(|word| word.strip_prefix(SCENARIO));
         let mut scenarios = Vec::new();
         for name in names {
             let Some(scenario) = Scenario::of(name) else {
                 let all: Vec<&str> = Scenario::ALL.iter().map(|one| one.name()).collect();
-                bail!("no scenario is called {name}; there are {}", all.join(", "));
+                bail!("no scenario is named {name}; expected one of {}", all.join(", "));
             };
             if self.nodes < scenario.nodes() {
-                bail!("{SCENARIO}{name} takes {} nodes", scenario.nodes());
+                bail!("{SCENARIO}{name} needs {} nodes", scenario.nodes());
             }
             if scenario.cuts_log() && self.workload != "meta" {
-                bail!("{SCENARIO}{name} removes what clients wrote: play it with --workload meta");
+                bail!("{SCENARIO}{name} purges the clients' messages: use --workload meta");
             }
             scenarios.push(scenario);
         }
         if !scenarios.is_empty() && !self.targets.is_empty() {
-            bail!("scenarios choose for themselves whom they hit: play them without --targets");
+            bail!("scenarios choose their own targets: remove --targets");
         }
         if !scenarios.is_empty() && self.words().count() != scenarios.len() {
-            bail!("scenarios are played without other faults beside them");
+            bail!("scenarios must run without other faults");
         }
         Ok(scenarios)
     }
 
-    /// The classes that the machine has to be able to make.
+    /// All fault classes that the machine must support for this run.
     pub fn needed(&self) -> Result<Vec<Class>> {
         let mut classes = self.classes()?;
         classes.extend(self.scenarios()?.iter().flat_map(|scenario| scenario.classes()));
@@ -180,7 +178,7 @@ impl Options {
         Ok(classes)
     }
 
-    /// The schedule that is to be carried out again, if there is one.
+    /// The schedule to replay, if `--schedule` is given.
     pub fn earlier(&self) -> Result<Option<Schedule>> {
         let Some(path) = &self.schedule else { return Ok(None) };
         let text = fs::read_to_string(path).with_context(|| path.display().to_string())?;
@@ -188,7 +186,7 @@ impl Options {
         Ok(Some(schedule))
     }
 
-    /// The classes of faults by their names or packages.
+    /// The fault classes and packages in `--nemesis`, as classes.
     pub fn classes(&self) -> Result<Vec<Class>> {
         let mut classes = Vec::new();
         for word in self.words().filter(|word| !word.starts_with(SCENARIO)) {
@@ -196,7 +194,8 @@ impl Options {
                 "all" => Class::ALL.to_vec(),
                 word => Class::of(word),
             };
-            // Without another program there is nothing to upgrade; who names it is told so.
+            // `all` includes upgrades only with `--prev-bin`. Naming `upgrade` without it is
+            // reported later.
             let found: Vec<Class> = match word {
                 "all" if self.prev_bin.is_none() => {
                     found.into_iter().filter(|class| *class != Class::Upgrade).collect()
@@ -205,37 +204,33 @@ impl Options {
             };
             if found.is_empty() {
                 let all: Vec<&str> = Class::ALL.iter().map(|class| class.name()).collect();
-                bail!("no fault is called {word}; there are {}", all.join(", "));
+                bail!("no fault is named {word}; expected one of {}", all.join(", "));
             }
-            // Of a package only those that make sense with so few nodes; by name, all.
-            let sensible =
+            // A package omits classes that need more nodes. A class that is named is kept.
+            let fits_cluster =
                 |class: &Class| class.name() == word || 5 <= self.nodes || !class.needs_five();
             let hits = |class: &Class| !class.targets_among(&self.targets).is_empty();
             let found: Vec<Class> = found.into_iter().filter(hits).collect();
             if found.is_empty() {
-                bail!("{word} hits none of the --targets");
+                bail!("{word} matches none of the --targets");
             }
-            classes.extend(found.into_iter().filter(sensible));
+            classes.extend(found.into_iter().filter(fits_cluster));
         }
         classes.sort_unstable();
         classes.dedup();
         if let Some(class) = classes.iter().find(|c| c.needs_five() && self.nodes < 5) {
-            bail!("{} takes five nodes", class.name());
+            bail!("{} needs five nodes", class.name());
         }
         Ok(classes)
     }
 }
 
-/// Where the programs under test are: in `bin`, or beside this one.
+/// The directory of the binaries under test: `bin`, or that of this binary.
 pub fn programs(bin: Option<&Path>) -> Result<PathBuf> {
     Ok(match bin {
         Some(bin) => bin.to_owned(),
         None => std::env::current_exe()?.parent().map(Path::to_owned).unwrap_or_default(),
     })
-}
-
-fn names(all: &[(&str, Workload)]) -> String {
-    all.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]
@@ -264,12 +259,12 @@ mod tests {
     }
 
     #[test]
-    fn targets_leave_of_a_package_what_hits_them_and_refuse_what_never_does() {
+    fn targets_filter_a_package_and_reject_a_class_without_a_match() {
         let both = classes("run -n kill").expect("classes");
         assert_eq!(both, [Class::Kill, Class::KillAll]);
         assert_eq!(classes("run -n kill --targets leader").expect("one class"), [Class::Kill]);
         let error =
             classes("run -n pause,kill-all --targets leader,follower").expect_err("refused");
-        assert!(error.to_string().contains("kill-all hits none of the --targets"), "{error}");
+        assert!(error.to_string().contains("kill-all matches none of the --targets"), "{error}");
     }
 }

@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard};
 
 use crate::history::{Answer, Call, Key, Outcome};
 
-/// Counts what is under way and when something came last.
+/// Counts writes in flight, and tracks each group's latest deliveries.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     state: Mutex<State>,
@@ -13,16 +13,16 @@ pub(super) struct Progress {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Requests under way that may add messages.
-    adding: u64,
-    /// When each group was given something last, or may have been, in ns.
-    given: BTreeMap<String, u64>,
-    /// The beginning of the latest receive that found nothing.
-    empty: BTreeMap<(String, Key), u64>,
+    /// Operations in flight that may add messages.
+    writes_in_flight: u64,
+    /// The time of each group's latest delivery, definite or indeterminate, in ns.
+    last_delivery: BTreeMap<String, u64>,
+    /// The invocation time of the latest empty receive.
+    last_empty: BTreeMap<(String, Key), u64>,
     operations: u64,
 }
 
-fn adds(call: &Call) -> bool {
+fn adds_messages(call: &Call) -> bool {
     matches!(call, Call::Send { .. } | Call::Prepare { .. } | Call::End { .. })
 }
 
@@ -31,51 +31,50 @@ impl Progress {
         self.state.lock().expect("no holder panics")
     }
 
-    pub(super) fn begins(&self, call: &Call) {
+    pub(super) fn on_invoke(&self, call: &Call) {
         let mut state = self.state();
         state.operations += 1;
-        state.adding += u64::from(adds(call));
+        state.writes_in_flight += u64::from(adds_messages(call));
     }
 
-    pub(super) fn ended(&self, call: &Call, outcome: &Outcome, began: u64, ended: u64) {
+    pub(super) fn on_complete(&self, call: &Call, outcome: &Outcome, began: u64, ended: u64) {
         let mut state = self.state();
-        state.adding -= u64::from(adds(call));
+        state.writes_in_flight -= u64::from(adds_messages(call));
         match (call, outcome) {
             (Call::Receive { group, key, .. }, Outcome::Ok(Answer::Receive { deliveries, .. }))
                 if deliveries.is_empty() =>
             {
-                let empty = state.empty.entry((group.clone(), *key)).or_default();
-                *empty = (*empty).max(began);
+                let last_empty = state.last_empty.entry((group.clone(), *key)).or_default();
+                *last_empty = (*last_empty).max(began);
             }
             (Call::Receive { group, .. } | Call::ChangeInvisible { group, .. }, outcome)
                 if !matches!(outcome, Outcome::Failed(_)) =>
             {
-                state.given.insert(group.clone(), ended);
+                state.last_delivery.insert(group.clone(), ended);
             }
             _ => {}
         }
     }
 
-    /// Nothing is under way that may add messages.
+    /// Whether no operation in flight can add messages.
     #[must_use]
     pub(super) fn is_quiet(&self) -> bool {
-        self.state().adding == 0
+        self.state().writes_in_flight == 0
     }
 
-    /// Operations so far.
     #[must_use]
     pub(super) fn operations(&self) -> u64 {
         self.state().operations
     }
 
-    /// Whether a group got nothing for `quiet` ns, and each of its queues was found empty by a
-    /// receive that began so long after the last delivery, and after `since`.
+    /// Whether each of a group's queues had an empty receive that was invoked at least `quiet` ns
+    /// after both `since` and the group's last delivery.
     #[must_use]
     pub(super) fn is_drained(&self, group: &str, keys: &[Key], since: u64, quiet: u64) -> bool {
         let state = self.state();
-        let given = state.given.get(group).copied().unwrap_or(0);
-        let from = given.max(since) + quiet;
-        let empty = |key: &Key| state.empty.get(&(group.to_owned(), *key)).copied();
-        keys.iter().all(|key| empty(key).is_some_and(|at| from <= at))
+        let last_delivery = state.last_delivery.get(group).copied().unwrap_or(0);
+        let from = last_delivery.max(since) + quiet;
+        let last_empty = |key: &Key| state.last_empty.get(&(group.to_owned(), *key)).copied();
+        keys.iter().all(|key| last_empty(key).is_some_and(|at| from <= at))
     }
 }

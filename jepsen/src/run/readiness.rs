@@ -11,7 +11,7 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// A node must notice within this time that its group cannot serve.
 const WINDOW_MS: u64 = 20_000;
 
-/// Records each window through which the node was ready, until dropped.
+/// Records each window throughout which the node was ready, until dropped.
 pub(super) async fn probe(cluster: Arc<Cluster>, index: usize, recorder: Arc<Recorder>) {
     let mut ready_since = None;
     loop {

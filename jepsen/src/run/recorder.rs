@@ -12,29 +12,28 @@ use anyhow::{Context, Result, anyhow};
 
 use crate::history::{Body, Observation, Process, Writer};
 
-/// How old evidence may be when this process dies.
-const FLUSH: Duration = Duration::from_millis(250);
+/// The idle time after which the history is flushed, so that it survives a crash of this process.
+const FLUSH_INTERVAL: Duration = Duration::from_millis(250);
 
-/// One event on its way to the file.
 type Line = (u64, Process, Body);
 
-/// Records events in the order of their times.
+/// Records events in timestamp order.
 #[derive(Debug)]
 pub struct Recorder {
     start: Instant,
-    to: Mutex<Option<Sender<Line>>>,
+    sender: Mutex<Option<Sender<Line>>>,
     writing: Mutex<Option<JoinHandle<Result<()>>>>,
 }
 
 impl Recorder {
-    /// Time begins now.
+    /// Creates the history file and starts its clock.
     pub fn create(path: &Path) -> Result<Self> {
         let file = File::create(path).with_context(|| path.display().to_string())?;
-        let (to, from) = channel();
-        let writing = std::thread::spawn(move || write(&from, file));
+        let (sender, receiver) = channel();
+        let writing = std::thread::spawn(move || write(&receiver, file));
         Ok(Self {
             start: Instant::now(),
-            to: Mutex::new(Some(to)),
+            sender: Mutex::new(Some(sender)),
             writing: Mutex::new(Some(writing)),
         })
     }
@@ -45,37 +44,35 @@ impl Recorder {
         u64::try_from(self.start.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
 
-    /// Records an event as of now; returns when that is. After [`Recorder::finish`] nothing is
-    /// recorded.
+    /// Records an event and returns its timestamp. Does nothing after [`Recorder::finish`].
     pub fn record(&self, process: Process, body: Body) -> u64 {
-        // The time is taken under the lock: the order of the lines is that of the times.
-        let to = self.to.lock().expect("no holder panics");
+        // The timestamp is taken under the lock, so lines are in timestamp order.
+        let sender = self.sender.lock().expect("no holder panics");
         let now = self.now();
-        if let Some(to) = &*to {
-            // A writer that is gone has a reason, and finish() tells it.
-            let _ = to.send((now, process, body));
+        if let Some(sender) = &*sender {
+            // If the writer has exited, `finish` reports its error.
+            let _ = sender.send((now, process, body));
         }
         now
     }
 
-    /// Records what was seen of the cluster.
-    pub fn observe(&self, what: Observation) -> u64 {
-        self.record(Process::Observer, Body::Observed(what))
+    pub fn observe(&self, observation: Observation) -> u64 {
+        self.record(Process::Observer, Body::Observed(observation))
     }
 
-    /// Ends the history; fails if it could not be written.
+    /// Closes the history. Fails if it could not be written.
     pub fn finish(&self) -> Result<()> {
-        drop(self.to.lock().expect("no holder panics").take());
+        drop(self.sender.lock().expect("no holder panics").take());
         let writing = self.writing.lock().expect("no holder panics").take();
-        let writing = writing.context("the history has ended before")?;
-        writing.join().map_err(|_| anyhow!("the writer of the history panicked"))?
+        let writing = writing.context("the history is already closed")?;
+        writing.join().map_err(|_| anyhow!("the history writer panicked"))?
     }
 }
 
-fn write(from: &Receiver<Line>, file: File) -> Result<()> {
+fn write(receiver: &Receiver<Line>, file: File) -> Result<()> {
     let mut writer = Writer::new(BufWriter::new(file));
     loop {
-        match from.recv_timeout(FLUSH) {
+        match receiver.recv_timeout(FLUSH_INTERVAL) {
             Ok((time, process, body)) => {
                 writer.write(time, process, body)?;
             }

@@ -1,11 +1,11 @@
-//! Names and ownership of a run's scratch directory and cgroups, and detection of stale directories.
+//! Names and ownership of a run's scratch directory and cgroups; detection of stale directories.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-/// What everything that a run makes is called.
+/// The name prefix of all resources that a run creates.
 const PREFIX: &str = "rj-";
 
 /// The directory of a run's disks.
@@ -14,40 +14,32 @@ pub fn scratch(disks: &Path, run: &str) -> PathBuf {
     disks.join(format!("{PREFIX}{run}"))
 }
 
-/// How the names of a run's control groups begin.
 #[must_use]
-pub(super) fn groups(run: &str) -> String {
+pub(super) fn cgroup_prefix(run: &str) -> String {
     format!("{PREFIX}{run}-")
 }
 
-/// Whether a name is that of a run's directory, with the process that made it.
-#[must_use]
-fn is_run(name: &str) -> bool {
-    name.starts_with(PREFIX)
-}
-
-/// A process, so that another one of the same number is not taken for it: its number and when it
-/// began.
+/// A process's PID and start time, which distinguish it from a later process with the same PID.
 pub(super) fn identity(pid: u32) -> Result<String> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    // Behind the name, which may hold anything: the state is field 3, the start field 22.
-    let rest = stat.rsplit_once(')').context("a process has a name")?.1;
-    let start = rest.split_whitespace().nth(19).context("a process has begun")?;
+    // The name may contain anything. After it, the state is field 3 and the start time field 22.
+    let rest = stat.rsplit_once(')').context("no process name in /proc/PID/stat")?.1;
+    let start = rest.split_whitespace().nth(19).context("no start time in /proc/PID/stat")?;
     Ok(format!("{pid} {start}"))
 }
 
-/// Directories of runs below `disks` whose process is gone.
+/// The run directories below `disks` whose owning process has exited.
 pub fn stale(disks: &Path) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(disks).with_context(|| disks.display().to_string())? {
         let entry = entry?;
-        if !is_run(&entry.file_name().to_string_lossy()) {
+        if !entry.file_name().to_string_lossy().starts_with(PREFIX) {
             continue;
         }
         let owner = fs::read_to_string(entry.path().join("owner")).unwrap_or_default();
         let pid = owner.split(' ').next().and_then(|pid| pid.parse().ok());
-        let lives = pid.and_then(|pid| identity(pid).ok()).is_some_and(|now| now == owner);
-        if !lives {
+        let is_alive = pid.and_then(|pid| identity(pid).ok()).is_some_and(|now| now == owner);
+        if !is_alive {
             found.push(entry.path());
         }
     }
@@ -59,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_living_process_made_is_not_stale() {
+    fn the_directory_of_a_live_process_is_not_stale() {
         let disks = tempfile::tempdir().expect("a directory");
         let make = |name: &str, owner: &str| {
             fs::create_dir(disks.path().join(name)).expect("a directory");

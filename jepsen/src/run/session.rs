@@ -13,13 +13,13 @@ use rand::{RngExt, SeedableRng};
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinSet;
 
-use super::answering::{AT_ONCE, answer};
 use super::calibration::calibrate;
-use super::drain::End;
+use super::drain::FinalPhase;
 use super::metrics::measure;
 use super::progress::Progress;
-use super::shape::{Frame, INVISIBLE_MS, Pace, Shape, crowds};
+use super::transaction_checks::{CONCURRENT_CHECKS, respond_to_checks};
 use super::worker::{Stage, Worker};
+use super::workloads::{INVISIBLE_MS, Pace, RunParams, WorkloadSpec, crowds};
 use super::{Options, Protocol, Recorder, Watch, programs, scratch, setup, store};
 use crate::client::{Known, Remoting, RemotingState, Wire, listen};
 use crate::db::{Cluster, Layout, Memory};
@@ -31,38 +31,36 @@ use crate::nemesis::{
 };
 use crate::net::{Rules, Switch};
 
-/// Where the nodes of a run are; seen by that run alone.
+/// The nodes' subnet, visible only to this run.
 const NETWORK: [u8; 3] = [10, 77, 0];
 const NAMESERVERS: u8 = 2;
-/// So many machines have clients, which share the connections of theirs: one for each would take a
-/// fifth of the processor time.
+/// Simulated client machines. Clients share their machine's connections: one connection per client
+/// would cost a fifth of the CPU time.
 const MACHINES: usize = 2;
-/// How long a cluster may take to come up.
-const START: Duration = Duration::from_secs(30);
-/// When a half message is asked about, and how often.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
+/// The delay before the first transaction check, and the interval between checks.
 const TRANSACTION_TIMEOUT_MS: u64 = 1_000;
 const CHECK_INTERVAL_MS: u64 = 2_000;
-/// Successful operations that a run has to have, of each kind that its clients ask for all the time, and
-/// of each that they ask for now and then.
-const OPERATIONS: u64 = 20;
-const RARE: u64 = 5;
+/// The minimum number of successful operations of each frequent kind, and of each rare kind.
+const MIN_OPERATIONS: u64 = 20;
+const MIN_RARE_OPERATIONS: u64 = 5;
 
-/// Reads that a leader without followers has to be asked for, where that is what a run is about.
-const STALE_READS: u64 = 20;
+/// The minimum number of reads at a partitioned leader in the `stale-leader` scenario.
+const MIN_STALE_READS: u64 = 20;
 
-/// Numbers of processes for those that are no clients: who reads at the end, behind them those who
-/// answer questions about transactions, and what scenarios ask by themselves.
-const ROOM: u64 = 10_000;
-const ANSWERS: u64 = 8_000;
-const SCENARIOS: u64 = 9_000;
+/// Process numbers reserved after the clients': first for the final reads, then for transaction
+/// check responders, then for scenarios' queries.
+const RESERVED_PROCESSES: u64 = 10_000;
+const RESPONDER_PROCESSES: u64 = 8_000;
+const SCENARIO_PROCESSES: u64 = 9_000;
 
-/// Runs, and returns the directory of the record. An error is one of the harness.
+/// Executes a run and returns its directory. An error is a harness failure.
 pub async fn run(options: &Options, run: &str, command: &str) -> Result<PathBuf> {
-    let seed = options.seed.context("a seed was chosen before")?;
+    let seed = options.seed.context("no seed was chosen")?;
     let dir = store::directory(&options.store, &options.workload, &options.nemesis, seed)?;
     println!("{}: {} under {}, seed {seed}", dir.display(), options.workload, options.nemesis);
     let session = Session { options, run, command, seed, dir: dir.clone() };
-    session.go().await?;
+    session.execute().await?;
     Ok(dir)
 }
 
@@ -75,10 +73,10 @@ struct Session<'a> {
 }
 
 impl Session<'_> {
-    async fn go(&self) -> Result<()> {
+    async fn execute(&self) -> Result<()> {
         let workloads = self.options.workloads()?;
         let schedule = self.schedule()?;
-        // Of an earlier schedule, that which is left in it.
+        // A replayed schedule determines the classes, since it may have been shrunk.
         let classes = match &self.options.schedule {
             Some(_) => schedule.classes(),
             None => self.options.classes()?,
@@ -92,23 +90,23 @@ impl Session<'_> {
         let cluster = Arc::new(cluster);
         cluster.start();
         let ends = self.options.time * 1_000_000_000;
-        let mut frame = Frame {
+        let mut params = RunParams {
             broker_name: cluster.broker_name(),
             ends,
             wall_start_ms: 0,
             crowds: self.options.crowds.unwrap_or_else(|| crowds(self.options.rate)),
             protocol: self.options.protocol,
         };
-        let shape = Shape::of(&workloads, frame);
-        setup::topics(&cluster, &shape.topics).await?;
-        setup::groups(&cluster, &shape.groups).await?;
+        let spec = WorkloadSpec::of(&workloads, params);
+        setup::topics(&cluster, &spec.topics).await?;
+        setup::groups(&cluster, &spec.groups).await?;
 
         let recorder = Arc::new(Recorder::create(&self.dir.join("history.jsonl"))?);
-        frame.wall_start_ms = wall_now().0;
-        let shape = Shape::of(&workloads, frame);
+        params.wall_start_ms = wall_now().0;
+        let spec = WorkloadSpec::of(&workloads, params);
         let wants = self.wants(&workloads, &classes, &schedule)?;
         let plan =
-            self.plan(&workloads, &classes, &shape, &cluster, (frame.wall_start_ms, wants))?;
+            self.plan(&workloads, &classes, &spec, &cluster, (params.wall_start_ms, wants))?;
         write(&self.dir.join("test.json"), &serde_json::to_string_pretty(&plan)?)?;
 
         let watch = Watch::new(Arc::clone(&cluster), Arc::clone(&recorder));
@@ -126,21 +124,21 @@ impl Session<'_> {
             beyond_model: self.options.beyond_model,
             asks: Asks {
                 known: Known::new(&plan),
-                process: AtomicU64::new(shape.parts.len() as u64 + SCENARIOS),
+                process: AtomicU64::new(spec.clients.len() as u64 + SCENARIO_PROCESSES),
             },
             changes: AtomicU64::new(0),
             commands: workloads.iter().flat_map(|one| nemesis::commands(*one)).copied().collect(),
             proofs: Proofs::default(),
         };
         let tools = Arc::new(tools);
-        let looking = tokio::spawn(Arc::clone(&watch).look());
+        let watching = tokio::spawn(Arc::clone(&watch).look());
         let measuring = measure(&cluster, &recorder, &self.dir.join("nodes"))?;
-        let over = Arc::new(AtomicBool::new(false));
-        let calibration = Arc::clone(&over);
+        let stop_calibration = Arc::new(AtomicBool::new(false));
+        let calibration = Arc::clone(&stop_calibration);
         let calibration = tokio::spawn(async move { calibrate(&calibration).await });
-        ensure!(watch.ready(START).await, "the cluster was not ready within {START:?}");
+        ensure!(watch.ready(START_TIMEOUT).await, "cluster not ready within {START_TIMEOUT:?}");
 
-        let clients = self.clients(shape, &plan, (&cluster, &watch), &recorder);
+        let clients = self.clients(spec, &plan, (&cluster, &watch), &recorder);
         let faults = async {
             let began = Instant::now();
             let done = match scenarios.is_empty() {
@@ -151,7 +149,7 @@ impl Session<'_> {
             tokio::time::sleep(rest).await;
             done
         };
-        let broken = faults.await;
+        let injected = faults.await;
         println!("{}: {} operations, draining", self.run, clients.progress.operations());
         self.end(&clients, &plan, &cluster, &recorder, &watch).await?;
         let counting = Arc::clone(&tools);
@@ -160,14 +158,14 @@ impl Session<'_> {
         for (what, count) in counts.into_iter().filter(|(_, count)| 0 < *count) {
             recorder.observe(Observation::Count { what, count });
         }
-        over.store(true, Ordering::Relaxed);
+        stop_calibration.store(true, Ordering::Relaxed);
         recorder.observe(Observation::Calibration { p99_us: calibration.await? });
         drop(measuring);
         clients.stop().await?;
         watch.finish();
-        looking.await?;
-        if let Err(error) = broken {
-            let what = format!("a fault could not be made: {error:#}");
+        watching.await?;
+        if let Err(error) = injected {
+            let what = format!("failed to inject a fault: {error:#}");
             println!("{}: {what}", self.run);
             recorder.observe(Observation::Harness { what });
         }
@@ -197,9 +195,9 @@ impl Session<'_> {
         let mut environment = clocked.unwrap_or_else(|| vec![vec![]; self.options.nodes.into()]);
         let mut memory = Vec::new();
         if needs(Need::Memory) {
-            for (nth, around) in (1..).zip(&mut environment) {
-                let group = Memory::create(&format!("{}n{nth}", scratch::groups(self.run)))?;
-                around.splice(0..0, group.around());
+            for (nth, prefix) in (1..).zip(&mut environment) {
+                let group = Memory::create(&format!("{}n{nth}", scratch::cgroup_prefix(self.run)))?;
+                prefix.splice(0..0, group.around());
                 memory.push(group);
             }
         }
@@ -213,7 +211,7 @@ impl Session<'_> {
             programs,
             scratch,
             logs: self.dir.join("nodes"),
-            // Copies of files are what memory is taken from; files in memory have no copies.
+            // Memory pressure evicts the page cache, which files in tmpfs do not use.
             own_disks: needs(Need::OwnDisk) || needs(Need::Memory),
             torn_disks: needs(Need::TornDisk),
             settings: self.settings()?,
@@ -223,7 +221,6 @@ impl Session<'_> {
         Ok((Cluster::build(&layout, switch)?, clocks, memory))
     }
 
-    /// The brokers' configuration.
     fn settings(&self) -> Result<Vec<(String, String)>> {
         let tight: &[(&str, &str)] = match self.options.profile.as_str() {
             "tight" => &[("log.segment_size", "9MiB")],
@@ -235,10 +232,10 @@ impl Session<'_> {
             ("transaction.timeout", format!("{TRANSACTION_TIMEOUT_MS}ms")),
             ("transaction.check_interval", format!("{CHECK_INTERVAL_MS}ms")),
             ("transaction.check_max", "1000".to_owned()),
-            // Everything is read again all the time, so that damage is found within the run.
+            // Scrub continuously, so that corruption is found within the run.
             ("raft.scrub_rate", "64MiB".to_owned()),
             ("raft.scrub_interval", "2s".to_owned()),
-            // Small disks would end messages early, which looks like a loss.
+            // Small disks would cause evictions, which look like lost messages.
             ("log.disk_high", "100".to_owned()),
         ];
         let mut settings: Vec<(String, String)> =
@@ -257,7 +254,7 @@ impl Session<'_> {
         Ok(settings)
     }
 
-    /// What is tested: two builds of one version are told apart.
+    /// The version under test, with a checksum that distinguishes its builds.
     fn version(&self) -> Result<String> {
         let program = programs(self.options.bin.as_deref())?.join("broker");
         let bytes = fs::read(&program).with_context(|| program.display().to_string())?;
@@ -268,7 +265,7 @@ impl Session<'_> {
         Ok(self.options.scenarios()?.iter().any(|scenario| scenario.cuts_log()))
     }
 
-    /// Whether the oldest messages may be gone before the end.
+    /// Whether the oldest messages may expire during the run.
     fn expires(&self) -> Result<bool> {
         let shortens = |set: &String| set.contains("retention") || set.contains("disk_high");
         Ok(self.cuts_log()? || self.options.set.iter().any(shortens))
@@ -278,7 +275,7 @@ impl Session<'_> {
         &self,
         workloads: &[Workload],
         classes: &[Class],
-        shape: &Shape,
+        spec: &WorkloadSpec,
         cluster: &Cluster,
         (wall_start_ms, wants): (u64, Wants),
     ) -> Result<Plan> {
@@ -292,8 +289,8 @@ impl Session<'_> {
                 .collect(),
             seed: self.seed,
             nodes: cluster.nodes.iter().map(|node| node.name.clone()).collect(),
-            keys: shape.keys.clone(),
-            groups: shape.groups.clone(),
+            keys: spec.keys.clone(),
+            groups: spec.groups.clone(),
             expires: self.expires()?,
             beyond_model: self.options.beyond_model,
             wall_start_ms,
@@ -309,7 +306,7 @@ impl Session<'_> {
         })
     }
 
-    /// What has to have happened for the run to prove anything.
+    /// The minimum coverage for the run to be conclusive.
     fn wants(
         &self,
         workloads: &[Workload],
@@ -339,7 +336,7 @@ impl Session<'_> {
                 Workload::Acl => (&["send", "probe"], &["grant", "revoke"]),
                 Workload::Mix => (&[], &[]),
             };
-            for (names, want) in [(names, OPERATIONS), (rare, RARE)] {
+            for (names, want) in [(names, MIN_OPERATIONS), (rare, MIN_RARE_OPERATIONS)] {
                 wants.ok.extend(names.iter().map(|name| ((*name).to_owned(), want)));
             }
         }
@@ -350,7 +347,7 @@ impl Session<'_> {
         for scenario in self.options.scenarios()? {
             wants.counts.insert(scenario.proof(), 1);
             if scenario == Scenario::StaleLeader {
-                wants.reads_of_stale_leader = STALE_READS;
+                wants.reads_of_stale_leader = MIN_STALE_READS;
             }
         }
         wants.counts.extend(classes.iter().filter_map(|class| Some((class.proof()?, 1))));
@@ -378,29 +375,29 @@ impl Session<'_> {
 
     fn clients(
         &self,
-        shape: Shape,
+        spec: WorkloadSpec,
         plan: &Plan,
         (cluster, route): (&Arc<Cluster>, &Arc<Watch>),
         recorder: &Arc<Recorder>,
     ) -> Clients {
         let (to, stage) = watch::channel(Stage::Busy);
         let progress = Arc::new(Progress::default());
-        let (asks, asked) = mpsc::channel(256);
+        let (checks, inbox) = mpsc::channel(256);
         let remoting = (self.options.protocol == Protocol::Remoting)
-            .then(|| RemotingState::new(plan, asks.clone()));
+            .then(|| RemotingState::new(plan, checks.clone()));
         let known = Known::with_remoting(plan, remoting.clone());
-        let count = shape.parts.len() as u64;
-        let shares = shape.parts.iter().map(|part| match part.pace {
-            Pace::Shared(entails) => entails,
+        let count = spec.clients.len() as u64;
+        let shares = spec.clients.iter().map(|part| match part.pace {
+            Pace::Shared(fan_out) => fan_out,
             Pace::Free | Pace::Every(_) => 0,
         });
         let rate = u32::try_from(self.options.rate.max(1)).unwrap_or(u32::MAX);
         let share = Duration::from_secs(1) * shares.sum() / rate;
         let mut random = StdRng::seed_from_u64(self.seed ^ 0x5eed);
         let mut working = JoinSet::new();
-        let processes = count + ROOM;
+        let processes = count + RESERVED_PROCESSES;
         let machines: Vec<_> = (0..MACHINES).map(|_| cluster.points(self.run)).collect();
-        for (nth, part) in shape.parts.into_iter().enumerate() {
+        for (nth, part) in spec.clients.into_iter().enumerate() {
             let id = format!("{}-{nth}", self.run);
             let points = machines[nth % MACHINES].iter();
             let points = points.map(|(name, rpc)| (name.clone(), rpc.beside(&id))).collect();
@@ -423,21 +420,21 @@ impl Session<'_> {
             working.spawn(worker.work());
         }
         let mut listening = JoinSet::new();
-        if let Some(ledger) = &shape.ledger {
+        if let Some(ledger) = &spec.ledger {
             let points = cluster.points("listener");
             let classic = || remoting.as_ref().map(|state| Remoting::new(state, "listener"));
             let rpcs = points.iter().map(|(_, rpc)| rpc.clone());
             match classic() {
                 Some(it) => listening.spawn(it.listen(rpcs.map(|rpc| rpc.address()).collect())),
-                None => listening.spawn(listen(rpcs.collect(), vec!["txn-0".to_owned()], asks)),
+                None => listening.spawn(listen(rpcs.collect(), vec!["txn-0".to_owned()], checks)),
             };
-            let asked = Arc::new(Mutex::new(asked));
-            for nth in 0..AT_ONCE {
-                let numbers = (count + ANSWERS + nth, processes);
+            let inbox = Arc::new(Mutex::new(inbox));
+            for nth in 0..CONCURRENT_CHECKS {
+                let numbers = (count + RESPONDER_PROCESSES + nth, processes);
                 let (ledger, recorder) = (Arc::clone(ledger), Arc::clone(recorder));
-                let (asked, points) = (Arc::clone(&asked), (points.clone(), classic()));
-                let answers = answer(asked, points, "txn-0".into(), ledger, numbers, recorder);
-                listening.spawn(answers);
+                let (inbox, points) = (Arc::clone(&inbox), (points.clone(), classic()));
+                let topic = "txn-0".into();
+                listening.spawn(respond_to_checks(inbox, points, topic, ledger, numbers, recorder));
             }
         }
         Clients {
@@ -448,9 +445,9 @@ impl Session<'_> {
             known,
             process: count,
             processes,
-            grown: shape.grown,
-            read_to_end: shape.read_to_end,
-            transactions: shape.ledger.is_some(),
+            extensions: spec.extensions,
+            read_to_end: spec.read_to_end,
+            transactions: spec.ledger.is_some(),
         }
     }
 
@@ -462,7 +459,7 @@ impl Session<'_> {
         recorder: &Arc<Recorder>,
         watch: &Arc<Watch>,
     ) -> Result<()> {
-        let end = End {
+        let end = FinalPhase {
             cluster: Arc::clone(cluster),
             recorder: Arc::clone(recorder),
             progress: Arc::clone(&clients.progress),
@@ -475,15 +472,16 @@ impl Session<'_> {
         };
         clients.to.send_replace(Stage::Draining);
         watch.ready(Duration::from_millis(plan.limits.ready_ms)).await;
-        // Delayed messages come, what fell silent is asked about, and members agree on who has what.
+        // Wait for delayed messages, transaction checks, and a stable queue assignment.
         let delayed = plan.includes(Workload::Delay).then_some(DUE_WITHIN + 1_000);
-        let agreed = plan.includes(Workload::Rebalance).then_some(plan.limits.rebalance_ms + 2_000);
-        let asked = TRANSACTION_TIMEOUT_MS + 3 * CHECK_INTERVAL_MS;
-        let asked = clients.transactions.then_some(asked);
-        let least = delayed.into_iter().chain(asked).chain(agreed).max().unwrap_or(0);
+        let rebalanced =
+            plan.includes(Workload::Rebalance).then_some(plan.limits.rebalance_ms + 2_000);
+        let checked = TRANSACTION_TIMEOUT_MS + 3 * CHECK_INTERVAL_MS;
+        let checked = clients.transactions.then_some(checked);
+        let min_wait = delayed.into_iter().chain(checked).chain(rebalanced).max().unwrap_or(0);
         tokio::join!(
-            end.read(&clients.grown, &clients.read_to_end),
-            end.groups(&plan.groups, Duration::from_millis(least)),
+            end.read(&clients.extensions, &clients.read_to_end),
+            end.groups(&plan.groups, Duration::from_millis(min_wait)),
         );
         if clients.transactions {
             end.parked().await;
@@ -499,7 +497,6 @@ impl Session<'_> {
     }
 }
 
-/// Everybody who asks.
 struct Clients {
     to: watch::Sender<Stage>,
     working: JoinSet<()>,
@@ -508,18 +505,18 @@ struct Clients {
     known: Arc<Known>,
     process: u64,
     processes: u64,
-    grown: Vec<Call>,
+    extensions: Vec<Call>,
     read_to_end: Vec<Key>,
     transactions: bool,
 }
 
 impl Clients {
-    /// Waits until all have ended; a client that panicked is a fault of the harness.
+    /// Waits for all clients to exit. A client's panic is a harness failure.
     async fn stop(mut self) -> Result<()> {
         self.to.send_replace(Stage::Over);
         self.listening.abort_all();
         while let Some(done) = self.working.join_next().await {
-            done.context("a client")?;
+            done.context("a client panicked")?;
         }
         Ok(())
     }

@@ -6,42 +6,43 @@ use anyhow::{Context, Result, bail};
 use proto::admin;
 use proto::v2;
 
-use super::shape::Topic;
+use super::workloads::Topic;
 use crate::client::lite;
 use crate::db::Cluster;
 use crate::history::Group;
 
-/// How long the cluster may take to take a setting, and everybody to know it.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// How long one answer may take.
-const ANSWER: Duration = Duration::from_secs(10);
-const PAUSE: Duration = Duration::from_millis(50);
+/// Timeout for a setting to be applied and to reach all nodes.
+const TIMEOUT: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Asks until it works.
-async fn insist<T, F: Future<Output = Result<T>>>(what: &str, ask: impl Fn() -> F) -> Result<T> {
+/// Retries `request` until it succeeds or [`TIMEOUT`] passes.
+async fn retry<T, F: Future<Output = Result<T>>>(name: &str, request: impl Fn() -> F) -> Result<T> {
     let since = Instant::now();
     loop {
-        let asked = tokio::time::timeout(ANSWER, ask()).await;
-        match asked.unwrap_or_else(|late| Err(late.into())) {
+        let result = tokio::time::timeout(REQUEST_TIMEOUT, request()).await;
+        match result.unwrap_or_else(|elapsed| Err(elapsed.into())) {
             Ok(done) => return Ok(done),
-            Err(error) if PATIENCE < since.elapsed() => {
-                return Err(error).with_context(|| format!("{what}, within {PATIENCE:?}"));
+            Err(error) if TIMEOUT < since.elapsed() => {
+                return Err(error)
+                    .with_context(|| format!("failed to set up {name} within {TIMEOUT:?}"));
             }
-            Err(_) => tokio::time::sleep(PAUSE).await,
+            Err(_) => tokio::time::sleep(RETRY_INTERVAL).await,
         }
     }
 }
 
-fn refused(error: Option<admin::Error>) -> Result<()> {
+fn into_result(error: Option<admin::Error>) -> Result<()> {
     match error {
         None => Ok(()),
         Some(error) => bail!("{}", error.message),
     }
 }
 
-/// Makes the topics, and waits until everybody has a route for each.
+/// Creates the topics, and waits until every access point has their routes.
 pub(super) async fn topics(cluster: &Cluster, topics: &[Topic]) -> Result<()> {
     let points = cluster.points("setup");
+    let client = || points[0].1.signed_admin();
     for topic in topics {
         let config = admin::TopicConfig {
             topic: topic.name.clone(),
@@ -50,15 +51,14 @@ pub(super) async fn topics(cluster: &Cluster, topics: &[Topic]) -> Result<()> {
             accepts: vec![topic.accepts.into()],
         };
         let request = admin::PutTopicRequest { config: Some(config), ..Default::default() };
-        insist(&format!("topic {}", topic.name), async || {
-            let answer = points[0].1.signed_admin().put_topic(request.clone()).await?.into_inner();
-            refused(answer.error)
+        retry(&format!("topic {}", topic.name), async || {
+            into_result(client().put_topic(request.clone()).await?.into_inner().error)
         })
         .await?;
     }
     for topic in topics {
         for (name, rpc) in &points {
-            insist(&format!("a route of {} at {name}", topic.name), async || {
+            retry(&format!("the route of {} at {name}", topic.name), async || {
                 rpc.query_route(&topic.name).await.map(drop).context("no route")
             })
             .await?;
@@ -67,20 +67,19 @@ pub(super) async fn topics(cluster: &Cluster, topics: &[Topic]) -> Result<()> {
     Ok(())
 }
 
-/// Makes the consumer groups.
 pub(super) async fn groups(cluster: &Cluster, groups: &[Group]) -> Result<()> {
     let points = cluster.points("setup");
+    let client = || points[0].1.signed_admin();
     for group in groups {
         let config = admin::GroupConfig {
             group: group.name.clone(),
             fifo: group.fifo,
-            max_attempts: group.max_attempts.unwrap_or(1_000),
+            max_requests: group.max_requests.unwrap_or(1_000),
             ..Default::default()
         };
         let request = admin::PutGroupRequest { config: Some(config) };
-        insist(&format!("group {}", group.name), async || {
-            let answer = points[0].1.signed_admin().put_group(request.clone()).await?.into_inner();
-            refused(answer.error)
+        retry(&format!("group {}", group.name), async || {
+            into_result(client().put_group(request.clone()).await?.into_inner().error)
         })
         .await?;
         if group.name.starts_with(lite::LITE) {
@@ -91,16 +90,8 @@ pub(super) async fn groups(cluster: &Cluster, groups: &[Group]) -> Result<()> {
                 version: 0,
             });
             let request = admin::PutAttributesRequest { attributes };
-            insist(&format!("the attributes of group {}", group.name), async || {
-                refused(
-                    points[0]
-                        .1
-                        .signed_admin()
-                        .put_attributes(request.clone())
-                        .await?
-                        .into_inner()
-                        .error,
-                )
+            retry(&format!("the attributes of group {}", group.name), async || {
+                into_result(client().put_attributes(request.clone()).await?.into_inner().error)
             })
             .await?;
         }

@@ -7,11 +7,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use proto::clock::wall_now;
 
-/// Below a store, the run that was made last.
+/// The symlink to a store's most recent run.
 pub(super) const LATEST: &str = "latest";
 
-/// Nobody is the last one any more.
-pub(super) fn forget_latest(store: &Path) -> Result<()> {
+pub(super) fn unlink_latest(store: &Path) -> Result<()> {
     let latest = store.join(LATEST);
     match fs::remove_file(&latest) {
         Err(error) if error.kind() != ErrorKind::NotFound => {
@@ -21,20 +20,20 @@ pub(super) fn forget_latest(store: &Path) -> Result<()> {
     }
 }
 
-/// The directory of a run: `store/WORKLOAD/NEMESIS/UTC-SEED`, and `store/latest` for it.
+/// Creates a run's directory, `store/WORKLOAD/NEMESIS/UTC-SEED`, and links `store/latest` to it.
 pub fn directory(store: &Path, workload: &str, nemesis: &str, seed: u64) -> Result<PathBuf> {
     let name = format!("{}-{seed}", utc(wall_now().0 / 1000));
     let nemesis = if nemesis.len() < 60 { nemesis } else { "many" };
     let path = store.join(workload).join(nemesis).join(name);
     fs::create_dir_all(&path).with_context(|| path.display().to_string())?;
-    forget_latest(store)?;
+    unlink_latest(store)?;
     let latest = store.join(LATEST);
     let relative = path.strip_prefix(store)?;
     std::os::unix::fs::symlink(relative, &latest).with_context(|| latest.display().to_string())?;
     Ok(path)
 }
 
-/// A time in seconds since the epoch as 20260131T123456Z.
+/// Formats seconds since the epoch like 20260131T123456Z.
 fn utc(seconds: u64) -> String {
     let time = jiff::Timestamp::from_second(seconds.cast_signed()).unwrap_or(jiff::Timestamp::MAX);
     time.strftime("%Y%m%dT%H%M%SZ").to_string()

@@ -12,74 +12,72 @@ use crate::history::Observation;
 
 use super::recorder::Recorder;
 
-/// Between two looks.
-const PAUSE: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What a node says that has found its state damaged.
+/// Logged by a node that finds its state corrupt.
 const STARTS_OVER: &str = "starting over without the damaged state";
 
-/// What a node says that it waits for when its log and its state do not go together; behind it, the
-/// entry that another's state has to include.
-const NEEDS: &str = "getting the state as of entry ";
+/// The startup status of a node whose log and state do not match. It is followed by the index that
+/// a peer's state must include.
+const AWAITS_STATE: &str = "getting the state as of entry ";
 
-/// So many looks in a row that find no help are enough: who has just started may not tell yet how far
-/// it has come.
-const HELPLESS: u32 = 10;
+/// Consecutive polls that must find the cluster stranded: a node that has just started may not
+/// report its commit index yet.
+const STRANDED_POLLS: u32 = 10;
 
 /// Logged once a broker has started. The start of the log target differs between releases, and an
 /// upgrade run has both.
-const SERVES: &str = "::server: serving ";
-/// A broker that is started on a full disk ends within this time, and says why.
-const STARTS: Duration = Duration::from_secs(2);
+const SERVING: &str = "::server: serving ";
+/// A broker started on a full disk exits with an error within this time.
+const STARTUP_EXIT_WINDOW: Duration = Duration::from_secs(2);
 
-/// What a broker says that ends because its disk ran full while it wrote a part of its state.
-const CAUGHT: &str = "key-value store: IO error: No space left on device";
+/// Logged by a broker that exits because its disk filled up during a state write.
+const WRITE_FAILED: &str = "key-value store: IO error: No space left on device";
 
-/// A write of the state that a full disk cuts short is noticed by the next one, and ends the broker,
-/// within this time. Later ones are not begun.
-const NOTICES: Duration = Duration::from_secs(2);
+/// A state write interrupted by a full disk is detected by the next write, and the broker exits
+/// within this time. Later writes are not attempted.
+const WRITE_EXIT_WINDOW: Duration = Duration::from_secs(2);
 
-/// What is known of the cluster now.
+/// The cluster's current status.
 #[derive(Debug)]
 pub struct Watch {
     cluster: Arc<Cluster>,
     recorder: Arc<Recorder>,
-    /// Faults that are not healed.
-    broken: AtomicU64,
-    /// Counts every beginning and end of a fault.
-    turn: AtomicU64,
-    /// A fault ended, and the cluster was not seen ready since.
+    active_faults: AtomicU64,
+    /// Incremented whenever a fault starts or ends.
+    epoch: AtomicU64,
+    /// The cluster has not been seen ready since the last fault ended.
     unready: AtomicBool,
     leader: Mutex<Option<(usize, u64)>>,
-    /// Nodes whose disk is full, or was.
     full: Mutex<BTreeMap<String, FullDisk>>,
     stranded: AtomicBool,
     over: AtomicBool,
 }
 
-/// A disk that is full, or was, and what it explains.
+/// A period in which a disk was full, and the exits that it explains.
 #[derive(Debug)]
 struct FullDisk {
     since: Instant,
     until: Option<Instant>,
-    /// How many ends were explained by [`CAUGHT`].
-    caught: u64,
+    /// Exits already attributed to [`WRITE_FAILED`].
+    failed_writes: u64,
 }
 
 impl FullDisk {
-    /// Whether a node ends as its documentation says: nothing starts on a full disk, and what is being
-    /// written when the disk runs full is not finished. `starts`: whether it was starting; `caught`: how
-    /// often it has said that it was caught writing.
-    fn explains(&mut self, starts: bool, caught: u64) -> bool {
-        let was_caught = std::mem::replace(&mut self.caught, caught) < caught;
-        let is_full = self.until.is_none_or(|until| until.elapsed() < STARTS);
-        is_full && starts || was_caught && self.since.elapsed() < NOTICES
+    /// Whether an exit is documented behaviour: a broker cannot start on a full disk, or finish a
+    /// write during which the disk fills up. `failed_writes` counts the [`WRITE_FAILED`] lines in
+    /// its log.
+    fn explains(&mut self, is_starting: bool, failed_writes: u64) -> bool {
+        let has_new_failure =
+            std::mem::replace(&mut self.failed_writes, failed_writes) < failed_writes;
+        let is_full = self.until.is_none_or(|until| until.elapsed() < STARTUP_EXIT_WINDOW);
+        is_full && is_starting || has_new_failure && self.since.elapsed() < WRITE_EXIT_WINDOW
     }
 }
 
-/// The entry that a node waits for which cannot go on from its own state.
+/// Parses the index that a node waits for if it cannot recover from its own state.
 fn needed(starting: &str) -> Option<u64> {
-    starting.strip_prefix(NEEDS)?.split(' ').next()?.parse().ok()
+    starting.strip_prefix(AWAITS_STATE)?.split(' ').next()?.parse().ok()
 }
 
 impl Watch {
@@ -88,8 +86,8 @@ impl Watch {
         Arc::new(Self {
             cluster,
             recorder,
-            broken: AtomicU64::new(0),
-            turn: AtomicU64::new(0),
+            active_faults: AtomicU64::new(0),
+            epoch: AtomicU64::new(0),
             unready: AtomicBool::new(true),
             leader: Mutex::new(None),
             full: Mutex::default(),
@@ -98,24 +96,24 @@ impl Watch {
         })
     }
 
-    /// A fault begins.
+    /// Notes that a fault has started.
     pub fn breaks(&self) {
-        self.broken.fetch_add(1, Ordering::SeqCst);
-        self.turn.fetch_add(1, Ordering::SeqCst);
+        self.active_faults.fetch_add(1, Ordering::SeqCst);
+        self.epoch.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// A fault was taken away.
+    /// Notes that a fault was healed.
     pub fn heals(&self) {
         self.unready.store(true, Ordering::SeqCst);
-        self.turn.fetch_add(1, Ordering::SeqCst);
-        self.broken.fetch_sub(1, Ordering::SeqCst);
+        self.epoch.fetch_add(1, Ordering::SeqCst);
+        self.active_faults.fetch_sub(1, Ordering::SeqCst);
     }
 
-    /// The disk of a node is full, or is not any more.
+    /// Notes that a node's disk became full, or has space again.
     pub fn disk_is_full(&self, node: &str, full: bool) {
         let now = Instant::now();
         let mut disks = self.full.lock().expect("no holder panics");
-        let new = || FullDisk { since: now, until: None, caught: 0 };
+        let new = || FullDisk { since: now, until: None, failed_writes: 0 };
         let disk = disks.entry(node.to_owned()).or_insert_with(new);
         if full {
             (disk.since, disk.until) = (now, None);
@@ -127,90 +125,93 @@ impl Watch {
     fn is_documented(&self, member: &Member, ran: Duration) -> bool {
         let mut disks = self.full.lock().expect("no holder panics");
         let disk = disks.get_mut(&member.name);
-        // Who does without its damaged state starts anew, in the same process.
-        let starts = || ran < STARTS || member.has_said_since(STARTS_OVER, SERVES);
-        disk.is_some_and(|disk| disk.explains(starts(), member.says(CAUGHT)))
+        // A node that discards its corrupt state starts again in the same process.
+        let is_starting =
+            || ran < STARTUP_EXIT_WINDOW || member.has_said_since(STARTS_OVER, SERVING);
+        disk.is_some_and(|disk| disk.explains(is_starting(), member.says(WRITE_FAILED)))
     }
 
-    /// Nothing is broken, and the cluster was seen ready since the last fault.
+    /// Whether no fault is active, and the cluster has been seen ready since the last one.
     #[must_use]
     pub fn is_ready(&self) -> bool {
-        self.broken.load(Ordering::SeqCst) == 0 && !self.unready.load(Ordering::SeqCst)
+        self.active_faults.load(Ordering::SeqCst) == 0 && !self.unready.load(Ordering::SeqCst)
     }
 
-    /// Place and term of the leader, when one was seen last.
+    /// The node index and term of the last leader seen.
     #[must_use]
     pub fn leader(&self) -> Option<(usize, u64)> {
-        *self.held()
+        *self.lock_leader()
     }
 
-    fn held(&self) -> MutexGuard<'_, Option<(usize, u64)>> {
+    fn lock_leader(&self) -> MutexGuard<'_, Option<(usize, u64)>> {
         self.leader.lock().expect("no holder panics")
     }
 
-    /// A majority waits for a state that nobody has: the cluster will not be ready any more.
+    /// Whether a majority waits for a state that no node has, so the cluster cannot recover.
     #[must_use]
     pub fn is_stranded(&self) -> bool {
         self.stranded.load(Ordering::SeqCst)
     }
 
-    /// Waits until it is ready, for so long, or until it cannot be any more.
-    pub async fn ready(&self, patience: Duration) -> bool {
-        let until = Instant::now() + patience;
+    /// Waits until the cluster is ready or stranded, or the timeout passes. Returns whether it is
+    /// ready.
+    pub async fn ready(&self, timeout: Duration) -> bool {
+        let until = Instant::now() + timeout;
         while !self.is_ready() && !self.is_stranded() && Instant::now() < until {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         self.is_ready()
     }
 
-    /// Ends [`Watch::look`].
+    /// Stops [`Watch::look`].
     pub fn finish(&self) {
         self.over.store(true, Ordering::SeqCst);
     }
 
-    /// Looks until the run is over.
+    /// Polls the cluster until the run is over.
     pub async fn look(self: Arc<Self>) {
         let mut seen: BTreeSet<(u64, usize)> = BTreeSet::new();
         let mut started_over = vec![0; self.cluster.nodes.len()];
-        let (mut committed, mut helpless) = (0, 0);
+        let (mut committed, mut stranded_polls) = (0, 0);
         let mut probes: tokio::task::JoinSet<()> = (0..self.cluster.nodes.len())
             .map(|node| super::readiness::probe(self.cluster.clone(), node, self.recorder.clone()))
             .collect();
         while !self.over.load(Ordering::SeqCst) {
-            let turn = self.turn.load(Ordering::SeqCst);
-            let whole = self.broken.load(Ordering::SeqCst) == 0;
+            let epoch = self.epoch.load(Ordering::SeqCst);
+            let is_fault_free = self.active_faults.load(Ordering::SeqCst) == 0;
             let statuses = self.statuses().await;
-            self.leaders(&statuses, &mut seen);
-            self.starts_over(&statuses, &mut started_over);
-            self.ends();
-            helpless = if self.is_helpless(&statuses).await { helpless + 1 } else { 0 };
-            if helpless == HELPLESS {
+            self.record_leaders(&statuses, &mut seen);
+            self.record_state_resets(&statuses, &mut started_over);
+            self.restart_exited();
+            stranded_polls =
+                if self.looks_stranded(&statuses).await { stranded_polls + 1 } else { 0 };
+            if stranded_polls == STRANDED_POLLS {
                 self.stranded.store(true, Ordering::SeqCst);
                 self.recorder.observe(Observation::Stranded {});
             }
-            if whole && self.unready.load(Ordering::SeqCst) {
-                self.look_whether_ready(turn, &statuses, committed).await;
+            if is_fault_free && self.unready.load(Ordering::SeqCst) {
+                self.check_ready(epoch, &statuses, committed).await;
             }
             committed = statuses.iter().flatten().map(|s| s.committed).max().unwrap_or(committed);
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         probes.shutdown().await;
     }
 
-    /// What each node says, where it says anything.
+    /// Each node's status, or `None` if it does not respond.
     async fn statuses(&self) -> Vec<Option<Status>> {
-        let asked = (0..self.cluster.nodes.len()).map(|node| {
+        let requests = (0..self.cluster.nodes.len()).map(|node| {
             let cluster = Arc::clone(&self.cluster);
             tokio::task::spawn_blocking(move || cluster.nodes[node].status())
         });
         let mut statuses = Vec::new();
-        for (node, answer) in asked.collect::<Vec<_>>().into_iter().enumerate() {
-            match answer.await {
+        for (node, response) in requests.collect::<Vec<_>>().into_iter().enumerate() {
+            match response.await {
                 Ok(status) => statuses.push(status.ok()),
                 Err(panic) => {
-                    // A status that cannot be true.
+                    // Parsing panics on a status that violates an invariant.
                     let name = self.cluster.nodes[node].name.clone();
-                    let line = format!("its status is impossible: {panic}");
+                    let line = format!("inconsistent status: {panic}");
                     self.recorder.observe(Observation::Panic { node: name, line });
                     statuses.push(None);
                 }
@@ -219,10 +220,10 @@ impl Watch {
         statuses
     }
 
-    fn leaders(&self, statuses: &[Option<Status>], seen: &mut BTreeSet<(u64, usize)>) {
+    fn record_leaders(&self, statuses: &[Option<Status>], seen: &mut BTreeSet<(u64, usize)>) {
         for (node, status) in statuses.iter().enumerate() {
             let Some(status) = status.as_ref().filter(|s| s.role == Role::Leader) else { continue };
-            let mut leader = self.held();
+            let mut leader = self.lock_leader();
             if leader.is_none_or(|(_, term)| term <= status.term) {
                 *leader = Some((node, status.term));
             }
@@ -233,11 +234,12 @@ impl Watch {
         }
     }
 
-    /// Who says nothing of itself may have found its state damaged; `before`: how often each has.
-    fn starts_over(&self, statuses: &[Option<Status>], before: &mut [u64]) {
+    /// Records unresponsive nodes that discarded a corrupt state. `before` is each node's count so
+    /// far.
+    fn record_state_resets(&self, statuses: &[Option<Status>], before: &mut [u64]) {
         for ((node, status), before) in self.cluster.nodes.iter().zip(statuses).zip(before) {
-            let is_silent = status.is_none() && node.is_active();
-            let now = if is_silent { node.says(STARTS_OVER) } else { 0 };
+            let is_unresponsive = status.is_none() && node.is_active();
+            let now = if is_unresponsive { node.says(STARTS_OVER) } else { 0 };
             if *before < now {
                 *before = now;
                 self.unready.store(true, Ordering::SeqCst);
@@ -246,32 +248,33 @@ impl Watch {
         }
     }
 
-    /// Who ended by himself is written down and started again, so that the run goes on.
-    fn ends(&self) {
+    /// Records and restarts processes that exited by themselves, so that the run continues.
+    fn restart_exited(&self) {
         for member in self.cluster.members() {
-            if let Some((status, ran, let_end)) = member.ended() {
+            if let Some((status, ran, exit_allowed)) = member.ended() {
                 let node = member.name.clone();
-                let expected = let_end || self.is_documented(member, ran);
+                let expected = exit_allowed || self.is_documented(member, ran);
                 self.recorder.observe(Observation::Exit { node, expected, status });
                 member.start_again();
             }
         }
     }
 
-    /// Whether a majority waits for the state of another one, and none of those that run has come so far,
-    /// which they cannot without a majority.
-    async fn is_helpless(&self, statuses: &[Option<Status>]) -> bool {
+    /// Whether a majority waits for a peer's state, and no running node has committed that far.
+    /// Without a majority, none ever will.
+    async fn looks_stranded(&self, statuses: &[Option<Status>]) -> bool {
         if statuses.len() / 2 < statuses.iter().flatten().count() {
             return false;
         }
-        let silent = statuses.iter().enumerate().filter(|(_, status)| status.is_none());
-        let asked = silent.map(|(node, _)| {
+        let unresponsive = statuses.iter().enumerate().filter(|(_, status)| status.is_none());
+        let requests = unresponsive.map(|(node, _)| {
             let cluster = Arc::clone(&self.cluster);
             tokio::task::spawn_blocking(move || cluster.nodes[node].starting())
         });
         let mut needs = u64::MAX;
-        for answer in asked.collect::<Vec<_>>() {
-            let Some(needed) = answer.await.ok().flatten().and_then(|what| needed(&what)) else {
+        for response in requests.collect::<Vec<_>>() {
+            let Some(needed) = response.await.ok().flatten().and_then(|status| needed(&status))
+            else {
                 return false;
             };
             needs = needs.min(needed);
@@ -279,9 +282,9 @@ impl Watch {
         statuses.iter().flatten().all(|status| status.committed < needs)
     }
 
-    /// Ready: everybody is there, agrees on the leader, and has what was `committed` at the look
-    /// before, and the leader serves.
-    async fn look_whether_ready(&self, turn: u64, statuses: &[Option<Status>], committed: u64) {
+    /// Marks the cluster ready if all nodes respond, agree on the leader, have reached the previous
+    /// poll's `committed` index, and pass their readiness probe.
+    async fn check_ready(&self, epoch: u64, statuses: &[Option<Status>], committed: u64) {
         let all: Option<Vec<&Status>> = statuses.iter().map(Option::as_ref).collect();
         let Some(all) = all else { return };
         let first = all[0];
@@ -291,17 +294,19 @@ impl Watch {
         if !agreed || !caught_up || all[leader].role != Role::Leader {
             return;
         }
-        let asked = (0..self.cluster.nodes.len()).map(|node| {
+        let requests = (0..self.cluster.nodes.len()).map(|node| {
             let cluster = Arc::clone(&self.cluster);
             tokio::task::spawn_blocking(move || cluster.nodes[node].is_ready())
         });
-        for answer in asked.collect::<Vec<_>>() {
-            if !matches!(answer.await, Ok(true)) {
+        for response in requests.collect::<Vec<_>>() {
+            if !matches!(response.await, Ok(true)) {
                 return;
             }
         }
-        // What was seen counts only if nothing broke or healed meanwhile.
-        if self.turn.load(Ordering::SeqCst) == turn && self.broken.load(Ordering::SeqCst) == 0 {
+        // The observation is valid only if no fault started or ended meanwhile.
+        if self.epoch.load(Ordering::SeqCst) == epoch
+            && self.active_faults.load(Ordering::SeqCst) == 0
+        {
             self.unready.store(false, Ordering::SeqCst);
             self.recorder.observe(Observation::Ready {});
         }
@@ -313,15 +318,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_disk_explains_starts_that_fail_and_writes_that_it_cut_short() {
-        let mut disk = FullDisk { since: Instant::now(), until: None, caught: 0 };
+    fn a_full_disk_explains_failed_starts_and_interrupted_writes() {
+        let mut disk = FullDisk { since: Instant::now(), until: None, failed_writes: 0 };
         assert!(disk.explains(true, 0));
-        assert!(!disk.explains(false, 0), "a broker that runs goes on");
+        assert!(!disk.explains(false, 0), "a running broker must not exit");
         assert!(disk.explains(false, 1));
-        assert!(!disk.explains(false, 1), "said of an earlier end");
-        disk.since = Instant::now().checked_sub(NOTICES).expect("this system has run for longer");
-        assert!(!disk.explains(false, 2), "it was known to be full");
-        disk.until = Instant::now().checked_sub(STARTS * 2);
+        assert!(!disk.explains(false, 1), "the log line belongs to an earlier exit");
+        disk.since = Instant::now().checked_sub(WRITE_EXIT_WINDOW).expect("the uptime is longer");
+        assert!(!disk.explains(false, 2), "the disk was already known to be full");
+        disk.until = Instant::now().checked_sub(STARTUP_EXIT_WINDOW * 2);
         assert!(!disk.explains(true, 2), "there is space again");
     }
 }

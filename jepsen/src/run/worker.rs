@@ -13,43 +13,42 @@ use super::progress::Progress;
 use super::recorder::Recorder;
 use crate::client::{Failure, Wire};
 use crate::generator::Client;
-use crate::history::Failure as Told;
-use crate::history::{Answer, Body, Call, Outcome, Process};
+use crate::history::{self, Answer, Body, Call, Outcome, Process};
 
-/// After a call that nobody wanted to make.
-const IDLE: Duration = Duration::from_millis(5);
-/// After a request that was refused or lost.
-const AFTER_FAILURE: Duration = Duration::from_millis(10);
-/// A request that takes longer is given up; the client's own deadlines are shorter.
-const GIVE_UP: Duration = Duration::from_secs(10);
-/// Odds that a client goes elsewhere after a failure.
-const MOVES: f64 = 0.5;
-/// Odds that it looks where the route leads, with each request: more than once a second.
-const LOOKS: f64 = 0.02;
+/// The pause when the generator yields no operation.
+const IDLE_PAUSE: Duration = Duration::from_millis(5);
+const FAILURE_PAUSE: Duration = Duration::from_millis(10);
+/// A backstop: the client's own deadlines are shorter.
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(10);
+/// The probability of changing access point after a failure.
+const MOVE_PROBABILITY: f64 = 0.5;
+/// The probability, per operation, of moving to the leader. That is more than once a second.
+const ROUTE_PROBABILITY: f64 = 0.02;
 
-/// What all clients are to do now.
+/// The phase of the run, as the clients see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// Everything.
+    /// All operations.
     Busy,
-    /// Read to the end; send nothing new.
+    /// Consumers read to the end, and producers stop.
     Draining,
-    /// Nothing.
+    /// Clients exit.
     Over,
 }
 
-/// One client with everything that it needs.
+/// A generator and the connection on which its operations are performed.
 pub(super) struct Worker {
     pub client: Box<dyn Client>,
     pub wire: Wire,
-    /// Its first process number; after an unknown outcome it goes on as another process.
+    /// The current process number. After an indeterminate operation the worker takes a new one.
     pub process: u64,
-    /// How many numbers to go on by.
+    /// The stride between its process numbers.
     pub processes: u64,
-    /// Between two requests on average; none where it waits for the server anyway.
+    /// The mean interval between operations; `None` if the server's responses pace them.
     pub pace: Option<Duration>,
-    /// Who knows the leader. Without it, a client stays at its access point whatever happens; with
-    /// it, it goes elsewhere after a failure, and in the end to the leader, as official clients do.
+    /// The source of the current leader. With it, the client changes access point after failures
+    /// and eventually moves to the leader, as official clients do. Without it, the client never
+    /// moves.
     pub route: Option<Arc<Watch>>,
     pub seed: u64,
     pub recorder: Arc<Recorder>,
@@ -64,7 +63,6 @@ impl std::fmt::Debug for Worker {
 }
 
 impl Worker {
-    /// Works until the stage is [`Stage::Over`].
     pub(super) async fn work(mut self) {
         let mut random = StdRng::seed_from_u64(self.seed);
         let mut next = Instant::now();
@@ -75,32 +73,32 @@ impl Worker {
             }
             if let Some(pace) = self.pace {
                 sleep_until(next.into()).await;
-                // Staggered by chance; who is behind does not catch up.
+                // Randomly staggered. A worker that falls behind does not catch up.
                 next = Instant::now() + pace.mul_f64(random.random_range(0.0..2.0));
             }
             let draining = *self.stage.borrow() != Stage::Busy;
             let Some(call) = self.client.call(self.recorder.now(), draining, &mut random) else {
-                sleep(IDLE).await;
+                sleep(IDLE_PAUSE).await;
                 continue;
             };
             if let Some(route) = &self.route
-                && random.random_bool(LOOKS)
+                && random.random_bool(ROUTE_PROBABILITY)
                 && let Some((leader, _)) = route.leader()
             {
                 self.wire.move_to(leader);
             }
-            let outcome = self.ask(&call).await;
+            let outcome = self.invoke(&call).await;
             self.client.told(&call, &outcome);
             if !matches!(outcome, Outcome::Ok(_)) {
-                if self.route.is_some() && random.random_bool(MOVES) {
+                if self.route.is_some() && random.random_bool(MOVE_PROBABILITY) {
                     self.wire.move_on();
                 }
-                sleep(AFTER_FAILURE).await;
+                sleep(FAILURE_PAUSE).await;
             }
         }
     }
 
-    async fn ask(&mut self, call: &Call) -> Outcome {
+    async fn invoke(&mut self, call: &Call) -> Outcome {
         let process = Process::Client(self.process);
         let outcome = perform(&self.recorder, process, &mut self.wire, call, &self.progress).await;
         if matches!(outcome, Outcome::Unknown(_)) {
@@ -110,12 +108,17 @@ impl Worker {
     }
 }
 
-/// One question of somebody who does nothing else, recorded with its outcome.
-pub(crate) async fn ask(recorder: &Recorder, process: Process, wire: &mut Wire, call: &Call) {
+/// Performs and records one operation outside any worker.
+pub(crate) async fn perform_once(
+    recorder: &Recorder,
+    process: Process,
+    wire: &mut Wire,
+    call: &Call,
+) {
     perform(recorder, process, wire, call, &Progress::default()).await;
 }
 
-/// One request, recorded with its outcome.
+/// Performs an operation, and records its invocation and completion.
 pub(super) async fn perform(
     recorder: &Recorder,
     process: Process,
@@ -125,10 +128,10 @@ pub(super) async fn perform(
 ) -> Outcome {
     let node = Some(wire.point().to_owned());
     let began = recorder.record(process, Body::Invoke { call: call.clone(), node });
-    progress.begins(call);
-    let result = timeout(GIVE_UP, wire.perform(call)).await;
-    let result = result
-        .unwrap_or_else(|_| Err(Failure::Unknown { code: 0, message: "no answer in time".into() }));
+    progress.on_invoke(call);
+    let result = timeout(OPERATION_TIMEOUT, wire.perform(call)).await;
+    let result =
+        result.unwrap_or_else(|_| Err(Failure::Unknown { code: 0, message: "timed out".into() }));
     let outcome = outcome_of(call, result);
     let name = call.name().to_owned();
     let body = match outcome.clone() {
@@ -137,7 +140,7 @@ pub(super) async fn perform(
         Outcome::Unknown(failure) => Body::Info { name, failure },
     };
     let ended = recorder.record(process, body);
-    progress.ended(call, &outcome, began, ended);
+    progress.on_complete(call, &outcome, began, ended);
     outcome
 }
 
@@ -145,17 +148,18 @@ fn outcome_of(call: &Call, result: Result<Answer, Failure>) -> Outcome {
     match result {
         Ok(answer) => Outcome::Ok(answer),
         Err(failure) => {
-            let told = Told { code: failure.code(), text: shortened(failure.message()) };
+            let recorded =
+                history::Failure { code: failure.code(), text: truncated(failure.message()) };
             let unknown = matches!(failure, Failure::Unknown { .. }) && !call.is_read();
-            if unknown { Outcome::Unknown(told) } else { Outcome::Failed(told) }
+            if unknown { Outcome::Unknown(recorded) } else { Outcome::Failed(recorded) }
         }
     }
 }
 
-/// The beginning of a text: errors of connections are long, and there are many of them.
-fn shortened(text: &str) -> String {
-    const MOST: usize = 160;
-    text.chars().take(MOST).collect()
+/// Truncates an error message: connection errors are long and numerous.
+fn truncated(text: &str) -> String {
+    const MAX_CHARS: usize = 160;
+    text.chars().take(MAX_CHARS).collect()
 }
 
 #[cfg(test)]
@@ -163,9 +167,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_read_leaves_nothing_behind_but_a_receive_does() {
+    fn a_timed_out_read_fails_but_a_receive_is_indeterminate() {
         let failed = |call: Call| {
-            let failure = Failure::Unknown { code: 0, message: String::from("no answer") };
+            let failure = Failure::Unknown { code: 0, message: String::from("timed out") };
             matches!(outcome_of(&call, Err(failure)), Outcome::Failed(_))
         };
         assert!(failed(Call::Query { group: "g".into(), key: 0 }));

@@ -3,19 +3,18 @@
 use std::path::PathBuf;
 use std::time::Instant;
 
-/// Where runs are made and kept.
 #[derive(Debug, Clone)]
 pub struct Place {
-    /// Directory of `broker` and `namesrv`; that of this program if absent.
+    /// The directory of `broker` and `namesrv`; by default that of this binary.
     pub bin: Option<PathBuf>,
     pub store: PathBuf,
     pub disks: PathBuf,
-    /// Runs at a time.
+    /// Parallel runs.
     pub jobs: usize,
-    /// Seeds that are tried for a bug until it is found; a run without a bug has the first.
+    /// The seeds to try until a bug is detected. Control runs use the first.
     pub seeds: Vec<u64>,
-    /// Whether each setup is run without a bug, too.
+    /// Whether each setup also gets a control run without a bug.
     pub controls: bool,
-    /// When all of it has to be over, if ever.
+    /// The deadline for the whole self-test.
     pub until: Option<Instant>,
 }

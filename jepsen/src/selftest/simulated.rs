@@ -10,20 +10,20 @@ use super::place::Place;
 use super::table::Simulated;
 use crate::exit::{HARNESS, INVALID, UNKNOWN, VALID};
 
-/// Groups that are simulated until a bug shows, at most: one shows in three of 200.
-const SEEDS: u64 = 300;
+/// The maximum number of seeds per bug. One bug shows in only 3 of 200.
+const MAX_SEEDS: u64 = 300;
 
-/// What came of one.
+/// The result of the search for one bug.
 #[derive(Debug)]
 pub struct Found {
     pub bug: &'static Simulated,
-    /// How many groups were simulated with it; the seed of the last one.
+    /// The number of seeds simulated, which is also the last seed.
     pub seeds: u64,
-    /// What was seen in that one.
+    /// The violation that the last seed showed.
     pub shown: Option<String>,
-    /// Whether the same group is right without the bug; not asked unless something was seen.
+    /// Whether that seed is valid without the bug. Checked only after a violation.
     pub right_without: Option<bool>,
-    /// The simulation itself failed, so that nothing was looked for.
+    /// The simulation itself failed, so the search is incomplete.
     pub is_broken: bool,
     pub seconds: u64,
 }
@@ -39,7 +39,7 @@ impl Found {
         !self.is_caught() && !self.is_broken
     }
 
-    /// For people who wait.
+    /// A one-line progress message.
     #[must_use]
     pub fn line(&self) -> String {
         let shown = self.shown.as_deref().unwrap_or("nothing");
@@ -55,31 +55,31 @@ impl Found {
     }
 }
 
-/// Seed after seed, until it is found; then that seed once more, without it.
-pub(super) fn find(place: &Place, bug: &'static Simulated) -> Result<Found> {
+/// Tries seeds until the bug is detected, then repeats that seed without the bug.
+pub(super) fn find(config: &Place, bug: &'static Simulated) -> Result<Found> {
     let began = Instant::now();
     let (shown, right_without, is_broken) = (None, None, false);
     let mut found = Found { bug, seeds: 0, shown, right_without, is_broken, seconds: 0 };
     while found.shown.is_none()
         && !found.is_broken
-        && found.seeds < SEEDS
-        && place.until.is_none_or(|until| Instant::now() < until)
+        && found.seeds < MAX_SEEDS
+        && config.until.is_none_or(|until| Instant::now() < until)
     {
         found.seeds += 1;
-        let (code, said) = simulate(found.seeds, Some(bug.name))?;
+        let (code, stdout) = simulate(found.seeds, Some(bug.name))?;
         found.is_broken = ![VALID, INVALID, UNKNOWN].contains(&code);
-        let shown = said.lines().find_map(|line| line.split_once(": INVALID: ")).map(|it| it.1);
+        let shown = stdout.lines().find_map(|line| line.split_once(": INVALID: ")).map(|it| it.1);
         let shown = shown.filter(|it| code == INVALID && bug.shows.iter().any(|w| it.contains(w)));
         found.shown = shown.map(|it| it.split(" (").next().unwrap_or(it).to_owned());
     }
-    if found.shown.is_some() && place.controls {
+    if found.shown.is_some() && config.controls {
         found.right_without = Some(simulate(found.seeds, None)?.0 == VALID);
     }
     found.seconds = began.elapsed().as_secs();
     Ok(found)
 }
 
-/// The exit code of `jepsen sim`, and what it says.
+/// Runs `jepsen sim`, and returns its exit code and output.
 fn simulate(seed: u64, bug: Option<&str>) -> Result<(u8, String)> {
     let mut command = Command::new("setpriv");
     command.args(["--pdeathsig", "TERM"]).arg(std::env::current_exe()?);
@@ -88,7 +88,7 @@ fn simulate(seed: u64, bug: Option<&str>) -> Result<(u8, String)> {
         command.args(["--bug", bug]);
     }
     let output = command.stdin(Stdio::null()).stderr(Stdio::null()).output();
-    let output = output.context("this program, once more")?;
+    let output = output.context("failed to start jepsen sim")?;
     let code = output.status.code().and_then(|code| u8::try_from(code).ok());
     Ok((code.unwrap_or(HARNESS), String::from_utf8_lossy(&output.stdout).into_owned()))
 }

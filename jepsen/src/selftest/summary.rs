@@ -10,20 +10,20 @@ use super::table::{Case, Setup};
 use crate::exit::{HARNESS, INVALID, UNKNOWN, VALID};
 use crate::judge::{Judgement, Kind};
 
-/// One run.
+/// The result of one run.
 #[derive(Debug)]
 pub struct Tried {
     pub seed: u64,
-    /// Its exit code.
+    /// The process's exit code.
     pub code: u8,
     pub seconds: u64,
     pub judgement: Option<Judgement>,
-    /// Where it is kept.
+    /// The directory of its results.
     pub store: PathBuf,
 }
 
 impl Tried {
-    /// The anomalies that it showed.
+    /// The kinds of anomalies that it found.
     #[must_use]
     pub fn kinds(&self) -> Vec<Kind> {
         self.judgement.iter().flat_map(|j| j.kinds().into_keys()).collect()
@@ -33,7 +33,7 @@ impl Tried {
         self.kinds().into_iter().map(Kind::name).collect()
     }
 
-    /// In a word, with what was found.
+    /// The verdict, with the anomalies or the directory to inspect.
     #[must_use]
     pub fn verdict(&self) -> String {
         match self.code {
@@ -45,16 +45,15 @@ impl Tried {
     }
 }
 
-/// What came of a case.
 #[derive(Debug)]
 pub struct Outcome {
     pub case: &'static Case,
-    /// In their order; the last one decides.
+    /// The runs in order. The last one decides.
     pub tries: Vec<Tried>,
 }
 
 impl Outcome {
-    /// Whether the last run was invalid for the right reason.
+    /// Whether the last run was invalid with an expected anomaly.
     #[must_use]
     pub fn is_caught(&self) -> bool {
         self.tries.last().is_some_and(|tried| {
@@ -62,7 +61,7 @@ impl Outcome {
         })
     }
 
-    /// For people who wait.
+    /// A one-line progress message.
     #[must_use]
     pub fn line(&self) -> String {
         let word = if self.is_caught() { "caught" } else { "NOT CAUGHT" };
@@ -72,13 +71,12 @@ impl Outcome {
     }
 }
 
-/// All of it.
+/// The results of all cases.
 #[derive(Debug, Default)]
 pub struct Report {
     pub outcomes: Vec<Outcome>,
-    /// The same runs without a bug.
+    /// The control runs, without a bug.
     pub controls: Vec<(Setup, Tried)>,
-    /// What simulated groups are to find.
     pub simulated: Vec<Found>,
 }
 
@@ -87,14 +85,14 @@ impl Report {
         self.controls.iter().find(|(of, _)| of == setup).map(|(_, tried)| tried)
     }
 
-    /// 0 when everything was found and nothing else was; 1 when something was missed, or a run
-    /// without a bug was invalid; 3 and 2 as for runs.
+    /// The exit code: 0 if all bugs and nothing else were detected; 1 if a bug was missed or a
+    /// control run was invalid; 2 and 3 as for a run.
     #[must_use]
     pub fn code(&self) -> u8 {
         let uncaught = self.outcomes.iter().filter(|outcome| !outcome.is_caught());
         let ended: Vec<u8> =
             uncaught.map(|outcome| outcome.tries.last().map_or(HARNESS, |t| t.code)).collect();
-        // A run that did not come to its end, or in which too little happened, missed nothing.
+        // An unfinished or inconclusive run does not count as a miss.
         let missed = ended.iter().any(|code| *code < UNKNOWN);
         let missed = missed || self.simulated.iter().any(Found::is_missed);
         let mut codes: Vec<u8> = self.controls.iter().map(|(_, tried)| tried.code).collect();
@@ -112,7 +110,7 @@ impl Report {
         }
     }
 
-    /// Passed and failed: with a bug and without alike.
+    /// The numbers of passed and failed runs, including control runs.
     #[must_use]
     pub fn counts(&self) -> (usize, usize) {
         let caught = self.outcomes.iter().filter(|outcome| outcome.is_caught()).count();
@@ -125,12 +123,11 @@ impl Report {
         (passed, all - passed)
     }
 
-    /// In the order of their names.
     pub fn sort(&mut self) {
         self.outcomes.sort_by_key(|outcome| outcome.case.name);
     }
 
-    /// For people.
+    /// The results as a text table.
     #[must_use]
     pub fn table(&self) -> String {
         let mut table = Table::new();
@@ -175,7 +172,7 @@ impl Report {
         table.to_string()
     }
 
-    /// `selftest.json`.
+    /// The content of `selftest.json`.
     #[must_use]
     pub fn json(&self) -> Value {
         let tried = |tried: &Tried| {
@@ -209,7 +206,7 @@ impl Report {
 }
 
 impl Setup {
-    /// Names it in tables and directories.
+    /// The setup's name in tables and directories.
     #[must_use]
     pub fn name(&self) -> String {
         let set: String = self.set.iter().map(|set| format!(",{set}")).collect();
@@ -245,7 +242,7 @@ mod tests {
     }
 
     fn report(of: Tried, without: u8) -> Report {
-        let case = CASES.iter().find(|case| case.name == "B09").expect("it is there");
+        let case = CASES.iter().find(|case| case.name == "B09").expect("B09 exists");
         Report {
             outcomes: vec![Outcome { case, tries: vec![of] }],
             controls: vec![(case.setup, tried(without, None))],
@@ -254,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bug_is_caught_by_its_own_anomaly_alone() {
+    fn only_an_expected_anomaly_catches_a_bug() {
         let early = report(tried(1, Some(Kind::EarlyHalf)), 0);
         assert_eq!((early.code(), early.counts()), (0, (2, 0)));
         for other in [tried(1, Some(Kind::Late)), tried(0, None)] {
@@ -264,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_proves_nothing_neither_finds_nor_misses() {
+    fn an_inconclusive_run_neither_catches_nor_misses() {
         for code in [2, 3] {
             let report = report(tried(code, Some(Kind::EarlyHalf)), 0);
             assert_eq!((report.code(), report.counts()), (code, (1, 1)));
@@ -272,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_without_a_bug_has_to_pass() {
+    fn a_control_run_must_pass() {
         for (without, code) in [(1, 1), (2, 2), (3, 3)] {
             let report = report(tried(1, Some(Kind::EarlyHalf)), without);
             assert_eq!((report.code(), report.counts()), (code, (1, 1)));

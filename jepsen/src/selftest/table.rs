@@ -2,55 +2,54 @@
 
 use crate::judge::Kind;
 
-/// A run, and what breaks the product in it.
+/// The configuration of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Setup {
     pub workload: &'static str,
     pub nemesis: &'static str,
     pub nodes: u8,
-    /// Seconds of work under faults.
+    /// Seconds of workload under faults.
     pub seconds: u64,
-    /// Faults as they come, as `schedule.json` has them; from the seed if empty.
+    /// A fixed schedule in the format of `schedule.json`. If empty, the seed determines it.
     pub schedule: &'static str,
-    /// Settings of the brokers.
     pub set: &'static [&'static str],
     /// Requests per second.
     pub rate: u64,
 }
 
-/// Little, so that two runs fit on two processors.
+/// Low enough for two parallel runs on two CPUs.
 const RATE: u64 = 600;
 
-/// Something that has to be found.
+/// A bug or positive control that must be detected.
 #[derive(Debug, Clone, Copy)]
 pub struct Case {
-    /// As `fault.bug` takes it, or `PC1`.
+    /// The value for `fault.bug`, or a control's name such as `PC1`.
     pub name: &'static str,
-    /// What is wrong.
+    /// A description of the bug.
     pub what: &'static str,
     pub setup: Setup,
-    /// One of these has to be among the anomalies.
+    /// The run must report at least one of these anomalies.
     pub expects: &'static [Kind],
 }
 
 impl Case {
-    /// A positive control is a setting, and not a bug.
+    /// Whether this is a positive control: an unsafe setting instead of a bug.
     #[must_use]
     pub fn is_control(&self) -> bool {
         self.name.starts_with("PC")
     }
 }
 
-/// A bug that simulated groups find.
+/// A bug that is detected by simulation.
 #[derive(Debug, Clone, Copy)]
 pub struct Simulated {
     pub name: &'static str,
     pub what: &'static str,
-    /// What is seen then says one of these.
+    /// The reported violation must contain one of these texts.
     pub shows: &'static [&'static str],
 }
 
-/// The fast ones, over all layers.
+/// The fast cases, which cover all layers.
 pub const FAST: &[&str] = &["B02", "B05", "B09", "B15", "B33", "B26", "PC1"];
 
 const fn setup(workload: &'static str, nemesis: &'static str, seconds: u64) -> Setup {
@@ -65,9 +64,9 @@ const DELAY_TRANSFER: Setup = setup("delay", "transfer", 9);
 const IDEM_KILL: Setup = setup("idem", "kill", 9);
 const LOG_KILL: Setup = setup("log", "kill", 9);
 
-/// What was acknowledged is gone. Where the logs of a majority end before what their nodes had applied, the
-/// group does not come back and is not read to its end. That it takes long is no proof: a machine may be
-/// too slow.
+/// The anomalies of lost acknowledged writes. If a majority's logs end before their applied index,
+/// the group is stranded and has no final read. Slow recovery is no evidence: the machine may be
+/// slow.
 const LOST: &[Kind] = &[
     Kind::LostWrite,
     Kind::InconsistentOffset,
@@ -76,9 +75,9 @@ const LOST: &[Kind] = &[
     Kind::Stranded,
 ];
 
-/// One handover, to n3 by this seed, and then time for everybody to know of it. It is too short for a
-/// second one, which might go back to the first leader and make a stale route right again.
-const ONE_HANDOVER: &str = r#"{"steps":[{"at_ms":1000,"class":"transfer","target":"cluster",
+/// One leadership transfer, to n3 with this seed, and then time for routes to update. The fault is
+/// too short for a second transfer, which could return to the first leader and hide a stale route.
+const ONE_TRANSFER: &str = r#"{"steps":[{"at_ms":1000,"class":"transfer","target":"cluster",
 "lasts_ms":50,"seed":1}]}"#;
 
 const fn case(
@@ -90,7 +89,7 @@ const fn case(
     Case { name, what, setup, expects }
 }
 
-/// All that are found by runs.
+/// The cases that are detected on real clusters.
 pub const CASES: &[Case] = &[
     case(
         "B01",
@@ -99,72 +98,67 @@ pub const CASES: &[Case] = &[
         &[Kind::LostWrite, Kind::InconsistentOffset],
     ),
     case("B02", "the log is not synced", POWER_ALL, LOST),
-    case(
-        "B05",
-        "reads do without the read index",
-        PART_LEADER,
-        &[Kind::StaleMaxOffset, Kind::StalePoll],
-    ),
+    case("B05", "reads skip ReadIndex", PART_LEADER, &[Kind::StaleMaxOffset, Kind::StalePoll]),
     case(
         "B06",
-        "a replica takes for committed whatever it is sent",
+        "a replica treats every received entry as committed",
         Setup { nodes: 5, ..setup("log", "part-halves", 12) },
         &[Kind::InconsistentOffset, Kind::Divergence, Kind::Panic, Kind::UnexpectedExit],
     ),
     case(
         "B07",
-        "how far the state has come is durable before what was applied",
+        "the applied index is durable before the applied changes",
         LOG_KILL,
         &[Kind::Divergence, Kind::InconsistentOffset, Kind::Gap, Kind::LostWrite],
     ),
     case(
         "B08",
-        "committed offsets are answered from a table of the leader's own",
+        "committed offsets are served from a leader-local table",
         setup("offset", "none", 5),
         &[Kind::NonLinearizable],
     ),
-    case("B09", "a half message is in its queue at once", TXN, &[Kind::EarlyHalf]),
-    case("B10", "ends of a transaction are not compared", TXN, &[Kind::Conflict]),
+    case("B09", "a half message is visible at once", TXN, &[Kind::EarlyHalf]),
+    case("B10", "conflicting resolutions are accepted", TXN, &[Kind::Conflict]),
     case(
         "B11",
-        "the end of a transaction is not written to the store",
+        "a transaction's resolution is not stored",
         TXN_RESTART,
         &[Kind::DoubleCommit, Kind::CheckAfterResolve, Kind::Divergence],
     ),
     case(
         "B12",
-        "what is due is decided by the clock of each replica",
+        "timers use each replica's clock",
         setup("delay", "clock-bump", 9),
         &[Kind::Early, Kind::Divergence],
     ),
     case(
         "B13",
-        "a new leader does not fire what another one set",
+        "a new leader does not fire earlier timers",
         DELAY_TRANSFER,
         &[Kind::Late, Kind::LostWrite, Kind::Stuck],
     ),
     case(
         "B14",
-        "that a timer has fired is not written to the store",
+        "the firing of a timer is not stored",
         setup("delay", "restart", 9),
         &[Kind::Duplicate, Kind::Divergence],
     ),
     case(
         "B15",
-        "acks are answered from memory",
+        "acks are confirmed from memory",
         setup("queue", "kill", 8),
         &[Kind::RedeliveryAfterAck],
     ),
-    case("B16", "deliveries end too early", setup("queue", "none", 5), &[Kind::DoubleLease]),
+    case("B16", "leases expire too early", setup("queue", "none", 5), &[Kind::DoubleLease]),
     case(
         "B17",
-        "a message group that is held is handed out further",
+        "a blocked message group is still delivered",
         setup("fifo", "none", 5),
         &[Kind::HolViolation, Kind::FifoDoubleOwner],
     ),
     case(
         "B18",
-        "what comes with a snapshot begins in the middle of each queue",
+        "after a snapshot install, each queue starts in its middle",
         setup("meta", "scenario:snapshot-lag", 30),
         &[Kind::Divergence],
     ),
@@ -176,7 +170,7 @@ pub const CASES: &[Case] = &[
     ),
     case(
         "B20",
-        "bodies are not compared with their checksums",
+        "body checksums are not verified",
         Setup {
             rate: 4_000,
             set: &["raft.scrub_rate=0"],
@@ -186,21 +180,21 @@ pub const CASES: &[Case] = &[
     ),
     case(
         "B21",
-        "damage in what was synced is the end of the log",
+        "corruption in synced data truncates the log",
         setup("log", "scenario:damaged-voter", 15),
         &[Kind::LostWrite, Kind::InconsistentOffset, Kind::Divergence, Kind::Panic],
     ),
     case("B22", "a failed sync is ignored", setup("log", "eio-sync", 9), &[Kind::Unnoticed]),
     case(
         "B23",
-        "a disk that was full once counts as full for ever",
+        "a disk that was full once is treated as full forever",
         setup("log", "enospc", 9),
         &[Kind::Standstill],
     ),
-    case("B24", "sends are forgotten too soon", IDEM_KILL, &[Kind::Duplicate]),
+    case("B24", "the deduplication window is too short", IDEM_KILL, &[Kind::Duplicate]),
     case(
         "B26",
-        "what was proposed is answered as not done",
+        "a proposed request is reported as not applied",
         setup("log", "fsfreeze,pause", 10),
         &[Kind::AbortedRead],
     ),
@@ -213,80 +207,81 @@ pub const CASES: &[Case] = &[
     ),
     case(
         "B29",
-        "the log is cut before a snapshot is on the disk",
+        "the log is purged before its snapshot is on disk",
         setup("meta", "scenario:purge-then-power", 30),
         &[Kind::NotReady, Kind::Stranded],
     ),
     case(
         "B30",
-        "a repeated send is answered wrongly",
-        // What was stored is sent again when its leader dies before it answers.
+        "a repeated send gets another offset",
+        // A stored message is sent again if the leader is killed before it responds.
         setup("idem", "moment", 12),
         &[Kind::OffsetMismatch, Kind::InconsistentOffset],
     ),
     case(
         "B31",
-        "a member that left keeps its share",
+        "a member that left keeps its queues",
         setup("rebalance", "none", 20),
         &[Kind::Unowned],
     ),
     case(
         "B32",
-        "NameServers hear of the first leader alone",
-        // Routes may name nobody for 15 s before they name the first leader again, and those of the last
-        // two seconds are not judged: the final reads hand the leadership around.
-        Setup { schedule: ONE_HANDOVER, ..setup("meta", "transfer", 28) },
+        "NameServers learn only of the first leader",
+        // Routes may name no leader for 15 s before they name the first one again. Routes of the
+        // last two seconds are not checked, because the final reads transfer leadership.
+        Setup { schedule: ONE_TRANSFER, ..setup("meta", "transfer", 28) },
         &[Kind::StaleRoute],
     ),
     case(
         "B33",
-        "the state takes its time from the clock of each replica",
+        "log time follows each replica's clock",
         setup("log", "none", 4),
         &[Kind::Divergence],
     ),
     case(
         "B34",
-        "a new leader asks nobody about what it finds",
+        "a new leader does not check existing transactions",
         setup("txn", "transfer", 9),
         &[Kind::CheckMissing, Kind::LostCommit],
     ),
     case(
         "PC1",
-        "flush = async, and all lose power",
+        "flush = async, and all nodes lose power",
         Setup { set: &["flush=async"], ..POWER_ALL },
         LOST,
     ),
     case(
         "PC2",
-        "read.mode = follower, and a follower is cut off",
-        // Its readers ask nothing that a follower without a leader cannot answer, so they go on.
+        "read.mode = follower, and a follower is partitioned",
+        // This workload's readers use only requests that a leaderless follower can serve, so they
+        // keep reading from it.
         Setup { set: &["read.mode=follower"], ..setup("broadcast", "part-one", 8) },
         &[Kind::StalePoll],
     ),
     case(
         "PC3",
-        "flush = async, and a replica without any other loses power",
+        "flush = async, and a single replica loses power",
         Setup { nodes: 1, set: &["flush=async"], ..POWER_ALL },
         LOST,
     ),
 ];
 
-/// All that are found by simulated groups.
+/// The bugs that are detected by simulation.
 pub const SIMULATED: &[Simulated] = &[
     Simulated {
         name: "B03",
-        what: "the directory is not synced when a segment begins",
+        what: "the directory is not synced for a new segment",
         shows: &["lacks entries", "cannot be read", "never happened"],
     },
     Simulated { name: "B04", what: "the hard state is not synced", shows: &["takes back"] },
     Simulated {
         name: "B25",
-        what: "what was to be written before a segment begins is dropped",
+        what: "writes buffered before a segment roll are dropped",
         shows: &["log is corrupt"],
     },
     Simulated {
         name: "B35",
-        what: "who takes a snapshot goes on with the members that it knew",
+        what: "installing a snapshot keeps the old membership",
         shows: &["goes by members"],
     },
 ];
@@ -297,7 +292,7 @@ mod tests {
     use crate::nemesis::Schedule;
 
     #[test]
-    fn names_are_there_once_and_schedules_can_be_read() {
+    fn names_are_unique_and_schedules_parse() {
         let mut names: Vec<&str> = CASES.iter().map(|case| case.name).collect();
         names.extend(SIMULATED.iter().map(|bug| bug.name));
         let count = names.len();

@@ -7,22 +7,22 @@ use anyhow::Result;
 use super::scene::Scene;
 use crate::nemesis::Class;
 
-/// Rounds of a storm, each with two changes.
+/// Rounds of `reconf-storm`, each with two membership changes.
 const ROUNDS: usize = 6;
 
 pub(super) async fn part_kill(scene: &mut Scene) -> Result<bool> {
     let (others, leader, _) = scene.roles().await?;
     let tools = scene.tools.clone();
     let before = tools.changes.load(Ordering::Relaxed);
-    let cut = scene.breaks(Class::PartOne, &[others[0]]).await?;
-    let killed = scene.breaks(Class::Kill, &[others[0], others[1], leader]).await?;
-    scene.works(300).await;
-    scene.heals(killed).await?;
-    // At once: those that come back have not found each other yet.
-    let removed = scene.breaks(Class::Remove, &[others[2]]).await?;
-    scene.heals(cut).await?;
-    scene.heals(removed).await?;
-    scene.whole().await?;
+    let cut = scene.inject(Class::PartOne, &[others[0]]).await?;
+    let killed = scene.inject(Class::Kill, &[others[0], others[1], leader]).await?;
+    scene.run_clients(300).await;
+    scene.heal(killed).await?;
+    // Immediately, before the restarted nodes have reconnected.
+    let removed = scene.inject(Class::Remove, &[others[2]]).await?;
+    scene.heal(cut).await?;
+    scene.heal(removed).await?;
+    scene.wait_until_ready().await?;
     Ok(before + 3 <= tools.changes.load(Ordering::Relaxed))
 }
 
@@ -30,11 +30,11 @@ pub(super) async fn storm(scene: &mut Scene) -> Result<bool> {
     let tools = scene.tools.clone();
     let before = tools.changes.load(Ordering::Relaxed);
     for round in 0..ROUNDS {
-        let place = round % tools.cluster.nodes.len();
-        let demoted = scene.breaks(Class::Demote, &[place]).await?;
-        let copied = scene.breaks(Class::Backup, &[]).await?;
-        scene.heals(copied).await?;
-        scene.heals(demoted).await?;
+        let index = round % tools.cluster.nodes.len();
+        let demoted = scene.inject(Class::Demote, &[index]).await?;
+        let copied = scene.inject(Class::Backup, &[]).await?;
+        scene.heal(copied).await?;
+        scene.heal(demoted).await?;
     }
     Ok(before + 2 * ROUNDS as u64 <= tools.changes.load(Ordering::Relaxed))
 }

@@ -8,152 +8,150 @@ use anyhow::{Context, Result, ensure};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
-use super::super::Aim;
-use super::super::engine::tell;
-use super::super::{Class, Effect, Step, Target, Tools, acts, transfer};
+use super::super::engine::record;
+use super::super::{Class, Effect, Step, Target, Tools, Victims, dispatch, transfer};
 use crate::history::Phase;
 
-/// How long a cluster may take to be whole again, or a leader to come.
-pub(super) const PATIENCE: Duration = Duration::from_secs(30);
-const PAUSE: Duration = Duration::from_millis(20);
+/// Timeout for the cluster to become ready, or to elect a leader.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A fault that was not healed yet.
 #[derive(Debug, Clone)]
-pub(super) struct Broken {
+pub(super) struct ActiveFault {
     fault: u64,
-    /// As the history calls it.
+    /// The name in the history.
     class: String,
     step: Step,
-    aim: Aim,
+    victims: Victims,
 }
 
-/// The cluster, and what is broken of it.
+/// The cluster and a scenario's active faults.
 #[derive(Debug)]
 pub(super) struct Scene {
     pub(super) tools: Arc<Tools>,
     pub(super) random: StdRng,
     faults: u64,
-    broken: Vec<Broken>,
+    active: Vec<ActiveFault>,
 }
 
 impl Scene {
     pub(super) fn new(tools: &Arc<Tools>) -> Self {
         let random = StdRng::seed_from_u64(tools.seed);
-        Self { tools: Arc::clone(tools), random, faults: 0, broken: Vec::new() }
+        Self { tools: Arc::clone(tools), random, faults: 0, active: Vec::new() }
     }
 
-    /// Breaks these nodes, as the class does it and under its name.
-    pub(super) async fn breaks(&mut self, class: Class, places: &[usize]) -> Result<u64> {
-        self.breaks_as(class, class.name(), places).await.map(|(fault, _)| fault)
+    /// Injects a fault on these nodes, and returns its id.
+    pub(super) async fn inject(&mut self, class: Class, indices: &[usize]) -> Result<u64> {
+        self.inject_as(class, class.name(), indices).await.map(|(fault, _)| fault)
     }
 
-    /// The same under another name, and what came of it.
-    pub(super) async fn breaks_as(
+    /// Injects a fault that is recorded under `name`, and returns its id and effect.
+    pub(super) async fn inject_as(
         &mut self,
         class: Class,
         name: &str,
-        places: &[usize],
+        indices: &[usize],
     ) -> Result<(u64, Effect)> {
-        let leader = self.tools.watch.leader().map(|(place, _)| place);
-        let aim = Aim {
-            places: places.iter().copied().collect(),
-            leader: leader.is_some_and(|leader| places.contains(&leader)),
-            ..Aim::default()
+        let leader = self.tools.watch.leader().map(|(index, _)| index);
+        let victims = Victims {
+            indices: indices.iter().copied().collect(),
+            leader: leader.is_some_and(|leader| indices.contains(&leader)),
+            ..Victims::default()
         };
         self.faults += 1;
         let step = Step { at_ms: 0, class, target: Target::One, lasts_ms: 0, seed: 0 };
-        let broken = Broken { fault: self.faults, class: name.to_owned(), step, aim };
+        let active = ActiveFault { fault: self.faults, class: name.to_owned(), step, victims };
         self.tools.watch.breaks();
-        self.tell(&broken, Phase::Invoked, &Effect::default());
-        self.broken.push(broken.clone());
-        let what = (broken.fault, &broken.step);
-        let effect = acts::install(&self.tools, what, &broken.aim, &mut self.random).await?;
-        ensure!(!effect.skipped, "there was nothing that {name} could have been done to");
-        self.tell(&broken, Phase::Installed, &effect);
-        Ok((broken.fault, effect))
+        self.record(&active, Phase::Invoked, &Effect::default());
+        self.active.push(active.clone());
+        let planned = (active.fault, &active.step);
+        let effect =
+            dispatch::install(&self.tools, planned, &active.victims, &mut self.random).await?;
+        ensure!(!effect.skipped, "{name} had nothing to act on");
+        self.record(&active, Phase::Installed, &effect);
+        Ok((active.fault, effect))
     }
 
-    /// Tells more of a fault that is there.
-    pub(super) fn shows(&self, fault: u64, effect: &Effect) {
-        if let Some(broken) = self.broken.iter().find(|broken| broken.fault == fault) {
-            self.tell(broken, Phase::Installed, effect);
+    /// Records a further effect of an active fault.
+    pub(super) fn record_effect(&self, fault: u64, effect: &Effect) {
+        if let Some(active) = self.active.iter().find(|active| active.fault == fault) {
+            self.record(active, Phase::Installed, effect);
         }
     }
 
-    /// Takes a fault away again.
-    pub(super) async fn heals(&mut self, fault: u64) -> Result<()> {
-        let place = self.broken.iter().position(|broken| broken.fault == fault);
-        let broken = self.broken.remove(place.context("it was not healed before")?);
-        let healed = acts::heal(&self.tools, (broken.fault, &broken.step), &broken.aim).await;
+    pub(super) async fn heal(&mut self, fault: u64) -> Result<()> {
+        let slot = self.active.iter().position(|active| active.fault == fault);
+        let active = self.active.remove(slot.context("the fault is not active")?);
+        let healed =
+            dispatch::heal(&self.tools, (active.fault, &active.step), &active.victims).await;
         let phase = if healed.is_ok() { Phase::Healed } else { Phase::Indeterminate };
-        self.tell(&broken, phase, &Effect::default());
+        self.record(&active, phase, &Effect::default());
         self.tools.watch.heals();
         healed
     }
 
-    /// Takes away what is left.
-    pub(super) async fn mend(&mut self) -> Result<()> {
+    pub(super) async fn heal_all(&mut self) -> Result<()> {
         let mut result = Ok(());
-        while let Some(fault) = self.broken.last().map(|broken| broken.fault) {
-            result = result.and(self.heals(fault).await);
+        while let Some(fault) = self.active.last().map(|active| active.fault) {
+            result = result.and(self.heal(fault).await);
         }
         result
     }
 
-    fn tell(&self, broken: &Broken, phase: Phase, effect: &Effect) {
-        // Several faults at a time may leave no majority.
+    fn record(&self, active: &ActiveFault, phase: Phase, effect: &Effect) {
+        // Concurrent faults may together impair a majority.
         let nodes = self.tools.cluster.nodes.len();
         let hit: BTreeSet<usize> =
-            self.broken.iter().chain([broken]).flat_map(|b| b.aim.places.clone()).collect();
-        let majority = nodes <= hit.len() * 2;
-        tell(&self.tools, broken.fault, (&broken.class, majority), phase, &broken.aim, effect);
+            self.active.iter().chain([active]).flat_map(|b| b.victims.indices.clone()).collect();
+        let class = (active.class.as_str(), nodes <= hit.len() * 2);
+        record(&self.tools, active.fault, class, phase, &active.victims, effect);
     }
 
-    /// Lets clients work.
-    pub(super) async fn works(&self, ms: u64) {
+    pub(super) async fn run_clients(&self, ms: u64) {
         tokio::time::sleep(Duration::from_millis(ms)).await;
     }
 
-    /// Waits until nothing is broken and everybody is there.
-    pub(super) async fn whole(&self) -> Result<()> {
-        ensure!(self.tools.watch.ready(PATIENCE).await, "not ready within {PATIENCE:?}");
+    /// Waits until no fault is active and all nodes are ready.
+    pub(super) async fn wait_until_ready(&self) -> Result<()> {
+        ensure!(self.tools.watch.ready(TIMEOUT).await, "not ready within {TIMEOUT:?}");
         Ok(())
     }
 
-    /// Waits for a condition; whether it came.
-    pub(super) async fn comes(&self, mut is: impl FnMut() -> bool) -> bool {
+    /// Waits for a condition. Returns false on timeout.
+    pub(super) async fn wait_for(&self, mut condition: impl FnMut() -> bool) -> bool {
         let since = Instant::now();
-        while !is() {
-            if PATIENCE < since.elapsed() {
+        while !condition() {
+            if TIMEOUT < since.elapsed() {
                 return false;
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         true
     }
 
-    /// Place and term of the leader.
+    /// The leader's node index and term.
     pub(super) async fn leader(&self) -> Result<(usize, u64)> {
         let watch = Arc::clone(&self.tools.watch);
-        self.comes(|| watch.leader().is_some()).await;
-        watch.leader().context("nobody leads")
+        self.wait_for(|| watch.leader().is_some()).await;
+        watch.leader().context("no leader")
     }
 
-    /// Waits for a leader of a later term; whether there is one, among these nodes.
-    pub(super) async fn led_after(&self, term: u64, by: &[usize]) -> bool {
+    /// Waits until one of the nodes `by` leads in a later term. Returns false on timeout.
+    pub(super) async fn wait_for_new_leader(&self, term: u64, by: &[usize]) -> bool {
         let watch = Arc::clone(&self.tools.watch);
-        self.comes(|| watch.leader().is_some_and(|(at, now)| term < now && by.contains(&at))).await
+        self.wait_for(|| watch.leader().is_some_and(|(at, now)| term < now && by.contains(&at)))
+            .await
     }
 
-    /// Those that do not lead, the leader, and its term.
+    /// The followers, the leader, and its term.
     pub(super) async fn roles(&self) -> Result<(Vec<usize>, usize, u64)> {
         let (leader, term) = self.leader().await?;
-        let others = (0..self.tools.cluster.nodes.len()).filter(|place| *place != leader);
+        let others = (0..self.tools.cluster.nodes.len()).filter(|index| *index != leader);
         Ok((others.collect(), leader, term))
     }
 
-    /// Hands the leadership to a node; whether it leads.
-    pub(super) async fn hand_to(&self, place: usize) -> bool {
-        transfer::hand_to(&self.tools, place, PATIENCE).await
+    /// Transfers leadership to a node. Returns false on timeout.
+    pub(super) async fn make_leader(&self, index: usize) -> bool {
+        transfer::make_leader(&self.tools, index, TIMEOUT).await
     }
 }

@@ -43,7 +43,7 @@ fn valid_history() -> Vec<Line> {
     events.into_iter().map(|event| Line { ms: STARTED_MS, event }).collect()
 }
 
-/// The validity and the anomalies after `edit` has seen each event.
+/// The validity and the anomalies after `edit` is applied to each event.
 fn after(edit: impl Fn(&mut Event)) -> (Validity, Vec<(Kind, String)>) {
     let mut history = valid_history();
     history.iter_mut().for_each(|line| edit(&mut line.event));
@@ -124,7 +124,7 @@ fn a_refused_deletion_deletes_nothing() {
 fn a_send_may_fail_but_is_never_refused() {
     let refused = Outcome::Refused(String::new());
     assert_eq!(after(send_ends(KEPT, &refused)), invalid(Kind::RefusedSend, "t"));
-    // Nothing is owed for it, and one send too few was acknowledged.
+    // A failed send need not be delivered, and leaves one acknowledged send too few.
     let failed = Outcome::Failed(String::new());
     let edit = |event: &mut Event| {
         send_ends(KEPT, &failed)(event);
@@ -143,7 +143,7 @@ fn a_body_that_was_never_sent_is_corrupt() {
 }
 
 #[test]
-fn a_group_that_did_not_drain_proves_nothing() {
+fn a_group_that_did_not_drain_is_inconclusive() {
     let edit = |event: &mut Event| {
         withhold(&["pop"], KEPT)(event);
         if *event == (Event::Drained { group: "pop".into() }) {

@@ -7,30 +7,30 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-use super::store::{LATEST, forget_latest};
+use super::store::{LATEST, unlink_latest};
 use crate::exit::HARNESS;
 use crate::judge::Judgement;
 
-/// What came of one.
+/// The result of a run in a child process.
 #[derive(Debug)]
 pub struct Ended {
-    /// Its exit code.
+    /// The process's exit code.
     pub code: u8,
     pub took: Duration,
-    /// Absent if it did not come so far.
+    /// `None` if the run ended before it was checked.
     pub judgement: Option<Judgement>,
 }
 
-/// `jepsen run` with these options. Its record is kept below `store`, and `log` gets what it says.
+/// Executes `jepsen run` with these options. Results go below `store`, and its output to `log`.
 pub fn run_apart(
     options: impl IntoIterator<Item = String>,
     store: &Path,
     log: &File,
 ) -> Result<Ended> {
-    // What an earlier run came to says nothing about this one.
-    forget_latest(store)?;
+    // An earlier run's results must not be mistaken for this one's.
+    unlink_latest(store)?;
     let began = Instant::now();
-    // Ends in good order when this process is gone, however that ended.
+    // The child gets SIGTERM when this process exits, for any reason.
     let status = Command::new("setpriv")
         .args(["--pdeathsig", "TERM"])
         .arg(std::env::current_exe()?)
@@ -42,12 +42,12 @@ pub fn run_apart(
         .stdout(log.try_clone()?)
         .stderr(log.try_clone()?)
         .status()
-        .context("this program, once more")?;
+        .context("failed to start jepsen run")?;
     let code = status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(HARNESS);
     Ok(Ended { code, took: began.elapsed(), judgement: judged(store) })
 }
 
-/// What the latest run below `store` came to, if it came so far.
+/// The results of the latest run below `store`, if it was checked.
 #[must_use]
 pub fn judged(store: &Path) -> Option<Judgement> {
     let results = fs::read_to_string(store.join(LATEST).join("results.json")).ok()?;

@@ -6,22 +6,22 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 
-use super::campaign::Done;
+use super::campaign::RunResult;
 
-/// A file with a line for each run, below the store.
-pub(super) struct Ledger {
+/// A file in the store with one line per finished run.
+pub(super) struct Checkpoint {
     store: PathBuf,
     file: File,
 }
 
-impl Ledger {
-    /// Begins anew: nothing has been done. Refuses to forget a soak that was ended on the way.
+impl Checkpoint {
+    /// Starts a new soak test. Refuses to overwrite an interrupted one.
     pub(super) fn create(store: &Path) -> Result<Self> {
         fs::create_dir_all(store).with_context(|| store.display().to_string())?;
         let path = path(store);
         if fs::metadata(&path).is_ok_and(|file| 0 < file.len()) {
             bail!(
-                "a soak was ended on the way here: go on with --resume, or remove {}",
+                "this store has an interrupted soak: continue it with --resume, or remove {}",
                 path.display()
             );
         }
@@ -29,37 +29,36 @@ impl Ledger {
         Ok(Self { store: store.to_owned(), file })
     }
 
-    /// Goes on, with the runs that have been made.
-    pub(super) fn resume(store: &Path) -> Result<(Self, Vec<Done>)> {
+    /// Reopens an interrupted soak test, and returns its finished runs.
+    pub(super) fn resume(store: &Path) -> Result<(Self, Vec<RunResult>)> {
         let path = path(store);
         let text = match fs::read_to_string(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => {
-                bail!("there is no soak to go on with: {} is missing", path.display())
+                bail!("no soak to resume: {} is missing", path.display())
             }
             text => text.with_context(|| path.display().to_string())?,
         };
-        // Whoever was killed may have left half a line: that run is not known, and is no part of it.
-        let whole = text.rfind('\n').map_or(0, |end| end + 1);
+        // A killed process may have left a partial line. That run is discarded.
+        let complete_len = text.rfind('\n').map_or(0, |end| end + 1);
         let mut done = Vec::new();
-        for line in text[..whole].lines() {
-            let run: Done =
+        for line in text[..complete_len].lines() {
+            let run: RunResult =
                 serde_json::from_str(line).with_context(|| path.display().to_string())?;
-            done.push(run.judged_in(store));
+            done.push(run.with_results(store));
         }
         let file = OpenOptions::new().append(true).open(&path)?;
-        file.set_len(whole as u64)?;
+        file.set_len(complete_len as u64)?;
         Ok((Self { store: store.to_owned(), file }, done))
     }
 
-    /// One more run.
-    pub(super) fn add(&mut self, run: &Done) -> Result<()> {
+    pub(super) fn add(&mut self, run: &RunResult) -> Result<()> {
         let line = serde_json::to_string(run)? + "\n";
         self.file
             .write_all(line.as_bytes())
             .with_context(|| path(&self.store).display().to_string())
     }
 
-    /// The soak has come to its end, and nothing is left to go on with.
+    /// Removes the file, since a finished soak test cannot be resumed.
     pub(super) fn finish(self) -> Result<()> {
         let path = path(&self.store);
         fs::remove_file(&path).with_context(|| path.display().to_string())
@@ -76,7 +75,7 @@ mod tests {
 
     use super::*;
 
-    fn run(seed: u64) -> Done {
+    fn run(seed: u64) -> RunResult {
         let leg = json!({
             "workload": "log", "nemesis": "kill", "nodes": 3, "seconds": 115, "interval": 1.5,
             "rate": 3000, "lanes": 1, "crowds": null, "seed": seed,
@@ -86,33 +85,33 @@ mod tests {
         serde_json::from_value(run).expect("a run")
     }
 
-    fn seeds(runs: &[Done]) -> Vec<u64> {
+    fn seeds(runs: &[RunResult]) -> Vec<u64> {
         runs.iter().map(|run| run.leg.seed).collect()
     }
 
     #[test]
-    fn who_was_ended_in_the_middle_of_a_line_goes_on_behind_the_line_before() {
+    fn resume_discards_a_partial_last_line() {
         let store = tempfile::tempdir().expect("a directory");
-        let mut ledger = Ledger::create(store.path()).expect("a new file");
+        let mut checkpoint = Checkpoint::create(store.path()).expect("a new file");
         for seed in [1, 2] {
-            ledger.add(&run(seed)).expect("a line");
+            checkpoint.add(&run(seed)).expect("a line");
         }
-        ledger.file.write_all(b"{\"leg\":{").expect("half a line");
-        let (mut ledger, done) = Ledger::resume(store.path()).expect("two runs");
+        checkpoint.file.write_all(b"{\"leg\":{").expect("half a line");
+        let (mut checkpoint, done) = Checkpoint::resume(store.path()).expect("two runs");
         assert_eq!(seeds(&done), [1, 2]);
-        ledger.add(&run(3)).expect("a line");
-        let (_, done) = Ledger::resume(store.path()).expect("three runs");
+        checkpoint.add(&run(3)).expect("a line");
+        let (_, done) = Checkpoint::resume(store.path()).expect("three runs");
         assert_eq!(seeds(&done), [1, 2, 3]);
-        let error = Ledger::create(store.path()).err().expect("refused");
+        let error = Checkpoint::create(store.path()).err().expect("refused");
         assert!(error.to_string().contains("--resume"), "{error}");
-        ledger.finish().expect("the end");
-        Ledger::create(store.path()).expect("a new soak");
+        checkpoint.finish().expect("the file is removed");
+        Checkpoint::create(store.path()).expect("a new soak");
     }
 
     #[test]
-    fn without_a_soak_there_is_nothing_to_go_on_with() {
+    fn resume_fails_without_an_interrupted_soak() {
         let store = tempfile::tempdir().expect("a directory");
-        let error = Ledger::resume(store.path()).err().expect("an error");
-        assert!(error.to_string().contains("no soak to go on with"), "{error}");
+        let error = Checkpoint::resume(store.path()).err().expect("an error");
+        assert!(error.to_string().contains("no soak to resume"), "{error}");
     }
 }

@@ -13,24 +13,23 @@ use crate::generator::{
 };
 use crate::history::{Call, Group, Key, Queue, Workload};
 
-/// Invisible time of receives: as short as brokers of runs are told to allow.
+/// The invisible duration of receives, which is also the brokers' configured minimum.
 pub(super) const INVISIBLE_MS: u64 = 1_000;
-/// How long a receive waits for a message.
+/// The long-poll timeout of receives.
 const WAIT_MS: u64 = 200;
-/// Of so many consumers one waits as long as official clients do.
-const PATIENT: u32 = 3;
-/// Members stop to come and go so long before the faults end, in ns: who has what can be judged five
-/// seconds after that, while nothing is broken.
+/// One consumer in this many long-polls for as long as official clients do.
+const LONG_POLL_EVERY: u32 = 3;
+/// Members stop joining and leaving this long before the faults end, in ns. The queue assignment
+/// can be checked five seconds later, while no fault is active.
 const SETTLE: u64 = 9_000_000_000;
-/// Members of a group that come and go.
 const MEMBERS: usize = 4;
-/// One of those that share queues out crashes in runs that are at least so long, in ns.
-const CRASHES_FROM: u64 = 90_000_000_000;
-/// Queues of the topic that members share, at first and from half way on.
+/// The minimum duration of a run in which a pulling member crashes, in ns.
+const MIN_DURATION_FOR_CRASH: u64 = 90_000_000_000;
+/// Queues of the `rebalance` topic, before and after it is extended halfway through the run.
 const QUEUES: u32 = 4;
 const MORE_QUEUES: u32 = 6;
 
-/// A topic to make before the run.
+/// A topic to create before the run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Topic {
     pub name: String,
@@ -38,106 +37,102 @@ pub(super) struct Topic {
     pub accepts: MessageType,
 }
 
-/// Between two requests of an administrator: more of them on one setting than a search can order
-/// are not judged.
-const ADMINISTRATOR: Duration = Duration::from_millis(25);
-/// Between two requests of a member that comes and goes.
-const MEMBER: Duration = Duration::from_millis(10);
-/// Users whose right comes and goes, and the time between two requests for one of them.
+/// The interval between an administrator's operations. A register with more operations than the
+/// linearizability search can order goes unchecked.
+const ADMINISTRATOR_INTERVAL: Duration = Duration::from_millis(25);
+/// The interval between a pulling member's operations.
+const MEMBER_INTERVAL: Duration = Duration::from_millis(10);
+/// The number of users in the `acl` workload, and the interval between each one's operations.
 const TENANTS: u32 = 8;
-const TENANT: Duration = Duration::from_millis(25);
-/// Requests per second that one crowd of clients is for; more take more clients.
+const TENANT_INTERVAL: Duration = Duration::from_millis(25);
+/// Requests per second that one set of clients (a crowd) can sustain.
 const CROWD_RATE: u64 = 1_000;
-/// Crowds at most, of which the rate alone makes half.
+/// The maximum of `--crowds`. The rate alone selects at most half of it.
 pub(super) const CROWDS: u32 = 12;
-/// Readers of a log, whatever the rate: each reads every message, so that more of them would take
-/// the machine from those who write.
+/// Readers of a log, regardless of the rate. Each reads every message, so more would starve the
+/// producers of CPU time.
 const READERS: u32 = 6;
 
-/// How many times over the clients of a workload are needed for so many requests per second: each
-/// of them has one under way at most.
+/// The client multiplier for a request rate. Each client has at most one request in flight.
 pub(super) fn crowds(rate: u64) -> u32 {
     u32::try_from(rate / CROWD_RATE).unwrap_or(CROWDS).clamp(1, CROWDS / 2)
 }
 
-/// When a client asks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Pace {
-    /// As the server lets it.
+    /// As fast as the server responds.
     Free,
-    /// At its share of the rate; each of its requests leads to so many in all.
+    /// At its share of the rate. The value is the total number of requests that each one causes.
     Shared(u32),
-    /// So long after the request before, on average, whatever the rate is.
+    /// At this mean interval, regardless of the rate.
     Every(Duration),
 }
 
-/// A client, and when it asks.
-pub(super) struct Part {
+pub(super) struct PacedClient {
     pub client: Box<dyn Client>,
     pub pace: Pace,
 }
 
-/// Everything of a run but the cluster.
+/// The topics, consumer groups and clients of a run.
 #[derive(Default)]
-pub(super) struct Shape {
+pub(super) struct WorkloadSpec {
     pub topics: Vec<Topic>,
     pub keys: Vec<Queue>,
     pub groups: Vec<Group>,
-    pub parts: Vec<Part>,
-    /// What gives topics more queues, which were not there at first.
-    pub grown: Vec<Call>,
+    pub clients: Vec<PacedClient>,
+    /// The operations that add queues to topics during the run.
+    pub extensions: Vec<Call>,
     /// Queues that are read from every replica at the end.
     pub read_to_end: Vec<Key>,
-    /// What producers of transactions decided, where there are any.
+    /// The producers' transaction decisions, in the `txn` workload.
     pub ledger: Option<Arc<Mutex<Ledger>>>,
     senders: u32,
-    /// Until when some consumers wait long for a message, in ns.
+    /// Until when some consumers use long polls, in ns.
     patient_until: u64,
 }
 
-/// What the shape depends on beside the workloads.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Frame<'a> {
+pub(super) struct RunParams<'a> {
     pub broker_name: &'a str,
-    /// When faults and senders end, in ns.
+    /// When faults and sends end, in ns.
     pub ends: u64,
     /// The wall clock at time 0.
     pub wall_start_ms: u64,
-    /// How many times over the clients that can be many are there.
+    /// The multiplier for clients that scale with the rate.
     pub crowds: u32,
     pub protocol: Protocol,
 }
 
-impl Shape {
-    pub(super) fn of(workloads: &[Workload], frame: Frame<'_>) -> Self {
-        let mut shape = Self { patient_until: frame.ends / 2, ..Self::default() };
+impl WorkloadSpec {
+    pub(super) fn of(workloads: &[Workload], params: RunParams<'_>) -> Self {
+        let mut spec = Self { patient_until: params.ends / 2, ..Self::default() };
         for workload in workloads {
-            shape.add(*workload, frame);
+            spec.add(*workload, params);
         }
-        shape
+        spec
     }
 
-    fn add(&mut self, workload: Workload, frame: Frame<'_>) {
-        let crowds = frame.crowds;
+    fn add(&mut self, workload: Workload, params: RunParams<'_>) {
+        let crowds = params.crowds;
         match workload {
             Workload::Queue => {
-                let keys = self.topics_of("queue", 2, MessageType::Normal, frame);
+                let keys = self.topics_of("queue", 2, MessageType::Normal, params);
                 // Two groups acknowledge each message.
                 self.producers(4 * crowds, 3, |sender| Producer::new(sender, keys));
                 self.group("queue-audit", keys, |g| g.max_attempts = Some(3));
                 self.group("queue-billing", keys, |_| {});
                 for (name, poisoned) in [("queue-audit", true), ("queue-billing", false)] {
-                    // One of them looks half way at what was given up: that stays where it is.
-                    let looks = |nth| (nth == 0 && poisoned).then_some(frame.ends / 2);
+                    // One consumer reads the dead letters halfway, which must not remove them.
+                    let dead_letters_at = |nth| (nth == 0 && poisoned).then_some(params.ends / 2);
                     self.consumers(3 * crowds, |nth| Consumer {
                         poisoned,
-                        dead_letters_at: looks(nth),
+                        dead_letters_at: dead_letters_at(nth),
                         ..consumer(name, keys)
                     });
                 }
             }
             Workload::Log => {
-                let keys = self.topics_of("log", 4, MessageType::Normal, frame);
+                let keys = self.topics_of("log", 4, MessageType::Normal, params);
                 self.reads_to_end(keys);
                 self.producers(8 * crowds, 1, |sender| Producer {
                     batches: true,
@@ -146,7 +141,7 @@ impl Shape {
                 self.paced((0..READERS).map(|_| Reader::new(keys)));
             }
             Workload::Offset => {
-                let keys = self.topics_of("offset", 2, MessageType::Normal, frame);
+                let keys = self.topics_of("offset", 2, MessageType::Normal, params);
                 self.reads_to_end(keys);
                 self.group("offset-billing", keys, |g| g.pulls = true);
                 self.producers(2, 1, |sender| Producer {
@@ -160,39 +155,39 @@ impl Shape {
                 }));
             }
             Workload::Fifo => {
-                let keys = self.topics_of("fifo", 2, MessageType::Fifo, frame);
+                let keys = self.topics_of("fifo", 2, MessageType::Fifo, params);
                 self.group("fifo-audit", keys, |g| g.fifo = true);
                 self.producers(4 * crowds, 2, |sender| Producer {
                     message_groups: 4,
                     ..Producer::new(sender, keys)
                 });
-                self.consumers_over(frame.protocol, 4 * crowds, || Consumer {
+                self.consumers_over(params.protocol, 4 * crowds, || Consumer {
                     names_attempts: true,
                     ..consumer("fifo-audit", keys)
                 });
             }
             Workload::Txn => {
-                let keys = self.topics_of("txn", 1, MessageType::Transaction, frame);
+                let keys = self.topics_of("txn", 1, MessageType::Transaction, params);
                 self.group("txn-audit", keys, |_| {});
                 let ledger = Arc::new(Mutex::new(Ledger::default()));
                 let tellers: Vec<Teller> =
                     (0..6 * crowds).map(|_| Teller::new(self.sender(), keys, &ledger)).collect();
                 self.paced(tellers);
-                self.consumers_over(frame.protocol, 3 * crowds, || consumer("txn-audit", keys));
+                self.consumers_over(params.protocol, 3 * crowds, || consumer("txn-audit", keys));
                 self.ledger = Some(ledger);
             }
             Workload::Delay => {
-                let keys = self.topics_of("delay", 1, MessageType::Delay, frame);
+                let keys = self.topics_of("delay", 1, MessageType::Delay, params);
                 self.group("delay-audit", keys, |_| {});
                 self.producers(3 * crowds, 2, |sender| Producer {
-                    delays: Some(Delays { wall_start_ms: frame.wall_start_ms, ends: frame.ends }),
+                    delays: Some(Delays { wall_start_ms: params.wall_start_ms, ends: params.ends }),
                     ..Producer::new(sender, keys)
                 });
                 self.consumers(3 * crowds, |_| consumer("delay-audit", keys));
             }
-            Workload::Rebalance => self.rebalance(frame),
+            Workload::Rebalance => self.rebalance(params),
             Workload::Idem => {
-                let keys = self.topics_of("idem", 2, MessageType::Normal, frame);
+                let keys = self.topics_of("idem", 2, MessageType::Normal, params);
                 self.reads_to_end(keys);
                 self.group("idem-audit", keys, |_| {});
                 self.producers(4 * crowds, 2, |sender| Producer {
@@ -203,19 +198,19 @@ impl Shape {
                 self.paced((0..2).map(|_| Reader { seeks: false, ..Reader::new(keys) }));
             }
             Workload::Broadcast => {
-                let keys = self.topics_of("broadcast", 2, MessageType::Normal, frame);
+                let keys = self.topics_of("broadcast", 2, MessageType::Normal, params);
                 self.reads_to_end(keys);
                 self.producers(2 * crowds, 1, |sender| Producer::new(sender, keys));
                 self.paced((0..READERS).map(|_| Reader { seeks: false, ..Reader::new(keys) }));
             }
             Workload::Meta => {
-                let keys = self.topics_of("meta", 1, MessageType::Normal, frame);
-                // For what comes with a snapshot, and with the disk of another machine.
+                let keys = self.topics_of("meta", 1, MessageType::Normal, params);
+                // Checks the data of replicas restored from a snapshot or on a replaced disk.
                 self.reads_to_end(keys);
-                // Some that move: else nobody sends while one node is down.
+                // Some producers must change nodes, or sends stop while one node is down.
                 self.producers(3, 1, |sender| Producer::new(sender, keys));
                 self.every(
-                    ADMINISTRATOR,
+                    ADMINISTRATOR_INTERVAL,
                     (1..=3).map(|number| Administrator {
                         conditions: false,
                         ..Administrator::new(number, "meta-0")
@@ -223,23 +218,23 @@ impl Shape {
                 );
             }
             Workload::Acl => {
-                let keys = self.topics_of("acl", 1, MessageType::Normal, frame);
+                let keys = self.topics_of("acl", 1, MessageType::Normal, params);
                 self.reads_to_end(keys);
                 self.producers(3, 1, |sender| Producer::new(sender, keys));
                 let (name, accepts) = (PROBED_TOPIC.to_owned(), MessageType::Normal);
                 self.topics.push(Topic { name, queues: 1, accepts });
-                self.every(TENANT, (0..TENANTS).map(Tenant::new));
+                self.every(TENANT_INTERVAL, (0..TENANTS).map(Tenant::new));
             }
-            Workload::Lite => self.lite(frame),
+            Workload::Lite => self.lite(params),
             Workload::Mix => {}
         }
     }
 
     /// A LITE topic whose lite topics stand for message groups, and a PRIORITY topic with a key for
     /// each priority.
-    fn lite(&mut self, frame: Frame<'_>) {
-        let crowds = frame.crowds;
-        let keys = self.topics_of(lite::LITE, 1, MessageType::Lite, frame);
+    fn lite(&mut self, params: RunParams<'_>) {
+        let crowds = params.crowds;
+        let keys = self.topics_of(lite::LITE, 1, MessageType::Lite, params);
         self.group("lite-audit", keys, |g| g.fifo = true);
         self.producers(4 * crowds, 2, |sender| Producer {
             message_groups: lite::PER_SENDER,
@@ -250,7 +245,7 @@ impl Shape {
             ..consumer("lite-audit", keys)
         });
 
-        let (name, broker) = (format!("{}-0", lite::PRIORITY), frame.broker_name.to_owned());
+        let (name, broker) = (format!("{}-0", lite::PRIORITY), params.broker_name.to_owned());
         let keys =
             Keys { from: u32::try_from(self.keys.len()).expect("few queues"), count: QUEUES };
         self.keys.extend((0..QUEUES).map(|id| Queue {
@@ -264,11 +259,11 @@ impl Shape {
         self.consumers(2 * crowds, |_| consumer("priority-audit", keys));
     }
 
-    /// One topic with queues that members share, and more of them half way.
-    fn rebalance(&mut self, frame: Frame<'_>) {
+    /// One topic whose queues are assigned to members, and which is extended halfway.
+    fn rebalance(&mut self, params: RunParams<'_>) {
         let from = u32::try_from(self.keys.len()).expect("few queues");
         let name = String::from("rebalance-0");
-        let queue = |id| Queue { topic: name.clone(), broker: frame.broker_name.into(), id };
+        let queue = |id| Queue { topic: name.clone(), broker: params.broker_name.into(), id };
         self.keys.extend((0..MORE_QUEUES).map(queue));
         self.topics.push(Topic {
             name: name.clone(),
@@ -276,7 +271,7 @@ impl Shape {
             accepts: MessageType::Normal,
         });
         let (first, all) = (Keys { from, count: QUEUES }, Keys { from, count: MORE_QUEUES });
-        self.grown.push(Call::Extend { key: from, from: QUEUES, to: MORE_QUEUES });
+        self.extensions.push(Call::Extend { key: from, from: QUEUES, to: MORE_QUEUES });
         self.reads_to_end(all);
         self.group("rebalance-billing", all, |g| {
             g.exclusive = true;
@@ -284,21 +279,21 @@ impl Shape {
         });
         self.group("rebalance-audit", all, |_| {});
         self.producers(2, 2, |sender| Producer {
-            grows: Some((frame.ends / 2, MORE_QUEUES)),
+            grows: Some((params.ends / 2, MORE_QUEUES)),
             ..Producer::new(sender, first)
         });
-        let settles = frame.ends.saturating_sub(SETTLE);
-        let crashes_at = Some(frame.ends / 3);
+        let settles = params.ends.saturating_sub(SETTLE);
+        let crashes_at = Some(params.ends / 3);
         let presence = |group: &str, nth, crashes_at: Option<u64>| Presence {
             stays: nth == 0,
             crashes_at: crashes_at.filter(|_| nth == MEMBERS - 1),
             ..Presence::new(group, &format!("{group}-{nth}"), settles)
         };
-        // Nobody can tell who has what of a crashed member's queues for a while.
-        let pulls_crash = crashes_at.filter(|_| CRASHES_FROM <= frame.ends);
+        // The assignment of a crashed member's queues is indeterminate for a while.
+        let pulls_crash = crashes_at.filter(|_| MIN_DURATION_FOR_CRASH <= params.ends);
         let members =
             (0..MEMBERS).map(|nth| Member::new(presence("rebalance-billing", nth, pulls_crash)));
-        self.every(MEMBER, members);
+        self.every(MEMBER_INTERVAL, members);
         let visitors = (0..MEMBERS).map(|nth| Visitor {
             presence: presence("rebalance-audit", nth, crashes_at),
             consumer: consumer("rebalance-audit", all),
@@ -306,18 +301,18 @@ impl Shape {
         self.add_clients(Pace::Free, visitors);
     }
 
-    /// Topics of one queue each: where a message goes is then known before it is sent.
+    /// Adds single-queue topics, so that a message's queue is known before it is sent.
     fn topics_of(
         &mut self,
         workload: &str,
         count: u32,
         accepts: MessageType,
-        frame: Frame<'_>,
+        params: RunParams<'_>,
     ) -> Keys {
         let from = u32::try_from(self.keys.len()).expect("few queues");
         for nth in 0..count {
             let name = format!("{workload}-{nth}");
-            let broker = frame.broker_name.to_owned();
+            let broker = params.broker_name.to_owned();
             self.keys.push(Queue { topic: name.clone(), broker, id: 0 });
             self.topics.push(Topic { name, queues: 1, accepts });
         }
@@ -339,10 +334,10 @@ impl Shape {
         self.senders
     }
 
-    fn producers(&mut self, count: u32, entails: u32, make: impl Fn(u32) -> Producer) {
+    fn producers(&mut self, count: u32, fan_out: u32, make: impl Fn(u32) -> Producer) {
         for _ in 0..count {
             let producer = make(self.sender());
-            self.add_clients(Pace::Shared(entails), [producer]);
+            self.add_clients(Pace::Shared(fan_out), [producer]);
         }
     }
 
@@ -350,7 +345,7 @@ impl Shape {
         let patient_until = self.patient_until;
         self.add_clients(
             Pace::Free,
-            (0..count).map(|nth| match nth % PATIENT {
+            (0..count).map(|nth| match nth % LONG_POLL_EVERY {
                 1 => Consumer { patient_until, ..make(nth) },
                 _ => make(nth),
             }),
@@ -382,8 +377,8 @@ impl Shape {
         pace: Pace,
         clients: impl IntoIterator<Item = impl Client + 'static>,
     ) {
-        let part = |client| Part { client: Box::new(client) as Box<dyn Client>, pace };
-        self.parts.extend(clients.into_iter().map(part));
+        let part = |client| PacedClient { client: Box::new(client) as Box<dyn Client>, pace };
+        self.clients.extend(clients.into_iter().map(part));
     }
 }
 

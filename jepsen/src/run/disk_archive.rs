@@ -17,15 +17,14 @@ pub enum Keep {
     Never,
 }
 
-/// What the archive is called.
 const ARCHIVE: &str = "disks.tar.gz";
-/// `tar` has read what changed meanwhile.
-const CHANGED: i32 = 1;
+/// `tar`'s exit code if a file changed while it was read.
+const TAR_FILE_CHANGED: i32 = 1;
 
-/// Packs the disks of a run, as directories or as images of file systems, and returns where.
+/// Archives a run's disks, as directories or file system images, and returns the archive's path.
 pub fn keep_disks(disks: &Path, run: &str, dir: &Path) -> Result<PathBuf> {
     let archive = dir.join("nodes").join(ARCHIVE);
-    // What is still mounted is in its image.
+    // Mounted file systems are skipped: their images contain them.
     let output = command("tar")
         .args(["--create", "--sparse", "--one-file-system", "--use-compress-program", "gzip -1"])
         .arg("--file")
@@ -34,7 +33,7 @@ pub fn keep_disks(disks: &Path, run: &str, dir: &Path) -> Result<PathBuf> {
         .arg(scratch(disks, run))
         .arg(".")
         .output()?;
-    let done = output.status.success() || output.status.code() == Some(CHANGED);
+    let done = output.status.success() || output.status.code() == Some(TAR_FILE_CHANGED);
     ensure!(done, "tar: {}", String::from_utf8_lossy(&output.stderr).trim());
     Ok(archive)
 }

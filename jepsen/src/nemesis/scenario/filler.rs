@@ -11,22 +11,21 @@ use crate::client::rpc::DEADLINE;
 use crate::history::Message;
 use crate::nemesis::Tools;
 
-/// What brokers are told to keep of their log: as little as they can be told to, see `tight`.
+/// The smallest retention that the `tight` profile's segment size allows.
 pub const RETENTION: (&str, &str) = ("log.retention_bytes", "27MiB");
 const TOPIC: &str = "noise";
 const SENDER: u32 = u32::MAX - 1;
 const BODY: usize = 128 << 10;
-/// Messages of one request.
+/// Messages per request.
 const BATCH: u32 = 8;
-/// So many requests are more than is kept. What comes after them comes slowly: a state is flushed at the
-/// latest every 64 MiB of the log, and the log is to be cut before that.
-const ENOUGH: u32 = 40;
-const SLOWLY: Duration = Duration::from_millis(400);
-/// How long it may take.
-const PATIENCE: Duration = Duration::from_secs(60);
-const PAUSE: Duration = Duration::from_millis(50);
+/// This many requests exceed the retention. Later ones are throttled: the state is flushed at least
+/// every 64 MiB of log, and the purge must come first.
+const UNTHROTTLED_REQUESTS: u32 = 40;
+const THROTTLE: Duration = Duration::from_millis(400);
+const TIMEOUT: Duration = Duration::from_secs(60);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Sends until the leader's log begins behind this entry.
+/// Sends messages until the leader has purged its log beyond `index`.
 pub(super) async fn until_purged(tools: &Tools, index: u64) -> Result<()> {
     let since = Instant::now();
     let config = admin::TopicConfig {
@@ -36,26 +35,26 @@ pub(super) async fn until_purged(tools: &Tools, index: u64) -> Result<()> {
         accepts: vec![v2::MessageType::Normal.into()],
     };
     let topic = admin::PutTopicRequest { config: Some(config), ..Default::default() };
-    for turn in 0.. {
-        if PATIENCE < since.elapsed() {
-            bail!("the log was not cut within {PATIENCE:?}");
+    for request in 0.. {
+        if TIMEOUT < since.elapsed() {
+            bail!("the log was not purged within {TIMEOUT:?}");
         }
-        let place = tools.watch.leader().map(|(place, _)| place).context("somebody leads")?;
-        let node = &tools.cluster.nodes[place];
+        let leader = tools.watch.leader().map(|(leader, _)| leader).context("no leader")?;
+        let node = &tools.cluster.nodes[leader];
         if node.status().is_ok_and(|status| index < status.purged) {
             return Ok(());
         }
         let rpc = tools.cluster.rpc(node);
-        let first = turn * BATCH;
+        let first = request * BATCH;
         let batch = (first..first + BATCH).map(|count| Message::new(SENDER, count));
         let batch: Vec<v2::Message> =
             batch.map(|id| normal_message(TOPIC, id, body::of(id, BODY))).collect();
-        // Whether it arrives matters to nobody, and without a topic it cannot.
+        // A lost message is harmless, but the topic may not exist yet.
         if rpc.send(&batch, DEADLINE).await.is_err() {
             let _ = rpc.signed_admin().put_topic(topic.clone()).await;
-            tokio::time::sleep(PAUSE).await;
-        } else if ENOUGH < turn {
-            tokio::time::sleep(SLOWLY).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        } else if UNTHROTTLED_REQUESTS < request {
+            tokio::time::sleep(THROTTLE).await;
         }
     }
     Ok(())

@@ -10,34 +10,34 @@ use anyhow::{Context, Result};
 use rustix::process::geteuid;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::scratch::{groups, identity, scratch};
+use super::scratch::{cgroup_prefix, identity, scratch};
 use crate::db::Memory;
 use crate::nemesis::tidy_clocks;
 
-/// Names the run in the process that is inside.
+/// The environment variable that passes the run's id to the isolated process.
 pub const RUN_ID: &str = "JEPSEN_RUN";
-/// How long a run that was interrupted may take to end.
-const GRACE: Duration = Duration::from_secs(5);
+/// Time for an interrupted run to shut down.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Runs this program with the same arguments inside, and returns its exit code. `None` when it was
-/// ended by a signal.
+/// Re-executes this binary with `arguments` in new namespaces. Returns its exit code, or `None` if
+/// a signal ended it.
 pub async fn enter(run: &str, disks: &Path, arguments: &[String]) -> Result<Option<u8>> {
     let scratch = scratch(disks, run);
     fs::create_dir_all(&scratch).with_context(|| scratch.display().to_string())?;
     fs::write(scratch.join("owner"), identity(std::process::id())?)?;
-    let done = inside(run, arguments).await;
-    // Mounts and processes ended with the name spaces.
-    let groups = Memory::remove_all(&groups(run));
+    let done = run_isolated(run, arguments).await;
+    // Mounts and processes ended with the namespaces.
+    let groups = Memory::remove_all(&cgroup_prefix(run));
     let clocks = tidy_clocks();
     let removed = fs::remove_dir_all(&scratch).with_context(|| scratch.display().to_string());
     for error in [removed, groups, clocks].into_iter().filter_map(Result::err) {
-        // The verdict stands all the same, and `jepsen doctor --clean` tries again.
-        eprintln!("jepsen: something of the run is left: {error:#}");
+        // This does not affect the verdict, and `jepsen doctor --clean` retries.
+        eprintln!("jepsen: failed to clean up after the run: {error:#}");
     }
     done
 }
 
-async fn inside(run: &str, arguments: &[String]) -> Result<Option<u8>> {
+async fn run_isolated(run: &str, arguments: &[String]) -> Result<Option<u8>> {
     let (mut interrupt, mut terminate) =
         (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     let mut command = tokio::process::Command::new("setpriv");
@@ -52,11 +52,11 @@ async fn inside(run: &str, arguments: &[String]) -> Result<Option<u8>> {
         .env(RUN_ID, run)
         .stdin(Stdio::null())
         .spawn()
-        .context("setpriv and unshare, of the package util-linux")?;
+        .context("failed to start setpriv and unshare (package util-linux)")?;
     let status = tokio::select! {
         status = child.wait() => status?,
-        // The terminal told everybody: the run may end in order.
-        _ = interrupt.recv() => match tokio::time::timeout(GRACE, child.wait()).await {
+        // The terminal signalled the whole process group, so let the run shut down.
+        _ = interrupt.recv() => match tokio::time::timeout(SHUTDOWN_TIMEOUT, child.wait()).await {
             Ok(status) => status?,
             Err(_) => {
                 child.start_kill()?;
