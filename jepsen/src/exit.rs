@@ -1,12 +1,12 @@
 //! Exit codes of the suite's binaries.
 
-/// Nothing is wrong, and enough happened to show it.
+/// No anomaly, and enough coverage.
 pub const VALID: u8 = 0;
-/// Something is wrong.
+/// An anomaly was found.
 pub const INVALID: u8 = 1;
-/// Nothing is wrong, and nothing is shown either.
+/// No anomaly, but the run is inconclusive.
 pub const UNKNOWN: u8 = 2;
-/// Not the cluster is at fault, but the suite, the machine or the record.
+/// The suite, the machine or the history failed, not the cluster.
 pub const HARNESS: u8 = 3;
-/// Wrong usage: what the shell's own tools answer.
+/// Wrong usage: `EX_USAGE`.
 pub const USAGE: u8 = 64;

@@ -14,10 +14,11 @@ mod coverage;
 mod delay;
 mod fifo;
 mod finding;
-mod grants;
 mod idle;
 mod kind;
 mod latency;
+mod leaderships;
+mod leases;
 mod lifecycle;
 mod linearizability;
 mod log;
@@ -30,7 +31,6 @@ mod queue;
 mod readiness;
 mod rebalance;
 mod register;
-mod reigns;
 mod replicas;
 mod rising;
 mod sends;
@@ -60,50 +60,50 @@ use std::collections::BTreeMap;
 
 use crate::history::{Answer, Call, Key, Plan, Record};
 
-/// Everything that a checker may look at.
+/// The input of a checker.
 #[derive(Debug)]
 pub struct Case<'a> {
     pub plan: &'a Plan,
     pub record: &'a Record,
     pub timeline: Timeline,
     pub sends: Sends,
-    /// The beginnings of each queue that anyone was told, and when each was last asked for: what lies
-    /// below may have expired.
-    begins: BTreeMap<Key, BTreeMap<u64, u64>>,
+    /// Each queue's observed min offsets, with the latest invocation time of each. Messages below a
+    /// min offset may have expired.
+    min_offsets: BTreeMap<Key, BTreeMap<u64, u64>>,
 }
 
 impl<'a> Case<'a> {
     #[must_use]
     pub fn new(plan: &'a Plan, record: &'a Record) -> Self {
-        let mut begins: BTreeMap<Key, BTreeMap<u64, u64>> = BTreeMap::new();
+        let mut min_offsets: BTreeMap<Key, BTreeMap<u64, u64>> = BTreeMap::new();
         for op in &record.ops {
             if let (Call::MinOffset { key }, Some(Answer::MinOffset { offset })) =
                 (&op.call, op.answer())
             {
-                let asked = begins.entry(*key).or_default().entry(*offset).or_default();
-                *asked = op.began.max(*asked);
+                let invoked = min_offsets.entry(*key).or_default().entry(*offset).or_default();
+                *invoked = op.began.max(*invoked);
             }
         }
-        Self { plan, record, timeline: Timeline::of(record), sends: Sends::of(record), begins }
+        Self { plan, record, timeline: Timeline::of(record), sends: Sends::of(record), min_offsets }
     }
 
-    /// The highest beginning of a queue that anyone was told.
-    fn begin(&self, key: Key) -> u64 {
-        let begins = self.begins.get(&key);
-        begins.and_then(|begins| begins.last_key_value()).map_or(0, |(begin, _)| *begin)
+    /// The highest observed min offset of a queue.
+    fn min_offset(&self, key: Key) -> u64 {
+        let seen = self.min_offsets.get(&key);
+        seen.and_then(|seen| seen.last_key_value()).map_or(0, |(offset, _)| *offset)
     }
 
-    /// Until when a message was certainly kept, in ns since the start; `u64::MAX` if nobody was told that it
-    /// expired.
-    fn kept_until(&self, key: Key, offset: u64) -> u64 {
-        if self.begin(key) <= offset {
+    /// The time until which a message was definitely retained, in ns; `u64::MAX` if no min offset
+    /// shows that it expired.
+    fn retained_until(&self, key: Key, offset: u64) -> u64 {
+        if self.min_offset(key) <= offset {
             return u64::MAX;
         }
-        let below = self.begins.get(&key).and_then(|begins| begins.range(..=offset).next_back());
-        below.map_or(0, |(_, asked)| *asked)
+        let below = self.min_offsets.get(&key).and_then(|seen| seen.range(..=offset).next_back());
+        below.map_or(0, |(_, invoked)| *invoked)
     }
 
-    /// By how much a stretch of the log's time may be shorter than `from..to`, in ns.
+    /// By how much the log time that passes in `from..to` may fall short of real time, in ns.
     fn clock_slack(&self, from: u64, to: u64) -> u64 {
         (self.plan.limits.clock_slack_ms + self.timeline.jumped_ms(from, to)) * MS
     }

@@ -15,7 +15,7 @@
 
 pub mod accounting;
 pub mod class;
-#[allow(clippy::print_stdout, clippy::print_stderr, reason = "a program talks to its terminal")]
+#[allow(clippy::print_stdout, clippy::print_stderr, reason = "a CLI prints to the terminal")]
 #[cfg(feature = "suite")]
 pub mod cli;
 pub mod client;
@@ -35,11 +35,11 @@ pub mod net;
 mod operator;
 #[cfg(feature = "suite")]
 pub mod report;
-#[allow(clippy::print_stdout, clippy::print_stderr, reason = "a run says how it goes")]
+#[allow(clippy::print_stdout, clippy::print_stderr, reason = "a run prints its progress")]
 #[cfg(feature = "suite")]
 pub mod run;
 
-#[allow(clippy::print_stdout, reason = "it says how it goes")]
+#[allow(clippy::print_stdout, reason = "the self-test prints its progress")]
 #[cfg(feature = "suite")]
 pub mod selftest;
 

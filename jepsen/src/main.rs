@@ -1,6 +1,6 @@
 //! The entry point of the `jepsen` binary.
 
-/// Clients and brokers share the processors, see docs/decisions/0008-an-allocator-of-its-own.md.
+/// Clients and brokers share the CPUs; see docs/decisions/0008-an-allocator-of-its-own.md.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

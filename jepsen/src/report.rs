@@ -18,7 +18,6 @@ use html::escape;
 
 const STYLE: &str = include_str!("report/style.css");
 
-/// The page of one run.
 #[must_use]
 pub fn page(plan: &Plan, record: &Record, judgement: &Judgement, slices: &[Slice]) -> String {
     let case = Case::new(plan, record);
@@ -26,7 +25,7 @@ pub fn page(plan: &Plan, record: &Record, judgement: &Judgement, slices: &[Slice
     let sections = [
         banner(plan, judgement),
         cards::cards(&case, slices, judgement),
-        figure("Leaders", "who led, by term", &leaders::ribbon(&case, &canvas)),
+        figure("Leaders", "the leader of each term", &leaders::ribbon(&case, &canvas)),
         figure(
             "Latency",
             "each operation; shape by kind, colour by outcome",
@@ -34,14 +33,14 @@ pub fn page(plan: &Plan, record: &Record, judgement: &Judgement, slices: &[Slice
         ),
         figure(
             "Latency of writes",
-            "sends, commits and settings that succeeded, per hundredth of the run",
+            "successful sends, commits and settings, per hundredth of the run",
             &latency::quantiles(&case, &canvas),
         ),
         figure("Rate", "operations per second, by outcome", &rate::by_outcome(&case, &canvas)),
         figure("Successes", "operations per second, by kind", &rate::by_kind(&case, &canvas)),
-        figure("Messages", "each by the time at which it was sent", &lost::lost(&case, &canvas)),
+        figure("Messages", "outcomes by send time", &lost::lost(&case, &canvas)),
         figure(
-            "Unseen",
+            "Lag",
             "acknowledged messages that a group has not received yet",
             &lag::lag(&case, &canvas),
         ),
@@ -52,21 +51,17 @@ pub fn page(plan: &Plan, record: &Record, judgement: &Judgement, slices: &[Slice
     html::document(&format!("{}: {}", plan.run, judgement.valid), STYLE, &sections.concat())
 }
 
-fn figure(title: &str, what: &str, svg: &str) -> String {
-    let (title, what) = (escape(title), escape(what));
-    format!("<section><h2>{title} <small>{what}</small></h2>{svg}</section>\n")
+fn figure(title: &str, subtitle: &str, svg: &str) -> String {
+    let (title, subtitle) = (escape(title), escape(subtitle));
+    format!("<section><h2>{title} <small>{subtitle}</small></h2>{svg}</section>\n")
 }
 
 fn banner(plan: &Plan, judgement: &Judgement) -> String {
-    let class = match judgement.valid {
-        Validity::Valid => "valid",
-        Validity::Unknown => "unknown",
-        Validity::Invalid => "invalid",
-    };
+    let class = judgement.valid;
     let kinds = judgement.kinds();
-    let said = match judgement.valid {
-        Validity::Valid => "nothing happened that must not".to_owned(),
-        Validity::Unknown => "the record cannot show that nothing is wrong".to_owned(),
+    let summary = match judgement.valid {
+        Validity::Valid => "no anomalies found".to_owned(),
+        Validity::Unknown => "the history is inconclusive".to_owned(),
         Validity::Invalid => {
             let kinds: Vec<String> =
                 kinds.iter().map(|(k, count)| format!("{count} {k}")).collect();
@@ -82,7 +77,7 @@ fn banner(plan: &Plan, judgement: &Judgement) -> String {
          <p>reproduce: <code>{}</code></p></header>\n",
         judgement.valid,
         escape(&plan.run),
-        escape(&said),
+        escape(&summary),
         escape(&workloads.join(" ")),
         escape(&plan.nemeses.join(" ")),
         escape(&nodes),
@@ -92,7 +87,7 @@ fn banner(plan: &Plan, judgement: &Judgement) -> String {
     )
 }
 
-/// The page over many runs: each with the path of its directory.
+/// The index page of several runs, each given with the path of its directory.
 #[must_use]
 pub fn index(runs: &[(String, Judgement)]) -> String {
     let mut rows = String::new();
@@ -100,19 +95,21 @@ pub fn index(runs: &[(String, Judgement)]) -> String {
         let kinds: Vec<String> =
             judgement.kinds().iter().map(|(kind, count)| format!("{count} {kind}")).collect();
         let doubts: Vec<&str> = judgement.doubts().map(|(_, doubt)| doubt).collect();
-        let said = if kinds.is_empty() { doubts.join("; ") } else { kinds.join(", ") };
+        let summary = if kinds.is_empty() { doubts.join("; ") } else { kinds.join(", ") };
         let operations = judgement.coverage.counts.get("operations").copied().unwrap_or(0);
         let gap = judgement.recoveries.iter().map(|r| r.gap_ms).max();
         rows += &format!(
-            "<tr class=\"{valid}\"><td>{valid}</td><td><a href=\"{path}/report.html\">{run}</a></td>\
-             <td>{seed}</td><td>{operations}</td><td>{faults}</td><td>{gap}</td><td>{said}</td></tr>\n",
+            "<tr class=\"{valid}\"><td>{valid}</td>\
+             <td><a href=\"{path}/report.html\">{run}</a></td>\
+             <td>{seed}</td><td>{operations}</td><td>{faults}</td><td>{gap}</td>\
+             <td>{summary}</td></tr>\n",
             valid = judgement.valid,
             path = escape(path),
             run = escape(&judgement.run),
             seed = judgement.seed,
             faults = judgement.recoveries.len(),
             gap = gap.map_or_else(String::new, |gap| format!("{gap} ms")),
-            said = escape(&said),
+            summary = escape(&summary),
         );
     }
     let count = |valid| runs.iter().filter(|(_, j)| j.valid == valid).count();

@@ -2,15 +2,15 @@
 
 use anyhow::Result;
 
-/// Removes items for as long as `shows` says that the rest still shows it. What comes back shows
-/// it, and loses it with any single further item; unless `shows` ended the search by `None`, which
-/// returns the best so far.
+/// Removes items while `reproduces` holds for the rest. The result is 1-minimal: removing any one
+/// item loses the property. If `reproduces` returns `None`, the search ends with the best list so
+/// far.
 ///
 /// # Errors
-/// Those of `shows`.
+/// Returns the first error of `reproduces`.
 pub fn minimal<T: Clone>(
     all: &[T],
-    mut shows: impl FnMut(&[T]) -> Result<Option<bool>>,
+    mut reproduces: impl FnMut(&[T]) -> Result<Option<bool>>,
 ) -> Result<Vec<T>> {
     let mut best = all.to_vec();
     let mut parts = 2;
@@ -21,13 +21,14 @@ pub fn minimal<T: Clone>(
             let kept = chunks.iter().enumerate().filter(|(nth, _)| *nth != left_out);
             kept.flat_map(|(_, chunk)| chunk.clone()).collect::<Vec<T>>()
         };
-        // One part alone is the larger step; of two parts, the others are the same again.
+        // Try single chunks first, which removes more. With two chunks, the complements are the
+        // chunks themselves.
         let alone = chunks.iter().cloned().map(|chunk| (chunk, 2));
         let others = (0..chunks.len()).filter(|_| 2 < chunks.len());
         let others = others.map(|nth| (without(nth), (chunks.len() - 1).max(2)));
         let mut smaller = None;
         for (candidate, next) in alone.chain(others) {
-            match shows(&candidate)? {
+            match reproduces(&candidate)? {
                 None => return Ok(best),
                 Some(true) => {
                     smaller = Some((candidate, next));
@@ -51,33 +52,33 @@ mod tests {
 
     fn found(all: u32, needed: &[u32]) -> (Vec<u32>, usize) {
         let all: Vec<u32> = (0..all).collect();
-        let mut asked = 0;
-        let shows = |some: &[u32]| {
-            asked += 1;
+        let mut attempts = 0;
+        let reproduces = |some: &[u32]| {
+            attempts += 1;
             Ok(Some(needed.iter().all(|item| some.contains(item))))
         };
-        let best = minimal(&all, shows).expect("nothing fails");
-        (best, asked)
+        let best = minimal(&all, reproduces).expect("the predicate is infallible");
+        (best, attempts)
     }
 
     #[test]
-    fn what_is_needed_is_left_and_nothing_else() {
+    fn only_the_needed_items_remain() {
         for needed in [vec![5], vec![0, 19], vec![3, 4, 11], vec![0, 7, 8, 16, 19]] {
-            let (best, asked) = found(20, &needed);
+            let (best, attempts) = found(20, &needed);
             assert_eq!(best, needed);
-            assert!(asked < 100, "{asked} attempts");
+            assert!(attempts < 100, "{attempts} attempts");
         }
         assert_eq!(found(1, &[0]).0, [0]);
         assert_eq!(found(2, &[1]).0, [1]);
     }
 
     #[test]
-    fn an_end_of_the_search_keeps_the_best_so_far() {
+    fn an_aborted_search_returns_the_best_list_so_far() {
         let mut left = 3;
         let best = minimal(&[1, 2, 3, 4, 5, 6, 7, 8], |some| {
             left -= 1;
             Ok((0 < left).then(|| some.contains(&1)))
         });
-        assert_eq!(best.expect("nothing fails"), [1, 2]);
+        assert_eq!(best.expect("the predicate is infallible"), [1, 2]);
     }
 }

@@ -6,19 +6,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::accounting::history::{Action, Event, Fate, History, Message, Place, Queue};
 use crate::accounting::verdict::{Anomaly, Verdict};
 
-/// Judges `history`. `complete` names the groups that read every queue to its end: for them a
-/// message that is missing is lost, and an offset that is missing is a gap.
+/// Checks `history`. `complete` names the groups that read every queue to its end: for them, a
+/// missing message is lost and a missing offset is a gap.
 #[must_use]
 pub fn check(history: &History, complete: &[&str]) -> Verdict {
-    let book = Book::of(history);
-    let mut verdict = book.counts(complete);
-    book.phantoms(&mut verdict);
-    book.places(&mut verdict);
+    let index = Index::of(history);
+    let mut verdict = index.counts(complete);
+    index.phantoms(&mut verdict);
+    index.places(&mut verdict);
     for group in complete {
-        book.losses(group, &mut verdict);
-        book.gaps(group, &mut verdict);
+        index.losses(group, &mut verdict);
+        index.gaps(group, &mut verdict);
     }
-    book.resurrections(&mut verdict);
+    index.resurrections(&mut verdict);
     verdict
 }
 
@@ -35,8 +35,8 @@ struct Receive<'a> {
     attempt: u32,
 }
 
-/// The history sorted by what the questions ask for.
-struct Book<'a> {
+/// The history, indexed for the checks.
+struct Index<'a> {
     sends: BTreeMap<Message, Send>,
     receives: Vec<Receive<'a>>,
     seen: BTreeMap<&'a str, BTreeSet<Message>>,
@@ -45,9 +45,9 @@ struct Book<'a> {
     garbage: Vec<(&'a str, &'a str)>,
 }
 
-impl<'a> Book<'a> {
+impl<'a> Index<'a> {
     fn of(history: &'a History) -> Self {
-        let mut book = Self {
+        let mut index = Self {
             sends: BTreeMap::new(),
             receives: Vec::new(),
             seen: BTreeMap::new(),
@@ -55,14 +55,14 @@ impl<'a> Book<'a> {
             garbage: Vec::new(),
         };
         for event in history.events() {
-            book.enter(event);
+            index.add(event);
         }
-        book
+        index
     }
 
-    fn enter(&mut self, event: &'a Event) {
+    fn add(&mut self, event: &'a Event) {
         match &event.action {
-            Action::Send { message, fate, offset } => self.enter_send(*message, *fate, *offset),
+            Action::Send { message, fate, offset } => self.add_send(*message, *fate, *offset),
             Action::Receive { group, message, place, attempt } => {
                 self.seen.entry(group).or_default().insert(*message);
                 self.receives.push(Receive {
@@ -82,9 +82,9 @@ impl<'a> Book<'a> {
         }
     }
 
-    /// A message may be sent again after an attempt of unknown fate; the best news counts, and a
-    /// refusal of a later attempt says nothing about an earlier one of unknown fate.
-    fn enter_send(&mut self, message: Message, fate: Fate, offset: Option<u64>) {
+    /// An indeterminate send may be retried. An acknowledgement of any attempt wins, and a refused
+    /// retry says nothing about an earlier indeterminate attempt.
+    fn add_send(&mut self, message: Message, fate: Fate, offset: Option<u64>) {
         let send = self.sends.entry(message).or_insert(Send { fate, offset });
         match (send.fate, fate) {
             (Fate::Refused | Fate::Unknown, Fate::Done) => *send = Send { fate, offset },
@@ -129,7 +129,7 @@ impl<'a> Book<'a> {
         }
     }
 
-    /// A message has one place, a place has one message, and it is the acknowledged one.
+    /// Messages and positions map one to one, and each position is the acknowledged one.
     fn places(&self, verdict: &mut Verdict) {
         let mut place_of: BTreeMap<Message, &Place> = BTreeMap::new();
         let mut holder_of: BTreeMap<&Place, Message> = BTreeMap::new();
@@ -156,8 +156,8 @@ impl<'a> Book<'a> {
     }
 
     fn losses(&self, group: &str, verdict: &mut Verdict) {
-        let nothing = BTreeSet::new();
-        let seen = self.seen.get(group).unwrap_or(&nothing);
+        let empty = BTreeSet::new();
+        let seen = self.seen.get(group).unwrap_or(&empty);
         for (message, send) in &self.sends {
             if send.fate == Fate::Done && !seen.contains(message) {
                 let group = group.to_owned();

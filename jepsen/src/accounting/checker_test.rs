@@ -32,8 +32,8 @@ fn ack(time: u64, group: &str, message: Message) -> Event {
     at(time, Action::Ack { group: group.into(), message, fate: Fate::Done })
 }
 
-/// Ten messages over two queues, received and acked by two groups; one more was refused and one,
-/// of unknown fate, did happen.
+/// Ten messages in two queues, received and acked by two groups. One of their sends is
+/// indeterminate, and an eleventh was refused.
 fn clean() -> Vec<Event> {
     let mut events = Vec::new();
     for count in 0..10 {
@@ -59,7 +59,7 @@ fn is_receive_of(event: &Event, wanted_group: &str, wanted: Message) -> bool {
 }
 
 #[test]
-fn a_clean_history_holds_and_is_counted() {
+fn a_clean_history_is_valid_and_counted() {
     let verdict = check(&clean().into_iter().collect(), &GROUPS);
     assert_eq!(verdict.anomalies, []);
     assert!(verdict.holds());
@@ -84,7 +84,7 @@ fn a_missing_receive_of_an_acknowledged_message_is_a_loss_and_a_gap() {
 }
 
 #[test]
-fn a_tail_that_is_missing_is_a_loss_even_though_no_gap_shows() {
+fn a_missing_tail_is_a_loss_without_a_gap() {
     let message = Message::new(1, 9);
     let mut events = clean();
     events.retain(|e| !is_receive_of(e, "billing", message));
@@ -94,20 +94,21 @@ fn a_tail_that_is_missing_is_a_loss_even_though_no_gap_shows() {
 #[test]
 fn a_group_that_received_nothing_lost_everything() {
     let mut events = clean();
-    events.retain(
-        |e| !matches!(&e.action, Action::Receive { group, .. } | Action::Ack { group, .. } if group == "audit"),
-    );
+    events.retain(|e| {
+        !matches!(&e.action, Action::Receive { group, .. } | Action::Ack { group, .. }
+            if group == "audit")
+    });
     let verdict = check(&events.into_iter().collect(), &GROUPS);
     assert_eq!(verdict.lost(), 9);
 }
 
 #[test]
-fn a_message_of_unknown_fate_may_be_absent_but_may_not_vanish() {
+fn an_indeterminate_send_may_be_absent_but_may_not_vanish() {
     let message = Message::new(1, 7);
     let mut nowhere = clean();
     nowhere.retain(|e| GROUPS.iter().all(|g| !is_receive_of(e, g, message)));
     let gaps = GROUPS.map(|g| Anomaly::Gap { group: g.into(), queue: queue(1), offset: 3 });
-    assert_eq!(anomalies(nowhere), gaps, "the offset was taken, so only its hole is wrong");
+    assert_eq!(anomalies(nowhere), gaps, "the offset was assigned, so only the gap is an anomaly");
 
     let mut vanished = clean();
     vanished.retain(|e| !is_receive_of(e, "billing", message));
@@ -115,7 +116,7 @@ fn a_message_of_unknown_fate_may_be_absent_but_may_not_vanish() {
 }
 
 #[test]
-fn receiving_what_was_refused_or_never_sent_is_a_phantom() {
+fn receiving_a_refused_or_unsent_message_is_a_phantom() {
     for message in [Message::new(2, 0), Message::new(9, 0)] {
         let mut events = clean();
         for group in GROUPS {
@@ -147,7 +148,7 @@ fn two_messages_at_one_offset_are_found() {
 }
 
 #[test]
-fn one_send_at_two_places_is_found() {
+fn one_send_at_two_positions_is_found() {
     let message = Message::new(1, 2);
     let again = Place { queue: queue(0), offset: 5 };
     let mut events = clean();
@@ -194,7 +195,7 @@ fn a_redelivery_before_the_ack_is_a_legal_duplicate_and_after_it_is_not() {
 }
 
 #[test]
-fn a_redelivery_after_an_ack_of_unknown_fate_is_legal() {
+fn a_redelivery_after_an_indeterminate_ack_is_legal() {
     let message = Message::new(1, 3);
     let mut events = clean();
     for event in &mut events {
@@ -226,7 +227,7 @@ fn garbage_and_attempt_zero_are_found() {
 }
 
 #[test]
-fn a_retry_is_judged_by_the_best_news_of_its_attempts() {
+fn a_retried_send_has_the_best_outcome_of_its_attempts() {
     let message = Message::new(1, 9);
     let mut events = clean();
     events.insert(0, send(0, message, Fate::Unknown));
@@ -241,7 +242,7 @@ fn a_retry_is_judged_by_the_best_news_of_its_attempts() {
 }
 
 #[test]
-fn a_history_survives_its_file_and_a_torn_line_is_refused() {
+fn a_history_round_trips_and_a_torn_line_is_an_error() {
     let history: History = clean().into_iter().collect();
     let mut file = Vec::new();
     history.write(&mut file).unwrap();

@@ -8,12 +8,12 @@ use std::io::{self, BufRead, Write};
 
 use serde::{Deserialize, Serialize};
 
-/// One message of a run. The sender's number is in the upper half, its count in the lower, so that
-/// ids are unique over all senders and ordered within one.
+/// A message id: the sender's number in the upper half and its sequence number in the lower, so
+/// that ids are unique across senders and ordered within one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Message(pub u64);
 
-/// The first number of those who send sentinels.
+/// The lowest sender number of sentinels.
 const SENTINELS: u32 = 1 << 30;
 
 impl Message {
@@ -23,25 +23,24 @@ impl Message {
         Self(u64::from(sender) << 32 | u64::from(count))
     }
 
-    /// The `count`-th attempt at the `nth` message that ends a queue after a run's work is over.
+    /// The `count`-th attempt at the `nth` sentinel, which marks the end of a queue after the
+    /// workload.
     #[must_use]
     pub fn sentinel(nth: u32, count: u32) -> Self {
         Self::new(SENTINELS.saturating_add(nth), count)
     }
 
-    /// Whether it is one of [`Message::sentinel`].
     #[must_use]
     pub fn is_sentinel(self) -> bool {
         u64::from(SENTINELS) <= self.sender()
     }
 
-    /// Who sent it.
     #[must_use]
     pub fn sender(self) -> u64 {
         self.0 >> 32
     }
 
-    /// Which of the sender's messages it is.
+    /// The sequence number within the sender's messages.
     #[must_use]
     pub fn count(self) -> u64 {
         self.0 & 0xffff_ffff
@@ -68,7 +67,7 @@ impl fmt::Display for Queue {
     }
 }
 
-/// Where a message lies.
+/// The position of a message.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Place {
     pub queue: Queue,
@@ -81,35 +80,35 @@ impl fmt::Display for Place {
     }
 }
 
-/// How an operation ended, as far as its caller knows.
+/// The outcome of an operation, as known to its client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Fate {
-    /// It happened.
+    /// The operation happened.
     Done,
-    /// It did not happen and never will.
+    /// The operation did not happen and never will.
     Refused,
-    /// It may have happened, or may yet.
+    /// Indeterminate: the operation may have happened, or may yet.
     Unknown,
 }
 
-/// What one client did, recorded when it ended.
+/// A client operation or a fault, recorded at its completion.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "f", rename_all = "snake_case")]
 pub enum Action {
-    /// A send. `offset` is what the acknowledgement named; clients that do not show it leave it out.
+    /// A send. `offset` is the acknowledged offset, if the client library exposes it.
     Send { message: Message, fate: Fate, offset: Option<u64> },
-    /// A delivery. `place` is absent where the client library does not show it.
+    /// A delivery. `place` is absent if the client library does not expose it.
     Receive { group: String, message: Message, place: Option<Place>, attempt: u32 },
     /// An acknowledgement of a delivery.
     Ack { group: String, message: Message, fate: Fate },
-    /// A delivery that is no message of this run, or whose body was changed.
+    /// A delivery of a message that this run did not send, or whose body is corrupt.
     Garbage { group: String, what: String },
-    /// What was done to the cluster, for the reader of the file.
+    /// A fault, recorded only for readers of the file.
     Fault { what: String },
 }
 
-/// An action with the time in which it took place.
+/// An action with its start and end times.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
     /// Before the first byte was sent, in ns.
@@ -120,30 +119,27 @@ pub struct Event {
     pub action: Action,
 }
 
-/// A history file that cannot be written or read.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("write the history")]
+    #[error("failed to write the history")]
     Write(#[source] io::Error),
-    #[error("read the history")]
+    #[error("failed to read the history")]
     Read(#[source] io::Error),
-    #[error("history line {line} is no event")]
+    #[error("history line {line} is not a valid event")]
     Line { line: usize, source: serde_json::Error },
 }
 
-/// All events of one run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct History {
     events: Vec<Event>,
 }
 
 impl History {
-    /// Appends one event.
     pub fn record(&mut self, event: Event) {
         self.events.push(event);
     }
 
-    /// The events in the order of their recording.
+    /// The events in recording order.
     #[must_use]
     pub fn events(&self) -> &[Event] {
         &self.events
@@ -158,7 +154,7 @@ impl History {
         to.flush().map_err(Error::Write)
     }
 
-    /// Reads what [`History::write`] wrote. A line that is no event is an error, not skipped.
+    /// The inverse of [`History::write`]. A malformed line is an error.
     pub fn read(from: impl BufRead) -> Result<Self, Error> {
         let mut events = Vec::new();
         for (number, line) in from.lines().enumerate() {

@@ -4,21 +4,21 @@ use std::fmt;
 
 use crate::accounting::history::{Message, Place, Queue};
 
-/// How many anomalies the text of a verdict shows before it only counts the rest.
+/// The number of anomalies that a verdict prints; the rest are counted.
 const SHOWN: usize = 20;
 
-/// Something that must never happen.
+/// A violation of a guarantee.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Anomaly {
     /// Acknowledged, but never received by a group that read to the end.
     Lost { group: String, message: Message },
-    /// Received by one group, but absent for a group that read to the end: what was seen is gone.
+    /// Received by one group, but absent for a group that read to the end.
     Vanished { group: String, message: Message },
-    /// Received although nobody sent it, or although the sender was told that it never will be.
+    /// Received, although it was never sent or its send definitely failed.
     Phantom { group: String, message: Message },
-    /// The queue offset received differs from the one that the acknowledgement named.
+    /// Received at an offset other than the acknowledged one.
     Misplaced { message: Message, acknowledged: u64, place: Place },
-    /// One send lies at two places.
+    /// One send is stored at two positions.
     StoredTwice { message: Message, first: Place, second: Place },
     /// One offset held two messages.
     OffsetReused { place: Place, first: Message, second: Message },
@@ -28,7 +28,7 @@ pub enum Anomaly {
     Resurrected { group: String, message: Message },
     /// A delivery counted as attempt zero.
     NoAttempt { group: String, message: Message },
-    /// A body that is none of this run's.
+    /// A body that this run did not send.
     Garbage { group: String, what: String },
 }
 
@@ -39,19 +39,16 @@ impl fmt::Display for Anomaly {
                 write!(f, "lost: {message} was acknowledged, {group} never received it")
             }
             Self::Vanished { group, message } => {
-                write!(f, "vanished: {message} was received, but {group} does not find it")
+                write!(f, "vanished: {message} was received, but not by {group}")
             }
             Self::Phantom { group, message } => {
                 write!(f, "phantom: {group} received {message}, which was not sent or was refused")
             }
             Self::Misplaced { message, acknowledged, place } => {
-                write!(
-                    f,
-                    "misplaced: {message} was acknowledged at {acknowledged}, lies at {place}"
-                )
+                write!(f, "misplaced: {message} acknowledged at {acknowledged}, found at {place}")
             }
             Self::StoredTwice { message, first, second } => {
-                write!(f, "stored twice: {message} lies at {first} and at {second}")
+                write!(f, "stored twice: {message} is at {first} and at {second}")
             }
             Self::OffsetReused { place, first, second } => {
                 write!(f, "offset reused: {place} held {first} and {second}")
@@ -70,27 +67,27 @@ impl fmt::Display for Anomaly {
     }
 }
 
-/// The counts of a run and everything that must never happen but did.
+/// The counts and anomalies of a run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Verdict {
     /// Messages that a client tried to send.
     pub sent: u64,
     /// Messages that were acknowledged.
     pub acknowledged: u64,
-    /// Messages whose fate the sender does not know.
+    /// Messages whose send is indeterminate.
     pub unknown: u64,
-    /// Messages that were refused for good.
+    /// Messages whose send definitely failed.
     pub refused: u64,
     /// Distinct messages received, summed over the groups that read to the end.
     pub received: u64,
     /// Deliveries beyond the first of a message to a group. Legal: delivery is at least once.
     pub duplicates: u64,
-    /// In the order of their finding.
+    /// In the order in which they were found.
     pub anomalies: Vec<Anomaly>,
 }
 
 impl Verdict {
-    /// Whether nothing happened that must not.
+    /// Whether there is no anomaly.
     #[must_use]
     pub fn holds(&self) -> bool {
         self.anomalies.is_empty()

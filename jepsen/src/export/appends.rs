@@ -13,11 +13,11 @@ pub(super) fn appended(call: &Call) -> &[Message] {
     }
 }
 
-/// How each append ended, by the index of its request: `ok`, `fail`, or `info` where that is not known.
+/// The type of each append's completion (`ok`, `fail` or `info`), by the index of its invocation.
 ///
-/// Who does not know whether a message is stored sends it again. That is one append, the first
-/// attempt, and it may have happened unless it was confirmed. So may that of a half message, and of
-/// one that is delayed: they come when their time has come, if at all.
+/// An indeterminate send is retried. All attempts count as one append, the first, which is `info`
+/// unless it was acknowledged. Half messages and delayed messages are also `info`: they are
+/// appended later, if at all.
 pub(super) fn appends(record: &Record) -> BTreeMap<u64, &'static str> {
     let mut attempts: BTreeMap<&[Message], Vec<&Op>> = BTreeMap::new();
     for op in record.ops.iter().filter(|op| !appended(&op.call).is_empty()) {

@@ -13,36 +13,37 @@ use serde_json::Value;
 use super::appends::{appended, appends};
 use crate::history::{Answer, Body, Call, Event, Key, Process, Record};
 
-/// Members whose text is a name.
-const NAMES: [&str; 2] = ["type", "f"];
+/// Fields whose values are written as keywords.
+const KEYWORDS: [&str; 2] = ["type", "f"];
 
-/// An event in the words of those checkers.
-struct Told {
+/// An event in the vocabulary of Jepsen's checkers.
+struct Translated {
     kind: &'static str,
     name: &'static str,
     value: String,
 }
 
-/// Writes one map per event; one more where a reader of a log goes elsewhere.
+/// Writes one map per event, and an `:assign` operation wherever a reader seeks.
 pub fn edn(events: &[Event], record: &Record, mut to: impl Write) -> io::Result<()> {
     let appends = appends(record);
-    let mut under_way: BTreeMap<u64, (&Call, u64)> = BTreeMap::new();
+    let mut in_flight: BTreeMap<u64, (&Call, u64)> = BTreeMap::new();
     let mut readers: BTreeMap<(u64, Key), u64> = BTreeMap::new();
     let mut index = 0;
     for event in events {
-        let mut told = None;
+        let mut translated = None;
         if let Process::Client(process) = event.process {
             if let Body::Invoke { call, .. } = &event.body {
-                under_way.insert(process, (call, event.index));
+                in_flight.insert(process, (call, event.index));
             }
-            let (call, asked) = under_way[&process];
-            told = in_their_words(call, &event.body, appends.get(&asked).copied());
-            if goes_elsewhere(process, call, &event.body, &mut readers) {
+            let (call, invocation) = in_flight[&process];
+            translated = translate(call, &event.body, appends.get(&invocation).copied());
+            if seeks(process, call, &event.body, &mut readers) {
                 for kind in ["invoke", "ok"] {
                     let time = event.time;
                     writeln!(
                         to,
-                        "{{:index {index}, :time {time}, :process {process}, :type :{kind}, :f :assign, :value []}}"
+                        "{{:index {index}, :time {time}, :process {process}, :type :{kind}, \
+                         :f :assign, :value []}}"
                     )?;
                     index += 1;
                 }
@@ -51,15 +52,15 @@ pub fn edn(events: &[Event], record: &Record, mut to: impl Write) -> io::Result<
         let mut line: Value = serde_json::from_str(&event.to_line())?;
         line["index"] = index.into();
         let mut text = String::new();
-        match told {
-            Some(told) => {
-                if let Some(members) = line.as_object_mut() {
-                    members.remove("value");
+        match translated {
+            Some(translated) => {
+                if let Some(fields) = line.as_object_mut() {
+                    fields.remove("value");
                 }
-                (line["type"], line["f"]) = (told.kind.into(), told.name.into());
+                (line["type"], line["f"]) = (translated.kind.into(), translated.name.into());
                 map(&line, &mut text);
                 text.truncate(text.len() - 1);
-                let _ = write!(text, ", :value {}}}", told.value);
+                let _ = write!(text, ", :value {}}}", translated.value);
             }
             None => map(&line, &mut text),
         }
@@ -69,13 +70,8 @@ pub fn edn(events: &[Event], record: &Record, mut to: impl Write) -> io::Result<
     Ok(())
 }
 
-/// Whether a client begins to read a queue where it was not; it is there from now on.
-fn goes_elsewhere(
-    process: u64,
-    call: &Call,
-    body: &Body,
-    readers: &mut BTreeMap<(u64, Key), u64>,
-) -> bool {
+/// Whether a client starts a poll away from its position. Updates the position.
+fn seeks(process: u64, call: &Call, body: &Body, readers: &mut BTreeMap<(u64, Key), u64>) -> bool {
     let Call::Poll { key, from, .. } = call else { return false };
     match body {
         Body::Invoke { .. } => {
@@ -92,8 +88,8 @@ fn goes_elsewhere(
     }
 }
 
-/// `append`: how the append that this is ended, if it is one.
-fn in_their_words(call: &Call, body: &Body, append: Option<&'static str>) -> Option<Told> {
+/// `append` is the completion type of the operation, if it is an append.
+fn translate(call: &Call, body: &Body, append: Option<&'static str>) -> Option<Translated> {
     let answer = match body {
         Body::Ok(answer) => Some(answer),
         _ => None,
@@ -131,31 +127,31 @@ fn in_their_words(call: &Call, body: &Body, append: Option<&'static str>) -> Opt
         }
         (Call::Poll { .. }, Some(_)) => ("poll", "[[:poll {}]]".into()),
         (Call::Poll { .. }, None) => ("poll", "[[:poll]]".into()),
-        (Call::Write { register, value }, _) => ("write", of(register, value)),
+        (Call::Write { register, value }, _) => ("write", tuple(register, value)),
         (Call::Cas { register, expected, value }, answer) => {
             if answer == Some(&Answer::Cas { done: false }) {
                 kind = "fail";
             }
-            ("cas", of(register, format!("[{expected} {value}]")))
+            ("cas", tuple(register, format!("[{expected} {value}]")))
         }
         (Call::Read { register }, Some(Answer::Read { value: Some(value) })) => {
-            ("read", of(register, value))
+            ("read", tuple(register, value))
         }
-        (Call::Read { register }, _) => ("read", of(register, "nil")),
+        (Call::Read { register }, _) => ("read", tuple(register, "nil")),
         (Call::Commit { group, key, offset }, _) => {
-            ("write", of(&format!("{group}/{key}"), offset))
+            ("write", tuple(&format!("{group}/{key}"), offset))
         }
         (Call::Query { group, key }, Some(Answer::Query { offset: Some(offset) })) => {
-            ("read", of(&format!("{group}/{key}"), offset))
+            ("read", tuple(&format!("{group}/{key}"), offset))
         }
-        (Call::Query { group, key }, _) => ("read", of(&format!("{group}/{key}"), "nil")),
+        (Call::Query { group, key }, _) => ("read", tuple(&format!("{group}/{key}"), "nil")),
         _ => return None,
     };
-    Some(Told { kind, name, value })
+    Some(Translated { kind, name, value })
 }
 
-/// Something about one of several registers.
-fn of(register: &str, value: impl std::fmt::Display) -> String {
+/// A `[key value]` tuple for one of several registers.
+fn tuple(register: &str, value: impl std::fmt::Display) -> String {
     let mut text = String::from("[");
     string(register, &mut text);
     let _ = write!(text, " {value}]");
@@ -163,17 +159,17 @@ fn of(register: &str, value: impl std::fmt::Display) -> String {
 }
 
 fn map(line: &Value, to: &mut String) {
-    let Value::Object(members) = line else { return };
+    let Value::Object(fields) = line else { return };
     to.push('{');
-    for (nth, (name, value)) in members.iter().enumerate() {
+    for (nth, (name, value)) in fields.iter().enumerate() {
         if 0 < nth {
             to.push_str(", ");
         }
         to.push_str(&keyword(name));
         to.push(' ');
         match value {
-            Value::String(text) if NAMES.contains(&name.as_str()) => to.push_str(&keyword(text)),
-            // Whoever is not a client goes by a name.
+            Value::String(text) if KEYWORDS.contains(&name.as_str()) => to.push_str(&keyword(text)),
+            // The nemesis and the observer have names instead of numbers.
             Value::String(text) if name == "process" => to.push_str(&keyword(text)),
             value => term(value, to),
         }

@@ -8,40 +8,42 @@ use serde_json::{Value, json};
 use super::appends::{appended, appends};
 use crate::history::{Answer, Call, Key, Op, Outcome, Record};
 
-/// A list that grew by less than this part of it since its reader told of it is not told again, unless
-/// it is the reader's last: each read holds the whole list, and all together would grow with its square.
+/// A read is exported only if the list grew by more than `1 / GROWTH` since the reader's previous
+/// exported read, or if it is the reader's last. Each read holds the whole list, so the output
+/// would otherwise be quadratic.
 const GROWTH: usize = 8;
 
-/// What was written, and what the model has no place for.
+/// The numbers of exported and omitted operations.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Exported {
     pub appends: u64,
     pub reads: u64,
-    /// Reads that got messages: there may have been more.
+    /// Omitted reads that returned messages, and so may not have reached the end of the list.
     pub parts: u64,
-    /// Reads that did not go on where their reader's list ended.
+    /// Omitted reads that did not start at the end of their reader's list.
     pub left_out: u64,
-    /// Reads that show hardly more than the one before.
+    /// Omitted reads that add little to the previous one.
     pub alike: u64,
 }
 
-/// What a reader has seen of a queue that it reads from the beginning.
+/// The state of a reader that reads a queue from the beginning.
 #[derive(Default)]
 struct Reader<'a> {
     list: Vec<u64>,
-    /// Where it goes on.
+    /// The next offset.
     at: u64,
-    /// How much of the list was told.
-    told: usize,
-    /// The last read of the whole list, if that was not told, and how long the list was.
+    /// The length of the list at the last exported read.
+    exported_len: usize,
+    /// The last complete read and its length, unless it was exported.
     last: Option<(&'a Op, usize)>,
 }
 
-/// Writes an array of transactions of one operation each, requests and outcomes apart.
+/// Writes an array of single-operation transactions, with separate invocations and completions.
 ///
-/// A read of a log shows a window. A reader that has read from the beginning without a hole, and then
-/// finds nothing more, has seen the whole list: that is what this last read says. So has one that comes
-/// to the sentinel, where the last reads of a run stop, unless somebody has read further.
+/// A poll returns only a window of the log. A reader that has read from the beginning without a gap
+/// has seen the whole list once a poll is empty, and that poll is exported as a read of the list.
+/// So is a poll that reaches the sentinel, where the final reads stop, unless another poll read
+/// further.
 pub fn elle(record: &Record, mut to: impl Write) -> io::Result<Exported> {
     let mut exported = Exported::default();
     let mut readers: BTreeMap<(u64, Key), Reader<'_>> = BTreeMap::new();
@@ -70,9 +72,9 @@ pub fn elle(record: &Record, mut to: impl Write) -> io::Result<Exported> {
         reader.list.extend(entries.iter().map(|e| e.id.0));
         let is_last = entries.iter().any(|e| e.id.is_sentinel()) && ends[key] == reader.at;
         if entries.is_empty() || is_last {
-            let whole = (op, reader.list.len());
-            exported.alike += u64::from(reader.last.replace(whole).is_some());
-            if reader.told + reader.told / GROWTH < reader.list.len() {
+            let complete = (op, reader.list.len());
+            exported.alike += u64::from(reader.last.replace(complete).is_some());
+            if reader.exported_len + reader.exported_len / GROWTH < reader.list.len() {
                 exported.reads += read(*key, reader, &mut lines);
             }
         } else {
@@ -92,7 +94,7 @@ pub fn elle(record: &Record, mut to: impl Write) -> io::Result<Exported> {
     Ok(exported)
 }
 
-/// For each queue, the offset behind the last message that anybody read.
+/// The offset after the last message that was read from each queue.
 fn ends(record: &Record) -> BTreeMap<Key, u64> {
     let mut ends = BTreeMap::new();
     for op in &record.ops {
@@ -107,20 +109,25 @@ fn ends(record: &Record) -> BTreeMap<Key, u64> {
     ends
 }
 
-/// Tells of a reader's last read of the whole list, if that was not told; how many reads that is.
+/// Exports a reader's pending complete read, and returns the number of reads exported.
 fn read(key: Key, reader: &mut Reader<'_>, lines: &mut Vec<(u64, Value)>) -> u64 {
     let Some((op, len)) = reader.last.take() else { return 0 };
-    reader.told = len;
-    let (asked, told) = (json!([["r", key, null]]), json!([["r", key, reader.list[..len]]]));
-    pair(op, "ok", &asked, &told, lines);
+    reader.exported_len = len;
+    let (invoked, completed) = (json!([["r", key, null]]), json!([["r", key, reader.list[..len]]]));
+    pair(op, "ok", &invoked, &completed, lines);
     1
 }
 
-fn pair(op: &Op, kind: &str, asked: &Value, told: &Value, lines: &mut Vec<(u64, Value)>) {
-    let line = |time: u64, kind: &str, value: &Value| json!({"index": 0, "type": kind, "f": "txn", "process": op.process, "time": time, "value": value});
-    lines.push((op.index, line(op.began, "invoke", asked)));
+fn pair(op: &Op, kind: &str, invoked: &Value, completed: &Value, lines: &mut Vec<(u64, Value)>) {
+    let line = |time: u64, kind: &str, value: &Value| {
+        json!({
+            "index": 0, "type": kind, "f": "txn", "process": op.process, "time": time,
+            "value": value
+        })
+    };
+    lines.push((op.index, line(op.began, "invoke", invoked)));
     if let Some(completion) = op.completion {
-        lines.push((completion, line(op.ended, kind, told)));
+        lines.push((completion, line(op.ended, kind, completed)));
     }
 }
 

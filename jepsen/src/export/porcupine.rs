@@ -7,7 +7,6 @@ use serde_json::{Value, json};
 
 use crate::history::{Op, Outcome, Record};
 
-/// One element of the array.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Operation {
@@ -18,8 +17,8 @@ struct Operation {
     r#return: i64,
 }
 
-/// Writes a JSON array of `{"ClientId", "Input", "Call", "Output", "Return"}`, times in ns. What
-/// did not happen is left out; what may have happened returns at the end of time, without an output.
+/// Writes a JSON array of `{"ClientId", "Input", "Call", "Output", "Return"}`, with times in ns.
+/// Failed operations are omitted; indeterminate ones return at `i64::MAX`, without an output.
 pub fn porcupine(record: &Record, mut to: impl Write) -> io::Result<()> {
     write!(to, "[")?;
     let happened = record.ops.iter().filter(|op| !op.is_failed());

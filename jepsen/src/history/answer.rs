@@ -5,30 +5,29 @@ use serde::{Deserialize, Serialize};
 use crate::accounting::Message;
 use crate::history::{Key, Resolution};
 
-/// A message as a read of a queue shows it.
+/// A message returned by a poll.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
     pub offset: u64,
     pub id: Message,
 }
 
-/// A message as a receive hands it out.
+/// A message returned by a receive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delivery {
     pub id: Message,
-    /// Where it lies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offset: Option<u64>,
-    /// In which queue, if that is another one of the topic than was asked.
+    /// The message's queue, if it differs from the requested queue of the topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<Key>,
-    /// Stands for the receipt handle: equal for equal handles, unique in a run otherwise.
+    /// Identifies the receipt handle: equal exactly for equal handles of a run.
     pub handle: u64,
-    /// Which delivery to the group the server says it is; the first is 1.
+    /// The delivery attempt for the group, as reported by the server; the first is 1.
     pub attempt: u32,
 }
 
-/// The answer to the [`crate::history::Call`] of the same name.
+/// The response to the [`crate::history::Call`] of the same name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "f", content = "value", rename_all = "snake_case")]
 pub enum Answer {
@@ -36,11 +35,11 @@ pub enum Answer {
     Send {
         offsets: Vec<u64>,
     },
-    /// Whether it was taken back; otherwise it was delivered already.
+    /// `done` is false if the message was already delivered.
     Recall {
         done: bool,
     },
-    /// What the queue holds, in its order. `corrupt` describes bodies that are none of this run's.
+    /// Messages in queue order. `corrupt` describes bodies that this run did not send.
     Poll {
         entries: Vec<Entry>,
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -52,7 +51,7 @@ pub enum Answer {
     MinOffset {
         offset: u64,
     },
-    /// Where it was found, if it was.
+    /// `None` if the message was not found.
     Lookup {
         offset: Option<u64>,
     },
@@ -62,7 +61,7 @@ pub enum Answer {
         corrupt: Vec<String>,
     },
     Ack {},
-    /// The handle that is valid from now on.
+    /// The new receipt handle.
     ChangeInvisible {
         handle: u64,
     },
@@ -91,7 +90,7 @@ pub enum Answer {
     },
     Extend {},
     Write {},
-    /// Whether it had the expected value.
+    /// `done` if the register had the expected value.
     Cas {
         done: bool,
     },
@@ -103,7 +102,7 @@ pub enum Answer {
     List {
         elements: Vec<u64>,
     },
-    /// The node that leads, as the answer has it.
+    /// The leader according to the route.
     Route {
         leader: Option<String>,
     },
@@ -113,7 +112,7 @@ pub enum Answer {
 }
 
 impl Answer {
-    /// The name of the operation that it answers.
+    /// The operation's name: the `f` of its line.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {

@@ -4,30 +4,30 @@ use serde::{Deserialize, Serialize};
 
 use crate::accounting::Message;
 
-/// A queue of a topic, by its place in [`crate::history::Plan::keys`].
+/// A queue of a topic, as an index into [`crate::history::Plan::keys`].
 pub type Key = u32;
 
-/// How a transaction ends, or what its producer says of it when it is asked.
+/// The outcome of a transaction, or a producer's response to a transaction check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Resolution {
     Commit,
     Rollback,
-    /// Not decided yet; only an answer to a check.
+    /// Only in a response to a check.
     Undecided,
 }
 
-/// How the members of a consumer group change.
+/// A membership change of a consumer group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Change {
     Join,
     Leave,
-    /// Gone without a word: its leases run out, its queues have to be given away.
+    /// Stops without deregistering: its leases expire, and its queues must be reassigned.
     Crash,
 }
 
-/// How a user loses its right.
+/// The way in which a user's permission is revoked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Revocation {
@@ -37,25 +37,25 @@ pub enum Revocation {
     ChangeSecret,
 }
 
-/// One request. Clients never repeat one by themselves: a second attempt is a second operation.
+/// One request. Clients never retry implicitly: a retry is a separate operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "f", content = "value", rename_all = "snake_case")]
 pub enum Call {
-    /// Sends one message, or a batch that has to be stored as a whole.
+    /// Sends one message, or a batch that must be stored atomically.
     Send {
         key: Key,
         ids: Vec<Message>,
         /// Messages of one message group are delivered in order.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         message_group: Option<String>,
-        /// Wall clock time before which it must not be delivered, in ms since the epoch.
+        /// The earliest delivery time by the wall clock, in ms since the epoch.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         deliver_at: Option<u64>,
     },
-    /// Takes a delayed message back.
+    /// Recalls a delayed message.
     Recall { id: Message },
-    /// Reads messages of a queue without taking them. `from` is absent where the reader goes on
-    /// after what it read last.
+    /// Reads a queue by offset, without leasing. Without `from`, the reader continues after its
+    /// previous poll.
     Poll {
         key: Key,
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -64,13 +64,13 @@ pub enum Call {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         group: Option<String>,
     },
-    /// The offset that the next message of the queue will have.
+    /// Reads the offset of the queue's next message.
     MaxOffset { key: Key },
-    /// The lowest offset that is still there.
+    /// Reads the lowest retained offset.
     MinOffset { key: Key },
     /// Looks one message up by its id or its key.
     Lookup { key: Key, id: Message },
-    /// Takes up to a batch of messages, which then nobody else of the group gets for
+    /// Receives up to a batch of messages, which are then invisible to the group for
     /// `invisible_ms`.
     Receive {
         group: String,
@@ -78,62 +78,62 @@ pub enum Call {
         invisible_ms: u64,
         /// How long the server may wait for a message.
         wait_ms: u64,
-        /// Names a receive of an ordered group, so that its repetition gets the same messages.
+        /// Identifies a receive of a FIFO group, so that its retry gets the same messages.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         attempt_id: Option<String>,
     },
-    /// Says that a delivery was dealt with.
+    /// Acknowledges a delivery.
     Ack { group: String, id: Message, handle: u64 },
-    /// Moves the end of a delivery's invisible time; 0 gives the message back at once.
+    /// Changes a delivery's invisible duration; 0 releases the message at once.
     ChangeInvisible { group: String, id: Message, handle: u64, invisible_ms: u64 },
     /// Reads the dead-letter queue of a group to its end.
     DeadLetters { group: String },
     /// Sets the consumer offset.
     Commit { group: String, key: Key, offset: u64 },
-    /// Asks for the consumer offset.
+    /// Reads the consumer offset.
     Query { group: String, key: Key },
-    /// Where a consumer that starts again goes on.
+    /// Reads the offset at which a restarted consumer resumes.
     Resume { group: String, key: Key },
     /// Stores a half message: a transfer of `amount` between two accounts.
     Prepare { tx: Message, key: Key, from: u32, to: u32, amount: u64 },
-    /// The producer's own ledger decides; no request to the cluster.
+    /// Records the outcome in the producer's local ledger; no request is sent.
     Decide { tx: Message, resolution: Resolution },
-    /// Tells the cluster how a transaction ended.
+    /// Commits or rolls back a transaction.
     End { tx: Message, resolution: Resolution },
-    /// The cluster asked for the outcome of a transaction, and this is the answer that it got.
+    /// A transaction check by the cluster; the completion holds the producer's response.
     Check { tx: Message },
-    /// The transactions that the cluster has given up asking about.
+    /// Lists the transactions that the cluster has stopped checking.
     Parked {},
-    /// A member of a group comes or goes.
+    /// Changes a group's membership.
     Member { group: String, member: String, change: Change },
-    /// Which queues a member has to read.
+    /// Reads a member's queue assignment.
     Assignment { group: String, member: String },
-    /// Gives the topic of a queue more queues, those with the ids `from..to`.
+    /// Adds the queues with ids `from..to` to the topic of `key`.
     Extend { key: Key, from: u32, to: u32 },
-    /// Sets a piece of metadata, as a register.
+    /// Writes a metadata register.
     Write { register: String, value: u64 },
-    /// Sets it if it has the expected value.
+    /// Writes the register if it has the expected value.
     Cas { register: String, expected: u64, value: u64 },
-    /// Reads it.
+    /// Reads the register.
     Read { register: String },
-    /// Adds an element to a listed set, a topic for example.
+    /// Adds an element, such as a topic, to a set.
     Add { set: String, element: u64 },
-    /// Removes an element from it. Elements are never added again.
+    /// Removes an element from the set. It is never added again.
     Remove { set: String, element: u64 },
-    /// Lists it.
+    /// Lists the set.
     List { set: String },
-    /// Asks which node leads the queues of a topic.
+    /// Queries the leader of a topic's queues.
     Route { topic: String },
-    /// Creates or replaces a user, with the right to send.
+    /// Creates or replaces a user, with permission to send.
     Grant { user: String },
-    /// Takes that right away.
+    /// Revokes that permission.
     Revoke { user: String, by: Revocation },
-    /// A request of that user: a route query, or else a send that no checker follows.
+    /// A request as that user: a route query, or else a send that no checker tracks.
     Probe { user: String, route: bool },
 }
 
 impl Call {
-    /// The name of the operation, as in the file.
+    /// The operation's name: the `f` of its line.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
@@ -171,7 +171,7 @@ impl Call {
         }
     }
 
-    /// Whether it leaves nothing behind, so that an error means that nothing happened.
+    /// Whether the operation has no side effects, so that any error is definite.
     #[must_use]
     pub fn is_read(&self) -> bool {
         match self {
@@ -189,7 +189,7 @@ impl Call {
             | Self::Probe { .. } | Self::Route { .. } => true,
             Self::Send { .. }
             | Self::Recall { .. }
-            // Messages that a lost answer carried are invisible to everyone for a while.
+            // Messages in a lost response stay invisible for a while.
             | Self::Receive { .. }
             | Self::Ack { .. }
             | Self::ChangeInvisible { .. }
@@ -207,7 +207,7 @@ impl Call {
         }
     }
 
-    /// The queue that it is about, if it is about one.
+    /// The queue that the operation targets, if any.
     #[must_use]
     pub fn key(&self) -> Option<Key> {
         match self {

@@ -4,14 +4,14 @@ use std::fmt;
 
 use crate::history::{Answer, Call, Fault, Observation};
 
-/// Who did it.
+/// The source of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Process {
-    /// A client, with one operation under way at most.
+    /// A client, with at most one operation in flight.
     Client(u64),
-    /// Who breaks the cluster.
+    /// Injects faults.
     Nemesis,
-    /// Who looks at it.
+    /// Records observations of the cluster.
     Observer,
 }
 
@@ -25,30 +25,30 @@ impl fmt::Display for Process {
     }
 }
 
-/// Why there is no answer.
+/// The error of a `fail` or `info` completion.
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Failure {
-    /// RocketMQ's code, the negative of a gRPC code, or 0 where there was neither.
+    /// RocketMQ's code, a negated gRPC code, or 0 if there was neither.
     pub code: i32,
     pub text: String,
 }
 
-/// What happened.
+/// The content of an event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Body {
-    /// A request, recorded before its first byte is sent; `node` is whom it was sent to.
+    /// An invocation, recorded before its first byte is sent to `node`.
     Invoke {
         call: Call,
         node: Option<String>,
     },
-    /// It happened; recorded after the last byte of the answer.
+    /// The operation happened; recorded after the last byte of the response.
     Ok(Answer),
-    /// It did not happen and never will.
+    /// The operation did not happen and never will.
     Fail {
         name: String,
         failure: Failure,
     },
-    /// It may have happened, or may yet.
+    /// Indeterminate: the operation may have happened, or may yet.
     Info {
         name: String,
         failure: Failure,
@@ -57,10 +57,9 @@ pub enum Body {
     Observed(Observation),
 }
 
-/// What happened, when, and to whom.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
-    /// Place in the history; the first is 0.
+    /// Position in the history, from 0.
     pub index: u64,
     /// Nanoseconds since the start of the run.
     pub time: u64,

@@ -2,28 +2,28 @@
 
 use serde::{Deserialize, Serialize};
 
-/// How far a fault has got. A fault that may or may not bite is never called failed.
+/// The progress of a fault. One that may have taken effect is never recorded as failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Phase {
-    /// It is being installed.
+    /// Injection has begun.
     Invoked,
-    /// It is known to bite.
+    /// The fault is known to be in effect.
     Installed,
-    /// It may bite or not.
+    /// The fault may or may not be in effect.
     Indeterminate,
     /// There was no safe target, so nothing was done.
     Skipped,
-    /// It is taken away.
+    /// The fault was removed.
     Healed,
 }
 
 /// One step of one fault. Its class is the `f` of the line.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fault {
-    /// Number of the fault in the run; its steps share it.
+    /// The fault's number in the run, shared by its steps.
     pub fault: u64,
-    /// What kind of fault: `kill`, `pause`, `part-leader`, `power`, `clock-bump`...
+    /// Such as `kill`, `pause`, `part-leader`, `power` or `clock-bump`.
     #[serde(skip)]
     pub class: String,
     pub targets: Vec<String>,
@@ -31,16 +31,16 @@ pub struct Fault {
     /// Whether a leader was among the targets.
     #[serde(default)]
     pub leader: bool,
-    /// Whether so many were hit that the cluster cannot serve.
+    /// Whether so many nodes were affected that the cluster cannot serve.
     #[serde(default)]
     pub majority: bool,
-    /// What a power loss took, in bytes that were written but not synced.
+    /// Unsynced bytes that a power failure lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_bytes: Option<u64>,
-    /// By how much a wall clock was moved, in ms either way.
+    /// The absolute shift of a wall clock, in ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub skew_ms: Option<u64>,
-    /// How long a connection took to come about while packets came late, in ms.
+    /// The time to establish a connection while packets were delayed, in ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub round_trip_ms: Option<u64>,
 }

@@ -8,15 +8,14 @@ use serde_json::{Map, Value, json};
 
 use crate::history::{Body, Event, Failure, Fault, Process};
 
-/// Lines that all processors share.
-const AT_A_TIME: usize = 16_384;
+/// Lines that are parsed in parallel.
+const BATCH_LINES: usize = 16_384;
 
-/// A history that cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("read the history")]
+    #[error("failed to read the history")]
     Read(#[source] io::Error),
-    #[error("history line {line} is no event")]
+    #[error("history line {line} is not a valid event")]
     Line { line: u64, source: serde_json::Error },
     #[error("history line {line} has index {index}")]
     OutOfOrder { line: u64, index: u64 },
@@ -29,7 +28,7 @@ enum Name {
     Text(String),
 }
 
-/// The members of a line, in the order in which they are written.
+/// The fields of a line, in serialization order.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Line {
@@ -46,7 +45,7 @@ struct Line {
     ext: Ext,
 }
 
-/// What Jepsen's tools do not know.
+/// Fields that are not part of Jepsen's format.
 #[derive(Default, Serialize, Deserialize)]
 struct Ext {
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -59,15 +58,15 @@ impl Ext {
     }
 }
 
-/// Reads a history event by event. A line that is no event is an error, not skipped; nothing that
-/// comes after an error means anything.
+/// Reads a history event by event. A malformed line is an error, and items after an error are
+/// meaningless.
 pub fn events(from: impl BufRead) -> impl Iterator<Item = Result<Event, Error>> {
     let mut lines = (1..).zip(from.lines());
-    let some = std::iter::from_fn(move || {
-        let some: Vec<_> = lines.by_ref().take(AT_A_TIME).collect();
-        (!some.is_empty()).then_some(some)
+    let batch = std::iter::from_fn(move || {
+        let batch: Vec<_> = lines.by_ref().take(BATCH_LINES).collect();
+        (!batch.is_empty()).then_some(batch)
     });
-    some.flat_map(|some| some.into_par_iter().map(event).collect::<Vec<_>>())
+    batch.flat_map(|batch| batch.into_par_iter().map(event).collect::<Vec<_>>())
 }
 
 fn event((line, text): (u64, io::Result<String>)) -> Result<Event, Error> {
@@ -79,13 +78,12 @@ fn event((line, text): (u64, io::Result<String>)) -> Result<Event, Error> {
     Ok(event)
 }
 
-/// Reads a whole history.
 pub fn read(from: impl BufRead) -> Result<Vec<Event>, Error> {
     events(from).collect()
 }
 
 impl Event {
-    /// The line of this event, without its end.
+    /// Encodes the event as a line, without the newline.
     ///
     /// # Panics
     /// Never: an event is plain data.
@@ -94,7 +92,7 @@ impl Event {
         serde_json::to_string(&self.line()).expect("an event is plain data")
     }
 
-    /// Reads what [`Event::to_line`] wrote.
+    /// The inverse of [`Event::to_line`].
     pub fn from_line(text: &str) -> Result<Self, serde_json::Error> {
         let line: Line = serde_json::from_str(text)?;
         let process = match line.process {
@@ -158,16 +156,16 @@ impl Event {
     }
 }
 
-/// The `value` of something that is `{"f": name, "value": value}` by itself.
+/// The `value` of a type that serializes as `{"f": name, "value": value}`.
 fn content(tagged: &impl Serialize) -> Value {
-    let mut whole = json!(tagged);
-    whole.get_mut("value").map(Value::take).unwrap_or_default()
+    let mut object = json!(tagged);
+    object.get_mut("value").map(Value::take).unwrap_or_default()
 }
 
 fn tagged<T: for<'de> Deserialize<'de>>(f: String, value: Value) -> Result<T, serde_json::Error> {
     let value = if value.is_null() { json!({}) } else { value };
-    let members = [("f".to_owned(), Value::String(f)), ("value".to_owned(), value)];
-    T::deserialize(Value::Object(Map::from_iter(members)))
+    let fields = [("f".to_owned(), Value::String(f)), ("value".to_owned(), value)];
+    T::deserialize(Value::Object(Map::from_iter(fields)))
 }
 
 fn unknown(what: &str) -> serde_json::Error {

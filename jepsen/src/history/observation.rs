@@ -4,45 +4,43 @@ use serde::{Deserialize, Serialize};
 
 use crate::history::Key;
 
-/// One sighting.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "f", content = "value", rename_all = "snake_case")]
 pub enum Observation {
-    /// A node says that it leads in this term.
+    /// A node reports that it leads in this term.
     Leader { node: String, term: u64 },
-    /// A majority is up, a leader serves, and nothing is broken.
+    /// A majority is up, a leader serves, and no fault is active.
     Ready {},
     /// A node answered every readiness probe of the last `ms` with 200.
     StayedReady { node: String, ms: u64 },
-    /// After the last fault: a group received until nothing came.
+    /// After the last fault: a group received until no message was left.
     DrainedGroup { group: String },
-    /// After the last fault: a queue was read to its end, to a sentinel.
+    /// After the last fault: a queue was read up to its sentinel.
     DrainedKey { key: Key },
     /// The state of a replica at an applied index.
     Digest { node: String, applied: u64, digest: String },
-    /// A process ended. `expected` when the run ended it, or when its end is documented.
+    /// A process exited. `expected` if the run stopped it, or if the exit is documented.
     Exit { node: String, expected: bool, status: String },
-    /// A node has found its state damaged, and is away until it has another one.
+    /// A node found its state corrupt, and is unavailable until it has replaced it.
     StartsOver { node: String },
-    /// A majority waits for a state that nobody has: the group stands still for good.
+    /// A majority waits for a state that no replica has: the group is permanently unavailable.
     Stranded {},
-    /// A node went on as if nothing was wrong with its disk.
+    /// A node did not detect a disk fault.
     Unnoticed { node: String, what: String },
-    /// A log tells of a panic.
+    /// A node logged a panic.
     Panic { node: String, line: String },
     /// The voters of the broker group.
     Members { voters: Vec<String> },
-    /// So many of something so far: `segment_rolls`, `snapshots_built`, `snapshots_installed`.
+    /// A cumulative counter: `segment_rolls`, `snapshots_built` or `snapshots_installed`.
     Count { what: String, count: u64 },
-    /// By how much this process is woken too late, in µs at the 99th percentile: whether figures of
-    /// time can be trusted.
+    /// The p99 wake-up latency of this process, in µs, which shows whether timings can be trusted.
     Calibration { p99_us: u64 },
-    /// The run itself could not do something, a fault mostly: what it recorded is judged all the same.
+    /// The harness failed, usually to inject a fault. The history is still checked.
     Harness { what: String },
 }
 
 impl Observation {
-    /// The name of the sighting, as in the file.
+    /// The observation's name: the `f` of its line.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {

@@ -5,17 +5,16 @@ use std::fmt;
 
 use crate::history::{Answer, Body, Call, Event, Failure, Fault, Observation, Process};
 
-/// How an operation ended, as far as its caller knows.
+/// The outcome of an operation, as known to its client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
     Ok(Answer),
-    /// It did not happen and never will.
+    /// The operation did not happen and never will.
     Failed(Failure),
-    /// It may have happened, or may yet.
+    /// Indeterminate: the operation may have happened, or may yet.
     Unknown(Failure),
 }
 
-/// One operation of one client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Op {
     /// Index of the invocation.
@@ -26,26 +25,26 @@ pub struct Op {
     pub node: Option<String>,
     /// Before the first byte was sent, in ns.
     pub began: u64,
-    /// When its caller knew or gave up, in ns; `u64::MAX` if it never did.
+    /// When the client got a result or timed out, in ns; `u64::MAX` without a completion.
     pub ended: u64,
     pub call: Call,
     pub outcome: Outcome,
 }
 
 impl Op {
-    /// Whether it happened for certain.
+    /// Whether the operation definitely happened.
     #[must_use]
     pub fn is_ok(&self) -> bool {
         matches!(self.outcome, Outcome::Ok(_))
     }
 
-    /// Whether it certainly did not happen.
+    /// Whether the operation definitely did not happen.
     #[must_use]
     pub fn is_failed(&self) -> bool {
         matches!(self.outcome, Outcome::Failed(_))
     }
 
-    /// The answer, if there is one.
+    /// The response of a successful operation.
     #[must_use]
     pub fn answer(&self) -> Option<&Answer> {
         match &self.outcome {
@@ -54,7 +53,7 @@ impl Op {
         }
     }
 
-    /// The last moment at which it may have taken effect: its end if it was answered, else never.
+    /// The latest time at which it may have taken effect: `ended` if it succeeded, else `u64::MAX`.
     #[must_use]
     pub fn effective_until(&self) -> u64 {
         match self.outcome {
@@ -64,7 +63,7 @@ impl Op {
     }
 }
 
-/// Something with the time at which it was seen.
+/// A fault or observation, with the index and time of its event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Seen<T> {
     pub index: u64,
@@ -72,10 +71,10 @@ pub struct Seen<T> {
     pub what: T,
 }
 
-/// A whole run, as the checkers see it.
+/// A run's history, in the form that the checkers use.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Record {
-    /// In the order of their invocations.
+    /// In invocation order.
     pub ops: Vec<Op>,
     pub faults: Vec<Seen<Fault>>,
     pub observations: Vec<Seen<Observation>>,
@@ -83,8 +82,8 @@ pub struct Record {
     pub end: u64,
 }
 
-/// A history in which a completion does not belong to an invocation. That is a mistake of whoever
-/// recorded it and says nothing about the cluster.
+/// A malformed history, such as one with a completion that has no invocation. This is a bug of the
+/// recorder, not of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unpaired {
     pub index: u64,
@@ -103,8 +102,8 @@ impl Record {
     /// Pairs invocations with their completions.
     pub fn of(events: impl IntoIterator<Item = Event>) -> Result<Self, Unpaired> {
         let mut record = Self::default();
-        // The place in `ops` of what each process has under way; `None` once it must not go on.
-        let mut under_way: BTreeMap<u64, Option<usize>> = BTreeMap::new();
+        // The index in `ops` of each process's pending operation; `None` after an `info`.
+        let mut in_flight: BTreeMap<u64, Option<usize>> = BTreeMap::new();
         for event in events {
             let unpaired = |what| Err(Unpaired { index: event.index, what });
             if event.time < record.end {
@@ -113,8 +112,8 @@ impl Record {
             record.end = event.time;
             match (event.process, event.body) {
                 (Process::Client(process), Body::Invoke { call, node }) => {
-                    if under_way.insert(process, Some(record.ops.len())).is_some() {
-                        return unpaired("a process begins before it ended, or after it gave up");
+                    if in_flight.insert(process, Some(record.ops.len())).is_some() {
+                        return unpaired("an invocation during another one, or after an info");
                     }
                     record.ops.push(Op {
                         index: event.index,
@@ -128,25 +127,25 @@ impl Record {
                     });
                 }
                 (Process::Client(process), body) => {
-                    let Some(Some(place)) = under_way.get(&process).copied() else {
+                    let Some(Some(position)) = in_flight.get(&process).copied() else {
                         return unpaired("a completion without an invocation");
                     };
-                    let op = &mut record.ops[place];
+                    let op = &mut record.ops[position];
                     let (name, outcome) = match body {
                         Body::Ok(answer) => (answer.name().to_owned(), Outcome::Ok(answer)),
                         Body::Fail { name, failure } => (name, Outcome::Failed(failure)),
                         Body::Info { name, failure } => (name, Outcome::Unknown(failure)),
                         Body::Invoke { .. } | Body::Fault(_) | Body::Observed(_) => {
-                            return unpaired("a client does not do this");
+                            return unpaired("not a client event");
                         }
                     };
                     if name != op.call.name() {
                         return unpaired("a completion of another operation");
                     }
                     if matches!(outcome, Outcome::Unknown(_)) {
-                        under_way.insert(process, None);
+                        in_flight.insert(process, None);
                     } else {
-                        under_way.remove(&process);
+                        in_flight.remove(&process);
                     }
                     op.completion = Some(event.index);
                     op.ended = event.time;
@@ -166,7 +165,7 @@ impl Record {
         Ok(record)
     }
 
-    /// The groups that received to the end after the last fault.
+    /// Whether a group was drained after the last fault.
     #[must_use]
     pub fn drained_group(&self, group: &str) -> bool {
         self.observations

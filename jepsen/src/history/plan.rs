@@ -6,13 +6,13 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::accounting::Queue;
 
-/// What clients do, and by that, which checkers judge it.
+/// A workload, which selects the generators and the checkers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Workload {
     /// Send, receive, ack: every group gets every message.
     Queue,
-    /// Send and read by offset: dense offsets, nothing lost, no stale bound.
+    /// Send and read by offset: dense offsets, no losses, no stale bounds.
     Log,
     /// Consumer offsets as registers.
     Offset,
@@ -22,9 +22,9 @@ pub enum Workload {
     Txn,
     /// Delayed messages and recalls.
     Delay,
-    /// Members of groups come and go.
+    /// Members join and leave consumer groups.
     Rebalance,
-    /// Producers repeat sends of unknown fate.
+    /// Producers retry indeterminate sends.
     Idem,
     /// Independent readers of one log.
     Broadcast,
@@ -32,31 +32,30 @@ pub enum Workload {
     Meta,
     /// All of the above at once.
     Mix,
-    /// Rights are granted and revoked while the cluster enforces them.
+    /// Permissions are granted and revoked while the cluster enforces them.
     Acl,
     /// Lite topics in order, and messages with priorities.
     Lite,
 }
 
 impl Workload {
-    /// Whether `self` holds what `part` is about.
+    /// Whether this workload is `part` or contains it.
     #[must_use]
     pub fn includes(self, part: Self) -> bool {
         self == part || (self == Self::Mix && !matches!(part, Self::Acl | Self::Lite))
     }
 }
 
-/// A consumer group of the run.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Group {
     pub name: String,
     /// The queues that it reads.
     pub keys: Vec<u32>,
-    /// Its members read by offset and commit; nobody receives and acknowledges.
+    /// Its members pull by offset and commit, instead of receiving and acknowledging.
     #[serde(default)]
     pub pulls: bool,
-    /// Messages of one message group come one after the other.
+    /// Messages of one message group are delivered in order.
     #[serde(default)]
     pub fifo: bool,
     /// A queue belongs to one member at a time.
@@ -67,35 +66,35 @@ pub struct Group {
     pub max_attempts: Option<u32>,
 }
 
-/// Figures that the checkers hold the cluster to, in ms.
+/// The time bounds that the checkers enforce, in ms.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Limits {
-    /// By how much two readings of time in one cluster may differ without a clock fault.
+    /// Maximum clock difference within the cluster without a clock fault.
     pub clock_slack_ms: u64,
-    /// How long after the end of its invisible time a message may come again.
+    /// Maximum delay of a redelivery after the invisible duration has ended.
     pub redelivery_ms: u64,
-    /// How late a delayed message may be while nothing is broken.
+    /// Maximum lateness of a delayed message while no fault is active.
     pub delay_late_ms: u64,
-    /// The same at the 99th percentile of a run without any fault.
+    /// Maximum p99 lateness in a run without faults.
     pub delay_late_p99_ms: u64,
-    /// How late it may be after the cluster is ready again.
+    /// Maximum lateness after the cluster is ready again.
     pub delay_late_after_fault_ms: u64,
-    /// Age of a half message before its producer is asked.
+    /// Age of a half message at its first transaction check.
     pub transaction_timeout_ms: u64,
-    /// Time between two questions.
+    /// Interval between transaction checks.
     pub check_interval_ms: u64,
-    /// How long after a change of members a queue may be without one.
+    /// How long a queue may be unassigned after a membership change.
     pub rebalance_ms: u64,
-    /// How long a member that went without a word may keep its share.
+    /// How long a crashed member may keep its queues.
     pub silence_ms: u64,
-    /// How long a repeated send is recognised.
+    /// How long a retried send is deduplicated.
     pub dedupe_window_ms: u64,
-    /// How long a route may name a leader of yesterday.
+    /// How long a route may name a former leader.
     pub route_ms: u64,
-    /// Time from the last heal to a cluster that serves.
+    /// Maximum time from the last heal until the cluster is ready.
     pub ready_ms: u64,
-    /// For how long all sends may fail in a cluster that is whole.
+    /// How long all sends may fail while no fault is active.
     pub standstill_ms: u64,
 }
 
@@ -119,7 +118,7 @@ impl Default for Limits {
     }
 }
 
-/// What must have happened for a run to prove anything.
+/// The minimum coverage of a conclusive run.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Wants {
@@ -128,40 +127,41 @@ pub struct Wants {
     /// Installed faults of each of these classes.
     pub faults: BTreeMap<String, u64>,
     pub leader_changes: u64,
-    /// Bytes that power losses took, in all.
+    /// Total bytes lost in power failures.
     pub lost_bytes: u64,
     /// Counters of [`crate::history::Observation::Count`].
     pub counts: BTreeMap<String, u64>,
-    /// Reads while the old leader was cut off and the new one wrote.
+    /// Reads while the old leader was partitioned and the new one accepted writes.
     pub reads_of_stale_leader: u64,
 }
 
-/// A run, as asked for.
+/// The parameters of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plan {
-    /// Names the run; part of the names of everything that it makes.
+    /// The run's name, which is part of the name of every resource that it creates.
     pub run: String,
     pub workloads: Vec<Workload>,
     pub nemeses: Vec<String>,
     pub seed: u64,
     pub nodes: Vec<String>,
-    /// The queues, whose places in this list are the keys of the history.
+    /// The queues. A key in the history is an index into this list.
     pub keys: Vec<Queue>,
     #[serde(default)]
     pub groups: Vec<Group>,
-    /// Whether brokers may let go of the oldest messages before the run ends.
+    /// Whether brokers may evict the oldest messages during the run.
     #[serde(default)]
     pub expires: bool,
-    /// Whether more was damaged than any cluster can make good: it may stop, and must not lie.
+    /// Whether corruption exceeds the fault model: the cluster may stop, but its responses must be
+    /// correct.
     #[serde(default)]
     pub beyond_model: bool,
     /// The wall clock of the controller at time 0, in ms since the epoch.
     pub wall_start_ms: u64,
-    /// What was tested.
+    /// The version under test.
     #[serde(default)]
     pub version: String,
-    /// The command that does it again.
+    /// The command that repeats the run.
     #[serde(default)]
     pub command: String,
     #[serde(default)]
@@ -171,25 +171,23 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Whether the clients of this run do what `workload` is about.
+    /// Whether the run includes `workload`.
     #[must_use]
     pub fn includes(&self, workload: Workload) -> bool {
         self.workloads.iter().any(|w| w.includes(workload))
     }
 
-    /// A consumer group by its name.
     #[must_use]
     pub fn group(&self, name: &str) -> Option<&Group> {
         self.groups.iter().find(|g| g.name == name)
     }
 
-    /// The topic that a queue is of.
     #[must_use]
     pub fn topic(&self, key: u32) -> &str {
         self.keys.get(key as usize).map_or("", |queue| queue.topic.as_str())
     }
 
-    /// How a queue is called.
+    /// The display name of a queue.
     #[must_use]
     pub fn queue(&self, key: u32) -> String {
         self.keys.get(key as usize).map_or_else(|| format!("key {key}"), ToString::to_string)

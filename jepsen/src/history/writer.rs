@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use crate::history::{Body, Event, Process};
 
-/// Gives events their index and writes one line for each.
+/// Numbers events and writes one line for each.
 ///
 /// Times must not go backwards: a reader relies on the order of the lines.
 #[derive(Debug)]
@@ -19,11 +19,11 @@ impl<W: Write> Writer<W> {
         Self { to, next: 0, last: 0 }
     }
 
-    /// Writes one event and returns its index. What was written is in the hands of `W`: a run
-    /// flushes every 250 ms, so that a harness that dies leaves evidence.
+    /// Writes one event and returns its index. `W` may buffer it: a run flushes every 250 ms, so
+    /// that the history survives a crash of the harness.
     ///
     /// # Panics
-    /// When `time` lies before that of the event before.
+    /// If `time` is earlier than that of the previous event.
     pub fn write(&mut self, time: u64, process: Process, body: Body) -> io::Result<u64> {
         assert!(self.last <= time, "time went back from {} to {time}", self.last);
         let index = self.next;
@@ -34,12 +34,10 @@ impl<W: Write> Writer<W> {
         Ok(index)
     }
 
-    /// Hands everything to the file.
     pub fn flush(&mut self) -> io::Result<()> {
         self.to.flush()
     }
 
-    /// The end of the history: what it was written to.
     pub fn into_inner(self) -> W {
         self.to
     }

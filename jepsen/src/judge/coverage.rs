@@ -10,7 +10,7 @@ pub(crate) fn check(case: &Case<'_>) -> Finding {
     let wants = &case.plan.wants;
     operations(case, &mut finding);
     if let Some(what) = harness(case) {
-        finding.doubt(format!("the run could not do all that it should: {what}"));
+        finding.doubt(format!("the harness failed: {what}"));
     }
     let mut need = |what: String, got: u64, want: u64| {
         if got < want {
@@ -33,7 +33,7 @@ pub(crate) fn check(case: &Case<'_>) -> Finding {
         need(format!("faults without effect of class {class}"), *got, 0);
     }
     need("leader changes".into(), leader_changes(case, u64::MAX), 0);
-    // The last reads hand the leadership around by themselves.
+    // The final reads transfer leadership too; those changes do not count.
     let settled = case.timeline.bands.iter().map(|band| band.settled);
     let settled = settled.filter(|at| *at < u64::MAX).max().unwrap_or(0);
     let changes = leader_changes(case, settled);
@@ -58,7 +58,7 @@ pub(crate) fn check(case: &Case<'_>) -> Finding {
     finding
 }
 
-/// What the run itself could not do.
+/// The first failure of the harness.
 pub(crate) fn harness<'a>(case: &Case<'a>) -> Option<&'a str> {
     case.record.observations.iter().find_map(|seen| match &seen.what {
         Observation::Harness { what } => Some(what.as_str()),
@@ -78,17 +78,17 @@ fn operations(case: &Case<'_>, finding: &mut Finding) {
         }
     }
     if case.record.ops.is_empty() {
-        finding.doubt("nobody did anything");
+        finding.doubt("the history has no operations");
     }
     for (name, got) in ok {
         finding.counts.insert(format!("successful {name}"), got);
     }
-    // What failed is no work done, and what a producer decides is asked of nobody.
+    // Failed operations do not count, nor does `decide`, which sends no request.
     let done = case.record.ops.iter().filter(|op| op.is_ok() && op.call.name() != "decide");
     finding.count("operations", done.count());
 }
 
-/// How often another node, or the same in another term, was seen to lead.
+/// The number of terms with an observed leader, after the first.
 fn leader_changes(case: &Case<'_>, until: u64) -> u64 {
     let mut terms: BTreeMap<u64, &str> = BTreeMap::new();
     for seen in case.record.observations.iter().filter(|seen| seen.time <= until) {
@@ -99,7 +99,7 @@ fn leader_changes(case: &Case<'_>, until: u64) -> u64 {
     (terms.len() as u64).saturating_sub(1)
 }
 
-/// Everything that was counted.
+/// The names of all observed counters.
 fn seen_counts<'a>(case: &'a Case<'_>) -> impl Iterator<Item = &'a str> {
     case.record.observations.iter().filter_map(|seen| match &seen.what {
         Observation::Count { what, .. } => Some(what.as_str()),
@@ -115,7 +115,7 @@ fn counted(case: &Case<'_>, of: &str) -> u64 {
     counts.max().unwrap_or(0)
 }
 
-/// Reads that a node was asked for while it was cut off as the leader, which it may refuse.
+/// Reads sent to a partitioned leader, including those that it refused.
 fn reads_of_stale_leader(case: &Case<'_>) -> u64 {
     let bands = case.timeline.bands.iter();
     let bands: Vec<&Band> =

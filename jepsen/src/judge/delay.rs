@@ -1,8 +1,8 @@
 //! Checks delayed messages: never early, rarely late, delivered once, and never if recalled.
 
 use crate::history::{Answer, Message, Op};
-use crate::judge::grants::Deliveries;
 use crate::judge::idle::Idle;
+use crate::judge::leases::Deliveries;
 use crate::judge::{Case, Fate, Finding, Kind, MS, Sent};
 
 pub(crate) fn check(case: &Case<'_>) -> Finding {
@@ -29,7 +29,7 @@ pub(crate) fn check(case: &Case<'_>) -> Finding {
     finding
 }
 
-/// A message and the time, in ns since the start, before which it must not come.
+/// A delayed message and its due time, in ns since the start.
 struct Due<'a> {
     id: Message,
     sent: &'a Sent,
@@ -47,23 +47,23 @@ fn early(
     deliveries: &Deliveries<'_>,
     finding: &mut Finding,
 ) {
-    // The controller's clock was read twice, for the request and for the answer, and is one clock.
-    // The cluster's may differ from it.
-    let Some(first) = deliveries.grants_of(due.id).next() else { return };
+    // The due time and the completion are both on the controller's clock, from which the cluster's
+    // may differ.
+    let Some(first) = deliveries.leases_of(due.id).next() else { return };
     let skewed = case.timeline.skewed_ms(due.sent.began, first.op.ended);
     let slack = (case.plan.limits.clock_slack_ms + skewed) * MS;
     if first.op.ended + slack < due.at {
         finding.add(Kind::Early, due.sent.ops(case.record).chain([first.op]), || {
             let ms = (due.at - first.op.ended) / MS;
-            format!("{} came to {name} {ms} ms before its time", due.id)
+            format!("{} was delivered to {name} {ms} ms early", due.id)
         });
     }
 }
 
-/// The latest moment at which a message that is due has to be there.
+/// The latest time by which a due message must be deliverable.
 fn deadline(case: &Case<'_>, due: &Due<'_>) -> u64 {
     let limits = &case.plan.limits;
-    // A message that is sent after its time is due at once.
+    // A message that is sent after its due time is due at once.
     let at = due.at.max(due.sent.acked);
     let on_time = at.saturating_add(limits.delay_late_ms * MS);
     let mut from = at;
@@ -78,7 +78,7 @@ fn deadline(case: &Case<'_>, due: &Due<'_>) -> u64 {
         if case.timeline.calm(at.max(ready), end).is_some() {
             return end.saturating_add(case.clock_slack(at, end));
         }
-        // Something broke meanwhile.
+        // Another fault began before the deadline.
         from = end;
     }
 }
@@ -92,26 +92,26 @@ fn late(
     lateness: &mut Vec<u64>,
     finding: &mut Finding,
 ) {
-    let taken_back = case.sends.recalls.contains_key(&due.id);
-    if due.sent.fate != Fate::Done || taken_back {
+    let maybe_recalled = case.sends.recalls.contains_key(&due.id);
+    if due.sent.fate != Fate::Done || maybe_recalled {
         return;
     }
     let deadline = deadline(case, due);
-    let first = deliveries.grants_of(due.id).next();
-    // A receive that had been waiting all along shows how late it was; one that began later shows
-    // when its consumer had time. What another receive may have taken tells nothing.
+    let first = deliveries.leases_of(due.id).next();
+    // Only a receive that was already waiting measures lateness; a later one measures its consumer.
+    // The sample is also void if an indeterminate receive may have leased the message.
     let ready = due.at.max(due.sent.acked);
     let waited = first.filter(|g| g.op.began <= ready && !idle.hides(ready, g.op.ended));
-    if let Some(grant) = waited {
-        lateness.push(grant.op.ended.saturating_sub(ready));
+    if let Some(lease) = waited {
+        lateness.push(lease.op.ended.saturating_sub(ready));
     }
     let ops = |last: &'_ Op| -> Vec<u64> {
         due.sent.ops(case.record).map(|op| op.index).chain([last.index]).collect()
     };
-    if let Some(grant) = waited.filter(|g| deadline < g.op.ended) {
-        let waited_for = grant.op.ended - due.at;
-        finding.add_at(Kind::Late, ops(grant.op), || {
-            format!("{} came to {name} {} ms after its time", due.id, waited_for / MS)
+    if let Some(lease) = waited.filter(|g| deadline < g.op.ended) {
+        let waited_for = lease.op.ended - due.at;
+        finding.add_at(Kind::Late, ops(lease.op), || {
+            format!("{} was delivered to {name} {} ms late", due.id, waited_for / MS)
         });
         return;
     }
@@ -120,12 +120,12 @@ fn late(
         idle.within(deadline, until).filter(|_| !deliveries.dead.contains_key(&due.id))
     {
         finding.add_at(Kind::Late, ops(empty), || {
-            format!("{} was due, and a receive of {name} found nothing", due.id)
+            format!("{} was due, but a receive of {name} was empty", due.id)
         });
     }
 }
 
-/// While nothing is broken, nearly all of them are nearly on time.
+/// Checks the p99 lateness of a run without faults.
 fn tail(case: &Case<'_>, name: &str, mut lateness: Vec<u64>, finding: &mut Finding) {
     lateness.sort_unstable();
     let Some(last) = lateness.len().checked_sub(1) else { return };
@@ -138,7 +138,10 @@ fn tail(case: &Case<'_>, name: &str, mut lateness: Vec<u64>, finding: &mut Findi
     if quiet && 100 <= lateness.len() && case.plan.limits.delay_late_p99_ms < p99 {
         let worst = lateness[last] / MS;
         finding.add_at(Kind::Late, [], || {
-            format!("without a fault, messages came to {name} {p99} ms late at the 99th percentile, {worst} ms at most")
+            format!(
+                "without faults, deliveries to {name} were {p99} ms late at p99, \
+                 {worst} ms at most"
+            )
         });
     }
 }
@@ -152,11 +155,11 @@ fn recalled(
 ) {
     let recalls = case.sends.recalls.get(&due.id).into_iter().flatten();
     let done = recalls
-        .map(|place| &case.record.ops[*place])
+        .map(|position| &case.record.ops[*position])
         .find(|op| op.answer() == Some(&Answer::Recall { done: true }));
-    if let (Some(recall), Some(first)) = (done, deliveries.grants_of(due.id).next()) {
+    if let (Some(recall), Some(first)) = (done, deliveries.leases_of(due.id).next()) {
         finding.add(Kind::RecalledButDelivered, [recall, first.op], || {
-            format!("{} came to {name}, though its recall was confirmed", due.id)
+            format!("{} was delivered to {name} although its recall was acknowledged", due.id)
         });
     }
 }

@@ -11,8 +11,8 @@ use crate::judge::Kind;
 /// Anomalies of one kind that are kept as examples; the rest is counted.
 const EXAMPLES: usize = 16;
 
-/// What is judged by how long something took.
-const BY_THE_CLOCK: &[Kind] = &[
+/// Anomalies that depend on timing.
+const TIMING_KINDS: &[Kind] = &[
     Kind::Stuck,
     Kind::Late,
     Kind::CheckAfterResolve,
@@ -24,8 +24,8 @@ const BY_THE_CLOCK: &[Kind] = &[
     Kind::NotReady,
 ];
 
-/// What a cluster does that has stopped, and does not say anything wrong.
-const STOPS: &[Kind] = &[
+/// Anomalies of a cluster that has stopped without giving a wrong response.
+const OUTAGE_KINDS: &[Kind] = &[
     Kind::SlowRecovery,
     Kind::NotReady,
     Kind::Stranded,
@@ -33,12 +33,12 @@ const STOPS: &[Kind] = &[
     Kind::MembersMissing,
 ];
 
-/// What a record amounts to.
+/// The result of a check: Jepsen's `:valid?`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Validity {
     Valid,
-    /// It cannot be told; never passes.
+    /// Inconclusive; never passes.
     Unknown,
     Invalid,
 }
@@ -53,11 +53,11 @@ impl fmt::Display for Validity {
     }
 }
 
-/// One thing that must not happen and did.
+/// One violation of a guarantee.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Anomaly {
     pub kind: Kind,
-    /// In a sentence.
+    /// A one-sentence description.
     pub what: String,
     /// Indexes of the events that show it.
     pub events: Vec<u64>,
@@ -70,13 +70,13 @@ pub struct Found {
     pub examples: Vec<Anomaly>,
 }
 
-/// What one checker found.
+/// The result of one checker.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
     pub anomalies: BTreeMap<Kind, Found>,
-    /// Why the record cannot show that nothing is wrong.
+    /// Reasons why the result is inconclusive.
     pub doubts: Vec<String>,
-    /// What was looked at and what is legal but of interest.
+    /// Statistics: the amount checked, and legal events of interest.
     pub counts: BTreeMap<String, u64>,
 }
 
@@ -113,26 +113,26 @@ impl Finding {
         self.doubts.push(why.into());
     }
 
-    /// Turns what the clock alone shows into doubts: the machine was too busy for it.
-    pub(crate) fn doubt_times(&mut self) {
-        for kind in BY_THE_CLOCK {
+    /// Makes timing anomalies inconclusive, because the machine was too busy.
+    pub(crate) fn discount_timing(&mut self) {
+        for kind in TIMING_KINDS {
             let found = self.anomalies.remove(kind).unwrap_or_default();
             for example in found.examples {
-                self.doubt(format!("the machine was too busy to judge times: {}", example.what));
+                self.doubt(format!("the machine was too busy to check timing: {}", example.what));
             }
         }
     }
 
-    /// Whether the cluster did not come back.
+    /// Whether the cluster never recovered.
     pub(crate) fn is_stopped(&self) -> bool {
         [Kind::NotReady, Kind::Stranded].iter().any(|kind| self.anomalies.contains_key(kind))
     }
 
-    /// Forgives whatever comes of a cluster that has stopped. What it said before stands.
-    pub(crate) fn forgive_stops(&mut self) {
+    /// Drops the results that follow from a stopped cluster. Safety anomalies remain.
+    pub(crate) fn ignore_outage(&mut self) {
         self.doubts.clear();
-        let forgiven = |kind: &Kind| STOPS.contains(kind) || BY_THE_CLOCK.contains(kind);
-        self.anomalies.retain(|kind, _| !forgiven(kind));
+        let ignored = |kind: &Kind| OUTAGE_KINDS.contains(kind) || TIMING_KINDS.contains(kind);
+        self.anomalies.retain(|kind, _| !ignored(kind));
     }
 
     pub(crate) fn count(&mut self, what: &str, count: usize) {

@@ -6,23 +6,22 @@ use serde::{Deserialize, Serialize};
 
 macro_rules! kinds {
     ($($(#[doc = $doc:literal])+ $kind:ident = $name:literal,)*) => {
-        /// What kind of anomaly. The names are those of the results file.
+        /// The kind of an anomaly.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         pub enum Kind {
             $($(#[doc = $doc])+ #[serde(rename = $name)] $kind,)*
         }
 
         impl Kind {
-            /// All of them.
             pub const ALL: &[Self] = &[$(Self::$kind),*];
 
-            /// As in the results file.
+            /// The name in `results.json`.
             #[must_use]
             pub fn name(self) -> &'static str {
                 match self { $(Self::$kind => $name),* }
             }
 
-            /// What it means, in a sentence.
+            /// A one-sentence description, for the report.
             #[must_use]
             pub fn meaning(self) -> &'static str {
                 match self { $(Self::$kind => concat!($($doc),+)),* }
@@ -33,36 +32,36 @@ macro_rules! kinds {
 
 kinds! {
     // Messages.
-    /// Received or read, although nobody sent it.
+    /// A message was received or read, but never sent.
     Phantom = "phantom",
-    /// Received or read, although its sender was told that it did not happen and never will.
+    /// A message was received or read, although its send definitely failed.
     AbortedRead = "g1a",
-    /// Acknowledged, and absent for whoever read to the end.
+    /// An acknowledged message is absent from a read to the end.
     LostWrite = "lost-write",
-    /// Seen by one reader, and absent for another that read to the end.
+    /// A message that one reader saw is absent for another that read to the end.
     Vanished = "vanished",
-    /// A body of which a byte was changed.
+    /// A message body was changed.
     CorruptPayload = "corrupt-payload",
-    /// One send lies at two offsets.
+    /// One send is stored at two offsets.
     Duplicate = "duplicate",
     /// One offset held two messages.
     InconsistentOffset = "inconsistent-offset",
-    /// An offset below the highest one holds nothing.
+    /// An offset below the highest one has no message.
     Gap = "gap",
-    /// It lies elsewhere than where the acknowledgement said.
+    /// A message is not at its acknowledged offset.
     OffsetMismatch = "offset-mismatch",
-    /// A batch of which a part is missing, or that does not lie in one piece.
+    /// A batch is incomplete or not contiguous.
     BatchTorn = "batch-torn",
     // Deliveries.
     /// Delivered by a receive that began after its ack was confirmed.
     RedeliveryAfterAck = "redelivery-after-ack",
-    /// Two deliveries of one message within its invisible time.
+    /// Two deliveries of one message within its invisible duration.
     DoubleLease = "double-lease",
     /// Delivered, never acked, and never delivered again.
     Forgotten = "forgotten",
-    /// Ready for delivery for too long, while receives found nothing.
+    /// Ready for delivery for too long, while receives were empty.
     Stuck = "stuck",
-    /// In the dead-letter queue before its deliveries were used up.
+    /// Dead-lettered before its delivery attempts were used up.
     DeadLetterEarly = "dead-letter-early",
     /// Delivered more often than the group allows.
     DeadLetterLate = "dead-letter-late",
@@ -71,50 +70,50 @@ kinds! {
     /// A delivery that is counted as attempt zero.
     NoAttempt = "no-attempt",
     // Reads of a log.
-    /// Offsets go down inside one poll.
+    /// Offsets do not increase within one poll.
     IntNonmonotonicPoll = "int-nonmonotonic-poll",
-    /// One poll leaves out an offset that exists.
+    /// One poll skips an existing offset.
     IntPollSkip = "int-poll-skip",
-    /// A reader that went on left out an offset that exists.
+    /// A reader skipped an existing offset between polls.
     PollSkip = "poll-skip",
-    /// A reader that went on came to an offset that it had before.
+    /// A poll returned an offset below the reader's position.
     NonmonotonicPoll = "nonmonotonic-poll",
-    /// A read from an offset came back empty although a message there had been acknowledged.
+    /// A poll missed a message that had been acknowledged at or after its offset.
     StalePoll = "stale-poll",
-    /// One sender's later message lies before its earlier one.
+    /// One sender's later message is stored before its earlier one.
     NonmonotonicSend = "nonmonotonic-send",
-    /// A message that was acknowledged before another was sent lies after it.
+    /// A message that was acknowledged before another was sent is stored after it.
     RealtimeOrder = "realtime-order",
-    /// The end of a queue was reported below what had been acknowledged.
+    /// A queue's max offset was below an acknowledged send.
     StaleMaxOffset = "stale-max-offset",
-    /// The end of a queue was reported above what had been sent.
+    /// A queue's max offset exceeded the number of messages sent.
     PhantomMaxOffset = "phantom-max-offset",
-    /// The beginning of a queue moved back, beyond its end, or on although nothing expires.
+    /// A queue's min offset decreased, passed the queue's end, or advanced without expiry.
     MinOffset = "min-offset",
     /// An acknowledged message was not found by its id or key.
     IndexLost = "index-lost",
     /// Replicas that applied the same entries have different states.
     Divergence = "divergence",
     // Registers.
-    /// No order of the operations explains the answers.
+    /// The operations have no linearization.
     NonLinearizable = "non-linearizable",
-    /// A register gave a value that nobody wrote.
+    /// A read returned a value that was never written.
     PhantomValue = "phantom-value",
-    /// A consumer went on below an offset that was committed before.
+    /// A consumer resumed below a committed offset.
     Regress = "regress",
     // Order.
-    /// First deliveries of a message group out of their order.
+    /// First deliveries of a message group are out of order.
     FifoOrder = "fifo-order",
-    /// Delivered while an earlier message of its group was neither acked nor given up.
+    /// Delivered while an earlier message of its group was neither acked nor dead-lettered.
     HolViolation = "hol-violation",
-    /// A redelivery that leaves out an earlier message that is not acked.
+    /// A redelivery skips an earlier unacked message.
     SkipRedelivery = "skip-redelivery",
     /// Two consumers hold messages of one message group.
     FifoDoubleOwner = "fifo-double-owner",
-    /// The repetition of a receive got other messages.
+    /// A retried receive got different messages.
     AttemptMismatch = "attempt-mismatch",
     // Transactions.
-    /// A half message was delivered before anybody asked for its commit.
+    /// A half message was delivered before its commit was invoked.
     EarlyHalf = "early-half",
     /// A transaction that its producer rolled back was delivered.
     PhantomCommit = "phantom-commit",
@@ -122,58 +121,58 @@ kinds! {
     LostCommit = "lost-commit",
     /// A commit and a rollback of one transaction were both confirmed.
     Conflict = "conflict",
-    /// A committed transaction lies at two offsets.
+    /// A committed transaction is stored at two offsets.
     DoubleCommit = "double-commit",
     /// The sum of all accounts changed.
     Unbalanced = "unbalanced",
-    /// A producer was asked about a transaction long after its end was confirmed.
+    /// A transaction was checked long after its commit or rollback was confirmed.
     CheckAfterResolve = "check-after-resolve",
-    /// Nobody asked about a half message whose producer had fallen silent.
+    /// An unresolved half message never got a transaction check.
     CheckMissing = "check-missing",
     // Delays.
-    /// Delivered before its time.
+    /// Delivered before its due time.
     Early = "early",
-    /// Delivered too long after its time.
+    /// Delivered too long after its due time.
     Late = "late",
     /// Delivered although its recall was confirmed.
     RecalledButDelivered = "recalled-but-delivered",
     // Groups.
     /// A queue had no reader for too long.
     Unowned = "unowned",
-    /// A queue had two readers in a group that gives each to one.
+    /// A queue had two readers in an exclusive group.
     DualOwner = "dual-owner",
     // Metadata.
-    /// A listing leaves out what had been added.
+    /// A listing omits an added element.
     SetStale = "set-stale",
-    /// A listing shows what nobody added.
+    /// A listing has an element that was never added.
     SetPhantom = "set-phantom",
-    /// A listing shows what had been removed.
+    /// A listing has a removed element.
     SetResurrected = "set-resurrected",
-    /// A route named a node that had not led for too long.
+    /// A route named a former leader for too long.
     StaleRoute = "stale-route",
     // Access control.
-    /// A request succeeded more than 5 s after the revocation of its user's right was acknowledged.
+    /// A request succeeded more than 5 s after its user's revocation was acknowledged.
     RevocationUndone = "revocation-undone",
     // The cluster as a whole.
-    /// No send succeeded for longer than this fault allows.
+    /// Write downtime exceeded the bound for this fault.
     SlowRecovery = "slow-recovery",
-    /// Sends failed again and again although nothing was broken any more.
+    /// Sends kept failing while no fault was active.
     Standstill = "standstill",
     /// A node reported ready while no client could send.
     FalselyReady = "falsely-ready",
-    /// The cluster did not serve in time after the last fault.
+    /// The cluster was not ready in time after the last fault.
     NotReady = "not-ready",
-    /// A majority has lost a part of its log or its state, and nobody else has it.
+    /// A majority lost part of its log or state, and no other replica has it.
     Stranded = "stranded",
-    /// A node did not notice that its disk had failed or given it something else than was written.
+    /// A node did not detect a disk failure or corruption.
     Unnoticed = "unnoticed",
-    /// A process ended by itself.
+    /// A process exited unexpectedly.
     UnexpectedExit = "unexpected-exit",
-    /// A log tells of a panic.
+    /// A node logged a panic.
     Panic = "panic",
-    /// The group does not have its members back.
+    /// Voters are missing after the last heal.
     MembersMissing = "members-missing",
-    /// A node votes that was removed, or never belonged to the group.
+    /// A voter was removed earlier, or never belonged to the group.
     Stranger = "stranger",
 }
 

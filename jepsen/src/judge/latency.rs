@@ -4,10 +4,10 @@ use std::ops::Range;
 
 use crate::history::Op;
 
-/// Fewer say nothing about the slowest of a hundred.
+/// The minimum sample size for a p99.
 const SENDS_MIN: usize = 100;
 
-/// Successful sends by their beginning: that, and how long each took, in ns.
+/// The sorted invocation times of successful sends, with their latencies, in ns.
 pub(crate) struct Latencies(Vec<(u64, u64)>);
 
 impl Latencies {
@@ -17,10 +17,10 @@ impl Latencies {
         Self(latencies)
     }
 
-    /// What 99 of a hundred sends took at most that began within `stretch`, in ns.
-    pub(crate) fn p99(&self, stretch: Range<u64>) -> Option<u64> {
-        let place = |time: u64| self.0.partition_point(|(began, _)| *began < time);
-        let within = &self.0[place(stretch.start)..place(stretch.end)];
+    /// The p99 latency of the sends invoked within `interval`, in ns.
+    pub(crate) fn p99(&self, interval: Range<u64>) -> Option<u64> {
+        let position = |time: u64| self.0.partition_point(|(began, _)| *began < time);
+        let within = &self.0[position(interval.start)..position(interval.end)];
         let mut took: Vec<u64> = within.iter().map(|(_, took)| *took).collect();
         let nth = took.len() * 99 / 100;
         (SENDS_MIN <= took.len()).then(|| *took.select_nth_unstable(nth).1)
@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_slowest_of_a_hundred_is_told_of_a_hundred_at_least() {
+    fn a_p99_needs_a_hundred_samples() {
         let latencies = Latencies((0..300).map(|nth| (nth, 1_000 - nth)).collect());
         assert_eq!(latencies.p99(0..100), Some(1_000));
         assert_eq!(latencies.p99(100..u64::MAX), Some(899));

@@ -12,7 +12,7 @@ pub(crate) fn check(case: &Case<'_>) -> Finding {
         match &seen.what {
             Observation::Exit { node, expected: false, status } => {
                 finding.add_at(Kind::UnexpectedExit, [seen.index], || {
-                    format!("{node} ended by itself: {status}")
+                    format!("{node} exited unexpectedly: {status}")
                 });
             }
             Observation::Stranded {} => {
@@ -22,7 +22,7 @@ pub(crate) fn check(case: &Case<'_>) -> Finding {
             }
             Observation::Unnoticed { node, what } => {
                 finding.add_at(Kind::Unnoticed, [seen.index], || {
-                    format!("{node} did not notice {what}")
+                    format!("{node} did not detect {what}")
                 });
             }
             Observation::Panic { node, line } => {
@@ -32,7 +32,7 @@ pub(crate) fn check(case: &Case<'_>) -> Finding {
         }
     }
     let Some(healed) = case.timeline.last_heal() else {
-        finding.doubt("a fault was never taken away");
+        finding.doubt("a fault was never healed");
         return finding;
     };
     ready(case, healed, &mut finding);
@@ -52,7 +52,9 @@ fn ready(case: &Case<'_>, healed: u64, finding: &mut Finding) {
         Some(seen) if limit * MS < seen.time - healed => {
             let took = (seen.time - healed) / MS;
             finding.add_at(Kind::NotReady, [seen.index], || {
-                format!("the cluster was ready {took} ms after the last heal, {limit} are allowed")
+                format!(
+                    "the cluster was ready {took} ms after the last heal; the limit is {limit} ms"
+                )
             });
         }
         Some(seen) => {
@@ -63,7 +65,7 @@ fn ready(case: &Case<'_>, healed: u64, finding: &mut Finding) {
                 format!("the cluster was not ready within {limit} ms of the last heal")
             });
         }
-        None => finding.doubt("the record ends before the cluster was ready"),
+        None => finding.doubt("the history ends before the cluster was ready"),
     }
 }
 
@@ -73,26 +75,26 @@ fn members(case: &Case<'_>, healed: u64, finding: &mut Finding) {
         _ => None,
     });
     let Some((index, voters)) = last else {
-        finding.doubt("nobody told who votes after the last heal");
+        finding.doubt("the voters were not observed after the last heal");
         return;
     };
     let missing: Vec<&String> =
         case.plan.nodes.iter().filter(|node| !voters.contains(node)).collect();
     if !missing.is_empty() {
         finding.add_at(Kind::MembersMissing, [index], || {
-            format!("{missing:?} are no members after the last heal")
+            format!("{missing:?} are not voters after the last heal")
         });
     }
-    let strangers: Vec<&String> =
+    let unexpected: Vec<&String> =
         voters.iter().filter(|node| !case.plan.nodes.contains(node)).collect();
-    if !strangers.is_empty() {
+    if !unexpected.is_empty() {
         finding.add_at(Kind::Stranger, [index], || {
-            format!("{strangers:?} vote after the last heal, and should not")
+            format!("{unexpected:?} are unexpected voters after the last heal")
         });
     }
 }
 
-/// Every replica has told its state since the last heal; whether they agree is another question.
+/// Every replica has reported a digest since the last heal. The `replicas` checker compares them.
 fn digests(case: &Case<'_>, healed: u64, finding: &mut Finding) {
     let mut applied: BTreeMap<&str, u64> = BTreeMap::new();
     for seen in case.record.observations.iter().filter(|seen| healed <= seen.time) {
@@ -100,10 +102,10 @@ fn digests(case: &Case<'_>, healed: u64, finding: &mut Finding) {
             applied.insert(node, *at);
         }
     }
-    let silent: Vec<&String> =
+    let unreported: Vec<&String> =
         case.plan.nodes.iter().filter(|node| !applied.contains_key(node.as_str())).collect();
-    if !silent.is_empty() {
-        finding.doubt(format!("{silent:?} did not tell their state after the last heal"));
+    if !unreported.is_empty() {
+        finding.doubt(format!("{unreported:?} reported no digest after the last heal"));
     }
     let (least, most) = (applied.values().min(), applied.values().max());
     if least != most {

@@ -7,18 +7,17 @@
 
 use std::collections::HashSet;
 
-/// Operations that one search takes.
+/// The maximum number of operations in one search.
 const OPS_MAX: usize = 256;
 /// Configurations that one search visits before it gives up.
 const STEPS_MAX: usize = 3_000_000;
 
-/// What was asked of the register, and what it answered.
+/// A register operation with its result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RegisterCall {
     Write(u64),
-    /// `None` where nothing was written yet.
+    /// `None` before the first write.
     Read(Option<u64>),
-    /// `done` is what it answered; unknown if it did not answer.
     Cas {
         expected: u64,
         value: u64,
@@ -26,7 +25,7 @@ pub enum RegisterCall {
     },
 }
 
-/// What a compare-and-set said of itself.
+/// The result of a compare-and-set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Answered {
     Done,
@@ -34,16 +33,16 @@ pub enum Answered {
     Unknown,
 }
 
-/// One operation.
+/// A register operation with its invocation and completion times.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RegisterOp {
     pub call: RegisterCall,
     pub began: u64,
-    /// `u64::MAX` for one of unknown outcome, which need not have happened.
+    /// `u64::MAX` for an indeterminate operation, which need not have happened.
     pub ended: u64,
 }
 
-/// What the search found.
+/// The result of the search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Linearizable {
     Yes,
@@ -54,16 +53,16 @@ pub enum Linearizable {
 
 type Set = [u64; OPS_MAX / 64];
 
-fn has(set: &Set, place: usize) -> bool {
-    set[place / 64] >> (place % 64) & 1 == 1
+fn has(set: &Set, position: usize) -> bool {
+    set[position / 64] >> (position % 64) & 1 == 1
 }
 
-fn with(mut set: Set, place: usize) -> Set {
-    set[place / 64] |= 1 << (place % 64);
+fn with(mut set: Set, position: usize) -> Set {
+    set[position / 64] |= 1 << (position % 64);
     set
 }
 
-/// The register after `call`, if it can answer so.
+/// The register's state after `call`, or `None` if its result is impossible in `state`.
 fn after(state: Option<u64>, call: RegisterCall) -> Option<Option<u64>> {
     match call {
         RegisterCall::Write(value) => Some(Some(value)),
@@ -79,7 +78,7 @@ fn after(state: Option<u64>, call: RegisterCall) -> Option<Option<u64>> {
     }
 }
 
-/// Whether some order of `ops` that respects real time explains the answers.
+/// Whether some order of `ops` that respects real time explains their results.
 #[must_use]
 pub fn linearizable(ops: &[RegisterOp]) -> Linearizable {
     if OPS_MAX < ops.len() {
@@ -96,15 +95,15 @@ pub fn linearizable(ops: &[RegisterOp]) -> Linearizable {
         if STEPS_MAX < tried.len() {
             return Linearizable::GaveUp;
         }
-        let left = ops.iter().enumerate().filter(|(place, _)| !has(&done, *place));
-        // What ended first has to come before everything that began later.
+        let left = ops.iter().enumerate().filter(|(position, _)| !has(&done, *position));
+        // The earliest completion must precede every operation invoked after it.
         let first_end = left.clone().map(|(_, op)| op.ended).min().unwrap_or(u64::MAX);
         if first_end == u64::MAX {
             return Linearizable::Yes;
         }
-        for (place, op) in left.take_while(|(_, op)| op.began <= first_end) {
+        for (position, op) in left.take_while(|(_, op)| op.began <= first_end) {
             if let Some(state) = after(state, op.call) {
-                stack.push((with(done, place), state));
+                stack.push((with(done, position), state));
             }
         }
     }

@@ -14,7 +14,7 @@ pub(crate) fn check(case: &Case<'_>) -> Finding {
     finding
 }
 
-/// What is stored in a queue as soon as it is acknowledged.
+/// Whether a message is in its queue as soon as it is acknowledged.
 fn is_plain(sent: &Sent) -> bool {
     !sent.half && sent.deliver_at.is_none()
 }
@@ -30,10 +30,10 @@ fn losses(case: &Case<'_>, finding: &mut Finding) {
     }
     for key in read.keys().filter(|key| !case.record.drained_key(**key)) {
         let queue = case.plan.queue(*key);
-        finding.doubt(format!("{queue} was not read to its end, so losses cannot be told"));
+        finding.doubt(format!("{queue} was not read to its end, so losses cannot be checked"));
     }
     let expired = |sent: &Sent| {
-        case.plan.expires && sent.offset.is_some_and(|offset| offset < case.begin(sent.key))
+        case.plan.expires && sent.offset.is_some_and(|offset| offset < case.min_offset(sent.key))
     };
     for (id, sent) in &case.sends.by_id {
         let Some(seen) = read.get(&sent.key) else { continue };
@@ -43,13 +43,13 @@ fn losses(case: &Case<'_>, finding: &mut Finding) {
         if case.record.drained_key(sent.key) {
             finding.add(Kind::LostWrite, sent.ops(case.record), || {
                 let queue = case.plan.queue(sent.key);
-                format!("{id} was acknowledged, and whoever read {queue} to its end has not got it")
+                format!("{id} was acknowledged, but a read of {queue} to its end missed it")
             });
         }
     }
 }
 
-/// A message that was acknowledged before another was sent lies before it.
+/// A message that was acknowledged before another was sent has the lower offset.
 fn order(case: &Case<'_>, finding: &mut Finding) {
     let mut by_key: BTreeMap<Key, Vec<(Message, &Sent, u64)>> = BTreeMap::new();
     for (id, sent) in &case.sends.by_id {
@@ -73,13 +73,16 @@ fn order(case: &Case<'_>, finding: &mut Finding) {
             let ops = earlier.ops(case.record).chain(later.ops(case.record));
             finding.add(kind, ops, || {
                 let queue = case.plan.queue(key);
-                format!("{before} at {above} of {queue} was acknowledged before {id} was sent, which lies at {offset}")
+                format!(
+                    "{before} at {above} of {queue} was acknowledged before {id} was sent, \
+                     which is at {offset}"
+                )
             });
         }
     }
 }
 
-/// Whoever asks for an acknowledged message by its id or key finds it.
+/// A lookup by id or key finds an acknowledged message.
 fn lookups(case: &Case<'_>, finding: &mut Finding) {
     let lookups = case.record.ops.iter().filter_map(|op| match (&op.call, op.answer()) {
         (Call::Lookup { id, .. }, Some(Answer::Lookup { offset })) => Some((op, *id, *offset)),
@@ -92,7 +95,7 @@ fn lookups(case: &Case<'_>, finding: &mut Finding) {
         let Some(sent) = sent.filter(|s| is_plain(s) && s.acked < op.began) else { continue };
         if offset.is_none() {
             let ops: Vec<&Op> = sent.ops(case.record).chain([op]).collect();
-            finding.add(Kind::IndexLost, ops, || format!("{id} was acknowledged, and not found"));
+            finding.add(Kind::IndexLost, ops, || format!("{id} was acknowledged, but not found"));
         }
     }
     finding.count("look-ups", count);

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::history::{Answer, Call, Delivery, Key, LITE, Message, Op};
 use crate::judge::{Case, Fate, Finding, Kind, MS};
 
-/// A message was seen, somewhere or at a place.
+/// An observation of a message in a queue, with its offset if known.
 pub(crate) struct Sighting<'a> {
     pub id: Message,
     pub key: Key,
@@ -48,7 +48,7 @@ fn sightings<'a>(case: &Case<'a>, finding: &mut Finding) -> Vec<Sighting<'a>> {
         match op.answer() {
             Some(Answer::Receive { deliveries, corrupt }) => {
                 for delivery in deliveries.iter().filter(|delivery| delivery.attempt == 0) {
-                    let what = || format!("{} came as attempt 0", delivery.id);
+                    let what = || format!("{} was delivered as attempt 0", delivery.id);
                     finding.add(Kind::NoAttempt, [op], what);
                 }
                 corrupted(op, corrupt, finding);
@@ -60,7 +60,7 @@ fn sightings<'a>(case: &Case<'a>, finding: &mut Finding) -> Vec<Sighting<'a>> {
     all
 }
 
-/// The messages that an operation saw, and where.
+/// The messages that an operation observed.
 pub(crate) fn seen_at(op: &Op) -> Vec<Sighting<'_>> {
     let see = |id, key, offset, read| Sighting { id, key, offset, op, read };
     match (&op.call, op.answer()) {
@@ -72,8 +72,8 @@ pub(crate) fn seen_at(op: &Op) -> Vec<Sighting<'_>> {
             entries.iter().map(|e| see(e.id, *key, Some(e.offset), true)).collect()
         }
         (Call::Receive { key, .. }, Some(Answer::Receive { deliveries, .. })) => {
-            let lies = |d: &Delivery| see(d.id, d.key.unwrap_or(*key), d.offset, true);
-            deliveries.iter().map(lies).collect()
+            let sighting = |d: &Delivery| see(d.id, d.key.unwrap_or(*key), d.offset, true);
+            deliveries.iter().map(sighting).collect()
         }
         (Call::Lookup { key, id }, Some(Answer::Lookup { offset: Some(offset) })) => {
             vec![see(*id, *key, Some(*offset), true)]
@@ -84,43 +84,43 @@ pub(crate) fn seen_at(op: &Op) -> Vec<Sighting<'_>> {
 
 fn corrupted(op: &Op, corrupt: &[String], finding: &mut Finding) {
     for what in corrupt {
-        finding.add(Kind::CorruptPayload, [op], || format!("a body was changed: {what}"));
+        finding.add(Kind::CorruptPayload, [op], || format!("corrupt body: {what}"));
     }
 }
 
-/// What was read must have been sent, and not refused.
+/// A message that was read must have been sent, and the send must not have failed.
 fn origins(case: &Case<'_>, sightings: &[Sighting<'_>], finding: &mut Finding) {
-    let mut told = BTreeSet::new();
+    let mut reported = BTreeSet::new();
     for seen in sightings.iter().filter(|s| s.read) {
         let id = seen.id;
         match case.sends.by_id.get(&id) {
-            Some(sent) if sent.fate == Fate::Failed && told.insert(id) => {
+            Some(sent) if sent.fate == Fate::Failed && reported.insert(id) => {
                 let ops = sent.ops(case.record).chain([seen.op]);
                 finding.add(Kind::AbortedRead, ops, || {
-                    format!("{id} was read, but its sender was told that it will never happen")
+                    format!("{id} was read, but its send definitely failed")
                 });
             }
-            Some(sent) if seen.op.ended < sent.began && told.insert(id) => {
+            Some(sent) if seen.op.ended < sent.began && reported.insert(id) => {
                 let ops = sent.ops(case.record).chain([seen.op]);
                 finding.add(Kind::Phantom, ops, || format!("{id} was read before it was sent"));
             }
-            Some(sent) if sent.key != seen.key && told.insert(id) => {
+            Some(sent) if sent.key != seen.key && reported.insert(id) => {
                 let (to, at) = (case.plan.queue(sent.key), case.plan.queue(seen.key));
                 let ops = sent.ops(case.record).chain([seen.op]);
                 finding.add(Kind::Phantom, ops, || format!("{id} was sent to {to}, read in {at}"));
             }
-            None if told.insert(id) => {
-                finding.add(Kind::Phantom, [seen.op], || format!("{id} was read, nobody sent it"));
+            None if reported.insert(id) => {
+                finding.add(Kind::Phantom, [seen.op], || format!("{id} was read, but never sent"));
             }
             _ => {}
         }
     }
 }
 
-/// Who lies where, by the first read of each place.
+/// The message at each offset, according to the first read of that offset.
 type Places<'a> = BTreeMap<Sequence<'a>, BTreeMap<u64, Message>>;
 
-/// What has offsets of its own: a queue, or one lite topic of a parent topic.
+/// An offset space: a queue, or one lite topic of a parent topic.
 type Sequence<'a> = (Key, Option<&'a str>);
 
 fn sequence<'a>(case: &'a Case<'_>, key: Key, id: Message) -> Sequence<'a> {
@@ -133,7 +133,7 @@ fn places<'a>(case: &'a Case<'_>, sightings: &[Sighting<'_>], finding: &mut Find
     let mut places = Places::new();
     let mut first_holder: BTreeMap<(Sequence<'_>, u64), &Sighting<'_>> = BTreeMap::new();
     let mut first_place: BTreeMap<Message, &Sighting<'_>> = BTreeMap::new();
-    let mut told: BTreeSet<(Message, u64)> = BTreeSet::new();
+    let mut reported: BTreeSet<(Message, u64)> = BTreeSet::new();
     for seen in sightings {
         let (id, key, Some(offset)) = (seen.id, seen.key, seen.offset) else { continue };
         let sequence = sequence(case, key, id);
@@ -141,7 +141,7 @@ fn places<'a>(case: &'a Case<'_>, sightings: &[Sighting<'_>], finding: &mut Find
             places.entry(sequence).or_default().entry(offset).or_insert(id);
         }
         let holder = *first_holder.entry((sequence, offset)).or_insert(seen);
-        if holder.id != id && told.insert((id, offset)) {
+        if holder.id != id && reported.insert((id, offset)) {
             finding.add(Kind::InconsistentOffset, [holder.op, seen.op], || {
                 let queue = case.plan.queue(key);
                 format!("{queue}:{offset} held {} and then {id}", holder.id)
@@ -149,7 +149,7 @@ fn places<'a>(case: &'a Case<'_>, sightings: &[Sighting<'_>], finding: &mut Find
         }
         let known = *first_place.entry(id).or_insert(seen);
         let other = known.offset.filter(|o| *o != offset);
-        let Some(other) = other.filter(|_| told.insert((id, offset))) else { continue };
+        let Some(other) = other.filter(|_| reported.insert((id, offset))) else { continue };
         if known.read && seen.read {
             duplicate(case, finding, id, (known, other), (seen, offset));
         } else if !known.read && !seen.read {
@@ -158,31 +158,31 @@ fn places<'a>(case: &'a Case<'_>, sightings: &[Sighting<'_>], finding: &mut Find
             });
         } else {
             finding.add(Kind::OffsetMismatch, [known.op, seen.op], || {
-                let (told, found) = if known.read { (offset, other) } else { (other, offset) };
-                format!("{id} was acknowledged at {told} and lies at {found}")
+                let (acked, found) = if known.read { (offset, other) } else { (other, offset) };
+                format!("{id} was acknowledged at {acked}, but read at {found}")
             });
         }
     }
-    twice_read(case, sightings, finding, &told);
+    twice_read(case, sightings, finding, &reported);
     places
 }
 
-/// A message that was acknowledged at one place may have been read at two others; the first
-/// sighting alone does not show it.
+/// Finds a message that was acknowledged at one offset and read at two, which a comparison with its
+/// first observation misses.
 fn twice_read(
     case: &Case<'_>,
     sightings: &[Sighting<'_>],
     finding: &mut Finding,
-    told: &BTreeSet<(Message, u64)>,
+    reported: &BTreeSet<(Message, u64)>,
 ) {
-    let suspects: BTreeSet<Message> = told.iter().map(|(id, _)| *id).collect();
+    let suspects: BTreeSet<Message> = reported.iter().map(|(id, _)| *id).collect();
     let mut first_read: BTreeMap<Message, &Sighting<'_>> = BTreeMap::new();
     let mut done: BTreeSet<(Message, u64)> = BTreeSet::new();
     for seen in sightings.iter().filter(|s| s.read && suspects.contains(&s.id)) {
         let Some(offset) = seen.offset else { continue };
         let known = *first_read.entry(seen.id).or_insert(seen);
         let other = known.offset.unwrap_or(offset);
-        // What `places` compared with an acknowledgement was not yet called a duplicate.
+        // `places` compared these reads only with the acknowledgement, and reported no duplicate.
         let acked = case.sends.by_id.get(&seen.id).is_some_and(|s| s.offset.is_some());
         if acked && other != offset && done.insert((seen.id, offset)) {
             duplicate(case, finding, seen.id, (known, other), (seen, offset));
@@ -210,11 +210,11 @@ fn duplicate(
     let kind = if half { Kind::DoubleCommit } else { Kind::Duplicate };
     let ops = sent.into_iter().flat_map(|s| s.ops(case.record)).chain([first.op, second.op]);
     finding.add(kind, ops, || {
-        format!("{id} lies at {at} and at {and} of {}", case.plan.queue(second.key))
+        format!("{id} is at offsets {at} and {and} of {}", case.plan.queue(second.key))
     });
 }
 
-/// Offsets are dense: in a queue that was read to its end there is no hole.
+/// Offsets are dense: a queue that was read to its end has no gap.
 fn gaps(case: &Case<'_>, places: &Places<'_>, finding: &mut Finding) {
     for ((key, _), holders) in places {
         let all = case.plan.groups.iter().filter(|g| g.keys.contains(key));
@@ -223,13 +223,13 @@ fn gaps(case: &Case<'_>, places: &Places<'_>, finding: &mut Finding) {
         if !drained {
             continue;
         }
-        let begin = case.begin(*key);
-        let mut next = begin;
-        for offset in holders.range(begin..).map(|(offset, _)| *offset) {
+        let min_offset = case.min_offset(*key);
+        let mut next = min_offset;
+        for offset in holders.range(min_offset..).map(|(offset, _)| *offset) {
             if next < offset {
                 finding.add_at(Kind::Gap, [], || {
                     let queue = case.plan.queue(*key);
-                    format!("{queue} holds nothing at {next}..{offset}, and something after it")
+                    format!("{queue} has a gap at {next}..{offset}")
                 });
             }
             next = offset + 1;
@@ -238,7 +238,7 @@ fn gaps(case: &Case<'_>, places: &Places<'_>, finding: &mut Finding) {
     }
 }
 
-/// A batch is there as a whole and in one piece, or not at all.
+/// A batch is stored completely and contiguously, or not at all.
 fn batches(case: &Case<'_>, places: &Places<'_>, finding: &mut Finding) {
     let mut at: BTreeMap<Message, u64> = BTreeMap::new();
     for holders in places.values() {
@@ -250,13 +250,13 @@ fn batches(case: &Case<'_>, places: &Places<'_>, finding: &mut Finding) {
             continue;
         }
         let offsets: Vec<u64> = ids.iter().filter_map(|id| at.get(id)).copied().collect();
-        let whole = offsets.len() == ids.len() || !case.record.drained_key(*key);
-        let together = offsets.windows(2).all(|pair| pair[0] + 1 == pair[1]);
-        let torn = !whole || !together;
+        let complete = offsets.len() == ids.len() || !case.record.drained_key(*key);
+        let contiguous = offsets.windows(2).all(|pair| pair[0] + 1 == pair[1]);
+        let torn = !complete || !contiguous;
         if torn && !offsets.is_empty() {
             finding.add(Kind::BatchTorn, [op], || {
                 let (seen, of) = (offsets.len(), ids.len());
-                format!("{seen} of a batch of {of} lie at {offsets:?}")
+                format!("{seen} of a batch's {of} messages are at {offsets:?}")
             });
         }
         finding.count("batches", 1);

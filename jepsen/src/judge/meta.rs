@@ -45,27 +45,28 @@ fn registers(case: &Case<'_>, finding: &mut Finding) {
             Linearizable::Yes => {}
             Linearizable::No => {
                 let shortest = shortest(&steps);
-                finding.add(Kind::NonLinearizable, ops[..shortest].iter().rev().take(8).map(|(op, _)| *op), || {
-                    format!("no order of the first {shortest} operations on {name} explains their answers")
+                let last = ops[..shortest].iter().rev().take(8).map(|(op, _)| *op);
+                finding.add(Kind::NonLinearizable, last, || {
+                    format!("the first {shortest} operations on {name} are not linearizable")
                 });
             }
             Linearizable::GaveUp => {
-                finding.doubt(format!("{name} has too many operations or orders to be judged"));
+                finding.doubt(format!("{name} has too many operations or orders to check"));
             }
         }
     }
 }
 
-/// The shortest beginning that is wrong already.
+/// The length of the shortest non-linearizable prefix.
 fn shortest(steps: &[RegisterOp]) -> usize {
-    let wrong = |len: &usize| linearizable(&beginning(steps, *len)) == Linearizable::No;
+    let wrong = |len: &usize| linearizable(&prefix(steps, *len)) == Linearizable::No;
     (1..=steps.len()).find(wrong).unwrap_or(steps.len())
 }
 
-/// The first operations, and those after them that may explain an answer: not answered yet.
-fn beginning(steps: &[RegisterOp], len: usize) -> Vec<RegisterOp> {
-    let (told, later) = steps.split_at(len);
-    let until = told.iter().map(|step| step.ended).filter(|at| *at < u64::MAX).max().unwrap_or(0);
+/// The first `len` operations, and the later writes that overlap them, as indeterminate.
+fn prefix(steps: &[RegisterOp], len: usize) -> Vec<RegisterOp> {
+    let (first, later) = steps.split_at(len);
+    let until = first.iter().map(|step| step.ended).filter(|at| *at < u64::MAX).max().unwrap_or(0);
     let open = later.iter().filter(|step| step.began < until).filter_map(|step| {
         let call = match step.call {
             RegisterCall::Read(_) => return None,
@@ -76,15 +77,15 @@ fn beginning(steps: &[RegisterOp], len: usize) -> Vec<RegisterOp> {
         };
         Some(RegisterOp { call, began: step.began, ended: u64::MAX })
     });
-    told.iter().copied().chain(open).collect()
+    first.iter().copied().chain(open).collect()
 }
 
-/// What happened to one element of a set.
+/// The operations on one element of a set.
 #[derive(Default)]
 struct Element<'a> {
     add: Option<&'a Op>,
     remove: Option<&'a Op>,
-    /// The listing that showed it, and ended first.
+    /// The earliest completed listing that contains it.
     shown: Option<&'a Op>,
 }
 
@@ -115,11 +116,11 @@ fn sets(case: &Case<'_>, finding: &mut Finding) {
     for ((set, element), known) in &elements {
         let none = Vec::new();
         let listings = listings.get(set).unwrap_or(&none);
-        judge_element(set, *element, known, listings, finding);
+        check_element(set, *element, known, listings, finding);
     }
 }
 
-fn judge_element(
+fn check_element(
     set: &str,
     element: u64,
     known: &Element<'_>,
@@ -137,7 +138,7 @@ fn judge_element(
             return;
         }
     }
-    // In it for certain from the end of its add, or from the end of a listing that shows it.
+    // It is definitely present once its add, or a listing that contains it, has completed.
     let since = known.add.filter(|add| add.is_ok());
     let since = [since, known.shown].into_iter().flatten().min_by_key(|op| op.ended);
     let until = known.remove.map_or(u64::MAX, |op| op.began);
@@ -147,7 +148,7 @@ fn judge_element(
         let since = since.filter(|s| s.ended < listing.began && listing.ended < until);
         if let Some(since) = since.filter(|_| !shows) {
             finding.add(Kind::SetStale, [since, *listing], || {
-                format!("{set} leaves out {element}, which it had")
+                format!("{set} omits {element}, which had been present")
             });
             return;
         }
@@ -160,7 +161,7 @@ fn judge_element(
     }
 }
 
-/// A route may be wrong for a while after the leader changed, but not for long.
+/// A route may be stale for only `route_ms` after a leader change.
 fn routes(case: &Case<'_>, finding: &mut Finding) {
     let limit = case.plan.limits.route_ms * MS;
     let leaders: Vec<(u64, u64, &str)> = case
@@ -180,7 +181,7 @@ fn routes(case: &Case<'_>, finding: &mut Finding) {
         };
         finding.count("routes", 1);
         let Some((calm, _)) = case.timeline.calm(op.began, op.ended) else { continue };
-        // The leader at the time of the question, and since when it has been that.
+        // The leader at the invocation, and the start of its leadership.
         let after = leaders.partition_point(|(time, ..)| *time <= op.began);
         let Some((_, index, leader)) = after.checked_sub(1).map(|last| leaders[last]) else {
             continue;
@@ -199,7 +200,7 @@ fn routes(case: &Case<'_>, finding: &mut Finding) {
         finding.count("routes that had to be right", 1);
         if named != leader {
             finding.add_at(Kind::StaleRoute, [index, op.index], || {
-                format!("the route of {topic} names {named}, and {leader} has led for long")
+                format!("the route of {topic} names {named} long after {leader} became leader")
             });
         }
     }
@@ -210,11 +211,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_shortest_wrong_beginning_ends_with_the_wrong_answer() {
+    fn the_shortest_invalid_prefix_ends_with_the_stale_read() {
         let op = |call, began, ended| RegisterOp { call, began, ended };
         let steps = [
             op(RegisterCall::Write(1), 0, 10),
-            // Of a write that was asked for later, and was faster.
+            // Reads a write that was invoked later and completed earlier.
             op(RegisterCall::Read(Some(2)), 20, 40),
             op(RegisterCall::Write(2), 25, 30),
             op(RegisterCall::Read(Some(1)), 50, 60),

@@ -15,9 +15,9 @@ use crate::judge::{Case, Finding, Kind};
 /// The operations on one offset.
 #[derive(Default)]
 struct Register<'a> {
-    /// What was committed, in the order of the beginnings.
+    /// Commits, in invocation order.
     commits: Vec<(&'a Op, u64)>,
-    /// What was read: by asking, or by starting again there.
+    /// Reads: queries and resumes.
     queries: Vec<(&'a Op, Option<u64>)>,
 }
 
@@ -27,8 +27,8 @@ pub(crate) fn check(case: &Case<'_>) -> Finding {
         finding.count("commits", register.commits.len());
         finding.count("queries", register.queries.len());
         let of = format!("the offset of {group} in {}", case.plan.queue(key));
-        let changes_hands = case.plan.groups.iter().any(|g| g.name == group && g.exclusive);
-        values(&of, &register, changes_hands, &mut finding);
+        let reassigned = case.plan.groups.iter().any(|g| g.name == group && g.exclusive);
+        values(&of, &register, reassigned, &mut finding);
     }
     finding
 }
@@ -44,7 +44,7 @@ fn registers<'a>(case: &Case<'a>) -> BTreeMap<(&'a str, Key), Register<'a>> {
                 registers.entry((group, *key)).or_default().queries.push((op, *offset));
             }
             (Call::Resume { group, key }, Some(Answer::Resume { offset })) => {
-                // Where nothing was committed, a group begins at the beginning.
+                // A group without a commit starts at offset 0.
                 let offset = Some(*offset).filter(|offset| *offset != 0);
                 registers.entry((group, *key)).or_default().queries.push((op, offset));
             }
@@ -54,7 +54,7 @@ fn registers<'a>(case: &Case<'a>) -> BTreeMap<(&'a str, Key), Register<'a>> {
     registers
 }
 
-fn values(of: &str, register: &Register<'_>, changes_hands: bool, finding: &mut Finding) {
+fn values(of: &str, register: &Register<'_>, reassigned: bool, finding: &mut Finding) {
     let mut ops: Vec<&Op> = Vec::new();
     let mut unique: Vec<Unique> = Vec::new();
     let mut failed: BTreeMap<u64, &Op> = BTreeMap::new();
@@ -64,8 +64,8 @@ fn values(of: &str, register: &Register<'_>, changes_hands: bool, finding: &mut 
             failed.insert(*offset, op);
             continue;
         }
-        if written.insert(*offset, unique.len()).is_some() && !changes_hands {
-            finding.doubt(format!("{of} was set to {offset} twice, so it cannot be judged"));
+        if written.insert(*offset, unique.len()).is_some() && !reassigned {
+            finding.doubt(format!("{of} was set to {offset} twice, so it cannot be checked"));
             return;
         }
         let (began, ended) = (op.began, op.effective_until());
@@ -78,8 +78,8 @@ fn values(of: &str, register: &Register<'_>, changes_hands: bool, finding: &mut 
             let refused = failed.get(&value).copied();
             let kind = if refused.is_some() { Kind::AbortedRead } else { Kind::PhantomValue };
             finding.add(kind, refused.into_iter().chain([*op]), || {
-                let why = if refused.is_some() { "which was refused" } else { "which nobody set" };
-                format!("{of} was {value}, {why}")
+                let why = if refused.is_some() { "refused" } else { "never committed" };
+                format!("{of} was {value}, which was {why}")
             });
             return;
         }
@@ -87,16 +87,16 @@ fn values(of: &str, register: &Register<'_>, changes_hands: bool, finding: &mut 
         unique.push(Unique { id: ops.len(), write: false, value: *value, began, ended });
         ops.push(op);
     }
-    let judged = if changes_hands { rising(&unique) } else { zones(&unique) };
-    if let Err(wrong) = judged {
+    let result = if reassigned { rising(&unique) } else { zones(&unique) };
+    if let Err(wrong) = result {
         let shown: Vec<&Op> = wrong.ids().into_iter().map(|id| ops[id]).collect();
         let value = |id: &usize| unique[*id].value.map_or("unset".into(), |v| v.to_string());
         let started = shown.iter().any(|op| matches!(op.call, Call::Resume { .. }));
         let kind = if started { Kind::Regress } else { Kind::NonLinearizable };
         finding.add(kind, shown, || match &wrong {
-            Wrong::NoWrite { value, .. } => format!("{of} was {value}, which nobody set"),
+            Wrong::NoWrite { value, .. } => format!("{of} was {value}, which was never committed"),
             Wrong::BeforeWrite { read, .. } => {
-                format!("{of} was {} before anybody set it", value(read))
+                format!("{of} was {} before that was committed", value(read))
             }
             Wrong::Overlap { first, second } => {
                 let (one, two) = (value(&first[0]), value(&second[0]));
@@ -104,7 +104,7 @@ fn values(of: &str, register: &Register<'_>, changes_hands: bool, finding: &mut 
             }
             Wrong::Within { inner, outer } => {
                 let (one, two) = (value(&inner[0]), value(&outer[0]));
-                format!("{of} was {one} at a time at which it was {two} throughout")
+                format!("{of} was {one} during an interval in which it had to be {two}")
             }
         });
     }

@@ -13,7 +13,7 @@ pub(crate) fn check(case: &Case<'_>) -> Finding {
     let mut finding = Finding::default();
     let acked = Acked::of(case);
     let is_classic = case.plan.command.replace('=', " ").contains("--protocol remoting");
-    // Where each reader of each queue is: the offset that it has to get next.
+    // Each reader's next offset in each queue.
     let mut readers: BTreeMap<(u64, Key), (u64, &Op)> = BTreeMap::new();
     for op in &case.record.ops {
         let (Call::Poll { key, from, .. }, Some(Answer::Poll { entries, .. })) =
@@ -23,7 +23,7 @@ pub(crate) fn check(case: &Case<'_>) -> Finding {
         };
         finding.count("polls", 1);
         finding.count("entries", entries.len());
-        let inside = inside(case, op, *key, entries, &mut finding);
+        let dense = dense(case, op, *key, entries, &mut finding);
         if is_classic && entries.len() < FULL_BATCH {
             short_batch(case, op, *key, entries, &acked, &mut finding);
         }
@@ -31,11 +31,11 @@ pub(crate) fn check(case: &Case<'_>) -> Finding {
         match (from, readers.get(&reader)) {
             (Some(from), _) => seek(case, op, *key, *from, entries, &acked, &mut finding),
             (None, Some((next, before))) => {
-                went_on(case, (*before, op), *key, *next, entries, &mut finding);
+                continuation(case, (*before, op), *key, *next, entries, &mut finding);
             }
             (None, None) => {}
         }
-        if let (Some(last), true) = (entries.last(), inside) {
+        if let (Some(last), true) = (entries.last(), dense) {
             readers.insert(reader, (last.offset + 1, op));
         } else if let Some(from) = from {
             readers.insert(reader, (*from, op));
@@ -44,7 +44,7 @@ pub(crate) fn check(case: &Case<'_>) -> Finding {
     finding
 }
 
-fn inside(case: &Case<'_>, op: &Op, key: Key, entries: &[Entry], finding: &mut Finding) -> bool {
+fn dense(case: &Case<'_>, op: &Op, key: Key, entries: &[Entry], finding: &mut Finding) -> bool {
     let mut good = true;
     for pair in entries.windows(2) {
         let (one, two) = (pair[0].offset, pair[1].offset);
@@ -57,13 +57,13 @@ fn inside(case: &Case<'_>, op: &Op, key: Key, entries: &[Entry], finding: &mut F
         };
         good = false;
         finding.add(kind, [op], || {
-            format!("one read of {} goes from {one} to {two}", case.plan.queue(key))
+            format!("one poll of {} goes from offset {one} to {two}", case.plan.queue(key))
         });
     }
     good
 }
 
-/// A read from an offset begins there, if a message was acknowledged there before.
+/// A poll from an offset starts there, and is not empty if a message was acknowledged there.
 fn seek(
     case: &Case<'_>,
     op: &Op,
@@ -77,15 +77,15 @@ fn seek(
         Some(first) if first.offset < from => {
             finding.add(Kind::NonmonotonicPoll, [op], || {
                 let queue = case.plan.queue(key);
-                format!("a read of {queue} from {from} begins at {}", first.offset)
+                format!("a poll of {queue} from {from} starts at {}", first.offset)
             });
         }
         Some(first) if from < first.offset => {
-            // What lies below the beginning that anyone was told may have expired.
-            if case.begin(key) <= from {
+            // Messages below an observed min offset may have expired.
+            if case.min_offset(key) <= from {
                 finding.add(Kind::PollSkip, [op], || {
                     let queue = case.plan.queue(key);
-                    format!("a read of {queue} from {from} begins at {}", first.offset)
+                    format!("a poll of {queue} from {from} starts at {}", first.offset)
                 });
             }
         }
@@ -94,14 +94,15 @@ fn seek(
             if let Some(send) = acked.at_or_after(key, from, op.began) {
                 finding.add(Kind::StalePoll, [send, op], || {
                     let queue = case.plan.queue(key);
-                    format!("a read of {queue} from {from} found nothing, though a message there had been acknowledged")
+                    format!("a poll of {queue} from {from} missed an acknowledged message")
                 });
             }
         }
     }
 }
 
-/// Any replica may serve a classic pull, but only a full batch may end before an acknowledged message.
+/// Any replica may serve a classic pull, but only a full batch may end before an acknowledged
+/// message.
 fn short_batch(
     case: &Case<'_>,
     op: &Op,
@@ -123,7 +124,7 @@ fn short_batch(
     }
 }
 
-fn went_on(
+fn continuation(
     case: &Case<'_>,
     (before, op): (&Op, &Op),
     key: Key,
@@ -141,13 +142,13 @@ fn went_on(
     };
     finding.add(kind, [before, op], || {
         let queue = case.plan.queue(key);
-        format!("a reader of {queue} had to go on at {next} and got {}", first.offset)
+        format!("a reader of {queue} expected offset {next}, but got {}", first.offset)
     });
 }
 
-/// Acknowledged offsets per queue, asked for by time.
+/// The acknowledged offsets of each queue, indexed by time.
 struct Acked<'a> {
-    /// By the time of the acknowledgement, with the highest offset up to there.
+    /// In completion order, each with the highest offset so far.
     by_time: BTreeMap<Key, Vec<(u64, u64, &'a Op)>>,
 }
 

@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 
 use crate::history::{Message, Op};
-use crate::judge::grants::{Deliveries, Grant};
 use crate::judge::idle::{Idle, hidden_until};
+use crate::judge::leases::{Deliveries, Lease};
 use crate::judge::{Case, Fate, Finding, Kind, MS, Sent};
 
-/// Deliveries of one message that are compared pairwise; of more, neighbours only.
+/// Up to this many deliveries of a message are compared pairwise; beyond it, only neighbours.
 const PAIRWISE: usize = 64;
 
 pub(crate) fn check(case: &Case<'_>) -> Finding {
@@ -18,20 +18,20 @@ pub(crate) fn check(case: &Case<'_>) -> Finding {
         groups.values().flat_map(|d| d.of_message.keys()).copied().collect();
     let receives = |name: &str| !case.plan.group(name).is_some_and(|group| group.pulls);
     for (name, deliveries) in groups.iter().filter(|(name, _)| receives(name)) {
-        finding.count("deliveries", deliveries.grants.len());
-        let repeated = deliveries.grants.len() - deliveries.of_message.len();
+        finding.count("deliveries", deliveries.leases.len());
+        let repeated = deliveries.leases.len() - deliveries.of_message.len();
         finding.count("deliveries beyond the first", repeated);
-        finding.count("deliveries after an ack was tried", deliveries.unwanted());
+        finding.count("deliveries after an ack was tried", deliveries.after_ack_attempt());
         losses(case, name, deliveries, &seen_by_any, &mut finding);
         redeliveries(name, deliveries, &mut finding);
-        leases(case, name, deliveries, &mut finding);
+        double_leases(case, name, deliveries, &mut finding);
         dead_letters(case, name, deliveries, &mut finding);
         stuck(case, name, deliveries, &mut finding);
     }
     finding
 }
 
-/// The messages that every group has to get.
+/// Whether every group must receive the message.
 fn is_due(case: &Case<'_>, id: Message, sent: &Sent) -> bool {
     sent.fate == Fate::Done && !sent.half && !case.sends.recalls.contains_key(&id)
 }
@@ -45,15 +45,15 @@ fn losses(
 ) {
     let Some(group) = case.plan.group(name) else { return };
     if !case.record.drained_group(name) {
-        finding.doubt(format!("{name} did not read to the end, so losses cannot be told"));
+        finding.doubt(format!("{name} was not drained, so losses cannot be checked"));
         return;
     }
     let has =
         |id: &Message| deliveries.of_message.contains_key(id) || deliveries.dead.contains_key(id);
-    // Where messages are given up, only who has read those can tell.
+    // With a limit on attempts, an unacked message may be in the dead-letter queue.
     let knows_dead = group.max_attempts.is_none() || deliveries.read_dead;
     if !knows_dead {
-        finding.doubt(format!("nobody read what was given up for {name}"));
+        finding.doubt(format!("the dead-letter queue of {name} was never read"));
     }
     for (id, sent) in &case.sends.by_id {
         if !group.keys.contains(&sent.key) {
@@ -61,9 +61,9 @@ fn losses(
         }
         if has(id) {
             if knows_dead && !deliveries.may_be_done(*id) {
-                let ops = deliveries.grants_of(*id).map(|grant| grant.op);
+                let ops = deliveries.leases_of(*id).map(|lease| lease.op);
                 finding.add(Kind::Forgotten, sent.ops(case.record).chain(ops), || {
-                    format!("{name} got {id}, never acked it, and it did not come again")
+                    format!("{id} was delivered to {name}, but never acked or redelivered")
                 });
             }
             continue;
@@ -71,11 +71,11 @@ fn losses(
         if is_due(case, *id, sent) {
             finding.add(Kind::LostWrite, sent.ops(case.record), || {
                 let part = part(case, *id, |other| has(other));
-                format!("{id} was acknowledged, {name} never got it ({part} of its sender's)")
+                format!("{id} was acknowledged, but {name} never got it ({part} of its sender's)")
             });
         } else if seen_by_any.contains(id) {
             finding.add(Kind::Vanished, sent.ops(case.record), || {
-                format!("{id} was delivered to another group, {name} never got it")
+                format!("{id} was delivered to another group, but never to {name}")
             });
         } else if sent.fate == Fate::Unknown {
             finding.count("of unknown fate and absent", 1);
@@ -83,7 +83,7 @@ fn losses(
     }
 }
 
-/// Whether a lost message lies before, between or after those of its sender that arrived.
+/// The position of a lost message relative to its sender's delivered messages.
 fn part(case: &Case<'_>, id: Message, arrived: impl Fn(&Message) -> bool) -> &'static str {
     let (first, last) = (Message(id.sender() << 32), Message(id.sender() << 32 | 0xffff_ffff));
     let before = case.sends.by_id.range(first..id).any(|(other, _)| arrived(other));
@@ -98,38 +98,38 @@ fn part(case: &Case<'_>, id: Message, arrived: impl Fn(&Message) -> bool) -> &'s
 fn redeliveries(name: &str, deliveries: &Deliveries<'_>, finding: &mut Finding) {
     for id in deliveries.acks.keys() {
         let Some(ack) = deliveries.acked(*id) else { continue };
-        for grant in deliveries.grants_of(*id).filter(|g| ack.ended < g.op.began) {
-            finding.add(Kind::RedeliveryAfterAck, [ack, grant.op], || {
+        for lease in deliveries.leases_of(*id).filter(|g| ack.ended < g.op.began) {
+            finding.add(Kind::RedeliveryAfterAck, [ack, lease.op], || {
                 format!("{id} was delivered to {name} by a receive that began after its ack")
             });
         }
     }
     for (id, read) in &deliveries.dead {
-        for grant in deliveries.grants_of(*id).filter(|g| read.ended < g.op.began) {
-            finding.add(Kind::RedeliveryAfterDeadLetter, [*read, grant.op], || {
-                format!("{id} was delivered to {name} after it was given up")
+        for lease in deliveries.leases_of(*id).filter(|g| read.ended < g.op.began) {
+            finding.add(Kind::RedeliveryAfterDeadLetter, [*read, lease.op], || {
+                format!("{id} was delivered to {name} after it was dead-lettered")
             });
         }
     }
 }
 
-/// Whether one delivery cannot have followed the other without breaking its lease.
-fn broken(case: &Case<'_>, first: &Grant<'_>, second: &Grant<'_>) -> bool {
-    let certain_to_follow = second.op.ended;
-    let impossible = certain_to_follow < first.op.began;
-    let slack = case.clock_slack(first.op.began, certain_to_follow);
-    impossible || certain_to_follow + slack < first.ends_earliest(certain_to_follow)
+/// Whether `second` cannot have followed `first` without violating its lease.
+fn conflicts(case: &Case<'_>, first: &Lease<'_>, second: &Lease<'_>) -> bool {
+    let delivered_by = second.op.ended;
+    let impossible = delivered_by < first.op.began;
+    let slack = case.clock_slack(first.op.began, delivered_by);
+    impossible || delivered_by + slack < first.ends_earliest(delivered_by)
 }
 
-fn leases(case: &Case<'_>, name: &str, deliveries: &Deliveries<'_>, finding: &mut Finding) {
-    for (id, places) in &deliveries.of_message {
-        for (n, first) in places.iter().enumerate() {
-            let reach = if places.len() <= PAIRWISE { places.len() } else { n + 2 };
-            for second in places[n + 1..].iter().take(reach.saturating_sub(n + 1)) {
-                let pair = (&deliveries.grants[*first], &deliveries.grants[*second]);
-                if broken(case, pair.0, pair.1) && broken(case, pair.1, pair.0) {
+fn double_leases(case: &Case<'_>, name: &str, deliveries: &Deliveries<'_>, finding: &mut Finding) {
+    for (id, positions) in &deliveries.of_message {
+        for (n, first) in positions.iter().enumerate() {
+            let reach = if positions.len() <= PAIRWISE { positions.len() } else { n + 2 };
+            for second in positions[n + 1..].iter().take(reach.saturating_sub(n + 1)) {
+                let pair = (&deliveries.leases[*first], &deliveries.leases[*second]);
+                if conflicts(case, pair.0, pair.1) && conflicts(case, pair.1, pair.0) {
                     finding.add(Kind::DoubleLease, [pair.0.op, pair.1.op], || {
-                        format!("{id} was delivered to {name} again within its invisible time")
+                        format!("{id} was redelivered to {name} within its invisible duration")
                     });
                 }
             }
@@ -142,11 +142,11 @@ fn dead_letters(case: &Case<'_>, name: &str, deliveries: &Deliveries<'_>, findin
     let settle = case.plan.limits.redelivery_ms * MS;
     for (id, read) in &deliveries.dead {
         let key = case.sends.by_id.get(id).map(|s| s.key);
-        let last = deliveries.grants_of(*id).max_by_key(|g| g.attempt);
+        let last = deliveries.leases_of(*id).max_by_key(|g| g.attempt);
         let known = last.map_or(0, |g| g.attempt);
-        // A receive of unknown outcome may have been one more delivery, if it came after the last: also
-        // one that was held up, and arrived when its caller had given up. So may one that was asked
-        // twice.
+        // An indeterminate receive after the last known delivery may have been another one, even if
+        // it reached the server after its client timed out. So may a receive that the access point
+        // retried.
         let after = last.map_or(0, |g| g.op.began);
         let receives = key.map_or(&[][..], |key| deliveries.receives(case, key)).iter();
         let hidden = receives.filter(|op| {
@@ -154,15 +154,15 @@ fn dead_letters(case: &Case<'_>, name: &str, deliveries: &Deliveries<'_>, findin
             !known && after < hidden_until(op, settle) && op.began < read.ended
         });
         if (known as usize) + hidden.count() < max as usize {
-            let ops = deliveries.grants_of(*id).map(|g| g.op).chain([*read]);
+            let ops = deliveries.leases_of(*id).map(|g| g.op).chain([*read]);
             finding.add(Kind::DeadLetterEarly, ops, || {
-                format!("{id} was given up for {name} after {known} of {max} deliveries")
+                format!("{id} was dead-lettered for {name} after {known} of {max} deliveries")
             });
         }
     }
-    for grant in deliveries.grants.iter().filter(|g| max < g.attempt) {
-        finding.add(Kind::DeadLetterLate, [grant.op], || {
-            format!("{} came to {name} as attempt {} of {max}", grant.id, grant.attempt)
+    for lease in deliveries.leases.iter().filter(|g| max < g.attempt) {
+        finding.add(Kind::DeadLetterLate, [lease.op], || {
+            format!("{} was delivered to {name} as attempt {} of {max}", lease.id, lease.attempt)
         });
     }
     finding.count("dead letters", deliveries.dead.len());
@@ -179,19 +179,19 @@ fn stuck(case: &Case<'_>, name: &str, deliveries: &Deliveries<'_>, finding: &mut
             if !due || deliveries.dead.contains_key(id) {
                 continue;
             }
-            if let Some((op, last)) = found_nothing(case, deliveries, &idle, *id, sent.acked) {
+            if let Some((op, last)) = empty_while_ready(case, deliveries, &idle, *id, sent.acked) {
                 let ops = sent.ops(case.record).chain(last).chain([op]);
                 finding.add(Kind::Stuck, ops, || {
-                    format!("{id} was ready for {name}, and a receive found nothing")
+                    format!("{id} was ready for {name}, but a receive was empty")
                 });
             }
         }
     }
 }
 
-/// An empty receive at a time at which the message had to be there: ready since `ready`, and each
-/// of its deliveries run out. With it comes the delivery before.
-pub(crate) fn found_nothing<'a>(
+/// Finds an empty receive while the message had to be visible: after `ready`, and outside all of
+/// its leases. Also returns the preceding delivery.
+pub(crate) fn empty_while_ready<'a>(
     case: &Case<'a>,
     deliveries: &Deliveries<'a>,
     idle: &Idle<'a>,
@@ -202,14 +202,14 @@ pub(crate) fn found_nothing<'a>(
     let gone = deliveries.may_be_acked_from(id);
     let mut from = ready;
     let mut last = None;
-    for grant in deliveries.grants_of(id) {
+    for lease in deliveries.leases_of(id) {
         // The delivery may have been made when its receive began.
-        let to = grant.op.began.min(gone);
+        let to = lease.op.began.min(gone);
         if let Some(op) = idle.within(from.saturating_add(slack), to) {
             return Some((op, last));
         }
-        from = from.max(grant.ends_latest());
-        last = Some(grant.op);
+        from = from.max(lease.ends_latest());
+        last = Some(lease.op);
     }
     idle.within(from.saturating_add(slack), gone).map(|op| (op, last))
 }

@@ -34,5 +34,6 @@ pub(super) fn check(case: &Case<'_>, finding: &mut Finding) {
 /// A group with a full disk refuses sends, and rightly stays ready for its consumers.
 fn was_served(op: &Op) -> bool {
     op.is_ok()
-        || matches!(&op.outcome, Outcome::Failed(failure) if failure.code == i32::from(Code::TooManyRequests))
+        || matches!(&op.outcome, Outcome::Failed(failure)
+            if failure.code == i32::from(Code::TooManyRequests))
 }

@@ -6,47 +6,47 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::history::{Answer, Call, Change, Group, Key, Op, Queue};
 use crate::judge::{Case, Finding, Kind, MS};
 
-/// What is counted where it is known who has what.
-const ASKED: &str = "stretches in which all were asked";
+/// The counter of intervals in which every member's assignment is known.
+const OBSERVED: &str = "stretches in which all were asked";
 
 pub(crate) fn check(case: &Case<'_>) -> Finding {
     let mut finding = Finding::default();
-    let later = later(case);
+    let added_queues = added_queues(case);
     for group in case.plan.groups.iter().filter(|group| group.pulls) {
-        let stretches = stretches(case, group);
+        let intervals = intervals(case, group);
         let assignments = assignments(case, group);
-        for stretch in &stretches {
-            owners(case, group, stretch, (&assignments, &later), &mut finding);
+        for interval in &intervals {
+            owners(case, group, interval, (&assignments, &added_queues), &mut finding);
         }
-        finding.count("stretches with settled members", stretches.len());
-        if group.exclusive && !finding.counts.contains_key(ASKED) {
-            finding.doubt(format!("nobody could tell who of {} has what", group.name));
+        finding.count("stretches with settled members", intervals.len());
+        if group.exclusive && !finding.counts.contains_key(OBSERVED) {
+            finding.doubt(format!("the queue assignment of {} was never observed", group.name));
         }
         consumed(case, group, &mut finding);
     }
     finding
 }
 
-/// A time in which a group had the same members and queues, and nothing was broken.
-struct Stretch {
+/// An interval without faults in which a group's members and queues did not change.
+struct Interval {
     from: u64,
     to: u64,
     members: BTreeSet<String>,
 }
 
-fn stretches(case: &Case<'_>, group: &Group) -> Vec<Stretch> {
-    let (settle, silence) = (case.plan.limits.rebalance_ms * MS, case.plan.limits.silence_ms * MS);
+fn intervals(case: &Case<'_>, group: &Group) -> Vec<Interval> {
+    let (settle, timeout) = (case.plan.limits.rebalance_ms * MS, case.plan.limits.silence_ms * MS);
     let mut members: BTreeSet<String> = BTreeSet::new();
-    let mut stretches = Vec::new();
-    // More queues are shared out anew, as the same ones are among other members.
+    let mut intervals = Vec::new();
+    // Adding queues triggers a rebalance, as a membership change does.
     let mut changes: Vec<(&Op, Option<(&String, Change)>)> = Vec::new();
-    // Who asks what to read says who it is, so it is in even if its joining had failed.
-    let mut inside: BTreeSet<&String> = BTreeSet::new();
+    // An assignment query registers its member, even if the join failed.
+    let mut registered: BTreeSet<&String> = BTreeSet::new();
     for op in case.record.ops.iter().filter(|op| !op.is_failed()) {
         let (member, change) = match &op.call {
             Call::Member { group: of, member, change } if *of == group.name => (member, *change),
             Call::Assignment { group: of, member }
-                if *of == group.name && !inside.contains(member) =>
+                if *of == group.name && !registered.contains(member) =>
             {
                 (member, Change::Join)
             }
@@ -58,47 +58,47 @@ fn stretches(case: &Case<'_>, group: &Group) -> Vec<Stretch> {
         };
         match change {
             Change::Join if op.ended == u64::MAX => false,
-            Change::Join => inside.insert(member),
-            Change::Leave | Change::Crash => inside.remove(member),
+            Change::Join => registered.insert(member),
+            Change::Leave | Change::Crash => registered.remove(member),
         };
         changes.push((op, Some((member, change))));
     }
-    // Until when those who are gone may still be counted on, unless they come back.
-    let mut missed: BTreeMap<&String, u64> = BTreeMap::new();
-    for (place, (op, change)) in changes.iter().enumerate() {
+    // Until when departed members may keep their queues, unless they rejoin.
+    let mut lingering: BTreeMap<&String, u64> = BTreeMap::new();
+    for (position, (op, change)) in changes.iter().enumerate() {
         if let Some((member, change)) = change {
-            missed.remove(*member);
+            lingering.remove(*member);
             if *change == Change::Join {
                 members.insert((*member).clone());
             } else {
                 members.remove(*member);
             }
-            // A good-bye that may not have arrived is none.
+            // An indeterminate leave counts as a crash.
             if *change == Change::Crash || *change == Change::Leave && !op.is_ok() {
-                missed.insert(*member, op.ended.saturating_add(silence));
+                lingering.insert(*member, op.ended.saturating_add(timeout));
             }
         }
-        let to = changes.get(place + 1).map_or(case.record.end, |(next, _)| next.began);
+        let to = changes.get(position + 1).map_or(case.record.end, |(next, _)| next.began);
         if op.ended == u64::MAX || members.is_empty() {
             continue;
         }
-        let missed = missed.values().copied().max().unwrap_or(0);
-        // What is broken meanwhile begins it anew.
+        let lingering = lingering.values().copied().max().unwrap_or(0);
+        // A fault restarts the interval.
         for (calm, until) in case.timeline.calm_stretches() {
-            let from = calm.max(op.ended).max(missed).saturating_add(settle);
+            let from = calm.max(op.ended).max(lingering).saturating_add(settle);
             let to = until.min(to);
             if from < to {
-                stretches.push(Stretch { from, to, members: members.clone() });
+                intervals.push(Interval { from, to, members: members.clone() });
             }
         }
     }
-    stretches
+    intervals
 }
 
-/// What a member was told to read.
+/// An assignment query, with its member and the assigned queues.
 type Assignment<'a> = (&'a Op, &'a str, &'a [Key]);
 
-/// What the members of a group were told, by when they asked.
+/// A group's assignment queries, in invocation order.
 fn assignments<'a>(case: &Case<'a>, group: &Group) -> Vec<Assignment<'a>> {
     let assignments = case.record.ops.iter().filter_map(|op| match (&op.call, op.answer()) {
         (Call::Assignment { group: of, member }, Some(Answer::Assignment { keys }))
@@ -111,18 +111,18 @@ fn assignments<'a>(case: &Case<'a>, group: &Group) -> Vec<Assignment<'a>> {
     assignments.collect()
 }
 
-/// What each member was told first in a stretch.
-fn told<'a>(
-    stretch: &Stretch,
+/// Each member's first assignment in an interval.
+fn first_assignments<'a>(
+    interval: &Interval,
     assignments: &[Assignment<'a>],
 ) -> BTreeMap<&'a str, (&'a Op, &'a [Key])> {
     let mut first = BTreeMap::new();
-    let begin = assignments.partition_point(|(op, ..)| op.began < stretch.from);
+    let begin = assignments.partition_point(|(op, ..)| op.began < interval.from);
     for (op, member, keys) in &assignments[begin..] {
-        if stretch.to < op.began {
+        if interval.to < op.began {
             break;
         }
-        if op.ended <= stretch.to && stretch.members.contains(*member) {
+        if op.ended <= interval.to && interval.members.contains(*member) {
             first.entry(*member).or_insert((*op, *keys));
         }
     }
@@ -132,17 +132,17 @@ fn told<'a>(
 fn owners(
     case: &Case<'_>,
     group: &Group,
-    stretch: &Stretch,
-    (assignments, later): (&[Assignment<'_>], &BTreeMap<Key, u64>),
+    interval: &Interval,
+    (assignments, added_queues): (&[Assignment<'_>], &BTreeMap<Key, u64>),
     finding: &mut Finding,
 ) {
-    let first = told(stretch, assignments);
-    if first.len() < stretch.members.len() {
+    let first = first_assignments(interval, assignments);
+    if first.len() < interval.members.len() {
         finding.count("stretches that nobody asked about", 1);
         return;
     }
-    finding.count(ASKED, 1);
-    let exists = |key: &&Key| later.get(key).is_none_or(|since| *since <= stretch.from);
+    finding.count(OBSERVED, 1);
+    let exists = |key: &&Key| added_queues.get(key).is_none_or(|since| *since <= interval.from);
     for key in group.keys.iter().filter(exists) {
         let owners: Vec<(&str, &Op)> = first
             .iter()
@@ -156,7 +156,7 @@ fn owners(
             }),
             [(one, first), (two, second), ..] if group.exclusive => {
                 finding.add(Kind::DualOwner, [*first, *second], || {
-                    format!("{queue} belongs to {one} and to {two} of {}", group.name)
+                    format!("{queue} is assigned to both {one} and {two} of {}", group.name)
                 });
             }
             _ => {}
@@ -164,9 +164,9 @@ fn owners(
     }
 }
 
-/// Since when each queue is certainly there, if it was not from the beginning; `u64::MAX` if it may not be.
-fn later(case: &Case<'_>) -> BTreeMap<Key, u64> {
-    let mut later = BTreeMap::new();
+/// The time from which each added queue definitely exists; `u64::MAX` if it may not exist.
+fn added_queues(case: &Case<'_>) -> BTreeMap<Key, u64> {
+    let mut added_queues = BTreeMap::new();
     for op in &case.record.ops {
         let Call::Extend { key, from, to } = &op.call else { continue };
         let new = |queue: &Queue| {
@@ -174,14 +174,14 @@ fn later(case: &Case<'_>) -> BTreeMap<Key, u64> {
         };
         let since = if op.is_ok() { op.ended } else { u64::MAX };
         for (key, _) in (0..).zip(&case.plan.keys).filter(|(_, queue)| new(queue)) {
-            let known = later.entry(key).or_insert(u64::MAX);
+            let known = added_queues.entry(key).or_insert(u64::MAX);
             *known = since.min(*known);
         }
     }
-    later
+    added_queues
 }
 
-/// What the members read together is the log, from its beginning, without a hole.
+/// Together, the members read each queue from offset 0 without a gap.
 fn consumed(case: &Case<'_>, group: &Group, finding: &mut Finding) {
     let mut read: BTreeMap<Key, BTreeSet<u64>> = BTreeMap::new();
     for op in &case.record.ops {
@@ -199,7 +199,7 @@ fn consumed(case: &Case<'_>, group: &Group, finding: &mut Finding) {
             if next < offset {
                 finding.add_at(Kind::LostWrite, [], || {
                     let queue = case.plan.queue(key);
-                    format!("{} never read {queue}:{next}..{offset}, and went on", group.name)
+                    format!("{} skipped {queue}:{next}..{offset}", group.name)
                 });
             }
             next = offset + 1;

@@ -13,30 +13,30 @@ use std::collections::BTreeMap;
 /// An operation on a register. `value` `None` is the state before any write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Unique {
-    /// How the caller calls it.
+    /// The caller's identifier for the operation.
     pub id: usize,
     pub write: bool,
     pub value: Option<u64>,
     pub began: u64,
-    /// `u64::MAX` for a write of unknown outcome.
+    /// `u64::MAX` for an indeterminate write.
     pub ended: u64,
 }
 
-/// Why no order explains the answers, with the operations that show it.
+/// The reason why a history is not linearizable, with the ids of the operations involved.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Wrong {
-    /// A value was read that nobody wrote.
+    /// A read returned a value that was never written.
     NoWrite { read: usize, value: u64 },
-    /// A read ended before the write of its value began.
+    /// A read completed before the write of its value was invoked.
     BeforeWrite { read: usize, write: usize },
     /// Two values would both have to be current at once.
     Overlap { first: Vec<usize>, second: Vec<usize> },
-    /// All operations on one value lie where another value was current throughout.
+    /// All operations on one value fall in an interval in which another value was current.
     Within { inner: Vec<usize>, outer: Vec<usize> },
 }
 
 impl Wrong {
-    /// The operations that show it.
+    /// The ids of the operations involved.
     #[must_use]
     pub fn ids(&self) -> Vec<usize> {
         match self {
@@ -50,7 +50,7 @@ impl Wrong {
 
 /// The operations on one value.
 struct Zone {
-    /// The one that ends first and the one that begins last.
+    /// The earliest completion and the latest invocation.
     extremes: (Unique, Unique),
     read: bool,
 }
@@ -73,11 +73,11 @@ impl Zone {
     }
 }
 
-/// Whether some order of `ops` explains what the reads returned. A write that is given must have
-/// been able to happen; one of unknown outcome (`ended` is `u64::MAX`) need not have.
+/// Checks that `ops` are linearizable. They must not include failed writes; an indeterminate write
+/// (`ended` is `u64::MAX`) need not have happened.
 ///
 /// # Panics
-/// When two writes have the same value: then this method does not apply.
+/// If two writes have the same value, because the algorithm does not apply then.
 pub fn zones(ops: &[Unique]) -> Result<(), Wrong> {
     let mut writes: BTreeMap<Option<u64>, Unique> = BTreeMap::new();
     for op in ops.iter().filter(|op| op.write) {
@@ -88,7 +88,7 @@ pub fn zones(ops: &[Unique]) -> Result<(), Wrong> {
         zones.insert(*value, Zone { extremes: (*write, *write), read: false });
     }
     for read in ops.iter().filter(|op| !op.write) {
-        // What a register holds before the first write was written before everything.
+        // The initial state counts as a write at time 0.
         let zone = match (zones.get_mut(&read.value), read.value) {
             (Some(zone), _) => zone,
             (None, Some(value)) => return Err(Wrong::NoWrite { read: read.id, value }),
@@ -109,7 +109,7 @@ pub fn zones(ops: &[Unique]) -> Result<(), Wrong> {
         }
         zone.read = true;
     }
-    // A write of unknown outcome that nobody saw need not have happened.
+    // An indeterminate write that was never read need not have happened.
     zones.retain(|_, zone| zone.read || zone.first_end() < u64::MAX);
     order_exists(zones.into_values().collect())
 }
@@ -124,9 +124,9 @@ fn order_exists(zones: Vec<Zone>) -> Result<(), Wrong> {
         }
     }
     for inner in &backward {
-        // Forward zones do not overlap, so only the last that begins before it can hold it.
+        // Forward zones do not overlap, so only the last that starts before it can contain it.
         let after = forward.partition_point(|zone| zone.first_end() < inner.last_begin());
-        let Some(outer) = after.checked_sub(1).map(|place| &forward[place]) else { continue };
+        let Some(outer) = after.checked_sub(1).map(|position| &forward[position]) else { continue };
         if inner.first_end() < outer.last_begin() {
             return Err(Wrong::Within { inner: inner.ids(), outer: outer.ids() });
         }

@@ -15,7 +15,9 @@ pub(crate) fn check(case: &Case<'_>) -> Finding {
             *first.entry(*applied).or_insert((node, digest, seen.index));
         if known != digest {
             finding.add_at(Kind::Divergence, [index, seen.index], || {
-                format!("at {applied} {known_node} has {known} and {node} has {digest}")
+                format!(
+                    "at index {applied}, {known_node} has digest {known} and {node} has {digest}"
+                )
             });
         }
     }

@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 
 use super::register::{Unique, Wrong};
 
-/// Whether some order of `ops` explains what the reads returned. `None` lies below every value.
+/// Checks that `ops` are linearizable. `None` is lower than every value.
 pub fn rising(ops: &[Unique]) -> Result<(), Wrong> {
-    // When each value was first written, and by which operation.
+    // The earliest write of each value.
     let mut written: BTreeMap<u64, Unique> = BTreeMap::new();
     for op in ops.iter().filter(|op| op.write) {
         let Some(value) = op.value else { continue };
@@ -19,7 +19,7 @@ pub fn rising(ops: &[Unique]) -> Result<(), Wrong> {
             *first = *op;
         }
     }
-    // What had to be there from when on: the highest value of all that had ended by then.
+    // The lower bound over time: the highest value of the operations completed so far.
     let mut ended: Vec<Unique> = ops.iter().copied().filter(|op| op.ended < u64::MAX).collect();
     ended.sort_unstable_by_key(|op| op.ended);
     let mut highest: Vec<Unique> = Vec::with_capacity(ended.len());
@@ -28,7 +28,7 @@ pub fn rising(ops: &[Unique]) -> Result<(), Wrong> {
         highest.push(if last.value < op.value { *op } else { last });
     }
     for read in ops.iter().filter(|op| !op.write) {
-        // Nobody can read a value before somebody writes it.
+        // A read takes effect no earlier than the write of its value.
         let since = match read.value {
             None => read.began,
             Some(value) => {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::history::{Answer, Call, Key, Message, Op, Outcome, Record};
 
-/// The best news about a message over all attempts to send it.
+/// The best outcome of all attempts to send a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fate {
     /// No attempt happened, and none ever will.
@@ -18,26 +18,25 @@ pub enum Fate {
 pub struct Sent {
     pub key: Key,
     pub fate: Fate,
-    /// When the first attempt began.
+    /// The invocation time of the first attempt.
     pub began: u64,
-    /// When the first acknowledgement came; `u64::MAX` without one.
+    /// The time of the first acknowledgement; `u64::MAX` without one.
     pub acked: u64,
-    /// What the first acknowledgement named, if it named one.
+    /// The offset in the first acknowledgement, if any.
     pub offset: Option<u64>,
-    /// Wall clock ms before which it must not be delivered.
+    /// The earliest delivery time by the wall clock, in ms.
     pub deliver_at: Option<u64>,
     pub message_group: Option<String>,
     /// Whether it is a half message of a transaction.
     pub half: bool,
-    /// Places of the attempts in [`Record::ops`].
+    /// Indexes of the attempts in [`Record::ops`].
     pub attempts: Vec<usize>,
 }
 
-/// All messages of a run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Sends {
     pub by_id: BTreeMap<Message, Sent>,
-    /// Recalls of delayed messages that may have happened: places in [`Record::ops`].
+    /// Recalls that may have taken effect, as indexes into [`Record::ops`].
     pub recalls: BTreeMap<Message, Vec<usize>>,
 }
 
@@ -45,19 +44,19 @@ impl Sends {
     #[must_use]
     pub fn of(record: &Record) -> Self {
         let mut sends = Self::default();
-        for (place, op) in record.ops.iter().enumerate() {
+        for (position, op) in record.ops.iter().enumerate() {
             match &op.call {
                 Call::Send { ids, .. } => {
                     for (nth, id) in ids.iter().enumerate() {
-                        sends.enter(place, op, *id, nth);
+                        sends.add(position, op, *id, nth);
                     }
                 }
-                Call::Prepare { tx, .. } => sends.enter(place, op, *tx, 0),
+                Call::Prepare { tx, .. } => sends.add(position, op, *tx, 0),
                 Call::Recall { id } => {
                     let refused =
                         op.is_failed() || op.answer() == Some(&Answer::Recall { done: false });
                     if !refused {
-                        sends.recalls.entry(*id).or_default().push(place);
+                        sends.recalls.entry(*id).or_default().push(position);
                     }
                 }
                 _ => {}
@@ -66,9 +65,9 @@ impl Sends {
         sends
     }
 
-    fn enter(&mut self, place: usize, op: &Op, id: Message, nth: usize) {
+    fn add(&mut self, position: usize, op: &Op, id: Message, nth: usize) {
         let sent = self.by_id.entry(id).or_insert_with(|| Sent::new(op));
-        sent.attempts.push(place);
+        sent.attempts.push(position);
         let (fate, offset) = match &op.outcome {
             Outcome::Ok(Answer::Send { offsets }) => (Fate::Done, offsets.get(nth).copied()),
             Outcome::Ok(_) => (Fate::Done, None),
@@ -81,9 +80,7 @@ impl Sends {
             sent.offset = offset;
         }
     }
-}
 
-impl Sends {
     /// The messages of each queue, in the order of their ids.
     #[must_use]
     pub fn by_key(&self) -> BTreeMap<Key, Vec<(Message, &Sent)>> {
@@ -102,7 +99,7 @@ impl Sent {
             _ => (None, None),
         };
         Self {
-            key: op.call.key().expect("what is sent has a queue"),
+            key: op.call.key().expect("a send has a queue"),
             fate: Fate::Failed,
             began: op.began,
             acked: u64::MAX,
@@ -116,6 +113,6 @@ impl Sent {
 
     /// The operations that tried to send it.
     pub fn ops<'r>(&self, record: &'r Record) -> impl Iterator<Item = &'r Op> {
-        self.attempts.iter().map(|place| &record.ops[*place])
+        self.attempts.iter().map(|position| &record.ops[*position])
     }
 }

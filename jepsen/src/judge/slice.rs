@@ -10,21 +10,21 @@ use crate::judge::Anomaly;
 
 /// Operations shown before and after those of the anomaly.
 const NEIGHBOURS: usize = 20;
-/// Events on each side among which neighbours are looked for: a long history is not searched whole
-/// for each anomaly.
+/// Events on each side that are searched for neighbours, so that a long history is not scanned for
+/// each anomaly.
 const REACH: u64 = 100_000;
 
-/// A part of a history.
+/// An excerpt of a history.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Slice {
     pub anomaly: Anomaly,
-    /// Lines of the history, in their order.
+    /// In history order.
     pub lines: Vec<String>,
-    /// Which of them are the anomaly's own.
+    /// For each line, whether it is an event of the anomaly.
     pub own: Vec<bool>,
 }
 
-/// What an event is about, as far as that makes it a neighbour.
+/// An object that an event refers to. Events with a common subject are neighbours.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Subject<'a> {
     Key(u32),
@@ -95,7 +95,7 @@ fn of_answer(answer: &Answer) -> Vec<Subject<'_>> {
 pub fn slice(events: &[Event], anomaly: &Anomaly) -> Slice {
     let at = |index: &u64| usize::try_from(*index).ok().and_then(|index| events.get(index));
     let own: Vec<&Event> = anomaly.events.iter().filter_map(at).collect();
-    // Messages tell more than queues: whoever shares a message comes first.
+    // Events on the same message rank before those on the same queue.
     let about: BTreeSet<Subject<'_>> = own.iter().flat_map(|e| subjects(&e.body)).collect();
     let messages: BTreeSet<&Subject<'_>> =
         about.iter().filter(|s| matches!(s, Subject::Message(_))).collect();
@@ -107,7 +107,7 @@ pub fn slice(events: &[Event], anomaly: &Anomaly) -> Slice {
     let near = |event: &&Event| event.index.abs_diff(first).min(event.index.abs_diff(last));
     let from = first.saturating_sub(REACH);
     let around = events.iter().skip(usize::try_from(from).unwrap_or(usize::MAX));
-    let mut akin: Vec<(bool, u64, &Event)> = around
+    let mut related: Vec<(bool, u64, &Event)> = around
         .take_while(|event| event.index <= last.saturating_add(REACH))
         .filter_map(|event| {
             let of = subjects(&event.body);
@@ -117,9 +117,9 @@ pub fn slice(events: &[Event], anomaly: &Anomaly) -> Slice {
                 .then(|| (!same, near(&event), event))
         })
         .collect();
-    akin.sort_by_key(|(other, near, _)| (*other, *near));
-    shown.extend(akin.iter().take(2 * NEIGHBOURS).map(|(_, _, event)| event.index));
-    // A request is shown with its outcome, and an outcome with its request.
+    related.sort_by_key(|(other, near, _)| (*other, *near));
+    shown.extend(related.iter().take(2 * NEIGHBOURS).map(|(_, _, event)| event.index));
+    // Invocations and completions are shown in pairs.
     let with: Vec<u64> = shown.iter().filter_map(|index| partner(events, at(index)?)).collect();
     shown.extend(with);
     let shown: Vec<&Event> = shown.iter().filter_map(at).collect();
@@ -132,12 +132,12 @@ pub fn slice(events: &[Event], anomaly: &Anomaly) -> Slice {
 
 /// The completion of an invocation, or the invocation of a completion.
 fn partner(events: &[Event], event: &Event) -> Option<u64> {
-    let place = usize::try_from(event.index).ok()?;
+    let position = usize::try_from(event.index).ok()?;
     let mine = |other: &&Event| other.process == event.process;
     match event.body {
-        Body::Invoke { .. } => events[place + 1..].iter().find(mine).map(|e| e.index),
+        Body::Invoke { .. } => events[position + 1..].iter().find(mine).map(|e| e.index),
         Body::Ok(_) | Body::Fail { .. } | Body::Info { .. } => {
-            events[..place].iter().rev().find(mine).map(|e| e.index)
+            events[..position].iter().rev().find(mine).map(|e| e.index)
         }
         Body::Fault(_) | Body::Observed(_) => None,
     }

@@ -3,19 +3,20 @@
 use crate::history::{Call, Op};
 use crate::judge::{Case, Finding, Kind, MS};
 
-/// Attempts that lie further apart are not one stretch: nobody knows what was between them.
+/// A longer pause between attempts ends an interval, because the cluster may have served then.
 const PAUSE: u64 = 2_000 * MS;
 
-/// Attempts without any success in between, from the beginning of the first to the end of the last.
+/// Failed attempts without a success between them, from the first invocation to the last
+/// completion.
 #[derive(Debug, Clone, Copy)]
-struct Stretch<'a> {
+struct Interval<'a> {
     first: &'a Op,
     last: &'a Op,
     until: u64,
 }
 
-/// Adds the stretches that are longer than allowed, of all clients together, or else of those that asked
-/// one node: a client may know no other.
+/// Reports intervals over the limit for the whole cluster, or else for each node, because a client
+/// may know only one.
 pub(super) fn check(case: &Case<'_>, finding: &mut Finding) {
     if add(case, None, finding) {
         return;
@@ -25,14 +26,14 @@ pub(super) fn check(case: &Case<'_>, finding: &mut Finding) {
     }
 }
 
-/// Adds one stretch at the most for each time of calm; whether there was any.
+/// Reports at most one interval per fault-free period, and returns whether there was any.
 fn add(case: &Case<'_>, node: Option<&str>, finding: &mut Finding) -> bool {
     let sends = case.record.ops.iter().filter(|op| node.is_none() || op.node.as_deref() == node);
     let sends = sends.filter(|op| matches!(op.call, Call::Send { .. } | Call::Prepare { .. }));
     let (done, mut failed): (Vec<&Op>, Vec<&Op>) = sends.partition(|op| op.is_ok());
     let mut done: Vec<u64> = done.iter().map(|op| op.ended).collect();
     done.sort_unstable();
-    // What was never answered tells nothing of when it failed.
+    // An operation without a completion has no failure time.
     failed.retain(|op| op.ended != u64::MAX);
     failed.sort_by_key(|op| op.began);
     let limit = case.plan.limits.standstill_ms;
@@ -40,39 +41,39 @@ fn add(case: &Case<'_>, node: Option<&str>, finding: &mut Finding) -> bool {
     for (from, to) in case.timeline.calm_stretches() {
         let first = failed.partition_point(|op| op.began < from);
         let calm = failed[first..].iter().take_while(|op| op.began < to);
-        let mut longest: Option<Stretch<'_>> = None;
-        let mut now: Option<Stretch<'_>> = None;
+        let mut longest: Option<Interval<'_>> = None;
+        let mut now: Option<Interval<'_>> = None;
         for op in calm.filter(|op| op.ended <= to) {
-            let goes_on = now.filter(|now| {
+            let continued = now.filter(|now| {
                 op.began <= now.until + PAUSE && !any_within(&done, now.first.began, op.ended)
             });
-            let stretch = match goes_on {
-                Some(now) => Stretch { last: op, until: now.until.max(op.ended), ..now },
-                // One that hangs while others succeed begins nothing.
+            let interval = match continued {
+                Some(now) => Interval { last: op, until: now.until.max(op.ended), ..now },
+                // An attempt that hangs while others succeed does not start an interval.
                 None if any_within(&done, op.began, op.ended) => {
                     now = None;
                     continue;
                 }
-                None => Stretch { first: op, last: op, until: op.ended },
+                None => Interval { first: op, last: op, until: op.ended },
             };
-            now = Some(stretch);
-            if longest.is_none_or(|longest| length(longest) < length(stretch)) {
-                longest = Some(stretch);
+            now = Some(interval);
+            if longest.is_none_or(|longest| length(longest) < length(interval)) {
+                longest = Some(interval);
             }
         }
         if let Some(longest) = longest.filter(|longest| limit * MS < length(*longest)) {
             found = true;
             finding.add(Kind::Standstill, [longest.first, longest.last], || {
-                let (ms, place) = (length(longest) / MS, node.unwrap_or("any node"));
-                format!("no send at {place} for {ms} ms without any fault, {limit} are allowed")
+                let (ms, target) = (length(longest) / MS, node.unwrap_or("any node"));
+                format!("no send to {target} succeeded for {ms} ms without a fault (limit {limit})")
             });
         }
     }
     found
 }
 
-fn length(stretch: Stretch<'_>) -> u64 {
-    stretch.until - stretch.first.began
+fn length(interval: Interval<'_>) -> u64 {
+    interval.until - interval.first.began
 }
 
 fn any_within(sorted: &[u64], from: u64, to: u64) -> bool {

@@ -5,6 +5,7 @@
 
 mod acl;
 mod availability;
+mod builder;
 mod coverage;
 mod delay;
 mod fifo;
@@ -18,7 +19,6 @@ mod rebalance;
 mod registers;
 mod slice;
 mod standstill;
-mod story;
 mod timeline;
 mod txn;
 mod verdict;

@@ -4,52 +4,51 @@ use std::collections::BTreeMap;
 
 use crate::history::{Observation, Op, Phase, Record};
 use crate::judge::MS;
-use crate::judge::reigns::Reigns;
+use crate::judge::leaderships::Leaderships;
 
-/// One fault, from the first touch to the moment at which the cluster served again.
+/// One fault, from its invocation until the cluster was ready again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Band {
     pub fault: u64,
     pub class: String,
     pub targets: Vec<String>,
     pub began: u64,
-    /// When it was known to bite, if it ever was.
+    /// When it was known to be in effect, if ever.
     pub installed: Option<u64>,
-    /// When it was taken away; absent if it never was.
+    /// When it was healed, if ever.
     pub healed: Option<u64>,
-    /// The first sighting of a ready cluster after that; `u64::MAX` if there is none.
+    /// The first observation of a ready cluster after the heal; `u64::MAX` if there is none.
     pub settled: u64,
     pub leader: bool,
     pub majority: bool,
     pub lost_bytes: u64,
-    /// By how much it moved a wall clock that may have become the log's, in ms: that of a node which
-    /// may have led meanwhile.
+    /// The clock shift in ms, if a target may have been leader and so have set the log time.
     pub skew_ms: u64,
     pub round_trip_ms: u64,
     /// Indexes of its events.
     pub events: Vec<u64>,
 }
 
-/// The faults of a run in the order of their beginnings, without those that touched nobody.
+/// The faults of a run in invocation order, except those that affected no node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Timeline {
     pub bands: Vec<Band>,
-    /// How many had no safe target, or no effect, per class.
+    /// The number of faults without a safe target or an effect, per class.
     pub skipped: BTreeMap<String, u64>,
-    /// Stretches of time in which nothing was broken, in order.
+    /// Fault-free intervals, in order.
     calm: Vec<(u64, u64)>,
-    reigns: Reigns,
+    leaderships: Leaderships,
 }
 
 impl Timeline {
     #[must_use]
     pub fn of(record: &Record) -> Self {
-        let mut timeline = Self { reigns: Reigns::of(record), ..Self::default() };
+        let mut timeline = Self { leaderships: Leaderships::of(record), ..Self::default() };
         let mut open: BTreeMap<u64, Band> = BTreeMap::new();
         for seen in &record.faults {
             let fault = &seen.what;
             if fault.phase == Phase::Skipped {
-                // Whoever was touched for it was away until now.
+                // If injection had begun, its targets were affected until now.
                 if let Some(band) = open.get_mut(&fault.fault) {
                     band.healed = Some(seen.time);
                     band.events.push(seen.index);
@@ -93,7 +92,7 @@ impl Timeline {
         timeline.bands.sort_by_key(|b| (b.began, b.fault));
         for band in &mut timeline.bands {
             let until = band.healed.unwrap_or(u64::MAX);
-            let led = |node: &String| timeline.reigns.may_have_led(node, band.began, until);
+            let led = |node: &String| timeline.leaderships.may_have_led(node, band.began, until);
             if !band.leader && !band.targets.iter().any(led) {
                 band.skew_ms = 0;
             }
@@ -126,7 +125,7 @@ impl Timeline {
         }
     }
 
-    /// The stretch without any fault that holds all of `began..ended`.
+    /// The fault-free interval that contains `began..ended`.
     #[must_use]
     pub fn calm(&self, began: u64, ended: u64) -> Option<(u64, u64)> {
         let after = self.calm.partition_point(|(from, _)| *from <= began);
@@ -134,37 +133,36 @@ impl Timeline {
         (ended <= to).then_some((from, to))
     }
 
-    /// Whether the leader was hit or replaced while this was under way. Then an access point may have
-    /// asked twice, and the answer is the second one's: what the first one did went down with the
+    /// Whether the leader had a fault or changed during `op`. The access point may then have
+    /// retried, and the response is the retry's: that of the first attempt was lost with the
     /// leader.
     #[must_use]
     pub fn leader_was_hit(&self, op: &Op) -> bool {
         let mut hits = self.bands.iter().filter(|band| band.leader);
         hits.any(|band| band.began < op.ended && op.began < band.healed.unwrap_or(u64::MAX))
-            || self.reigns.may_have_changed(op.began, op.ended)
+            || self.leaderships.may_have_changed(op.began, op.ended)
     }
 
-    /// The stretches without any fault, in order.
+    /// The fault-free intervals, in order.
     pub fn calm_stretches(&self) -> impl Iterator<Item = (u64, u64)> {
         self.calm.iter().copied()
     }
 
-    /// The beginning of the first calm stretch that reaches beyond `time`: when the cluster had
-    /// settled, or has been calm since.
+    /// The start of the first fault-free interval that ends after `time`.
     #[must_use]
     pub fn settled_at(&self, time: u64) -> u64 {
         let next = self.calm.partition_point(|(_, to)| *to <= time);
         self.calm.get(next).map_or(u64::MAX, |(from, _)| *from)
     }
 
-    /// By how much the log's time may have jumped in `from..to`, in ms.
+    /// By how much the log time may have jumped in `from..to`, in ms.
     #[must_use]
     pub fn jumped_ms(&self, from: u64, to: u64) -> u64 {
         self.skewed(from, to, |band| band.settled)
     }
 
-    /// By how much the log's time may have been wrong in `from..to`, in ms. Once it is ahead, it runs
-    /// at half speed until the clocks have caught up.
+    /// By how much the log time may have been wrong in `from..to`, in ms. Once ahead, it runs at
+    /// half speed until the clocks have caught up.
     #[must_use]
     pub fn skewed_ms(&self, from: u64, to: u64) -> u64 {
         self.skewed(from, to, |band| {
@@ -177,7 +175,7 @@ impl Timeline {
         bands.map(|band| band.skew_ms).max().unwrap_or(0)
     }
 
-    /// When the last fault was taken away; absent if one never was.
+    /// The time of the last heal; `None` if a fault was never healed.
     #[must_use]
     pub fn last_heal(&self) -> Option<u64> {
         self.bands.iter().map(|b| b.healed).try_fold(0, |last, healed| Some(last.max(healed?)))

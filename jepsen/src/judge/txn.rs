@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::history::{Answer, Call, Message, Op, Resolution};
-use crate::judge::grants::Deliveries;
+use crate::judge::leases::Deliveries;
 use crate::judge::{Case, Fate, Finding, Kind, MS};
 
-/// Everything about one transaction.
+/// The operations of one transaction.
 #[derive(Default)]
 struct Transfer<'a> {
     from: u32,
@@ -16,9 +16,9 @@ struct Transfer<'a> {
     fate: Option<Fate>,
     /// When the half message was acknowledged; `u64::MAX` if it never was.
     prepared: u64,
-    /// What its producer decided, or, where somebody else asked for the opposite, what was confirmed.
+    /// The producer's decision, or the confirmed outcome if both outcomes were requested.
     decided: Option<Resolution>,
-    /// Both ends were asked for, and neither was confirmed.
+    /// Both outcomes were requested, and neither was confirmed.
     open: bool,
     ends: Vec<(&'a Op, Resolution)>,
     checks: Vec<(&'a Op, Resolution)>,
@@ -26,28 +26,28 @@ struct Transfer<'a> {
 }
 
 impl<'a> Transfer<'a> {
-    /// Requests and answers to checks that may have resolved it so.
-    fn asked(&self, for_it: Resolution) -> impl Iterator<Item = &'a Op> {
+    /// End requests and check responses that may have resolved it as `resolution`.
+    fn requested(&self, resolution: Resolution) -> impl Iterator<Item = &'a Op> {
         let all = self.ends.iter().chain(&self.checks);
-        all.filter(move |(op, how)| *how == for_it && !op.is_failed()).map(|(op, _)| *op)
+        all.filter(move |(op, how)| *how == resolution && !op.is_failed()).map(|(op, _)| *op)
     }
 
     /// The first confirmed end of this kind.
-    fn confirmed(&self, as_it: Resolution) -> Option<&'a Op> {
-        let ends = self.ends.iter().filter(move |(op, how)| *how == as_it && op.is_ok());
+    fn confirmed(&self, resolution: Resolution) -> Option<&'a Op> {
+        let ends = self.ends.iter().filter(move |(op, how)| *how == resolution && op.is_ok());
         ends.map(|(op, _)| *op).min_by_key(|op| op.ended)
     }
 }
 
 pub(crate) fn check(case: &Case<'_>) -> Finding {
     let mut finding = Finding::default();
-    let (transfers, given_up) = transfers(case);
+    let (transfers, parked) = transfers(case);
     finding.count("transactions", transfers.len());
-    finding.count("given up", given_up.len());
+    finding.count("given up", parked.len());
     let groups = Deliveries::of(case);
     for (tx, transfer) in &transfers {
         conflict(*tx, transfer, &mut finding);
-        questions(case, *tx, transfer, &given_up, &mut finding);
+        transaction_checks(case, *tx, transfer, &parked, &mut finding);
     }
     for (name, deliveries) in &groups {
         let Some(group) = case.plan.group(name) else { continue };
@@ -62,11 +62,10 @@ pub(crate) fn check(case: &Case<'_>) -> Finding {
         }
         if case.record.drained_group(name) {
             let mine: Vec<_> = transfers.iter().filter(|(tx, _)| mine(tx)).collect();
-            arrivals(name, &mine, deliveries, &given_up, &mut finding);
-            balances(name, &mine, deliveries, &given_up, &mut finding);
+            arrivals(name, &mine, deliveries, &parked, &mut finding);
+            balances(name, &mine, deliveries, &parked, &mut finding);
         } else {
-            finding
-                .doubt(format!("{name} did not read to the end, so lost commits cannot be told"));
+            finding.doubt(format!("{name} was not drained, so lost commits cannot be checked"));
         }
     }
     finding
@@ -74,8 +73,8 @@ pub(crate) fn check(case: &Case<'_>) -> Finding {
 
 fn transfers<'a>(case: &Case<'a>) -> (BTreeMap<Message, Transfer<'a>>, BTreeSet<Message>) {
     let mut transfers: BTreeMap<Message, Transfer<'_>> = BTreeMap::new();
-    let mut given_up = BTreeSet::new();
-    let mut unanswered = Vec::new();
+    let mut parked = BTreeSet::new();
+    let mut indeterminate = Vec::new();
     for op in &case.record.ops {
         match (&op.call, op.answer()) {
             (Call::Prepare { tx, from, to, amount, .. }, _) => {
@@ -95,27 +94,27 @@ fn transfers<'a>(case: &Case<'a>) -> (BTreeMap<Message, Transfer<'a>>, BTreeSet<
             (Call::Check { tx }, Some(Answer::Check { resolution })) => {
                 transfers.entry(*tx).or_default().checks.push((op, *resolution));
             }
-            (Call::Check { tx }, None) if !op.is_failed() => unanswered.push((*tx, op)),
-            (Call::Parked {}, Some(Answer::Parked { txs })) => given_up.extend(txs),
+            (Call::Check { tx }, None) if !op.is_failed() => indeterminate.push((*tx, op)),
+            (Call::Parked {}, Some(Answer::Parked { txs })) => parked.extend(txs),
             _ => {}
         }
     }
-    // The cluster asked, and may have got the answer although nobody heard that it did: what the
-    // producer's ledger says, in which what nobody decided is a rollback.
-    for (tx, op) in unanswered {
+    // An indeterminate check response may have reached the cluster. It carries the producer's
+    // decision, and an undecided transaction counts as a rollback.
+    for (tx, op) in indeterminate {
         let transfer = transfers.entry(tx).or_default();
-        let said = transfer.decided.unwrap_or(Resolution::Rollback);
-        transfer.checks.push((op, said));
+        let response = transfer.decided.unwrap_or(Resolution::Rollback);
+        transfer.checks.push((op, response));
     }
     for transfer in transfers.values_mut() {
-        let asked = |how| transfer.ends.iter().any(|(_, asked)| *asked == how);
-        if asked(Resolution::Commit) && asked(Resolution::Rollback) {
+        let requested = |how| transfer.ends.iter().any(|(_, end)| *end == how);
+        if requested(Resolution::Commit) && requested(Resolution::Rollback) {
             let ends = [Resolution::Commit, Resolution::Rollback];
             let confirmed = ends.into_iter().find(|how| transfer.confirmed(*how).is_some());
             (transfer.decided, transfer.open) = (confirmed, confirmed.is_none());
         }
     }
-    (transfers, given_up)
+    (transfers, parked)
 }
 
 fn conflict(tx: Message, transfer: &Transfer<'_>, finding: &mut Finding) {
@@ -135,54 +134,54 @@ fn visibility(
     deliveries: &Deliveries<'_>,
     finding: &mut Finding,
 ) {
-    let Some(first) = deliveries.grants_of(tx).next() else { return };
+    let Some(first) = deliveries.leases_of(tx).next() else { return };
     let prepare = transfer.prepare.into_iter();
-    let asked = transfer.asked(Resolution::Commit).map(|op| op.began).min();
+    let requested = transfer.requested(Resolution::Commit).map(|op| op.began).min();
     if let Some(rollback) = transfer.confirmed(Resolution::Rollback) {
         let ops = prepare.chain([rollback, first.op]);
         finding.add(Kind::PhantomCommit, ops, || format!("{name} got {tx}, which was rolled back"));
-    } else if asked.is_none() && transfer.decided == Some(Resolution::Rollback) {
+    } else if requested.is_none() && transfer.decided == Some(Resolution::Rollback) {
         finding.add(Kind::PhantomCommit, prepare.chain([first.op]), || {
-            format!("{name} got {tx}, of which its producer decided a rollback")
+            format!("{name} got {tx}, which its producer decided to roll back")
         });
-    } else if asked.is_none_or(|asked| first.op.ended < asked) {
+    } else if requested.is_none_or(|requested| first.op.ended < requested) {
         finding.add(Kind::EarlyHalf, prepare.chain([first.op]), || {
-            format!("{name} got {tx} before anybody asked for its commit")
+            format!("{name} got {tx} before its commit was invoked")
         });
     }
 }
 
-/// Whether a transaction has to be delivered once everything is quiet.
-fn must_arrive(tx: Message, transfer: &Transfer<'_>, given_up: &BTreeSet<Message>) -> bool {
+/// Whether a transaction must have been delivered by the end of the drain.
+fn must_arrive(tx: Message, transfer: &Transfer<'_>, parked: &BTreeSet<Message>) -> bool {
     let confirmed = transfer.confirmed(Resolution::Commit).is_some();
     let decided = transfer.decided == Some(Resolution::Commit) && transfer.fate == Some(Fate::Done);
-    confirmed || decided && !given_up.contains(&tx)
+    confirmed || decided && !parked.contains(&tx)
 }
 
 fn arrivals(
     name: &str,
     transfers: &[(&Message, &Transfer<'_>)],
     deliveries: &Deliveries<'_>,
-    given_up: &BTreeSet<Message>,
+    parked: &BTreeSet<Message>,
     finding: &mut Finding,
 ) {
     for (tx, transfer) in transfers {
         let arrived = deliveries.of_message.contains_key(tx) || deliveries.dead.contains_key(tx);
-        if !arrived && must_arrive(**tx, transfer, given_up) {
+        if !arrived && must_arrive(**tx, transfer, parked) {
             let ops = transfer.prepare.into_iter().chain(transfer.ends.iter().map(|(op, _)| *op));
             finding.add(Kind::LostCommit, ops, || {
-                format!("{tx} was committed, and {name} never got it")
+                format!("{tx} was committed, but {name} never got it")
             });
         }
     }
 }
 
-/// Senders are debited for what they committed, receivers are credited for what came, once each.
+/// Each commit debits its source account, and each delivered transfer credits its target once.
 fn balances(
     name: &str,
     transfers: &[(&Message, &Transfer<'_>)],
     deliveries: &Deliveries<'_>,
-    given_up: &BTreeSet<Message>,
+    parked: &BTreeSet<Message>,
     finding: &mut Finding,
 ) {
     let mut accounts: BTreeMap<u32, i128> = BTreeMap::new();
@@ -190,7 +189,7 @@ fn balances(
     for (tx, transfer) in transfers.iter().filter(|(_, transfer)| !transfer.open) {
         let amount = i128::from(transfer.amount);
         let debited = transfer.decided == Some(Resolution::Commit)
-            && (deliveries.of_message.contains_key(tx) || must_arrive(**tx, transfer, given_up));
+            && (deliveries.of_message.contains_key(tx) || must_arrive(**tx, transfer, parked));
         let credited = deliveries.of_message.contains_key(tx) || deliveries.dead.contains_key(tx);
         if debited {
             *accounts.entry(transfer.from).or_default() -= amount;
@@ -211,11 +210,11 @@ fn balances(
     }
 }
 
-fn questions(
+fn transaction_checks(
     case: &Case<'_>,
     tx: Message,
     transfer: &Transfer<'_>,
-    given_up: &BTreeSet<Message>,
+    parked: &BTreeSet<Message>,
     finding: &mut Finding,
 ) {
     let limits = &case.plan.limits;
@@ -233,23 +232,23 @@ fn questions(
             let calm = case.timeline.calm(resolved.ended, check.began).is_some();
             if calm {
                 finding.add(Kind::CheckAfterResolve, [resolved, *check], || {
-                    format!("the producer of {tx} was asked long after its end was confirmed")
+                    format!("{tx} was checked long after its outcome was confirmed")
                 });
             }
         }
         return;
     }
-    // An end of unknown outcome may have been the end.
-    let silent = transfer.ends.iter().all(|(op, _)| op.is_failed());
-    if !silent || !transfer.checks.is_empty() || transfer.fate != Some(Fate::Done) {
+    // An indeterminate end may have resolved it.
+    let unresolved = transfer.ends.iter().all(|(op, _)| op.is_failed());
+    if !unresolved || !transfer.checks.is_empty() || transfer.fate != Some(Fate::Done) {
         return;
     }
-    // Faults that come often leave no time to ask in between; after the last one there must be.
+    // Frequent faults may leave no time for a check, so only the time after the last one counts.
     let Some((settled, _)) = case.timeline.calm(case.record.end, case.record.end) else { return };
     let due = transfer.prepared.max(settled).saturating_add(timeout + interval + slack);
-    if due < case.record.end && !given_up.contains(&tx) {
+    if due < case.record.end && !parked.contains(&tx) {
         finding.add(Kind::CheckMissing, transfer.prepare, || {
-            format!("{tx} was left without an end, and nobody asked its producer")
+            format!("{tx} was unresolved, but its producer got no transaction check")
         });
     }
 }

@@ -1,4 +1,4 @@
 //! Time units of the checkers.
 
-/// Nanoseconds of a millisecond.
+/// Nanoseconds per millisecond.
 pub(crate) const MS: u64 = 1_000_000;

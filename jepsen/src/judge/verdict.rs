@@ -13,23 +13,23 @@ use crate::judge::{
     replicas, txn,
 };
 
-/// How many anomalies the text of a judgement shows.
+/// The number of anomalies that a result prints.
 const SHOWN: usize = 20;
 
-/// What a run amounts to: `results.json`.
+/// The results of a run: `results.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Judgement {
     pub valid: Validity,
-    /// One finding per promise.
+    /// One finding per guarantee.
     pub property: BTreeMap<String, Finding>,
-    /// Whether enough happened.
+    /// Whether the run had enough operations and faults.
     pub coverage: Finding,
-    /// Whether the cluster came back as a whole.
+    /// Whether the cluster recovered with all its members.
     pub lifecycle: Finding,
-    /// Whether it came back soon enough.
+    /// Whether it recovered in time.
     pub availability: Finding,
     pub recoveries: Vec<Recovery>,
-    /// What the run itself could not do.
+    /// A failure of the harness.
     #[serde(default)]
     pub harness: Option<String>,
     pub run: String,
@@ -39,7 +39,7 @@ pub struct Judgement {
 
 type Checker = fn(&Case<'_>) -> Finding;
 
-/// Workloads whose queues are read by offset, in the end from every replica.
+/// Workloads whose queues are read by offset, and from every replica in the final reads.
 const READ_BY_OFFSET: &[Workload] = &[
     Workload::Log,
     Workload::Offset,
@@ -50,7 +50,7 @@ const READ_BY_OFFSET: &[Workload] = &[
     Workload::Acl,
 ];
 
-/// The checkers, with the workloads that call for them; none calls for those that always apply.
+/// The checkers and their workloads. A checker without workloads always applies.
 const TABLE: &[(&str, &[Workload], Checker)] = &[
     ("messages", &[], messages::check),
     ("replicas", &[], replicas::check),
@@ -79,7 +79,6 @@ const TABLE: &[(&str, &[Workload], Checker)] = &[
     ("acl", &[Workload::Acl], acl::check),
 ];
 
-/// The names of the checkers.
 pub const CHECKERS: &[&str] = &[
     "messages",
     "replicas",
@@ -96,13 +95,13 @@ pub const CHECKERS: &[&str] = &[
     "acl",
 ];
 
-/// Judges a run.
+/// Checks a run with all applicable checkers.
 #[must_use]
 pub fn judge(plan: &Plan, record: &Record) -> Judgement {
     judge_with(plan, record, &[])
 }
 
-/// Judges a run with these checkers of properties only; with all that apply if none is named.
+/// Checks a run with the property checkers in `only`, or with all applicable ones if it is empty.
 #[must_use]
 pub fn judge_with(plan: &Plan, record: &Record, only: &[String]) -> Judgement {
     let case = Case::new(plan, record);
@@ -116,20 +115,20 @@ pub fn judge_with(plan: &Plan, record: &Record, only: &[String]) -> Judgement {
         .collect();
     let mut coverage = coverage::check(&case);
     for name in only.iter().filter(|name| !property.contains_key(*name)) {
-        coverage.doubt(format!("{name} judges none of the workloads of this run"));
+        coverage.doubt(format!("checker {name} applies to no workload of this run"));
     }
     let (mut lifecycle, mut availability) = (lifecycle::check(&case), availability::check(&case));
     let stopped = plan.beyond_model && lifecycle.is_stopped();
     if availability::is_busy(&case) {
         let timed = property.values_mut().chain([&mut lifecycle, &mut availability]);
-        timed.for_each(Finding::doubt_times);
+        timed.for_each(Finding::discount_timing);
     }
-    // Where nobody promises that it goes on, enough may not have happened either.
+    // Beyond the fault model the cluster may stop, and then coverage cannot be required either.
     if stopped {
         let all = [&mut coverage, &mut lifecycle, &mut availability];
-        property.values_mut().chain(all).for_each(Finding::forgive_stops);
+        property.values_mut().chain(all).for_each(Finding::ignore_outage);
         lifecycle.count("stopped for good", 1);
-        // What the run could not do is no matter of the cluster.
+        // A harness failure still makes the run inconclusive.
         coverage.doubts.extend(coverage::harness(&case).map(str::to_owned));
     }
     let parts = property.values().chain([&coverage, &lifecycle, &availability]);
@@ -174,7 +173,7 @@ impl Judgement {
         found.flat_map(|found| &found.examples)
     }
 
-    /// Why the run cannot show that nothing is wrong.
+    /// The reasons why the run is inconclusive, each with its checker's name.
     pub fn doubts(&self) -> impl Iterator<Item = (&str, &str)> {
         self.findings().flat_map(|(name, f)| f.doubts.iter().map(move |doubt| (name, &**doubt)))
     }

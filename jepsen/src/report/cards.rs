@@ -42,12 +42,12 @@ pub(super) fn cards(case: &Case<'_>, slices: &[Slice], judgement: &Judgement) ->
     if html.is_empty() { html } else { format!("<section><h2>Anomalies</h2>{html}</section>\n") }
 }
 
-/// The events that show it, and, on demand, what happened around them.
+/// The anomaly's events, and a collapsed table with their neighbours.
 fn lines(slice: &Slice, html: &mut String) {
     let all = || slice.lines.iter().zip(&slice.own);
     table(all().filter(|(_, own)| **own), html);
     let count = slice.lines.len();
-    put(html, format_args!("<details><summary>{count} events with those around it</summary>\n"));
+    put(html, format_args!("<details><summary>{count} events, with context</summary>\n"));
     table(all(), html);
     html.push_str("</details>\n");
 }

@@ -6,16 +6,16 @@ use crate::judge::{Band, Case, MS};
 
 use super::html::escape;
 
-/// The width of a chart, and the space for its scale at the left, in pixels.
+/// The width of a chart and its margins, in pixels. The left margin holds the y axis.
 const WIDTH: f64 = 1_000.0;
 pub(super) const LEFT: f64 = 64.0;
 const RIGHT: f64 = 12.0;
-/// Space for the scale of time at the bottom, and for one lane of faults at the top.
+/// The heights of the time axis at the bottom, and of one fault lane at the top.
 const BOTTOM: f64 = 22.0;
 const LANE: f64 = 6.0;
 /// Lanes of faults at the top; more classes share the last one.
 const LANES: usize = 12;
-/// Colours of the style sheet.
+/// The number of colours in the style sheet.
 pub(super) const COLOURS: usize = 6;
 
 /// The value axis of one chart.
@@ -25,7 +25,7 @@ pub(super) enum Scale {
     Log { from: f64, to: f64 },
 }
 
-/// Where things lie.
+/// The time axis and fault lanes that all charts share.
 pub(super) struct Canvas {
     end: u64,
     bands: Vec<(Band, usize)>,
@@ -49,22 +49,22 @@ impl Canvas {
         Self { end: case.record.end.max(MS), bands, lanes }
     }
 
-    /// Nanoseconds from edge to edge.
+    /// The length of the time axis, in ns.
     pub(super) fn end(&self) -> u64 {
         self.end
     }
 
-    /// How far to the right a time is.
+    /// The x coordinate of a time.
     pub(super) fn x(&self, time: u64) -> f64 {
         LEFT + (WIDTH - LEFT - RIGHT) * ratio(time.min(self.end), self.end)
     }
 
-    /// Pixels at the top that the lanes of faults take.
+    /// The top margin, which holds the fault lanes, in pixels.
     pub(super) fn top(&self) -> f64 {
         10.0 + LANE * self.lanes.len() as f64
     }
 
-    /// How far down a value is in a chart of this height.
+    /// The y coordinate of a value in a chart of this height.
     pub(super) fn y(&self, value: f64, scale: Scale, height: f64) -> f64 {
         let share = match scale {
             Scale::Linear { to } => value / to.max(f64::MIN_POSITIVE),
@@ -76,7 +76,7 @@ impl Canvas {
         bottom - (bottom - top) * share.clamp(0.0, 1.0)
     }
 
-    /// A chart: the faults, the scales, and what is drawn on them.
+    /// Renders a chart: fault bands, axes and `body`.
     pub(super) fn draw(&self, height: f64, ticks: &[(f64, String)], body: &str) -> String {
         let mut svg = format!("<svg viewBox=\"0 0 {WIDTH} {height}\" role=\"img\">\n");
         self.faults(height, &mut svg);
@@ -130,9 +130,12 @@ impl Canvas {
                 svg,
                 format_args!(
                     "<g><title>{what}</title>\
-                     <rect class=\"band\" x=\"{from:.1}\" y=\"0\" width=\"{width:.1}\" height=\"{tall}\" fill=\"var(--c{colour})\"/>\
-                     <rect class=\"lane\" x=\"{from:.1}\" y=\"{y:.1}\" width=\"{width:.1}\" height=\"{}\" fill=\"var(--c{colour})\"/>\
-                     <line class=\"edge\" x1=\"{from:.1}\" x2=\"{from:.1}\" y1=\"0\" y2=\"{tall}\" stroke=\"var(--c{colour})\"/></g>\n",
+                     <rect class=\"band\" x=\"{from:.1}\" y=\"0\" \
+                     width=\"{width:.1}\" height=\"{tall}\" fill=\"var(--c{colour})\"/>\
+                     <rect class=\"lane\" x=\"{from:.1}\" y=\"{y:.1}\" \
+                     width=\"{width:.1}\" height=\"{}\" fill=\"var(--c{colour})\"/>\
+                     <line class=\"edge\" x1=\"{from:.1}\" x2=\"{from:.1}\" y1=\"0\" \
+                     y2=\"{tall}\" stroke=\"var(--c{colour})\"/></g>\n",
                     LANE - 1.0
                 ),
             );
@@ -151,7 +154,7 @@ impl Canvas {
         if legend.is_empty() { legend } else { format!("<p class=\"legend\">faults:{legend}</p>") }
     }
 
-    /// A line through points.
+    /// A polyline through `points`.
     pub(super) fn line(&self, points: &[(f64, f64)], class: &str, name: &str) -> String {
         let mut path = String::new();
         for (nth, (x, y)) in points.iter().enumerate() {
@@ -163,24 +166,28 @@ impl Canvas {
     }
 }
 
-/// Writing to a string does not fail.
+/// Appends formatted text to a string.
 pub(super) fn put(to: &mut String, what: std::fmt::Arguments<'_>) {
-    to.write_fmt(what).expect("a string takes everything");
+    to.write_fmt(what).expect("writing to a string cannot fail");
 }
 
-/// A share of a whole.
+#[allow(clippy::cast_possible_truncation, reason = "pixel coordinates are small")]
+pub(super) fn pixel(at: f64) -> i64 {
+    at.round() as i64
+}
+
 fn ratio(part: u64, whole: u64) -> f64 {
     part as f64 / whole as f64
 }
 
-/// The next 1, 2 or 5 times a power of ten.
+/// Rounds up to 1, 2 or 5 times a power of ten.
 pub(super) fn nice(step: f64) -> f64 {
     let power = 10f64.powf(step.max(1e-9).log10().floor());
     let factor = [1.0, 2.0, 5.0, 10.0].into_iter().find(|f| step <= f * power);
     factor.unwrap_or(10.0) * power
 }
 
-/// Marks of a linear scale, up to a round number of at least `most`.
+/// A linear scale and its ticks, up to a round number of at least `most`.
 pub(super) fn linear(canvas: &Canvas, most: f64, height: f64) -> (Scale, Vec<(f64, String)>) {
     let step = nice(most.max(1.0) / 4.0);
     let to = (most.max(1.0) / step).ceil() * step;

@@ -1,6 +1,6 @@
 //! HTML escaping and the page skeleton.
 
-/// Text as text, in an element or an attribute.
+/// Escapes text for an element or an attribute.
 pub(super) fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {
@@ -28,7 +28,7 @@ pub(super) fn document(title: &str, style: &str, body: &str) -> String {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn text_stays_text() {
+    fn markup_is_escaped() {
         assert_eq!(super::escape("<a b=\"c\">'&"), "&lt;a b=&quot;c&quot;&gt;&#39;&amp;");
     }
 }

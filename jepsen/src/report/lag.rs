@@ -9,12 +9,12 @@ use super::chart::{Canvas, linear, put};
 use super::html::escape;
 
 const HEIGHT: f64 = 220.0;
-/// Groups that are drawn, by name.
+/// The maximum number of groups drawn; the first by name.
 const GROUPS: usize = 6;
-/// Points of one line.
+/// The maximum number of points per line.
 const POINTS: usize = 400;
 
-/// How many messages wait, after each change: times in ns with counts.
+/// The lag after each change: times in ns, with message counts.
 type Steps = Vec<(u64, i64)>;
 
 pub(super) fn lag(case: &Case<'_>, canvas: &Canvas) -> String {
@@ -24,7 +24,7 @@ pub(super) fn lag(case: &Case<'_>, canvas: &Canvas) -> String {
     let (mut body, mut legend) = (String::new(), String::new());
     for (colour, (group, points)) in lines.iter().enumerate() {
         let every = points.len().div_ceil(POINTS).max(1);
-        // The highest of each stretch: what is short must not vanish.
+        // Keep the maximum of each chunk, so that short spikes stay visible.
         let points: Vec<(f64, f64)> = points
             .chunks(every)
             .filter_map(|chunk| chunk.iter().max_by_key(|(_, n)| *n))

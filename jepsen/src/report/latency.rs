@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::history::{Call, Op, Outcome};
 use crate::judge::Case;
 
-use super::chart::{Canvas, Scale, put};
+use super::chart::{Canvas, Scale, pixel, put};
 use super::html::escape;
 
 const HEIGHT: f64 = 300.0;
 /// From 100 µs to 100 s, in ms.
 const SCALE: Scale = Scale::Log { from: 0.1, to: 100_000.0 };
-/// Parts of the run that have quantiles of their own.
+/// The number of time windows for quantiles.
 const WINDOWS: u64 = 100;
-/// Shapes of dots: kinds of operations beyond that share them.
+/// The number of dot shapes; further operation types reuse them.
 const SHAPES: usize = 5;
 
 fn ticks(canvas: &Canvas) -> Vec<(f64, String)> {
@@ -35,7 +35,7 @@ fn outcome(op: &Op) -> &'static str {
     }
 }
 
-/// Each operation as a dot; those that would cover each other are drawn once.
+/// A scatter plot of all operations. Coinciding dots are drawn once.
 pub(super) fn raw(case: &Case<'_>, canvas: &Canvas) -> String {
     let mut kinds: Vec<&str> = Vec::new();
     let mut dots: BTreeMap<(&str, usize), BTreeSet<(i64, i64)>> = BTreeMap::new();
@@ -49,7 +49,7 @@ pub(super) fn raw(case: &Case<'_>, canvas: &Canvas) -> String {
         dots.entry((outcome(op), kind % SHAPES)).or_default().insert((pixel(x), pixel(y)));
     }
     let mut body = String::new();
-    // What went well is drawn first, so that the rest is not covered.
+    // Successes are drawn first, so that they do not cover errors.
     for wanted in ["ok", "fail", "info"] {
         for ((outcome, shape), dots) in dots.iter().filter(|((o, _), _)| *o == wanted) {
             let mut path = String::new();
@@ -74,11 +74,6 @@ pub(super) fn raw(case: &Case<'_>, canvas: &Canvas) -> String {
     format!("{svg}<p class=\"legend\">{legend} &middot; {}</p>", named.join(", "))
 }
 
-#[allow(clippy::cast_possible_truncation, reason = "a place on a page of a thousand pixels")]
-fn pixel(at: f64) -> i64 {
-    at.round() as i64
-}
-
 fn glyph(shape: usize) -> &'static str {
     match shape {
         0 => "h0",
@@ -89,7 +84,7 @@ fn glyph(shape: usize) -> &'static str {
     }
 }
 
-/// The write latencies of each part of the run.
+/// Quantiles of write latency for each time window.
 pub(super) fn quantiles(case: &Case<'_>, canvas: &Canvas) -> String {
     let mut windows: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
     for op in case.record.ops.iter().filter(|op| op.is_ok() && is_write(op)) {
@@ -112,9 +107,9 @@ pub(super) fn quantiles(case: &Case<'_>, canvas: &Canvas) -> String {
         body += &canvas.line(&points, colour, &format!("{percent} %"));
     }
     let legend = "<p class=\"legend\"><i style=\"background:var(--good)\"></i>median\
-                  <i style=\"background:var(--ok)\"></i>95 %\
-                  <i style=\"background:var(--doubt)\"></i>99 %\
-                  <i style=\"background:var(--bad)\"></i>longest</p>";
+                  <i style=\"background:var(--ok)\"></i>p95\
+                  <i style=\"background:var(--doubt)\"></i>p99\
+                  <i style=\"background:var(--bad)\"></i>max</p>";
     canvas.draw(HEIGHT, &ticks(canvas), &body) + legend
 }
 

@@ -7,16 +7,16 @@ use super::chart::{Canvas, put};
 use super::html::escape;
 
 const ROW: f64 = 22.0;
-/// Colours of the style sheet.
+/// The number of colours in the style sheet.
 const COLOURS: u64 = 6;
 
 pub(super) fn ribbon(case: &Case<'_>, canvas: &Canvas) -> String {
-    let mut reigns: Vec<(u64, &str, u64)> = Vec::new();
+    let mut terms: Vec<(u64, &str, u64)> = Vec::new();
     for seen in &case.record.observations {
         if let Observation::Leader { node, term } = &seen.what {
-            let same = reigns.last().is_some_and(|(_, last, of)| last == node && of == term);
+            let same = terms.last().is_some_and(|(_, last, of)| last == node && of == term);
             if !same {
-                reigns.push((seen.time, node, *term));
+                terms.push((seen.time, node, *term));
             }
         }
     }
@@ -27,9 +27,9 @@ pub(super) fn ribbon(case: &Case<'_>, canvas: &Canvas) -> String {
         ticks.push((top + ROW * row as f64 + ROW / 2.0, node.clone()));
     }
     let mut body = String::new();
-    for (nth, (from, node, term)) in reigns.iter().enumerate() {
+    for (nth, (from, node, term)) in terms.iter().enumerate() {
         let Some(row) = case.plan.nodes.iter().position(|n| n == node) else { continue };
-        let to = reigns.get(nth + 1).map_or(canvas.end(), |(next, ..)| *next);
+        let to = terms.get(nth + 1).map_or(canvas.end(), |(next, ..)| *next);
         let (x, width) = (canvas.x(*from), (canvas.x(to) - canvas.x(*from)).max(1.0));
         let (y, colour) = (top + ROW * row as f64 + 3.0, term % COLOURS);
         put(

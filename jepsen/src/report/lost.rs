@@ -5,20 +5,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::history::{Answer, Call, Key, Message};
 use crate::judge::{Case, Fate};
 
-use super::chart::{Canvas, LEFT, put};
+use super::chart::{Canvas, LEFT, pixel, put};
 use super::html::escape;
 
 /// Height of the row of one queue.
 const ROW: f64 = 46.0;
-/// Rows that are drawn.
+/// The maximum number of rows.
 const ROWS: usize = 24;
 
-/// From the least to the most alarming; the later is drawn over the earlier.
-const FATES: [(&str, &str); 5] = [
+/// Labels and CSS classes by increasing severity; later ones are drawn on top.
+const OUTCOMES: [(&str, &str); 5] = [
     ("acknowledged and seen", "good"),
     ("refused", "fail"),
-    ("of unknown fate, seen", "ok"),
-    ("of unknown fate, not seen", "doubtful"),
+    ("indeterminate, seen", "ok"),
+    ("indeterminate, not seen", "doubtful"),
     ("acknowledged and never seen", "bad"),
 ];
 
@@ -30,7 +30,7 @@ pub(super) fn lost(case: &Case<'_>, canvas: &Canvas) -> String {
     let top = canvas.top() + 14.0;
     let height = top + ROW * rows as f64 + 30.0;
     let mut body = String::new();
-    let mut counts = [0u64; FATES.len()];
+    let mut counts = [0u64; OUTCOMES.len()];
     let mut dots: BTreeMap<(usize, usize), BTreeSet<i64>> = BTreeMap::new();
     for (row, (key, sent)) in by_key.iter().take(ROWS).enumerate() {
         let y = top + ROW * row as f64;
@@ -65,11 +65,11 @@ pub(super) fn lost(case: &Case<'_>, canvas: &Canvas) -> String {
         for x in xs {
             put(&mut path, format_args!("M{x} {y:.0}v4"));
         }
-        let class = FATES[*fate].1;
+        let class = OUTCOMES[*fate].1;
         put(&mut body, format_args!("<path class=\"dots {class}\" d=\"{path}\"/>\n"));
     }
     let mut legend = String::new();
-    for ((name, class), count) in FATES.iter().zip(counts) {
+    for ((name, class), count) in OUTCOMES.iter().zip(counts) {
         let colour = if *class == "doubtful" { "doubt" } else { class };
         put(
             &mut legend,
@@ -77,24 +77,19 @@ pub(super) fn lost(case: &Case<'_>, canvas: &Canvas) -> String {
         );
     }
     if 0 < unread {
-        put(&mut legend, format_args!("<i></i>in queues that nobody reads: {unread}"));
+        put(&mut legend, format_args!("<i></i>in unread queues: {unread}"));
     }
     canvas.draw(height, &[], &body) + &format!("<p class=\"legend\">{legend}</p>")
 }
 
-#[allow(clippy::cast_possible_truncation, reason = "a place on a page of a thousand pixels")]
-fn pixel(at: f64) -> i64 {
-    at.round() as i64
-}
-
-/// Queues that somebody tried to read.
+/// The queues with at least one poll or receive.
 fn read(case: &Case<'_>) -> BTreeSet<Key> {
     let reads = case.record.ops.iter().map(|op| &op.call);
     let reads = reads.filter(|call| matches!(call, Call::Poll { .. } | Call::Receive { .. }));
     reads.filter_map(Call::key).collect()
 }
 
-/// Everything that anybody received or read.
+/// All messages that were received or read.
 fn seen(case: &Case<'_>) -> BTreeSet<Message> {
     let mut seen = BTreeSet::new();
     for answer in case.record.ops.iter().filter_map(|op| op.answer()) {

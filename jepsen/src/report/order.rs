@@ -9,31 +9,31 @@ use crate::judge::{Anomaly, Case, seen_at};
 use super::chart::put;
 use super::html::escape;
 
-/// Offsets shown before the one that the anomaly is about, and from there on.
+/// The numbers of offsets shown before the anomaly's offset, and from it on.
 const BEFORE: u64 = 4;
 const FROM: u64 = 10;
 /// Operations shown.
 const ROWS: usize = 24;
 
-/// What is shown first where there is not room for all.
+/// The priority of a row when there are more than [`ROWS`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
     /// Part of the anomaly.
     Own,
-    /// It saw another message at an offset than somebody before.
+    /// Disagrees with an earlier operation about the message at an offset.
     Differs,
-    /// So far from the anomaly in time, in ns.
-    Away(u64),
+    /// The distance in time from the anomaly, in ns.
+    Distance(u64),
 }
 
-/// A table for one anomaly; empty where it is not about offsets.
+/// The table for one anomaly; empty if it involves no offsets.
 pub(super) fn order(case: &Case<'_>, anomaly: &Anomaly) -> String {
     let is_own = |op: &&Op| {
         let shows = |index: u64| anomaly.events.contains(&index);
         shows(op.index) || op.completion.is_some_and(shows)
     };
     let own: Vec<&Op> = case.record.ops.iter().filter(is_own).collect();
-    let Some((key, offset)) = about(&own) else { return String::new() };
+    let Some((key, offset)) = focus(&own) else { return String::new() };
     let columns = offset.saturating_sub(BEFORE)..offset + FROM;
     let began = own.iter().map(|op| op.began).min().unwrap_or(0);
     let ended = own.iter().map(|op| op.began).max().unwrap_or(0);
@@ -44,7 +44,7 @@ pub(super) fn order(case: &Case<'_>, anomaly: &Anomaly) -> String {
         let seen = seen.filter_map(|seen| Some((seen.key, seen.offset?, seen.id)));
         let here = seen.filter(|(of, at, _)| *of == key && columns.contains(at));
         let here: BTreeMap<u64, Message> = here.map(|(_, at, id)| (at, id)).collect();
-        // Who belongs to it and found nothing is shown as well.
+        // The anomaly's own operations are shown even if they observed nothing here.
         if here.is_empty() && !is_own(&op) {
             continue;
         }
@@ -52,7 +52,7 @@ pub(super) fn order(case: &Case<'_>, anomaly: &Anomaly) -> String {
         let rank = match () {
             () if is_own(&op) => Rank::Own,
             () if differs => Rank::Differs,
-            () => Rank::Away(away(op.began, began, ended)),
+            () => Rank::Distance(distance(op.began, began, ended)),
         };
         rows.push((rank, op, here));
     }
@@ -62,9 +62,9 @@ pub(super) fn order(case: &Case<'_>, anomaly: &Anomaly) -> String {
     draw(&case.plan.queue(key), columns, &rows)
 }
 
-/// The queue and the offset at which those who show an anomaly saw different things; else the first that
-/// the last of them saw.
-fn about(own: &[&Op]) -> Option<(Key, u64)> {
+/// The queue and offset at which an anomaly's operations disagree, or else the first that the last
+/// of them observed.
+fn focus(own: &[&Op]) -> Option<(Key, u64)> {
     let mut at: BTreeMap<(Key, u64), Message> = BTreeMap::new();
     let mut place: BTreeMap<Message, (Key, u64)> = BTreeMap::new();
     let mut last = None;
@@ -83,7 +83,7 @@ fn about(own: &[&Op]) -> Option<(Key, u64)> {
     last
 }
 
-fn away(time: u64, began: u64, ended: u64) -> u64 {
+fn distance(time: u64, began: u64, ended: u64) -> u64 {
     began.saturating_sub(time).max(time.saturating_sub(ended))
 }
 
@@ -93,7 +93,7 @@ fn draw(
     rows: &[(Rank, &Op, BTreeMap<u64, Message>)],
 ) -> String {
     let mut html = format!(
-        "<details><summary>what lay where in {}</summary><div class=\"slice\">\
+        "<details><summary>messages by offset in {}</summary><div class=\"slice\">\
          <table class=\"mono\"><tr><th>ms</th><th></th><th></th>",
         escape(queue)
     );

@@ -11,7 +11,7 @@ use super::html::escape;
 const HEIGHT: f64 = 220.0;
 const SECOND: u64 = 1_000_000_000;
 
-/// What came to an end in each second.
+/// Completions in each second.
 type Bins = BTreeMap<u64, u64>;
 
 pub(super) fn by_outcome(case: &Case<'_>, canvas: &Canvas) -> String {
@@ -27,7 +27,7 @@ pub(super) fn by_outcome(case: &Case<'_>, canvas: &Canvas) -> String {
     draw(canvas, &lines)
 }
 
-/// Those that succeeded; as many kinds as there are colours, the most frequent ones.
+/// Successful operations of the most frequent types, one for each colour.
 pub(super) fn by_kind(case: &Case<'_>, canvas: &Canvas) -> String {
     const NAMES: [&str; COLOURS] = ["c0", "c1", "c2", "c3", "c4", "c5"];
     let bins = bins(case, |outcome, kind| matches!(outcome, Outcome::Ok(_)).then_some(kind));
@@ -51,7 +51,7 @@ fn bins<'a>(
     all
 }
 
-/// A line for each name, in the colour of the second one.
+/// Draws each `(name, colour, bins)` as a line.
 fn draw(canvas: &Canvas, lines: &[(&str, &str, Bins)]) -> String {
     let seconds = canvas.end() / SECOND + 1;
     let most = lines.iter().flat_map(|(_, _, bins)| bins.values()).max().copied().unwrap_or(1);

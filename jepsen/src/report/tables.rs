@@ -7,7 +7,7 @@ use crate::judge::{Case, Judgement, Recovery};
 use super::chart::put;
 use super::html::escape;
 
-/// Single faults that are listed; their classes are summed up in any case.
+/// The maximum number of faults listed singly. The summary by class covers all.
 const LISTED: usize = 200;
 
 /// The longest time without a successful send, per fault and per class of faults.
@@ -21,9 +21,9 @@ pub(super) fn recoveries(judgement: &Judgement) -> String {
     }
     let mut html = String::from(
         "<section><h2>Recovery <small>longest time without a successful send, in ms</small></h2>\
-         <table><tr><th>fault</th><th>hit</th><th class=\"number\">times</th>\
+         <table><tr><th>fault</th><th>target</th><th class=\"number\">count</th>\
          <th class=\"number\">median</th><th class=\"number\">longest</th>\
-         <th class=\"number\">with nothing else broken</th><th class=\"number\">allowed then</th></tr>\n",
+         <th class=\"number\">longest without overlap</th><th class=\"number\">limit</th></tr>\n",
     );
     for ((class, leader), recoveries) in &classes {
         let mut gaps: Vec<u64> = recoveries.iter().map(|r| r.gap_ms).collect();
@@ -42,14 +42,15 @@ pub(super) fn recoveries(judgement: &Judgement) -> String {
                 if *leader { "a leader" } else { "others" },
                 gaps.len(),
                 if is_over { " over" } else { "" },
-                figure(alone),
-                figure(allowed),
+                optional(alone),
+                optional(allowed),
             ),
         );
     }
     html += "</table><details><summary>each fault</summary><table><tr><th>at</th><th>fault</th>\
-             <th>targets</th><th class=\"number\">gap</th><th class=\"number\">sends meanwhile</th>\
-             <th class=\"number\">slowest of 100, in % of usual</th></tr>\n";
+             <th>targets</th><th class=\"number\">gap</th>\
+             <th class=\"number\">sends during fault</th>\
+             <th class=\"number\">p99, in % of fault-free</th></tr>\n";
     for recovery in judgement.recoveries.iter().take(LISTED) {
         put(
             &mut html,
@@ -61,22 +62,23 @@ pub(super) fn recoveries(judgement: &Judgement) -> String {
                 escape(&recovery.targets.join(" ")),
                 recovery.gap_ms,
                 recovery.sends,
-                figure(recovery.slower_percent),
+                optional(recovery.slower_percent),
             ),
         );
     }
     html + "</table></details></section>\n"
 }
 
-/// A figure that may be missing.
-fn figure(told: Option<u64>) -> String {
-    told.map_or_else(String::new, |told| told.to_string())
+/// Formats an optional number.
+fn optional(value: Option<u64>) -> String {
+    value.map_or_else(String::new, |value| value.to_string())
 }
 
-/// Each checker with its verdict and what it counted.
+/// Each checker's result and statistics.
 pub(super) fn findings(judgement: &Judgement) -> String {
     let mut html = String::from(
-        "<section><h2>Checkers</h2><table><tr><th>verdict</th><th>checker</th><th>counted</th></tr>\n",
+        "<section><h2>Checkers</h2><table><tr><th>verdict</th><th>checker</th>\
+         <th>statistics</th></tr>\n",
     );
     for (name, finding) in judgement.findings() {
         let valid = finding.validity();
@@ -94,7 +96,7 @@ pub(super) fn findings(judgement: &Judgement) -> String {
     html + "</table></section>\n"
 }
 
-/// What the nemesis could not do.
+/// The faults that the nemesis skipped.
 pub(super) fn faults(case: &Case<'_>) -> String {
     if case.timeline.skipped.is_empty() {
         return String::new();

@@ -7,10 +7,10 @@ use jepsen::history::{
 use jepsen::judge::Validity;
 
 use crate::edit::{Edit, delivered, read, sends};
-use crate::mutations::deliveries::message_group;
+use crate::mutations::deliveries::{acks, message_group};
 use crate::mutations::others::refusals;
 use crate::mutations::recorded;
-use crate::sound::judged;
+use crate::sound::check;
 use crate::world::{MS, SECOND};
 
 type Benign = (&'static str, Workload, fn(&mut Edit));
@@ -19,8 +19,8 @@ fn unknown() -> Outcome {
     Outcome::Unknown(Failure { code: 0, text: "timeout".into() })
 }
 
-/// Its caller does not know how it ended. What the same process did later is done by another.
-fn forget(e: &mut Edit, op: &Op) {
+/// Makes an operation indeterminate, and moves its process's later operations to a new process.
+fn make_indeterminate(e: &mut Edit, op: &Op) {
     let name = op.call.name().to_owned();
     let failure = Failure { code: 50_001, text: "changed".into() };
     e.event(op.completion.unwrap()).body = Body::Info { name, failure };
@@ -32,21 +32,21 @@ fn forget(e: &mut Edit, op: &Op) {
     }
 }
 
-/// The transaction that is ended or asked about.
+/// The transaction of an end or a check.
 fn tx_of(op: &Op) -> Message {
     match op.call {
         Call::End { tx, .. } | Call::Check { tx } => tx,
-        _ => unreachable!("no end and no question"),
+        _ => unreachable!("neither an end nor a check"),
     }
 }
 
-/// A message that was acknowledged early, and when.
+/// A message that was acknowledged early, and the time of its acknowledgement.
 fn early_one(e: &Edit) -> (Message, u64) {
     let send = e.all(|op| op.is_ok() && !sends(op).is_empty() && op.ended < 2 * SECOND).remove(9);
     (sends(&send)[0], send.ended)
 }
 
-/// A delivery to billing whose receive began and ended at these times.
+/// Adds a delivery to `billing` with these invocation and completion times.
 fn slow_delivery(e: &mut Edit, (began, ended): (u64, u64), id: Message) {
     let (group, attempt_id) = ("billing".into(), None);
     let call = Call::Receive { group, key: 0, invisible_ms: 1_000, wait_ms: 0, attempt_id };
@@ -63,8 +63,8 @@ fn deliver_and_ack(e: &mut Edit, at: u64, key: u32, id: Message) {
 
 fn changes() -> Vec<Benign> {
     vec![
-        ("an answer to a question of which nobody knows that it arrived", Workload::Txn, |e| {
-            // Of a commit that was only ever the answer to a question.
+        ("an indeterminate check response", Workload::Txn, |e| {
+            // For a commit that reached the cluster only as a check response.
             let ends = e.all(|op| matches!(op.call, Call::End { .. }));
             let ended: Vec<Message> = ends.iter().map(tx_of).collect();
             let commit = |op: &Op| {
@@ -72,18 +72,18 @@ fn changes() -> Vec<Benign> {
                 op.answer() == Some(&committed) && !ended.contains(&tx_of(op))
             };
             let op = e.find(commit);
-            forget(e, &op);
+            make_indeterminate(e, &op);
         }),
-        ("a member whose joining failed, and who asks what to read", Workload::Rebalance, |e| {
+        ("a failed join, followed by an assignment query", Workload::Rebalance, |e| {
             let joins = |op: &Op| matches!(op.call, Call::Member { change: Change::Join, .. });
             let last = e.all(|op| op.is_ok() && joins(op)).pop().unwrap();
             e.fail(&last);
         }),
-        ("an ack of unknown outcome", Workload::Queue, |e| {
+        ("an indeterminate ack", Workload::Queue, |e| {
             let op = e.find(|op| op.is_ok() && matches!(op.call, Call::Ack { .. }));
-            forget(e, &op);
+            make_indeterminate(e, &op);
         }),
-        ("work that ends under a fault, and a sentinel long after it", Workload::Offset, |e| {
+        ("a workload that ends during a fault, and a late sentinel", Workload::Offset, |e| {
             let last_kill = 22 * SECOND;
             for op in e.all(|op| !sends(op).is_empty() && last_kill < op.ended) {
                 e.remove(&op);
@@ -93,20 +93,20 @@ fn changes() -> Vec<Benign> {
             let sent = Outcome::Ok(Answer::Send { offsets: vec![9_999] });
             e.insert(31 * SECOND, 31 * SECOND + MS, call, sent);
         }),
-        ("a send of unknown outcome that happened", Workload::Queue, |e| {
+        ("an indeterminate send that happened", Workload::Queue, |e| {
             let op = e.find(|op| op.is_ok() && !sends(op).is_empty());
-            forget(e, &op);
+            make_indeterminate(e, &op);
         }),
-        ("a send of unknown outcome that did not happen", Workload::Queue, |e| {
+        ("an indeterminate send that did not happen", Workload::Queue, |e| {
             let ids = vec![Message::new(77, 1)];
             let call = Call::Send { key: 0, ids, message_group: None, deliver_at: None };
             e.insert(9 * SECOND, 12 * SECOND, call, unknown());
         }),
-        ("a send that was refused", Workload::Queue, |e| {
+        ("one failed send less", Workload::Queue, |e| {
             let op = e.find(|op| op.is_failed() && !sends(op).is_empty());
             e.remove(&op);
         }),
-        ("a receive of unknown outcome less", Workload::Queue, |e| {
+        ("one empty receive less", Workload::Queue, |e| {
             let op = e.find(|op| {
                 matches!(op.call, Call::Receive { .. }) && delivered(op).is_empty() && op.is_ok()
             });
@@ -116,7 +116,7 @@ fn changes() -> Vec<Benign> {
             let op = e.find(|op| !delivered(op).is_empty() && op.began < 20 * SECOND);
             let Call::Receive { group, .. } = op.call.clone() else { unreachable!() };
             let id = delivered(&op)[0].id;
-            for ack in e.all(|op| matches!(&op.call, Call::Ack { id: of, group: g, .. } if *of == id && *g == group)) {
+            for ack in acks(e, &group, id) {
                 e.remove(&ack);
             }
             let at = op.ended + 1_200 * MS;
@@ -124,14 +124,14 @@ fn changes() -> Vec<Benign> {
             let call = Call::Ack { group, id, handle };
             e.insert(at + MS, at + 2 * MS, call, Outcome::Ok(Answer::Ack {}));
         }),
-        ("a delivery whose answer was long under way", Workload::Queue, |e| {
+        ("a delivery with a slow response", Workload::Queue, |e| {
             let (id, sent) = early_one(e);
             e.withhold("billing", id);
             let at = sent + 100 * MS;
             slow_delivery(e, (at, at + 300 * MS), id);
             deliver_and_ack(e, at + 1_005 * MS, 0, id);
         }),
-        ("an ack that crossed the next delivery", Workload::Queue, |e| {
+        ("an ack concurrent with the next delivery", Workload::Queue, |e| {
             let (id, sent) = early_one(e);
             e.withhold("billing", id);
             let at = sent + 100 * MS;
@@ -140,7 +140,7 @@ fn changes() -> Vec<Benign> {
             let call = Call::Ack { group: "billing".into(), id, handle };
             e.insert(at + 900 * MS, at + 1_100 * MS, call, Outcome::Ok(Answer::Ack {}));
         }),
-        ("a receive that was repeated by its client, and got the same", Workload::Fifo, |e| {
+        ("a retried receive with the same messages", Workload::Fifo, |e| {
             let op = e.find(|op| {
                 let of = |nth: usize| message_group(e, delivered(op)[nth].id);
                 delivered(op).len() == 2 && of(0).is_some() && of(0) == of(1)
@@ -150,7 +150,7 @@ fn changes() -> Vec<Benign> {
             let call = e.call(&op).clone();
             e.insert(op.ended + 1, op.ended + 2, call, op.outcome.clone());
         }),
-        ("what was taken back when a repeated receive got nothing", Workload::Queue, |e| {
+        ("a message released by an empty retry of its receive", Workload::Queue, |e| {
             let (id, sent) = early_one(e);
             e.withhold("billing", id);
             let at = sent + 100 * MS;
@@ -164,7 +164,7 @@ fn changes() -> Vec<Benign> {
             }
             deliver_and_ack(e, at + 20 * MS, 0, id);
         }),
-        ("a receive of unknown outcome that hid a message", Workload::Queue, |e| {
+        ("an indeterminate receive that leased a message", Workload::Queue, |e| {
             let (id, sent) = early_one(e);
             e.withhold("billing", id);
             let (group, attempt_id) = ("billing".into(), None);
@@ -173,7 +173,7 @@ fn changes() -> Vec<Benign> {
             e.insert(sent + MS, sent + 300 * MS, call, unknown());
             deliver_and_ack(e, 42 * SECOND, 0, id);
         }),
-        ("late while the cluster was not ready yet", Workload::Delay, |e| {
+        ("a late delivery while the cluster was not ready", Workload::Delay, |e| {
             let wall = e.plan().wall_start_ms;
             let due = |op: &Op| match op.call {
                 Call::Send { deliver_at: Some(at), .. } => at - wall,
@@ -192,11 +192,11 @@ fn changes() -> Vec<Benign> {
                 .rposition(|event| event.body == Body::Observed(Observation::Ready {}));
             e.events()[ready.unwrap()].time = 26_700 * MS;
         }),
-        ("a bound that nobody asked for", Workload::Log, |e| {
+        ("one max offset read less", Workload::Log, |e| {
             let op = e.find(|op| matches!(op.call, Call::MaxOffset { .. }) && op.is_ok());
             e.remove(&op);
         }),
-        ("the same bound asked for at once by two", Workload::Log, |e| {
+        ("two concurrent max offset reads", Workload::Log, |e| {
             let op = e.find(|op| matches!(op.call, Call::MaxOffset { .. }) && op.is_ok());
             let outcome = op.outcome.clone();
             e.insert(op.began, op.ended, op.call.clone(), outcome);
@@ -217,15 +217,15 @@ fn changes() -> Vec<Benign> {
             let op = e.find(|op| matches!(op.call, Call::Lookup { .. }));
             e.remove(&op);
         }),
-        ("a commit of unknown outcome that was seen", Workload::Offset, |e| {
+        ("an indeterminate commit that was read", Workload::Offset, |e| {
             let op = e.find(|op| matches!(op.call, Call::Commit { .. }) && op.is_ok());
-            forget(e, &op);
+            make_indeterminate(e, &op);
         }),
-        ("a commit of unknown outcome that was never seen", Workload::Offset, |e| {
+        ("an indeterminate commit that was never read", Workload::Offset, |e| {
             let call = Call::Commit { group: "billing".into(), key: 0, offset: 777_777 };
             e.insert(9 * SECOND, 12 * SECOND, call, unknown());
         }),
-        ("a commit of unknown outcome that took effect late", Workload::Offset, |e| {
+        ("an indeterminate commit that took effect late", Workload::Offset, |e| {
             let call = Call::Commit { group: "billing".into(), key: 0, offset: 777_777 };
             e.insert(9 * SECOND, 12 * SECOND, call, unknown());
             let call = Call::Query { group: "billing".into(), key: 0 };
@@ -236,26 +236,26 @@ fn changes() -> Vec<Benign> {
             let op = e.find(|op| matches!(op.call, Call::Query { .. }));
             e.remove(&op);
         }),
-        ("an ordered message of unknown fate that is not there", Workload::Fifo, |e| {
+        ("an indeterminate FIFO send that did not happen", Workload::Fifo, |e| {
             let ids = vec![Message::new(77, 1)];
             let message_group = Some("p1-0".into());
             let call = Call::Send { key: 1, ids, message_group, deliver_at: None };
             e.insert(9 * SECOND, 12 * SECOND, call, unknown());
         }),
-        ("an ordered ack of unknown outcome", Workload::Fifo, |e| {
+        ("an indeterminate FIFO ack", Workload::Fifo, |e| {
             let op = e.find(|op| op.is_ok() && matches!(op.call, Call::Ack { .. }));
-            forget(e, &op);
+            make_indeterminate(e, &op);
         }),
         ("a half message that may not exist", Workload::Txn, |e| {
             let (tx, key) = (Message::new(77, 1), 0);
             let call = Call::Prepare { tx, key, from: 0, to: 1, amount: 5 };
             e.insert(9 * SECOND, 12 * SECOND, call, unknown());
         }),
-        ("an end of unknown outcome", Workload::Txn, |e| {
+        ("an indeterminate end", Workload::Txn, |e| {
             let op = e.find(|op| op.is_ok() && matches!(op.call, Call::End { .. }));
-            forget(e, &op);
+            make_indeterminate(e, &op);
         }),
-        ("a question that crossed the answer", Workload::Txn, |e| {
+        ("a check just after the commit", Workload::Txn, |e| {
             let op = e.find(|op| {
                 op.is_ok() && matches!(op.call, Call::End { resolution: Resolution::Commit, .. })
             });
@@ -267,7 +267,7 @@ fn changes() -> Vec<Benign> {
             let op = e.find(|op| op.is_ok() && matches!(op.call, Call::End { .. }));
             e.insert(op.ended + MS, op.ended + 2 * MS, op.call.clone(), op.outcome.clone());
         }),
-        ("as much before its time as clocks differ", Workload::Delay, |e| {
+        ("a delivery that is early within the clock slack", Workload::Delay, |e| {
             let send = e.find(|op| {
                 op.is_ok() && !sends(op).is_empty() && {
                     !e.receives(None, sends(op)[0]).is_empty()
@@ -278,17 +278,17 @@ fn changes() -> Vec<Benign> {
             let Call::Send { deliver_at, .. } = e.call(&send) else { unreachable!() };
             *deliver_at = Some(at);
         }),
-        ("one recall less that came too late", Workload::Delay, |e| {
+        ("one unsuccessful recall less", Workload::Delay, |e| {
             let op = e.find(|op| op.answer() == Some(&Answer::Recall { done: false }));
             e.remove(&op);
         }),
-        ("a commit that comes when others have read on", Workload::Rebalance, |e| {
+        ("a late commit of an old offset", Workload::Rebalance, |e| {
             let commits = e.all(|op| op.is_ok() && matches!(op.call, Call::Commit { .. }));
             let first = commits.first().unwrap();
             let (call, outcome) = (first.call.clone(), first.outcome.clone());
             e.insert(29 * SECOND, 29 * SECOND + MS, call, outcome);
         }),
-        ("a crashed member that is counted on for a while", Workload::Rebalance, |e| {
+        ("a crashed member that keeps its queues until it times out", Workload::Rebalance, |e| {
             let crashed = |op: &Op| matches!(op.call, Call::Member { change: Change::Crash, .. });
             let at = e.find(crashed).ended;
             let meanwhile = |op: &Op| (at..at + 3 * SECOND).contains(&op.began);
@@ -298,15 +298,15 @@ fn changes() -> Vec<Benign> {
                 *e.answer(&op) = Answer::Assignment { keys: Vec::new() };
             }
         }),
-        ("a good-bye of which nobody knows that it arrived", Workload::Rebalance, |e| {
+        ("an indeterminate leave", Workload::Rebalance, |e| {
             let crashed = |op: &Op| matches!(op.call, Call::Member { change: Change::Crash, .. });
             let op = e.find(crashed);
             if let Call::Member { change, .. } = e.call(&op) {
                 *change = Change::Leave;
             }
-            forget(e, &op);
+            make_indeterminate(e, &op);
         }),
-        ("a queue that is not there yet has no reader", Workload::Rebalance, |e| {
+        ("an unassigned queue that does not exist yet", Workload::Rebalance, |e| {
             let extends = |op: &Op| op.is_ok() && matches!(op.call, Call::Extend { .. });
             let at = e.find(extends).ended;
             let before =
@@ -316,20 +316,20 @@ fn changes() -> Vec<Benign> {
                 keys.retain(|key| *key != 2);
             }
         }),
-        ("one question about queues less", Workload::Rebalance, |e| {
+        ("one assignment query less", Workload::Rebalance, |e| {
             let op = e.find(|op| matches!(op.call, Call::Assignment { .. }));
             e.remove(&op);
         }),
-        ("a repetition that gets the same offset", Workload::Idem, |e| {
+        ("a retry that gets the same offset", Workload::Idem, |e| {
             let op = e.find(|op| op.is_ok() && !sends(op).is_empty());
             e.insert(op.ended + MS, op.ended + 2 * MS, op.call.clone(), op.outcome.clone());
         }),
-        ("a repetition that was refused", Workload::Idem, |e| {
+        ("a refused retry", Workload::Idem, |e| {
             let op = e.find(|op| op.is_ok() && !sends(op).is_empty());
             let refused = Outcome::Failed(Failure { code: 42_900, text: "busy".into() });
             e.insert(op.ended + MS, op.ended + 2 * MS, op.call.clone(), refused);
         }),
-        ("a setting of unknown outcome", Workload::Meta, |e| {
+        ("an indeterminate register write", Workload::Meta, |e| {
             let call = Call::Write { register: "quota-3".into(), value: 99 };
             e.insert(9 * SECOND, 12 * SECOND, call, unknown());
         }),
@@ -337,7 +337,7 @@ fn changes() -> Vec<Benign> {
             let op = e.find(|op| matches!(op.call, Call::List { .. }));
             e.remove(&op);
         }),
-        ("a route of yesterday soon after the change", Workload::Meta, |e| {
+        ("a stale route soon after a leader change", Workload::Meta, |e| {
             let at = 23 * SECOND;
             let answer = Answer::Route { leader: Some("n3".into()) };
             e.insert(at, at + MS, Call::Route { topic: "orders".into() }, Outcome::Ok(answer));
@@ -345,10 +345,10 @@ fn changes() -> Vec<Benign> {
         ("sends that are refused for some seconds", Workload::Meta, |e| {
             refusals(e, 31 * SECOND..39 * SECOND, 500 * MS);
         }),
-        ("refused sends with nothing between them", Workload::Meta, |e| {
+        ("refused sends with long pauses between them", Workload::Meta, |e| {
             refusals(e, 31 * SECOND..43 * SECOND, 6 * SECOND);
         }),
-        ("a process that the run ended", Workload::Meta, |e| {
+        ("an expected exit", Workload::Meta, |e| {
             let last = e.events().last().unwrap().clone();
             let (node, status) = ("n1".into(), "signal 9".into());
             let body = Body::Observed(Observation::Exit { node, expected: true, status });
@@ -358,14 +358,14 @@ fn changes() -> Vec<Benign> {
 }
 
 #[test]
-fn what_breaks_no_promise_stays_valid() {
+fn benign_changes_stay_valid() {
     let changes = changes();
     assert!(20 <= changes.len());
     let mut wrong = Vec::new();
     for (name, workload, change) in changes {
         let mut edit = Edit::of(&recorded(workload));
         change(&mut edit);
-        let judgement = judged(&edit.close());
+        let judgement = check(&edit.close());
         if judgement.valid != Validity::Valid {
             wrong.push(format!("{name}: {judgement}"));
         }
@@ -374,9 +374,9 @@ fn what_breaks_no_promise_stays_valid() {
 }
 
 #[test]
-fn what_cannot_be_told_is_unknown_and_never_valid() {
+fn inconclusive_histories_are_unknown() {
     let doubts: Vec<Benign> = vec![
-        ("nobody read to the end", Workload::Queue, |e| {
+        ("no group was drained", Workload::Queue, |e| {
             e.events().retain(|event| !event.to_line().contains("drained_group"));
         }),
         ("no queue was read to its end", Workload::Log, |e| {
@@ -392,12 +392,13 @@ fn what_cannot_be_told_is_unknown_and_never_valid() {
         ("no segment rolled", Workload::Queue, |e| {
             e.plan().wants.counts.insert("segment_rolls".into(), 3);
         }),
-        ("a replica is silent", Workload::Queue, |e| {
+        ("a replica without a digest", Workload::Queue, |e| {
             e.events().retain(|event| {
-                !matches!(&event.body, Body::Observed(Observation::Digest { node, .. }) if node == "n3")
+                !matches!(&event.body, Body::Observed(Observation::Digest { node, .. })
+                    if node == "n3")
             });
         }),
-        ("a fault was never taken away", Workload::Queue, |e| {
+        ("a fault was never healed", Workload::Queue, |e| {
             let healed = e.events().iter().rposition(|event| event.to_line().contains("healed"));
             let index = e.events()[healed.unwrap()].index;
             e.events().retain(|event| event.index != index);
@@ -406,14 +407,14 @@ fn what_cannot_be_told_is_unknown_and_never_valid() {
     for (name, workload, change) in doubts {
         let mut edit = Edit::of(&recorded(workload));
         change(&mut edit);
-        let judgement = judged(&edit.close());
+        let judgement = check(&edit.close());
         assert_eq!(judgement.valid, Validity::Unknown, "{name}: {judgement}");
         assert!(judgement.doubts().next().is_some(), "{name}");
     }
 }
 
 #[test]
-fn a_busy_machine_makes_times_of_recovery_unknown() {
+fn a_busy_machine_makes_recovery_times_unknown() {
     let mut edit = Edit::of(&recorded(Workload::Offset));
     let slow = 6 * SECOND..8 * SECOND;
     let sent = edit.all(|op| !sends(op).is_empty() && slow.contains(&op.ended));
@@ -423,6 +424,6 @@ fn a_busy_machine_makes_times_of_recovery_unknown() {
             *p99_us = 300_000;
         }
     }
-    let judgement = judged(&edit.close());
+    let judgement = check(&edit.close());
     assert_eq!(judgement.valid, Validity::Unknown, "{judgement}");
 }

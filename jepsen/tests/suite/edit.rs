@@ -7,8 +7,8 @@ use jepsen::history::{
 
 use crate::world::{History, MS};
 
-/// A history under the knife. Operations are found in the record as it was; events keep their
-/// places until the history is closed.
+/// A history being edited. Operations are looked up in the original record, and events keep their
+/// indexes until [`Edit::close`].
 pub struct Edit {
     history: History,
     pub record: Record,
@@ -22,7 +22,6 @@ impl Edit {
         Self { history: history.clone(), record, removed: Vec::new(), added: 0 }
     }
 
-    /// The changed history.
     pub fn close(mut self) -> History {
         let removed = self.removed;
         self.history.events.retain(|e| !removed.contains(&e.index));
@@ -33,7 +32,7 @@ impl Edit {
         &mut self.history.plan
     }
 
-    /// The operation in the middle of those that `wanted` likes.
+    /// The middle one of the operations that match `wanted`.
     pub fn find(&self, wanted: impl Fn(&Op) -> bool) -> Op {
         let all: Vec<&Op> = self.record.ops.iter().filter(|op| wanted(op)).collect();
         assert!(!all.is_empty(), "no operation to change");
@@ -45,8 +44,8 @@ impl Edit {
     }
 
     pub fn event(&mut self, index: u64) -> &mut Event {
-        let place = usize::try_from(index).expect("a place");
-        &mut self.history.events[place]
+        let position = usize::try_from(index).expect("an index");
+        &mut self.history.events[position]
     }
 
     pub fn events(&mut self) -> &mut Vec<Event> {
@@ -56,14 +55,14 @@ impl Edit {
     pub fn call(&mut self, op: &Op) -> &mut Call {
         match &mut self.event(op.index).body {
             Body::Invoke { call, .. } => call,
-            other => panic!("{other:?} is no invocation"),
+            other => panic!("{other:?} is not an invocation"),
         }
     }
 
     pub fn answer(&mut self, op: &Op) -> &mut Answer {
-        match &mut self.event(op.completion.expect("it ended")).body {
+        match &mut self.event(op.completion.expect("a completion")).body {
             Body::Ok(answer) => answer,
-            other => panic!("{other:?} is no answer"),
+            other => panic!("{other:?} is not an ok completion"),
         }
     }
 
@@ -72,21 +71,21 @@ impl Edit {
         self.removed.extend(op.completion);
     }
 
-    /// Its caller was told that it never happened.
+    /// Makes an operation a definite failure.
     pub fn fail(&mut self, op: &Op) {
         let name = op.call.name().to_owned();
         let failure = Failure { code: 50_002, text: "changed".into() };
-        self.event(op.completion.expect("it ended")).body = Body::Fail { name, failure };
+        self.event(op.completion.expect("a completion")).body = Body::Fail { name, failure };
     }
 
-    /// One more sighting, after everything else.
+    /// Appends an observation.
     pub fn observe(&mut self, seen: Observation) {
-        let last = self.history.events.last().expect("something happened").clone();
+        let last = self.history.events.last().expect("an event").clone();
         let (index, process) = (last.index + 1_000_000, Process::Observer);
         self.history.events.push(Event { index, process, body: Body::Observed(seen), ..last });
     }
 
-    /// One more operation, by a client of its own.
+    /// Adds an operation of a new process.
     pub fn insert(&mut self, began: u64, ended: u64, call: Call, outcome: Outcome) {
         self.added += 1;
         let process = Process::Client(900_000 + self.added);
@@ -102,7 +101,7 @@ impl Edit {
         self.history.events.push(Event { index: index + 1, time: ended, process, body });
     }
 
-    /// One more delivery to a group. Returns its handle.
+    /// Adds a delivery to a group, and returns its handle.
     pub fn deliver(
         &mut self,
         at: u64,
@@ -120,18 +119,18 @@ impl Edit {
         handle
     }
 
-    /// Takes a message out of everything that a group (or all of them) received.
+    /// Removes a message from the receives of one group, or of all.
     pub fn undeliver(&mut self, group: Option<&str>, id: Message) {
         for op in self.receives(group, id) {
             self.deliveries(&op).retain(|d| d.id != id);
         }
     }
 
-    /// A group never got a message, so that nobody acked it.
+    /// Removes a message's deliveries to a group, and the group's acks of it.
     pub fn withhold(&mut self, group: &str, id: Message) {
         self.undeliver(Some(group), id);
         let acks = self.all(|op| {
-            matches!(&op.call, Call::Ack { group: of, id: acked, .. } if of == group && *acked == id)
+            matches!(&op.call, Call::Ack { group: g, id: acked, .. } if g == group && *acked == id)
         });
         acks.iter().for_each(|ack| self.remove(ack));
     }
@@ -146,18 +145,18 @@ impl Edit {
     pub fn deliveries(&mut self, op: &Op) -> &mut Vec<Delivery> {
         match self.answer(op) {
             Answer::Receive { deliveries, .. } => deliveries,
-            other => panic!("{other:?} is no receive"),
+            other => panic!("{other:?} is not a receive"),
         }
     }
 
     pub fn entries(&mut self, op: &Op) -> &mut Vec<Entry> {
         match self.answer(op) {
             Answer::Poll { entries, .. } => entries,
-            other => panic!("{other:?} is no poll"),
+            other => panic!("{other:?} is not a poll"),
         }
     }
 
-    /// Exchanges two messages wherever they were read, and their acknowledged offsets.
+    /// Swaps two messages in all reads and deliveries, and swaps their acknowledged offsets.
     pub fn exchange(&mut self, one: Message, two: Message) {
         let swap = |id: &mut Message| {
             *id = if *id == one {
@@ -198,12 +197,11 @@ impl Edit {
     pub fn offset(&self, id: Message) -> u64 {
         match self.sent(id).answer() {
             Some(Answer::Send { offsets }) => offsets[0],
-            other => panic!("{other:?} names no offset"),
+            other => panic!("{other:?} has no offset"),
         }
     }
 }
 
-/// The messages that an operation sends.
 pub fn sends(op: &Op) -> &[Message] {
     match &op.call {
         Call::Send { ids, .. } => ids,
@@ -212,7 +210,7 @@ pub fn sends(op: &Op) -> &[Message] {
     }
 }
 
-/// What a receive handed out.
+/// The deliveries of a receive.
 pub fn delivered(op: &Op) -> &[Delivery] {
     match op.answer() {
         Some(Answer::Receive { deliveries, .. }) => deliveries,
@@ -220,7 +218,7 @@ pub fn delivered(op: &Op) -> &[Delivery] {
     }
 }
 
-/// What a read of a log showed.
+/// The entries of a poll.
 pub fn read(op: &Op) -> &[Entry] {
     match op.answer() {
         Some(Answer::Poll { entries, .. }) => entries,

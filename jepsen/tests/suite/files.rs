@@ -14,7 +14,7 @@ fn event(index: u64, process: Process, body: Body) -> Event {
     Event { index, time: 1_000 + index, process, body }
 }
 
-/// Events with the lines that they have in a file. A change here is a change of the format.
+/// Events with their encoded lines. A change here is a change of the format.
 fn golden() -> Vec<(Event, &'static str)> {
     let send = Call::Send {
         key: 3,
@@ -67,7 +67,7 @@ fn golden() -> Vec<(Event, &'static str)> {
 }
 
 #[test]
-fn lines_are_as_they_always_were() {
+fn events_match_their_golden_lines() {
     for (event, line) in golden() {
         let (written, golden): (Value, Value) =
             (serde_json::from_str(&event.to_line()).unwrap(), serde_json::from_str(line).unwrap());
@@ -77,7 +77,7 @@ fn lines_are_as_they_always_were() {
 }
 
 #[test]
-fn a_history_survives_its_file() {
+fn a_history_round_trips() {
     for workload in ALL {
         let history = recorded(workload);
         let mut writer = Writer::new(Vec::new());
@@ -95,7 +95,7 @@ fn a_history_survives_its_file() {
 }
 
 #[test]
-fn what_is_no_event_is_refused() {
+fn a_malformed_line_is_an_error() {
     let line = golden()[0].1;
     for wrong in [
         line.replace("\"invoke\"", "\"maybe\""),
@@ -112,7 +112,7 @@ fn what_is_no_event_is_refused() {
 }
 
 #[test]
-fn a_history_that_does_not_pair_is_refused() {
+fn an_unpaired_history_is_an_error() {
     let invoke = |process| Body::Invoke { call: Call::MaxOffset { key: process }, node: None };
     let ok = || Body::Ok(Answer::MaxOffset { offset: 1 });
     let client = Process::Client(1);

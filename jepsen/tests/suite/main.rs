@@ -1,8 +1,8 @@
 //! Tests that the checkers detect anomalies, without false positives.
 
-#![allow(clippy::tests_outside_test_module, reason = "an integration test is one")]
-#![allow(clippy::unwrap_used, reason = "a test may stop")]
-#![allow(unreachable_pub, reason = "the modules of one test program")]
+#![allow(clippy::tests_outside_test_module, reason = "this is an integration test")]
+#![allow(clippy::unwrap_used, reason = "tests may panic")]
+#![allow(unreachable_pub, reason = "modules of one test binary")]
 
 mod benign;
 mod edit;

@@ -12,11 +12,11 @@ use jepsen::history::Workload;
 use jepsen::judge::{Kind, Validity};
 
 use crate::edit::Edit;
-use crate::sound::judged;
+use crate::sound::check;
 use crate::world::History;
 use crate::world::runs::history;
 
-/// A change that breaks a promise, and how the break is called.
+/// A change that violates a guarantee, and the expected kind of anomaly.
 pub struct Mutation {
     pub name: &'static str,
     pub workload: Workload,
@@ -24,7 +24,7 @@ pub struct Mutation {
     pub change: fn(&mut Edit),
 }
 
-/// The recorded history of a workload; made once.
+/// The cached history of a workload.
 pub fn recorded(workload: Workload) -> History {
     static RECORDED: OnceLock<Mutex<BTreeMap<Workload, History>>> = OnceLock::new();
     let mut recorded = RECORDED.get_or_init(Mutex::default).lock().unwrap();
@@ -39,22 +39,22 @@ fn all() -> Vec<Mutation> {
 }
 
 #[test]
-fn what_is_mutated_was_valid() {
+fn the_unmutated_histories_are_valid() {
     for workload in crate::world::runs::ALL {
-        let judgement = judged(&recorded(workload));
+        let judgement = check(&recorded(workload));
         assert_eq!(judgement.valid, Validity::Valid, "{judgement}");
     }
 }
 
 #[test]
-fn each_mutation_is_found_and_called_by_its_name() {
+fn each_mutation_is_reported_as_its_anomaly() {
     let mutations = all();
     assert!(60 <= mutations.len(), "only {} mutations", mutations.len());
     let mut missed = Vec::new();
     for mutation in mutations {
         let mut edit = Edit::of(&recorded(mutation.workload));
         (mutation.change)(&mut edit);
-        let judgement = judged(&edit.close());
+        let judgement = check(&edit.close());
         let found = judgement.kinds();
         if judgement.valid != Validity::Invalid || !found.contains_key(&mutation.kind) {
             let (name, kind, valid) = (mutation.name, mutation.kind, judgement.valid);

@@ -14,14 +14,14 @@ use crate::mutations::recorded;
 use crate::world::{History, SECOND};
 
 fn jepsen(args: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_jepsen")).args(args).output().expect("the program runs")
+    Command::new(env!("CARGO_BIN_EXE_jepsen")).args(args).output().expect("the binary runs")
 }
 
 fn text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// Writes a run into a directory, as a run does.
+/// Writes a history and its plan as a run directory.
 fn store(history: &History, dir: &Path) {
     fs::create_dir_all(dir).unwrap();
     fs::write(dir.join("test.json"), serde_json::to_string(&history.plan).unwrap()).unwrap();
@@ -39,7 +39,7 @@ fn path(dir: &Path) -> &str {
     dir.to_str().unwrap()
 }
 
-/// Elements that are closed in the order in which they were opened.
+/// Whether all elements are closed and properly nested.
 fn balanced(page: &str) -> bool {
     let mut open: Vec<&str> = Vec::new();
     for tag in page.split('<').skip(1) {
@@ -57,7 +57,7 @@ fn balanced(page: &str) -> bool {
 }
 
 #[test]
-fn a_valid_run_passes_and_gets_its_results_and_its_page() {
+fn a_valid_run_passes_and_gets_results_and_a_report() {
     let dir = tempfile::tempdir().unwrap();
     store(&recorded(Workload::Log), dir.path());
     let output = jepsen(&["check", path(dir.path())]);
@@ -69,7 +69,7 @@ fn a_valid_run_passes_and_gets_its_results_and_its_page() {
     assert_eq!(judgement.recoveries.len(), 3);
     assert!(judgement.recoveries.iter().all(|r| 600 < r.gap_ms && r.allowed_ms == Some(1_500)));
     let page = fs::read_to_string(dir.path().join("report.html")).unwrap();
-    for part in ["Leaders", "Latency", "Rate", "Messages", "Unseen", "Recovery", "Checkers"] {
+    for part in ["Leaders", "Latency", "Rate", "Messages", "Lag", "Recovery", "Checkers"] {
         assert!(page.contains(&format!("<h2>{part} ")) || page.contains(&format!("<h2>{part}<")));
     }
     assert!(balanced(&page));
@@ -78,21 +78,21 @@ fn a_valid_run_passes_and_gets_its_results_and_its_page() {
 }
 
 #[test]
-fn an_anomaly_fails_and_shows_its_slice_and_how_to_do_it_again() {
+fn an_anomaly_fails_and_is_reported_with_its_excerpt_and_command() {
     let dir = tempfile::tempdir().unwrap();
     store(&with_phantom(), dir.path());
     fs::create_dir(dir.path().join("anomalies")).unwrap();
-    fs::write(dir.path().join("anomalies/of-yesterday.json"), "{}").unwrap();
+    fs::write(dir.path().join("anomalies/stale.json"), "{}").unwrap();
     let output = jepsen(&["check", path(dir.path())]);
     assert_eq!(output.status.code(), Some(1));
     assert!(text(&output).contains("phantom: 1"), "{}", text(&output));
     assert!(text(&output).ends_with("0 passed, 1 failed, 0 skipped\n"));
     let files: Vec<_> = fs::read_dir(dir.path().join("anomalies")).unwrap().flatten().collect();
-    assert_eq!(files.len(), 1, "what an earlier check found is gone");
+    assert_eq!(files.len(), 1, "the files of an earlier check are removed");
     let slice = fs::read_to_string(files[0].path()).unwrap();
     let slice: Slice = serde_json::from_str(&slice).unwrap();
     assert_eq!(slice.lines.len(), slice.own.len());
-    assert_eq!(slice.own.iter().filter(|own| **own).count(), 2, "request and answer");
+    assert_eq!(slice.own.iter().filter(|own| **own).count(), 2, "invocation and completion");
     let (at, _) = slice.own.iter().enumerate().rfind(|(_, own)| **own).unwrap();
     assert!(slice.lines[at].contains(&Message::new(99, 1).0.to_string()));
     assert!(10 < slice.lines.len(), "with its neighbours");
@@ -103,7 +103,7 @@ fn an_anomaly_fails_and_shows_its_slice_and_how_to_do_it_again() {
 }
 
 #[test]
-fn a_doubt_is_no_pass_and_a_broken_record_is_nobodys_fault() {
+fn an_unknown_run_exits_with_2_and_a_broken_history_with_3() {
     let dir = tempfile::tempdir().unwrap();
     let (doubt, broken) = (dir.path().join("doubt"), dir.path().join("broken"));
     let mut edit = Edit::of(&recorded(Workload::Queue));
@@ -111,14 +111,14 @@ fn a_doubt_is_no_pass_and_a_broken_record_is_nobodys_fault() {
     store(&edit.close(), &doubt);
     let output = jepsen(&["check", path(&doubt)]);
     assert_eq!(output.status.code(), Some(2));
-    assert!(text(&output).contains("did not read to the end"), "{}", text(&output));
+    assert!(text(&output).contains("was not drained"), "{}", text(&output));
 
     store(&recorded(Workload::Meta), &broken);
     let history = fs::read_to_string(broken.join("history.jsonl")).unwrap();
     fs::write(broken.join("history.jsonl"), &history[..history.len() - 5]).unwrap();
     let output = jepsen(&["check", path(&broken)]);
     assert_eq!(output.status.code(), Some(3));
-    assert!(String::from_utf8_lossy(&output.stderr).contains("is no event"));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("is not a valid event"));
 
     let output = jepsen(&["check", path(&doubt), path(&broken)]);
     assert_eq!(output.status.code(), Some(3), "the worse of the two");
@@ -126,14 +126,14 @@ fn a_doubt_is_no_pass_and_a_broken_record_is_nobodys_fault() {
 }
 
 #[test]
-fn some_checkers_alone_and_wrong_usage() {
+fn checkers_can_be_selected_and_wrong_usage_exits_with_64() {
     let dir = tempfile::tempdir().unwrap();
     store(&with_phantom(), dir.path());
     let output = jepsen(&["check", path(dir.path()), "--checker", "queue,replicas"]);
-    assert_eq!(output.status.code(), Some(0), "messages was not asked: {output:?}");
-    assert!(!dir.path().join("results.json").exists(), "that is no verdict on the run");
+    assert_eq!(output.status.code(), Some(0), "the message checker did not run: {output:?}");
+    assert!(!dir.path().join("results.json").exists(), "a partial check writes no results");
     let output = jepsen(&["check", path(dir.path()), "--checker", "txn"]);
-    assert_eq!(output.status.code(), Some(2), "nobody was asked: {output:?}");
+    assert_eq!(output.status.code(), Some(2), "no checker applies: {output:?}");
     let output = jepsen(&["check", path(dir.path()), "--checker", "horoscope"]);
     assert_eq!(output.status.code(), Some(64));
     assert_eq!(jepsen(&["chekc"]).status.code(), Some(64));
@@ -144,7 +144,7 @@ fn some_checkers_alone_and_wrong_usage() {
 }
 
 #[test]
-fn a_page_over_all_runs() {
+fn the_index_lists_all_runs() {
     let dir = tempfile::tempdir().unwrap();
     let (good, bad) = (dir.path().join("offset/kill/1"), dir.path().join("queue/kill/7"));
     store(&recorded(Workload::Offset), &good);
@@ -159,7 +159,7 @@ fn a_page_over_all_runs() {
 }
 
 #[test]
-fn what_was_recorded_is_judged_although_a_fault_could_not_be_made() {
+fn a_history_is_checked_despite_a_harness_failure() {
     let broken = |history: &History| {
         let mut edit = Edit::of(history);
         edit.observe(Observation::Harness { what: "n2 did not end".into() });
@@ -178,7 +178,7 @@ fn what_was_recorded_is_judged_although_a_fault_could_not_be_made() {
 }
 
 #[test]
-fn porcupine_gets_what_may_have_happened() {
+fn the_porcupine_export_has_all_but_failed_operations() {
     let dir = tempfile::tempdir().unwrap();
     let history = recorded(Workload::Offset);
     store(&history, dir.path());
@@ -242,17 +242,17 @@ fn elle_gets_lists_that_only_grow() {
     let missing = appended
         .map(|l| (l["value"][0][1].as_u64().unwrap(), &l["value"][0][2]))
         .filter(|(key, id)| !longest[usize::try_from(*key).unwrap()].contains(id));
-    assert_eq!(missing.count(), 0, "what was appended is in the list");
+    assert_eq!(missing.count(), 0, "every acknowledged append is in the list");
 }
 
 #[test]
-fn a_read_has_all_that_was_appended_before_it_for_elle() {
+fn an_elle_read_has_all_earlier_appends() {
     for workload in [Workload::Log, Workload::Broadcast, Workload::Idem] {
         let dir = tempfile::tempdir().unwrap();
         store(&recorded(workload), dir.path());
         let output = jepsen(&["export", path(dir.path()), "--format", "elle"]);
         let lines: Vec<Value> = serde_json::from_str(&text(&output)).unwrap();
-        // What is confirmed so far, and when each process began to read.
+        // The appends acknowledged so far, and their number when each process invoked its read.
         let mut appended: Vec<(&Value, &Value)> = Vec::new();
         let mut known: BTreeMap<u64, usize> = BTreeMap::new();
         for line in &lines {
@@ -266,7 +266,7 @@ fn a_read_has_all_that_was_appended_before_it_for_elle() {
                         let before = appended[..known[&process]].iter();
                         let mut missing =
                             before.filter(|(key, id)| **key == step[1] && !list.contains(id));
-                        assert_eq!(missing.next(), None, "{workload:?}: {process} did not see it");
+                        assert_eq!(missing.next(), None, "{workload:?}: {process} missed it");
                     }
                     _ => {}
                 }
@@ -277,7 +277,7 @@ fn a_read_has_all_that_was_appended_before_it_for_elle() {
 }
 
 #[test]
-fn edn_speaks_of_logs_and_registers_as_jepsen_does() {
+fn edn_uses_the_log_and_register_operations_of_jepsen() {
     let exported = |workload| {
         let dir = tempfile::tempdir().unwrap();
         store(&recorded(workload), dir.path());
@@ -302,7 +302,7 @@ fn edn_speaks_of_logs_and_registers_as_jepsen_does() {
 }
 
 #[test]
-fn a_message_that_was_sent_again_is_one_append_for_elle() {
+fn a_retried_send_is_one_append_for_elle() {
     let dir = tempfile::tempdir().unwrap();
     let history = recorded(Workload::Idem);
     store(&history, dir.path());
@@ -324,7 +324,7 @@ fn a_message_that_was_sent_again_is_one_append_for_elle() {
 }
 
 #[test]
-fn the_doctor_tries_what_faults_need() {
+fn the_doctor_probes_the_requirements_of_faults() {
     let output = jepsen(&["doctor", "--json"]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     let found: Value = serde_json::from_str(&text(&output)).unwrap();
@@ -335,8 +335,8 @@ fn the_doctor_tries_what_faults_need() {
         assert!(names.contains(&name), "{names:?}");
     }
     for ability in abilities {
-        let told = !ability["detail"].as_str().unwrap().is_empty();
-        assert!(told, "{ability} says what was found or what is missing");
+        let has_detail = !ability["detail"].as_str().unwrap().is_empty();
+        assert!(has_detail, "{ability} has no detail");
     }
     let output = jepsen(&["doctor"]);
     assert!(text(&output).contains("cores") && text(&output).contains("partitions"));

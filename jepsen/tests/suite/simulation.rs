@@ -4,7 +4,7 @@ use std::process::{Command, Output};
 
 fn simulate(args: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_jepsen"));
-    command.arg("sim").args(args).output().expect("the program runs")
+    command.arg("sim").args(args).output().expect("the binary runs")
 }
 
 fn text(output: &Output) -> String {
@@ -12,7 +12,7 @@ fn text(output: &Output) -> String {
 }
 
 #[test]
-fn a_seed_is_the_same_run_each_time_and_nothing_is_wrong_with_it() {
+fn seeds_are_deterministic_and_pass() {
     let output = simulate(&["--seeds", "1..5", "--jobs", "2", "--time", "8", "--meta"]);
     let text = text(&output);
     assert_eq!(output.status.code(), Some(0), "{text}");
@@ -20,7 +20,7 @@ fn a_seed_is_the_same_run_each_time_and_nothing_is_wrong_with_it() {
 }
 
 #[test]
-fn a_vote_that_is_not_synced_is_found_and_the_seed_is_told() {
+fn an_unsynced_vote_is_found_and_its_seed_is_printed() {
     let output = simulate(&["--seeds", "1..9", "--jobs", "2", "--bug", "B04"]);
     let text = text(&output);
     assert_eq!(output.status.code(), Some(1), "{text}");
@@ -29,14 +29,14 @@ fn a_vote_that_is_not_synced_is_found_and_the_seed_is_told() {
 }
 
 #[test]
-fn a_state_that_claims_too_much_is_found() {
+fn an_applied_index_that_is_durable_before_the_state_is_found() {
     let output = simulate(&["--seeds", "1..5", "--jobs", "2", "--bug", "B07"]);
     let text = text(&output);
     assert_eq!(output.status.code(), Some(1), "{text}");
 }
 
 #[test]
-fn wrong_usage_is_told_as_such() {
+fn wrong_usage_exits_with_64() {
     for args in [&["--seeds", "7..3"][..], &["--seed", "1", "--bug", "B99"], &[]] {
         assert_eq!(simulate(args).status.code(), Some(64), "{args:?}");
     }

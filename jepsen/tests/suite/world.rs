@@ -21,19 +21,17 @@ use self::broker::Broker;
 
 pub const MS: u64 = 1_000_000;
 pub const SECOND: u64 = 1_000 * MS;
-/// When faults and senders end, and readers read to the end.
+/// The time at which faults and sends end, and the drain begins.
 pub const QUIET: u64 = 30 * SECOND;
-/// When everything is read.
+/// The end of the drain.
 const END: u64 = 44 * SECOND;
 /// A leader is killed at these times, and another serves 700 ms later.
 const KILLS: [u64; 3] = [6 * SECOND, 14 * SECOND, 22 * SECOND];
 const ELECTION: u64 = 700 * MS;
-/// How long a client waits for an answer.
-const PATIENCE: u64 = 300 * MS;
-/// After an unknown outcome a client goes on as another process.
-const CLIENTS: u64 = 1_000;
+const CLIENT_TIMEOUT: u64 = 300 * MS;
+/// Added to a client's process number after an indeterminate operation.
+const PROCESS_STEP: u64 = 1_000;
 
-/// A run and its history.
 #[derive(Debug, Clone)]
 pub struct History {
     pub plan: Plan,
@@ -41,7 +39,7 @@ pub struct History {
 }
 
 impl History {
-    /// Puts the events in order and gives them their indexes.
+    /// Sorts the events by time and renumbers them.
     pub fn ordered(mut self) -> Self {
         self.events.sort_by_key(|e| (e.time, e.index));
         for (index, event) in (0..).zip(&mut self.events) {
@@ -58,18 +56,18 @@ struct World {
 }
 
 impl World {
-    fn tell(&mut self, time: u64, process: Process, body: Body) {
+    fn push(&mut self, time: u64, process: Process, body: Body) {
         let index = self.events.len() as u64;
         self.events.push(Event { index, time, process, body });
     }
 
-    fn see(&mut self, time: u64, what: Observation) {
-        self.tell(time, Process::Observer, Body::Observed(what));
+    fn observe(&mut self, time: u64, what: Observation) {
+        self.push(time, Process::Observer, Body::Observed(what));
     }
 
     fn kills(&mut self, nodes: &[String]) {
-        self.see(MS, Observation::Leader { node: nodes[0].clone(), term: 1 });
-        self.see(2 * MS, Observation::Ready {});
+        self.observe(MS, Observation::Leader { node: nodes[0].clone(), term: 1 });
+        self.observe(2 * MS, Observation::Ready {});
         for (nth, time) in KILLS.into_iter().enumerate() {
             let fault = |phase| Fault {
                 fault: nth as u64,
@@ -85,29 +83,31 @@ impl World {
             for (after, phase) in
                 [(0, Phase::Invoked), (MS, Phase::Installed), (ELECTION, Phase::Healed)]
             {
-                self.tell(time + after, Process::Nemesis, Body::Fault(fault(phase)));
+                self.push(time + after, Process::Nemesis, Body::Fault(fault(phase)));
             }
             let node = nodes[(nth + 1) % nodes.len()].clone();
             let term = nth as u64 + 2;
-            self.see(time + ELECTION, Observation::Leader { node, term });
-            self.see(time + ELECTION + MS, Observation::Ready {});
+            self.observe(time + ELECTION, Observation::Leader { node, term });
+            self.observe(time + ELECTION + MS, Observation::Ready {});
         }
     }
 
-    /// Applies a call at `time`, or does not, as the cluster's state has it.
+    /// Decides a call's outcome at `time`, and applies it if it takes effect.
     fn outcome(&mut self, call: &Call, time: u64) -> Outcome {
         let down = KILLS.iter().any(|kill| (*kill..kill + ELECTION).contains(&time));
         let failure = |text: &str| Failure { code: 0, text: text.into() };
         let local = matches!(call, Call::Decide { .. } | Call::Member { .. });
         if local {
-            return Outcome::Ok(self.broker.apply(call, time).expect("nothing refuses it"));
+            return Outcome::Ok(
+                self.broker.apply(call, time).expect("a local operation cannot fail"),
+            );
         }
         let odds = if down { 60 } else { 1 };
         if time < QUIET && self.random.random_range(0..100) < odds {
             if call.is_read() {
-                return Outcome::Failed(failure("no answer"));
+                return Outcome::Failed(failure("no response"));
             }
-            // A leader that is gone answers nobody, but may have done it.
+            // A dead leader does not respond, but may have applied the call.
             return match self.random.random_range(0..3) {
                 0 => Outcome::Failed(failure("no leader")),
                 1 => Outcome::Unknown(failure("timeout")),
@@ -136,7 +136,7 @@ struct Step {
     ends: u64,
 }
 
-/// Lets `clients` work on a right cluster.
+/// Runs `clients` against the model cluster.
 pub fn run(plan: Plan, mut clients: Vec<Box<dyn Client>>, seed: u64) -> History {
     let mut world = World {
         broker: Broker::new(&plan),
@@ -153,7 +153,7 @@ pub fn run(plan: Plan, mut clients: Vec<Box<dyn Client>>, seed: u64) -> History 
     }
     while let Some(Reverse((time, client))) = queue.pop() {
         let Some(step) = steps[client].take() else {
-            // Time to decide what to do next.
+            // The client is idle: generate its next operation.
             if END < time {
                 continue;
             }
@@ -180,19 +180,19 @@ pub fn run(plan: Plan, mut clients: Vec<Box<dyn Client>>, seed: u64) -> History 
         let process = Process::Client(processes[client]);
         let node = Some(plan.nodes[client % plan.nodes.len()].clone());
         let call = step.call.clone();
-        world.tell(step.began, process, Body::Invoke { call, node });
+        world.push(step.began, process, Body::Invoke { call, node });
         let name = step.call.name().to_owned();
         let mut ended = step.ends;
         let body = match outcome.clone() {
             Outcome::Ok(answer) => Body::Ok(answer),
             Outcome::Failed(failure) => Body::Fail { name, failure },
             Outcome::Unknown(failure) => {
-                ended = step.began + PATIENCE;
-                processes[client] += CLIENTS;
+                ended = step.began + CLIENT_TIMEOUT;
+                processes[client] += PROCESS_STEP;
                 Body::Info { name, failure }
             }
         };
-        world.tell(ended, process, body);
+        world.push(ended, process, body);
         clients[client].told(&step.call, &outcome);
         let think = world.random.random_range(2 * MS..30 * MS);
         queue.push(Reverse((ended + think, client)));
@@ -210,16 +210,16 @@ impl World {
     fn finish(&mut self, plan: &Plan) {
         let end = self.events.iter().map(|e| e.time).max().unwrap_or(0) + MS;
         for group in &plan.groups {
-            self.see(end, Observation::DrainedGroup { group: group.name.clone() });
+            self.observe(end, Observation::DrainedGroup { group: group.name.clone() });
         }
         for key in 0..u32::try_from(plan.keys.len()).expect("few keys") {
-            self.see(end, Observation::DrainedKey { key });
+            self.observe(end, Observation::DrainedKey { key });
         }
         for node in &plan.nodes {
             let (node, digest) = (node.clone(), "5ca1ab1e".into());
-            self.see(end, Observation::Digest { node, applied: 4711, digest });
+            self.observe(end, Observation::Digest { node, applied: 4711, digest });
         }
-        self.see(end, Observation::Members { voters: plan.nodes.clone() });
-        self.see(end, Observation::Calibration { p99_us: 900 });
+        self.observe(end, Observation::Members { voters: plan.nodes.clone() });
+        self.observe(end, Observation::Calibration { p99_us: 900 });
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::story::{Story, fault, leaders, refused};
+use super::builder::{History, fault, on_leader, refused};
 use crate::history::{Answer, Call, Entry, Fault, Message, Observation, Outcome, Resolution};
 use crate::judge::coverage::check;
 
@@ -10,35 +10,35 @@ fn counts<const N: usize>(counts: [(&str, u64); N]) -> BTreeMap<String, u64> {
     counts.into_iter().map(|(what, count)| (what.to_owned(), count)).collect()
 }
 
-/// Everything that is counted, once or more.
-fn rich() -> Story {
-    let stale = leaders("stale-leader");
+/// A history in which every counter is at least 1.
+fn rich() -> History {
+    let stale = on_leader("stale-leader");
     let cut = |target, lost| Fault { lost_bytes: Some(lost), ..fault("power", target) };
     let late = Fault { round_trip_ms: Some(120), ..fault("delay", "n2") };
     let count = |what: &str, count| Observation::Count { what: what.into(), count };
     let decide = Call::Decide { tx: Message::new(9, 1), resolution: Resolution::Commit };
-    let mut story = Story::new()
+    let mut run = History::new()
         .leads(10, "n1", 1)
         .leads(20, "n1", 1)
         .leads(1_200, "n2", 2)
-        .breaks(&stale, [1_000, 1_100, 2_000])
+        .inject(&stale, [1_000, 1_100, 2_000])
         .ready(2_100)
-        .breaks(&cut("n2", 10), [3_000, 3_000, 3_100])
-        .breaks(&cut("n3", 20), [3_200, 3_200, 3_300])
+        .inject(&cut("n2", 10), [3_000, 3_000, 3_100])
+        .inject(&cut("n3", 20), [3_200, 3_200, 3_300])
         .skips(&fault("enospc", "n2"), [3_400, 3_500])
-        .breaks(&late, [3_600, 3_600, 3_700])
+        .inject(&late, [3_600, 3_600, 3_700])
         .ready(4_000)
-        // After this one nobody saw the cluster settle.
-        .breaks(&fault("cpu", "n2"), [5_000, 5_000, 5_100])
+        // The cluster is never observed ready after this fault.
+        .inject(&fault("cpu", "n2"), [5_000, 5_000, 5_100])
         .leads(4_000, "n3", 3)
         .leads(4_001, "n1", 4)
-        .sees(500, count("segment_rolls", 2))
-        .sees(600, count("segment_rolls", 5))
-        .sees(600, count("snapshots_built", 7))
+        .observes(500, count("segment_rolls", 2))
+        .observes(600, count("segment_rolls", 5))
+        .observes(600, count("snapshots_built", 7))
         .sends([100, 110])
         .sends([200, 210])
         .fails([300, 310])
-        .asks([400, 401], decide, Outcome::Ok(Answer::Decide {}));
+        .op([400, 401], decide, Outcome::Ok(Answer::Decide {}));
     let full = Answer::Poll {
         entries: vec![Entry { offset: 0, id: Message::new(1, 1) }],
         corrupt: vec![],
@@ -46,27 +46,27 @@ fn rich() -> Story {
     let nothing = Answer::Poll { entries: vec![], corrupt: vec![] };
     let poll = Call::Poll { key: 0, from: Some(0), group: None };
     let end = Call::MaxOffset { key: 0 };
-    story = story
-        // Three of these are reads of who still takes itself for the leader.
-        .asks([1_100, 1_110], poll.clone(), Outcome::Ok(full))
-        .asks([1_900, 2_000], end.clone(), Outcome::Ok(Answer::MaxOffset { offset: 2 }))
-        .asks([1_500, 1_510], end.clone(), refused())
-        .asks([1_200, 1_210], poll, Outcome::Ok(nothing))
-        .asks([1_099, 1_110], end.clone(), refused())
-        .asks([1_900, 2_001], end.clone(), refused())
+    run = run
+        // Three of these count as reads of the stale leader.
+        .op([1_100, 1_110], poll.clone(), Outcome::Ok(full))
+        .op([1_900, 2_000], end.clone(), Outcome::Ok(Answer::MaxOffset { offset: 2 }))
+        .op([1_500, 1_510], end.clone(), refused())
+        .op([1_200, 1_210], poll, Outcome::Ok(nothing))
+        .op([1_099, 1_110], end.clone(), refused())
+        .op([1_900, 2_001], end.clone(), refused())
         .sends([1_600, 1_610]);
-    story.plan.wants.ok.insert("send".into(), 3);
-    story.plan.wants.faults.extend([("power".into(), 2), ("stale-leader".into(), 1)]);
-    story.plan.wants.counts.insert("segment_rolls".into(), 5);
-    story.plan.wants.leader_changes = 2;
-    story.plan.wants.lost_bytes = 30;
-    story.plan.wants.reads_of_stale_leader = 3;
-    story
+    run.plan.wants.ok.insert("send".into(), 3);
+    run.plan.wants.faults.extend([("power".into(), 2), ("stale-leader".into(), 1)]);
+    run.plan.wants.counts.insert("segment_rolls".into(), 5);
+    run.plan.wants.leader_changes = 2;
+    run.plan.wants.lost_bytes = 30;
+    run.plan.wants.reads_of_stale_leader = 3;
+    run
 }
 
 #[test]
-fn everything_that_happened_is_counted() {
-    let finding = rich().told_to(check);
+fn all_coverage_is_counted() {
+    let finding = rich().check(check);
     assert_eq!(finding.doubts, Vec::<String>::new());
     let expected = counts([
         ("successful send", 3),
@@ -92,7 +92,7 @@ fn everything_that_happened_is_counted() {
 }
 
 #[test]
-fn one_less_than_was_wanted_proves_nothing() {
+fn coverage_below_a_threshold_is_inconclusive() {
     type More = fn(&mut crate::history::Wants);
     let more: [(More, &str); 6] = [
         (|wants| *wants.ok.get_mut("send").unwrap() += 1, "successful send: 3 of 4"),
@@ -103,16 +103,16 @@ fn one_less_than_was_wanted_proves_nothing() {
         (|wants| wants.reads_of_stale_leader += 1, "reads while an old leader was cut off: 3 of 4"),
     ];
     for (more, doubt) in more {
-        let mut story = rich();
-        more(&mut story.plan.wants);
-        assert_eq!(story.told_to(check).doubts, [doubt]);
+        let mut run = rich();
+        more(&mut run.plan.wants);
+        assert_eq!(run.check(check).doubts, [doubt]);
     }
 }
 
 #[test]
-fn a_run_that_did_nothing_proves_nothing() {
-    let finding = Story::new().told_to(check);
-    assert_eq!(finding.doubts, ["nobody did anything"]);
+fn an_empty_history_is_inconclusive() {
+    let finding = History::new().check(check);
+    assert_eq!(finding.doubts, ["the history has no operations"]);
     let expected = [
         ("operations", 0),
         ("leader changes", 0),
@@ -125,9 +125,9 @@ fn a_run_that_did_nothing_proves_nothing() {
 }
 
 #[test]
-fn what_the_run_could_not_do_is_a_doubt() {
+fn a_harness_failure_is_inconclusive() {
     let failed = Observation::Harness { what: "no way to cut the power".into() };
-    let finding = rich().sees(9_000, failed).told_to(check);
+    let finding = rich().observes(9_000, failed).check(check);
     assert_eq!(finding.doubts.len(), 1);
     assert!(finding.doubts[0].ends_with("no way to cut the power"), "{finding:?}");
 }

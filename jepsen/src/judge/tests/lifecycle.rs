@@ -1,6 +1,6 @@
 //! Tests of the lifecycle checker: recovery of the entire cluster.
 
-use super::story::{Story, fault};
+use super::builder::{History, fault};
 use crate::history::Observation;
 use crate::judge::{Finding, Kind, lifecycle, replicas};
 
@@ -12,23 +12,23 @@ fn digest(node: &str, applied: u64) -> Observation {
     Observation::Digest { node: node.into(), applied, digest: "d1".into() }
 }
 
-/// A fault that ends at 1,000, after which all tell what has to be told.
-fn whole() -> Story {
-    let mut story = Story::new().breaks(&fault("kill", "n2"), [500, 500, 1_000]);
-    story = story.sees(1_000, members(&["n1", "n2", "n3"]));
+/// A fault that heals at 1,000, followed by all final observations.
+fn recovered() -> History {
+    let mut run = History::new().inject(&fault("kill", "n2"), [500, 500, 1_000]);
+    run = run.observes(1_000, members(&["n1", "n2", "n3"]));
     for node in ["n1", "n2", "n3"] {
-        story = story.sees(1_000, digest(node, 7));
+        run = run.observes(1_000, digest(node, 7));
     }
-    story
+    run
 }
 
-fn judged(story: &Story) -> Finding {
-    story.told_to(lifecycle::check)
+fn finding_of(run: &History) -> Finding {
+    run.check(lifecycle::check)
 }
 
 #[test]
-fn it_is_ready_soon_after_the_last_fault() {
-    let ready = |at| judged(&whole().ready(900).ready(at));
+fn the_cluster_is_ready_soon_after_the_last_heal() {
+    let ready = |at| finding_of(&recovered().ready(900).ready(at));
     assert_eq!(ready(1_000).counts["ms to ready"], 0);
     let last = ready(21_000);
     assert_eq!(
@@ -37,41 +37,44 @@ fn it_is_ready_soon_after_the_last_fault() {
     );
     let late = &ready(21_001).anomalies[&Kind::NotReady].examples[0].what;
     assert!(late.contains("ready 20001 ms after"), "{late}");
-    let never = |end| judged(&whole().sees(end, digest("n1", 7)));
+    let never = |end| finding_of(&recovered().observes(end, digest("n1", 7)));
     let open = never(21_000);
-    assert_eq!((open.anomalies.len(), open.doubts.len()), (0, 1), "it may have come yet");
+    assert_eq!((open.anomalies.len(), open.doubts.len()), (0, 1), "the limit has not passed yet");
     assert!(never(21_001).anomalies.contains_key(&Kind::NotReady));
 }
 
 #[test]
-fn all_members_vote_and_nobody_else() {
-    let told =
-        |voters: &[&str]| whole().ready(1_100).sees(1_200, members(voters)).shows(lifecycle::check);
-    assert_eq!(told(&["n3", "n2", "n1"]), []);
-    assert_eq!(told(&["n1", "n2"]), [(Kind::MembersMissing, 1)]);
-    assert_eq!(told(&["n1", "n2", "n3", "n4"]), [(Kind::Stranger, 1)]);
-    let before = Story::new().breaks(&fault("kill", "n2"), [500, 500, 1_000]).ready(1_100);
-    let before = before.sees(999, members(&["n1"]));
-    assert!(judged(&before).doubts.iter().any(|doubt| doubt.starts_with("nobody told who votes")));
+fn the_final_voters_are_exactly_the_planned_nodes() {
+    let with_voters = |voters: &[&str]| {
+        recovered().ready(1_100).observes(1_200, members(voters)).anomalies(lifecycle::check)
+    };
+    assert_eq!(with_voters(&["n3", "n2", "n1"]), []);
+    assert_eq!(with_voters(&["n1", "n2"]), [(Kind::MembersMissing, 1)]);
+    assert_eq!(with_voters(&["n1", "n2", "n3", "n4"]), [(Kind::Stranger, 1)]);
+    let before = History::new().inject(&fault("kill", "n2"), [500, 500, 1_000]).ready(1_100);
+    let before = before.observes(999, members(&["n1"]));
+    assert!(
+        finding_of(&before).doubts.iter().any(|doubt| doubt.starts_with("the voters were not"))
+    );
 }
 
 #[test]
-fn all_replicas_tell_the_state_of_the_same_entry() {
-    let doubts = |story: Story| judged(&story.ready(1_100)).doubts;
-    assert_eq!(doubts(whole()), Vec::<String>::new());
-    let behind = doubts(whole().sees(1_200, digest("n2", 6)));
+fn all_replicas_report_a_digest_at_the_same_index() {
+    let doubts = |run: History| finding_of(&run.ready(1_100)).doubts;
+    assert_eq!(doubts(recovered()), Vec::<String>::new());
+    let behind = doubts(recovered().observes(1_200, digest("n2", 6)));
     assert!(behind.len() == 1 && behind[0].starts_with("replicas had applied"), "{behind:?}");
-    let mut silent = Story::new().breaks(&fault("kill", "n2"), [500, 500, 1_000]);
-    silent = silent.sees(1_000, members(&["n1", "n2", "n3"])).sees(999, digest("n3", 7));
-    let silent = doubts(silent.sees(1_000, digest("n1", 7)).sees(1_000, digest("n2", 7)));
-    assert!(silent.len() == 1 && silent[0].starts_with("[\"n3\"] did not tell"), "{silent:?}");
+    let mut silent = History::new().inject(&fault("kill", "n2"), [500, 500, 1_000]);
+    silent = silent.observes(1_000, members(&["n1", "n2", "n3"])).observes(999, digest("n3", 7));
+    let silent = doubts(silent.observes(1_000, digest("n1", 7)).observes(1_000, digest("n2", 7)));
+    assert!(silent.len() == 1 && silent[0].starts_with("[\"n3\"] reported no"), "{silent:?}");
 }
 
 #[test]
-fn replicas_that_applied_the_same_have_the_same_state() {
+fn replicas_at_the_same_index_have_the_same_digest() {
     let another = |applied, digest: &str| {
         let digest = Observation::Digest { node: "n2".into(), applied, digest: digest.into() };
-        whole().sees(1_200, digest).shows(replicas::check)
+        recovered().observes(1_200, digest).anomalies(replicas::check)
     };
     assert_eq!(another(7, "d1"), []);
     assert_eq!(another(8, "d2"), []);
@@ -79,9 +82,9 @@ fn replicas_that_applied_the_same_have_the_same_state() {
 }
 
 #[test]
-fn nothing_ends_by_itself() {
+fn exits_panics_and_undetected_disk_faults_are_anomalies() {
     let exit = |expected| Observation::Exit { node: "n2".into(), expected, status: "9".into() };
-    let seen = |what| whole().ready(1_100).sees(1_200, what).shows(lifecycle::check);
+    let seen = |what| recovered().ready(1_100).observes(1_200, what).anomalies(lifecycle::check);
     assert_eq!(seen(exit(true)), []);
     assert_eq!(seen(exit(false)), [(Kind::UnexpectedExit, 1)]);
     assert_eq!(seen(Observation::Stranded {}), [(Kind::Stranded, 1)]);

@@ -1,12 +1,12 @@
 //! Tests of the consumer offset checker.
 
-use super::story::{Story, refused, unknown};
+use super::builder::{History, refused, unknown};
 use crate::history::{Answer, Call, Group, Outcome};
 use crate::judge::{Kind, offset};
 
-impl Story {
+impl History {
     fn commits(self, when: [u64; 2], offset: u64, outcome: Outcome) -> Self {
-        self.asks(when, Call::Commit { group: "billing".into(), key: 0, offset }, outcome)
+        self.op(when, Call::Commit { group: "billing".into(), key: 0, offset }, outcome)
     }
 
     fn committed(self, when: [u64; 2], offset: u64) -> Self {
@@ -14,55 +14,55 @@ impl Story {
     }
 
     fn queries(self, when: [u64; 2], offset: Option<u64>) -> Self {
-        self.told(when, Call::Query { group: "billing".into(), key: 0 }, Answer::Query { offset })
+        self.ok(when, Call::Query { group: "billing".into(), key: 0 }, Answer::Query { offset })
     }
 
     fn resumes(self, when: [u64; 2], offset: u64) -> Self {
-        self.told(when, Call::Resume { group: "billing".into(), key: 0 }, Answer::Resume { offset })
+        self.ok(when, Call::Resume { group: "billing".into(), key: 0 }, Answer::Resume { offset })
     }
 
-    fn shows_of_offset(&self) -> Vec<(Kind, u64)> {
-        self.shows(offset::check)
+    fn check_offset(&self) -> Vec<(Kind, u64)> {
+        self.anomalies(offset::check)
     }
 }
 
 #[test]
-fn an_offset_is_what_was_committed_last() {
-    let five = || Story::new().committed([1, 10], 5);
+fn a_query_returns_the_last_commit() {
+    let five = || History::new().committed([1, 10], 5);
     let wrong = [(Kind::NonLinearizable, 1)];
-    assert_eq!(five().queries([20, 30], Some(5)).shows_of_offset(), []);
-    assert_eq!(five().queries([20, 30], None).shows_of_offset(), wrong);
-    assert_eq!(five().queries([5, 30], None).shows_of_offset(), []);
+    assert_eq!(five().queries([20, 30], Some(5)).check_offset(), []);
+    assert_eq!(five().queries([20, 30], None).check_offset(), wrong);
+    assert_eq!(five().queries([5, 30], None).check_offset(), []);
     let six = five().committed([20, 30], 6);
-    assert_eq!(six.queries([40, 50], Some(5)).shows_of_offset(), wrong);
+    assert_eq!(six.queries([40, 50], Some(5)).check_offset(), wrong);
     let read = |outcome| five().commits([20, 30], 6, outcome).queries([40, 50], Some(6));
-    assert_eq!(read(unknown()).shows_of_offset(), []);
-    assert_eq!(read(refused()).shows_of_offset(), [(Kind::AbortedRead, 1)]);
-    assert_eq!(five().queries([40, 50], Some(7)).shows_of_offset(), [(Kind::PhantomValue, 1)]);
+    assert_eq!(read(unknown()).check_offset(), []);
+    assert_eq!(read(refused()).check_offset(), [(Kind::AbortedRead, 1)]);
+    assert_eq!(five().queries([40, 50], Some(7)).check_offset(), [(Kind::PhantomValue, 1)]);
 }
 
 #[test]
-fn a_consumer_goes_on_where_its_group_committed() {
-    let five = || Story::new().committed([1, 10], 5);
-    assert_eq!(five().resumes([20, 30], 5).shows_of_offset(), []);
-    assert_eq!(five().resumes([20, 30], 0).shows_of_offset(), [(Kind::Regress, 1)]);
-    assert_eq!(Story::new().resumes([20, 30], 0).shows_of_offset(), []);
+fn a_consumer_resumes_at_the_committed_offset() {
+    let five = || History::new().committed([1, 10], 5);
+    assert_eq!(five().resumes([20, 30], 5).check_offset(), []);
+    assert_eq!(five().resumes([20, 30], 0).check_offset(), [(Kind::Regress, 1)]);
+    assert_eq!(History::new().resumes([20, 30], 0).check_offset(), []);
 }
 
 #[test]
-fn where_queues_change_hands_a_late_commit_changes_nothing() {
+fn a_late_commit_has_no_effect_in_an_exclusive_group() {
     let late = |exclusive| {
-        let mut story = Story::new().committed([1, 10], 5).committed([20, 30], 3);
-        // That of another group says nothing of this one.
+        let mut run = History::new().committed([1, 10], 5).committed([20, 30], 3);
+        // Another group's exclusivity is irrelevant.
         let audit = Group { name: "audit".into(), exclusive: true, ..Group::default() };
-        story.plan.groups.push(audit);
-        story.plan.groups[0].exclusive = exclusive;
-        story.queries([40, 50], Some(5))
+        run.plan.groups.push(audit);
+        run.plan.groups[0].exclusive = exclusive;
+        run.queries([40, 50], Some(5))
     };
-    assert_eq!(late(true).shows_of_offset(), []);
-    assert_eq!(late(false).shows_of_offset(), [(Kind::NonLinearizable, 1)]);
-    assert_eq!(late(true).committed([60, 70], 5).told_to(offset::check).doubts.len(), 0);
-    let twice = late(false).committed([60, 70], 5).told_to(offset::check);
-    assert_eq!((twice.anomalies.len(), twice.doubts.len()), (0, 1), "whose value is that?");
+    assert_eq!(late(true).check_offset(), []);
+    assert_eq!(late(false).check_offset(), [(Kind::NonLinearizable, 1)]);
+    assert_eq!(late(true).committed([60, 70], 5).check(offset::check).doubts.len(), 0);
+    let twice = late(false).committed([60, 70], 5).check(offset::check);
+    assert_eq!((twice.anomalies.len(), twice.doubts.len()), (0, 1), "the write is ambiguous");
     assert_eq!((twice.counts["commits"], twice.counts["queries"]), (3, 1));
 }

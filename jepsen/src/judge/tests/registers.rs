@@ -6,14 +6,14 @@ use crate::judge::{
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-/// What a write makes of a register.
+/// The effect of a write on a register.
 type Write = fn(Option<u64>, u64) -> Option<u64>;
 
 const REPLACES: Write = |_, value| Some(value);
 const RAISES: Write = |state, value| state.max(Some(value));
 
-/// Whether some order explains the answers: tries all of them.
-fn by_force(ops: &[RegisterOp], write: Write) -> bool {
+/// Decides linearizability by trying all orders.
+fn exhaustive(ops: &[RegisterOp], write: Write) -> bool {
     fn go(ops: &[RegisterOp], done: &mut Vec<bool>, state: Option<u64>, write: Write) -> bool {
         let open = (0..ops.len()).filter(|n| !done[*n]);
         if open.clone().all(|n| ops[n].ended == u64::MAX) {
@@ -91,37 +91,37 @@ fn steps(ops: &[Unique]) -> Vec<RegisterOp> {
 }
 
 #[test]
-fn zones_agree_with_every_order_tried() {
+fn zones_agree_with_exhaustive_search() {
     let mut random = StdRng::seed_from_u64(17);
     let (mut yes, mut no) = (0, 0);
     for round in 0..20_000 {
         let ops = unique(&mut random);
-        let expected = by_force(&steps(&ops), REPLACES);
+        let expected = exhaustive(&steps(&ops), REPLACES);
         assert_eq!(zones(&ops).is_ok(), expected, "round {round}: {ops:?}");
         if expected { yes += 1 } else { no += 1 }
     }
-    assert!(2_000 < yes && 2_000 < no, "{yes} right and {no} wrong histories");
+    assert!(2_000 < yes && 2_000 < no, "{yes} valid and {no} invalid histories");
 }
 
 #[test]
-fn rising_registers_agree_with_every_order_tried() {
+fn max_registers_agree_with_exhaustive_search() {
     let mut random = StdRng::seed_from_u64(20);
     let (mut yes, mut no) = (0, 0);
     for round in 0..20_000 {
         let mut ops = unique(&mut random);
-        // Several may write the same.
+        // Written values may repeat.
         for op in ops.iter_mut().filter(|op| op.write) {
             op.value = Some(random.random_range(0..3));
         }
-        let expected = by_force(&steps(&ops), RAISES);
+        let expected = exhaustive(&steps(&ops), RAISES);
         assert_eq!(rising(&ops).is_ok(), expected, "round {round}: {ops:?}");
         if expected { yes += 1 } else { no += 1 }
     }
-    assert!(2_000 < yes && 2_000 < no, "{yes} right and {no} wrong histories");
+    assert!(2_000 < yes && 2_000 < no, "{yes} valid and {no} invalid histories");
 }
 
 #[test]
-fn the_search_agrees_with_every_order_tried() {
+fn the_bounded_search_agrees_with_exhaustive_search() {
     let mut random = StdRng::seed_from_u64(18);
     let (mut yes, mut no) = (0, 0);
     for round in 0..20_000 {
@@ -147,13 +147,13 @@ fn the_search_agrees_with_every_order_tried() {
                 RegisterOp { call, began, ended }
             })
             .collect();
-        let expected = by_force(&ops, REPLACES);
+        let expected = exhaustive(&ops, REPLACES);
         let found = linearizable(&ops);
         let agreed = found == if expected { Linearizable::Yes } else { Linearizable::No };
-        assert!(agreed, "round {round}: {found:?}, {expected} by force: {ops:?}");
+        assert!(agreed, "round {round}: {found:?}, {expected} expected: {ops:?}");
         if expected { yes += 1 } else { no += 1 }
     }
-    assert!(2_000 < yes && 2_000 < no, "{yes} right and {no} wrong histories");
+    assert!(2_000 < yes && 2_000 < no, "{yes} valid and {no} invalid histories");
 }
 
 #[test]
@@ -161,7 +161,7 @@ fn the_search_agrees_with_zones_on_longer_histories() {
     let mut random = StdRng::seed_from_u64(19);
     let (mut yes, mut no) = (0, 0);
     for _ in 0..400 {
-        // A register that is right, of which one read may be changed.
+        // A linearizable history, in which one read may then be mutated.
         let mut ops = Vec::new();
         let mut now = 1;
         let mut value = None;
@@ -185,11 +185,11 @@ fn the_search_agrees_with_zones_on_longer_histories() {
         assert_eq!(zones(&ops).is_ok(), search == Linearizable::Yes, "{ops:?}");
         if search == Linearizable::Yes { yes += 1 } else { no += 1 }
     }
-    assert!(50 < yes && 50 < no, "{yes} right and {no} wrong histories");
+    assert!(50 < yes && 50 < no, "{yes} valid and {no} invalid histories");
 }
 
 #[test]
-fn a_long_history_is_judged_in_time() {
+fn zones_check_a_history_that_is_too_long_for_the_search() {
     let mut ops = Vec::new();
     for n in 0..200_000 {
         let (write, value) = (n % 3 == 0, Some(n - n % 3));

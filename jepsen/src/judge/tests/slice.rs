@@ -1,33 +1,33 @@
 //! Tests of the history excerpt that is shown with an anomaly.
 
-use super::story::{fault, message as m, send, unknown};
+use super::builder::{fault, message as m, send, unknown};
 use crate::history::{Answer, Body, Call, Entry, Event, Key, Message, Process};
 use crate::judge::{Anomaly, Kind, slice};
 
-/// A history of requests that are answered at once, one client after the other.
+/// A sequential history, with one client per operation.
 #[derive(Default)]
 struct Events(Vec<Event>);
 
 impl Events {
-    fn tell(&mut self, process: Process, body: Body) {
+    fn push(&mut self, process: Process, body: Body) {
         let index = self.0.len() as u64;
         self.0.push(Event { index, time: index, process, body });
     }
 
-    fn asks(mut self, call: Call, answer: Body) -> Self {
+    fn op(mut self, call: Call, answer: Body) -> Self {
         let process = Process::Client(self.0.len() as u64);
-        self.tell(process, Body::Invoke { call, node: None });
-        self.tell(process, answer);
+        self.push(process, Body::Invoke { call, node: None });
+        self.push(process, answer);
         self
     }
 
     fn polls(self, key: Key, ids: &[Message]) -> Self {
         let entries = ids.iter().map(|id| Entry { offset: 0, id: *id }).collect();
         let answer = Answer::Poll { entries, corrupt: vec![] };
-        self.asks(Call::Poll { key, from: None, group: None }, Body::Ok(answer))
+        self.op(Call::Poll { key, from: None, group: None }, Body::Ok(answer))
     }
 
-    /// The indexes of what is shown with an anomaly at these events.
+    /// The indexes in the excerpt of an anomaly with these events.
     fn shown(&self, events: &[u64]) -> Vec<u64> {
         let what = String::new();
         let slice = slice(&self.0, &Anomaly { kind: Kind::Gap, what, events: events.into() });
@@ -36,7 +36,7 @@ impl Events {
         let shown: Vec<u64> = slice.lines.iter().map(place).collect();
         let own: Vec<u64> =
             shown.iter().zip(&slice.own).filter(|(_, own)| **own).map(|(at, _)| *at).collect();
-        assert_eq!(own, events, "its own are marked");
+        assert_eq!(own, events, "the anomaly's events are marked");
         shown
     }
 }
@@ -46,23 +46,23 @@ fn sent() -> Body {
 }
 
 #[test]
-fn whatever_is_about_the_same_is_shown_with_its_outcome() {
-    let mut events = Events::default().asks(send(m(1)), sent()).polls(1, &[]).polls(0, &[]);
-    events.tell(Process::Nemesis, Body::Fault(fault("kill", "n1")));
+fn operations_on_the_same_queue_or_message_are_shown_with_their_completions() {
+    let mut events = Events::default().op(send(m(1)), sent()).polls(1, &[]).polls(0, &[]);
+    events.push(Process::Nemesis, Body::Fault(fault("kill", "n1")));
     let events = events.polls(1, &[m(1)]).polls(1, &[m(2)]);
     // The send, another read of its queue, the fault, and a read that shows the message.
     assert_eq!(events.shown(&[0]), [0, 1, 4, 5, 6, 7, 8]);
     assert_eq!(events.shown(&[]), [0; 0]);
-    assert_eq!(events.shown(&[6]), [6], "a fault is about nothing else");
+    assert_eq!(events.shown(&[6]), [6], "a fault has no subject");
 }
 
 #[test]
-fn what_is_the_same_in_other_ways_is_shown_too() {
+fn operations_on_the_same_group_register_or_delivery_are_shown() {
     let with = |call: Call, answer: Answer| {
         let name = call.name().to_owned();
         let crate::history::Outcome::Unknown(failure) = unknown() else { unreachable!() };
-        let events = Events::default().asks(call.clone(), Body::Ok(answer)).polls(5, &[]);
-        events.asks(call, Body::Info { name, failure }).shown(&[0])
+        let events = Events::default().op(call.clone(), Body::Ok(answer)).polls(5, &[]);
+        events.op(call, Body::Info { name, failure }).shown(&[0])
     };
     let (group, member) = (String::from("billing"), String::from("a"));
     let asked = Call::Assignment { group, member };
@@ -74,18 +74,18 @@ fn what_is_the_same_in_other_ways_is_shown_too() {
 }
 
 #[test]
-fn the_nearest_are_shown_and_those_of_the_message_first() {
+fn the_nearest_events_are_shown_and_those_of_the_message_first() {
     let mut events = Events::default().polls(1, &[m(1)]);
     for _ in 0..100 {
         events = events.polls(0, &[]);
     }
-    events = events.asks(send(m(1)), sent());
+    events = events.op(send(m(1)), sent());
     for _ in 0..100 {
         events = events.polls(0, &[]);
     }
     let shown = events.shown(&[202]);
     assert!(shown.starts_with(&[0, 1]), "the message was read at the beginning: {shown:?}");
-    // Forty of them, and the requests or outcomes of what they belong to.
+    // Forty events, with their invocations or completions.
     assert_eq!(shown.len(), 2 + 2 + 2 * 38);
     assert_eq!((shown[2], shown.last()), (164, Some(&241)));
 }

@@ -31,7 +31,7 @@ pub fn mutations() -> Vec<Mutation> {
             let id = acked(e);
             e.undeliver(Some("audit"), id);
         }),
-        queue("nobody got a message", Kind::LostWrite, |e| {
+        queue("no group got a message", Kind::LostWrite, |e| {
             let id = acked(e);
             e.undeliver(None, id);
         }),
@@ -39,19 +39,19 @@ pub fn mutations() -> Vec<Mutation> {
             let last = e.all(|op| op.is_ok() && !sends(op).is_empty()).pop().unwrap();
             e.undeliver(Some("billing"), sends(&last)[0]);
         }),
-        queue("a message of unknown fate came to one group only", Kind::Vanished, |e| {
+        queue("an indeterminate send reached only one group", Kind::Vanished, |e| {
             let id = unknown_but_delivered(e);
             e.undeliver(Some("billing"), id);
         }),
-        queue("a delivery that nobody acked did not come again", Kind::Forgotten, |e| {
+        queue("an unacked message was not redelivered", Kind::Forgotten, |e| {
             let id = acked(e);
             unack(e, "billing", id);
         }),
-        queue("an offset holds nothing", Kind::Gap, |e| {
+        queue("an offset has no message", Kind::Gap, |e| {
             let id = unknown_but_delivered(e);
             e.undeliver(None, id);
         }),
-        queue("a message that nobody sent", Kind::Phantom, |e| {
+        queue("a message that was never sent", Kind::Phantom, |e| {
             e.deliver(20 * SECOND, "audit", 0, Message::new(99, 1), None);
         }),
         queue("a message before it was sent", Kind::Phantom, |e| {
@@ -63,7 +63,7 @@ pub fn mutations() -> Vec<Mutation> {
             let id = sends(&e.find(|op| op.is_failed() && !sends(op).is_empty()))[0];
             e.deliver(20 * SECOND, "audit", 0, id, None);
         }),
-        queue("a sender was told that a delivered message never will be", Kind::AbortedRead, |e| {
+        queue("the send of a delivered message failed", Kind::AbortedRead, |e| {
             let op = e.find(|op| op.is_ok() && !sends(op).is_empty());
             e.fail(&op);
         }),
@@ -83,7 +83,7 @@ pub fn mutations() -> Vec<Mutation> {
             let Call::Receive { group, .. } = &op.call else { unreachable!() };
             e.deliver(op.ended + 1, group, 0, id, None);
         }),
-        queue("a lease that was longer than it held", Kind::DoubleLease, |e| {
+        queue("a redelivery within an extended lease", Kind::DoubleLease, |e| {
             let change = e.find(|op| {
                 let Call::ChangeInvisible { invisible_ms: 1_500, group, id, .. } = &op.call else {
                     return false;
@@ -106,7 +106,7 @@ pub fn mutations() -> Vec<Mutation> {
             let op = e.find(|op| !delivered(op).is_empty());
             e.deliveries(&op)[0].attempt = 0;
         }),
-        queue("elsewhere than acknowledged", Kind::OffsetMismatch, |e| {
+        queue("not at its acknowledged offset", Kind::OffsetMismatch, |e| {
             let id = acked(e);
             for op in e.receives(None, id) {
                 let delivery = e.deliveries(&op).iter_mut().find(|d| d.id == id).unwrap();
@@ -124,17 +124,17 @@ pub fn mutations() -> Vec<Mutation> {
             let at = op.ended + 1;
             e.deliver(at, "billing", 0, id, Some(90_000));
         }),
-        queue("a message that was ready was not handed out", Kind::Stuck, |e| {
+        queue("a ready message was not delivered", Kind::Stuck, |e| {
             let early = e.all(|op| op.is_ok() && !sends(op).is_empty() && op.began < SECOND);
             e.withhold("billing", sends(&early[0])[0]);
         }),
-        queue("given up too early", Kind::DeadLetterEarly, |e| {
+        queue("dead-lettered too early", Kind::DeadLetterEarly, |e| {
             e.plan().groups[0].max_attempts = Some(9);
         }),
-        queue("given up too late", Kind::DeadLetterLate, |e| {
+        queue("dead-lettered too late", Kind::DeadLetterLate, |e| {
             e.plan().groups[0].max_attempts = Some(2);
         }),
-        queue("delivered after it was given up", Kind::RedeliveryAfterDeadLetter, |e| {
+        queue("delivered after it was dead-lettered", Kind::RedeliveryAfterDeadLetter, |e| {
             let read = e.find(|op| matches!(op.answer(), Some(Answer::DeadLetters { .. })));
             let Some(Answer::DeadLetters { ids }) = read.answer() else { unreachable!() };
             e.deliver(read.ended + 1, "audit", 0, ids[0], None);
@@ -149,7 +149,8 @@ pub fn mutations() -> Vec<Mutation> {
             let group = message_group(e, twice);
             let before = e.all(|op| {
                 op.is_ok()
-                    && matches!(&op.call, Call::Send { message_group, .. } if *message_group == group)
+                    && matches!(&op.call, Call::Send { message_group, .. }
+                        if *message_group == group)
                     && sends(op)[0] < twice
             });
             for send in before {
@@ -169,7 +170,7 @@ pub fn mutations() -> Vec<Mutation> {
             });
             e.deliveries(&op).reverse();
         }),
-        fifo("for the first time after later ones", Kind::FifoOrder, |e| {
+        fifo("first delivered after later messages", Kind::FifoOrder, |e| {
             let id = acked(e);
             let offset = e.offset(id);
             let key = e.sent(id).call.key().unwrap();
@@ -199,8 +200,8 @@ pub fn mutations() -> Vec<Mutation> {
                 *attempt_id = Some("again".into());
             }
         }),
-        fifo("the head of a message group was not handed out", Kind::Stuck, |e| {
-            // Of a message group whose messages are all known to be dealt with.
+        fifo("the head of a message group was not delivered", Kind::Stuck, |e| {
+            // Choose a message group whose messages were all acked.
             let acked = |op: &Op| match &op.call {
                 Call::Ack { group, id, .. } if op.is_ok() && group == "billing" => Some(*id),
                 _ => None,
@@ -227,7 +228,7 @@ pub fn mutations() -> Vec<Mutation> {
             let key = prepared(e, tx).call.key().unwrap();
             e.deliver(op.ended + SECOND, "audit", key, tx, None);
         }),
-        txn("a committed transaction never came", Kind::LostCommit, |e| {
+        txn("a committed transaction was never delivered", Kind::LostCommit, |e| {
             let tx = sends(&committed(e))[0];
             e.undeliver(Some("audit"), tx);
         }),
@@ -241,45 +242,46 @@ pub fn mutations() -> Vec<Mutation> {
             let call = Call::End { tx, resolution: Resolution::Rollback };
             e.insert(op.began, op.ended + MS, call, Outcome::Ok(Answer::End {}));
         }),
-        txn("a transaction came twice", Kind::DoubleCommit, |e| {
+        txn("a transaction was stored twice", Kind::DoubleCommit, |e| {
             let prepare = committed(e);
             let (tx, key) = (sends(&prepare)[0], prepare.call.key().unwrap());
             e.deliver(42 * SECOND, "billing", key, tx, Some(90_000));
         }),
-        txn("a question long after the end", Kind::CheckAfterResolve, |e| {
+        txn("a check long after the end", Kind::CheckAfterResolve, |e| {
             let op = e.all(|op| op.is_ok() && ends(op) == Some(Resolution::Commit)).pop().unwrap();
             let Call::End { tx, .. } = op.call else { unreachable!() };
             let answer = Answer::Check { resolution: Resolution::Commit };
             let at = op.ended + 9 * SECOND;
             e.insert(at, at + MS, Call::Check { tx }, Outcome::Ok(answer));
         }),
-        txn("nobody asked about a silent transaction", Kind::CheckMissing, |e| {
+        txn("an unresolved transaction was never checked", Kind::CheckMissing, |e| {
             let check = e.find(|op| {
                 let answer = Answer::Check { resolution: Resolution::Rollback };
                 op.answer() == Some(&answer)
                     && matches!(op.call, Call::Check { tx } if prepared(e, tx).is_ok()
-                        && e.all(|op| matches!(op.call, Call::End { tx: t, .. } if t == tx)).is_empty())
+                        && e.all(|op| matches!(op.call, Call::End { tx: t, .. } if t == tx))
+                            .is_empty())
             });
             e.remove(&check);
         }),
-        delay("before its time", Kind::Early, |e| {
+        delay("delivered early", Kind::Early, |e| {
             let op = e.find(|op| op.is_ok() && !sends(op).is_empty());
             shift(e, &op, 20_000);
         }),
-        delay("sixty ms before its time", Kind::Early, |e| {
+        delay("delivered 60 ms early", Kind::Early, |e| {
             let send = e.find(|op| op.is_ok() && !sends(op).is_empty());
             let first = e.receives(None, sends(&send)[0]).into_iter().min_by_key(|op| op.ended);
             let at = e.plan().wall_start_ms + first.unwrap().ended / MS + 60;
             let Call::Send { deliver_at, .. } = e.call(&send) else { unreachable!() };
             *deliver_at = Some(at);
         }),
-        delay("long after its time", Kind::Late, |e| {
+        delay("delivered late", Kind::Late, |e| {
             let send = acked_delay(e);
             let (id, key) = (sends(&send)[0], send.call.key().unwrap());
             e.withhold("audit", id);
             e.deliver(42 * SECOND, "audit", key, id, None);
         }),
-        delay("taken back and delivered", Kind::RecalledButDelivered, |e| {
+        delay("recalled and delivered", Kind::RecalledButDelivered, |e| {
             let recall = e.find(|op| op.answer() == Some(&Answer::Recall { done: false }));
             *e.answer(&recall) = Answer::Recall { done: true };
         }),
@@ -304,12 +306,12 @@ fn acked(e: &Edit) -> Message {
     let op = e.find(|op| {
         op.is_ok()
             && !sends(op).is_empty()
-            && ["audit", "billing"].iter().all(|g| e_received(e, g, sends(op)[0]))
+            && ["audit", "billing"].iter().all(|g| received(e, g, sends(op)[0]))
     });
     sends(&op)[0]
 }
 
-fn e_received(e: &Edit, group: &str, id: Message) -> bool {
+fn received(e: &Edit, group: &str, id: Message) -> bool {
     e.record.ops.iter().any(|op| {
         matches!(&op.call, Call::Receive { group: of, .. } if of == group)
             && delivered(op).iter().any(|d| d.id == id)
@@ -321,13 +323,13 @@ fn unknown_but_delivered(e: &Edit) -> Message {
         !op.is_ok()
             && !op.is_failed()
             && !sends(op).is_empty()
-            && e_received(e, "audit", sends(op)[0])
-            && e_received(e, "billing", sends(op)[0])
+            && received(e, "audit", sends(op)[0])
+            && received(e, "billing", sends(op)[0])
     });
     sends(&op)[0]
 }
 
-fn acks(e: &Edit, of: &str, wanted: Message) -> Vec<Op> {
+pub fn acks(e: &Edit, of: &str, wanted: Message) -> Vec<Op> {
     e.all(|op| matches!(&op.call, Call::Ack { group, id, .. } if group == of && *id == wanted))
 }
 
@@ -378,7 +380,7 @@ fn shift(e: &mut Edit, op: &Op, ms: u64) {
     *deliver_at = deliver_at.map(|at| at + ms);
 }
 
-/// A delayed message that was sent early, delivered, and never asked back.
+/// A delayed message that was acknowledged, delivered and never recalled.
 fn acked_delay(e: &Edit) -> Op {
     let recalled: Vec<Message> = e
         .record
@@ -393,6 +395,6 @@ fn acked_delay(e: &Edit) -> Op {
         op.is_ok()
             && !sends(op).is_empty()
             && !recalled.contains(&sends(op)[0])
-            && e_received(e, "audit", sends(op)[0])
+            && received(e, "audit", sends(op)[0])
     })
 }

@@ -17,11 +17,11 @@ pub fn mutations() -> Vec<Mutation> {
             let id = single(e);
             unread(e, id);
         }),
-        log("a read leaves one out", Kind::IntPollSkip, |e| {
+        log("a poll skips an offset", Kind::IntPollSkip, |e| {
             let op = e.find(|op| 2 < read(op).len());
             e.entries(&op).remove(1);
         }),
-        log("a read goes back", Kind::IntNonmonotonicPoll, |e| {
+        log("offsets decrease within a poll", Kind::IntNonmonotonicPoll, |e| {
             let op = e.find(|op| 2 < read(op).len());
             e.entries(&op).swap(0, 1);
         }),
@@ -34,16 +34,16 @@ pub fn mutations() -> Vec<Mutation> {
             let Call::Poll { from, .. } = e.call(&op) else { unreachable!() };
             *from = from.map(|from| from + 1);
         }),
-        log("a reader goes on too late", Kind::PollSkip, |e| {
-            let (_, second) = going_on(e, 0);
+        log("a reader skips an offset between polls", Kind::PollSkip, |e| {
+            let (_, second) = consecutive_polls(e, 0);
             e.entries(&second).remove(0);
         }),
-        log("a reader gets something again", Kind::NonmonotonicPoll, |e| {
-            let (first, second) = going_on(e, 0);
+        log("a reader repeats an offset", Kind::NonmonotonicPoll, |e| {
+            let (first, second) = consecutive_polls(e, 0);
             let again = read(&first).last().copied().unwrap();
             e.entries(&second).insert(0, again);
         }),
-        log("a read does not see what was acknowledged", Kind::StalePoll, |e| {
+        log("a poll misses an acknowledged message", Kind::StalePoll, |e| {
             let op = e.find(|op| !read(op).is_empty() && 25 * SECOND < op.began);
             e.entries(&op).clear();
         }),
@@ -52,16 +52,16 @@ pub fn mutations() -> Vec<Mutation> {
             let other = read(&op)[0].id;
             e.entries(&op)[2].id = other;
         }),
-        log("a read shows what nobody sent", Kind::Phantom, |e| {
+        log("a poll returns an unsent message", Kind::Phantom, |e| {
             let op = e.find(|op| !read(op).is_empty());
             let offset = read(&op).last().unwrap().offset + 1;
             e.entries(&op).push(Entry { offset, id: Message::new(99, 1) });
         }),
-        log("a read shows what was refused", Kind::AbortedRead, |e| {
+        log("a poll returns a refused message", Kind::AbortedRead, |e| {
             let op = e.find(|op| op.is_ok() && !sends(op).is_empty());
             e.fail(&op);
         }),
-        log("a read shows what was sent to another queue", Kind::Phantom, |e| {
+        log("a poll returns a message of another queue", Kind::Phantom, |e| {
             let op = e.find(|op| !read(op).is_empty() && op.call.key() == Some(0));
             let id = sends(
                 &e.find(|op| op.is_ok() && op.call.key() == Some(1) && !sends(op).is_empty()),
@@ -83,7 +83,7 @@ pub fn mutations() -> Vec<Mutation> {
             let op = e.find(|op| op.is_ok() && 1 < sends(op).len());
             unread(e, sends(&op)[1]);
         }),
-        log("a batch does not lie in one piece", Kind::BatchTorn, |e| {
+        log("a batch is not contiguous", Kind::BatchTorn, |e| {
             let batch = e.find(|op| op.is_ok() && 1 < sends(op).len());
             let key = batch.call.key();
             let other = e.find(|op| op.is_ok() && sends(op).len() == 1 && op.call.key() == key);
@@ -100,14 +100,14 @@ pub fn mutations() -> Vec<Mutation> {
                 }
             }
         }),
-        log("a bound that is too low", Kind::StaleMaxOffset, |e| {
+        log("a max offset that is too low", Kind::StaleMaxOffset, |e| {
             let op = e.find(
                 |op| matches!(op.answer(), Some(Answer::MaxOffset { offset }) if 90 < *offset),
             );
             let Answer::MaxOffset { offset } = e.answer(&op) else { unreachable!() };
             *offset -= 40;
         }),
-        log("a bound that goes back", Kind::StaleMaxOffset, |e| {
+        log("a max offset that decreases", Kind::StaleMaxOffset, |e| {
             let op = e.find(
                 |op| matches!(op.answer(), Some(Answer::MaxOffset { offset }) if 90 < *offset),
             );
@@ -116,22 +116,22 @@ pub fn mutations() -> Vec<Mutation> {
             let call = op.call.clone();
             e.insert(op.ended + 1, op.ended + 2, call, Outcome::Ok(answer));
         }),
-        log("a bound that is too high", Kind::PhantomMaxOffset, |e| {
+        log("a max offset that is too high", Kind::PhantomMaxOffset, |e| {
             let op = e.find(|op| matches!(op.answer(), Some(Answer::MaxOffset { .. })));
             let Answer::MaxOffset { offset } = e.answer(&op) else { unreachable!() };
             *offset += 10_000;
         }),
-        log("a beginning beyond the end", Kind::MinOffset, |e| {
+        log("a min offset above the max offset", Kind::MinOffset, |e| {
             let op = e.find(|op| matches!(op.answer(), Some(Answer::MinOffset { .. })));
             *e.answer(&op) = Answer::MinOffset { offset: 10_000 };
         }),
-        log("a beginning that goes back", Kind::MinOffset, |e| {
+        log("a min offset that decreases", Kind::MinOffset, |e| {
             let op = e.find(|op| {
                 matches!(op.answer(), Some(Answer::MinOffset { .. })) && 9 * SECOND < op.began
             });
             *e.answer(&op) = Answer::MinOffset { offset: 5 };
         }),
-        log("a beginning that moves on, though nothing expires", Kind::MinOffset, |e| {
+        log("a min offset that advances without expiry", Kind::MinOffset, |e| {
             let last = e.all(|op| matches!(op.answer(), Some(Answer::MinOffset { .. }))).pop();
             *e.answer(&last.unwrap()) = Answer::MinOffset { offset: 1 };
         }),
@@ -143,11 +143,11 @@ pub fn mutations() -> Vec<Mutation> {
             });
             *e.answer(&op) = Answer::Lookup { offset: None };
         }),
-        log("a look-up that finds another", Kind::OffsetMismatch, |e| {
+        log("a look-up that returns another offset", Kind::OffsetMismatch, |e| {
             let op = e.find(|op| matches!(op.answer(), Some(Answer::Lookup { offset: Some(_) })));
             *e.answer(&op) = Answer::Lookup { offset: Some(90_000) };
         }),
-        log("acknowledged before another was sent, and behind it", Kind::RealtimeOrder, |e| {
+        log("offsets that contradict real-time order", Kind::RealtimeOrder, |e| {
             let (one, two) = apart(e, false);
             e.exchange(one, two);
         }),
@@ -179,18 +179,18 @@ pub fn mutations() -> Vec<Mutation> {
     ]);
     let idem = |name, kind, change| Mutation { name, workload: Workload::Idem, kind, change };
     all.extend([
-        idem("a repetition was given another offset", Kind::OffsetMismatch, |e| {
+        idem("a retry got another offset", Kind::OffsetMismatch, |e| {
             let op = e.find(|op| op.is_ok() && !sends(op).is_empty());
             let call = op.call.clone();
             let answer = Answer::Send { offsets: vec![90_000] };
             e.insert(op.ended + MS, op.ended + 2 * MS, call, Outcome::Ok(answer));
         }),
-        idem("a repetition was stored again", Kind::Duplicate, |e| {
+        idem("a retry was stored again", Kind::Duplicate, |e| {
             let op = e.find(|op| op.is_ok() && !sends(op).is_empty());
             let (id, key) = (sends(&op)[0], op.call.key().unwrap());
             e.deliver(42 * SECOND, "audit", key, id, Some(90_000));
         }),
-        idem("a repetition that was acknowledged is lost", Kind::LostWrite, |e| {
+        idem("an acknowledged retry is lost", Kind::LostWrite, |e| {
             let twice = e.find(|op| {
                 let again = |o: &&Op| sends(o) == sends(op) && o.index != op.index;
                 op.is_ok() && !sends(op).is_empty() && e.record.ops.iter().any(|o| again(&o))
@@ -215,8 +215,9 @@ fn unread(e: &mut Edit, id: Message) {
     }
 }
 
-/// Two reads of one reader, the second of which goes on where the first ended, without saying so.
-fn going_on(e: &mut Edit, key: u32) -> (Op, Op) {
+/// Two consecutive polls of one reader. The second is edited to continue without an explicit
+/// offset.
+fn consecutive_polls(e: &mut Edit, key: u32) -> (Op, Op) {
     let polls = e.all(|op| 1 < read(op).len() && op.call.key() == Some(key));
     let next = |first: &Op| {
         let second = polls.iter().find(|op| op.process == first.process && first.index < op.index);
@@ -234,7 +235,7 @@ fn going_on(e: &mut Edit, key: u32) -> (Op, Op) {
         let second = next(first)?;
         (between(first, &second) == 2).then(|| (first.clone(), second))
     });
-    let (first, second) = pair.expect("a reader that goes on");
+    let (first, second) = pair.expect("two consecutive polls");
     let Call::Poll { from, .. } = e.call(&second) else { unreachable!() };
     *from = None;
     (first, second)

@@ -23,12 +23,12 @@ fn meta(name: &'static str, kind: Kind, change: fn(&mut Edit)) -> Mutation {
 
 pub fn mutations() -> Vec<Mutation> {
     vec![
-        offset("a value of long ago", Kind::NonLinearizable, |e| {
+        offset("a stale value", Kind::NonLinearizable, |e| {
             let first = e.all(|op| op.is_ok() && commit(op).is_some()).remove(0);
             let late = e.find(|op| op.is_ok() && is_query(op) && op.call.key() == first.call.key());
             *e.answer(&late) = Answer::Query { offset: commit(&first) };
         }),
-        offset("a value of the future", Kind::NonLinearizable, |e| {
+        offset("a value that is committed later", Kind::NonLinearizable, |e| {
             let last = e.all(|op| op.is_ok() && commit(op).is_some()).pop().unwrap();
             let key = last.call.key();
             let early = e.find(|op| {
@@ -36,7 +36,7 @@ pub fn mutations() -> Vec<Mutation> {
             });
             *e.answer(&early) = Answer::Query { offset: commit(&last) };
         }),
-        offset("nothing after something", Kind::NonLinearizable, |e| {
+        offset("no offset after a commit", Kind::NonLinearizable, |e| {
             let query = e.find(|op| op.is_ok() && is_query(op));
             *e.answer(&query) = Answer::Query { offset: None };
         }),
@@ -51,7 +51,7 @@ pub fn mutations() -> Vec<Mutation> {
                 *e.answer(&query) = Answer::Query { offset: commit(&before) };
             }
         }),
-        offset("a value that nobody set", Kind::PhantomValue, |e| {
+        offset("a value that was never committed", Kind::PhantomValue, |e| {
             let query = e.find(|op| op.is_ok() && is_query(op));
             *e.answer(&query) = Answer::Query { offset: Some(999_999) };
         }),
@@ -61,7 +61,7 @@ pub fn mutations() -> Vec<Mutation> {
                 e.find(|op| op.is_ok() && is_query(op) && op.call.key() == refused.call.key());
             *e.answer(&query) = Answer::Query { offset: commit(&refused) };
         }),
-        offset("nobody could send for long", Kind::SlowRecovery, |e| {
+        offset("a long write downtime", Kind::SlowRecovery, |e| {
             let sent =
                 e.all(|op| !sends(op).is_empty() && (6 * SECOND..8 * SECOND).contains(&op.ended));
             sent.iter().for_each(|op| e.remove(op));
@@ -72,7 +72,7 @@ pub fn mutations() -> Vec<Mutation> {
                 keys.retain(|key| *key != 1);
             }
         }),
-        rebalance("a queue that came later has no reader", Kind::Unowned, |e| {
+        rebalance("an added queue has no reader", Kind::Unowned, |e| {
             for op in assignments(e) {
                 let Answer::Assignment { keys } = e.answer(&op) else { unreachable!() };
                 keys.retain(|key| *key != 2);
@@ -83,7 +83,7 @@ pub fn mutations() -> Vec<Mutation> {
                 *e.answer(&op) = Answer::Assignment { keys: vec![0, 1] };
             }
         }),
-        rebalance("nobody gets what a crashed member had", Kind::Unowned, |e| {
+        rebalance("a crashed member's queue is not reassigned", Kind::Unowned, |e| {
             let crashed = |op: &Op| matches!(op.call, Call::Member { change: Change::Crash, .. });
             let from = e.find(crashed).ended + 3 * SECOND;
             let later =
@@ -93,7 +93,7 @@ pub fn mutations() -> Vec<Mutation> {
                 keys.retain(|key| *key != 0);
             }
         }),
-        rebalance("a consumer begins before its commit", Kind::Regress, |e| {
+        rebalance("a consumer resumes below the committed offset", Kind::Regress, |e| {
             let resume =
                 e.find(|op| matches!(op.answer(), Some(Answer::Resume { offset }) if 90 < *offset));
             let key = resume.call.key();
@@ -102,47 +102,47 @@ pub fn mutations() -> Vec<Mutation> {
             });
             *e.answer(&resume) = Answer::Resume { offset: commit(&first).unwrap() };
         }),
-        rebalance("the group passes something over", Kind::LostWrite, |e| {
+        rebalance("the group skips an offset", Kind::LostWrite, |e| {
             let polls = e.all(|op| matches!(op.answer(), Some(Answer::Poll { .. })));
             for op in polls.iter().filter(|op| op.call.key() == Some(0)) {
                 e.entries(op).retain(|entry| entry.offset != 40);
             }
         }),
-        meta("a setting that nobody made", Kind::NonLinearizable, |e| {
+        meta("a value that was never written", Kind::NonLinearizable, |e| {
             let read = e.find(|op| matches!(op.answer(), Some(Answer::Read { value: Some(_) })));
             *e.answer(&read) = Answer::Read { value: Some(77) };
         }),
-        meta("an exchange that cannot have been", Kind::NonLinearizable, |e| {
+        meta("an impossible compare-and-set", Kind::NonLinearizable, |e| {
             let cas = e.find(|op| op.answer() == Some(&Answer::Cas { done: false }));
             let Call::Cas { expected, .. } = e.call(&cas) else { unreachable!() };
             *expected = 88;
             *e.answer(&cas) = Answer::Cas { done: true };
         }),
-        meta("a listing leaves one out", Kind::SetStale, |e| {
+        meta("a listing omits an element", Kind::SetStale, |e| {
             let last = listings(e).pop().unwrap();
             let Answer::List { elements } = e.answer(&last) else { unreachable!() };
             elements.remove(0);
         }),
-        meta("a listing shows what nobody added", Kind::SetPhantom, |e| {
+        meta("a listing has an element that was never added", Kind::SetPhantom, |e| {
             let listing = listings(e).remove(5);
             let Answer::List { elements } = e.answer(&listing) else { unreachable!() };
             elements.push(123_456);
         }),
-        meta("a listing shows what was refused", Kind::AbortedRead, |e| {
+        meta("a listing has a refused element", Kind::AbortedRead, |e| {
             let add = e.find(|op| op.is_failed() && matches!(op.call, Call::Add { .. }));
             let Call::Add { element, .. } = add.call else { unreachable!() };
             let last = listings(e).pop().unwrap();
             let Answer::List { elements } = e.answer(&last) else { unreachable!() };
             elements.push(element);
         }),
-        meta("a listing shows what was removed", Kind::SetResurrected, |e| {
+        meta("a listing has a removed element", Kind::SetResurrected, |e| {
             let gone = e.find(|op| op.is_ok() && matches!(op.call, Call::Remove { .. }));
             let Call::Remove { element, .. } = gone.call else { unreachable!() };
             let last = listings(e).pop().unwrap();
             let Answer::List { elements } = e.answer(&last) else { unreachable!() };
             elements.push(element);
         }),
-        meta("a route to a leader of yesterday", Kind::StaleRoute, |e| {
+        meta("a route to a former leader", Kind::StaleRoute, |e| {
             let at = 40 * SECOND;
             let answer = Answer::Route { leader: Some("n3".into()) };
             let call = Call::Route { topic: "orders".into() };
@@ -173,21 +173,21 @@ pub fn mutations() -> Vec<Mutation> {
                 }
             });
         }),
-        meta("nobody can send any more", Kind::Standstill, |e| {
+        meta("all sends fail without a fault", Kind::Standstill, |e| {
             refusals(e, 31 * SECOND..42 * SECOND, 500 * MS);
         }),
         Mutation {
-            name: "one node that lets nobody send, while the others do",
+            name: "sends fail on one node only",
             workload: Workload::Log,
             kind: Kind::Standstill,
             change: |e| {
-                ask(e, Some("n2"), "n1");
+                redirect(e, Some("n2"), "n1");
                 // The others send for most of this time.
                 refusals(e, 23 * SECOND..34 * SECOND, 500 * MS);
-                ask(e, None, "n2");
+                redirect(e, None, "n2");
             },
         },
-        meta("a node that is ready while nobody can send", Kind::FalselyReady, |e| {
+        meta("a node is ready while all sends fail", Kind::FalselyReady, |e| {
             let end = 3_600 * SECOND;
             for second in 1..=8 {
                 let (at, ids) = (end + u64::from(second) * SECOND, vec![Message::new(77, second)]);
@@ -195,10 +195,10 @@ pub fn mutations() -> Vec<Mutation> {
                 let failure = Failure { code: 50_002, text: "no leader".into() };
                 e.insert(at, at + MS, call, Outcome::Failed(failure));
             }
-            ask(e, None, "n2");
+            redirect(e, None, "n2");
             e.observe(Observation::StayedReady { node: "n2".into(), ms: 8_000 });
         }),
-        meta("a process that died by itself", Kind::UnexpectedExit, |e| {
+        meta("an unexpected exit", Kind::UnexpectedExit, |e| {
             e.observe(Observation::Exit {
                 node: "n2".into(),
                 expected: false,
@@ -211,36 +211,36 @@ pub fn mutations() -> Vec<Mutation> {
         meta("a failed sync that was ignored", Kind::Unnoticed, |e| {
             e.observe(Observation::Unnoticed { node: "n2".into(), what: "a failed sync".into() });
         }),
-        meta("a group that cannot come back", Kind::Stranded, |e| {
+        meta("a group that cannot recover", Kind::Stranded, |e| {
             e.observe(Observation::Stranded {});
         }),
-        meta("a member that did not come back", Kind::MembersMissing, |e| {
+        meta("a missing voter", Kind::MembersMissing, |e| {
             each_observation(e, |seen| {
                 if let Observation::Members { voters } = seen {
                     voters.pop();
                 }
             });
         }),
-        meta("a member that was removed and votes", Kind::Stranger, |e| {
+        meta("a removed member that still votes", Kind::Stranger, |e| {
             each_observation(e, |seen| {
                 if let Observation::Members { voters } = seen {
                     voters.push("n9".into());
                 }
             });
         }),
-        meta("a cluster that did not come back", Kind::NotReady, |e| {
-            // The last sighting that it serves comes late.
-            let place = e
+        meta("a cluster that is ready too late", Kind::NotReady, |e| {
+            // Delay the last `Ready` observation.
+            let position = e
                 .events()
                 .iter()
                 .rposition(|event| event.body == Body::Observed(Observation::Ready {}));
-            e.events()[place.unwrap()].time = 43 * SECOND;
+            e.events()[position.unwrap()].time = 43 * SECOND;
         }),
     ]
 }
 
-/// Who asked one node asks another one.
-fn ask(e: &mut Edit, one: Option<&str>, other: &str) {
+/// Redirects the invocations on node `one` to `other`.
+fn redirect(e: &mut Edit, one: Option<&str>, other: &str) {
     for event in e.events() {
         if let Body::Invoke { node, .. } = &mut event.body
             && node.as_deref() == one
@@ -250,7 +250,7 @@ fn ask(e: &mut Edit, one: Option<&str>, other: &str) {
     }
 }
 
-/// Sends that are refused, one after the other.
+/// Adds refused sends at regular intervals.
 pub fn refusals(e: &mut Edit, when: std::ops::Range<u64>, every: u64) {
     let mut at = when.start;
     for count in 1.. {

@@ -6,11 +6,11 @@ use jepsen::history::{Answer, Call, Change, Delivery, Entry, Key, Message, Plan,
 
 use super::MS;
 
-/// Messages that one receive or poll hands out.
+/// The maximum number of messages in a receive or poll.
 const BATCH: usize = 8;
-/// Age of a half message before its producer is asked.
+/// The age of a half message at its first transaction check.
 pub const TIMEOUT: u64 = 1_000 * MS;
-/// Why a user without the right is refused.
+/// The error for a user without permission.
 pub const UNAUTHORIZED: &str = "unauthorized";
 
 struct Lease {
@@ -24,8 +24,8 @@ struct Group {
     max_attempts: u32,
     leases: BTreeMap<Message, Lease>,
     attempts: BTreeMap<Message, u32>,
-    gone: BTreeSet<Message>,
-    /// Below these places in the logs everything is gone.
+    settled: BTreeSet<Message>,
+    /// For each log, the offset below which all messages are settled.
     heads: BTreeMap<Key, usize>,
     dead: Vec<Message>,
     offsets: BTreeMap<Key, u64>,
@@ -74,7 +74,7 @@ impl Broker {
         broker
     }
 
-    /// Whether a receive would find nothing, so that it waits.
+    /// Whether the call is a receive that would be empty, and so waits.
     pub fn waits(&mut self, call: &Call, now: u64) -> bool {
         self.fire(now);
         matches!(call, Call::Receive { group, key, .. } if self.ready(group, *key, now).is_empty())
@@ -129,7 +129,7 @@ impl Broker {
             }
             Call::Poll { key, from, .. } => {
                 let log = &self.logs[*key as usize];
-                let from = usize::try_from(from.expect("readers say where")).expect("small");
+                let from = usize::try_from(from.expect("polls have an offset")).expect("small");
                 let entries = log.iter().enumerate().skip(from).take(BATCH);
                 let entry = |(at, id): (usize, &Message)| Entry { offset: at as u64, id: *id };
                 Answer::Poll { entries: entries.map(entry).collect(), corrupt: Vec::new() }
@@ -147,7 +147,7 @@ impl Broker {
                 let lease = group.leases.get(id).filter(|l| l.handle == *handle && now < l.until);
                 lease.ok_or("the handle has expired")?;
                 group.leases.remove(id);
-                group.gone.insert(*id);
+                group.settled.insert(*id);
                 Answer::Ack {}
             }
             Call::ChangeInvisible { group, id, handle, invisible_ms } => {
@@ -183,7 +183,7 @@ impl Broker {
                 self.end(*tx, *resolution)?;
                 Answer::End {}
             }
-            // What the producer answers is in its own ledger; see the client.
+            // The response comes from the producer's ledger; see `world::run`.
             Call::Check { .. } => return Err("the client answers"),
             Call::Parked {} => Answer::Parked { txs: Vec::new() },
             Call::Member { group, member, change } => {
@@ -196,13 +196,13 @@ impl Broker {
             }
             Call::Assignment { group, member } => {
                 let group = &self.groups[group];
-                let (place, count) =
+                let (position, count) =
                     (group.members.iter().position(|m| m == member), group.members.len());
-                let place = place.ok_or("no member")?;
-                let mine = group.keys.iter().skip(place).step_by(count);
+                let position = position.ok_or("no member")?;
+                let mine = group.keys.iter().skip(position).step_by(count);
                 Answer::Assignment { keys: mine.copied().collect() }
             }
-            // Queues are there from the beginning, which nobody may rely on.
+            // All queues exist from the start here, which the checkers must not rely on.
             Call::Extend { .. } => Answer::Extend {},
             Call::Write { register, value } => {
                 self.registers.insert(register.clone(), *value);
@@ -248,7 +248,7 @@ impl Broker {
         self.groups.get_mut(name).expect("a group of the plan")
     }
 
-    /// Ends a transaction; the first end stands.
+    /// Ends a transaction; the first outcome wins.
     fn end(&mut self, tx: Message, resolution: Resolution) -> Result<(), &'static str> {
         let half = self.halves.get_mut(&tx).ok_or("no such transaction")?;
         match half.ended {
@@ -263,29 +263,29 @@ impl Broker {
         Ok(())
     }
 
-    /// Answers a question about a transaction on behalf of its producer.
+    /// Applies a producer's response to a transaction check.
     pub fn answer_check(&mut self, tx: Message, resolution: Resolution) {
         if resolution != Resolution::Undecided {
-            // A question that comes after the end changes nothing.
+            // A check after the end has no effect.
             let _ = self.end(tx, resolution);
         }
     }
 
-    /// What a receive would get: places in the log.
+    /// The messages that a receive would return.
     fn ready(&mut self, group: &str, key: Key, now: u64) -> Vec<Message> {
         let log = &self.logs[key as usize];
         let state = self.groups.get_mut(group).expect("a group of the plan");
         let head = state.heads.get(&key).copied().unwrap_or(0);
-        let more = log[head..].iter().take_while(|id| state.gone.contains(id)).count();
+        let more = log[head..].iter().take_while(|id| state.settled.contains(id)).count();
         state.heads.insert(key, head + more);
         let group = &self.groups[group];
-        // A message group is with one consumer at a time.
+        // One consumer at a time holds a message group.
         let leased = group.leases.iter().filter(|(_, lease)| now < lease.until && group.fifo);
         let blocked: BTreeSet<&str> =
             leased.filter_map(|(id, _)| self.message_groups.get(id)).map(String::as_str).collect();
         let mut ready = Vec::new();
         for id in
-            self.logs[key as usize][head + more..].iter().filter(|id| !group.gone.contains(id))
+            self.logs[key as usize][head + more..].iter().filter(|id| !group.settled.contains(id))
         {
             let leased = group.leases.get(id).is_some_and(|lease| now < lease.until);
             let order = self.message_groups.get(id).filter(|_| group.fifo).map(String::as_str);
@@ -312,7 +312,7 @@ impl Broker {
             let group = self.group(name);
             let attempt = group.attempts.entry(id).or_default();
             if *attempt == group.max_attempts {
-                group.gone.insert(id);
+                group.settled.insert(id);
                 group.dead.push(id);
                 continue;
             }

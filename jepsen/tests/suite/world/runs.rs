@@ -29,8 +29,8 @@ const WALL_START_MS: u64 = 1_790_000_000_000;
 const DELAYS: Delays = Delays { wall_start_ms: WALL_START_MS, ends: 0 };
 
 fn plan(workload: Workload, keys: u32, seed: u64) -> Plan {
-    // A receive looks at all queues of a topic, so that each has a topic of its own but where members
-    // share them.
+    // A receive covers all queues of a topic, so each queue gets its own topic, except where
+    // members share them.
     let (topic, broker) = ("orders", "broker-a");
     let queue = |id| match workload {
         Workload::Rebalance => Queue { topic: topic.into(), broker: broker.into(), id },
@@ -81,7 +81,7 @@ fn boxed(clients: impl IntoIterator<Item = impl Client + 'static>) -> Vec<Box<dy
     clients.into_iter().map(|c| Box::new(c) as Box<dyn Client>).collect()
 }
 
-/// A history of `workload` on a cluster that is right.
+/// A history of `workload` on the model cluster.
 pub fn history(workload: Workload, seed: u64) -> History {
     let keys = match workload {
         Workload::Queue => 1,

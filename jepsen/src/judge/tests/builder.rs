@@ -6,15 +6,15 @@ use crate::history::{
 };
 use crate::judge::{Case, Finding, Judgement, Kind, MS, judge_with};
 
-/// What happened to three nodes.
+/// A history of a three-node cluster, with its plan.
 #[derive(Debug, Clone)]
-pub(super) struct Story {
+pub(super) struct History {
     pub plan: Plan,
-    /// Who asks from now on.
+    /// The process of subsequent operations.
     pub client: u64,
-    /// Whom it asks.
+    /// The target of subsequent operations.
     pub node: &'static str,
-    /// For how long what is received from now on is invisible to others.
+    /// The invisible duration of subsequent receives.
     pub invisible_ms: u64,
     record: Record,
     events: u64,
@@ -25,7 +25,6 @@ pub(super) fn message(nth: u32) -> Message {
     Message::new(1, nth)
 }
 
-/// A fault of one node.
 pub(super) fn fault(class: &str, target: &str) -> Fault {
     Fault {
         fault: 0,
@@ -40,8 +39,8 @@ pub(super) fn fault(class: &str, target: &str) -> Fault {
     }
 }
 
-/// A fault of the node that leads.
-pub(super) fn leaders(class: &str) -> Fault {
+/// A fault of the leader.
+pub(super) fn on_leader(class: &str) -> Fault {
     Fault { leader: true, ..fault(class, "n1") }
 }
 
@@ -50,7 +49,7 @@ pub(super) fn refused() -> Outcome {
 }
 
 pub(super) fn unknown() -> Outcome {
-    Outcome::Unknown(Failure { code: -4, text: "no answer".into() })
+    Outcome::Unknown(Failure { code: -4, text: "no response".into() })
 }
 
 /// A send of one message to the first queue.
@@ -58,7 +57,7 @@ pub(super) fn send(id: Message) -> Call {
     Call::Send { key: 0, ids: vec![id], message_group: None, deliver_at: None }
 }
 
-/// The same of one that must not be delivered before this wall clock time, in ms.
+/// Like [`send`], with a delivery time by the wall clock, in ms.
 pub(super) fn delayed(id: Message, at: u64) -> Call {
     Call::Send { key: 0, ids: vec![id], message_group: None, deliver_at: Some(at) }
 }
@@ -68,13 +67,13 @@ pub(super) fn half(tx: Message) -> Call {
     Call::Prepare { tx, key: 0, from: 0, to: 1, amount: 5 }
 }
 
-impl Story {
+impl History {
     /// With the queues 0 and 1, both read by the group `billing`.
     pub(super) fn new() -> Self {
         let queue = |id| Queue { topic: "orders".into(), broker: "broker-a".into(), id };
         let billing = Group { name: "billing".into(), keys: vec![0, 1], ..Group::default() };
         let plan = Plan {
-            run: "story".into(),
+            run: "run".into(),
             workloads: vec![],
             nemeses: vec![],
             seed: 0,
@@ -111,7 +110,7 @@ impl Story {
         self
     }
 
-    pub(super) fn asks(mut self, [began, ended]: [u64; 2], call: Call, outcome: Outcome) -> Self {
+    pub(super) fn op(mut self, [began, ended]: [u64; 2], call: Call, outcome: Outcome) -> Self {
         let (index, completion) = (self.next(began), self.next(ended));
         self.record.ops.push(Op {
             index,
@@ -127,28 +126,28 @@ impl Story {
         self
     }
 
-    pub(super) fn told(self, when: [u64; 2], call: Call, answer: Answer) -> Self {
-        self.asks(when, call, Outcome::Ok(answer))
+    pub(super) fn ok(self, when: [u64; 2], call: Call, answer: Answer) -> Self {
+        self.op(when, call, Outcome::Ok(answer))
     }
 
-    /// A message is acknowledged at an offset of the first queue.
+    /// An acknowledged send at an offset of the first queue.
     pub(super) fn stores(self, when: [u64; 2], id: Message, offset: u64) -> Self {
-        self.told(when, send(id), Answer::Send { offsets: vec![offset] })
+        self.ok(when, send(id), Answer::Send { offsets: vec![offset] })
     }
 
-    /// Any message is sent and acknowledged.
+    /// An acknowledged send of a new message.
     pub(super) fn sends(self, when: [u64; 2]) -> Self {
         let nth = self.events;
         self.stores(when, Message::new(7, u32::try_from(nth).unwrap()), nth)
     }
 
-    /// Any message is refused.
+    /// A failed send of a new message.
     pub(super) fn fails(self, when: [u64; 2]) -> Self {
         let nth = u32::try_from(self.events).unwrap();
-        self.asks(when, send(Message::new(7, nth)), refused())
+        self.op(when, send(Message::new(7, nth)), refused())
     }
 
-    /// The first queue is read from an offset, or from where this client was.
+    /// A poll of the first queue, from an offset or from the client's position.
     pub(super) fn polls(
         self,
         when: [u64; 2],
@@ -157,15 +156,15 @@ impl Story {
     ) -> Self {
         let entries = entries.iter().map(|(offset, id)| Entry { offset: *offset, id: *id });
         let answer = Answer::Poll { entries: entries.collect(), corrupt: vec![] };
-        self.told(when, Call::Poll { key: 0, from, group: None }, answer)
+        self.ok(when, Call::Poll { key: 0, from, group: None }, answer)
     }
 
-    /// `billing` receives from the first queue. The first handle is the index of the request.
+    /// A receive of `billing` from the first queue. The first handle is the invocation's index.
     pub(super) fn gets(self, when: [u64; 2], ids: &[Message]) -> Self {
         self.gets_as(when, None, 1, ids)
     }
 
-    /// The same under a name, as this attempt.
+    /// Like [`Self::gets`], with an attempt id and a delivery attempt.
     pub(super) fn gets_as(
         self,
         when: [u64; 2],
@@ -183,7 +182,7 @@ impl Story {
         };
         let deliveries = (first..).zip(ids).map(delivery).collect();
         let call = self.receive(name);
-        self.told(when, call, Answer::Receive { deliveries, corrupt: vec![] })
+        self.ok(when, call, Answer::Receive { deliveries, corrupt: vec![] })
     }
 
     pub(super) fn receive(&self, name: Option<&str>) -> Call {
@@ -196,31 +195,31 @@ impl Story {
         }
     }
 
-    /// `billing` has dealt with a message.
+    /// An ack of `billing`.
     pub(super) fn acks(self, when: [u64; 2], id: Message) -> Self {
         let call = Call::Ack { group: "billing".into(), id, handle: 0 };
-        self.told(when, call, Answer::Ack {})
+        self.ok(when, call, Answer::Ack {})
     }
 
-    /// The first queue and `billing` are read to their ends.
+    /// Marks the first queue and `billing` as drained.
     pub(super) fn drains(self, at: u64) -> Self {
         let group = Observation::DrainedGroup { group: "billing".into() };
-        self.sees(at, group).sees(at, Observation::DrainedKey { key: 0 })
+        self.observes(at, group).observes(at, Observation::DrainedKey { key: 0 })
     }
 
-    /// Somebody reads what `billing` was given in vain too often.
-    pub(super) fn buries(self, when: [u64; 2], ids: &[Message]) -> Self {
+    /// A read of the dead-letter queue of `billing`.
+    pub(super) fn dead_letters(self, when: [u64; 2], ids: &[Message]) -> Self {
         let answer = Answer::DeadLetters { ids: ids.to_vec() };
-        self.told(when, Call::DeadLetters { group: "billing".into() }, answer)
+        self.ok(when, Call::DeadLetters { group: "billing".into() }, answer)
     }
 
-    /// A fault that is begun, bites, and is taken away.
-    pub(super) fn breaks(self, fault: &Fault, [began, installed, healed]: [u64; 3]) -> Self {
+    /// A fault that is invoked, installed and healed.
+    pub(super) fn inject(self, fault: &Fault, [began, installed, healed]: [u64; 3]) -> Self {
         let steps = [Phase::Invoked, Phase::Installed, Phase::Healed];
         self.steps(fault, steps.into_iter().zip([began, installed, healed]))
     }
 
-    /// A fault that is begun, and then has no effect.
+    /// A fault that is invoked, but has no effect.
     pub(super) fn skips(self, fault: &Fault, [began, skipped]: [u64; 2]) -> Self {
         self.steps(fault, [(Phase::Invoked, began), (Phase::Skipped, skipped)])
     }
@@ -236,7 +235,7 @@ impl Story {
         self
     }
 
-    pub(super) fn sees(mut self, at: u64, what: Observation) -> Self {
+    pub(super) fn observes(mut self, at: u64, what: Observation) -> Self {
         let index = self.next(at);
         self.record.observations.push(Seen { index, time: at * MS, what });
         self.record.observations.sort_by_key(|seen| seen.time);
@@ -244,27 +243,27 @@ impl Story {
     }
 
     pub(super) fn leads(self, at: u64, node: &str, term: u64) -> Self {
-        self.sees(at, Observation::Leader { node: node.into(), term })
+        self.observes(at, Observation::Leader { node: node.into(), term })
     }
 
     pub(super) fn ready(self, at: u64) -> Self {
-        self.sees(at, Observation::Ready {})
+        self.observes(at, Observation::Ready {})
     }
 
-    /// What a function makes of it.
-    pub(super) fn told_to<T>(&self, function: impl FnOnce(&Case<'_>) -> T) -> T {
+    /// Applies a checker, or any other function, to the history.
+    pub(super) fn check<T>(&self, function: impl FnOnce(&Case<'_>) -> T) -> T {
         function(&Case::new(&self.plan, &self.record))
     }
 
-    /// The whole verdict, by these checkers of properties only if any is named.
-    pub(super) fn judged(&self, only: &[&str]) -> Judgement {
+    /// The full verdict, limited to the property checkers in `only` unless that is empty.
+    pub(super) fn verdict(&self, only: &[&str]) -> Judgement {
         let only: Vec<String> = only.iter().map(ToString::to_string).collect();
         judge_with(&self.plan, &self.record, &only)
     }
 
-    /// The anomalies that a checker finds, with their numbers.
-    pub(super) fn shows(&self, checker: fn(&Case<'_>) -> Finding) -> Vec<(Kind, u64)> {
-        let finding = self.told_to(checker);
+    /// The anomalies that a checker finds, with their counts.
+    pub(super) fn anomalies(&self, checker: fn(&Case<'_>) -> Finding) -> Vec<(Kind, u64)> {
+        let finding = self.check(checker);
         finding.anomalies.iter().map(|(kind, found)| (*kind, found.count)).collect()
     }
 }

@@ -8,23 +8,22 @@ use crate::judge::{Case, MS};
 
 /// One delivery of one message.
 #[derive(Debug)]
-pub(crate) struct Grant<'a> {
+pub(crate) struct Lease<'a> {
     pub op: &'a Op,
     pub id: Message,
     pub key: Key,
     pub offset: Option<u64>,
     pub attempt: u32,
-    /// Its place in the answer.
+    /// Its position in the response.
     pub nth: usize,
     invisible: u64,
-    /// Changes of the invisible time, in the order of their beginnings.
+    /// Changes of the invisible duration, in invocation order.
     changes: Vec<&'a Op>,
-    /// When its receive was repeated under the same name; `u64::MAX` if it was not.
-    pub asked_again: u64,
+    /// When its receive was retried with the same attempt id; `u64::MAX` if it was not.
+    pub retried_at: u64,
 }
 
-impl Grant<'_> {
-    /// What its receive was named, if it was.
+impl Lease<'_> {
     pub(crate) fn attempt_id(&self) -> Option<&str> {
         match &self.op.call {
             Call::Receive { attempt_id, .. } => attempt_id.as_deref(),
@@ -32,15 +31,15 @@ impl Grant<'_> {
         }
     }
 
-    /// When others may get the message at the earliest, as things stood at `time`. Who repeats a
-    /// receive does not have its answer: if the next one does not arrive either, the server takes
-    /// back what both carried.
+    /// The earliest time at which another consumer may get the message, as of `time`. A retry
+    /// implies that the response was lost; if the retry's response is lost too, the server releases
+    /// the messages of both.
     pub(crate) fn ends_earliest(&self, time: u64) -> u64 {
-        self.expires_earliest(time).min(self.asked_again)
+        self.expires_earliest(time).min(self.retried_at)
     }
 
-    /// The earliest end of the invisible time, as things stood at `time`, if the delivery was made
-    /// as early as it may have been.
+    /// The earliest end of the invisible duration as of `time`, assuming the earliest possible
+    /// delivery.
     pub(crate) fn expires_earliest(&self, time: u64) -> u64 {
         let mut end = self.op.began + self.invisible;
         for change in self.changes.iter().filter(|c| c.began < time) {
@@ -50,7 +49,7 @@ impl Grant<'_> {
         end
     }
 
-    /// The latest end; `u64::MAX` when it cannot be told.
+    /// The latest end; `u64::MAX` if it is unknown.
     pub(crate) fn ends_latest(&self) -> u64 {
         let mut end = self.op.ended + self.invisible;
         for change in &self.changes {
@@ -69,31 +68,30 @@ fn invisible_of(op: &Op) -> u64 {
     }
 }
 
-/// What one consumer group was given, and what it said to that.
+/// The deliveries to one consumer group, and its acks.
 #[derive(Debug, Default)]
 pub(crate) struct Deliveries<'a> {
-    /// In the order of the receives' beginnings.
-    pub grants: Vec<Grant<'a>>,
-    /// Places in `grants`, in the order in which the deliveries arrived.
+    /// In the invocation order of their receives.
+    pub leases: Vec<Lease<'a>>,
+    /// Indexes into `leases`, in completion order.
     pub of_message: BTreeMap<Message, Vec<usize>>,
-    /// Acks that happened or may have happened.
+    /// Successful and indeterminate acks.
     pub acks: BTreeMap<Message, Vec<&'a Op>>,
-    /// Acks that did not happen.
+    /// Failed acks.
     refused: BTreeMap<Message, Vec<&'a Op>>,
-    /// Receives by topic: each looks at all of its queues.
+    /// Receives by topic, because a receive covers all of its queues.
     receives: BTreeMap<&'a str, Vec<&'a Op>>,
     /// Messages seen in the dead-letter queue, with the first read that showed them.
     pub dead: BTreeMap<Message, &'a Op>,
-    /// Whether the dead-letter queue was ever read.
     pub read_dead: bool,
-    /// Places in `grants`: a receive that is repeated gets the same handles.
+    /// Indexes into `leases`. A retried receive gets the same handles.
     by_handle: BTreeMap<u64, Vec<usize>>,
-    /// Places in `grants` of what the last receive of a name was given.
+    /// The range of `leases` that the last receive with each attempt id returned.
     by_attempt: BTreeMap<&'a str, Range<usize>>,
 }
 
 impl<'a> Deliveries<'a> {
-    /// The deliveries of every group that the history knows.
+    /// The deliveries of every group in the plan or the history.
     pub(crate) fn of(case: &Case<'a>) -> BTreeMap<&'a str, Self> {
         let mut groups: BTreeMap<&str, Self> =
             case.plan.groups.iter().map(|g| (g.name.as_str(), Self::default())).collect();
@@ -103,37 +101,37 @@ impl<'a> Deliveries<'a> {
             | Call::ChangeInvisible { group, .. }
             | Call::DeadLetters { group } = &op.call
             {
-                groups.entry(group).or_default().enter(case, op);
+                groups.entry(group).or_default().add(case, op);
             }
         }
         for group in groups.values_mut() {
-            for places in group.of_message.values_mut() {
-                places.sort_by_key(|place| group.grants[*place].op.ended);
+            for positions in group.of_message.values_mut() {
+                positions.sort_by_key(|position| group.leases[*position].op.ended);
             }
         }
         groups
     }
 
-    fn enter(&mut self, case: &Case<'a>, op: &'a Op) {
-        // A refusal may be that of the second attempt, whose first one was done.
-        let asked_twice = case.timeline.leader_was_hit(op);
+    fn add(&mut self, case: &Case<'a>, op: &'a Op) {
+        // The access point may have retried: the error may follow a first attempt that took effect.
+        let maybe_retried = case.timeline.leader_was_hit(op);
         match (&op.call, &op.outcome) {
             (Call::Receive { key, attempt_id, .. }, outcome) => {
                 self.receives.entry(case.plan.topic(*key)).or_default().push(op);
                 let before = attempt_id.as_deref().and_then(|name| self.by_attempt.remove(name));
-                self.grants[before.unwrap_or_default()]
+                self.leases[before.unwrap_or_default()]
                     .iter_mut()
-                    .for_each(|grant| grant.asked_again = op.began);
+                    .for_each(|lease| lease.retried_at = op.began);
                 let Outcome::Ok(Answer::Receive { deliveries, .. }) = outcome else { return };
                 if let Some(name) = attempt_id {
-                    let first = self.grants.len();
+                    let first = self.leases.len();
                     self.by_attempt.insert(name, first..first + deliveries.len());
                 }
                 for (nth, delivery) in deliveries.iter().enumerate() {
-                    let place = self.grants.len();
-                    self.by_handle.entry(delivery.handle).or_default().push(place);
-                    self.of_message.entry(delivery.id).or_default().push(place);
-                    self.grants.push(Grant {
+                    let position = self.leases.len();
+                    self.by_handle.entry(delivery.handle).or_default().push(position);
+                    self.of_message.entry(delivery.id).or_default().push(position);
+                    self.leases.push(Lease {
                         op,
                         id: delivery.id,
                         key: delivery.key.unwrap_or(*key),
@@ -142,19 +140,19 @@ impl<'a> Deliveries<'a> {
                         nth,
                         invisible: invisible_of(op),
                         changes: Vec::new(),
-                        asked_again: u64::MAX,
+                        retried_at: u64::MAX,
                     });
                 }
             }
-            (Call::Ack { id, .. }, _) if asked_twice || !op.is_failed() => {
+            (Call::Ack { id, .. }, _) if maybe_retried || !op.is_failed() => {
                 self.acks.entry(*id).or_default().push(op);
             }
             (Call::Ack { id, .. }, _) => self.refused.entry(*id).or_default().push(op),
-            (Call::ChangeInvisible { handle, .. }, _) if asked_twice || !op.is_failed() => {
-                let places = self.by_handle.get(handle).cloned().unwrap_or_default();
-                places.iter().for_each(|place| self.grants[*place].changes.push(op));
+            (Call::ChangeInvisible { handle, .. }, _) if maybe_retried || !op.is_failed() => {
+                let positions = self.by_handle.get(handle).cloned().unwrap_or_default();
+                positions.iter().for_each(|position| self.leases[*position].changes.push(op));
                 if let Outcome::Ok(Answer::ChangeInvisible { handle }) = &op.outcome {
-                    self.by_handle.insert(*handle, places);
+                    self.by_handle.insert(*handle, positions);
                 }
             }
             (Call::DeadLetters { .. }, Outcome::Ok(Answer::DeadLetters { ids })) => {
@@ -167,32 +165,32 @@ impl<'a> Deliveries<'a> {
         }
     }
 
-    /// The receives that may have found what lies in this queue, by their beginnings.
+    /// The receives that may have returned messages of this queue, in invocation order.
     pub(crate) fn receives(&self, case: &Case<'_>, key: Key) -> &[&'a Op] {
         self.receives.get(case.plan.topic(key)).map_or(&[], Vec::as_slice)
     }
 
-    /// The deliveries of a message, in the order in which they arrived.
-    pub(crate) fn grants_of(&self, id: Message) -> impl Iterator<Item = &Grant<'a>> {
-        self.of_message.get(&id).into_iter().flatten().map(|place| &self.grants[*place])
+    /// The deliveries of a message, in completion order.
+    pub(crate) fn leases_of(&self, id: Message) -> impl Iterator<Item = &Lease<'a>> {
+        self.of_message.get(&id).into_iter().flatten().map(|position| &self.leases[*position])
     }
 
-    /// Whether nobody has to get the message any more, as far as the group can tell.
+    /// Whether the message may have been acked, or was dead-lettered.
     pub(crate) fn may_be_done(&self, id: Message) -> bool {
         self.acks.contains_key(&id) || self.dead.contains_key(&id)
     }
 
-    /// How many deliveries arrived after somebody had tried to ack the message: nobody wanted those.
-    pub(crate) fn unwanted(&self) -> usize {
-        let unwanted = |(id, places): (&Message, &Vec<usize>)| {
+    /// The number of deliveries that completed after an ack of their message was invoked.
+    pub(crate) fn after_ack_attempt(&self) -> usize {
+        let after_ack_attempt = |(id, positions): (&Message, &Vec<usize>)| {
             let tried = [&self.acks, &self.refused].into_iter().filter_map(|acks| acks.get(id));
             let first = tried.flatten().map(|op| op.began).min().unwrap_or(u64::MAX);
-            places.iter().filter(|place| first < self.grants[**place].op.ended).count()
+            positions.iter().filter(|position| first < self.leases[**position].op.ended).count()
         };
-        self.of_message.iter().map(unwanted).sum()
+        self.of_message.iter().map(after_ack_attempt).sum()
     }
 
-    /// When an ack of the message was first confirmed.
+    /// The first successful ack of the message.
     pub(crate) fn acked(&self, id: Message) -> Option<&'a Op> {
         let acks = self.acks.get(&id)?;
         acks.iter().copied().filter(|op| op.is_ok()).min_by_key(|op| op.ended)
