@@ -6,48 +6,49 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use proto::Timestamp;
 use tokio::runtime::{Handle, Id};
 
-/// What a clock that is right shows when a simulation begins. A wrong one may show less.
-const BEGINNING_MS: u64 = 1_000_000_000;
-/// How far a clock is off at most, in either direction.
-const OFF_MS: u64 = 30_000;
-/// Where a clock may be set to, as if the simulation began now.
-pub(crate) const SETTINGS_MS: std::ops::Range<u64> = BEGINNING_MS - OFF_MS..BEGINNING_MS + OFF_MS;
+/// The time of a correct clock at the start of a simulation. It leaves room for negative skew.
+const START_MS: u64 = 1_000_000_000;
+/// Maximum skew in either direction.
+const MAX_SKEW_MS: u64 = 30_000;
+/// The range of values for [`Clock::set`].
+pub(crate) const SKEWED_START_MS: std::ops::Range<u64> =
+    START_MS - MAX_SKEW_MS..START_MS + MAX_SKEW_MS;
 
-/// By whose runtime a clock is looked at. Each node has its own.
-static IN_USE: Mutex<Vec<(Id, Clock)>> = Mutex::new(Vec::new());
+/// The clock of each runtime. Every node has its own runtime.
+static CLOCKS: Mutex<Vec<(Id, Clock)>> = Mutex::new(Vec::new());
 
-fn in_use() -> MutexGuard<'static, Vec<(Id, Clock)>> {
-    IN_USE.lock().expect("nobody panics with it")
+fn clocks_by_runtime() -> MutexGuard<'static, Vec<(Id, Clock)>> {
+    CLOCKS.lock().expect("no holder panics")
 }
 
-/// What it showed when the simulation began. Clones are the same clock.
+/// A wall clock, stored as its reading at the start of the simulation. Clones share it.
 #[derive(Debug, Clone)]
 pub(crate) struct Clock(Arc<AtomicU64>);
 
 impl Clock {
-    /// One that is right.
+    /// A clock without skew.
     pub(crate) fn new() -> Clock {
-        Clock(Arc::new(AtomicU64::new(BEGINNING_MS)))
+        Clock(Arc::new(AtomicU64::new(START_MS)))
     }
 
-    pub(crate) fn set(&self, beginning_ms: u64) {
-        self.0.store(beginning_ms, Ordering::Relaxed);
+    pub(crate) fn set(&self, start_ms: u64) {
+        self.0.store(start_ms, Ordering::Relaxed);
     }
 
-    /// From now on this one counts for everything on the present runtime.
-    pub(crate) fn use_here(&self) {
-        let mut clocks = in_use();
-        // That of the node's last run is gone.
+    /// Makes this the clock of the current runtime.
+    pub(crate) fn install(&self) {
+        let mut clocks = clocks_by_runtime();
+        // Forget the runtime of the node's previous run.
         clocks.retain(|(_, clock)| !Arc::ptr_eq(&clock.0, &self.0));
         clocks.push((Handle::current().id(), self.clone()));
     }
 }
 
-/// What the clock of whoever asks shows.
-pub(crate) fn show() -> Timestamp {
-    let here = Handle::try_current().ok().map(|runtime| runtime.id());
-    let clocks = in_use();
-    let own = clocks.iter().find(|(runtime, _)| Some(*runtime) == here);
-    let beginning = own.map_or(BEGINNING_MS, |(_, clock)| clock.0.load(Ordering::Relaxed));
-    Timestamp(beginning).plus(turmoil::sim_elapsed().unwrap_or_default())
+/// The wall-clock time of the calling node.
+pub(crate) fn now() -> Timestamp {
+    let current = Handle::try_current().ok().map(|runtime| runtime.id());
+    let clocks = clocks_by_runtime();
+    let own = clocks.iter().find(|(runtime, _)| Some(*runtime) == current);
+    let start = own.map_or(START_MS, |(_, clock)| clock.0.load(Ordering::Relaxed));
+    Timestamp(start).plus(turmoil::sim_elapsed().unwrap_or_default())
 }

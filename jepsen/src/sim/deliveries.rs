@@ -8,91 +8,91 @@ use jepsen::history::Message;
 use proto::{ConsumerGroup, Timestamp};
 
 use crate::journal::Journal;
-use crate::ledger::Place;
+use crate::ledger::Position;
 use crate::messages::{Serial, message_group};
 
-/// Counts what is given to consumers that keep order.
-pub(crate) const IN_ORDER: &str = "deliveries in order";
+/// The journal's counter of deliveries to FIFO consumers.
+pub(crate) const FIFO_DELIVERIES: &str = "FIFO deliveries";
 
 /// A consumer group's deliveries.
 #[derive(Debug)]
 pub(crate) struct Deliveries {
-    /// Of the consumer group.
+    /// The consumer group's name.
     pub(crate) name: &'static str,
-    /// Whether all of a message group is with one consumer at a time, and not just each message.
-    pub(crate) keeps_order: bool,
+    /// Whether a lease is exclusive for the message group, and not only for the message.
+    pub(crate) fifo: bool,
     journal: Journal,
-    pages: Mutex<Pages>,
+    inner: Mutex<Inner>,
 }
 
-/// A message that is with a consumer, in log time.
+/// The period, in log time, for which a consumer holds a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Lease {
     offset: u64,
-    /// Names the request that it was given to, with others perhaps.
+    /// Identifies the receive request, which may have delivered other messages too.
     delivery: u64,
     since: Timestamp,
     due: Timestamp,
 }
 
 #[derive(Debug, Default)]
-struct Pages {
-    /// By queue, and message or message group: what one consumer has alone.
+struct Inner {
+    /// By [`Deliveries::lease_key`].
     leases: BTreeMap<(u32, u64), Vec<Lease>>,
-    /// Confirmed acks, each with its turn.
-    acked: BTreeMap<Place, usize>,
-    /// Where somebody asked for an ack, whatever came of it.
-    tried: BTreeSet<Place>,
+    /// Confirmed acks, each with its sequence number.
+    acked: BTreeMap<Position, usize>,
+    /// The positions for which an ack was attempted, whatever its outcome.
+    attempted: BTreeSet<Position>,
     /// Per queue, the highest offset whose commit was confirmed.
     committed: BTreeMap<u32, u64>,
-    /// Per queue, up to where somebody has asked to forget.
+    /// Per queue, the highest offset up to which expiry was requested.
     expired: BTreeMap<u32, u64>,
 }
 
 impl Deliveries {
-    pub(crate) fn new(name: &'static str, keeps_order: bool, journal: Journal) -> Deliveries {
-        Deliveries { name, keeps_order, journal, pages: Mutex::default() }
+    pub(crate) fn new(name: &'static str, fifo: bool, journal: Journal) -> Deliveries {
+        Deliveries { name, fifo, journal, inner: Mutex::default() }
     }
 
     pub(crate) fn group(&self) -> ConsumerGroup {
         self.name.parse().expect("a valid name")
     }
 
-    fn pages(&self) -> MutexGuard<'_, Pages> {
-        self.pages.lock().expect("nobody panics with it")
+    fn lock(&self) -> MutexGuard<'_, Inner> {
+        self.inner.lock().expect("no holder panics")
     }
 
-    /// What is acked by now must not be given by a request that begins now.
-    pub(crate) fn turn(&self) -> usize {
-        self.pages().acked.len()
+    /// The number of confirmed acks. A receive that starts now must not deliver those messages.
+    pub(crate) fn ack_count(&self) -> usize {
+        self.lock().acked.len()
     }
 
-    /// A message was given to a consumer that had asked at this turn.
-    pub(crate) fn given(&self, granted: &Granted, id: Message, asked: usize) {
-        self.journal.count(if self.keeps_order { IN_ORDER } else { "deliveries" });
-        let (name, place, since) = (self.name, place(granted), granted.since);
-        if self.pages().acked.get(&place).is_some_and(|turn| *turn < asked) {
-            let what = format!("{name}: {place:?} was acked, and is given again at {since}");
-            self.journal.violated(what);
+    /// Records a delivery. `acks_before` is [`Self::ack_count`] at the start of the receive.
+    pub(crate) fn delivered(&self, granted: &Granted, id: Message, acks_before: usize) {
+        self.journal.count(if self.fifo { FIFO_DELIVERIES } else { "deliveries" });
+        let (name, position, since) = (self.name, position(granted), granted.since);
+        if self.lock().acked.get(&position).is_some_and(|sequence| *sequence < acks_before) {
+            let violation =
+                format!("{name}: {position:?} is redelivered after its ack, at {since}");
+            self.journal.violated(violation);
         }
-        self.held(granted, id);
+        self.leased(granted, id);
     }
 
-    /// What one consumer has alone while it has this message.
-    fn alone(&self, granted: &Granted, id: Message) -> (u32, u64) {
-        let what = if self.keeps_order { message_group(id.0) } else { granted.offset.0 };
-        (granted.queue.0, what)
+    /// The unit that one consumer holds exclusively: the queue, and the offset or message group.
+    fn lease_key(&self, granted: &Granted, id: Message) -> (u32, u64) {
+        (granted.queue.0, if self.fifo { message_group(id.0) } else { granted.offset.0 })
     }
 
-    /// A message is with a consumer for as long as this.
-    pub(crate) fn held(&self, granted: &Granted, id: Message) {
+    /// Records a lease, and checks that it overlaps no other.
+    pub(crate) fn leased(&self, granted: &Granted, id: Message) {
         let Granted { offset, delivery, since, due, .. } = *granted;
         let lease = Lease { offset: offset.0, delivery, since, due };
-        let mut pages = self.pages();
-        if lease.offset < pages.expired.get(&granted.queue.0).copied().unwrap_or_default() {
+        let mut inner = self.lock();
+        if lease.offset < inner.expired.get(&granted.queue.0).copied().unwrap_or_default() {
             return;
         }
-        let leases = pages.leases.entry(self.alone(granted, id)).or_default();
+        let leases = inner.leases.entry(self.lease_key(granted, id)).or_default();
         let overlaps = |other: &&Lease| {
             lease.since < other.due
                 && other.since < lease.due
@@ -100,81 +100,80 @@ impl Deliveries {
         };
         let other = leases.iter().find(overlaps).copied();
         leases.push(lease);
-        drop(pages);
+        drop(inner);
         if let Some(other) = other {
             let (name, queue) = (self.name, granted.queue);
-            let what = format!("{name}, queue {queue}: {lease:?} is given during {other:?}");
-            self.journal.violated(what);
+            let violation = format!("{name}, queue {queue}: {lease:?} overlaps {other:?}");
+            self.journal.violated(violation);
         }
     }
 
-    /// Nobody has to have it any longer.
-    pub(crate) fn given_back(&self, granted: &Granted, id: Message) {
-        let mut pages = self.pages();
-        let leases = pages.leases.entry(self.alone(granted, id)).or_default();
-        leases.retain(|one| (one.offset, one.delivery) != (granted.offset.0, granted.delivery));
+    /// Forgets a lease, so that the message may be redelivered.
+    pub(crate) fn released(&self, granted: &Granted, id: Message) {
+        let mut inner = self.lock();
+        let leases = inner.leases.entry(self.lease_key(granted, id)).or_default();
+        leases.retain(|it| (it.offset, it.delivery) != (granted.offset.0, granted.delivery));
     }
 
-    /// An ack is on its way. Once it is done, the next one of the message group may be given.
-    pub(crate) fn acks(&self, granted: &Granted, id: Message) {
-        self.pages().tried.insert(place(granted));
-        if self.keeps_order {
-            self.given_back(granted, id);
+    /// Records the start of an ack, which may unblock the next message of a message group.
+    pub(crate) fn ack_started(&self, granted: &Granted, id: Message) {
+        self.lock().attempted.insert(position(granted));
+        if self.fifo {
+            self.released(granted, id);
         }
     }
 
-    /// It was not done.
+    /// Records that an ack was not applied.
     pub(crate) fn not_acked(&self, granted: &Granted, id: Message) {
-        if self.keeps_order {
-            self.held(granted, id);
+        if self.fifo {
+            self.leased(granted, id);
         }
     }
 
     pub(crate) fn acked(&self, granted: &Granted) {
         self.journal.count("acks");
-        let mut pages = self.pages();
-        let turn = pages.acked.len();
-        pages.acked.entry(place(granted)).or_insert(turn);
+        let mut inner = self.lock();
+        let sequence = inner.acked.len();
+        inner.acked.entry(position(granted)).or_insert(sequence);
     }
 
-    /// Messages of a queue below `to` may go from now on, and hold nobody back.
+    /// Allows the messages of a queue below `to` to expire, after which they block no others.
     pub(crate) fn expires(&self, queue: u32, to: u64) {
-        let mut pages = self.pages();
-        let expired = pages.expired.entry(queue).or_default();
+        let mut inner = self.lock();
+        let expired = inner.expired.entry(queue).or_default();
         *expired = to.max(*expired);
-        for ((of, _), leases) in &mut pages.leases {
-            leases.retain(|lease| *of != queue || to <= lease.offset);
+        for ((lease_queue, _), leases) in &mut inner.leases {
+            leases.retain(|lease| *lease_queue != queue || to <= lease.offset);
         }
     }
 
-    /// Compares all that is there in the end, and counts as consumed, with what consumers did. `held` are
-    /// the queues with their first offsets.
-    pub(crate) fn audit(&self, held: &BTreeMap<u32, (u64, Vec<Serial>)>) {
-        let places = held.iter().flat_map(|(queue, (start, serials))| {
+    /// Checks that an ack was attempted for every stored message, since all count as consumed at
+    /// the end. `stored` has each queue's first offset and messages.
+    pub(crate) fn audit(&self, stored: &BTreeMap<u32, (u64, Vec<Serial>)>) {
+        let mut positions = stored.iter().flat_map(|(queue, (start, serials))| {
             (*start..*start + serials.len() as u64).map(|offset| (*queue, offset))
         });
-        let pages = self.pages();
-        if let Some((queue, offset)) = places.into_iter().find(|place| !pages.tried.contains(place))
-        {
-            let what =
-                format!("{}: {offset} of queue {queue} is consumed, and nobody had it", self.name);
-            self.journal.violated(what);
+        let inner = self.lock();
+        if let Some((queue, offset)) = positions.find(|it| !inner.attempted.contains(it)) {
+            let violation =
+                format!("{}: {offset} of queue {queue} is consumed without an ack", self.name);
+            self.journal.violated(violation);
         }
     }
 
     pub(crate) fn committed(&self, queue: u32, offset: u64) {
         self.journal.count("commits");
-        let mut pages = self.pages();
-        let highest = pages.committed.entry(queue).or_default();
+        let mut inner = self.lock();
+        let highest = inner.committed.entry(queue).or_default();
         *highest = (*highest).max(offset);
     }
 
-    /// Up to where a queue is committed at least, for whoever asks from now on.
-    pub(crate) fn commit(&self, queue: u32) -> u64 {
-        self.pages().committed.get(&queue).copied().unwrap_or_default()
+    /// A lower bound on the committed offset for any read that starts now.
+    pub(crate) fn min_committed(&self, queue: u32) -> u64 {
+        self.lock().committed.get(&queue).copied().unwrap_or_default()
     }
 }
 
-fn place(granted: &Granted) -> Place {
+fn position(granted: &Granted) -> Position {
     (granted.queue.0, granted.offset.0)
 }

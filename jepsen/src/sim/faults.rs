@@ -8,36 +8,37 @@ use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{Rng as _, RngExt as _};
 use turmoil::Sim;
 
-use crate::clocks::SETTINGS_MS;
-use crate::node::{End, Order};
+use crate::clocks::SKEWED_START_MS;
+use crate::node::{End, Request};
+use crate::plan::by_weight;
 use crate::platform::host;
 use crate::world::World;
 
-/// Between two faults.
+/// The pause between two faults.
 const PAUSE_MS: std::ops::Range<u64> = 50..1200;
-const LASTS_MS: std::ops::Range<u64> = 30..3000;
-/// A machine that was to lose power while it writes loses it now.
-const WRITES_WITHIN: Duration = Duration::from_millis(300);
-/// System calls of the log after which a machine may lose power, or a call may fail.
+const DURATION_MS: std::ops::Range<u64> = 30..3000;
+/// An armed power failure happens after this time at the latest, even without disk calls.
+const POWER_CUT_DEADLINE: Duration = Duration::from_millis(300);
+/// The number of disk calls before a power failure or a disk error.
 const CALLS: std::ops::Range<u64> = 0..40;
-/// A stop in good order takes no longer.
-const STOPS_WITHIN: Duration = Duration::from_millis(3500);
-/// Of a disk that is slow, and of links that are.
+/// Maximum duration of a graceful stop.
+const STOP_TIMEOUT: Duration = Duration::from_millis(3500);
+/// The latency of slow disks and slow links.
 const SLOW_MS: std::ops::Range<u64> = 20..400;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    /// One node is cut off.
-    CutOne,
-    /// Two halves do not see each other.
-    CutHalves,
-    /// One node hears the others, and they do not hear it; or the other way round.
-    CutOneWay,
-    /// What is sent over a link arrives later, all at once.
+    /// Isolates one node.
+    Isolate,
+    /// Partitions the nodes into two halves.
+    Halves,
+    /// Drops either all incoming or all outgoing traffic of one node.
+    OneWay,
+    /// Holds one node's traffic, and later delivers it all at once.
     Hold,
     SlowLinks,
     SlowDisk,
-    /// A call of the log is answered with EIO. Of a sync, the page cache goes on to show what is lost.
+    /// Fails one disk call with EIO. After a failed sync, the page cache still shows the lost data.
     DiskError,
     Kill,
     PowerOne,
@@ -46,53 +47,43 @@ enum Kind {
     Transfer,
     Snapshot,
     Flush,
-    /// A wall clock is set, rightly or wrongly.
+    /// Sets a wall clock to a random skew.
     SetClock,
     NameServer,
 }
 
-/// As often as they are listed.
-const KINDS: [Kind; 26] = [
-    Kind::CutOne,
-    Kind::CutOne,
-    Kind::CutHalves,
-    Kind::CutOneWay,
-    Kind::CutOneWay,
-    Kind::Hold,
-    Kind::Hold,
-    Kind::SlowLinks,
-    Kind::SlowDisk,
-    Kind::SlowDisk,
-    Kind::DiskError,
-    Kind::DiskError,
-    Kind::Kill,
-    Kind::Kill,
-    Kind::Kill,
-    Kind::PowerOne,
-    Kind::PowerOne,
-    Kind::PowerAll,
-    Kind::Stop,
-    Kind::Transfer,
-    Kind::Transfer,
-    Kind::Snapshot,
-    Kind::Flush,
-    Kind::SetClock,
-    Kind::SetClock,
-    Kind::NameServer,
+/// The faults and their weights.
+const KINDS: [(Kind, usize); 16] = [
+    (Kind::Isolate, 2),
+    (Kind::Halves, 1),
+    (Kind::OneWay, 2),
+    (Kind::Hold, 2),
+    (Kind::SlowLinks, 1),
+    (Kind::SlowDisk, 2),
+    (Kind::DiskError, 2),
+    (Kind::Kill, 3),
+    (Kind::PowerOne, 2),
+    (Kind::PowerAll, 1),
+    (Kind::Stop, 1),
+    (Kind::Transfer, 2),
+    (Kind::Snapshot, 1),
+    (Kind::Flush, 1),
+    (Kind::SetClock, 2),
+    (Kind::NameServer, 1),
 ];
 
-/// What ends a fault.
+/// The action that ends a fault.
 #[derive(Debug, Clone)]
 enum Undo {
     Repair(Vec<(u64, u64)>),
     Release(Vec<(u64, u64)>),
     FastLinks,
     FastDisk(u64),
-    /// Power fails now, if it has not yet.
+    /// Cuts the power, if the armed failure has not happened yet.
     PowerOff(u64),
     Start(u64),
-    /// The call that was to fail has failed, and the node starts again.
-    GoodDisk {
+    /// Consumes the injected disk error if it is still pending, and restarts the node.
+    RepairDisk {
         node: u64,
         call: u64,
     },
@@ -102,34 +93,34 @@ pub(crate) struct Faults {
     random: StdRng,
     world: World,
     next: Duration,
-    under_way: Vec<(Duration, Undo)>,
+    active: Vec<(Duration, Undo)>,
 }
 
 impl Faults {
     pub(crate) fn new(random: StdRng, world: World) -> Faults {
-        // A group has to form first.
+        // Time for the group to form.
         let next = Duration::from_secs(1);
-        Faults { random, world, next, under_way: Vec::new() }
+        Faults { random, world, next, active: Vec::new() }
     }
 
-    /// Ends what is over, and begins what is due.
+    /// Ends expired faults, and starts the next one if it is due.
     pub(crate) fn step(&mut self, sim: &mut Sim<'_>, now: Duration) {
         self.end_due(sim, now);
         if now >= self.next {
             self.next = now + self.draw(PAUSE_MS);
-            let kind = *KINDS.choose(&mut self.random).expect("there are some");
+            let kind = *by_weight(&KINDS).choose(&mut self.random).expect("a non-empty list");
             self.begin(kind, sim, now);
         }
     }
 
-    /// Ends everything, and starts whatever is down.
+    /// Ends all faults, and starts the nodes that are down.
     pub(crate) fn heal(&mut self, sim: &mut Sim<'_>) {
         self.next = Duration::MAX;
-        // What ends a fault may begin a pause before the next start.
-        while !self.under_way.is_empty() {
+        // Ending a fault may schedule a restart, so repeat.
+        while !self.active.is_empty() {
             self.end_due(sim, Duration::MAX);
         }
-        self.note("everything is healed");
+        self.note("all faults are healed");
     }
 
     fn end_due(&mut self, sim: &mut Sim<'_>, now: Duration) {
@@ -137,10 +128,10 @@ impl Faults {
             Undo::PowerOff(node) => self.world.machines.get(*node).disk().crashed(),
             _ => false,
         };
-        let over = |(until, undo): &(Duration, Undo)| *until <= now || crashed(undo);
-        let (over, left): (Vec<_>, Vec<_>) = self.under_way.iter().cloned().partition(over);
-        self.under_way = left;
-        for (_, undo) in over {
+        let due = |(until, undo): &(Duration, Undo)| *until <= now || crashed(undo);
+        let (due, rest): (Vec<_>, Vec<_>) = self.active.iter().cloned().partition(due);
+        self.active = rest;
+        for (_, undo) in due {
             self.end(undo, sim, now);
         }
     }
@@ -149,47 +140,47 @@ impl Faults {
         Duration::from_millis(self.random.random_range(range))
     }
 
-    fn note(&self, what: impl std::fmt::Display) {
-        self.world.journal.note("fault", what);
+    fn note(&self, event: impl std::fmt::Display) {
+        self.world.journal.note("fault", event);
     }
 
     fn present(&self) -> Vec<u64> {
         self.world.machines.present().iter().map(|node| node.id).collect()
     }
 
-    /// Nodes that run and that nothing is being done to.
+    /// The running nodes that have no process or disk fault in progress.
     pub(crate) fn free(&self) -> Vec<u64> {
         let ids = self.present().into_iter();
-        ids.filter(|id| !self.under_way.iter().any(|(_, undo)| undo.is_about(*id))).collect()
+        ids.filter(|id| !self.active.iter().any(|(_, undo)| undo.affects(*id))).collect()
     }
 
-    fn links_are_free(&self) -> bool {
+    fn network_is_healthy(&self) -> bool {
         !self
-            .under_way
+            .active
             .iter()
             .any(|(_, undo)| matches!(undo, Undo::Repair(_) | Undo::Release(_) | Undo::FastLinks))
     }
 
     fn begin(&mut self, kind: Kind, sim: &mut Sim<'_>, now: Duration) {
         let free = self.free();
-        let Some(&one) = free.choose(&mut self.random) else { return };
-        let until = now + self.draw(LASTS_MS);
-        let others: Vec<u64> = self.present().into_iter().filter(|id| *id != one).collect();
-        let linked = matches!(
+        let Some(&target) = free.choose(&mut self.random) else { return };
+        let until = now + self.draw(DURATION_MS);
+        let others: Vec<u64> = self.present().into_iter().filter(|id| *id != target).collect();
+        let is_network_fault = matches!(
             kind,
-            Kind::CutOne | Kind::CutHalves | Kind::CutOneWay | Kind::Hold | Kind::SlowLinks
+            Kind::Isolate | Kind::Halves | Kind::OneWay | Kind::Hold | Kind::SlowLinks
         );
-        if linked && !self.links_are_free() {
+        if is_network_fault && !self.network_is_healthy() {
             return;
         }
-        self.note(format_args!("{kind:?} {one}"));
+        self.note(format_args!("{kind:?} {target}"));
         self.world.journal.count("faults");
         match kind {
-            Kind::CutOne => {
-                let links = others.iter().flat_map(|other| [(one, *other), (*other, one)]);
+            Kind::Isolate => {
+                let links = others.iter().flat_map(|other| [(target, *other), (*other, target)]);
                 self.cut(sim, links.collect(), until);
             }
-            Kind::CutHalves => {
+            Kind::Halves => {
                 let mut all = self.present();
                 all.shuffle(&mut self.random);
                 let (left, right) = all.split_at(all.len() / 2);
@@ -197,53 +188,53 @@ impl Faults {
                     left.iter().flat_map(|a| right.iter().flat_map(move |b| [(*a, *b), (*b, *a)]));
                 self.cut(sim, links.collect(), until);
             }
-            Kind::CutOneWay => {
-                let deaf = self.random.random();
-                let link = |other: &u64| if deaf { (*other, one) } else { (one, *other) };
+            Kind::OneWay => {
+                let incoming = self.random.random();
+                let link = |other: &u64| if incoming { (*other, target) } else { (target, *other) };
                 self.cut(sim, others.iter().map(link).collect(), until);
             }
             Kind::Hold => {
-                let links: Vec<(u64, u64)> = others.iter().map(|other| (one, *other)).collect();
+                let links: Vec<(u64, u64)> = others.iter().map(|other| (target, *other)).collect();
                 for (a, b) in &links {
                     sim.hold(host(*a), host(*b));
                 }
-                self.under_way.push((until, Undo::Release(links)));
+                self.active.push((until, Undo::Release(links)));
             }
             Kind::SlowLinks => {
                 sim.set_max_message_latency(self.draw(SLOW_MS));
-                self.under_way.push((until, Undo::FastLinks));
+                self.active.push((until, Undo::FastLinks));
             }
             Kind::SlowDisk => {
-                let most = self.random.random_range(SLOW_MS);
-                self.world.machines.get(one).set_disk_delay_ms(most);
-                self.under_way.push((until, Undo::FastDisk(one)));
+                let max_ms = self.random.random_range(SLOW_MS);
+                self.world.machines.get(target).set_disk_delay_ms(max_ms);
+                self.active.push((until, Undo::FastDisk(target)));
             }
             Kind::DiskError => {
-                let node = self.world.machines.get(one);
+                let node = self.world.machines.get(target);
                 let call = node.disk().calls() + self.random.random_range(CALLS);
                 node.disk().fail_at(call, DiskFault::Eio);
-                node.may_stop();
-                self.under_way.push((until, Undo::GoodDisk { node: one, call }));
+                node.allow_failure();
+                self.active.push((until, Undo::RepairDisk { node: target, call }));
             }
             Kind::Kill => {
-                self.down(one, End::Killed, sim);
-                self.under_way.push((until, Undo::Start(one)));
+                self.crash(target, End::Killed, sim);
+                self.active.push((until, Undo::Start(target)));
             }
-            Kind::PowerOne => self.arm(one, now),
+            Kind::PowerOne => self.arm(target, now),
             Kind::PowerAll => free.iter().for_each(|node| self.arm(*node, now)),
             Kind::Stop => {
-                self.world.machines.get(one).order(Order::Stop);
-                self.under_way.push((now + STOPS_WITHIN, Undo::Start(one)));
+                self.world.machines.get(target).request(Request::Stop);
+                self.active.push((now + STOP_TIMEOUT, Undo::Start(target)));
             }
             Kind::Transfer => {
                 let machines = self.world.machines.present();
-                machines.iter().for_each(|node| node.order(Order::Transfer));
+                machines.iter().for_each(|node| node.request(Request::Transfer));
             }
-            Kind::Snapshot => self.world.machines.get(one).order(Order::Snapshot),
-            Kind::Flush => self.world.machines.get(one).order(Order::Flush),
+            Kind::Snapshot => self.world.machines.get(target).request(Request::Snapshot),
+            Kind::Flush => self.world.machines.get(target).request(Request::Flush),
             Kind::SetClock => {
-                let to = self.random.random_range(SETTINGS_MS);
-                self.world.machines.get(one).clock.set(to);
+                let to = self.random.random_range(SKEWED_START_MS);
+                self.world.machines.get(target).clock.set(to);
             }
             Kind::NameServer => self.world.name_servers.restart(sim, &mut self.random),
         }
@@ -254,19 +245,19 @@ impl Faults {
             sim.partition_oneway(host(*from), host(*to));
             self.world.cuts.set(*from, *to, true);
         }
-        self.under_way.push((until, Undo::Repair(links)));
+        self.active.push((until, Undo::Repair(links)));
     }
 
-    /// Power fails at one of the next system calls of the log.
+    /// Arms a power failure at one of the next disk calls.
     fn arm(&mut self, node: u64, now: Duration) {
         let after = self.random.random_range(CALLS);
         let disk = self.world.machines.get(node).disk();
         disk.fail_at(disk.calls() + after, DiskFault::Crash);
-        self.under_way.push((now + WRITES_WITHIN, Undo::PowerOff(node)));
+        self.active.push((now + POWER_CUT_DEADLINE, Undo::PowerOff(node)));
     }
 
-    fn down(&self, node: u64, end: End, sim: &mut Sim<'_>) {
-        self.world.machines.get(node).ends(end);
+    fn crash(&self, node: u64, end: End, sim: &mut Sim<'_>) {
+        self.world.machines.get(node).end_run(end);
         sim.crash(host(node));
     }
 
@@ -277,13 +268,13 @@ impl Faults {
                     sim.repair_oneway(host(from), host(to));
                     self.world.cuts.set(from, to, false);
                 }
-                self.note("links are whole again");
+                self.note("the partition is healed");
             }
             Undo::Release(links) => {
                 for (a, b) in links {
                     sim.release(host(a), host(b));
                 }
-                self.note("links let go of what they held");
+                self.note("held messages are released");
             }
             Undo::FastLinks => {
                 sim.set_max_message_latency(Duration::from_millis(self.world.plan.latency_ms));
@@ -293,23 +284,23 @@ impl Faults {
                 let seed = self.random.next_u64();
                 self.note(format_args!("node {node} loses power"));
                 self.world.journal.count("power cuts");
-                self.down(node, End::PowerCut { seed }, sim);
-                let until = now.saturating_add(self.draw(LASTS_MS));
-                self.under_way.push((until, Undo::Start(node)));
+                self.crash(node, End::PowerCut { seed }, sim);
+                let until = now.saturating_add(self.draw(DURATION_MS));
+                self.active.push((until, Undo::Start(node)));
             }
-            Undo::GoodDisk { node, call } => {
+            Undo::RepairDisk { node, call } => {
                 let disk = self.world.machines.get(node).disk();
-                // Nobody may have called so often.
+                // The node may not have made that many calls.
                 while disk.calls() <= call && !disk.crashed() {
                     disk.list().unwrap_or_default();
                 }
                 self.end(Undo::Start(node), sim, now);
             }
-            // It may have been removed meanwhile, and have heard of it.
+            // It may have learned of its removal in the meantime.
             Undo::Start(node) if self.world.machines.get(node).is_gone() => {}
             Undo::Start(node) => {
                 self.note(format_args!("node {node} starts"));
-                self.world.machines.get(node).ends(End::Killed);
+                self.world.machines.get(node).end_run(End::Killed);
                 sim.bounce(host(node));
             }
         }
@@ -317,12 +308,12 @@ impl Faults {
 }
 
 impl Undo {
-    fn is_about(&self, id: u64) -> bool {
+    fn affects(&self, id: u64) -> bool {
         match self {
             Undo::PowerOff(node)
             | Undo::Start(node)
             | Undo::FastDisk(node)
-            | Undo::GoodDisk { node, .. } => *node == id,
+            | Undo::RepairDisk { node, .. } => *node == id,
             Undo::Repair(_) | Undo::Release(_) | Undo::FastLinks => false,
         }
     }

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 /// Clones write into the same journal.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Journal(Arc<Mutex<Pages>>);
+pub(crate) struct Journal(Arc<Mutex<Inner>>);
 
 #[derive(Debug, Default)]
-struct Pages {
+struct Inner {
     now: Duration,
     lines: Vec<String>,
     violation: Option<String>,
@@ -19,66 +19,65 @@ struct Pages {
 }
 
 impl Journal {
-    fn pages(&self) -> MutexGuard<'_, Pages> {
-        self.0.lock().expect("nobody panics while writing a line")
+    fn lock(&self) -> MutexGuard<'_, Inner> {
+        self.0.lock().expect("no holder panics")
     }
 
-    /// The simulated time, which the lines from now on carry.
+    /// Sets the simulated time for the following lines.
     pub(crate) fn set_now(&self, now: Duration) {
-        self.pages().now = now;
+        self.lock().now = now;
     }
 
     pub(crate) fn now(&self) -> Duration {
-        self.pages().now
+        self.lock().now
     }
 
-    pub(crate) fn note(&self, who: impl Display, what: impl Display) {
-        let mut pages = self.pages();
-        let line = format!("{:>9.3} {who}: {what}", pages.now.as_secs_f64());
+    pub(crate) fn note(&self, source: impl Display, text: impl Display) {
+        let mut inner = self.lock();
+        let line = format!("{:>9.3} {source}: {text}", inner.now.as_secs_f64());
         tracing::debug!(target: "journal", "{line}");
-        pages.lines.push(line);
+        inner.lines.push(line);
     }
 
-    /// Something that must never happen has happened. The first such thing ends the run: what comes
-    /// after it follows from it.
-    pub(crate) fn violated(&self, what: impl Display) {
-        let what = what.to_string();
-        self.note("VIOLATION", &what);
-        self.pages().violation.get_or_insert(what);
+    /// Records an invariant violation. The first one ends the run, since later ones follow from it.
+    pub(crate) fn violated(&self, text: impl Display) {
+        let text = text.to_string();
+        self.note("VIOLATION", &text);
+        self.lock().violation.get_or_insert(text);
     }
 
     pub(crate) fn violation(&self) -> Option<String> {
-        self.pages().violation.clone()
+        self.lock().violation.clone()
     }
 
-    pub(crate) fn count(&self, what: &'static str) {
-        *self.pages().counts.entry(what).or_default() += 1;
+    pub(crate) fn count(&self, name: &'static str) {
+        *self.lock().counts.entry(name).or_default() += 1;
     }
 
-    pub(crate) fn counted(&self, what: &'static str) -> u64 {
-        self.pages().counts.get(what).copied().unwrap_or_default()
+    pub(crate) fn counted(&self, name: &'static str) -> u64 {
+        self.lock().counts.get(name).copied().unwrap_or_default()
     }
 
-    /// All that was counted, in words.
+    /// All counters on one line.
     pub(crate) fn summary(&self) -> String {
-        let pages = self.pages();
-        let counts = pages.counts.iter().map(|(what, count)| format!("{count} {what}"));
+        let inner = self.lock();
+        let counts = inner.counts.iter().map(|(name, count)| format!("{count} {name}"));
         counts.collect::<Vec<_>>().join(", ")
     }
 
     pub(crate) fn text(&self) -> String {
-        let mut text = self.pages().lines.join("\n");
+        let mut text = self.lock().lines.join("\n");
         text.push('\n');
         text
     }
 
-    /// Two runs that did the same have the same.
+    /// A hash of the journal, equal for identical runs.
     pub(crate) fn fingerprint(&self) -> u64 {
         fingerprint(self.text().as_bytes())
     }
 }
 
-/// The same for the same bytes, in every process.
+/// A hash that is stable across processes.
 pub(crate) fn fingerprint(bytes: &[u8]) -> u64 {
     let mut hasher = DefaultHasher::new();
     hasher.write(bytes);

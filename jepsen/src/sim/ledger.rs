@@ -8,223 +8,221 @@ use proto::Timestamp;
 use crate::journal::Journal;
 use crate::messages::{Kind, Serial};
 
-/// Where a message is: its queue, and the offset in it.
-pub(crate) type Place = (u32, u64);
+/// A queue and an offset.
+pub(crate) type Position = (u32, u64);
 
-/// What a sender knows of its message.
+/// The outcome of a send, as its producer knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fate {
-    /// It was sent, and nobody has said yet that it was done or will not be.
-    Open,
-    /// An earlier attempt may have been done, and it was not sent again yet.
-    Acknowledged(Place),
-    /// It will be there sooner or later, wherever that is.
-    Promised,
-    /// It was said that it will never be there.
-    Refused,
+enum Outcome {
+    /// Sent, without a definite outcome so far.
+    Unknown,
+    /// Stored at this position.
+    Acknowledged(Position),
+    /// Scheduled or committed: it must eventually appear, at any position.
+    Pending,
+    /// Rejected or recalled: it must never appear.
+    Rejected,
 }
 
 #[derive(Debug)]
 pub(crate) struct Ledger {
     journal: Journal,
-    /// Whether any message is more than a normal one.
-    promises: bool,
-    pages: Mutex<Pages>,
+    /// Whether there are delayed and transactional messages.
+    all_message_types: bool,
+    inner: Mutex<Inner>,
 }
 
 #[derive(Debug, Default)]
-struct Pages {
-    sends: Vec<Fate>,
-    /// Of unknown outcome: to be sent again, by whichever client comes first.
-    again: VecDeque<Serial>,
-    /// What was seen at each place, by senders and readers.
-    places: BTreeMap<Place, Serial>,
-    /// The same the other way round.
-    found: BTreeMap<Serial, Place>,
+struct Inner {
+    sends: Vec<Outcome>,
+    /// Sends with an unknown outcome, for any client to retry.
+    retries: VecDeque<Serial>,
+    /// The message that producers or readers saw at each position.
+    serials: BTreeMap<Position, Serial>,
+    /// The inverse of `serials`.
+    positions: BTreeMap<Serial, Position>,
     /// When delayed messages may appear, in log time.
     due: BTreeMap<Serial, Timestamp>,
-    /// Per queue, one past the highest offset that somebody has been told of.
+    /// Per queue, one past the highest offset that any client has seen.
     ends: BTreeMap<u32, u64>,
-    /// Per queue, up to where somebody has asked to forget.
+    /// Per queue, the highest offset up to which expiry was requested.
     expired: BTreeMap<u32, u64>,
 }
 
 impl Ledger {
-    pub(crate) fn new(journal: Journal, promises: bool) -> Ledger {
-        Ledger { journal, promises, pages: Mutex::default() }
+    pub(crate) fn new(journal: Journal, all_message_types: bool) -> Ledger {
+        Ledger { journal, all_message_types, inner: Mutex::default() }
     }
 
-    /// What is sent under this number.
     pub(crate) fn kind(&self, serial: Serial) -> Kind {
-        if self.promises { Kind::of(serial) } else { Kind::Normal }
+        if self.all_message_types { Kind::of(serial) } else { Kind::Normal }
     }
 
-    fn pages(&self) -> MutexGuard<'_, Pages> {
-        self.pages.lock().expect("nobody panics with it")
+    fn lock(&self) -> MutexGuard<'_, Inner> {
+        self.inner.lock().expect("no holder panics")
     }
 
-    /// A message to be sent now, and whether for the first time: one whose outcome is unknown, or a
-    /// new one.
+    /// The next message to send, and whether this is its first attempt. With `repeat`, a send with
+    /// an unknown outcome is preferred to a new message.
     pub(crate) fn next(&self, repeat: bool) -> (Serial, bool) {
-        let mut pages = self.pages();
-        if repeat && let Some(serial) = pages.again.pop_front() {
+        let mut inner = self.lock();
+        if repeat && let Some(serial) = inner.retries.pop_front() {
             return (serial, false);
         }
-        pages.sends.push(Fate::Open);
-        (pages.sends.len() as u64 - 1, true)
+        inner.sends.push(Outcome::Unknown);
+        (inner.sends.len() as u64 - 1, true)
     }
 
-    /// It may have been stored, or may be yet.
+    /// Records an indeterminate send, which may still take effect.
     pub(crate) fn unknown(&self, serial: Serial) {
         self.journal.count("unknown");
-        self.pages().again.push_back(serial);
+        self.lock().retries.push_back(serial);
     }
 
-    /// This attempt was not done. An earlier one may have been.
-    pub(crate) fn refused(&self, serial: Serial, first: bool) {
-        self.journal.count("refused");
-        let mut pages = self.pages();
+    /// Records a failed attempt. An earlier attempt may have succeeded.
+    pub(crate) fn rejected(&self, serial: Serial, first: bool) {
+        self.journal.count("rejected");
+        let mut inner = self.lock();
         match first {
-            true => pages.sends[index(serial)] = Fate::Refused,
-            false => pages.again.push_back(serial),
+            true => inner.sends[index(serial)] = Outcome::Rejected,
+            false => inner.retries.push_back(serial),
         }
     }
 
-    pub(crate) fn acknowledged(&self, serial: Serial, place: Place) {
+    pub(crate) fn acknowledged(&self, serial: Serial, position: Position) {
         self.journal.count("acknowledged");
-        self.pages().sends[index(serial)] = Fate::Acknowledged(place);
-        self.seen(serial, place);
+        self.lock().sends[index(serial)] = Outcome::Acknowledged(position);
+        self.seen(serial, position);
     }
 
-    pub(crate) fn promised(&self, serial: Serial) {
-        self.journal.count("promised");
-        self.pages().sends[index(serial)] = Fate::Promised;
+    pub(crate) fn pending(&self, serial: Serial) {
+        self.journal.count("scheduled or committed");
+        self.lock().sends[index(serial)] = Outcome::Pending;
     }
 
-    /// Somebody takes a message back that waits: it may still appear, and need not.
-    pub(crate) fn recalls(&self, serial: Serial) {
-        self.pages().sends[index(serial)] = Fate::Open;
+    /// Records the start of a recall: the message may or may not appear.
+    pub(crate) fn recall_started(&self, serial: Serial) {
+        self.lock().sends[index(serial)] = Outcome::Unknown;
     }
 
-    /// Whether it was taken back.
+    /// Records the result of a recall.
     pub(crate) fn recalled(&self, serial: Serial, done: bool) {
-        let mut pages = self.pages();
-        pages.sends[index(serial)] = if done { Fate::Refused } else { Fate::Promised };
-        let there = pages.found.get(&serial).copied().filter(|_| done);
-        drop(pages);
-        if let Some(place) = there {
-            self.journal.violated(format!("message {serial} is at {place:?}, and was recalled"));
+        let mut inner = self.lock();
+        inner.sends[index(serial)] = if done { Outcome::Rejected } else { Outcome::Pending };
+        let position = inner.positions.get(&serial).copied().filter(|_| done);
+        drop(inner);
+        if let Some(position) = position {
+            self.journal.violated(format!("recalled message {serial} is at {position:?}"));
         }
     }
 
-    /// When a message is to appear: what was said when it was first sent.
+    /// A message's due time, which its first attempt fixes.
     pub(crate) fn due(&self, serial: Serial, due: Timestamp) -> Timestamp {
-        *self.pages().due.entry(serial).or_insert(due)
+        *self.lock().due.entry(serial).or_insert(due)
     }
 
-    /// A message has been in its queue since this log time.
+    /// Checks that a message did not become visible before it was due.
     pub(crate) fn appeared(&self, serial: Serial, visible: Timestamp) {
-        let due = self.pages().due.get(&serial).copied();
+        let due = self.lock().due.get(&serial).copied();
         if let Some(due) = due.filter(|due| visible < *due) {
-            let what = format!("message {serial} was due at {due}, and there at {visible}");
-            self.journal.violated(what);
+            let violation = format!("message {serial} was due at {due}, but visible at {visible}");
+            self.journal.violated(violation);
         }
     }
 
-    /// A message was seen at a place, where it has to stay, alone.
-    pub(crate) fn seen(&self, serial: Serial, place: Place) {
-        let mut pages = self.pages();
-        let end = pages.ends.entry(place.0).or_default();
-        *end = (*end).max(place.1 + 1);
-        let before = *pages.places.entry(place).or_insert(serial);
-        let there = *pages.found.entry(serial).or_insert(place);
-        let fate = pages.sends.get(index(serial)).copied();
-        drop(pages);
-        let (queue, offset) = place;
+    /// Records a message at a position. Neither may ever be seen with another.
+    pub(crate) fn seen(&self, serial: Serial, position: Position) {
+        let mut inner = self.lock();
+        let end = inner.ends.entry(position.0).or_default();
+        *end = (*end).max(position.1 + 1);
+        let before = *inner.serials.entry(position).or_insert(serial);
+        let other = *inner.positions.entry(serial).or_insert(position);
+        let outcome = inner.sends.get(index(serial)).copied();
+        drop(inner);
+        let (queue, offset) = position;
         if before != serial {
-            let what = format!("queue {queue} had message {before} at {offset}, now {serial}");
-            self.journal.violated(what);
+            let violation = format!("queue {queue} had message {before} at {offset}, now {serial}");
+            self.journal.violated(violation);
         }
-        if there != place {
-            let what = format!("message {serial} is at {there:?} and at {place:?}");
-            self.journal.violated(what);
+        if other != position {
+            let violation = format!("message {serial} is at {other:?} and at {position:?}");
+            self.journal.violated(violation);
         }
         if !self.kind(serial).may_appear() {
-            let what = format!("message {serial} is there, and was never committed");
-            self.journal.violated(what);
+            self.journal.violated(format!("uncommitted message {serial} is visible"));
         }
-        match fate {
+        match outcome {
             None => self.journal.violated(format!("message {serial} was never sent")),
-            Some(Fate::Refused) => {
-                self.journal.violated(format!("message {serial} was refused, and is there"));
+            Some(Outcome::Rejected) => {
+                self.journal.violated(format!("rejected message {serial} is visible"));
             }
-            Some(Fate::Acknowledged(there)) if there != place => {
-                let what = format!("message {serial} was stored at {there:?} and at {place:?}");
-                self.journal.violated(what);
+            Some(Outcome::Acknowledged(other)) if other != position => {
+                let violation =
+                    format!("message {serial} was stored at {other:?} and at {position:?}");
+                self.journal.violated(violation);
             }
-            Some(Fate::Acknowledged(_) | Fate::Promised | Fate::Open) => {}
+            Some(Outcome::Acknowledged(_) | Outcome::Pending | Outcome::Unknown) => {}
         }
     }
 
-    /// One past the last offset of a queue that anybody knows of. A read that begins now must see
-    /// at least that much.
+    /// The highest end offset that any client has seen, which a read that starts now must reach.
     pub(crate) fn end(&self, queue: u32) -> u64 {
-        self.pages().ends.get(&queue).copied().unwrap_or_default()
+        self.lock().ends.get(&queue).copied().unwrap_or_default()
     }
 
     pub(crate) fn read_end(&self, queue: u32, end: u64) {
-        let mut pages = self.pages();
-        let known = pages.ends.entry(queue).or_default();
+        let mut inner = self.lock();
+        let known = inner.ends.entry(queue).or_default();
         *known = (*known).max(end);
     }
 
-    /// Messages of a queue below `to` may go from now on.
+    /// Allows the messages of a queue below `to` to expire.
     pub(crate) fn expires(&self, queue: u32, to: u64) {
-        let mut pages = self.pages();
-        let expired = pages.expired.entry(queue).or_default();
+        let mut inner = self.lock();
+        let expired = inner.expired.entry(queue).or_default();
         *expired = (*expired).max(to);
     }
 
-    /// Compares all that is there in the end with all that was said. `held` are the queues with
-    /// their first offsets; each message of them was [`Ledger::seen`].
-    pub(crate) fn audit(&self, held: &BTreeMap<u32, (u64, Vec<Serial>)>) {
-        for (&queue, (start, _)) in held {
-            let expired = self.pages().expired.get(&queue).copied().unwrap_or_default();
+    /// Checks the final state against all responses. `stored` has each queue's first offset and
+    /// messages, which have all been passed to [`Ledger::seen`].
+    pub(crate) fn audit(&self, stored: &BTreeMap<u32, (u64, Vec<Serial>)>) {
+        for (&queue, (start, _)) in stored {
+            let expired = self.lock().expired.get(&queue).copied().unwrap_or_default();
             if *start > expired {
-                let what =
-                    format!("queue {queue} begins at {start}, and may forget up to {expired}");
-                self.journal.violated(what);
+                let violation =
+                    format!("queue {queue} starts at {start}, but expired only to {expired}");
+                self.journal.violated(violation);
             }
         }
-        let pages = self.pages();
-        let broken = pages.sends.iter().zip(0..).find_map(|(fate, serial)| {
-            (*fate == Fate::Promised && !pages.found.contains_key(&serial)).then_some(serial)
+        let inner = self.lock();
+        let undelivered = inner.sends.iter().zip(0..).find_map(|(outcome, serial)| {
+            (*outcome == Outcome::Pending && !inner.positions.contains_key(&serial))
+                .then_some(serial)
         });
-        let lost = pages.sends.iter().enumerate().find_map(|(serial, fate)| match *fate {
-            Fate::Acknowledged((queue, offset)) => {
-                let (start, serials) = held.get(&queue)?;
+        let lost = inner.sends.iter().enumerate().find_map(|(serial, outcome)| match *outcome {
+            Outcome::Acknowledged((queue, offset)) => {
+                let (start, serials) = stored.get(&queue)?;
                 let at = offset.checked_sub(*start)?;
-                let there = serials.get(usize::try_from(at).ok()?);
-                (there != Some(&(serial as u64))).then_some((serial, queue, offset))
+                let actual = serials.get(usize::try_from(at).ok()?);
+                (actual != Some(&(serial as u64))).then_some((serial, queue, offset))
             }
-            Fate::Promised | Fate::Open | Fate::Refused => None,
+            Outcome::Pending | Outcome::Unknown | Outcome::Rejected => None,
         });
-        let missing = pages.ends.iter().find(|(queue, end)| {
-            held.get(queue).is_none_or(|(start, serials)| start + (serials.len() as u64) < **end)
+        let missing = inner.ends.iter().find(|(queue, end)| {
+            stored.get(queue).is_none_or(|(start, serials)| start + (serials.len() as u64) < **end)
         });
         let missing = missing.map(|(queue, end)| (*queue, *end));
-        drop(pages);
-        if let Some(serial) = broken {
-            self.journal.violated(format!("message {serial} was promised, and never appeared"));
+        drop(inner);
+        if let Some(serial) = undelivered {
+            self.journal.violated(format!("scheduled or committed message {serial} is lost"));
         }
         if let Some((serial, queue, offset)) = lost {
-            let what = format!(
-                "message {serial} was acknowledged at {offset} of queue {queue}, and is lost"
-            );
-            self.journal.violated(what);
+            let violation =
+                format!("acknowledged message {serial} at {offset} of queue {queue} is lost");
+            self.journal.violated(violation);
         }
         if let Some((queue, end)) = missing {
-            self.journal.violated(format!("queue {queue} ends before {end}, which was seen"));
+            self.journal.violated(format!("queue {queue} ends before the observed offset {end}"));
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::platform::host;
 /// Clones share the machines.
 #[derive(Debug, Clone)]
 pub(crate) struct Machines {
-    /// Where each has a directory of its own.
+    /// The parent of the nodes' directories.
     dir: PathBuf,
     nodes: Arc<Mutex<Vec<Arc<Node>>>>,
 }
@@ -20,7 +20,7 @@ impl Machines {
     }
 
     fn nodes(&self) -> MutexGuard<'_, Vec<Arc<Node>>> {
-        self.nodes.lock().expect("nobody panics with it")
+        self.nodes.lock().expect("no holder panics")
     }
 
     /// By ascending id.
@@ -28,14 +28,14 @@ impl Machines {
         self.nodes().clone()
     }
 
-    /// Those that did not go for good.
+    /// The machines that have not been permanently removed.
     pub(crate) fn present(&self) -> Vec<Arc<Node>> {
         self.nodes().iter().filter(|node| !node.is_gone()).cloned().collect()
     }
 
     pub(crate) fn get(&self, id: u64) -> Arc<Node> {
         let nodes = self.nodes();
-        nodes.iter().find(|node| node.id == id).expect("there is such a machine").clone()
+        nodes.iter().find(|node| node.id == id).expect("a known node id").clone()
     }
 
     /// Adds a machine with an empty disk and the next id.

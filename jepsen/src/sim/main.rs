@@ -5,7 +5,7 @@
 //! derives from the seed: [`mad_turmoil`] intercepts calls to the operating system for randomness
 //! and time. A seed therefore reproduces a run exactly, message for message.
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
-#![allow(clippy::print_stdout, reason = "it talks to whoever started it")]
+#![allow(clippy::print_stdout, reason = "the result goes to standard output")]
 
 mod args;
 mod clients;
@@ -42,30 +42,30 @@ use rand::rngs::StdRng;
 use crate::args::Args;
 
 /// All nodes run on one stack, and without optimisation their tasks are large.
-const STACK: usize = 64 << 20;
+const STACK_BYTES: usize = 64 << 20;
 
 fn main() -> ExitCode {
     let args = match Args::try_parse() {
         Ok(args) => args,
         Err(error) => {
-            // What cannot be printed cannot be reported either.
+            // A failure to print cannot be reported.
             let _ = error.print();
             return ExitCode::from(if error.use_stderr() { USAGE } else { 0 });
         }
     };
-    // Before chance follows from the seed, so that a run is the same however much it tells.
+    // Set up logging before seeding, so that the log level cannot change the run.
     let filter = tracing_subscriber::EnvFilter::from_default_env();
-    let told = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
-    told.without_time().with_ansi(false).init();
+    let subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    subscriber.without_time().with_ansi(false).init();
     mad_turmoil::rand::set_rng(StdRng::seed_from_u64(args.seed));
-    proto::clock::override_clock(clocks::show);
+    proto::clock::override_clock(clocks::now);
     let _clocks = mad_turmoil::time::SimClocksGuard::init();
-    // Whatever this thread has drawn already came from the system.
-    let thread = std::thread::Builder::new().name("simulation".into()).stack_size(STACK);
+    // A new thread, because this one's random state was already seeded by the operating system.
+    let thread = std::thread::Builder::new().name("simulation".into()).stack_size(STACK_BYTES);
     let simulation = thread.spawn(move || simulation::run(&args));
     match simulation.expect("the operating system starts a thread").join() {
         Ok(code) => ExitCode::from(code),
-        // The hook has told of it.
+        // The panic hook has handled it.
         Err(_panic) => ExitCode::from(HARNESS),
     }
 }

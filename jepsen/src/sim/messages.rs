@@ -2,23 +2,22 @@
 
 use broker::command::Verdict;
 
-/// Message groups of the topic.
+/// The number of message groups.
 const MESSAGE_GROUPS: u64 = 5;
 
-/// A message is named by a number, which its body begins with.
+/// A message's serial number, which is the start of its body.
 pub(crate) type Serial = u64;
 
-/// The message group of a message, by its number alone.
 pub(crate) fn message_group(serial: Serial) -> u64 {
     1 + serial % MESSAGE_GROUPS
 }
 
-/// What is sent under a number: the same each time.
+/// The type of a message. It depends only on the serial number, so retries agree.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     Normal,
     Delayed,
-    /// With the word that its producer ends it with, if it does.
+    /// With the producer's resolution, or `None` if it never ends the transaction.
     Transaction(Option<Verdict>),
 }
 
@@ -33,7 +32,7 @@ impl Kind {
         }
     }
 
-    /// Whether anybody may ever see it.
+    /// Whether the message may ever become visible.
     pub(crate) fn may_appear(self) -> bool {
         !matches!(self, Kind::Transaction(None | Some(Verdict::Rollback)))
     }

@@ -26,18 +26,18 @@ const PORT: u16 = 9876;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct NameServers(Arc<Mutex<BTreeMap<&'static str, Arc<State>>>>);
 
-/// What brokers are told.
+/// The addresses that brokers register with.
 pub(crate) fn addresses() -> Vec<String> {
     NAMES.iter().map(|name| format!("{name}:{PORT}")).collect()
 }
 
 impl NameServers {
-    /// Those that run.
+    /// The state of each running NameServer.
     fn running(&self) -> MutexGuard<'_, BTreeMap<&'static str, Arc<State>>> {
-        self.0.lock().expect("nobody panics with it")
+        self.0.lock().expect("no holder panics")
     }
 
-    pub(crate) fn set_up(&self, sim: &mut Sim<'_>) {
+    pub(crate) fn start(&self, sim: &mut Sim<'_>) {
         for name in NAMES {
             let servers = self.clone();
             sim.host(name, move || servers.clone().serve(name));
@@ -49,41 +49,41 @@ impl NameServers {
         self.running().insert(name, state.clone());
         let port = listen(PORT).await?;
         let registry = RegistryServer::new(RegistryService::new(state.clone(), Arc::default()));
-        let calls = Server::builder().add_service(registry);
+        let router = Server::builder().add_service(registry);
         tokio::select! {
-            served = port.serve(calls, pending().boxed()) => Ok(served?),
+            served = port.serve(router, pending().boxed()) => Ok(served?),
             () = state.expire() => Ok(()),
         }
     }
 
-    /// One of them starts anew, and knows nothing.
+    /// Restarts a random NameServer, which loses its state.
     pub(crate) fn restart(&self, sim: &mut Sim<'_>, random: &mut StdRng) {
-        let name = *NAMES.choose(random).expect("there are some");
+        let name = *NAMES.choose(random).expect("a non-empty list");
         self.running().remove(name);
         sim.crash(name);
         sim.bounce(name);
     }
 
-    /// Compares what they say now with what was.
-    pub(crate) fn look(&self, replicas: &Replicas) {
+    /// Checks the leaders that they report against the observed ones.
+    pub(crate) fn check_invariants(&self, replicas: &Replicas) {
         let broker = broker_name();
         for (name, state) in &*self.running() {
             let Some(group) = state.directory().group(&broker) else { continue };
             if let Some(leader) = group.leader_id {
-                replicas.is_said_to_lead(name, Term(group.term), leader);
+                replicas.check_reported_leader(name, Term(group.term), leader);
             }
         }
     }
 
-    /// Whether each names this leader, and knows topics of it.
-    pub(crate) fn know(&self, leader: u64) -> bool {
+    /// Whether every NameServer reports this leader, and has its topics.
+    pub(crate) fn have_leader(&self, leader: u64) -> bool {
         let broker = broker_name();
-        let knows = |state: &Arc<State>| {
+        let is_current = |state: &Arc<State>| {
             let group = state.directory().group(&broker);
             group.is_some_and(|group| group.leader_id == Some(leader))
                 && !state.directory().view().topics.is_empty()
         };
         let running = self.running();
-        running.len() == NAMES.len() && running.values().all(knows)
+        running.len() == NAMES.len() && running.values().all(is_current)
     }
 }

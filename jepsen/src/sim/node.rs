@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use broker::command::Outcome;
 use broker::kv::Memory;
 use broker::state::SharedState;
-use commitlog::{Loss, Recovered, SimDisk};
+use commitlog::{Loss, SimDisk};
 use proto::BrokerName;
 use raft::{BootId, Change, Group, Refusal};
 
@@ -18,34 +18,33 @@ use crate::clocks::Clock;
 
 pub(crate) const BROKER: &str = "broker-a";
 
-/// Of the group.
+/// The broker group's name.
 pub(crate) fn broker_name() -> BrokerName {
     BROKER.parse().expect("a valid name")
 }
 
-/// How a replica comes to its group.
+/// How a replica enters its group.
 #[derive(Debug, Clone)]
 pub(crate) enum Origin {
-    /// With the others that found it, whose ids begin at 1.
-    Founds { nodes: u64 },
-    /// Later, by asking these members.
-    Joins { members: Vec<u64> },
+    /// As one of the initial replicas, whose ids start at 1.
+    Bootstrap { nodes: u64 },
+    /// Later, through these members.
+    Join { members: Vec<u64> },
 }
 
-/// What a replica is told to do from outside.
+/// A request from the nemesis, the operator or the final phase to a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Order {
-    /// Hand leadership over.
+pub(crate) enum Request {
+    /// Transfer leadership.
     Transfer,
-    /// Make a snapshot.
     Snapshot,
-    /// Make durable what was applied.
+    /// Make the applied state durable.
     Flush,
-    /// Change who belongs to the group.
+    /// Change the membership.
     Change(Change),
-    /// Stop in good order.
+    /// Shut down gracefully.
     Stop,
-    /// Read everything that is there, and compare.
+    /// Read all messages, and check them against the responses.
     Audit,
 }
 
@@ -53,46 +52,45 @@ pub(crate) enum Order {
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) id: u64,
-    /// On the wall of its machine.
     pub(crate) clock: Clock,
     pub(crate) origin: Origin,
     pub(crate) dir: PathBuf,
-    kept: Mutex<Kept>,
+    inner: Mutex<Inner>,
 }
 
 #[derive(Debug)]
-struct Kept {
-    /// The log's disk. Identity and snapshots lie on the machine's own, and a crash spares them.
+struct Inner {
+    /// The log's disk. The identity and snapshots are on the real file system, and survive a crash.
     disk: SimDisk,
     store: Arc<Memory>,
-    /// Of the simulated operating system.
+    /// The boot id of the simulated machine.
     boot: u128,
     /// Counts the runs that have ended.
     ended: u64,
     running: Option<Running>,
     failure: Option<Failure>,
-    /// Its disk gives it a reason to stop.
-    may_stop: bool,
-    /// Nobody starts it any more.
+    /// Whether a disk error was injected, which allows it to stop.
+    may_fail: bool,
+    /// Whether it is permanently removed.
     gone: bool,
-    orders: Vec<Order>,
+    requests: Vec<Request>,
     disk_delay_ms: u64,
 }
 
-/// What can be looked at while a replica runs.
+/// The handles through which a running replica is observed.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Running {
-    /// Tells this run of the replica from others.
+    /// Distinguishes this run of the replica from its others.
     pub(crate) run: u64,
     pub(crate) log: Option<commitlog::Reader>,
     pub(crate) group: Option<Group<Outcome>>,
     pub(crate) state: Option<SharedState>,
 }
 
-/// Why a replica has stopped by itself.
+/// The reason why a replica stopped on its own.
 #[derive(Debug, Clone)]
 pub(crate) struct Failure {
-    /// It must not take part.
+    /// Set if it may not be a member of the group.
     pub(crate) refusal: Option<Refusal>,
     pub(crate) text: String,
 }
@@ -107,18 +105,18 @@ impl From<&raft::Error> for Failure {
     }
 }
 
-/// How a replica ends.
+/// How a replica's run ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum End {
-    /// Of its process: the operating system still has what was written.
+    /// The process dies; the page cache keeps its writes.
     Killed,
-    /// Of its machine: what was not synced is lost, or any part of it.
+    /// The machine loses power, and any subset of the unsynced data.
     PowerCut { seed: u64 },
 }
 
-impl Kept {
-    /// The run that has begun, with or without a log yet.
-    fn present(&mut self) -> &mut Running {
+impl Inner {
+    /// The current run, created on first use.
+    fn current_run(&mut self) -> &mut Running {
         let run = self.ended;
         self.running.get_or_insert_with(|| Running { run, ..Running::default() })
     }
@@ -126,129 +124,128 @@ impl Kept {
 
 impl Node {
     pub(crate) fn new(id: u64, origin: Origin, dir: PathBuf) -> Node {
-        let kept = Kept {
+        let inner = Inner {
             disk: SimDisk::new(),
             store: Arc::new(Memory::new()),
             boot: 1,
             ended: 0,
             running: None,
             failure: None,
-            may_stop: false,
+            may_fail: false,
             gone: false,
-            orders: Vec::new(),
+            requests: Vec::new(),
             disk_delay_ms: 1,
         };
-        Node { id, clock: Clock::new(), origin, dir, kept: Mutex::new(kept) }
+        Node { id, clock: Clock::new(), origin, dir, inner: Mutex::new(inner) }
     }
 
-    fn kept(&self) -> MutexGuard<'_, Kept> {
-        self.kept.lock().expect("nobody panics with it")
+    fn lock(&self) -> MutexGuard<'_, Inner> {
+        self.inner.lock().expect("no holder panics")
     }
 
     pub(crate) fn disk(&self) -> SimDisk {
-        self.kept().disk.clone()
+        self.lock().disk.clone()
     }
 
     pub(crate) fn disk_delay_ms(&self) -> u64 {
-        self.kept().disk_delay_ms
+        self.lock().disk_delay_ms
     }
 
-    /// The longest that writing and syncing takes from now on.
-    pub(crate) fn set_disk_delay_ms(&self, most: u64) {
-        self.kept().disk_delay_ms = most;
+    /// Sets the maximum latency of a write and its sync.
+    pub(crate) fn set_disk_delay_ms(&self, max_ms: u64) {
+        self.lock().disk_delay_ms = max_ms;
     }
 
-    pub(crate) fn log_opened(&self, log: commitlog::Reader, _recovered: &Recovered) {
-        self.kept().present().log = Some(log);
+    pub(crate) fn log_opened(&self, log: commitlog::Reader) {
+        self.lock().current_run().log = Some(log);
     }
 
     pub(crate) fn running(&self) -> Option<Running> {
-        self.kept().running.clone()
+        self.lock().running.clone()
     }
 
-    /// Why it has stopped by itself.
     pub(crate) fn failure(&self) -> Option<Failure> {
-        self.kept().failure.clone()
+        self.lock().failure.clone()
     }
 
-    /// Until it starts again, it may stop by itself.
-    pub(crate) fn may_stop(&self) {
-        self.kept().may_stop = true;
+    /// Allows it to stop on its own until its next start.
+    pub(crate) fn allow_failure(&self) {
+        self.lock().may_fail = true;
     }
 
-    pub(crate) fn has_reason_to_stop(&self) -> bool {
-        self.kept().may_stop
+    pub(crate) fn may_fail(&self) -> bool {
+        self.lock().may_fail
     }
 
     pub(crate) fn is_gone(&self) -> bool {
-        self.kept().gone
+        self.lock().gone
     }
 
-    /// It has ended for good.
-    pub(crate) fn goes(&self) {
-        self.ends(End::Killed);
-        self.kept().gone = true;
+    /// Removes it permanently.
+    pub(crate) fn remove_permanently(&self) {
+        self.end_run(End::Killed);
+        self.lock().gone = true;
     }
 
-    /// Its disks are replaced by empty ones.
+    /// Replaces its disks with empty ones.
     pub(crate) fn wipe(&self) -> io::Result<()> {
-        let mut kept = self.kept();
-        kept.disk = SimDisk::new();
-        kept.store = Arc::new(Memory::new());
-        kept.boot += 1;
+        let mut inner = self.lock();
+        inner.disk = SimDisk::new();
+        inner.store = Arc::new(Memory::new());
+        inner.boot += 1;
         match fs::remove_dir_all(&self.dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             removed => removed,
         }
     }
 
-    pub(crate) fn order(&self, order: Order) {
-        self.kept().orders.push(order);
+    pub(crate) fn request(&self, request: Request) {
+        self.lock().requests.push(request);
     }
 
-    pub(crate) fn take_orders(&self) -> Vec<Order> {
-        std::mem::take(&mut self.kept().orders)
+    pub(crate) fn take_requests(&self) -> Vec<Request> {
+        std::mem::take(&mut self.lock().requests)
     }
 
-    /// To be called before its tasks go: what they do on their way out touches nothing that counts.
-    pub(crate) fn ends(&self, end: End) {
+    /// Ends the current run. Call it before dropping the tasks, so that their cleanup cannot change
+    /// the surviving state.
+    pub(crate) fn end_run(&self, end: End) {
         let running = {
-            let mut kept = self.kept();
-            kept.ended += 1;
-            kept.failure = None;
-            kept.may_stop = false;
-            kept.orders.clear();
-            // The store is written without a log of its own, so that a process takes with it what was
-            // not flushed.
-            kept.store = Arc::new(kept.store.crashed());
+            let mut inner = self.lock();
+            inner.ended += 1;
+            inner.failure = None;
+            inner.may_fail = false;
+            inner.requests.clear();
+            // The store has no write-ahead log, so unflushed writes die with the process.
+            inner.store = Arc::new(inner.store.crashed());
             if let End::PowerCut { seed } = end {
-                kept.disk = kept.disk.after_crash(Loss::Random { seed });
-                kept.boot += 1;
+                inner.disk = inner.disk.after_crash(Loss::Random { seed });
+                inner.boot += 1;
             }
-            kept.running.take()
+            inner.running.take()
         };
         drop(running);
     }
 
     pub(crate) fn boot_id(&self) -> BootId {
-        BootId(self.kept().boot)
+        BootId(self.lock().boot)
     }
 
     pub(crate) fn store(&self) -> Arc<Memory> {
-        self.kept().store.clone()
+        self.lock().store.clone()
     }
 
     /// Records that the replica has started.
     pub(crate) fn started(&self, group: Group<Outcome>, state: SharedState) {
-        let mut kept = self.kept();
-        let running = kept.present();
+        let mut inner = self.lock();
+        let running = inner.current_run();
         running.group = Some(group);
         running.state = Some(state);
     }
 
     /// Records that the replica has stopped with an error.
     pub(crate) fn failed(&self, failure: Failure) {
-        self.kept().failure = Some(failure);
+        self.lock().failure = Some(failure);
     }
 }
 

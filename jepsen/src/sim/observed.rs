@@ -48,7 +48,7 @@ fn content(entry: &Entry) -> String {
 
 fn membership(entry: &Entry) -> Option<Membership> {
     let Payload::Membership(bytes) = &entry.payload else { return None };
-    Some(Membership::decode(bytes).expect("the replica has encoded it"))
+    Some(Membership::decode(bytes).expect("a valid membership entry"))
 }
 
 impl StateMachine for Observed {
@@ -63,8 +63,8 @@ impl StateMachine for Observed {
             entries.iter().map(|entry| (entry.log_id, content(entry), membership(entry))).collect();
         let outcomes = self.machine.apply(entries)?;
         for ((entry, content, members), outcomes) in contents.into_iter().zip(&outcomes) {
-            let what = format!("{content} {outcomes:?}");
-            self.replicas.applied(self.node, entry, &what, members);
+            let result = format!("{content} {outcomes:?}");
+            self.replicas.applied(self.node, entry, &result, members);
         }
         self.compare_state();
         Ok(outcomes)
@@ -84,7 +84,7 @@ impl StateMachine for Observed {
 
     fn install(&mut self, from: &Path) -> Result<(), ApplyError> {
         self.machine.install(from)?;
-        self.replicas.snapshot_taken();
+        self.replicas.snapshot_installed();
         self.compare_state();
         Ok(())
     }

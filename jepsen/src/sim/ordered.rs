@@ -1,7 +1,6 @@
 //! Simulated FIFO consumers, which receive each message group in order.
 
 use std::collections::BTreeSet;
-use std::time::Instant;
 
 use broker::command::{
     Backoff, Command, FifoFresh, FifoPick, FifoRedelivery, GroupConfig, PopFifo, PutGroup,
@@ -9,46 +8,45 @@ use broker::command::{
 use broker::state::State;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
-use crate::clients::{Clients, PATIENCE};
-use crate::consumers::{INVISIBLE_MS, MOST};
+use crate::clients::Clients;
+use crate::consumers::{BATCH, INVISIBLE_MS};
 use crate::messages::message_group;
 
 impl Clients {
-    pub(crate) async fn consume_in_order(self) {
+    pub(crate) async fn consume_fifo(self) {
         let group = self.world.ordered.group();
         loop {
             self.pause().await;
-            if !self.consumes() {
+            if !self.should_consume() {
                 continue;
             }
             if !self.state.read().group(&group).is_some_and(|config| config.fifo) {
-                // Nothing is given up: what is a dead letter holds nobody back.
+                // Unlimited attempts: a dead letter would unblock its message group.
                 let backoff = Backoff::default();
                 let config = GroupConfig { fifo: true, max_attempts: u32::MAX, backoff };
                 let put = PutGroup { group: group.clone(), config };
-                // Whoever comes next tries again.
+                // On failure, the next round retries.
                 let _ = self.propose(&Command::PutGroup(put)).await;
                 continue;
             }
-            self.take_in_order(&group, QueueId(rand::random_range(0..self.world.plan.queues)))
-                .await;
+            self.pop_fifo(&group, QueueId(rand::random_range(0..self.world.plan.queues))).await;
         }
     }
 
-    /// Asks for blocks that are free and for what is new, as a leader does for a consumer; whether they
-    /// are is for the state to say.
-    async fn take_in_order(&self, group: &ConsumerGroup, queue: QueueId) {
-        // A replica that is behind may know messages that have expired, and whose segments are gone.
-        if self.group().read_barrier(Instant::now() + PATIENCE).await.is_err() {
+    /// Pops unlocked blocks and new messages, as a leader does for a consumer. The state machine
+    /// decides whether they are still available.
+    async fn pop_fifo(&self, group: &ConsumerGroup, queue: QueueId) {
+        // A lagging replica may list messages that have expired, and whose segments are deleted.
+        if !self.read_barrier().await {
             return;
         }
         let (from, again) = {
             let now = self.now();
             let state = self.state.read();
             let next = state.next_offset(group, &self.topic, queue);
-            (next, free(&state, group, &self.topic, queue, now))
+            (next, unlocked(&state, group, &self.topic, queue, now))
         };
-        let new = self.page(queue.0, from.0, MOST);
+        let new = self.read_batch(queue.0, from.0, BATCH);
         let fresh = (from.0..).zip(new).take_while(|(next, (offset, _))| next == offset);
         let fresh: Vec<FifoFresh> = fresh
             .map(|(offset, (_, serial))| FifoFresh {
@@ -76,18 +74,18 @@ impl Clients {
     }
 }
 
-/// The messages of blocks that nobody holds, each from its first one on.
-fn free(
+/// The messages of unlocked blocks, each block from its start.
+fn unlocked(
     state: &State,
     group: &ConsumerGroup,
     topic: &Topic,
     queue: QueueId,
     now: Timestamp,
 ) -> Vec<FifoRedelivery> {
-    let due = state.due(group, topic, Some(queue), now, MOST);
+    let due = state.due(group, topic, Some(queue), now, BATCH);
     let blocks: BTreeSet<u64> = due.iter().filter_map(|due| due.block).collect();
     let messages = |block| {
-        let held = state.block_of(group, topic, queue, block, MOST);
+        let held = state.block_of(group, topic, queue, block, BATCH);
         held.into_iter().map(move |h| FifoRedelivery {
             offset: h.offset,
             delivery: h.delivery,

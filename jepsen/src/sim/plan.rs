@@ -6,34 +6,34 @@ use raft::{Limits, Timing};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, seq::IndexedRandom as _};
 
-/// The shape of one simulated group and of what is asked of it.
+/// The parameters of the simulated group and of its workload.
 #[derive(Debug, Clone)]
 pub(crate) struct Plan {
     pub(crate) nodes: u64,
-    /// Small, so that segments end, are removed and have to be sent as snapshots all the time.
+    /// Small, so that segments roll over and are purged often, which forces snapshot transfers.
     pub(crate) segment_size: u64,
     pub(crate) timing: Timing,
     pub(crate) limits: Limits,
     pub(crate) queues: u32,
-    /// Some messages are delayed or belong to transactions, and some consumers keep order. What waits
-    /// keeps old segments, so that there are fewer snapshots.
-    pub(crate) promises: bool,
-    /// Messages of a queue that are kept; older ones expire.
-    pub(crate) kept: u64,
-    /// The longest body in bytes.
+    /// Adds delayed messages, transactions and FIFO consumers. Pending messages pin old segments,
+    /// so such a run has fewer snapshots.
+    pub(crate) all_message_types: bool,
+    /// Messages retained per queue; older ones expire.
+    pub(crate) retained: u64,
+    /// Maximum body size in bytes.
     pub(crate) body: usize,
-    /// The longest pause of a client between two requests.
+    /// Maximum pause between a client's requests.
     pub(crate) pause_ms: u64,
-    /// The longest pause between two changes of who belongs to the group.
+    /// Maximum pause between membership changes.
     pub(crate) change_ms: u64,
-    /// The longest that a message is under way while nothing is wrong.
+    /// Maximum network latency without faults.
     pub(crate) latency_ms: u64,
 }
 
 impl Plan {
     pub(crate) fn draw(random: &mut StdRng) -> Plan {
         const UNIT: u64 = 4096;
-        let heartbeat = *[50, 100, 200].choose(random).expect("there are some");
+        let heartbeat = *[50, 100, 200].choose(random).expect("a non-empty list");
         let timing = Timing {
             heartbeat: Duration::from_millis(heartbeat),
             election_min: Duration::from_millis(3 * heartbeat),
@@ -51,17 +51,22 @@ impl Plan {
             apply_lag_bytes: 64 << 10,
         };
         Plan {
-            nodes: *[3, 3, 4, 5].choose(random).expect("there are some"),
+            nodes: *[3, 3, 4, 5].choose(random).expect("a non-empty list"),
             segment_size: random.random_range(20..=48) * UNIT,
             timing,
             limits,
             queues: random.random_range(1..=4),
-            promises: random.random(),
-            kept: random.random_range(20..=200),
+            all_message_types: random.random(),
+            retained: random.random_range(20..=200),
             body: random.random_range(64..=4096),
             pause_ms: random.random_range(5..=40),
             change_ms: random.random_range(500..=4000),
             latency_ms: random.random_range(2..=12),
         }
     }
+}
+
+/// Repeats each item by its weight.
+pub(crate) fn by_weight<T: Copy>(items: &[(T, usize)]) -> Vec<T> {
+    items.iter().flat_map(|&(item, weight)| std::iter::repeat_n(item, weight)).collect()
 }

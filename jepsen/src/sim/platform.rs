@@ -19,7 +19,7 @@ use turmoil::net::{TcpListener, TcpStream};
 
 use crate::node::Node;
 
-/// Where every node listens for its peers.
+/// The Raft port of every node.
 const PORT: u16 = 7000;
 
 /// The host that a node runs on.
@@ -33,14 +33,14 @@ pub(crate) fn address(node: u64) -> String {
 
 /// Pairs of nodes of which the first cannot reach the second.
 ///
-/// turmoil answers a call over a cut link as if nobody listened there. A real network says nothing,
-/// and the product draws conclusions from the difference.
+/// turmoil refuses a connection over a cut link. A real network drops it silently, and the product
+/// treats the two differently.
 #[derive(Debug, Default)]
 pub(crate) struct Cuts(Mutex<BTreeSet<(u64, u64)>>);
 
 impl Cuts {
     pub(crate) fn set(&self, from: u64, to: u64, cut: bool) {
-        let mut cuts = self.0.lock().expect("nobody panics with it");
+        let mut cuts = self.0.lock().expect("no holder panics");
         if cut {
             cuts.insert((from, to))
         } else {
@@ -48,9 +48,9 @@ impl Cuts {
         };
     }
 
-    /// Whether a call from one to the other stays without an answer.
-    fn silence(&self, a: u64, b: u64) -> bool {
-        let cuts = self.0.lock().expect("nobody panics with it");
+    /// Whether a connection attempt between the two gets no response.
+    fn is_blocked(&self, a: u64, b: u64) -> bool {
+        let cuts = self.0.lock().expect("no holder panics");
         cuts.contains(&(a, b)) || cuts.contains(&(b, a))
     }
 }
@@ -62,19 +62,19 @@ pub(crate) struct SimPlatform {
     pub(crate) cuts: Arc<Cuts>,
 }
 
-/// Takes a port of the present host.
+/// Binds a port on the current host.
 pub(crate) async fn listen(port: u16) -> io::Result<Box<dyn Port>> {
     let listener = TcpListener::bind(("0.0.0.0", port)).await?;
     Ok(Box::new(Bound(listener)))
 }
 
-async fn reach(cuts: &Cuts, from: u64, addr: &str) -> io::Result<TcpStream> {
+async fn connect(cuts: &Cuts, from: u64, addr: &str) -> io::Result<TcpStream> {
     let connected = TcpStream::connect(addr).await;
     match connected {
         Err(error) if error.kind() == ErrorKind::ConnectionRefused => {
             let name = addr.split(':').next().unwrap_or_default();
             let to = name.trim_start_matches("node-").parse().unwrap_or_default();
-            if cuts.silence(from, to) {
+            if cuts.is_blocked(from, to) {
                 pending::<()>().await;
             }
             Err(error)
@@ -94,7 +94,7 @@ impl Platform for SimPlatform {
             let cuts = cuts.clone();
             async move {
                 let addr = uri.authority().map(ToString::to_string).unwrap_or_default();
-                reach(&cuts, from, &addr).await.map(TokioIo::new)
+                connect(&cuts, from, &addr).await.map(TokioIo::new)
             }
         }))
     }
@@ -105,12 +105,12 @@ impl Platform for SimPlatform {
             if self.node.id.is_multiple_of(3) {
                 return Err(ErrorKind::Unsupported.into());
             }
-            Ok(Box::new(reach(&self.cuts, self.node.id, addr).await?) as Box<dyn Connection>)
+            Ok(Box::new(connect(&self.cuts, self.node.id, addr).await?) as Box<dyn Connection>)
         })
     }
 
     fn dial<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<()>> {
-        async move { reach(&self.cuts, self.node.id, addr).await.map(drop) }.boxed()
+        async move { connect(&self.cuts, self.node.id, addr).await.map(drop) }.boxed()
     }
 
     fn log_files(&self, _dir: &Path) -> io::Result<Vec<OsString>> {
@@ -121,7 +121,7 @@ impl Platform for SimPlatform {
         Ok(Arc::new(self.node.disk()))
     }
 
-    /// Whatever is written and synced takes a while, in which the rest of the node goes on.
+    /// Writes and syncs complete after a random delay, while the rest of the node keeps running.
     fn open_log(
         &self,
         config: commitlog::Config,
@@ -129,12 +129,12 @@ impl Platform for SimPlatform {
         identity: Identity,
     ) -> Result<(CommitLog, Recovered), commitlog::Error> {
         let (log, writer, recovered) = CommitLog::open_manual(config, disk, identity)?;
-        self.node.log_opened(log.reader(), &recovered);
+        self.node.log_opened(log.reader());
         let node = self.node.clone();
         tokio::spawn(async move {
             loop {
-                let most = node.disk_delay_ms();
-                tokio::time::sleep(Duration::from_millis(rand::random_range(1..=most))).await;
+                let max_ms = node.disk_delay_ms();
+                tokio::time::sleep(Duration::from_millis(rand::random_range(1..=max_ms))).await;
                 writer.work();
             }
         });
@@ -147,15 +147,15 @@ struct Bound(TcpListener);
 impl Port for Bound {
     fn serve(
         self: Box<Self>,
-        calls: Router,
+        router: Router,
         stop: BoxFuture<'static, ()>,
     ) -> BoxFuture<'static, Result<(), TransportError>> {
-        self.serve_with_frames(calls, FrameAcceptor::default(), stop)
+        self.serve_with_frames(router, FrameAcceptor::default(), stop)
     }
 
     fn serve_with_frames(
         self: Box<Self>,
-        calls: Router,
+        router: Router,
         frames: FrameAcceptor,
         stop: BoxFuture<'static, ()>,
     ) -> BoxFuture<'static, Result<(), TransportError>> {
@@ -166,6 +166,6 @@ impl Port for Bound {
             let accepted = listener.accept().await.map(|(stream, _)| Identified::new(stream, peer));
             Some((accepted, listener))
         });
-        calls.serve_with_incoming_shutdown(frames.divert(incoming.boxed(), |_| None), stop).boxed()
+        router.serve_with_incoming_shutdown(frames.divert(incoming.boxed(), |_| None), stop).boxed()
     }
 }

@@ -10,19 +10,19 @@ use prost::Message as _;
 use proto::raft_rpc as rpc;
 use raft::{LogId, LogIndex, Member};
 
-/// A node may go by another membership than its log holds for so long: one of them is on its way.
-const ASTRAY_FOR: Duration = Duration::from_secs(2);
+/// How long a node's effective membership may differ from its log, while an entry is in flight.
+const MAX_DIVERGENCE: Duration = Duration::from_secs(2);
 
-/// Who belongs to the group, by one entry of the log.
+/// The membership in one log entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Membership {
-    /// Of each set a majority is needed; two while voters change.
+    /// The voter sets, each of which must reach a majority. There are two during joint consensus.
     sets: Vec<BTreeSet<u64>>,
     nodes: BTreeSet<u64>,
 }
 
 impl Membership {
-    /// From the bytes of a log, or of a state machine.
+    /// Decodes a membership from a log entry or from a state machine.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Membership, prost::DecodeError> {
         let message = rpc::Membership::decode(bytes)?;
         let sets = message.voters.into_iter().map(|set| set.node_ids.into_iter().collect());
@@ -42,7 +42,6 @@ impl Membership {
         self.sets.iter().any(|set| set.contains(&node))
     }
 
-    /// Voters are being changed.
     pub(crate) fn is_joint(&self) -> bool {
         self.sets.len() != 1
     }
@@ -52,135 +51,135 @@ impl Membership {
         !self.sets.is_empty() && self.sets.iter().all(majority)
     }
 
-    /// Whether every majority of one has a node of every majority of the other: both need one of the
-    /// same set.
+    /// Whether all quorums of the two intersect, because they share a voter set.
     fn overlaps(&self, other: &Membership) -> bool {
         self.sets.iter().any(|set| other.sets.contains(set))
     }
 
-    fn is_as_told(&self, members: &[Member]) -> bool {
-        let told = members.iter().map(|member| (member.node_id.0, member.voter));
-        told.eq(self.nodes.iter().map(|node| (*node, self.is_voter(*node))))
+    fn matches(&self, members: &[Member]) -> bool {
+        let reported = members.iter().map(|member| (member.node_id.0, member.voter));
+        reported.eq(self.nodes.iter().map(|node| (*node, self.is_voter(*node))))
     }
 }
 
-/// What one log says.
+/// The observed state of one replica's log.
 #[derive(Debug, Default)]
 struct Log {
     last: Option<LogId>,
-    /// Entries from here on were looked at.
+    /// The first index that was scanned.
     first: LogIndex,
-    /// Those that hold a membership.
+    /// The membership entries.
     members: BTreeMap<LogIndex, Membership>,
-    /// Since then the node goes by another membership.
-    astray: Option<Duration>,
+    /// Since when the node's effective membership has differed from its log.
+    diverged_since: Option<Duration>,
 }
 
-/// What was found in a log.
-pub(crate) struct Found {
+/// The result of scanning a log.
+pub(crate) struct LogScan {
     pub(crate) last: Option<LogId>,
-    /// The first entry that was looked at, unless what was known before still holds.
-    pub(crate) anew_from: Option<LogIndex>,
+    /// The first index scanned, if the scan replaces the earlier ones instead of extending them.
+    pub(crate) rescanned_from: Option<LogIndex>,
     pub(crate) members: Vec<(LogIndex, Membership)>,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Quorums {
-    /// By the committed entries that hold them.
+    /// The committed memberships by index.
     committed: BTreeMap<LogIndex, Membership>,
     /// The last entry that is known to be committed.
     end: Option<LogId>,
     logs: BTreeMap<u64, Log>,
-    /// The highest id in any log, whether it came to be committed or not.
+    /// The highest node id in any log's memberships, committed or not.
     highest: u64,
 }
 
 impl Quorums {
-    /// The last membership that was committed.
+    /// The last committed membership.
     pub(crate) fn committed(&self) -> Option<&Membership> {
         self.committed.last_key_value().map(|(_, members)| members)
     }
 
-    /// Whether the node was a member and is none any more, or came too late to be one.
-    pub(crate) fn is_over(&self, node: u64) -> bool {
+    /// Whether the node was removed, or can no longer join because a higher id was added first.
+    pub(crate) fn is_excluded(&self, node: u64) -> bool {
         node <= self.highest && self.committed().is_some_and(|members| !members.has(node))
     }
 
-    /// An entry was applied for the first time anywhere. Says what is wrong with it.
+    /// Records the first application of an entry on any replica. Returns a violation, if it is one.
     pub(crate) fn commit(&mut self, entry: LogId, members: Option<Membership>) -> Option<String> {
         self.end = self.end.max(Some(entry));
         let members = members?;
         let before = self.committed.range(..entry.index).next_back().map(|(_, before)| before);
         let highest = self.committed.values().filter_map(|known| known.nodes.last()).max();
-        let wrong = before.and_then(|before| {
+        let violation = before.and_then(|before| {
             let new = |node: &&u64| !before.has(**node);
-            let back = members.nodes.iter().filter(new).find(|node| Some(*node) <= highest);
-            if let Some(node) = back {
-                return Some(format!("node {node}, which was gone for good, is a member again"));
+            let readded = members.nodes.iter().filter(new).find(|node| Some(*node) <= highest);
+            if let Some(node) = readded {
+                return Some(format!("removed node {node} is a member again"));
             }
-            let apart = !before.overlaps(&members);
-            apart.then(|| format!("majorities of {before:?} and then {members:?} may not overlap"))
+            let disjoint = !before.overlaps(&members);
+            disjoint
+                .then(|| format!("majorities of {before:?} and then {members:?} may not overlap"))
         });
         self.committed.insert(entry.index, members);
-        wrong
+        violation
     }
 
-    /// A node starts, and nothing is known of its log yet.
-    pub(crate) fn begins(&mut self, node: u64) {
+    /// Forgets a node's log when the node restarts.
+    pub(crate) fn reset(&mut self, node: u64) {
         self.logs.remove(&node);
     }
 
-    pub(crate) fn look_at(&mut self, node: u64, found: Found) {
+    pub(crate) fn update(&mut self, node: u64, scan: LogScan) {
         let log = self.logs.entry(node).or_default();
-        log.last = found.last;
-        if let Some(first) = found.anew_from {
+        log.last = scan.last;
+        if let Some(first) = scan.rescanned_from {
             log.first = first;
             log.members.clear();
         }
-        log.members.extend(found.members);
+        log.members.extend(scan.members);
         let highest = log.members.values().filter_map(|members| members.nodes.last()).max();
         self.highest = self.highest.max(highest.copied().unwrap_or(0));
     }
 
-    /// The membership that counts for a node: the last one in its log, committed or not. What is not
-    /// in the log any more was committed.
-    pub(crate) fn of(&self, node: u64) -> Option<&Membership> {
+    /// A node's effective membership: the last one in its log, committed or not. Purged entries
+    /// were committed.
+    pub(crate) fn effective(&self, node: u64) -> Option<&Membership> {
         let log = self.logs.get(&node)?;
         let own = log.members.last_key_value();
         own.or_else(|| self.committed.range(..log.first).next_back()).map(|(_, members)| members)
     }
 
-    /// Whether a node goes by another membership than its log holds, and not just for now.
-    pub(crate) fn is_astray(&mut self, node: u64, told: &[Member], now: Duration) -> bool {
-        let right = match self.of(node) {
-            Some(members) => members.is_as_told(told),
-            None => told.is_empty(),
+    /// Whether the membership that a node reports has differed from its log for too long.
+    pub(crate) fn has_diverged(&mut self, node: u64, reported: &[Member], now: Duration) -> bool {
+        let agrees = match self.effective(node) {
+            Some(members) => members.matches(reported),
+            None => reported.is_empty(),
         };
         let log = self.logs.entry(node).or_default();
-        if right {
-            log.astray = None;
+        if agrees {
+            log.diverged_since = None;
         }
-        !right && now >= *log.astray.get_or_insert(now) + ASTRAY_FOR
+        !agrees && now >= *log.diverged_since.get_or_insert(now) + MAX_DIVERGENCE
     }
 
-    /// A node that `living` could elect now although it lacks what was committed.
-    pub(crate) fn usurper(&self, living: &BTreeSet<u64>) -> Option<u64> {
+    /// A node that `running` could elect now although it lacks a committed entry.
+    pub(crate) fn unsafe_candidate(&self, running: &BTreeSet<u64>) -> Option<u64> {
         let last = |node: &u64| self.logs.get(node).and_then(|log| log.last);
         let could_win = |node: &&u64| {
             let own = last(node);
-            let votes = || living.iter().copied().filter(|other| last(other) <= own).collect();
+            let votes = || running.iter().copied().filter(|other| last(other) <= own).collect();
             let elects =
                 |members: &Membership| members.is_voter(**node) && members.is_quorum(&votes());
-            own < self.end && self.of(**node).is_some_and(elects)
+            own < self.end && self.effective(**node).is_some_and(elects)
         };
-        living.iter().find(could_win).copied()
+        running.iter().find(could_win).copied()
     }
 
-    /// The last membership that was committed, if all its members among `living` go by it and voters
-    /// are not being changed.
-    pub(crate) fn settled(&self, living: &BTreeSet<u64>) -> Option<&Membership> {
+    /// The last committed membership, if it is not joint and is effective on all its running
+    /// members.
+    pub(crate) fn settled(&self, running: &BTreeSet<u64>) -> Option<&Membership> {
         let members = self.committed().filter(|members| !members.is_joint())?;
-        let go_by_it = |node: &u64| self.of(*node) == Some(members);
-        members.nodes.intersection(living).all(go_by_it).then_some(members)
+        let uses_it = |node: &u64| self.effective(*node) == Some(members);
+        members.nodes.intersection(running).all(uses_it).then_some(members)
     }
 }

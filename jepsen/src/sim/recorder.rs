@@ -13,8 +13,8 @@ use raft::ProposeError;
 
 use crate::journal::Journal;
 
-/// What is invisible, late or to be asked about follows the log's time, which is none of the
-/// simulation's clocks: that is judged where it is known. By those clocks, anything is in time.
+/// Disables the checkers' time limits. Invisibility, delays and transaction checks follow log time,
+/// which the history does not record; the simulation checks them itself.
 const ANY_TIME_MS: u64 = 24 * 60 * 60 * 1000;
 
 #[derive(Debug, Clone)]
@@ -23,10 +23,10 @@ pub(crate) struct Recorder {
     events: Arc<Mutex<Vec<Event>>>,
 }
 
-/// A request under way. Whoever drops it does not know what became of it.
+/// An operation in flight. Dropping it leaves its outcome indeterminate.
 #[derive(Debug)]
 #[must_use]
-pub(crate) struct Asked {
+pub(crate) struct Invocation {
     process: Process,
     name: &'static str,
 }
@@ -37,7 +37,7 @@ impl Recorder {
     }
 
     fn events(&self) -> MutexGuard<'_, Vec<Event>> {
-        self.events.lock().expect("nobody panics with it")
+        self.events.lock().expect("no holder panics")
     }
 
     fn record(&self, process: Option<Process>, body: Body) -> Process {
@@ -45,34 +45,35 @@ impl Recorder {
         let mut events = self.events();
         let index = events.len() as u64;
         let time = events.last().map_or(now, |last| now.max(last.time + 1));
-        // Each request is a process of its own: who is not answered must not go on.
+        // Each operation has its own process, because a process must not continue after an
+        // indeterminate operation.
         let process = process.unwrap_or(Process::Client(index));
         events.push(Event { index, time, process, body });
         process
     }
 
-    pub(crate) fn asks(&self, call: Call) -> Asked {
+    pub(crate) fn invoke(&self, call: Call) -> Invocation {
         let name = call.name();
         let process = self.record(None, Body::Invoke { call, node: None });
-        Asked { process, name }
+        Invocation { process, name }
     }
 
-    #[allow(clippy::needless_pass_by_value, reason = "a request is answered once")]
-    pub(crate) fn answered(&self, asked: Asked, answer: Answer) {
-        self.record(Some(asked.process), Body::Ok(answer));
+    #[allow(clippy::needless_pass_by_value, reason = "an operation completes once")]
+    pub(crate) fn ok(&self, invocation: Invocation, answer: Answer) {
+        self.record(Some(invocation.process), Body::Ok(answer));
     }
 
-    /// It was not done, and never will be.
-    #[allow(clippy::needless_pass_by_value, reason = "a request is answered once")]
-    pub(crate) fn refused(&self, asked: Asked) {
-        let (name, failure) = (asked.name.to_owned(), Failure::default());
-        self.record(Some(asked.process), Body::Fail { name, failure });
+    /// Records a definite failure.
+    #[allow(clippy::needless_pass_by_value, reason = "an operation completes once")]
+    pub(crate) fn fail(&self, invocation: Invocation) {
+        let (name, failure) = (invocation.name.to_owned(), Failure::default());
+        self.record(Some(invocation.process), Body::Fail { name, failure });
     }
 
-    /// There is no outcome, for this reason.
-    pub(crate) fn without_outcome(&self, asked: Asked, error: &ProposeError) {
+    /// Records a failed proposal, unless its outcome is unknown.
+    pub(crate) fn proposal_failed(&self, invocation: Invocation, error: &ProposeError) {
         if *error != ProposeError::Unknown {
-            self.refused(asked);
+            self.fail(invocation);
         }
     }
 
@@ -82,13 +83,13 @@ impl Recorder {
         self.record(Some(Process::Observer), seen);
     }
 
-    /// Has the checkers judge it, with the names of the consumer groups and whether they keep order. The
-    /// first anomaly is told with the events that show it.
-    pub(crate) fn judge(&self, seed: u64, topic: &str, queues: u32, groups: &[(&str, bool)]) {
+    /// Runs the checkers, and reports the first anomaly with the events that show it. `groups` has
+    /// each consumer group's name and whether it is FIFO.
+    pub(crate) fn check(&self, seed: u64, topic: &str, queues: u32, groups: &[(&str, bool)]) {
         let events = self.events().clone();
         let record = match Record::of(events.iter().cloned()) {
             Ok(record) => record,
-            Err(error) => return self.journal.violated(format_args!("the record: {error}")),
+            Err(error) => return self.journal.violated(format_args!("malformed history: {error}")),
         };
         let judgement = judge(&plan(seed, topic, queues, groups), &record);
         let found = judgement.property.values().flat_map(|finding| finding.anomalies.values());

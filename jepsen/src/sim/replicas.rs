@@ -10,41 +10,41 @@ use raft::{LogId, LogIndex, Refusal, Term};
 
 use crate::journal::{Journal, fingerprint};
 use crate::node::{Node, Running};
-use crate::quorums::{Found, Membership, Quorums};
+use crate::quorums::{LogScan, Membership, Quorums};
 
-/// All replicas of a group, and what was seen of them.
+/// Checks the replicas of a group against everything observed so far.
 #[derive(Debug)]
 pub(crate) struct Replicas {
     journal: Journal,
-    seen: Mutex<Seen>,
+    seen: Mutex<Observations>,
 }
 
 #[derive(Debug, Default)]
-struct Seen {
-    /// Every entry that was in any log: its content, and the term of the entry before it.
+struct Observations {
+    /// Every entry seen in any log: a hash of its content, and the term of the previous entry.
     entries: BTreeMap<LogId, (u64, Option<Term>)>,
-    /// What was applied, by index: the entry, and what came of it.
+    /// By index, the applied entry and its outcome.
     applied: BTreeMap<LogIndex, (LogId, String)>,
-    /// Of the state after an entry.
+    /// The digest of the state after each entry.
     digests: BTreeMap<LogIndex, Digest>,
     leaders: BTreeMap<Term, u64>,
     quorums: Quorums,
-    nodes: BTreeMap<u64, One>,
+    nodes: BTreeMap<u64, Replica>,
 }
 
-/// What was last seen of one replica.
+/// The latest observation of one replica.
 #[derive(Debug, Default)]
-struct One {
+struct Replica {
     run: Option<u64>,
     last: Option<LogId>,
     vote: Option<Vote>,
-    /// Of the present run.
+    /// Since the replica's last start.
     applied: Option<LogIndex>,
     committed: Option<LogIndex>,
     role: Option<raft::Role>,
 }
 
-/// As the log keeps it: for whom, and whether a quorum agreed.
+/// A vote from the hard state. It is committed once a quorum has granted it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Vote {
     term: u64,
@@ -61,8 +61,8 @@ impl Vote {
         Vote { term: word(0), node: word(8), committed: bytes[16] == 1 }
     }
 
-    /// Whether a node that gave `before` may give this. One that stood for a term itself, or voted for
-    /// another, may follow whoever won it.
+    /// Whether this vote may succeed `before`. Within a term, an uncommitted vote may change only
+    /// to the committed vote for the winner.
     fn may_follow(self, before: Vote) -> bool {
         let wins = self.committed && !before.committed;
         self.term > before.term || (self.term == before.term && (self == before || wins))
@@ -74,79 +74,80 @@ impl Replicas {
         Replicas { journal, seen: Mutex::default() }
     }
 
-    fn seen(&self) -> MutexGuard<'_, Seen> {
-        self.seen.lock().expect("nobody panics with it")
+    fn lock(&self) -> MutexGuard<'_, Observations> {
+        self.seen.lock().expect("no holder panics")
     }
 
-    /// Looks at everything that runs.
-    pub(crate) fn look(&self, nodes: &[Arc<Node>]) {
+    /// Checks every running replica.
+    pub(crate) fn check_invariants(&self, nodes: &[Arc<Node>]) {
         let running = running(nodes);
         for (node, running) in &running {
             let machine = nodes.iter().find(|machine| machine.id == *node);
-            self.look_at(machine.expect("it runs on one"), running);
+            self.check_replica(machine.expect("a running node has a machine"), running);
         }
-        let living = with_log(&running);
-        if let Some(node) = self.seen().quorums.usurper(&living) {
-            let what =
-                format_args!("of {living:?} node {node} could be elected, and lacks entries");
-            self.journal.violated(what);
+        let live = with_log(&running);
+        if let Some(node) = self.lock().quorums.unsafe_candidate(&live) {
+            let violation = format_args!("{live:?} could elect node {node}, which lacks entries");
+            self.journal.violated(violation);
         }
     }
 
-    /// The last membership that was committed.
+    /// The last committed membership.
     pub(crate) fn members(&self) -> Option<Membership> {
-        self.seen().quorums.committed().cloned()
+        self.lock().quorums.committed().cloned()
     }
 
-    /// The same if all its members that run go by it, and who votes is not being changed.
+    /// See [`Quorums::settled`].
     pub(crate) fn settled_members(&self, nodes: &[Arc<Node>]) -> Option<Membership> {
-        let living = with_log(&running(nodes));
-        self.seen().quorums.settled(&living).cloned()
+        let live = with_log(&running(nodes));
+        self.lock().quorums.settled(&live).cloned()
     }
 
-    /// A NameServer says so. It may be out of date, and not wrong.
-    pub(crate) fn is_said_to_lead(&self, by: &str, term: Term, leader: u64) {
-        let led = self.seen().leaders.get(&term).copied();
-        if let Some(led) = led.filter(|led| *led != leader) {
-            let what = format_args!("{by} says that {leader} leads term {term}, and {led} does");
-            self.journal.violated(what);
+    /// Checks the leader that a NameServer reports. It may be stale, but must have led that term.
+    pub(crate) fn check_reported_leader(&self, by: &str, term: Term, leader: u64) {
+        let actual = self.lock().leaders.get(&term).copied();
+        if let Some(actual) = actual.filter(|actual| *actual != leader) {
+            let violation =
+                format_args!("{by} reports {leader} as leader of term {term}, not {actual}");
+            self.journal.violated(violation);
         }
     }
 
-    /// Whether a node was right to stop for this reason.
-    pub(crate) fn is_over(&self, node: u64, refusal: &Refusal) -> bool {
-        let told = matches!(refusal, Refusal::Removed { .. } | Refusal::MustNotJoin { .. });
-        told && self.seen().quorums.is_over(node)
+    /// Whether this refusal justifies the node's stop.
+    pub(crate) fn may_stop_for(&self, node: u64, refusal: &Refusal) -> bool {
+        let is_exclusion = matches!(refusal, Refusal::Removed { .. } | Refusal::MustNotJoin { .. });
+        is_exclusion && self.lock().quorums.is_excluded(node)
     }
 
-    pub(crate) fn snapshot_taken(&self) {
-        self.journal.count("snapshots taken");
+    pub(crate) fn snapshot_installed(&self) {
+        self.journal.count("snapshots installed");
     }
 
-    fn look_at(&self, machine: &Node, running: &Running) {
+    fn check_replica(&self, machine: &Node, running: &Running) {
         let node = machine.id;
         {
-            let mut seen = self.seen();
-            let one = seen.nodes.entry(node).or_default();
-            // What a node applied and knew to be committed may begin anew; its vote may not.
-            if one.run != Some(running.run) {
-                *one = One { run: Some(running.run), vote: one.vote, ..One::default() };
-                seen.quorums.begins(node);
+            let mut seen = self.lock();
+            let replica = seen.nodes.entry(node).or_default();
+            // The applied and committed indexes may go back on a restart, but the vote may not.
+            if replica.run != Some(running.run) {
+                *replica =
+                    Replica { run: Some(running.run), vote: replica.vote, ..Replica::default() };
+                seen.quorums.reset(node);
             }
         }
         if let Some(log) = &running.log {
-            self.look_at_vote(node, log);
-            self.look_at_log(machine, log);
+            self.check_vote(node, log);
+            self.check_log_matching(machine, log);
         }
         if let Some(group) = &running.group {
-            self.look_at_marks(node, &group.status(), running.log.as_ref());
+            self.check_status(node, &group.status(), running.log.as_ref());
         }
     }
 
-    /// A vote is never taken back, and a term has one leader.
-    fn look_at_vote(&self, node: u64, log: &Reader) {
+    /// A vote is never revoked, and a term has at most one leader.
+    fn check_vote(&self, node: u64, log: &Reader) {
         let Some(vote) = log.state().vote.map(|bytes| Vote::read(&bytes)) else { return };
-        let mut seen = self.seen();
+        let mut seen = self.lock();
         let before = seen.nodes.entry(node).or_default().vote.replace(vote);
         if before == Some(vote) {
             return;
@@ -166,11 +167,11 @@ impl Replicas {
         }
     }
 
-    /// Two logs that hold the same entry are the same up to there.
-    fn look_at_log(&self, machine: &Node, log: &Reader) {
+    /// Log matching: two logs that contain the same entry are identical up to it.
+    fn check_log_matching(&self, machine: &Node, log: &Reader) {
         let node = machine.id;
         let state = log.state();
-        let before = self.seen().nodes.entry(node).or_default().last;
+        let before = self.lock().nodes.entry(node).or_default().last;
         if state.last == before {
             return;
         }
@@ -178,97 +179,96 @@ impl Replicas {
         let grown = before.filter(|before| {
             state.last.is_some_and(|last| last.term == before.term && last.index > before.index)
         });
-        // The entry before the new ones says what they follow.
+        // Include the entry before the new ones, for its term.
         let from = grown.map_or(first, |before| before.index).max(first);
-        let anew = grown.is_none_or(|before| before.index < first);
+        let rescanned = grown.is_none_or(|before| before.index < first);
         let end = state.last.map_or(first, |last| last.index.next());
         let mut frames = log.frames(from..end, usize::MAX);
-        if frames.is_err() && machine.has_reason_to_stop() {
-            // The call that was to fail was this one.
+        if frames.is_err() && machine.may_fail() {
+            // This read consumed the injected disk error.
             frames = log.frames(from..end, usize::MAX);
         }
         let frames = match frames {
             Ok(frames) => frames,
             Err(commitlog::Error::Purged { .. }) => return,
-            // The power may fail at any call of the disk, this one included.
+            // The power may fail at any disk call, including this one.
             Err(_) if machine.disk().crashed() => return,
             Err(error) => {
-                let what = format_args!("the log of node {node} cannot be read: {error}");
-                return self.journal.violated(what);
+                let violation = format_args!("the log of node {node} cannot be read: {error}");
+                return self.journal.violated(violation);
             }
         };
-        let mut seen = self.seen();
-        let mut follows = None;
+        let mut seen = self.lock();
+        let mut previous_term = None;
         let mut differs = None;
         let mut members = Vec::new();
         for frame in frames {
             let record = frame.record;
             let content = (record.kind as u64, record.stamp, record.body_crc, frame.position.0);
             let content = fingerprint(format!("{content:?}").as_bytes());
-            let known = seen.entries.entry(record.log_id).or_insert((content, follows));
-            known.1 = known.1.or(follows);
-            if known.0 != content || (follows.is_some() && known.1 != follows) {
+            let known = seen.entries.entry(record.log_id).or_insert((content, previous_term));
+            known.1 = known.1.or(previous_term);
+            if known.0 != content || (previous_term.is_some() && known.1 != previous_term) {
                 differs.get_or_insert(record.log_id);
             }
-            follows = Some(record.log_id.term);
+            previous_term = Some(record.log_id.term);
             if record.kind == Kind::Membership {
-                let found = Membership::decode(&record.body).expect("a replica has encoded it");
+                let found = Membership::decode(&record.body).expect("a valid membership entry");
                 members.push((record.log_id.index, found));
             }
         }
-        let anew_from = anew.then_some(first);
-        seen.quorums.look_at(node, Found { last: state.last, anew_from, members });
+        let rescanned_from = rescanned.then_some(first);
+        seen.quorums.update(node, LogScan { last: state.last, rescanned_from, members });
         seen.nodes.entry(node).or_default().last = state.last;
         drop(seen);
         if let Some(entry) = differs {
-            let what = format_args!("node {node} holds another entry {entry} than others do");
-            self.journal.violated(what);
+            let violation = format_args!("entry {entry} of node {node} differs from other logs");
+            self.journal.violated(violation);
         }
     }
 
-    fn look_at_marks(&self, node: u64, status: &raft::Status, log: Option<&Reader>) {
+    fn check_status(&self, node: u64, status: &raft::Status, log: Option<&Reader>) {
         let ordered = status.purged <= status.applied
             && status.applied <= status.committed
             && status.committed <= status.last;
         if !ordered && status.applied.is_some() {
             let raft::Status { purged, applied, committed, last, .. } = status;
-            let marks = [purged, applied, committed, last].map(|mark| mark.map(|index| index.0));
-            let what =
-                format_args!("purged, applied, committed and last of node {node}: {marks:?}");
-            self.journal.violated(what);
+            let indexes = [purged, applied, committed, last].map(|index| index.map(|it| it.0));
+            let order = "purged <= applied <= committed <= last";
+            self.journal.violated(format_args!("node {node} violates {order}: {indexes:?}"));
         }
-        let mut seen = self.seen();
-        let one = seen.nodes.entry(node).or_default();
-        let back = status.applied < one.applied || status.committed < one.committed;
-        (one.applied, one.committed) = (status.applied, status.committed);
-        let role = one.role.replace(status.role);
+        let mut seen = self.lock();
+        let replica = seen.nodes.entry(node).or_default();
+        let decreased = status.applied < replica.applied || status.committed < replica.committed;
+        (replica.applied, replica.committed) = (status.applied, status.committed);
+        let role = replica.role.replace(status.role);
         let committed = seen.applied.last_key_value().map(|(_, (entry, _))| *entry);
-        let astray = seen.quorums.is_astray(node, &status.members, self.journal.now());
+        let diverged = seen.quorums.has_diverged(node, &status.members, self.journal.now());
         drop(seen);
-        if astray {
+        if diverged {
             let members = &status.members;
-            let what =
-                format_args!("node {node} goes by members that its log has not: {members:?}");
-            self.journal.violated(what);
+            let violation =
+                format_args!("node {node} goes by members that are not in its log: {members:?}");
+            self.journal.violated(violation);
         }
-        if back {
-            self.journal.violated(format_args!("node {node} goes back in what it applied"));
+        if decreased {
+            self.journal.violated(format_args!("applied or committed of node {node} decreased"));
         }
         if role == Some(status.role) {
             return;
         }
         let raft::Role { kind, term, leader } = status.role;
-        let leader = leader.map_or("nobody".to_owned(), |leader| leader.to_string());
-        let what = format_args!("{kind} in term {term}, follows {leader}");
-        self.journal.note(format_args!("node {node}"), what);
+        let leader = leader.map_or("none".to_owned(), |leader| leader.to_string());
+        let event = format_args!("{kind} in term {term}, leader {leader}");
+        self.journal.note(format_args!("node {node}"), event);
         if status.role.is_leader() {
             self.journal.count("terms led");
-            self.check_complete(node, term, committed, log);
+            self.check_leader_completeness(node, term, committed, log);
         }
     }
 
-    /// Whoever leads has everything that was committed before its term.
-    fn check_complete(
+    /// Leader completeness: a leader has every entry committed before its term.
+    fn check_leader_completeness(
         &self,
         node: u64,
         term: Term,
@@ -278,55 +278,62 @@ impl Replicas {
         let Some((committed, log)) = committed.filter(|entry| entry.term < term).zip(log) else {
             return;
         };
-        let held = log.state().purged >= Some(committed)
+        let has_entry = log.state().purged >= Some(committed)
             || log
                 .frames(committed.index..committed.index.next(), 0)
                 .is_ok_and(|frames| frames.first().is_some_and(|f| f.record.log_id == committed));
-        if !held {
-            let what = format_args!("node {node} leads term {term} without entry {committed}");
-            self.journal.violated(what);
+        if !has_entry {
+            let violation = format_args!("node {node} leads term {term} without entry {committed}");
+            self.journal.violated(violation);
         }
     }
 
-    /// What is committed never changes, and has the same outcome everywhere.
-    pub(crate) fn applied(&self, node: u64, entry: LogId, what: &str, members: Option<Membership>) {
-        let mut seen = self.seen();
-        let (mut other, mut wrong) = (None, None);
+    /// State machine safety: all replicas apply the same entry at an index, with the same outcome.
+    pub(crate) fn applied(
+        &self,
+        node: u64,
+        entry: LogId,
+        result: &str,
+        members: Option<Membership>,
+    ) {
+        let mut seen = self.lock();
+        let (mut other, mut unsafe_change) = (None, None);
         match seen.applied.entry(entry.index) {
             Entry::Occupied(known) => {
                 let (id, known) = known.get();
-                if *id != entry || known != what {
+                if *id != entry || known != result {
                     other = Some(format!("{id}: {known}"));
                 }
             }
-            Entry::Vacant(place) => {
-                place.insert((entry, what.to_owned()));
-                wrong = seen.quorums.commit(entry, members);
+            Entry::Vacant(slot) => {
+                slot.insert((entry, result.to_owned()));
+                unsafe_change = seen.quorums.commit(entry, members);
             }
         }
         drop(seen);
-        if let Some(wrong) = wrong {
-            self.journal.violated(wrong);
+        if let Some(unsafe_change) = unsafe_change {
+            self.journal.violated(unsafe_change);
         }
         if let Some(other) = other {
-            let what = format_args!("node {node} applies {entry}: {what}, and others {other}");
-            self.journal.violated(what);
+            let violation =
+                format_args!("node {node} applies {entry}: {result}, but others {other}");
+            self.journal.violated(violation);
         }
     }
 
     pub(crate) fn digest(&self, node: u64, index: LogIndex, digest: Digest) {
-        let known = *self.seen().digests.entry(index).or_insert(digest);
+        let known = *self.lock().digests.entry(index).or_insert(digest);
         if known != digest {
-            let what = format_args!("the state of node {node} differs after entry {index}");
-            self.journal.violated(what);
+            let violation = format_args!("the state of node {node} differs after entry {index}");
+            self.journal.violated(violation);
         }
     }
 }
 
-/// What can be looked at. A machine without power says nothing, and who has stopped learns nothing.
+/// The replicas that can be observed: running, with power, and not failed.
 fn running(nodes: &[Arc<Node>]) -> Vec<(u64, Running)> {
-    let living = nodes.iter().filter(|node| !node.disk().crashed() && node.failure().is_none());
-    living.filter_map(|node| Some((node.id, node.running()?))).collect()
+    let live = nodes.iter().filter(|node| !node.disk().crashed() && node.failure().is_none());
+    live.filter_map(|node| Some((node.id, node.running()?))).collect()
 }
 
 fn with_log(running: &[(u64, Running)]) -> BTreeSet<u64> {

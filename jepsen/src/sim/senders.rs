@@ -16,74 +16,70 @@ use crate::clients::{Clients, body};
 use crate::messages::{Kind, Serial, message_group};
 use crate::node::broker_name;
 
-/// After log time.
+/// The range of delivery delays, relative to log time.
 const DELAYS_MS: std::ops::Range<u64> = 0..3000;
-/// Before anybody asks about a transaction. Nobody can be asked here.
-const LEFT_ALONE_MS: u64 = 1000;
+/// The delay before the first transaction check. No producer responds to checks here.
+const FIRST_CHECK_MS: u64 = 1000;
 
 impl Clients {
     pub(crate) async fn send(self) {
         loop {
             self.pause().await;
-            if self.asks() {
+            if self.should_request() {
                 self.send_one().await;
             }
         }
     }
 
     async fn send_one(&self) {
-        let (ledger, journal) = (&self.world.ledger, &self.world.journal);
+        let ledger = &self.world.ledger;
         let repeated = rand::random_ratio(1, 2);
         let (serial, first) = ledger.next(repeated);
         let (command, recorder) = (self.command(serial), &self.world.recorder);
-        let asked = recorder.asks(call(serial, &command));
+        let invocation = recorder.invoke(call(serial, &command));
         match self.propose(&command).await {
             Ok(Outcome::Appended { messages, .. }) => {
-                recorder.answered(asked, stored(&messages[..1]));
-                self.stored(serial, messages[0]);
+                recorder.ok(invocation, send_response(&messages[..1]));
+                self.acknowledge(serial, messages[0]);
             }
             Ok(Outcome::Delayed { messages, .. }) => match messages[0] {
                 ScheduleResult::Queued(placed) => {
-                    recorder.answered(asked, stored(&[placed]));
-                    self.stored(serial, placed);
+                    recorder.ok(invocation, send_response(&[placed]));
+                    self.acknowledge(serial, placed);
                 }
                 ScheduleResult::Waits { timer, .. } => {
-                    recorder.answered(asked, stored(&[]));
-                    self.note(format_args!("message {serial} waits for its time"));
-                    ledger.promised(serial);
+                    recorder.ok(invocation, send_response(&[]));
+                    self.note(format_args!("message {serial} is scheduled"));
+                    ledger.pending(serial);
                     if rand::random_ratio(1, 8) {
                         self.recall(serial, timer).await;
                     }
                 }
             },
             Ok(Outcome::HalfAppended { transaction, .. }) => {
-                recorder.answered(asked, Answer::Prepare {});
-                self.end(serial, transaction).await;
+                recorder.ok(invocation, Answer::Prepare {});
+                self.end_transaction(serial, transaction).await;
             }
             Ok(Outcome::Rejected(_)) => {
-                recorder.refused(asked);
-                ledger.refused(serial, first);
+                recorder.fail(invocation);
+                ledger.rejected(serial, first);
                 self.create_topic().await;
             }
-            Ok(other) => journal.violated(format_args!("a send is answered with {other:?}")),
+            Ok(other) => self.unexpected("a send", &other),
             Err(ProposeError::Unknown) => {
                 self.note(format_args!("message {serial} may be stored"));
                 ledger.unknown(serial);
             }
             Err(error) => {
                 tracing::trace!(%error, serial, "not sent");
-                recorder.refused(asked);
-                ledger.refused(serial, first);
+                recorder.fail(invocation);
+                ledger.rejected(serial, first);
             }
         }
     }
 
-    fn note(&self, what: impl std::fmt::Display) {
-        self.world.journal.note(format_args!("node {}", self.node.id), what);
-    }
-
     fn command(&self, serial: Serial) -> Command {
-        let queue = u32::try_from(serial % u64::from(self.world.plan.queues)).expect("it is small");
+        let queue = u32::try_from(serial % u64::from(self.world.plan.queues)).expect("few queues");
         let (topic, queue) = (self.topic.clone(), QueueId(queue));
         let message = NewMessage {
             tag_hash: 0,
@@ -104,23 +100,23 @@ impl Clients {
                 topic,
                 queue,
                 client: "a-producer".parse().expect("a valid id"),
-                first_check_ms: LEFT_ALONE_MS,
+                first_check_ms: FIRST_CHECK_MS,
                 message,
             }),
         }
     }
 
-    fn stored(&self, serial: Serial, placed: AppendResult) {
-        let place = (placed.queue.0, placed.offset.0);
-        self.note(format_args!("message {serial} is stored at {place:?}"));
-        self.world.ledger.acknowledged(serial, place);
+    fn acknowledge(&self, serial: Serial, placed: AppendResult) {
+        let position = (placed.queue.0, placed.offset.0);
+        self.note(format_args!("message {serial} is stored at {position:?}"));
+        self.world.ledger.acknowledged(serial, position);
     }
 
-    /// Says what became of the transaction, if its producer ever does.
-    async fn end(&self, serial: Serial, transaction: u64) {
+    /// Commits or rolls back the transaction, unless its producer abandons it.
+    async fn end_transaction(&self, serial: Serial, transaction: u64) {
         let Kind::Transaction(verdict) = self.world.ledger.kind(serial) else {
-            let what = format_args!("message {serial} became transaction {transaction}");
-            return self.world.journal.violated(what);
+            let violation = format_args!("message {serial} became transaction {transaction}");
+            return self.world.journal.violated(violation);
         };
         let Some(verdict) = verdict else { return };
         let (tx, recorder) = (Message(serial), &self.world.recorder);
@@ -128,51 +124,45 @@ impl Clients {
             Verdict::Commit => Resolution::Commit,
             Verdict::Rollback => Resolution::Rollback,
         };
-        recorder.answered(recorder.asks(Call::Decide { tx, resolution }), Answer::Decide {});
+        recorder.ok(recorder.invoke(Call::Decide { tx, resolution }), Answer::Decide {});
         let end = EndTransaction { transaction, verdict, by: Resolver::Producer };
-        let asked = recorder.asks(Call::End { tx, resolution });
+        let invocation = recorder.invoke(Call::End { tx, resolution });
         let ended = self.propose(&Command::EndTransaction(end)).await;
         let ledger = &self.world.ledger;
         match ended {
             Ok(Outcome::TransactionEnded { .. }) => {
-                recorder.answered(asked, Answer::End {});
+                recorder.ok(invocation, Answer::End {});
                 self.note(format_args!("transaction {transaction} with {serial}: {verdict:?}"));
                 self.world.journal.count("transactions");
                 if verdict == Verdict::Commit {
-                    ledger.promised(serial);
+                    ledger.pending(serial);
                 }
             }
-            Ok(other) => {
-                let what = format_args!("transaction {transaction}, {verdict:?}: {other:?}");
-                self.world.journal.violated(what);
-            }
-            // Sending it again leads to the same transaction.
+            Ok(other) => self.unexpected(format_args!("{verdict:?} of {transaction}"), &other),
+            // A retry of the send returns the same transaction.
             Err(error) => {
-                recorder.without_outcome(asked, &error);
+                recorder.proposal_failed(invocation, &error);
                 ledger.unknown(serial);
             }
         }
     }
 
-    /// Takes a message back, if its time has not come yet.
+    /// Recalls a delayed message, which succeeds if it is not yet due.
     async fn recall(&self, serial: Serial, timer: TimerId) {
         let (ledger, recorder) = (&self.world.ledger, &self.world.recorder);
-        let asked = recorder.asks(Call::Recall { id: Message(serial) });
-        ledger.recalls(serial);
+        let invocation = recorder.invoke(Call::Recall { id: Message(serial) });
+        ledger.recall_started(serial);
         let recall = Recall { topic: self.topic.clone(), timer };
         match self.propose(&Command::Recall(recall)).await {
             Ok(Outcome::Recalled(outcome @ (RecallOutcome::Done | RecallOutcome::Delivered))) => {
                 let done = outcome == RecallOutcome::Done;
-                recorder.answered(asked, Answer::Recall { done });
+                recorder.ok(invocation, Answer::Recall { done });
                 ledger.recalled(serial, done);
                 self.world.journal.count(if done { "recalled" } else { "recalled too late" });
             }
-            Ok(other) => {
-                let what = format_args!("message {serial} waits, and is recalled with {other:?}");
-                self.world.journal.violated(what);
-            }
+            Ok(other) => self.unexpected(format_args!("recalling message {serial}"), &other),
             Err(error) => {
-                recorder.without_outcome(asked, &error);
+                recorder.proposal_failed(invocation, &error);
                 if error != ProposeError::Unknown {
                     ledger.recalled(serial, false);
                 }
@@ -190,12 +180,12 @@ impl Clients {
             version: 1,
         };
         let put = PutTopic { topic: self.topic.clone(), config, create_only: true };
-        // Whoever is refused next tries again.
+        // On failure, the next rejected sender retries.
         let _ = self.propose(&Command::PutTopic(put)).await;
     }
 }
 
-/// What a sender asks for, as histories have it. Each transaction moves one coin.
+/// The history's operation for a send command. Each transaction transfers an amount of 1.
 fn call(serial: Serial, command: &Command) -> Call {
     let id = Message(serial);
     let send = |queue: QueueId, deliver_at| Call::Send {
@@ -210,10 +200,10 @@ fn call(serial: Serial, command: &Command) -> Call {
         Command::AppendHalf(half) => {
             Call::Prepare { tx: id, key: half.queue.0, from: 0, to: 1, amount: 1 }
         }
-        other => unreachable!("{other:?} sends nothing"),
+        other => unreachable!("{other:?} is not a send"),
     }
 }
 
-fn stored(placed: &[AppendResult]) -> Answer {
+fn send_response(placed: &[AppendResult]) -> Answer {
     Answer::Send { offsets: placed.iter().map(|one| one.offset.0).collect() }
 }

@@ -14,13 +14,13 @@ use turmoil::Sim;
 
 use crate::args::Args;
 use crate::clients::TOPIC;
-use crate::deliveries::{Deliveries, IN_ORDER};
+use crate::deliveries::{Deliveries, FIFO_DELIVERIES};
 use crate::faults::Faults;
 use crate::journal::Journal;
 use crate::ledger::Ledger;
 use crate::machines::Machines;
 use crate::name_servers::NameServers;
-use crate::node::{Failure, Node, Order, Origin};
+use crate::node::{Failure, Node, Origin, Request};
 use crate::operator::Operator;
 use crate::plan::Plan;
 use crate::platform::host;
@@ -30,16 +30,16 @@ use crate::startup::start_machine;
 use crate::world::World;
 
 const TICK: Duration = Duration::from_millis(1);
-/// How soon a group without faults has to serve again, and then to agree.
-const RECOVERS_WITHIN: Duration = Duration::from_secs(30);
-/// How long clients go on once it serves.
-const SERVES_FOR: Duration = Duration::from_secs(1);
-/// Segments that a link may hold in each direction.
-const IN_FLIGHT: usize = 4096;
-/// Lines of the journal that are shown of a run that went wrong.
-const SHOWN: usize = 30;
-/// With fewer acknowledged messages a run shows nothing.
-const ENOUGH: u64 = 100;
+/// Timeout for each recovery condition after the faults are healed.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long clients keep running after the group has recovered.
+const HEALTHY_PERIOD: Duration = Duration::from_secs(1);
+/// Capacity of a link in TCP segments, per direction.
+const LINK_CAPACITY: usize = 4096;
+/// Number of journal lines printed for an invalid run.
+const TAIL_LINES: usize = 30;
+/// With fewer acknowledged messages the result is unknown.
+const MIN_ACKNOWLEDGED: u64 = 100;
 
 static PANIC: Mutex<Option<String>> = Mutex::new(None);
 
@@ -51,7 +51,7 @@ struct Run<'a> {
     operator: Operator,
 }
 
-/// Runs a seed, says what came of it, and returns the exit code.
+/// Runs a seed, prints the result, and returns the exit code.
 pub(crate) fn run(args: &Args) -> u8 {
     std::panic::set_hook(Box::new(|panic| {
         let mut first = PANIC.lock().expect("this does not panic");
@@ -61,8 +61,8 @@ pub(crate) fn run(args: &Args) -> u8 {
         bug.inject();
     }
     let mut run = Run::new(args);
-    run.go(Duration::from_secs(args.time));
-    run.conclude(args)
+    run.execute(Duration::from_secs(args.time));
+    run.report(args)
 }
 
 impl Run<'_> {
@@ -73,7 +73,7 @@ impl Run<'_> {
         journal.note("plan", format_args!("{plan:?}"));
         let world = World {
             plan: plan.clone(),
-            ledger: Arc::new(Ledger::new(journal.clone(), plan.promises)),
+            ledger: Arc::new(Ledger::new(journal.clone(), plan.all_message_types)),
             deliveries: Arc::new(Deliveries::new("audit", false, journal.clone())),
             ordered: Arc::new(Deliveries::new("ledger", true, journal.clone())),
             replicas: Arc::new(Replicas::new(journal.clone())),
@@ -91,122 +91,122 @@ impl Run<'_> {
             .simulation_duration(Duration::MAX)
             .min_message_latency(TICK)
             .max_message_latency(Duration::from_millis(plan.latency_ms))
-            .tcp_capacity(IN_FLIGHT)
+            .tcp_capacity(LINK_CAPACITY)
             .build();
-        world.name_servers.set_up(&mut sim);
+        world.name_servers.start(&mut sim);
         for _ in 0..plan.nodes {
-            start_machine(&mut sim, Origin::Founds { nodes: plan.nodes }, &world);
+            start_machine(&mut sim, Origin::Bootstrap { nodes: plan.nodes }, &world);
         }
         let operator = Operator::new(&mut random, world.clone());
         let faults = Faults::new(random, world.clone());
         Run { seed: args.seed, sim, world, faults, operator }
     }
 
-    fn go(&mut self, time: Duration) {
-        while self.sim.elapsed() < time && self.goes_on() {
+    fn execute(&mut self, time: Duration) {
+        while self.sim.elapsed() < time && self.is_valid() {
             let now = self.sim.elapsed();
             self.faults.step(&mut self.sim, now);
             self.operator.step(&mut self.sim, &self.faults, now);
             self.tick();
         }
-        if !self.goes_on() {
+        if !self.is_valid() {
             return;
         }
         self.faults.heal(&mut self.sim);
         let before = self.world.journal.counted("acknowledged");
-        self.until("the group serves again", |run| {
+        self.wait_until("the group acknowledges a send", |run| {
             run.world.journal.counted("acknowledged") > before
         });
-        let before = self.world.journal.counted(IN_ORDER);
-        self.until("somebody consumes in order", |run| {
-            !run.world.plan.promises || run.world.journal.counted(IN_ORDER) > before
+        let before = self.world.journal.counted(FIFO_DELIVERIES);
+        self.wait_until("a FIFO consumer receives a message", |run| {
+            !run.world.plan.all_message_types || run.world.journal.counted(FIFO_DELIVERIES) > before
         });
-        let end = self.sim.elapsed() + SERVES_FOR;
-        while self.sim.elapsed() < end && self.goes_on() {
+        let end = self.sim.elapsed() + HEALTHY_PERIOD;
+        while self.sim.elapsed() < end && self.is_valid() {
             self.tick();
         }
         self.world.closing.store(true, Ordering::Relaxed);
-        // By the word of who leads: a machine that was never let in has what it had.
-        self.until("whatever was delayed is delivered", |run| {
-            run.state().is_some_and(|state| state.read().next_timer().is_none())
+        // Check the leader's state: a node that was never added to the group is out of date.
+        self.wait_until("all delayed messages are delivered", |run| {
+            run.leader_state().is_some_and(|state| state.read().next_timer().is_none())
         });
-        self.until("every consumer group has consumed everything", Self::is_consumed);
+        self.wait_until("every consumer group has consumed everything", Self::is_consumed);
         self.world.quiet.store(true, Ordering::Relaxed);
-        self.until("all replicas have applied the same", Self::agrees);
-        self.until("NameServers know who leads", Self::is_known);
-        self.until("everything was read", |run| {
+        self.wait_until("all replicas converge", Self::has_converged);
+        self.wait_until("the NameServers know the leader", Self::is_leader_registered);
+        self.wait_until("the final read completes", |run| {
             if run.world.journal.counted("audits") > 0 {
                 return true;
             }
-            // Whoever does not lead just says so.
-            run.world.machines.present().iter().for_each(|node| node.order(Order::Audit));
+            // The audit does nothing on a node that fails its read barrier.
+            run.world.machines.present().iter().for_each(|node| node.request(Request::Audit));
             false
         });
-        if self.goes_on() {
+        if self.is_valid() {
             let groups = [&self.world.deliveries, &self.world.ordered];
-            let groups = groups.map(|group| (group.name, group.keeps_order));
-            self.world.recorder.judge(self.seed, TOPIC, self.world.plan.queues, &groups);
+            let groups = groups.map(|group| (group.name, group.fifo));
+            self.world.recorder.check(self.seed, TOPIC, self.world.plan.queues, &groups);
         }
     }
 
-    fn goes_on(&self) -> bool {
+    fn is_valid(&self) -> bool {
         self.world.journal.violation().is_none()
     }
 
     fn tick(&mut self) {
         self.world.journal.set_now(self.sim.elapsed());
         if let Err(error) = self.sim.step() {
-            self.world.journal.violated(format_args!("the simulation stops: {error}"));
+            self.world.journal.violated(format_args!("the simulation failed: {error}"));
         }
         let machines = self.world.machines.all();
-        self.world.replicas.look(&machines);
-        self.world.name_servers.look(&self.world.replicas);
+        self.world.replicas.check_invariants(&machines);
+        self.world.name_servers.check_invariants(&self.world.replicas);
         for node in &machines {
-            // A disk without power answers nothing, and a node cannot go on without it.
+            // A node whose disk has lost power is expected to fail.
             if let Some(failure) = node.failure().filter(|_| !node.disk().crashed()) {
-                self.judge(node, &failure);
+                self.check_failure(node, &failure);
             }
         }
-        if let Some(panic) = PANIC.lock().expect("nobody panics with it").take() {
+        if let Some(panic) = PANIC.lock().expect("no holder panics").take() {
             self.world.journal.violated(panic);
         }
     }
 
-    /// A node stops by itself only if it is not to take part any more, or if its disk fails.
-    fn judge(&mut self, node: &Node, failure: &Failure) {
+    /// A node may stop on its own only if it is no longer a member, or its disk has failed.
+    fn check_failure(&mut self, node: &Node, failure: &Failure) {
         let refusal = failure.refusal.as_ref();
-        let is_right = |refusal| node.is_gone() || self.world.replicas.is_over(node.id, refusal);
-        if refusal.is_some_and(is_right) {
-            node.goes();
+        let is_justified =
+            |refusal| node.is_gone() || self.world.replicas.may_stop_for(node.id, refusal);
+        if refusal.is_some_and(is_justified) {
+            node.remove_permanently();
             self.sim.crash(host(node.id));
             return;
         }
-        if node.has_reason_to_stop() {
+        if node.may_fail() {
             return;
         }
-        let what = format_args!("node {} has stopped: {}", node.id, failure.text);
-        self.world.journal.violated(what);
+        let violation = format_args!("node {} stopped unexpectedly: {}", node.id, failure.text);
+        self.world.journal.violated(violation);
     }
 
-    fn until(&mut self, what: &str, condition: impl Fn(&Self) -> bool) {
-        let deadline = self.sim.elapsed() + RECOVERS_WITHIN;
-        while self.goes_on() && !condition(self) {
+    fn wait_until(&mut self, description: &str, condition: impl Fn(&Self) -> bool) {
+        let deadline = self.sim.elapsed() + RECOVERY_TIMEOUT;
+        while self.is_valid() && !condition(self) {
             if self.sim.elapsed() >= deadline {
+                let journal = &self.world.journal;
                 for node in self.world.machines.all() {
                     let group = node.running().and_then(|running| running.group);
                     let status = group.map(|group| group.status());
-                    self.world
-                        .journal
-                        .note(format_args!("node {}", node.id), format_args!("{status:?}"));
+                    journal.note(format_args!("node {}", node.id), format_args!("{status:?}"));
                 }
-                self.world.journal.violated(format_args!("never happened without faults: {what}"));
+                journal.violated(format_args!("never happened after healing: {description}"));
             }
             self.tick();
         }
     }
 
-    /// All members are of one mind about who they are, their logs end alike, and all is applied.
-    fn agrees(&self) -> bool {
+    /// Whether all members agree on the membership and the last index, and have applied their logs.
+    fn has_converged(&self) -> bool {
         let mut machines = self.world.machines.present();
         let Some(members) = self.world.replicas.settled_members(&machines) else { return false };
         machines.retain(|node| members.has(node.id));
@@ -221,24 +221,23 @@ impl Run<'_> {
     }
 
     fn leader(&self) -> Option<Arc<Node>> {
-        let leads = |node: &Arc<Node>| {
+        let is_leader = |node: &Arc<Node>| {
             let group = node.running().and_then(|running| running.group);
             group.is_some_and(|group| group.status().role.is_leader())
         };
-        self.world.machines.present().into_iter().find(leads)
+        self.world.machines.present().into_iter().find(is_leader)
     }
 
-    fn is_known(&self) -> bool {
-        self.leader().is_some_and(|leader| self.world.name_servers.know(leader.id))
+    fn is_leader_registered(&self) -> bool {
+        self.leader().is_some_and(|leader| self.world.name_servers.have_leader(leader.id))
     }
 
-    /// That of who leads.
-    fn state(&self) -> Option<SharedState> {
+    fn leader_state(&self) -> Option<SharedState> {
         self.leader()?.running()?.state
     }
 
     fn is_consumed(&self) -> bool {
-        let Some(state) = self.state() else { return false };
+        let Some(state) = self.leader_state() else { return false };
         let (state, topic) = (state.read(), TOPIC.parse().expect("a valid name"));
         self.world.consuming().all(|deliveries| {
             let group = deliveries.group();
@@ -249,9 +248,9 @@ impl Run<'_> {
         })
     }
 
-    fn conclude(&self, args: &Args) -> u8 {
+    fn report(&self, args: &Args) -> u8 {
         let journal = &self.world.journal;
-        // Two runs that drew alike go on alike.
+        // Reveals two runs that drew a different amount of randomness.
         journal.note("end", format_args!("the next random number is {}", rand::random::<u64>()));
         let text = journal.text();
         if let Some(path) = &args.journal
@@ -263,18 +262,19 @@ impl Run<'_> {
         let (seed, seconds) = (args.seed, self.sim.elapsed().as_secs_f64());
         let (nodes, summary) = (self.world.machines.all().len(), journal.summary());
         let fingerprint = journal.fingerprint();
-        let about = format!("{nodes} nodes, {seconds:.1} s, {summary}, journal {fingerprint:016x}");
+        let details =
+            format!("{nodes} nodes, {seconds:.1} s, {summary}, journal {fingerprint:016x}");
         let Some(violation) = journal.violation() else {
-            let enough = journal.counted("acknowledged") >= ENOUGH;
-            let (word, code) = if enough { ("valid", VALID) } else { ("unknown", UNKNOWN) };
-            println!("seed {seed}: {word}: {about}");
+            let enough = journal.counted("acknowledged") >= MIN_ACKNOWLEDGED;
+            let (result, code) = if enough { ("valid", VALID) } else { ("unknown", UNKNOWN) };
+            println!("seed {seed}: {result}: {details}");
             return code;
         };
         let lines: Vec<&str> = text.lines().collect();
-        for line in &lines[lines.len().saturating_sub(SHOWN)..] {
+        for line in &lines[lines.len().saturating_sub(TAIL_LINES)..] {
             println!("  {line}");
         }
-        println!("seed {seed}: INVALID: {violation} ({about})");
+        println!("seed {seed}: INVALID: {violation} ({details})");
         INVALID
     }
 }

@@ -25,12 +25,11 @@ use crate::plan::Plan;
 use crate::platform::{Cuts, SimPlatform, address, host};
 use crate::world::World;
 
-/// The same for all simulated groups.
 const SECRET: &[u8] = b"a secret that every node knows";
 
 const CLUSTER: &str = "simulated";
-/// Nobody waits for messages here.
-const WAITING: usize = 1;
+/// The capacity for long polls, which no simulated client uses.
+const MAX_WAITERS: usize = 1;
 
 /// Starts a machine with an empty disk and the next id, which it returns.
 pub(crate) fn start_machine(sim: &mut Sim<'_>, origin: Origin, world: &World) -> u64 {
@@ -54,10 +53,10 @@ impl Node {
 
     fn config(self: &Arc<Self>, plan: &Plan, cuts: &Arc<Cuts>) -> Config {
         let (peers, join): (BTreeMap<NodeId, String>, Vec<String>) = match &self.origin {
-            Origin::Founds { nodes } => {
+            Origin::Bootstrap { nodes } => {
                 ((1..=*nodes).map(|id| (NodeId(id), address(id))).collect(), Vec::new())
             }
-            Origin::Joins { members } => {
+            Origin::Join { members } => {
                 (BTreeMap::new(), members.iter().copied().map(address).collect())
             }
         };
@@ -65,7 +64,7 @@ impl Node {
         config.join = join;
         config.listen = Some(address(self.id));
         config.boot_id = Some(self.boot_id());
-        config.secret = Some(Secret::new(SECRET).expect("it is long enough"));
+        config.secret = Some(Secret::new(SECRET).expect("a valid secret"));
         config.segment_size = plan.segment_size;
         config.scrub_interval = Duration::from_secs(5);
         config.timing = plan.timing.clone();
@@ -75,12 +74,12 @@ impl Node {
         config
     }
 
-    /// What the leader does by itself is done by the real thing.
+    /// The product's own `Broker`, which runs the leader's background tasks.
     fn broker(
         &self,
         group: Group<Outcome>,
         view: View,
-        waiting: Arc<ReceiveWaiters>,
+        waiters: Arc<ReceiveWaiters>,
     ) -> Arc<Broker> {
         let config = config::Config {
             cluster: CLUSTER.to_owned(),
@@ -89,26 +88,26 @@ impl Node {
             ..config::Config::default()
         };
         let settings = Settings::new(config.into(), self.client_addr());
-        Broker::new(settings, group, view, waiting, Arc::new(Metrics::default()))
+        Broker::new(settings, group, view, waiters, Arc::new(Metrics::default()))
     }
 
-    /// Runs the replica and the clients that are connected to it, until it is ended from outside.
+    /// Runs the replica and its clients until the simulation crashes or restarts the host.
     async fn run(self: Arc<Self>, world: World) {
         let failure = match self.serve(&world).await {
             Ok(()) => return pending().await,
             Err(failure) => failure,
         };
-        let what = format_args!("stops: {}", failure.text);
-        world.journal.note(format_args!("node {}", self.id), what);
+        let event = format_args!("stops: {}", failure.text);
+        world.journal.note(format_args!("node {}", self.id), event);
         self.failed(failure);
         pending::<()>().await;
     }
 
     async fn serve(self: &Arc<Self>, world: &World) -> Result<(), Failure> {
-        self.clock.use_here();
+        self.clock.install();
         let store = self.store();
-        let waiting = Arc::new(ReceiveWaiters::new(WAITING));
-        let signals = Signals::new(waiting.clone(), PullWaiters::new(WAITING));
+        let waiters = Arc::new(ReceiveWaiters::new(MAX_WAITERS));
+        let signals = Signals::new(waiters.clone(), PullWaiters::new(MAX_WAITERS));
         let notifier = signals.clone();
         let machine =
             Machine::open(store, world.plan.segment_size, move |effects| notifier.notify(effects));
@@ -120,7 +119,7 @@ impl Node {
         let group = Group::start(config, observed).await.map_err(|error| Failure::from(&error))?;
         self.started(group.clone(), state.clone());
         let view = View::new(state.clone(), group.reader(), group.clock(), signals);
-        let broker = self.broker(group.clone(), view, waiting);
+        let broker = self.broker(group.clone(), view, waiters);
         let registration = Registration {
             broker: broker.clone(),
             cluster: CLUSTER.to_owned(),
@@ -130,7 +129,8 @@ impl Node {
             name_servers: addresses(),
             platform,
         };
-        // Whoever does not hear of a NameServer's new start is asked for its topics by it.
+        // Topic changes are never signalled here; a restarted NameServer requests the topics
+        // itself.
         let _reports = registration.start(&watch::Sender::new(0).subscribe());
         let clients = Clients::new(self.clone(), group.clone(), state, registration, world.clone());
         let mut tasks = JoinSet::new();

@@ -13,7 +13,6 @@ use crate::platform::Cuts;
 use crate::recorder::Recorder;
 use crate::replicas::Replicas;
 
-/// What all nodes of a simulation share.
 #[derive(Debug, Clone)]
 pub(crate) struct World {
     pub(crate) plan: Arc<Plan>,
@@ -21,22 +20,22 @@ pub(crate) struct World {
     pub(crate) recorder: Recorder,
     pub(crate) ledger: Arc<Ledger>,
     pub(crate) deliveries: Arc<Deliveries>,
-    /// Those of a consumer group that keeps order.
+    /// The deliveries of the FIFO consumer group.
     pub(crate) ordered: Arc<Deliveries>,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) cuts: Arc<Cuts>,
     pub(crate) machines: Machines,
     pub(crate) name_servers: NameServers,
-    /// Clients send nothing more, and consume what is there.
+    /// Set when clients stop sending and only consume.
     pub(crate) closing: Arc<AtomicBool>,
-    /// Clients ask nothing more.
+    /// Set when consumers stop too.
     pub(crate) quiet: Arc<AtomicBool>,
 }
 
 impl World {
     /// The consumer groups that have consumers.
     pub(crate) fn consuming(&self) -> impl Iterator<Item = &Deliveries> {
-        let ordered = self.plan.promises.then_some(&*self.ordered);
+        let ordered = self.plan.all_message_types.then_some(&*self.ordered);
         [&*self.deliveries].into_iter().chain(ordered)
     }
 }
