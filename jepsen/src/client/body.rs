@@ -3,12 +3,12 @@
 use crate::Message;
 use bytes::Bytes;
 
-/// What every body of the tests begins with.
+/// The prefix of every test body.
 const MAGIC: [u8; 4] = *b"RMQT";
 /// Magic and message number.
 pub const SMALLEST: usize = 12;
 
-/// The body of `message`, `size` bytes long: its number, then bytes that follow from the number.
+/// The body of `message`, `size` bytes long: its number, then bytes derived from the number.
 ///
 /// # Panics
 /// When `size` is below [`SMALLEST`].
@@ -30,7 +30,7 @@ pub fn of(message: Message, size: usize) -> Bytes {
     body.into()
 }
 
-/// Which message this body is, if it is one and every byte is right.
+/// The message that this body belongs to; `None` if it is corrupt or not a test body.
 #[must_use]
 pub fn message(body: &[u8]) -> Option<Message> {
     let number = body.strip_prefix(&MAGIC)?.first_chunk()?;
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_body_names_its_message_and_any_flipped_bit_shows() {
+    fn a_body_identifies_its_message_and_detects_a_flipped_bit() {
         let message = Message::new(7, 1234);
         let body = of(message, 100);
         assert_eq!(super::message(&body), Some(message));

@@ -13,13 +13,13 @@ use super::rpc::{Rpc, Telemetry};
 use super::settings::producer;
 use crate::history::Message;
 
-/// Before the next access point is tried.
-const PAUSE: Duration = Duration::from_millis(100);
+/// The delay before the next access point is tried.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// How often official clients say that they live.
-const HEARTBEAT: Duration = Duration::from_secs(10);
+/// The heartbeat interval of the official clients.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What the cluster asks.
+/// A transaction check.
 #[derive(Debug, Clone)]
 pub struct Question {
     pub tx: Message,
@@ -27,46 +27,46 @@ pub struct Question {
     pub transaction: String,
 }
 
-/// Stays introduced as a producer of `topics`, at one access point after the other, and hands on
-/// what is asked. Ends when nobody wants questions any more.
-pub async fn listen(points: Vec<Rpc>, topics: Vec<String>, questions: mpsc::Sender<Question>) {
+/// Stays registered as a producer of `topics`, trying the access points in turn, and forwards
+/// transaction checks. Returns when the receiver is dropped.
+pub async fn listen(points: Vec<Rpc>, topics: Vec<String>, checks: mpsc::Sender<Question>) {
     for rpc in points.iter().cycle() {
-        if questions.is_closed() {
+        if checks.is_closed() {
             return;
         }
         if let Ok((_, telemetry)) = rpc.telemetry(producer(&topics)).await {
             tokio::select! {
-                () = hear(telemetry, &questions) => {}
-                () = live(rpc) => {}
+                () = forward_checks(telemetry, &checks) => {}
+                () = send_heartbeats(rpc) => {}
             }
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
-/// Who is silent for long is asked nothing any more.
-async fn live(rpc: &Rpc) {
-    let mut ticks = tokio::time::interval(HEARTBEAT);
+/// A producer that times out gets no more checks.
+async fn send_heartbeats(rpc: &Rpc) {
+    let mut ticks = tokio::time::interval(HEARTBEAT_INTERVAL);
     loop {
         ticks.tick().await;
-        // The stream tells whether anybody is there.
+        // A failed connection is detected on the telemetry stream.
         let _ = rpc.heartbeat(None, ClientType::Producer).await;
     }
 }
 
-/// Reads as fast as the cluster asks. What nobody has time for is let go, and asked again; if it waited
-/// here and on its way, its answer would be seconds late, and the question out of date.
-async fn hear(mut telemetry: Telemetry, questions: &mpsc::Sender<Question>) {
+/// Reads checks as they arrive, and drops them if the channel is full; the broker repeats them. A
+/// queued check would be stale, and its response seconds late.
+async fn forward_checks(mut telemetry: Telemetry, checks: &mpsc::Sender<Question>) {
     while let Ok(Some(command)) = telemetry.down.message().await {
-        let Some(Command::RecoverOrphanedTransactionCommand(asked)) = command.command else {
+        let Some(Command::RecoverOrphanedTransactionCommand(request)) = command.command else {
             continue;
         };
-        let message = asked.message.unwrap_or_default();
+        let message = request.message.unwrap_or_default();
         let message_id = message.system_properties.unwrap_or_default().message_id;
         let tx = body::message(&message.body).or_else(|| message_of(&message_id));
         let Some(tx) = tx else { continue };
-        let question = Question { tx, message_id, transaction: asked.transaction_id };
-        if let Err(TrySendError::Closed(_)) = questions.try_send(question) {
+        let check = Question { tx, message_id, transaction: request.transaction_id };
+        if let Err(TrySendError::Closed(_)) = checks.try_send(check) {
             return;
         }
     }

@@ -11,29 +11,30 @@ use super::outcome::Failure;
 use super::rpc::{Rpc, Telemetry};
 use super::settings::consumer;
 
-/// One member, as the access point that it talks to knows it.
+/// A member's registration at one access point.
 #[derive(Debug)]
 struct Registration {
     rpc: Rpc,
     closed: Arc<AtomicBool>,
-    reading: JoinHandle<()>,
+    reader: JoinHandle<()>,
 }
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        self.reading.abort();
+        self.reader.abort();
     }
 }
 
-/// The member that one client plays, if it does.
+/// The group members that one client has registered, if any.
 #[derive(Debug, Default)]
 pub(super) struct Members {
     registered: BTreeMap<String, Registration>,
 }
 
 impl Members {
-    /// The member's client at the access point of `rpc`, introduced there.
-    pub(super) async fn introduced(
+    /// Registers the member at the access point of `rpc`, or sends a heartbeat if it is registered
+    /// there. Returns its client.
+    pub(super) async fn register(
         &mut self,
         rpc: &Rpc,
         kind: v2::ClientType,
@@ -51,13 +52,13 @@ impl Members {
         let rpc = rpc.apart(member);
         let (_, telemetry) = rpc.telemetry(consumer(kind, group, topics)).await?;
         let closed = Arc::new(AtomicBool::new(false));
-        let reading = tokio::spawn(read(telemetry, Arc::clone(&closed)));
-        let registration = Registration { rpc: rpc.clone(), closed, reading };
+        let reader = tokio::spawn(read(telemetry, Arc::clone(&closed)));
+        let registration = Registration { rpc: rpc.clone(), closed, reader };
         self.registered.insert(member.to_owned(), registration);
         Ok(rpc)
     }
 
-    /// Says good-bye, through any access point.
+    /// Deregisters the member, through any access point.
     pub(super) async fn leave(
         &mut self,
         rpc: &Rpc,
@@ -70,15 +71,15 @@ impl Members {
         left
     }
 
-    /// Who asks through `rpc`: the member that is registered, if one is.
-    pub(super) fn speaking(&self, rpc: Rpc) -> Rpc {
+    /// `rpc` with the client id of the registered member, if there is one.
+    pub(super) fn as_member(&self, rpc: Rpc) -> Rpc {
         match self.registered.keys().next() {
             Some(member) => rpc.beside(member),
             None => rpc,
         }
     }
 
-    /// Is gone without a word.
+    /// Closes the member's stream without deregistering.
     pub(super) fn crash(&mut self, member: &str) {
         self.registered.remove(member);
     }

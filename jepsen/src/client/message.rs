@@ -26,24 +26,24 @@ pub fn normal_message(topic: &str, number: Message, body: Bytes) -> v2::Message 
     }
 }
 
-/// A time in ms since the epoch, as the protocol has it.
+/// Converts milliseconds since the epoch to a protobuf timestamp.
 ///
 /// # Panics
-/// When it is no date of this era.
+/// If the seconds overflow an `i64`.
 #[must_use]
 pub fn timestamp(ms: u64) -> prost_types::Timestamp {
-    let seconds = i64::try_from(ms / 1000).expect("a date of this era");
+    let seconds = i64::try_from(ms / 1000).expect("the seconds fit");
     let nanos = i32::try_from(ms % 1000).expect("below a thousand") * 1_000_000;
     prost_types::Timestamp { seconds, nanos }
 }
 
-/// An id as official clients make them: version 1, 34 upper-case hexadecimal digits.
+/// A message id in the official clients' format: version 1, 34 upper-case hexadecimal digits.
 #[must_use]
 pub fn id_of(message: Message) -> String {
     format!("01{:016X}{:016X}", std::process::id(), message.0)
 }
 
-/// The message that [`id_of`] named so, in this process.
+/// The inverse of [`id_of`], for ids from this process.
 #[must_use]
 pub fn message_of(id: &str) -> Option<Message> {
     let message = Message(u64::from_str_radix(id.get(18..)?, 16).ok()?);

@@ -7,17 +7,17 @@ use tonic::Status;
 
 use crate::class::{Class, Failed, classify};
 
-/// The metadata in which a server names the fate of a call that it answers with a gRPC error.
-const FATE: &str = "x-raftmq-fate";
+/// The metadata key in which a server reports the outcome of a call that fails with a gRPC error.
+const OUTCOME_KEY: &str = "x-raftmq-fate";
 
-/// Why there is no result.
+/// The outcome of a failed call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Failure {
-    /// It did not happen and will not, however often it is asked.
+    /// Not applied, and not retryable.
     Rejected { code: i32, message: String },
-    /// It did not happen; asking again may help.
+    /// Not applied, retryable.
     NotDone { code: i32, message: String },
-    /// It may have happened.
+    /// Indeterminate: it may have been applied.
     Unknown { code: i32, message: String },
 }
 
@@ -32,30 +32,30 @@ impl Failure {
         }
     }
 
-    /// What a payload status other than OK means.
+    /// Classifies a payload status other than OK.
     #[must_use]
     pub fn of_status(status: Option<&v2::Status>) -> Self {
         let Some(status) = status else {
-            return Self::Unknown { code: 0, message: "an answer without a status".into() };
+            return Self::Unknown { code: 0, message: "the response has no status".into() };
         };
-        Self::classed(Failed::Status(status.code), status.code, status.message.clone())
+        Self::classified(Failed::Status(status.code), status.code, status.message.clone())
     }
 
-    /// What a gRPC error means. Without a word from the server, only a connection that was never
-    /// made is certain not to have carried the call.
+    /// Classifies a gRPC error. Unless the server reports the outcome, only a refused connection is
+    /// a definite failure.
     #[must_use]
     pub fn of_error(error: &Status) -> Self {
         let code = error.code() as i32;
-        let fate = error.metadata().get(FATE).and_then(|f| f.to_str().ok());
+        let fate = error.metadata().get(OUTCOME_KEY).and_then(|f| f.to_str().ok());
         let failed = match fate {
             None if never_connected(error) => Failed::NeverConnected,
             fate => Failed::Grpc { code, fate },
         };
-        Self::classed(failed, -code, format!("{error:?}"))
+        Self::classified(failed, -code, format!("{error:?}"))
     }
 
-    fn classed(failed: Failed<'_>, code: i32, message: String) -> Self {
-        let again = match failed {
+    fn classified(failed: Failed<'_>, code: i32, message: String) -> Self {
+        let retryable = match failed {
             Failed::Status(code) => {
                 code == i32::from(v2::Code::HaNotAvailable)
                     || code == i32::from(v2::Code::TooManyRequests)
@@ -66,12 +66,12 @@ impl Failure {
         };
         match classify(failed) {
             Class::Info => Self::Unknown { code, message },
-            Class::Fail if again => Self::NotDone { code, message },
+            Class::Fail if retryable => Self::NotDone { code, message },
             Class::Fail => Self::Rejected { code, message },
         }
     }
 
-    /// What the caller can read.
+    /// The error message.
     #[must_use]
     pub fn message(&self) -> &str {
         match self {
@@ -97,7 +97,7 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Rejected { code, message } => write!(f, "rejected ({code}): {message}"),
-            Self::NotDone { code, message } => write!(f, "not done ({code}): {message}"),
+            Self::NotDone { code, message } => write!(f, "not applied ({code}): {message}"),
             Self::Unknown { code, message } => write!(f, "unknown ({code}): {message}"),
         }
     }

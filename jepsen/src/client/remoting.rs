@@ -51,15 +51,16 @@ const PREPARED: i32 = 4;
 const COMMIT: i32 = 8;
 const ROLLBACK: i32 = 12;
 
-/// The odds that a poll at the end of a queue changes its subscription, and then waits this long.
-const RESUBSCRIBES: f64 = 0.3;
+/// The probability that a poll at the end of a queue changes its subscription, and how long it then
+/// waits.
+const RESUBSCRIBE_PROBABILITY: f64 = 0.3;
 const POLL_WAIT_MS: u64 = 200;
 
 const PRODUCER_GROUP: &str = "tellers";
-/// Between the heartbeats of the producer that waits for transaction checks.
+/// For the producer that waits for transaction checks.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 
-/// What the remoting clients of a run share.
+/// State shared by the remoting clients of a run.
 #[derive(Debug)]
 pub struct RemotingState {
     keys: Vec<Queue>,
@@ -126,7 +127,7 @@ impl Remoting {
                 if entries.is_empty()
                     && corrupt.is_empty()
                     && group.is_none()
-                    && rand::random_bool(RESUBSCRIBES)
+                    && rand::random_bool(RESUBSCRIBE_PROBABILITY)
                 {
                     let next = self.resubscribe(at, *key, place.2).await?;
                     (entries, corrupt) =
@@ -150,7 +151,7 @@ impl Remoting {
                 Ok(Answer::Query { offset: self.committed(at, group, *key).await? })
             }
             Call::Receive { group, key, wait_ms, .. } => {
-                // It takes no message from anybody, whatever happened to its requests.
+                // A failed receive delivers no message, whichever of its requests were applied.
                 self.receive(at, group, *key, *wait_ms).await.map_err(not_applied)
             }
             Call::Ack { group, handle, .. } => self.ack(at, group, *handle).await,
@@ -183,8 +184,8 @@ impl Remoting {
         self.end(at, request, resolution).await
     }
 
-    /// Stays in the producer group, at one access point after the other, so that checks have a
-    /// receiver when the senders are gone. Ends when nobody takes checks any more.
+    /// Stays in the producer group, trying the access points in turn, so that checks have a
+    /// receiver after the senders have stopped. Returns when the channel for checks is closed.
     pub async fn listen(self, points: Vec<SocketAddr>) {
         let producers = json!([{ "groupName": PRODUCER_GROUP }]);
         let body = json!({ "clientID": self.id, "producerDataSet": producers }).to_string();
@@ -265,7 +266,7 @@ impl Remoting {
         Ok(Answer::Lookup { offset: found.map(|entry| entry.offset) })
     }
 
-    /// As a member of the group: the commit of a tool would replace a reset.
+    /// Commits as a member of the group: an admin tool's commit would replace a reset.
     async fn commit(
         &mut self,
         at: SocketAddr,
@@ -302,7 +303,7 @@ impl Remoting {
         Ok(Answer::Prepare {})
     }
 
-    /// Real clients send this one-way. With a response the checkers know more.
+    /// Real clients send this one-way. A response gives the checkers more information.
     async fn end(
         &mut self,
         at: SocketAddr,

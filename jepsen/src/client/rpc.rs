@@ -15,12 +15,11 @@ use tonic::{Request, Streaming};
 
 use crate::client::outcome::Failure;
 
-/// How long a call may take, long polls aside: what the official clients use.
+/// The deadline of a call other than a long poll, as in the official clients.
 pub const DEADLINE: Duration = Duration::from_secs(3);
-/// A connection that takes longer is given up.
-const CONNECT: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Larger than any message.
-const MAX_ANSWER: usize = 64 << 20;
+const MAX_MESSAGE_BYTES: usize = 64 << 20;
 
 /// A client with an id, at one access point.
 #[derive(Debug, Clone)]
@@ -45,8 +44,19 @@ impl Interceptor for Signer {
     }
 }
 
+/// Calls a method of the messaging service. Returns from the caller on a gRPC error.
+macro_rules! call {
+    ($rpc:ident.$method:ident($request:expr)) => {
+        call!($rpc.$method($request), DEADLINE)
+    };
+    ($rpc:ident.$method:ident($request:expr), $deadline:expr) => {{
+        let response = $rpc.messaging.clone().$method($rpc.request($request, $deadline)).await;
+        response.map_err(|error| Failure::of_error(&error))?.into_inner()
+    }};
+}
+
 impl Rpc {
-    /// Connects when it is first used.
+    /// Connects lazily.
     #[must_use]
     pub fn new(address: SocketAddr) -> Self {
         static COUNT: AtomicU32 = AtomicU32::new(0);
@@ -54,7 +64,7 @@ impl Rpc {
         Self::with_id(address, &format!("test@{}@{count}", std::process::id()))
     }
 
-    /// The same client at another access point, or a client with an id of the test's choice.
+    /// A client with the given id, which may also be in use at another access point.
     ///
     /// # Panics
     /// Never: an address makes a valid URI.
@@ -62,27 +72,27 @@ impl Rpc {
     pub fn with_id(address: SocketAddr, client_id: &str) -> Self {
         let channel = Endpoint::from_shared(format!("http://{address}"))
             .expect("an address makes a valid URI")
-            .connect_timeout(CONNECT)
+            .connect_timeout(CONNECT_TIMEOUT)
             .connect_lazy();
         let messaging = MessagingServiceClient::new(channel.clone())
-            .max_decoding_message_size(MAX_ANSWER)
-            .max_encoding_message_size(MAX_ANSWER);
+            .max_decoding_message_size(MAX_MESSAGE_BYTES)
+            .max_encoding_message_size(MAX_MESSAGE_BYTES);
         Self { client_id: client_id.to_owned(), address, messaging, channel, credentials: None }
     }
 
-    /// Signs with these credentials: everything but the calls of [`Self::admin`].
+    /// Signs all calls with these credentials, except those of [`Self::admin`].
     #[must_use]
     pub fn signing(self, credentials: Option<Credentials>) -> Self {
         Self { credentials, ..self }
     }
 
-    /// Another client of the same user, over a connection of its own.
+    /// A client with the same credentials and another id, on a new connection.
     #[must_use]
     pub fn apart(&self, client_id: &str) -> Self {
         Self::with_id(self.address, client_id).signing(self.credentials.clone())
     }
 
-    /// Another client over the same connection, as one process has them.
+    /// A client with another id on the same connection, like the clients of one process.
     #[must_use]
     pub fn beside(&self, client_id: &str) -> Self {
         Self { client_id: client_id.to_owned(), ..self.clone() }
@@ -112,7 +122,7 @@ impl Rpc {
         request
     }
 
-    /// The access point as the route is asked for it.
+    /// The access point, in the form that route queries carry.
     fn endpoints(&self) -> v2::Endpoints {
         let (host, port) = (self.address.ip().to_string(), i32::from(self.address.port()));
         let scheme =
@@ -125,11 +135,9 @@ impl Rpc {
             topic: Some(resource(topic)),
             endpoints: Some(self.endpoints()),
         };
-        let mut client = self.messaging.clone();
-        let answer = client.query_route(self.request(request, DEADLINE)).await;
-        let answer = answer.map_err(|e| Failure::of_error(&e))?.into_inner();
-        ok(answer.status.as_ref())?;
-        Ok(answer.message_queues)
+        let response = call!(self.query_route(request));
+        ok(response.status.as_ref())?;
+        Ok(response.message_queues)
     }
 
     pub async fn query_assignment(
@@ -142,32 +150,28 @@ impl Rpc {
             group: Some(resource(group)),
             endpoints: Some(self.endpoints()),
         };
-        let mut client = self.messaging.clone();
-        let answer = client.query_assignment(self.request(request, DEADLINE)).await;
-        let answer = answer.map_err(|e| Failure::of_error(&e))?.into_inner();
-        ok(answer.status.as_ref())?;
-        Ok(answer.assignments)
+        let response = call!(self.query_assignment(request));
+        ok(response.status.as_ref())?;
+        Ok(response.assignments)
     }
 
-    /// Sends already built messages; the entries correspond to them one by one.
+    /// Sends the messages, and returns one entry for each.
     pub async fn send(
         &self,
         messages: &[v2::Message],
         deadline: Duration,
     ) -> Result<Vec<v2::SendResultEntry>, Failure> {
         let request = v2::SendMessageRequest::of(messages);
-        let mut client = self.messaging.clone();
-        let answer = client.send_message(self.request(request, deadline)).await;
-        let answer = answer.map_err(|e| Failure::of_error(&e))?.into_inner();
-        ok(answer.status.as_ref())?;
-        assert_eq!(answer.entries.len(), messages.len(), "one entry per message");
-        for entry in &answer.entries {
+        let response = call!(self.send_message(request), deadline);
+        ok(response.status.as_ref())?;
+        assert_eq!(response.entries.len(), messages.len(), "one entry per message");
+        for entry in &response.entries {
             ok(entry.status.as_ref())?;
         }
-        Ok(answer.entries)
+        Ok(response.entries)
     }
 
-    /// Commits a transaction or rolls it back; `Unspecified` says that the producer does not know.
+    /// Commits or rolls back a transaction. `Unspecified` means that the producer does not know.
     pub async fn end_transaction(
         &self,
         topic: &str,
@@ -180,12 +184,10 @@ impl Rpc {
             resolution: resolution.into(),
             ..Default::default()
         };
-        let mut client = self.messaging.clone();
-        let answer = client.end_transaction(self.request(request, DEADLINE)).await;
-        ok(answer.map_err(|e| Failure::of_error(&e))?.into_inner().status.as_ref())
+        ok(call!(self.end_transaction(request)).status.as_ref())
     }
 
-    /// Says how a transaction ended, because the server asked.
+    /// Responds to a transaction check.
     pub async fn answer_check(
         &self,
         topic: &str,
@@ -201,26 +203,21 @@ impl Rpc {
             source: v2::TransactionSource::SourceServerCheck.into(),
             ..Default::default()
         };
-        let mut client = self.messaging.clone();
-        let answer = client.end_transaction(self.request(request, DEADLINE)).await;
-        ok(answer.map_err(|e| Failure::of_error(&e))?.into_inner().status.as_ref())
+        ok(call!(self.end_transaction(request)).status.as_ref())
     }
 
-    /// Takes a delayed message back; its id.
+    /// Recalls a delayed message, and returns its id.
     pub async fn recall(&self, topic: &str, handle: &str) -> Result<String, Failure> {
         let request = v2::RecallMessageRequest {
             topic: Some(resource(topic)),
             recall_handle: handle.to_owned(),
         };
-        let mut client = self.messaging.clone();
-        let answer = client.recall_message(self.request(request, DEADLINE)).await;
-        let answer = answer.map_err(|e| Failure::of_error(&e))?.into_inner();
-        ok(answer.status.as_ref())?;
-        Ok(answer.message_id)
+        let response = call!(self.recall_message(request));
+        ok(response.status.as_ref())?;
+        Ok(response.message_id)
     }
 
-    /// What one receive brings, which may be nothing; `poll` is how long the server may wait for a
-    /// message.
+    /// Receives once, and may return no messages. `poll` is the long-polling timeout.
     pub async fn receive(
         &self,
         mut request: v2::ReceiveMessageRequest,
@@ -229,20 +226,22 @@ impl Rpc {
         use v2::receive_message_response::Content;
 
         request.long_polling_timeout = Some(duration(poll));
-        let mut client = self.messaging.clone();
-        let answer = client.receive_message(self.request(request, poll + DEADLINE)).await;
-        let mut stream = answer.map_err(|e| Failure::of_error(&e))?.into_inner();
+        let mut stream = call!(self.receive_message(request), poll + DEADLINE);
         let (mut messages, mut status) = (Vec::new(), None);
         while let Some(part) = stream.message().await.map_err(|e| Failure::of_error(&e))? {
             match part.content {
-                Some(Content::Status(told)) => status = Some(told),
+                Some(Content::Status(value)) => status = Some(value),
                 Some(Content::Message(message)) => messages.push(decode(message)?),
                 Some(Content::DeliveryTimestamp(_)) | None => {}
             }
         }
         let code = status.as_ref().map(|status| status.code);
-        let good = [v2::Code::Ok, v2::Code::MessageNotFound].map(|code| Some(i32::from(code)));
-        if good.contains(&code) { Ok(messages) } else { Err(Failure::of_status(status.as_ref())) }
+        let success = [v2::Code::Ok, v2::Code::MessageNotFound].map(|code| Some(i32::from(code)));
+        if success.contains(&code) {
+            Ok(messages)
+        } else {
+            Err(Failure::of_status(status.as_ref()))
+        }
     }
 
     pub async fn ack(
@@ -257,16 +256,14 @@ impl Rpc {
             topic: Some(resource(topic)),
             entries,
         };
-        let mut client = self.messaging.clone();
-        let answer = client.ack_message(self.request(request, DEADLINE)).await;
-        let answer = answer.map_err(|e| Failure::of_error(&e))?.into_inner();
-        if answer.entries.len() != expected {
-            return Err(Failure::of_status(answer.status.as_ref()));
+        let response = call!(self.ack_message(request));
+        if response.entries.len() != expected {
+            return Err(Failure::of_status(response.status.as_ref()));
         }
-        Ok(answer.entries)
+        Ok(response.entries)
     }
 
-    /// The new handle.
+    /// Returns the new receipt handle.
     pub async fn change_invisible_duration(
         &self,
         group: &str,
@@ -282,14 +279,12 @@ impl Rpc {
             invisible_duration: Some(duration(invisible)),
             ..Default::default()
         };
-        let mut client = self.messaging.clone();
-        let answer = client.change_invisible_duration(self.request(request, DEADLINE)).await;
-        let answer = answer.map_err(|e| Failure::of_error(&e))?.into_inner();
-        ok(answer.status.as_ref())?;
-        Ok(answer.receipt_handle)
+        let response = call!(self.change_invisible_duration(request));
+        ok(response.status.as_ref())?;
+        Ok(response.receipt_handle)
     }
 
-    /// Forwards a message to the dead-letter queue; the code of the answer.
+    /// Forwards a message to the dead-letter queue, and returns the response code.
     pub async fn give_up(
         &self,
         group: &str,
@@ -303,16 +298,13 @@ impl Rpc {
             message_id: entry.message_id,
             ..Default::default()
         };
-        let mut client = self.messaging.clone();
-        let request = self.request(request, DEADLINE);
-        let answer = client.forward_message_to_dead_letter_queue(request).await;
-        let answer = answer.map_err(|e| Failure::of_error(&e))?.into_inner();
-        ok(answer.status.as_ref())?;
+        let response = call!(self.forward_message_to_dead_letter_queue(request));
+        ok(response.status.as_ref())?;
         Ok(v2::Code::Ok.into())
     }
 
-    /// Opens a telemetry stream with `settings` and returns the answered settings and the stream,
-    /// which the caller keeps for as long as the client is to live.
+    /// Opens a telemetry stream with `settings`. Returns the server's settings and the stream,
+    /// which must stay open for the client to stay registered.
     pub async fn telemetry(
         &self,
         settings: v2::Settings,
@@ -320,19 +312,20 @@ impl Rpc {
         let (up, queue) = tokio::sync::mpsc::channel(4);
         let command = v2::telemetry_command::Command::Settings(settings);
         let command = v2::TelemetryCommand { status: None, command: Some(command) };
-        up.send(command).await.expect("the receiver is here");
+        up.send(command).await.expect("the receiver is in scope");
         let queue = tokio_stream::wrappers::ReceiverStream::new(queue);
-        let mut client = self.messaging.clone();
         let year = Duration::from_secs(365 * 24 * 3600);
-        let answer = client.telemetry(self.request(queue, year)).await;
-        let mut down = answer.map_err(|e| Failure::of_error(&e))?.into_inner();
+        let mut down = call!(self.telemetry(queue), year);
         let first = tokio::time::timeout(DEADLINE, down.message()).await;
-        let first = first.map_err(|_| unanswered())?.map_err(|e| Failure::of_error(&e))?;
+        let first = first.map_err(|_| timed_out())?.map_err(|e| Failure::of_error(&e))?;
         match first.and_then(|c| c.command) {
             Some(v2::telemetry_command::Command::Settings(merged)) => {
                 Ok((merged, Telemetry { _up: up, down }))
             }
-            other => Err(Failure::Unknown { code: 0, message: format!("{other:?} for settings") }),
+            other => Err(Failure::Unknown {
+                code: 0,
+                message: format!("expected settings, got {other:?}"),
+            }),
         }
     }
 
@@ -340,9 +333,7 @@ impl Rpc {
         &self,
         request: v2::SyncLiteSubscriptionRequest,
     ) -> Result<(), Failure> {
-        let mut client = self.messaging.clone();
-        let answer = client.sync_lite_subscription(self.request(request, DEADLINE)).await;
-        ok(answer.map_err(|e| Failure::of_error(&e))?.into_inner().status.as_ref())
+        ok(call!(self.sync_lite_subscription(request)).status.as_ref())
     }
 
     pub async fn heartbeat(
@@ -351,19 +342,15 @@ impl Rpc {
         kind: v2::ClientType,
     ) -> Result<(), Failure> {
         let request = v2::HeartbeatRequest { group: group.map(resource), client_type: kind.into() };
-        let mut client = self.messaging.clone();
-        let answer = client.heartbeat(self.request(request, DEADLINE)).await;
-        ok(answer.map_err(|e| Failure::of_error(&e))?.into_inner().status.as_ref())
+        ok(call!(self.heartbeat(request)).status.as_ref())
     }
 
     pub async fn notify_client_termination(&self, group: Option<&str>) -> Result<(), Failure> {
         let request = v2::NotifyClientTerminationRequest { group: group.map(resource) };
-        let mut client = self.messaging.clone();
-        let answer = client.notify_client_termination(self.request(request, DEADLINE)).await;
-        ok(answer.map_err(|e| Failure::of_error(&e))?.into_inner().status.as_ref())
+        ok(call!(self.notify_client_termination(request)).status.as_ref())
     }
 
-    /// Up to 32 messages from an offset on, and where to go on.
+    /// Pulls up to 32 messages from `offset`, and returns them with the next offset.
     pub async fn pull(
         &self,
         group: &str,
@@ -374,7 +361,7 @@ impl Rpc {
         self.pull_some(group, queue, (offset, 32), wait).await
     }
 
-    /// Up to so many messages from an offset on, and where to go on.
+    /// Like [`Self::pull`], for up to `batch` messages.
     pub async fn pull_some(
         &self,
         group: &str,
@@ -391,15 +378,13 @@ impl Rpc {
             filter_expression: None,
             long_polling_timeout: Some(duration(wait)),
         };
-        let mut client = self.messaging.clone();
-        let answer = client.pull_message(self.request(request, wait + DEADLINE)).await;
-        let mut parts = answer.map_err(|e| Failure::of_error(&e))?.into_inner();
+        let mut parts = call!(self.pull_message(request), wait + DEADLINE);
         let (mut status, mut messages, mut next) = (None, Vec::new(), offset);
         while let Some(part) = parts.message().await.map_err(|e| Failure::of_error(&e))? {
             match part.content {
-                Some(Content::Status(told)) => status = Some(told),
+                Some(Content::Status(value)) => status = Some(value),
                 Some(Content::Message(message)) => messages.push(decode(message)?),
-                Some(Content::NextOffset(told)) => next = told,
+                Some(Content::NextOffset(value)) => next = value,
                 None => {}
             }
         }
@@ -418,19 +403,15 @@ impl Rpc {
     ) -> Result<(), Failure> {
         let (group, message_queue) = (Some(resource(group)), Some(queue.clone()));
         let request = v2::UpdateOffsetRequest { group, message_queue, offset };
-        let mut client = self.messaging.clone();
-        let answer = client.update_offset(self.request(request, DEADLINE)).await;
-        ok(answer.map_err(|e| Failure::of_error(&e))?.into_inner().status.as_ref())
+        ok(call!(self.update_offset(request)).status.as_ref())
     }
 
     pub async fn get_offset(&self, group: &str, queue: &v2::MessageQueue) -> Result<i64, Failure> {
         let (group, message_queue) = (Some(resource(group)), Some(queue.clone()));
         let request = v2::GetOffsetRequest { group, message_queue };
-        let mut client = self.messaging.clone();
-        let answer = client.get_offset(self.request(request, DEADLINE)).await;
-        let answer = answer.map_err(|e| Failure::of_error(&e))?.into_inner();
-        ok(answer.status.as_ref())?;
-        Ok(answer.offset)
+        let response = call!(self.get_offset(request));
+        ok(response.status.as_ref())?;
+        Ok(response.offset)
     }
 
     /// The offset at one end of a queue.
@@ -444,11 +425,9 @@ impl Rpc {
             query_offset_policy: policy.into(),
             timestamp: None,
         };
-        let mut client = self.messaging.clone();
-        let answer = client.query_offset(self.request(request, DEADLINE)).await;
-        let answer = answer.map_err(|e| Failure::of_error(&e))?.into_inner();
-        ok(answer.status.as_ref())?;
-        Ok(answer.offset)
+        let response = call!(self.query_offset(request));
+        ok(response.status.as_ref())?;
+        Ok(response.offset)
     }
 
     /// The admin service at the same address, unsigned.
@@ -476,12 +455,12 @@ impl Rpc {
 #[derive(Debug)]
 pub struct Telemetry {
     _up: tokio::sync::mpsc::Sender<v2::TelemetryCommand>,
-    /// What the server sends next.
+    /// Commands from the server.
     pub down: Streaming<v2::TelemetryCommand>,
 }
 
-fn unanswered() -> Failure {
-    Failure::Unknown { code: 0, message: "no answer within the deadline".into() }
+fn timed_out() -> Failure {
+    Failure::Unknown { code: 0, message: "no response within the deadline".into() }
 }
 
 fn decode(message: Bytes) -> Result<v2::Message, Failure> {
@@ -504,7 +483,7 @@ pub fn resource(name: &str) -> v2::Resource {
 }
 
 /// # Panics
-/// When it is longer than centuries.
+/// If the duration does not fit the protobuf type.
 #[must_use]
 pub fn duration(duration: Duration) -> prost_types::Duration {
     duration.try_into().expect("durations in tests are short")

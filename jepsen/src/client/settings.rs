@@ -14,10 +14,7 @@ pub fn puller(group: &str, topics: &[String]) -> v2::Settings {
 pub(super) fn consumer(kind: v2::ClientType, group: &str, topics: &[String]) -> v2::Settings {
     let entry = |topic: &String| v2::SubscriptionEntry {
         topic: Some(resource(topic)),
-        expression: Some(v2::FilterExpression {
-            r#type: v2::FilterType::Tag.into(),
-            expression: "*".into(),
-        }),
+        expression: Some(all_tags()),
     };
     v2::Settings {
         client_type: Some(kind.into()),
@@ -28,6 +25,10 @@ pub(super) fn consumer(kind: v2::ClientType, group: &str, topics: &[String]) -> 
         })),
         ..Default::default()
     }
+}
+
+pub(super) fn all_tags() -> v2::FilterExpression {
+    v2::FilterExpression { r#type: v2::FilterType::Tag.into(), expression: "*".into() }
 }
 
 /// A producer for these topics.

@@ -8,13 +8,13 @@ use proto::users::{
     users_client::UsersClient,
 };
 
-use super::administration::{bounded, refused};
+use super::administration::{check_error, timed};
 use super::message::normal_message;
 use super::outcome::Failure;
 use super::rpc::{DEADLINE, Rpc};
 use crate::history::{Answer, Message, Revocation};
 
-/// The topic that users are granted. Nobody reads it.
+/// The topic that users are granted access to. It has no consumers.
 pub const PROBED_TOPIC: &str = "acl-probed";
 const SECRET_KEY: &str = "of-every-tenant";
 /// Producers are numbered from 1.
@@ -32,7 +32,7 @@ pub(super) async fn grant(rpc: &Rpc, user: &str) -> Result<Answer, Failure> {
 
 pub(super) async fn revoke(rpc: &Rpc, user: &str, by: Revocation) -> Result<Answer, Failure> {
     let unchanged = UserUpdate::default();
-    let how = match by {
+    let revocation = match by {
         Revocation::DeleteUser => Change::Delete(true),
         Revocation::DisableUser => Change::Update(UserUpdate { disabled: Some(true), ..unchanged }),
         Revocation::DeletePolicies => Change::DeletePolicies(Resources::default()),
@@ -41,15 +41,15 @@ pub(super) async fn revoke(rpc: &Rpc, user: &str, by: Revocation) -> Result<Answ
             Change::Update(UserUpdate { secret, ..unchanged })
         }
     };
-    change(rpc, user, how).await.map(|()| Answer::Revoke {})
+    change(rpc, user, revocation).await.map(|()| Answer::Revoke {})
 }
 
 async fn change(rpc: &Rpc, user: &str, change: Change) -> Result<(), Failure> {
     let request = ChangeUserRequest { name: user.to_owned(), change: Some(change) };
-    refused(bounded(UsersClient::new(rpc.signed_channel()).change_user(request)).await?.error)
+    check_error(timed(UsersClient::new(rpc.signed_channel()).change_user(request)).await?.error)
 }
 
-/// A route query is authorized by the node that is asked, a send by the leader too.
+/// A route query is authorized by the receiving node; a send also by the leader.
 pub(super) async fn probe(rpc: Rpc, user: &str, route: bool) -> Result<Answer, Failure> {
     static SENT: AtomicU32 = AtomicU32::new(0);
     let rpc = rpc.signing(Some(Credentials::new(user, SECRET_KEY)));

@@ -7,37 +7,39 @@ use std::time::Duration;
 use proto::admin;
 use proto::v2;
 
-use super::administration::{add, bounded, extend, list, parked, read, refused, remove, write};
+use super::administration::{add, check_error, extend, list, parked, read, remove, timed, write};
 use super::membership::Members;
 use super::message::{id_of, normal_message, timestamp};
 use super::outcome::Failure;
-use super::parameters::{BODY, READERS, RECEIVED, body_of};
+use super::parameters::{BODY, READERS, RECEIVE_BATCH, body_of};
 use super::remoting::{Remoting, RemotingState};
 use super::rpc::{DEADLINE, Rpc, duration, resource};
+use super::settings::all_tags;
 use super::users::{grant, probe, revoke};
 use super::{body, lite};
 use crate::history::{
     Answer, Call, Change, Delivery, Entry, Key, Message, Plan, Queue, Resolution,
 };
 
-/// Messages of one poll at most.
+/// Maximum messages per poll.
 const BATCH: i32 = 32;
-/// Messages of one poll of who has much to read.
-const ALL: i32 = 1024;
+/// The same for a reader with a backlog.
+const CATCH_UP_BATCH: i32 = 1024;
 
-/// What clients were told and need again: handles, ids of transactions. Shared by all of a run.
+/// State shared by all clients of a run: the queues, and the handles and transaction ids from
+/// earlier responses.
 #[derive(Debug)]
 pub struct Known {
     keys: Vec<Queue>,
     /// Groups that read by offset.
     pulling: Vec<String>,
-    words: Mutex<Words>,
+    tokens: Mutex<Tokens>,
     /// Present if clients speak remoting.
     remoting: Option<Arc<RemotingState>>,
 }
 
 #[derive(Debug, Default)]
-struct Words {
+struct Tokens {
     handles: BTreeMap<String, u64>,
     receipts: BTreeMap<u64, Receipt>,
     recalls: BTreeMap<Message, String>,
@@ -52,28 +54,28 @@ struct Receipt {
 }
 
 impl Known {
-    /// Nothing yet but what was planned.
+    /// The initial state for gRPC clients.
     #[must_use]
     pub fn new(plan: &Plan) -> Arc<Self> {
         Self::with_remoting(plan, None)
     }
 
-    /// The same for clients that speak remoting, if there is a state for them.
+    /// Like [`Self::new`]. Clients use the remoting protocol if `remoting` is given.
     #[must_use]
     pub fn with_remoting(plan: &Plan, remoting: Option<Arc<RemotingState>>) -> Arc<Self> {
         let pulling = plan.groups.iter().filter(|group| group.pulls);
         let pulling = pulling.map(|group| group.name.clone()).collect();
-        Arc::new(Self { keys: plan.keys.clone(), pulling, words: Mutex::default(), remoting })
+        Arc::new(Self { keys: plan.keys.clone(), pulling, tokens: Mutex::default(), remoting })
     }
 
-    /// How many queues there are.
+    /// The number of queues.
     #[must_use]
     pub fn count(&self) -> u32 {
         u32::try_from(self.keys.len()).unwrap_or(u32::MAX)
     }
 
-    fn words(&self) -> MutexGuard<'_, Words> {
-        self.words.lock().expect("no holder panics")
+    fn tokens(&self) -> MutexGuard<'_, Tokens> {
+        self.tokens.lock().expect("no holder panics")
     }
 
     fn queue(&self, key: Key) -> &Queue {
@@ -87,16 +89,16 @@ impl Known {
     }
 
     /// The number that stands for a handle in the history.
-    fn number(&self, receipt: Receipt) -> u64 {
-        let mut words = self.words();
-        let next = words.handles.len() as u64 + 1;
-        let number = *words.handles.entry(receipt.handle.clone()).or_insert(next);
-        words.receipts.insert(number, receipt);
+    fn handle_number(&self, receipt: Receipt) -> u64 {
+        let mut tokens = self.tokens();
+        let next = tokens.handles.len() as u64 + 1;
+        let number = *tokens.handles.entry(receipt.handle.clone()).or_insert(next);
+        tokens.receipts.insert(number, receipt);
         number
     }
 
     fn receipt(&self, number: u64) -> Receipt {
-        self.words().receipts.get(&number).cloned().expect("a handle that was given")
+        self.tokens().receipts.get(&number).cloned().expect("a handle from an earlier response")
     }
 }
 
@@ -107,15 +109,14 @@ pub struct Wire {
     points: Vec<(String, Rpc)>,
     at: usize,
     members: Members,
-    /// Messages of one poll at most.
-    polls: i32,
+    poll_batch: i32,
     remoting: Option<Remoting>,
     /// It has subscribed to the lite topics of its consumer group.
     subscribed: bool,
 }
 
 impl Wire {
-    /// A client that begins at the `at`-th of the access points.
+    /// A client that starts at the access point with index `at`.
     #[must_use]
     pub fn new(known: &Arc<Known>, points: Vec<(String, Rpc)>, at: usize) -> Self {
         let known = Arc::clone(known);
@@ -126,35 +127,35 @@ impl Wire {
             points,
             at,
             members: Members::default(),
-            polls: BATCH,
+            poll_batch: BATCH,
             remoting,
             subscribed: false,
         }
     }
 
-    /// Reads much at a time, as who is far behind does.
+    /// Switches to large polls, to read a backlog.
     pub fn catch_up(&mut self) {
-        self.polls = ALL;
+        self.poll_batch = CATCH_UP_BATCH;
     }
 
-    /// Goes to another access point.
+    /// Switches to the next access point.
     pub fn move_on(&mut self) {
         self.at += 1;
     }
 
-    /// Goes to this access point.
+    /// Switches to this access point.
     pub fn move_to(&mut self, at: usize) {
         self.at = at;
     }
 
-    /// Whom it talks to.
+    /// The name of the current access point.
     #[must_use]
     pub fn point(&self) -> &str {
         &self.points[self.at % self.points.len()].0
     }
 
     fn rpc(&self) -> Rpc {
-        self.members.speaking(self.points[self.at % self.points.len()].1.clone())
+        self.members.as_member(self.points[self.at % self.points.len()].1.clone())
     }
 
     fn wire_queue(&self, key: Key) -> v2::MessageQueue {
@@ -168,14 +169,15 @@ impl Wire {
         }
     }
 
-    /// Asks once. Local calls (what a producer decides) need nobody.
+    /// Performs an operation once, without retries. A producer's decision is local and sends no
+    /// request.
     pub async fn perform(&mut self, call: &Call) -> Result<Answer, Failure> {
         let rpc = self.rpc();
         // A decision is local, and only the admin API lists parked transactions.
         if let Some(remoting) = &mut self.remoting
             && !matches!(call, Call::Decide { .. } | Call::Parked {})
         {
-            return remoting.perform(rpc.address(), call, self.polls).await;
+            return remoting.perform(rpc.address(), call, self.poll_batch).await;
         }
         match call {
             Call::Send { key, ids, message_group, deliver_at } => {
@@ -187,11 +189,12 @@ impl Wire {
                 self.poll(&rpc, *key, from.unwrap_or(0), group).await
             }
             Call::MaxOffset { key } => {
-                let offset = self.bound(&rpc, *key, v2::QueryOffsetPolicy::End).await?;
+                let offset = self.query_offset(&rpc, *key, v2::QueryOffsetPolicy::End).await?;
                 Ok(Answer::MaxOffset { offset })
             }
             Call::MinOffset { key } => {
-                let offset = self.bound(&rpc, *key, v2::QueryOffsetPolicy::Beginning).await?;
+                let offset =
+                    self.query_offset(&rpc, *key, v2::QueryOffsetPolicy::Beginning).await?;
                 Ok(Answer::MinOffset { offset })
             }
             Call::Lookup { key, id } => self.lookup(&rpc, *key, *id).await,
@@ -241,7 +244,7 @@ impl Wire {
             Call::Probe { user, route } => probe(rpc, user, *route).await,
             Call::Check { .. } | Call::Cas { .. } => Err(Failure::Rejected {
                 code: 0,
-                message: "no request of the protocol does this".into(),
+                message: "the protocol has no request for this operation".into(),
             }),
         }
     }
@@ -259,7 +262,7 @@ impl Wire {
             .iter()
             .map(|id| {
                 let mut message = normal_message(topic, *id, body_of(*id));
-                let properties = message.system_properties.as_mut().expect("it was built so");
+                let properties = message.system_properties.as_mut().expect("set by normal_message");
                 properties.keys = vec![id.to_string()];
                 properties.queue_id = i32::try_from(*queue).unwrap_or(i32::MAX);
                 if let Some(group) = message_group {
@@ -276,9 +279,9 @@ impl Wire {
             .collect();
         let entries = rpc.send(&messages, DEADLINE).await?;
         if deliver_at.is_some() {
-            let mut words = self.known.words();
+            let mut tokens = self.known.tokens();
             for (id, entry) in ids.iter().zip(&entries) {
-                words.recalls.insert(*id, entry.recall_handle.clone());
+                tokens.recalls.insert(*id, entry.recall_handle.clone());
             }
             return Ok(Answer::Send { offsets: Vec::new() });
         }
@@ -287,7 +290,8 @@ impl Wire {
 
     async fn recall(&self, rpc: &Rpc, id: Message) -> Result<Answer, Failure> {
         const TOO_LATE: i32 = v2::Code::PreconditionFailed as i32;
-        let handle = self.known.words().recalls.get(&id).cloned().expect("it was acknowledged");
+        let handle =
+            self.known.tokens().recalls.get(&id).cloned().expect("the send was acknowledged");
         match rpc.recall(self.topic_of("delay"), &handle).await {
             Ok(_) => Ok(Answer::Recall { done: true }),
             Err(Failure::Rejected { code: TOO_LATE, .. }) => Ok(Answer::Recall { done: false }),
@@ -295,7 +299,7 @@ impl Wire {
         }
     }
 
-    /// The topic of the workload of this name: workloads whose calls do not name a queue have one.
+    /// The topic of this workload. A workload whose operations name no queue has only one.
     fn topic_of(&self, workload: &str) -> &str {
         let mut topics = self.known.keys.iter().map(|queue| &queue.topic);
         topics.find(|topic| topic.starts_with(workload)).map_or("", String::as_str)
@@ -304,7 +308,7 @@ impl Wire {
     async fn poll(&self, rpc: &Rpc, key: Key, from: u64, group: &str) -> Result<Answer, Failure> {
         let queue = self.wire_queue(key);
         let (messages, _) =
-            rpc.pull_some(group, &queue, (signed(from), self.polls), Duration::ZERO).await?;
+            rpc.pull_some(group, &queue, (signed(from), self.poll_batch), Duration::ZERO).await?;
         let (mut entries, mut corrupt) = (Vec::new(), Vec::new());
         for message in messages {
             let properties = message.system_properties.unwrap_or_default();
@@ -317,7 +321,7 @@ impl Wire {
         Ok(Answer::Poll { entries, corrupt })
     }
 
-    async fn bound(
+    async fn query_offset(
         &self,
         rpc: &Rpc,
         key: Key,
@@ -342,9 +346,9 @@ impl Wire {
             max: 1,
             ..Default::default()
         };
-        let answer = bounded(rpc.signed_admin().query_messages(request)).await?;
-        refused(answer.error)?;
-        Ok(Answer::Lookup { offset: answer.messages.first().map(|m| m.offset) })
+        let response = timed(rpc.signed_admin().query_messages(request)).await?;
+        check_error(response.error)?;
+        Ok(Answer::Lookup { offset: response.messages.first().map(|m| m.offset) })
     }
 
     async fn receive(
@@ -359,11 +363,8 @@ impl Wire {
         let request = v2::ReceiveMessageRequest {
             group: Some(resource(group)),
             message_queue: Some(self.wire_queue(key)),
-            filter_expression: Some(v2::FilterExpression {
-                r#type: v2::FilterType::Tag.into(),
-                expression: "*".into(),
-            }),
-            batch_size: RECEIVED,
+            filter_expression: Some(all_tags()),
+            batch_size: RECEIVE_BATCH,
             invisible_duration: Some(duration(Duration::from_millis(invisible_ms))),
             attempt_id: attempt_id.cloned(),
             ..Default::default()
@@ -375,16 +376,17 @@ impl Wire {
                 corrupt.push(properties.message_id);
                 continue;
             };
-            let handle = self.known.number(Receipt {
+            let handle = self.known.handle_number(Receipt {
                 handle: properties.receipt_handle.unwrap_or_default(),
                 message_id: properties.message_id,
                 topic: topic.clone(),
             });
-            // All queues of a topic are looked at, that which was asked for first.
-            let lies = self.known.key_of(&topic, properties.queue_id).filter(|lies| *lies != key);
+            // The broker scans all queues of the topic, starting with the requested one.
+            let actual =
+                self.known.key_of(&topic, properties.queue_id).filter(|actual| *actual != key);
             deliveries.push(Delivery {
                 id,
-                key: lies,
+                key: actual,
                 offset: properties.queue_offset.map(unsigned),
                 handle,
                 attempt: properties.delivery_attempt.unwrap_or(0).try_into().unwrap_or(0),
@@ -416,7 +418,7 @@ impl Wire {
         let topic = receipt.topic.clone();
         let changed =
             rpc.change_invisible_duration(group, &topic, entry(&receipt), invisible).await?;
-        let handle = self.known.number(Receipt { handle: changed, ..receipt });
+        let handle = self.known.handle_number(Receipt { handle: changed, ..receipt });
         Ok(Answer::ChangeInvisible { handle })
     }
 
@@ -433,7 +435,7 @@ impl Wire {
         loop {
             let (messages, after) = match rpc.pull(READERS, &queue, next, Duration::ZERO).await {
                 Ok(read) => read,
-                // Nothing was ever given up.
+                // The topic does not exist before the first dead letter.
                 Err(Failure::Rejected { code: NO_TOPIC, .. }) if next == 0 => break,
                 Err(failure) => return Err(failure),
             };
@@ -447,10 +449,10 @@ impl Wire {
     }
 
     async fn committed(&self, rpc: &Rpc, group: &str, key: Key) -> Result<Option<u64>, Failure> {
-        const NEVER: i32 = v2::Code::OffsetNotFound as i32;
+        const NO_OFFSET: i32 = v2::Code::OffsetNotFound as i32;
         match rpc.get_offset(group, &self.wire_queue(key)).await {
             Ok(offset) => Ok(Some(unsigned(offset))),
-            Err(Failure::Rejected { code: NEVER, .. }) => Ok(None),
+            Err(Failure::Rejected { code: NO_OFFSET, .. }) => Ok(None),
             Err(failure) => Err(failure),
         }
     }
@@ -458,16 +460,16 @@ impl Wire {
     async fn prepare(&self, rpc: &Rpc, key: Key, tx: Message) -> Result<Answer, Failure> {
         let topic = &self.known.queue(key).topic;
         let mut message = normal_message(topic, tx, body::of(tx, BODY));
-        let properties = message.system_properties.as_mut().expect("it was built so");
+        let properties = message.system_properties.as_mut().expect("set by normal_message");
         properties.message_type = v2::MessageType::Transaction.into();
         let entries = rpc.send(&[message], DEADLINE).await?;
         let transaction = entries.first().map(|e| e.transaction_id.clone()).unwrap_or_default();
-        self.known.words().transactions.insert(tx, transaction);
+        self.known.tokens().transactions.insert(tx, transaction);
         Ok(Answer::Prepare {})
     }
 
     async fn end(&self, rpc: &Rpc, tx: Message, resolution: Resolution) -> Result<Answer, Failure> {
-        let transaction = self.known.words().transactions.get(&tx).cloned();
+        let transaction = self.known.tokens().transactions.get(&tx).cloned();
         let transaction = transaction.expect("its half message was acknowledged");
         rpc.end_transaction(self.topic_of("txn"), &transaction, wire_resolution(resolution))
             .await?;
@@ -477,13 +479,13 @@ impl Wire {
     fn topics_of(&self, group: &str) -> Vec<String> {
         let mut topics: Vec<String> = self.known.keys.iter().map(|q| q.topic.clone()).collect();
         topics.dedup();
-        // The group of a workload begins with the workload's name, as its topics do.
+        // A workload's group and topics all start with its name.
         let workload = group.split('-').next().unwrap_or_default();
         topics.retain(|topic| topic.starts_with(workload));
         topics
     }
 
-    /// What kind of consumer the members of a group are.
+    /// The client type of a group's members.
     fn kind(&self, group: &str) -> v2::ClientType {
         match self.known.pulling.iter().any(|pulling| pulling == group) {
             true => v2::ClientType::PullConsumer,
@@ -501,7 +503,7 @@ impl Wire {
         let topics = self.topics_of(group);
         match change {
             Change::Join => {
-                self.members.introduced(rpc, self.kind(group), member, group, &topics).await?;
+                self.members.register(rpc, self.kind(group), member, group, &topics).await?;
             }
             Change::Leave => self.members.leave(rpc, member, group).await?,
             Change::Crash => self.members.crash(member),
@@ -516,7 +518,7 @@ impl Wire {
         member: &str,
     ) -> Result<Answer, Failure> {
         let topics = self.topics_of(group);
-        let own = self.members.introduced(rpc, self.kind(group), member, group, &topics).await?;
+        let own = self.members.register(rpc, self.kind(group), member, group, &topics).await?;
         let mut keys = Vec::new();
         for topic in &topics {
             for assignment in own.query_assignment(topic, group).await? {
@@ -528,11 +530,11 @@ impl Wire {
     }
 
     async fn route(&self, rpc: &Rpc) -> Result<Answer, Failure> {
-        let answer =
-            bounded(rpc.signed_admin().cluster_status(admin::ClusterStatusRequest {})).await?;
-        refused(answer.error)?;
-        // By its address: its id is another one once it lost its disk.
-        let leader = answer.groups.first().and_then(|group| {
+        let response =
+            timed(rpc.signed_admin().cluster_status(admin::ClusterStatusRequest {})).await?;
+        check_error(response.error)?;
+        // Match by address, because a node's id changes when it loses its disk.
+        let leader = response.groups.first().and_then(|group| {
             let leader = group.members.iter().find(|node| node.node_id == group.leader_id)?;
             let at = |(_, rpc): &&(String, Rpc)| rpc.address().to_string() == leader.client_address;
             self.points.iter().find(at).map(|(name, _)| name.clone())
@@ -549,7 +551,7 @@ fn entry(receipt: &Receipt) -> v2::AckMessageEntry {
     }
 }
 
-/// As the protocol has it.
+/// Converts a resolution to its protobuf value.
 #[must_use]
 pub fn wire_resolution(resolution: Resolution) -> v2::TransactionResolution {
     match resolution {
@@ -559,7 +561,7 @@ pub fn wire_resolution(resolution: Resolution) -> v2::TransactionResolution {
     }
 }
 
-/// An offset of the wire; one that no queue can have where it is negative.
+/// Converts a wire offset. A negative one maps to an offset that no queue reaches.
 fn unsigned(offset: i64) -> u64 {
     u64::try_from(offset).unwrap_or(i64::MAX.unsigned_abs())
 }

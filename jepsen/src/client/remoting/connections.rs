@@ -1,4 +1,4 @@
-//! A client's remoting connections: one to each access point, with any number of requests in flight.
+//! A client's remoting connections: one per access point, each with many requests in flight.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -27,8 +27,8 @@ const CHECK_TRANSACTION_STATE: i32 = 39;
 
 /// Response codes that say "not applied, retryable": busy, not available, pull again.
 const RETRYABLE: [i32; 3] = [2, 14, 20];
-/// Those of a refusal: not supported, illegal message, no permission, no such topic, no such group,
-/// invalid parameter. Any other code leaves the outcome unknown.
+/// Response codes of a rejection: not supported, illegal message, no permission, no such topic, no
+/// such group, invalid parameter. Any other code leaves the outcome unknown.
 const REFUSED: [i32; 6] = [3, 13, 16, 17, 26, 29];
 
 #[derive(Debug)]
@@ -177,7 +177,7 @@ async fn read(
                 // The caller may have been cancelled.
                 let _ = lock(awaited).as_mut()?.remove(&frame.opaque)?.send(frame);
             } else if let Some(check) = transaction_check(&frame) {
-                // The server repeats a check that finds no room.
+                // If the channel is full, the server repeats the check later.
                 let _ = checks.try_send(check);
             }
         }

@@ -16,7 +16,7 @@ pub(super) struct Lock {
 pub(super) struct Locks {
     pub(super) attempts: usize,
     pub(super) held: Option<Lock>,
-    /// Those that the server may hold for this client, although it does not use them.
+    /// Locks that the server may hold for this client, although it does not use them.
     pub(super) in_doubt: VecDeque<Lock>,
     /// The queue and offset of each delivery under the held lock, by its handle.
     pub(super) delivered: BTreeMap<u64, (Key, u64)>,

@@ -12,12 +12,12 @@ use serde_json::{Value, json};
 use super::locks::Lock;
 use super::{Remoting, malformed};
 use crate::client::Failure;
-use crate::client::parameters::RECEIVED;
+use crate::client::parameters::RECEIVE_BATCH;
 use crate::history::{Answer, Delivery, Key};
 
 const LOCK: i32 = 41;
 const UNLOCK: i32 = 42;
-/// Locks in doubt that are remembered; older ones lapse by themselves.
+/// Maximum number of locks in doubt that are tracked; older ones expire on the server.
 const MAX_IN_DOUBT: usize = 16;
 
 impl Remoting {
@@ -34,7 +34,7 @@ impl Remoting {
         }
         self.lock(at, group, key).await?;
         let from = self.committed(at, group, key).await?.unwrap_or(0);
-        let (entries, corrupt) = self.pull(at, (group, key, from), RECEIVED, wait_ms).await?;
+        let (entries, corrupt) = self.pull(at, (group, key, from), RECEIVE_BATCH, wait_ms).await?;
         let deliveries = entries.into_iter().map(|entry| {
             let handle = self.state.handles.fetch_add(1, Ordering::Relaxed);
             self.locks.delivered.insert(handle, (key, entry.offset));
@@ -62,7 +62,8 @@ impl Remoting {
             self.locks.held = Some(lock);
             return Ok(());
         }
-        // The holder may be this client. A lock stays in doubt after that: its request may yet come.
+        // The holder may be this client. A lock stays in doubt after the unlock, because its
+        // request may still arrive.
         let suspects: Vec<&Lock> = self.locks.in_doubt.iter().filter(|it| it.key == key).collect();
         if !suspects.is_empty() {
             let suspect = suspects[rand::random_range(0..suspects.len())];
