@@ -8,4 +8,4 @@ mod tool;
 pub use hold::{COMMAND as HOLD_PACKETS, Hold, Late, hold};
 pub use rules::{Cut, Rules, packets};
 pub use switch::Switch;
-pub use tool::{command, output, run, run_input};
+pub use tool::{command, output, run, run_input, unshare_arguments};

@@ -112,8 +112,8 @@ pub fn install_go() -> PathBuf {
         .join("client")
 }
 
-/// Installs the wheel of the C++ client, and returns its interpreter and our script. The gRPC client
-/// has the same module name, so each has its own virtual environment.
+/// Installs the wheel of the C++ client, and returns its interpreter and our script. The gRPC
+/// client has the same module name, so each has its own virtual environment.
 #[must_use]
 pub fn install_python() -> (PathBuf, PathBuf) {
     let sources = binaries::repository().join("tests/clients/classic-python");

@@ -88,7 +88,7 @@ impl Plan {
         self
     }
 
-    /// Gives each node a machine of its own in this network.
+    /// Runs each node in its own namespace of this network.
     #[must_use]
     pub fn apart(mut self, network: Network) -> Self {
         self.network = Some(network);
@@ -139,12 +139,12 @@ impl Plan {
 pub struct Cluster {
     pub nameservers: Vec<NameServer>,
     pub groups: Vec<BrokerGroup>,
-    /// Of all groups.
+    /// The replicas of all groups.
     pub nodes: Vec<Arc<Node>>,
     pub ledger: Arc<Ledger>,
     pub scratch: Scratch,
     pub host: Host,
-    /// Of the first group.
+    /// The name of the first group.
     pub broker_name: String,
     settings: Vec<(String, String)>,
     finished: bool,
@@ -210,7 +210,7 @@ impl Cluster {
             scratch,
         };
         for addresses in addresses.chunks(addresses.len() / usize::from(plan.groups)) {
-            cluster.describe_group(addresses);
+            cluster.configure_group(addresses);
         }
         if let Some(network) = &plan.network {
             for (number, node) in (1..).zip(&cluster.nodes) {
@@ -222,25 +222,23 @@ impl Cluster {
     }
 
     /// Adds a broker group with replicas at these addresses, without starting it.
-    fn describe_group(&mut self, addresses: &[Addresses]) {
+    fn configure_group(&mut self, addresses: &[Addresses]) {
         let name = match u8::try_from(self.groups.len()).expect("few groups") {
             0 => self.broker_name.clone(),
             further => format!("broker-{}", char::from(b'a' + further)),
         };
         let peers = arguments::peers((1..).zip(addresses.iter().map(|a| a.raft)));
         let node = |(id, addresses): (u64, &Addresses)| {
-            let path = |end: &str| self.scratch.path().join(format!("{name}-{id}{end}"));
-            Arc::new(Node::new(
-                id,
-                *addresses,
-                path(""),
-                path(".log"),
-                self.arguments(&name, &peers),
-            ))
+            self.new_node(&name, id, *addresses, self.arguments(&name, &peers))
         };
         let nodes: Vec<_> = (1..).zip(addresses).map(node).collect();
         self.nodes.extend(nodes.iter().cloned());
         self.groups.push(BrokerGroup { name, nodes, peers });
+    }
+
+    fn new_node(&self, group: &str, id: u64, at: Addresses, arguments: Vec<OsString>) -> Arc<Node> {
+        let path = |suffix: &str| self.scratch.path().join(format!("{group}-{id}{suffix}"));
+        Arc::new(Node::new(id, at, path(""), path(".log"), arguments))
     }
 
     /// Starts a further broker group of this many replicas and waits for its leader.
@@ -255,7 +253,7 @@ impl Cluster {
     pub fn lay_out_group(&mut self, brokers: usize) -> &BrokerGroup {
         let beside = |_| Addresses::beside(self.host.free_port(), self.host);
         let addresses: Vec<_> = (0..brokers).map(beside).collect();
-        self.describe_group(&addresses);
+        self.configure_group(&addresses);
         self.groups.last().expect("it was added")
     }
 
@@ -278,11 +276,10 @@ impl Cluster {
         let addresses = Addresses::beside(self.host.free_port(), self.host);
         let members = group.nodes.iter().filter(|node| node.is_running());
         let members: Vec<SocketAddr> = members.map(|node| node.addresses.raft).collect();
-        let name = group.name.clone();
-        let path = |end: &str| self.scratch.path().join(format!("{name}-{id}{end}"));
-        let mut arguments = self.arguments_of(&name, arguments::join(&members, addresses.raft));
+        let mut arguments =
+            self.arguments_of(&group.name, arguments::join(&members, addresses.raft));
         arguments.extend(arguments::settings(settings));
-        let node = Arc::new(Node::new(id, addresses, path(""), path(".log"), arguments));
+        let node = self.new_node(&group.name, id, addresses, arguments);
         node.start();
         self.groups[0].nodes.push(Arc::clone(&node));
         self.nodes.push(Arc::clone(&node));
@@ -294,9 +291,9 @@ impl Cluster {
     pub fn forget(&mut self, id: u64) {
         self.groups[0].nodes.retain(|node| node.id != id);
         let name = self.broker_name.clone();
-        let is_it =
+        let is_removed =
             |node: &Arc<Node>| node.id == id && node.directory().ends_with(format!("{name}-{id}"));
-        self.nodes.retain(|node| !is_it(node));
+        self.nodes.retain(|node| !is_removed(node));
     }
 
     /// The arguments that all replicas share, with this name and these peers.
@@ -411,14 +408,14 @@ impl Cluster {
         if known < expected { Err(format!("{node:?} knows {known} broker groups")) } else { Ok(()) }
     }
 
-    /// Sets a consumer group up, in every broker group.
+    /// Configures a consumer group on every broker group.
     ///
     /// # Panics
     /// When it is refused.
     pub async fn consumer_group(&self, config: admin::GroupConfig) {
         let (leader, _) = self.leader().await;
         let put = admin::PutGroupRequest { config: Some(config) };
-        let response = leader.rpc().admin().put_group(put).await.expect("an answer").into_inner();
+        let response = leader.rpc().admin().put_group(put).await.expect("a response").into_inner();
         assert_eq!(response.error, None);
     }
 
@@ -447,7 +444,7 @@ impl Cluster {
     /// committed, and checks that their states are equal.
     ///
     /// # Panics
-    /// When they do not get there, or differ.
+    /// If they do not catch up in time, or differ.
     pub async fn replicas_agree(&self) {
         for group in &self.groups {
             group.replicas_agree().await;
@@ -479,21 +476,21 @@ impl Cluster {
         }
     }
 
-    /// The end of every test: replicas are equal, nothing panicked, everything is stopped and
-    /// removed.
+    /// Ends a test: checks that the replicas agree and that nothing panicked, stops all processes
+    /// and removes their data.
     ///
     /// # Panics
-    /// When that is not so.
+    /// If a check fails.
     pub async fn finish(mut self) {
         self.replicas_agree().await;
         self.no_panics();
         self.finished = true;
     }
 
-    /// A complete check: each of `groups` reads everything, the ledger holds, the replicas agree.
+    /// Drains the topic for each of `groups`, checks the history, and calls [`Self::finish`].
     ///
     /// # Panics
-    /// When that is not so.
+    /// If a check fails.
     pub async fn finish_with_everything_received(self, topic: &str, groups: &[&str]) -> Verdict {
         let drain = async |group| self.consumer(group, topic).receives_everything(DRAIN).await;
         join_all(groups.iter().copied().map(drain)).await;

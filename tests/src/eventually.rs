@@ -8,9 +8,9 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// Calls `probe` until it succeeds, and returns its value.
 ///
 /// # Panics
-/// After `budget`, with `what` and the last error of `probe`.
+/// After `budget`, with `condition` and the last error of `probe`.
 pub async fn eventually<T>(
-    what: &str,
+    condition: &str,
     budget: Duration,
     mut probe: impl AsyncFnMut() -> Result<T, String>,
 ) -> T {
@@ -18,9 +18,9 @@ pub async fn eventually<T>(
     loop {
         match probe().await {
             Ok(found) => return found,
-            Err(instead) => assert!(
+            Err(error) => assert!(
                 start.elapsed() < budget,
-                "{what}: not within {budget:?}; at last: {instead}"
+                "{condition}: timed out after {budget:?}; last error: {error}"
             ),
         }
         tokio::time::sleep(PAUSE).await;
@@ -30,16 +30,16 @@ pub async fn eventually<T>(
 /// Calls `probe` repeatedly for the duration of `window`, to check that a condition keeps holding.
 ///
 /// # Panics
-/// As soon as `probe` fails, with `what` and the error.
+/// As soon as `probe` fails, with `condition` and the error.
 pub async fn throughout(
-    what: &str,
+    condition: &str,
     window: Duration,
     mut probe: impl AsyncFnMut() -> Result<(), String>,
 ) {
     let start = Instant::now();
     while start.elapsed() < window {
-        if let Err(instead) = probe().await {
-            panic!("{what}: not any more after {:?}: {instead}", start.elapsed());
+        if let Err(error) = probe().await {
+            panic!("{condition}: stopped holding after {:?}: {error}", start.elapsed());
         }
         tokio::time::sleep(PAUSE).await;
     }

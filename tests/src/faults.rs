@@ -58,7 +58,7 @@ pub async fn break_and_heal(cluster: &Cluster, seed: u64, duration: Duration) ->
         }
         let fault = bag.swap_remove(random.random_range(0..bag.len()));
         cluster.ledger.fault(format!("{fault:?}"));
-        inflict(cluster, fault).await;
+        inject(cluster, fault).await;
         pause(&mut random, 300..2500).await;
         cluster.heal();
         cluster.ledger.fault("healed");
@@ -74,7 +74,7 @@ async fn pause(random: &mut StdRng, ms: std::ops::Range<u64>) {
     tokio::time::sleep(Duration::from_millis(random.random_range(ms))).await;
 }
 
-async fn inflict(cluster: &Cluster, fault: Fault) {
+async fn inject(cluster: &Cluster, fault: Fault) {
     let (leader, _) = cluster.leader().await;
     match fault {
         Fault::KillLeader => leader.kill(),

@@ -43,7 +43,7 @@ impl Mount {
         std::fs::rename(directory, &aside).expect("the directory moves");
         let mount = Self::new(bytes);
         run(&["cp", "-a", &format!("{}/.", aside.display())], mount.0.path());
-        std::fs::remove_dir_all(&aside).expect("what was copied can go");
+        std::fs::remove_dir_all(&aside).expect("the copied directory can be removed");
         mount.serve(directory);
         mount
     }

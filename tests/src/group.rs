@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::eventually;
 use crate::node::Node;
-use crate::status::{Role, Status};
+use crate::status::{self, Status};
 use crate::timeouts::{CATCH_UP, ELECTION};
 
 /// A broker group.
@@ -30,28 +30,25 @@ impl BrokerGroup {
     /// # Panics
     /// When there is none in time.
     pub async fn leader_after(&self, term: u64) -> (Arc<Node>, Status) {
-        let what = format!("{} has a leader after term {term}", self.name);
-        eventually(&what, ELECTION, async || {
-            let mut best: Option<(Arc<Node>, Status)> = None;
-            let mut said = String::new();
+        let condition = format!("{} has a leader after term {term}", self.name);
+        eventually(&condition, ELECTION, async || {
+            let (mut statuses, mut report) = (Vec::new(), String::new());
             for node in &self.nodes {
-                match node.status().await {
-                    Ok(status) => {
-                        said.push_str(&format!("{status}; "));
-                        let newer = best.as_ref().is_none_or(|(_, b)| b.term < status.term);
-                        if status.role == Role::Leader && status.term > term && newer {
-                            best = Some((Arc::clone(node), status));
-                        }
-                    }
-                    Err(error) => said.push_str(&format!("{node:?}: {error:#}; ")),
-                }
+                let status = node.status().await;
+                report.push_str(&match &status {
+                    Ok(status) => format!("{status}; "),
+                    Err(error) => format!("{node:?}: {error:#}; "),
+                });
+                statuses.push(status.ok());
             }
-            best.ok_or(said)
+            let leader = status::leader(&statuses).filter(|(_, status)| status.term > term);
+            let (index, status) = leader.ok_or(report)?;
+            Ok((Arc::clone(&self.nodes[index]), status.clone()))
         })
         .await
     }
 
-    /// The running replicas that do not lead.
+    /// The running replicas other than the leader.
     pub async fn followers(&self) -> Vec<Arc<Node>> {
         let (leader, _) = self.leader().await;
         self.nodes.iter().filter(|n| n.id != leader.id && n.is_active()).cloned().collect()
@@ -87,13 +84,13 @@ impl BrokerGroup {
     /// checks that their states are equal. Nothing to do while none runs.
     ///
     /// # Panics
-    /// When they do not get there, or differ.
+    /// If they do not catch up in time, or differ.
     pub async fn replicas_agree(&self) {
         if !self.nodes.iter().any(|node| node.is_active()) {
             return;
         }
-        let what = format!("all replicas of {} apply the same", self.name);
-        eventually(&what, CATCH_UP, async || {
+        let condition = format!("the replicas of {} converge", self.name);
+        eventually(&condition, CATCH_UP, async || {
             let mut seen: Vec<(u64, u64, String)> = Vec::new();
             for node in self.nodes.iter().filter(|n| n.is_active()) {
                 let (applied, digest) =
@@ -103,7 +100,7 @@ impl BrokerGroup {
             let (Some(low), Some(high)) =
                 (seen.iter().map(|s| s.1).min(), seen.iter().map(|s| s.1).max())
             else {
-                return Err("no replica runs".to_owned());
+                return Err("no replica is running".to_owned());
             };
             if low != high {
                 return Err(format!("applied {seen:?}"));

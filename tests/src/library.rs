@@ -132,7 +132,7 @@ impl Library {
         eventually(&format!("{} is ready", language.name()), START, async || {
             let reports = library.reports.lock().expect("no holder panics");
             assert!(!reports.ended, "it ended:\n{}", library.complaints());
-            if reports.ready { Ok(()) } else { Err("it says nothing".to_owned()) }
+            if reports.ready { Ok(()) } else { Err("not ready".to_owned()) }
         })
         .await;
         library
@@ -144,10 +144,10 @@ impl Library {
         tail(&fs::read_to_string(&self.errors).unwrap_or_default())
     }
 
-    async fn call(&self, what: &str, mut arguments: Value) -> Result<Value, Refusal> {
+    async fn call(&self, method: &str, mut arguments: Value) -> Result<Value, Refusal> {
         let n = self.count.fetch_add(1, Ordering::Relaxed);
         arguments["n"] = json!(n);
-        arguments["do"] = json!(what);
+        arguments["do"] = json!(method);
         let (sender, response) = oneshot::channel();
         self.reports.lock().expect("no holder panics").waiting.insert(n, sender);
         let line = format!("{arguments}\n");
@@ -156,7 +156,7 @@ impl Library {
             Err(_) => Err(Refusal::Hangs),
             Ok(Ok(response)) => response.result(),
             Ok(Err(_)) => {
-                panic!("{}: ended during {what}:\n{}", self.language.name(), self.complaints())
+                panic!("{}: exited during {method}:\n{}", self.language.name(), self.complaints())
             }
         }
     }
@@ -261,7 +261,7 @@ impl Producer<'_> {
     }
 
     /// # Errors
-    /// When the library complains.
+    /// If the library reports an error.
     pub async fn close(self) -> Result<(), Refusal> {
         self.library.call("close", json!({"client": self.name})).await.map(drop)
     }
@@ -330,7 +330,7 @@ impl Simple<'_> {
     }
 
     /// # Errors
-    /// When the library complains.
+    /// If the library reports an error.
     pub async fn close(self) -> Result<(), Refusal> {
         self.library.call("close", json!({"client": self.name})).await.map(drop)
     }
@@ -351,7 +351,7 @@ impl Push<'_> {
     }
 
     /// # Errors
-    /// When the library complains.
+    /// If the library reports an error.
     pub async fn close(self) -> Result<(), Refusal> {
         self.library.call("close", json!({"client": self.name})).await.map(drop)
     }
@@ -370,7 +370,7 @@ fn too_late(refusal: &Refusal) -> bool {
 /// Reads the program's reports, and copies all its output to `file` for debugging.
 async fn listen(output: ChildStdout, reports: Arc<Mutex<Reports>>, file: PathBuf) {
     use std::io::Write;
-    let mut copy = fs::File::create(file).expect("a file for what the client prints");
+    let mut copy = fs::File::create(file).expect("a file for the client's output");
     let mut lines = BufReader::new(output).lines();
     while let Ok(Some(line)) = lines.next_line().await {
         let _ = writeln!(copy, "{line}");
@@ -380,7 +380,7 @@ async fn listen(output: ChildStdout, reports: Arc<Mutex<Reports>>, file: PathBuf
         match report["event"].as_str() {
             Some("ready") => reports.ready = true,
             Some("answer") => {
-                let response: Response = serde_json::from_value(report).expect("an answer");
+                let response: Response = serde_json::from_value(report).expect("a response");
                 if let Some(sender) = reports.waiting.remove(&response.n) {
                     // A caller that no longer waits has already returned `Refusal::Hangs`.
                     let _ = sender.send(response);

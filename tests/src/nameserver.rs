@@ -9,9 +9,8 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use crate::binaries;
-use crate::eventually;
 use crate::http;
-use crate::process::{Process, resident_memory};
+use crate::process::{Process, resident_memory, wait_for_exit};
 use crate::rpc::Rpc;
 
 /// A NameServer.
@@ -52,16 +51,13 @@ impl NameServer {
         self.start();
     }
 
-    /// Waits until the process ended on its own.
+    /// Waits for the process to exit.
     ///
     /// # Panics
     /// When it does not within `budget`.
     pub async fn exit(&self, budget: Duration) -> ExitStatus {
-        eventually("the NameServer ends", budget, async || {
-            let ended = self.process().exit_now().map_err(|e| e.to_string())?;
-            ended.ok_or_else(|| "it runs".to_owned())
-        })
-        .await
+        let exit = wait_for_exit("the NameServer", budget, || self.process().exit_now());
+        exit.await.expect("the NameServer exits")
     }
 
     #[must_use]
@@ -75,8 +71,8 @@ impl NameServer {
 
     /// The `/status` endpoint: groups and leaders.
     pub async fn status(&self) -> Result<serde_json::Value> {
-        let page = http::get_async(self.metrics, "/status").await?;
-        serde_json::from_str(&page).with_context(|| page)
+        let body = http::get_async(self.metrics, "/status").await?;
+        serde_json::from_str(&body).with_context(|| body)
     }
 
     /// One value of `/metrics`.

@@ -11,8 +11,7 @@ use std::net::Ipv4Addr;
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use jepsen::net::{Cut, Rules, Switch};
-use rustix::process::geteuid;
+use jepsen::net::{Cut, Rules, Switch, unshare_arguments};
 
 use crate::slots::alone;
 
@@ -46,7 +45,7 @@ pub fn in_own_network<F: Future<Output = ()>>(test: &str, body: impl FnOnce(Netw
 /// As [`in_own_network`].
 pub fn on_loopback_only(test: &str, body: impl Future<Output = ()>) {
     if std::env::var_os(INSIDE).is_none() {
-        // A name that no test has would run nothing, and pass.
+        // A wrong name would run no test, and pass.
         let thread = std::thread::current();
         assert!(thread.name().is_some_and(|name| name == test || name == "main"), "not {test}");
         return run_inside(test);
@@ -58,20 +57,16 @@ pub fn on_loopback_only(test: &str, body: impl Future<Output = ()>) {
 
 fn run_inside(test: &str) {
     let _alone = futures::executor::block_on(alone());
-    let mut command = Command::new("unshare");
-    command.args(["--net", "--mount"]);
-    if !geteuid().is_root() {
-        command.args(["--user", "--map-root-user"]);
-    }
-    let status = command
-        .arg(std::env::current_exe().expect("a process knows its program"))
+    let status = Command::new("unshare")
+        .args(unshare_arguments())
+        .arg(std::env::current_exe().expect("the path of the test binary"))
         .args([test, "--exact", "--include-ignored", "--nocapture", "--test-threads=1"])
         .env(INSIDE, "1")
         .stdin(Stdio::null())
         .status();
     match status {
         Ok(status) => assert!(status.success(), "{test}: {status}"),
-        Err(error) => panic!("unshare, of the package util-linux: {error}"),
+        Err(error) => panic!("failed to run unshare (package util-linux): {error}"),
     }
 }
 
@@ -94,12 +89,12 @@ impl Network {
         self.switch.address(machine(node))
     }
 
-    /// Gives a node its machine, plugged into the switch.
+    /// Creates a node's network namespace, and connects it to the switch.
     ///
     /// # Panics
-    /// When that is refused.
+    /// If the system tool fails.
     pub fn add(&self, node: u64) {
-        self.switch.plug_in(machine(node)).expect("one more machine");
+        self.switch.plug_in(machine(node)).expect("a network namespace");
     }
 
     /// The command prefix that runs a binary on a node's machine.
@@ -111,20 +106,20 @@ impl Network {
     /// Cuts the link between two nodes. The test reaches both.
     ///
     /// # Panics
-    /// When that is refused.
+    /// If the system tool fails.
     pub fn cut(&self, one: u64, other: u64) {
         let mut cuts = self.cuts.lock().unwrap_or_else(PoisonError::into_inner);
         cuts.extend(Cut::between(self.address(one), self.address(other)));
-        self.rules.set(0, "cut", cuts.clone()).expect("a cut");
+        self.rules.set(0, "cut", cuts.clone()).expect("a drop rule");
     }
 
     /// Restores all links.
     ///
     /// # Panics
-    /// When that is refused.
+    /// If the system tool fails.
     pub fn mend(&self) {
         self.cuts.lock().unwrap_or_else(PoisonError::into_inner).clear();
-        self.rules.clear().expect("no cuts");
+        self.rules.clear().expect("the drop rules are removed");
     }
 }
 

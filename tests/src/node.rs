@@ -10,19 +10,19 @@ use std::sync::{Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use jepsen::db::arguments::replica;
+use jepsen::db::arguments::{CLIENT_PORT, METRICS_PORT, RAFT_PORT, replica};
 use raftmq_client::Credentials;
 
 use crate::address::Host;
 use crate::binaries;
 use crate::eventually;
 use crate::http;
-use crate::process::Process;
+use crate::process::{self, Process, wait_for_exit};
 use crate::rpc::Rpc;
 use crate::status::Status;
 use crate::timeouts::CATCH_UP;
 
-/// How long an orderly stop may take.
+/// Timeout of a graceful shutdown.
 pub const STOP: Duration = Duration::from_secs(15);
 
 /// The listen addresses of one replica.
@@ -40,11 +40,11 @@ impl Addresses {
         Self { client, raft: host.free_port(), metrics: host.free_port() }
     }
 
-    /// The usual ports of a broker that has a machine of its own.
+    /// The ports of a broker that has its own network namespace.
     #[must_use]
     pub fn at(machine: Ipv4Addr) -> Self {
         let port = |port| SocketAddr::from((machine, port));
-        Self { client: port(8081), raft: port(40911), metrics: port(5557) }
+        Self { client: port(CLIENT_PORT), raft: port(RAFT_PORT), metrics: port(METRICS_PORT) }
     }
 }
 
@@ -116,30 +116,18 @@ impl Node {
         self.process().resume();
     }
 
-    /// SIGTERM, and waits for the end.
+    /// Sends SIGTERM and waits for the exit.
     ///
     /// # Panics
-    /// When it does not end on its own.
+    /// If it does not exit in time.
     pub async fn stop(&self) -> ExitStatus {
         self.process().terminate();
-        self.exit(STOP).await.expect("an orderly stop")
+        self.exit(STOP).await.expect("a graceful shutdown")
     }
 
-    /// Waits until the process ended on its own.
+    /// Waits for the process to exit.
     pub async fn exit(&self, budget: Duration) -> Result<ExitStatus> {
-        let start = std::time::Instant::now();
-        loop {
-            // The lock is not held while waiting, so that other tasks can inspect the node.
-            let ended = self.process().exit_now()?;
-            match ended {
-                Some(status) => return Ok(status),
-                None => anyhow::ensure!(
-                    start.elapsed() < budget,
-                    "{self:?} still runs after {budget:?}"
-                ),
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        wait_for_exit(&format!("{self:?}"), budget, || self.process().exit_now()).await
     }
 
     /// Kill, then start.
@@ -148,12 +136,12 @@ impl Node {
         self.start();
     }
 
-    /// Removes everything that the node had on disk; it must be down.
+    /// Deletes the node's data. It must be down.
     ///
     /// # Panics
-    /// When it runs.
+    /// If it is running.
     pub fn wipe(&self) {
-        assert!(!self.is_running(), "{self:?} runs");
+        assert!(!self.is_running(), "{self:?} is running");
         fs::remove_dir_all(&self.directory).expect("the data directory can be removed");
     }
 
@@ -162,11 +150,10 @@ impl Node {
         self.process().is_running()
     }
 
-    /// Runs and is not paused.
+    /// Whether it is running and not paused.
     #[must_use]
     pub fn is_active(&self) -> bool {
-        let mut process = self.process();
-        process.is_running() && !process.is_paused()
+        self.process().is_active()
     }
 
     /// The node's status; an error when it is down, paused or not ready.
@@ -178,10 +165,10 @@ impl Node {
 
     /// Waits until the process has written this text, beyond the first `before` bytes of its log.
     pub async fn says(&self, before: usize, text: &str) {
-        eventually(&format!("{self:?} says {text:?}"), CATCH_UP, async || {
+        eventually(&format!("{self:?} logs {text:?}"), CATCH_UP, async || {
             let log = self.process().log();
-            let said = log[before.min(log.len())..].contains(text);
-            if said { Ok(()) } else { Err(self.process().tail()) }
+            let logged = log[before.min(log.len())..].contains(text);
+            if logged { Ok(()) } else { Err(self.process().tail()) }
         })
         .await;
     }
@@ -224,9 +211,13 @@ impl Node {
         self.io("write_bytes")
     }
 
+    fn pid(&self) -> Result<u32> {
+        self.process().pid().context("not running")
+    }
+
     /// A counter of the process's `/proc/PID/io`.
     pub fn io(&self, key: &str) -> Result<u64> {
-        let pid = self.process().pid().context("not running")?;
+        let pid = self.pid()?;
         let io = fs::read_to_string(format!("/proc/{pid}/io")).context("per-process counters")?;
         let line = io.lines().find_map(|l| l.strip_prefix(key)?.strip_prefix(": "));
         Ok(line.with_context(|| format!("no {key} in the counters"))?.parse()?)
@@ -234,32 +225,29 @@ impl Node {
 
     /// Resident memory in bytes.
     pub fn memory(&self) -> Result<u64> {
-        let pid = self.process().pid().context("not running")?;
-        crate::process::resident_memory(pid)
+        process::resident_memory(self.pid()?)
     }
 
     /// The highest resident memory so far.
     pub fn peak_memory(&self) -> Result<u64> {
-        let pid = self.process().pid().context("not running")?;
-        crate::process::peak_memory(pid)
+        process::peak_memory(self.pid()?)
     }
 
     /// Resident memory without mapped files.
     pub fn anonymous_memory(&self) -> Result<u64> {
-        let pid = self.process().pid().context("not running")?;
-        crate::process::anonymous_memory(pid)
+        process::anonymous_memory(self.pid()?)
     }
 }
 
-/// One value of the `/metrics` there, summed over its labels.
-pub(crate) async fn metric(page: SocketAddr, name: &str) -> Result<f64> {
-    let page = http::get_async(page, "/metrics").await?;
-    let values = page
-        .lines()
-        .filter(|line| line.strip_prefix(name).is_some_and(|rest| rest.starts_with(['{', ' '])));
-    let values: Vec<f64> = values.filter_map(|l| l.rsplit(' ').next()?.parse().ok()).collect();
-    anyhow::ensure!(!values.is_empty(), "no metric {name}");
-    Ok(values.iter().sum())
+/// One value of the `/metrics` at this address, summed over its labels.
+pub(crate) async fn metric(address: SocketAddr, name: &str) -> Result<f64> {
+    let metrics = http::get_async(address, "/metrics").await?;
+    let labelled = format!("{name}{{");
+    http::samples(&metrics)
+        .filter(|(series, _)| *series == name || series.starts_with(&labelled))
+        .map(|(_, value)| value)
+        .reduce(|sum, value| sum + value)
+        .with_context(|| format!("no metric {name}"))
 }
 
 impl fmt::Debug for Node {

@@ -1,5 +1,5 @@
-//! S3-compatible servers, which `.ci/object-stores` installs. They have fixed ports, and belong in a
-//! network namespace with nothing but loopback.
+//! S3-compatible servers, which `.ci/object-stores` installs. They have fixed ports, and belong in
+//! a network namespace with nothing but loopback.
 
 use std::path::Path;
 use std::time::Duration;

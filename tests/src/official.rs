@@ -58,7 +58,7 @@ impl Language {
     /// A command that runs the client; the mode and the options are still to be added.
     ///
     /// # Panics
-    /// When the client cannot be installed, with what is missing.
+    /// If the client cannot be installed. The message names the missing tool.
     pub(crate) fn command(self) -> tokio::process::Command {
         let installed = self.installed();
         match self {
@@ -76,7 +76,8 @@ impl Language {
             Self::Rust => {
                 let mut command =
                     tokio::process::Command::new(installed.join("debug/official-rust-client"));
-                // Each Telemetry stream that the server ends keeps one of its threads busy for good.
+                // Each Telemetry stream that the server closes keeps one of its threads busy
+                // forever.
                 command.env("TOKIO_WORKER_THREADS", "16");
                 command
             }
@@ -148,7 +149,7 @@ pub(crate) fn install_node(sources: &Path, directory: PathBuf) -> PathBuf {
 /// compiles faster.
 ///
 /// # Panics
-/// When it cannot be built, with what is missing.
+/// If it cannot be built. The message names the missing tool.
 #[must_use]
 pub fn fast_rust_client() -> PathBuf {
     let directory = binaries::target().join("clients/rust-release");
@@ -198,7 +199,7 @@ pub struct Line {
 #[derive(Debug)]
 pub struct Official {
     pub language: Language,
-    what: String,
+    name: String,
     child: tokio::process::Child,
     reader: Option<tokio::task::JoinHandle<()>>,
     lines: Arc<Mutex<Vec<Line>>>,
@@ -207,7 +208,7 @@ pub struct Official {
 
 impl fmt::Display for Official {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.what)
+        f.write_str(&self.name)
     }
 }
 
@@ -244,8 +245,8 @@ impl Official {
         let lines = Arc::new(Mutex::new(Vec::new()));
         let reports = home.join(format!("{mode}.stdout"));
         let reader = Some(tokio::spawn(read(output, Arc::clone(&lines), reports)));
-        let what = format!("{} {mode}", language.name());
-        Self { language, what, child, reader, lines, errors }
+        let name = format!("{} {mode}", language.name());
+        Self { language, name, child, reader, lines, errors }
     }
 
     /// Everything reported so far.
@@ -264,7 +265,7 @@ impl Official {
         lines.iter().filter(|l| l.event == event).cloned().collect()
     }
 
-    /// SIGKILL, and waits until all that it reported is read.
+    /// Sends SIGKILL, and reads the rest of its output.
     ///
     /// # Panics
     /// Never: a child can be killed and waited for.
@@ -273,7 +274,7 @@ impl Official {
         self.read_to_end().await;
     }
 
-    /// Waits until all that an ended client reported is read.
+    /// Reads the rest of an exited client's output.
     async fn read_to_end(&mut self) {
         if let Some(reader) = self.reader.take() {
             reader.await.expect("the reader ends with the pipe");
@@ -283,7 +284,7 @@ impl Official {
     /// Waits until the client has started.
     ///
     /// # Panics
-    /// When it does not, with what it wrote.
+    /// If it does not. The message includes its standard error.
     pub async fn ready(&mut self) {
         self.has("ready", 1, START).await;
     }
@@ -293,9 +294,9 @@ impl Official {
     /// # Panics
     /// When it does not within `budget`, or ends before.
     pub async fn has(&mut self, event: &str, count: usize, budget: Duration) {
-        let what = format!("{}: {count} x {event}", self.what);
+        let condition = format!("{}: {count} x {event}", self.name);
         let errors = self.errors.clone();
-        eventually(&what, budget, async || {
+        eventually(&condition, budget, async || {
             let ended = self.child.try_wait().ok().flatten();
             if ended.is_some() {
                 // Its last lines may still be in the pipe.
@@ -310,7 +311,7 @@ impl Official {
                 && lines.iter().all(|l| l.event != "done")
             {
                 let text = fs::read_to_string(&errors).unwrap_or_default();
-                panic!("{what}: ended with {status}; {have} seen\n{}", tail(&text));
+                panic!("{condition}: exited with {status}; {have} seen\n{}", tail(&text));
             }
             let problems: Vec<_> = lines.iter().filter_map(|l| l.error.as_ref()).collect();
             let last = problems.last();
@@ -319,7 +320,7 @@ impl Official {
         .await;
     }
 
-    /// Waits for the orderly end.
+    /// Waits until the client reports that it is done.
     ///
     /// # Panics
     /// When it does not come within `budget`.
@@ -405,7 +406,7 @@ fn with_hosts(names: &Path, command: &tokio::process::Command) -> tokio::process
 /// Collects a client's reports, and copies all its output to `file` for debugging.
 async fn read(output: tokio::process::ChildStdout, lines: Arc<Mutex<Vec<Line>>>, file: PathBuf) {
     let copy = fs::OpenOptions::new().create(true).append(true).open(file);
-    let mut copy = copy.expect("a file for what the client prints");
+    let mut copy = copy.expect("a file for the client's output");
     let mut reader = BufReader::new(output).lines();
     while let Ok(Some(text)) = reader.next_line().await {
         let _ = writeln!(copy, "{text}");

@@ -112,7 +112,7 @@ impl Load {
         self.ends(cluster).await;
     }
 
-    /// Sends that failed for good.
+    /// Sends that failed permanently.
     #[must_use]
     pub fn failed(&self) -> Vec<String> {
         let of = |producer: &Official| {

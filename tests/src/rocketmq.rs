@@ -1,5 +1,5 @@
 //! Apache RocketMQ from Maven: a NameServer, and a broker with its proxy. They listen on all
-//! interfaces at fixed ports, so start them in [`on_loopback_only`](crate::network::on_loopback_only).
+//! interfaces at fixed ports, so start them in [`crate::network::on_loopback_only`].
 
 use std::fs;
 use std::path::{Path, PathBuf};

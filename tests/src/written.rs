@@ -23,12 +23,12 @@ impl<'a> Written<'a> {
         Self { cluster, before: counters(cluster) }
     }
 
-    /// Checks that each replica wrote the `bodies` bytes stored since then only once. `what` labels
-    /// the printed ratio.
+    /// Checks that each replica wrote the `bodies` bytes stored since then only once. `label` is
+    /// printed with the ratio.
     ///
     /// # Panics
     /// When more was written, or no writes were seen.
-    pub async fn holds_each_body_once(self, what: &str, bodies: u64) {
+    pub async fn holds_each_body_once(self, label: &str, bodies: u64) {
         self.cluster.replicas_agree().await;
         let after = counters(self.cluster);
         for ((node, before), after) in self.cluster.nodes.iter().zip(self.before).zip(after) {
@@ -36,7 +36,7 @@ impl<'a> Written<'a> {
             #[allow(clippy::cast_precision_loss, reason = "a ratio of a few hundred MiB")]
             let ratio = written as f64 / bodies as f64;
             let (mib, of) = (written / MIB, bodies / MIB);
-            eprintln!("{node:?} wrote {mib} MiB for {of} MiB of bodies: {ratio:.3} ({what})");
+            eprintln!("{node:?} wrote {mib} MiB for {of} MiB of bodies: {ratio:.3} ({label})");
             assert!(
                 ratio > LEAST,
                 "the counters saw {ratio:.3} of the bodies: the scratch directory is not on a disk \

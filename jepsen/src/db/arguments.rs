@@ -9,6 +9,13 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+// The ports of a server that has its own network namespace.
+pub const CLIENT_PORT: u16 = 8081;
+pub const METRICS_PORT: u16 = 5557;
+/// Below the ephemeral range (`ip_local_port_range`): an outgoing connection on this port would
+/// keep a replica from starting until a minute after it was closed.
+pub const RAFT_PORT: u16 = 20911;
+
 /// A NameServer's addresses.
 #[must_use]
 pub fn nameserver(client: SocketAddr, metrics: SocketAddr) -> Vec<OsString> {
@@ -63,7 +70,7 @@ pub fn settings(settings: &[(impl Display, impl Display)]) -> Vec<OsString> {
 /// Writes the secret that replicas on different machines need, and returns its path.
 pub fn write_secret(directory: &Path) -> io::Result<PathBuf> {
     let path = directory.join("secret");
-    fs::write(&path, "replicas that are not on one machine need one\n")?;
+    fs::write(&path, "shared by the replicas of this test cluster\n")?;
     Ok(path)
 }
 

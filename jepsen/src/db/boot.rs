@@ -6,34 +6,33 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 
-/// Binds the file that is the first argument over what the kernel says, and becomes the program that
-/// the others name.
-const SHOWN: &str = r#"mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@""#;
+/// Bind-mounts the first argument over the kernel's boot id, and executes the other arguments.
+const BIND_AND_EXEC: &str = r#"mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@""#;
 
-/// The file that takes the place of the kernel's boot id for one machine.
+/// The file that replaces the kernel's boot id for one machine.
 #[derive(Debug)]
 pub struct Boot(PathBuf);
 
 impl Boot {
-    /// A machine that was just switched on.
+    /// Creates the file with a random id.
     pub fn new(file: PathBuf) -> Result<Self> {
         let boot = Self(file);
         boot.again()?;
         Ok(boot)
     }
 
-    /// The machine was without power. Seen by programs that are started from now on.
+    /// Draws a new id, as after a reboot. Processes started from now on see it.
     pub fn again(&self) -> Result<()> {
         let id: u128 = rand::random();
         fs::write(&self.0, format!("{id:032x}\n")).with_context(|| self.0.display().to_string())
     }
 
-    /// What is put before a program to run it on this machine. It sees mounts come and go like
-    /// everybody else, provided that they are shared.
+    /// The command prefix that runs a binary with this boot id. Later changes to shared mounts
+    /// still propagate to it.
     #[must_use]
     pub fn on(&self) -> Vec<String> {
         let file = self.0.display().to_string();
-        let apart = ["unshare", "--mount", "--propagation", "slave", "sh", "-c", SHOWN];
-        apart.into_iter().map(str::to_owned).chain([file]).collect()
+        let unshare = ["unshare", "--mount", "--propagation", "slave", "sh", "-c", BIND_AND_EXEC];
+        unshare.into_iter().map(str::to_owned).chain([file]).collect()
     }
 }

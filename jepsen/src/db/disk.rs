@@ -12,26 +12,27 @@ use super::boot::Boot;
 use super::torn::Torn;
 use crate::net::run;
 
-/// What a block is when lost bytes are counted.
+/// The granularity at which lost bytes are counted.
 const BLOCK: usize = 4096;
-/// `FS_IOC_SHUTDOWN` without flushing the journal: what was not synced is gone, as if the power had
-/// failed. Perl is on every Debian and Ubuntu, and makes the call without unsafe code of ours.
-const SHUTDOWN: &str = r#"open(my $f, "<", $ARGV[0]) or die "open: $!"; my $how = pack("L", 2); ioctl($f, 0x8004587d, $how) or die "shutdown: $!";"#;
+/// `FS_IOC_SHUTDOWN` without flushing the journal: unsynced data is lost, as in a power failure.
+/// Perl is on every Debian and Ubuntu, and saves us an unsafe ioctl.
+const SHUTDOWN: &str = r#"open(my $f, "<", $ARGV[0]) or die "open: $!";
+    my $how = pack("L", 2); ioctl($f, 0x8004587d, $how) or die "shutdown: $!";"#;
 
-/// Where a node keeps its data.
+/// A node's data disk.
 #[derive(Debug)]
 pub struct Disk {
-    /// The directory of the data.
+    /// The directory or mount point.
     pub path: PathBuf,
-    /// The image, where it is a file system of its own.
+    /// The image file of a dedicated file system.
     image: Option<PathBuf>,
-    /// What tears writes, where there is something on top that does.
+    /// The FUSE layer that tears writes, if there is one.
     torn: Option<Torn>,
-    /// Of the machine that it is in.
+    /// The boot id of the disk's machine.
     pub boot: Boot,
 }
 
-/// The files of a disk as they were at one moment: a hash per block.
+/// A snapshot of a disk's files: a hash and a length per block.
 #[derive(Debug, Clone, Default)]
 pub struct Sample(BTreeMap<PathBuf, Vec<(u64, usize)>>);
 
@@ -58,20 +59,19 @@ impl Disk {
         Ok(disk)
     }
 
-    /// The same, with something on top that can lose any part of what was not synced.
+    /// Adds a layer that can lose any subset of the unsynced writes.
     pub fn with_torn_writes(mut self) -> Result<Self> {
         self.torn = Some(Torn::new(self.path.join("below"), self.path.join("torn"))?);
         Ok(self)
     }
 
-    /// Whether it is a file system of its own, and so can be cut off, filled and frozen.
+    /// Whether it is a dedicated file system, which can lose power, be filled and be frozen.
     #[must_use]
     pub fn is_own(&self) -> bool {
         self.image.is_some()
     }
 
-    /// The directory that the node is given: below the root of the file system, which holds
-    /// `lost+found`.
+    /// The node's data directory. It is not the root of the file system, which holds `lost+found`.
     #[must_use]
     pub fn data(&self) -> PathBuf {
         match self.torn {
@@ -81,21 +81,21 @@ impl Disk {
     }
 
     fn mount(&self) -> Result<()> {
-        let image = self.image.as_ref().context("a directory is not mounted")?;
+        let image = self.image.as_ref().context("a plain directory cannot be mounted")?;
         run("mount", &format!("-o loop {} {}", image.display(), self.path.display()))
     }
 
-    /// The power fails: from now on nothing is written or read, and what was not synced is lost.
+    /// Simulates a power failure: all further I/O fails, and unsynced data is lost.
     pub fn cut_power(&self) -> Result<()> {
-        ensure!(self.is_own(), "a directory has no power of its own");
+        ensure!(self.is_own(), "a power failure needs a dedicated file system");
         let output =
             crate::net::command("perl").arg("-e").arg(SHUTDOWN).arg(&self.path).output()?;
-        let said = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "power of {}: {said}", self.path.display());
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "failed to shut down {}: {stderr}", self.path.display());
         Ok(())
     }
 
-    /// The power is back; nobody may have files open.
+    /// Remounts the disk and changes the boot id. No file may be open.
     pub fn restore_power(&self) -> Result<()> {
         self.torn.iter().for_each(Torn::unmount);
         if self.is_own() {
@@ -106,7 +106,7 @@ impl Disk {
         self.torn.iter().try_for_each(Torn::mount)
     }
 
-    /// What loses any part of what was not synced.
+    /// The layer that tears writes.
     pub fn torn(&self) -> Result<&Torn> {
         self.torn.as_ref().context("this disk does not tear writes")
     }
@@ -118,13 +118,13 @@ impl Disk {
 
     /// Fills it until this percentage is used.
     pub(crate) fn fill_to(&self, percent: u64) -> Result<()> {
-        ensure!(self.is_own(), "only a file system of its own is filled");
+        ensure!(self.is_own(), "only a dedicated file system can be filled");
         let filler = self.filler();
         let free = rustix::fs::statvfs(&self.path)?;
         let bytes = free.f_bavail * free.f_frsize;
         let file = fs::File::create(&filler)?;
         let mode = rustix::fs::FallocateFlags::empty();
-        // A little is left by rounding; smaller and smaller pieces take it.
+        // Rounding leaves some space, so allocate ever smaller pieces.
         let (mut at, mut piece) = (0, bytes);
         while 4096 <= piece {
             match rustix::fs::fallocate(&file, mode, at, piece) {
@@ -132,14 +132,14 @@ impl Disk {
                 Err(_) => piece /= 2,
             }
         }
-        let spared = free.f_blocks * free.f_frsize * (100 - percent) / 100;
-        if spared > 0 {
-            file.set_len(at.saturating_sub(spared))?;
+        let keep_free = free.f_blocks * free.f_frsize * (100 - percent) / 100;
+        if keep_free > 0 {
+            file.set_len(at.saturating_sub(keep_free))?;
         }
         Ok(())
     }
 
-    /// Gives the space back, for good: a power cut would bring back what was only removed.
+    /// Frees the filled space durably: a power failure would undo an unsynced unlink.
     pub fn empty(&self) -> Result<()> {
         let filler = self.filler();
         if filler.exists() {
@@ -153,21 +153,21 @@ impl Disk {
         self.path.join("filler")
     }
 
-    /// Removes everything that the node has on it.
+    /// Deletes the node's data.
     pub fn wipe(&self) -> Result<()> {
         let data = self.data();
         match fs::remove_dir_all(&data) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
             done => done.with_context(|| data.display().to_string())?,
         }
-        // No power cut brings back what was on another disk.
-        let above = data.parent().context("it is below the root")?;
-        Ok(fs::File::open(above)?.sync_all()?)
+        // A wipe stands for a new disk, so a power failure must not undo it.
+        let parent = data.parent().context("the data directory has no parent")?;
+        Ok(fs::File::open(parent)?.sync_all()?)
     }
 
-    /// Whoever writes waits until [`Disk::thaw`].
+    /// Blocks all writes until [`Disk::thaw`].
     pub fn freeze(&self) -> Result<()> {
-        ensure!(self.is_own(), "only a file system of its own is frozen");
+        ensure!(self.is_own(), "only a dedicated file system can be frozen");
         run("fsfreeze", &format!("-f {}", self.path.display()))
     }
 
@@ -175,9 +175,9 @@ impl Disk {
         run("fsfreeze", &format!("-u {}", self.path.display()))
     }
 
-    /// What its files hold now, synced or not. Whoever writes has to be stopped.
+    /// Hashes the current file contents, synced or not. Writers must be stopped.
     pub fn sample(&self) -> Result<Sample> {
-        // Where writes are torn, below that: a directory whose sync hangs cannot be listed.
+        // Read the backing files: a directory whose sync hangs cannot be listed through FUSE.
         let data = match &self.torn {
             Some(torn) => torn.files().join("data"),
             None => self.data(),
@@ -192,7 +192,8 @@ impl Drop for Disk {
     fn drop(&mut self) {
         self.torn = None;
         if self.is_own() {
-            // It may be neither frozen nor mounted, and somebody may still look at it.
+            // Errors are ignored: it may not be frozen or mounted. Lazily, as it may still be in
+            // use.
             let _ = self.thaw();
             let _ = run("umount", &format!("--lazy {}", self.path.display()));
         }
@@ -206,7 +207,7 @@ fn collect(path: &Path, into: &mut BTreeMap<PathBuf, Vec<(u64, usize)>>) -> Resu
         }
         return Ok(());
     }
-    // Else a socket, or gone meanwhile.
+    // Skips sockets, and files deleted since the listing.
     let Ok(bytes) = fs::read(path) else { return Ok(()) };
     let blocks = bytes.chunks(BLOCK).map(|block| {
         let mut hasher = DefaultHasher::new();
@@ -218,7 +219,7 @@ fn collect(path: &Path, into: &mut BTreeMap<PathBuf, Vec<(u64, usize)>>) -> Resu
 }
 
 impl Sample {
-    /// The bytes in blocks that are not any more what they were.
+    /// The total size of the blocks that differ in `after`, or are missing from it.
     #[must_use]
     pub fn lost(&self, after: &Self) -> u64 {
         let none = Vec::new();

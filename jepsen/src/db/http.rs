@@ -29,6 +29,14 @@ pub async fn get_async(address: SocketAddr, path: &'static str) -> Result<String
     tokio::task::spawn_blocking(move || get_on_new_runtime(address, path)).await?
 }
 
+/// The series and values of a response in Prometheus's text format.
+pub fn samples(metrics: &str) -> impl Iterator<Item = (&str, f64)> {
+    metrics.lines().filter(|line| !line.starts_with('#')).filter_map(|line| {
+        let (series, value) = line.rsplit_once(' ')?;
+        Some((series, value.parse().ok()?))
+    })
+}
+
 fn get_on_new_runtime(address: SocketAddr, path: &str) -> Result<String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {

@@ -9,27 +9,25 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
+use super::arguments::METRICS_PORT;
 use super::disk::Disk;
 use super::http;
 use super::process::Process;
 use super::status::{self, Status};
 
-/// The ports of a machine of one's own.
-pub(super) const METRICS: u16 = 5557;
+/// An exit still counts as expected for this long after [`Member::let_end`] is reset.
+const EXIT_GRACE: Duration = Duration::from_secs(3);
 
-/// Who was let to end by itself may take so long to do it.
-const ENDS_WITHIN: Duration = Duration::from_secs(3);
-
-/// A process that comes and goes; its address and its disk stay.
+/// A server that keeps its address and its disk across restarts.
 #[derive(Debug)]
 pub struct Member {
-    /// As the history names it: `n1`, `ns1`.
+    /// Its name in the history: `n1`, `ns1`.
     pub name: String,
     pub address: Ipv4Addr,
     /// Where clients connect.
     pub client: SocketAddr,
     pub disk: Option<Disk>,
-    /// Its id in the broker group; 0 for a NameServer. Another one once it lost its disk.
+    /// The node id; 0 for a NameServer. It changes when the node loses its disk.
     id: AtomicU64,
     state: Mutex<State>,
 }
@@ -37,18 +35,17 @@ pub struct Member {
 #[derive(Debug)]
 struct State {
     process: Process,
-    /// Whether it is meant to run.
-    wanted: bool,
-    /// Whether somebody stopped it, and has not started it since.
+    /// Whether the process should be running.
+    should_run: bool,
+    /// Whether the harness has stopped it, and not started it since.
     stopped: bool,
     started: Instant,
-    /// An end by itself is what its documentation says of what was done to it.
-    may_end: bool,
-    /// When that was last no longer so.
-    let_end: Option<Instant>,
-    /// How it ended although it was meant to run, how long it had run, and whether that was to be
-    /// expected then, until somebody asks.
-    ended: Option<(String, Duration, bool)>,
+    /// Whether an exit is the documented response to the current fault.
+    exit_expected: bool,
+    /// When `exit_expected` was last reset.
+    expected_until: Option<Instant>,
+    /// An exit that the harness did not request, until [`Member::ended`] takes it.
+    exit: Option<(String, Duration, bool)>,
 }
 
 impl Member {
@@ -60,16 +57,16 @@ impl Member {
         arguments: Vec<OsString>,
         log: PathBuf,
     ) -> Self {
-        let std::net::IpAddr::V4(address) = client.ip() else { unreachable!("of our network") };
+        let std::net::IpAddr::V4(address) = client.ip() else { unreachable!("an IPv4 network") };
         let process = Process::new(name.clone(), program.to_owned(), arguments, log);
         let state = Mutex::new(State {
             process,
-            wanted: false,
+            should_run: false,
             stopped: true,
             started: Instant::now(),
-            may_end: false,
-            let_end: None,
-            ended: None,
+            exit_expected: false,
+            expected_until: None,
+            exit: None,
         });
         Self { name, address, client, disk, id: AtomicU64::new(id), state }
     }
@@ -78,7 +75,7 @@ impl Member {
         self.state.lock().expect("no holder panics")
     }
 
-    /// Its id in the broker group.
+    /// The node id.
     #[must_use]
     pub fn id(&self) -> u64 {
         self.id.load(Ordering::SeqCst)
@@ -88,58 +85,58 @@ impl Member {
         self.id.store(id, Ordering::SeqCst);
     }
 
-    /// Who it is from the next start on.
+    /// Sets the node id, and the arguments of the next start.
     pub fn become_another(&self, id: u64, arguments: Vec<OsString>) {
         self.set_id(id);
         self.state().process.set_arguments(arguments);
     }
 
-    /// Arguments that are added to its own from the next start on, instead of those of before.
+    /// Replaces the extra arguments, from the next start on.
     pub fn set_extra(&self, extra: Vec<OsString>) {
         self.state().process.set_extra(extra);
     }
 
-    /// Whether it is a process of this program.
+    /// Whether it is configured with this binary.
     pub fn runs(&self, program: &Path) -> bool {
         self.state().process.program() == program
     }
 
-    /// Another program, from the next start on.
+    /// Replaces the binary, from the next start on.
     pub fn set_program(&self, program: PathBuf) {
         self.state().process.set_program(program);
     }
 
-    /// Whether an end by itself is now what is to be expected of it.
-    pub fn let_end(&self, may: bool) {
+    /// Sets whether the process is expected to exit on its own.
+    pub fn let_end(&self, expected: bool) {
         let mut state = self.state();
-        if state.may_end && !may {
-            state.let_end = Some(Instant::now());
+        if state.exit_expected && !expected {
+            state.expected_until = Some(Instant::now());
         }
-        state.may_end = may;
+        state.exit_expected = expected;
     }
 
-    /// It is not to run any more, and ends by itself; until it is started.
+    /// Marks it as stopped until the next start, without a signal: it exits on its own.
     pub fn retire(&self) {
         self.state().stop();
     }
 
-    /// Where it answers HTTP.
+    /// The address of its HTTP endpoints.
     #[must_use]
     pub fn metrics(&self) -> SocketAddr {
-        (self.address, METRICS).into()
+        (self.address, METRICS_PORT).into()
     }
 
-    /// What is put before the program from the next start on.
+    /// Sets the command prefix, from the next start on.
     pub fn set_prefix(&self, prefix: Vec<String>) {
         self.state().process.set_prefix(prefix);
     }
 
-    /// Starts it, unless it runs.
+    /// Starts the process unless it is running.
     pub fn start(&self) {
         self.state().start();
     }
 
-    /// Starts it after an end of its own, unless somebody has stopped it meanwhile.
+    /// Restarts the process after it exited on its own, unless it has been stopped since.
     pub fn start_again(&self) {
         let mut state = self.state();
         if !state.stopped {
@@ -147,22 +144,22 @@ impl Member {
         }
     }
 
-    /// SIGKILL, by its process id, and waits for the end. Others can look at it meanwhile: while
-    /// its disk stands still, it does not end before somebody has that go on.
+    /// Sends SIGKILL and waits for the exit. The lock is not held while waiting: a process on a
+    /// frozen disk exits only after the disk is thawed.
     pub fn kill(&self) {
-        let ending = {
+        let killed = {
             let mut state = self.state();
-            state.notice();
+            state.record_exit();
             state.stop();
             state.process.begin_to_kill()
         };
-        ending.wait();
+        killed.wait();
     }
 
-    /// SIGSTOP; it lives and holds its sockets, and does nothing.
+    /// SIGSTOP. Its sockets stay open.
     pub fn pause(&self) -> Result<()> {
         let mut state = self.state();
-        ensure!(state.process.is_running(), "{} does not run", self.name);
+        ensure!(state.process.is_running(), "{} is not running", self.name);
         state.process.pause();
         Ok(())
     }
@@ -175,10 +172,10 @@ impl Member {
         }
     }
 
-    /// SIGTERM; [`Member::is_running`] tells when it has ended.
+    /// SIGTERM. Poll [`Member::is_running`] for the exit.
     pub fn terminate(&self) {
         let mut state = self.state();
-        state.notice();
+        state.record_exit();
         state.stop();
         if state.process.is_running() {
             state.process.terminate();
@@ -190,83 +187,81 @@ impl Member {
         self.state().process.is_running()
     }
 
-    /// How long ago it was started.
+    /// The time since the last start.
     #[must_use]
     pub fn age(&self) -> Duration {
         self.state().started.elapsed()
     }
 
-    /// Runs, is meant to, and is not paused.
+    /// Whether it is running, should be, and is not paused.
     #[must_use]
     pub fn is_active(&self) -> bool {
         let mut state = self.state();
-        state.wanted && state.process.is_running() && !state.process.is_paused()
+        state.should_run && state.process.is_active()
     }
 
-    /// How it ended by itself since the last time that somebody asked, how long it had run, and
-    /// whether it was let to.
+    /// Takes the last unrequested exit: its status, the uptime, and whether it was expected.
     #[must_use]
     pub fn ended(&self) -> Option<(String, Duration, bool)> {
         let mut state = self.state();
-        state.notice();
-        state.ended.take()
+        state.record_exit();
+        state.exit.take()
     }
 
-    /// The process id.
     #[must_use]
     pub fn pid(&self) -> Option<u32> {
         self.state().process.pid()
     }
 
-    /// What a broker says of itself. Blocks for a few seconds at most.
+    /// A broker's `/status`. Blocks for a few seconds at most.
     pub fn status(&self) -> Result<Status> {
         ensure!(self.is_active(), "{} is not active", self.name);
         Status::of(self.metrics())
     }
 
-    /// What it waits for before it takes part, if it says so. Blocks for a few seconds at most.
+    /// The condition that a starting broker is waiting for. Blocks for a few seconds at most.
     #[must_use]
     pub fn starting(&self) -> Option<String> {
         if self.is_active() { status::starting(self.metrics()) } else { None }
     }
 
-    /// Whether it says that it serves.
+    /// Whether `/ready` succeeds.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         self.is_active() && http::get(self.metrics(), "/ready").is_ok()
     }
 
-    /// Lines of its log that tell of a panic.
+    /// The log lines that report a panic.
     #[must_use]
     pub fn panics(&self) -> Vec<String> {
         self.state().process.panics()
     }
 
-    /// How many lines of its log hold this, over all its starts.
+    /// The number of log lines that contain `text`, across restarts.
     #[must_use]
-    pub fn says(&self, what: &str) -> u64 {
+    pub fn says(&self, text: &str) -> u64 {
         let log = self.state().process.log();
-        log.lines().filter(|line| line.contains(what)).count() as u64
+        log.lines().filter(|line| line.contains(text)).count() as u64
     }
 
-    /// Whether it has said `what` since it last said `than`.
+    /// Whether it has logged `text` since it last logged `marker`.
     #[must_use]
-    pub fn has_said_since(&self, what: &str, than: &str) -> bool {
-        is_after(&self.state().process.log(), what, than)
+    pub fn has_said_since(&self, text: &str, marker: &str) -> bool {
+        is_after(&self.state().process.log(), text, marker)
     }
 
-    /// How often a broker's log went on in a new file, those included that are gone: files are named
-    /// by where they begin.
+    /// The number of segment rollovers of a broker's log, including deleted segments. Derived from
+    /// the file names, which are start offsets.
     #[must_use]
     pub fn rolls(&self) -> u64 {
         let Ok(disk) = self.disk() else { return 0 };
         let Ok(files) = std::fs::read_dir(disk.data().join("raft/log")) else { return 0 };
-        let begin = |name: OsString| name.to_str()?.strip_suffix(".seg")?.parse().ok();
-        let mut begins: Vec<u64> =
-            files.flatten().filter_map(|file| begin(file.file_name())).collect();
-        begins.sort_unstable();
-        let size = begins.windows(2).map(|two| two[1] - two[0]).min();
-        size.zip(begins.last()).map_or(0, |(size, last)| last / size)
+        let start_offset = |name: OsString| name.to_str()?.strip_suffix(".seg")?.parse().ok();
+        let mut starts: Vec<u64> =
+            files.flatten().filter_map(|file| start_offset(file.file_name())).collect();
+        starts.sort_unstable();
+        let size = starts.windows(2).map(|pair| pair[1] - pair[0]).min();
+        size.zip(starts.last()).map_or(0, |(size, last)| last / size)
     }
 
     /// Its disk; only brokers have one.
@@ -277,7 +272,7 @@ impl Member {
 
 impl State {
     fn start(&mut self) {
-        (self.wanted, self.stopped) = (true, false);
+        (self.should_run, self.stopped) = (true, false);
         if !self.process.is_running() {
             self.process.start();
             self.started = Instant::now();
@@ -285,26 +280,26 @@ impl State {
     }
 
     fn stop(&mut self) {
-        (self.wanted, self.stopped) = (false, true);
+        (self.should_run, self.stopped) = (false, true);
     }
 
-    /// Takes note of an end that nobody asked for.
-    fn notice(&mut self) {
-        if self.wanted
+    /// Records an exit that the harness did not request.
+    fn record_exit(&mut self) {
+        if self.should_run
             && let Ok(Some(status)) = self.process.exit_now()
         {
-            let was_let = self.let_end.is_some_and(|until| until.elapsed() < ENDS_WITHIN);
-            let may_end = self.may_end || was_let;
-            self.ended = Some((status.to_string(), self.started.elapsed(), may_end));
-            self.wanted = false;
+            let in_grace = self.expected_until.is_some_and(|until| until.elapsed() < EXIT_GRACE);
+            let exit_expected = self.exit_expected || in_grace;
+            self.exit = Some((status.to_string(), self.started.elapsed(), exit_expected));
+            self.should_run = false;
         }
     }
 }
 
-/// Whether the last line with `what` comes after the last one with `than`.
-fn is_after(log: &str, what: &str, than: &str) -> bool {
-    let last = log.lines().rev().find(|line| line.contains(what) || line.contains(than));
-    last.is_some_and(|line| line.contains(what))
+/// Whether the last line with `text` comes after the last one with `marker`.
+fn is_after(log: &str, text: &str, marker: &str) -> bool {
+    let last = log.lines().rev().find(|line| line.contains(text) || line.contains(marker));
+    last.is_some_and(|line| line.contains(text))
 }
 
 #[cfg(test)]
@@ -312,14 +307,11 @@ mod tests {
     use super::is_after;
 
     #[test]
-    fn who_started_over_and_did_not_serve_since_is_starting() {
+    fn is_after_compares_the_last_occurrences() {
         let log = "serving\nstarting over\nserving\nfollower\n";
         assert!(!is_after(log, "starting over", "serving"));
-        assert!(is_after(
-            &format!("{log}starting over\nError: full\n"),
-            "starting over",
-            "serving"
-        ));
+        let log = format!("{log}starting over\nError: full\n");
+        assert!(is_after(&log, "starting over", "serving"));
         assert!(!is_after("", "starting over", "serving"));
     }
 }

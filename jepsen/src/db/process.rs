@@ -6,18 +6,19 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 use rustix::{
     io::retry_on_intr,
     process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid},
 };
 
-/// Lines of the log that a failure shows.
-const TAIL: usize = 30;
+/// Number of log lines shown on failure.
+const TAIL_LINES: usize = 30;
 /// Maximum wait for SIGSTOP to take effect.
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Whether a thread is running, or can be woken. One that waits for a disk is neither.
+/// Whether any thread is running or in interruptible sleep. A thread blocked on disk I/O is
+/// neither.
 fn has_runnable_thread(pid: u32) -> bool {
     let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
     threads
@@ -26,32 +27,31 @@ fn has_runnable_thread(pid: u32) -> bool {
         .any(|stat| stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with(['R', 'S'])))
 }
 
-/// A program with its arguments, and the running process if there is one. The log is appended to
-/// over restarts.
+/// A command line, and its child process while one exists. The log is appended to across restarts.
 #[derive(Debug)]
 pub struct Process {
     name: String,
     program: PathBuf,
     arguments: Vec<OsString>,
-    /// Put behind the arguments.
+    /// Appended to the arguments.
     extra: Vec<OsString>,
     log: PathBuf,
-    /// Put before the program, such as to run it somewhere else.
+    /// A wrapper command, such as one that enters a namespace.
     prefix: Vec<String>,
     child: Option<Child>,
     paused: bool,
 }
 
 impl Process {
-    /// Describes a program; nothing runs yet.
+    /// Configures the process without starting it.
     #[must_use]
     pub fn new(name: String, program: PathBuf, arguments: Vec<OsString>, log: PathBuf) -> Self {
         let (extra, prefix) = (Vec::new(), Vec::new());
         Self { name, program, arguments, extra, log, prefix, child: None, paused: false }
     }
 
-    /// Runs the program by another one from the next start on, which must replace itself by it: a
-    /// signal is for the program.
+    /// Sets a wrapper command, from the next start on. It must `exec` the binary, so that signals
+    /// reach the binary.
     pub fn set_prefix(&mut self, prefix: Vec<String>) {
         self.prefix = prefix;
     }
@@ -61,26 +61,26 @@ impl Process {
         self.arguments = arguments;
     }
 
-    /// Replaces what is put behind the arguments from the next start on.
+    /// Replaces the extra arguments, from the next start on.
     pub fn set_extra(&mut self, extra: Vec<OsString>) {
         self.extra = extra;
     }
 
-    /// The program that it runs, or will from the next start on.
+    /// The binary of the next start.
     #[must_use]
     pub fn program(&self) -> &Path {
         &self.program
     }
 
-    /// Replaces the program from the next start on.
+    /// Replaces the binary, from the next start on.
     pub fn set_program(&mut self, program: PathBuf) {
         self.program = program;
     }
 
     /// # Panics
-    /// When it runs already, or cannot be started.
+    /// If it is already running, or cannot be started.
     pub fn start(&mut self) {
-        assert!(!self.is_running(), "{} runs already", self.name);
+        assert!(!self.is_running(), "{} is already running", self.name);
         let log = OpenOptions::new().create(true).append(true).open(&self.log).expect("a log file");
         let errors = log.try_clone().expect("a second handle to the log");
         let is_fault = |argument: &OsString| argument.as_encoded_bytes().starts_with(b"fault.");
@@ -105,7 +105,7 @@ impl Process {
         let child = command
             .args(&self.arguments)
             .args(&self.extra)
-            // Traces of panics; an error that is reported needs none.
+            // Backtraces for panics, but not for returned errors.
             .env("RUST_BACKTRACE", "1")
             .env("RUST_LIB_BACKTRACE", "0")
             .env("NO_COLOR", "1")
@@ -113,12 +113,12 @@ impl Process {
             .stdout(log)
             .stderr(errors)
             .spawn()
-            .unwrap_or_else(|e| panic!("start {}: {e}", program.display()));
+            .unwrap_or_else(|e| panic!("failed to start {}: {e}", program.display()));
         self.child = Some(child);
         self.paused = false;
     }
 
-    /// Whether there is a process, paused or not.
+    /// Whether the process is alive, paused or not.
     pub fn is_running(&mut self) -> bool {
         match &mut self.child {
             Some(child) => matches!(child.try_wait(), Ok(None)),
@@ -131,6 +131,11 @@ impl Process {
         self.paused
     }
 
+    /// Whether the process is alive and not paused.
+    pub fn is_active(&mut self) -> bool {
+        self.is_running() && !self.paused
+    }
+
     /// The process id, while there is a process.
     #[must_use]
     pub fn pid(&self) -> Option<u32> {
@@ -138,12 +143,12 @@ impl Process {
     }
 
     fn signal(&self, signal: Signal) {
-        let child = self.child.as_ref().unwrap_or_else(|| panic!("{} does not run", self.name));
+        let child = self.child.as_ref().unwrap_or_else(|| panic!("{} is not running", self.name));
         let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw).expect("a process id");
-        kill_process(pid, signal).unwrap_or_else(|e| panic!("signal {}: {e}", self.name));
+        kill_process(pid, signal).unwrap_or_else(|e| panic!("failed to signal {}: {e}", self.name));
     }
 
-    /// SIGKILL, and waits for the end. Does nothing when nothing runs.
+    /// Sends SIGKILL and waits for the exit. Does nothing if it is not running.
     pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
             let _ = child.kill();
@@ -152,7 +157,8 @@ impl Process {
         self.paused = false;
     }
 
-    /// SIGKILL, and what to wait for: who writes to a disk that stands still ends when that goes on.
+    /// Sends SIGKILL without waiting: a process that writes to a frozen disk exits only after the
+    /// disk is thawed.
     pub fn begin_to_kill(&mut self) -> Ending {
         self.paused = false;
         let Some(child) = &mut self.child else { return Ending(None) };
@@ -160,7 +166,7 @@ impl Process {
         Ending(i32::try_from(child.id()).ok().and_then(Pid::from_raw))
     }
 
-    /// SIGSTOP: it lives and holds its sockets, but does nothing.
+    /// SIGSTOP. Its sockets stay open.
     ///
     /// Waits for the signal to take effect: until the thread that receives it is scheduled, the
     /// other threads keep running.
@@ -180,12 +186,12 @@ impl Process {
         self.paused = false;
     }
 
-    /// SIGTERM. The process ends on its own; see [`Process::exit`].
+    /// SIGTERM. [`Process::exit`] waits for the exit.
     pub fn terminate(&mut self) {
         self.signal(Signal::TERM);
     }
 
-    /// How the process ended, if it ended on its own by now.
+    /// The exit status, if the process has exited.
     pub fn exit_now(&mut self) -> Result<Option<ExitStatus>> {
         let child = self.child.as_mut().context("no process")?;
         let ended = child.try_wait()?;
@@ -195,21 +201,12 @@ impl Process {
         Ok(ended)
     }
 
-    /// Waits until the process ended on its own.
+    /// Waits for the process to exit.
     pub async fn exit(&mut self, budget: Duration) -> Result<ExitStatus> {
-        let start = Instant::now();
-        loop {
-            if let Some(status) = self.exit_now()? {
-                return Ok(status);
-            }
-            if start.elapsed() > budget {
-                bail!("{} did not end within {budget:?}", self.name);
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        wait_for_exit(&self.name.clone(), budget, || self.exit_now()).await
     }
 
-    /// Everything that it has written so far, over all its starts.
+    /// Its standard output and error so far, across restarts.
     #[must_use]
     pub fn log(&self) -> String {
         fs::read(&self.log).map(|b| String::from_utf8_lossy(&b).into_owned()).unwrap_or_default()
@@ -220,10 +217,10 @@ impl Process {
     pub fn tail(&self) -> String {
         let log = self.log();
         let lines: Vec<&str> = log.lines().collect();
-        lines[lines.len().saturating_sub(TAIL)..].join("\n")
+        lines[lines.len().saturating_sub(TAIL_LINES)..].join("\n")
     }
 
-    /// Lines of the log that tell of a panic.
+    /// The log lines that report a panic.
     #[must_use]
     pub fn panics(&self) -> Vec<String> {
         self.log().lines().filter(|l| l.contains("panicked at")).map(str::to_owned).collect()
@@ -232,6 +229,23 @@ impl Process {
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
+    }
+}
+
+/// Polls `exit_now` until the process has exited. A caller whose [`Process`] is behind a lock takes
+/// it for each poll only, so that other tasks can inspect the process meanwhile.
+pub async fn wait_for_exit(
+    name: &str,
+    timeout: Duration,
+    mut exit_now: impl FnMut() -> Result<Option<ExitStatus>>,
+) -> Result<ExitStatus> {
+    let start = Instant::now();
+    loop {
+        if let Some(status) = exit_now()? {
+            return Ok(status);
+        }
+        ensure!(start.elapsed() < timeout, "{name} did not exit within {timeout:?}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
 
@@ -244,16 +258,17 @@ pub fn with_fault_hooks(program: &Path) -> PathBuf {
     Some(PathBuf::from(variant)).filter(|path| path.exists()).unwrap_or_else(|| program.to_owned())
 }
 
-/// A process that was killed.
+/// A process that has been sent SIGKILL.
 #[derive(Debug)]
 #[must_use]
 pub struct Ending(Option<Pid>);
 
 impl Ending {
-    /// Waits until it has ended. Nobody is kept from looking at it meanwhile, or from starting it.
+    /// Waits for the exit without reaping the child or borrowing its [`Process`], which others can
+    /// inspect or restart meanwhile.
     pub fn wait(self) {
         if let Some(pid) = self.0 {
-            // An error means that somebody has noticed its end already.
+            // An error means that the child has already been reaped.
             let options = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
             let _ = retry_on_intr(|| waitid(WaitId::Pid(pid), options));
         }
@@ -266,10 +281,10 @@ impl Drop for Process {
     }
 }
 
-/// Runs a program that is expected to end by itself, and returns how it ended and what it wrote.
+/// Runs a binary to completion, and returns its exit status and output.
 ///
 /// # Panics
-/// When it does not start, or runs for longer than `budget`.
+/// If it does not start, or runs for longer than `budget`.
 pub async fn run_to_end(
     program: &Path,
     arguments: &[&str],
@@ -290,7 +305,7 @@ pub fn resident_memory(pid: u32) -> Result<u64> {
     memory(pid, "VmRSS:")
 }
 
-/// The most resident memory that a process had at any time, in bytes.
+/// Peak resident memory of a process in bytes.
 pub fn peak_memory(pid: u32) -> Result<u64> {
     memory(pid, "VmHWM:")
 }
@@ -300,9 +315,9 @@ pub fn anonymous_memory(pid: u32) -> Result<u64> {
     memory(pid, "RssAnon:")
 }
 
-fn memory(pid: u32, which: &'static str) -> Result<u64> {
+fn memory(pid: u32, field: &'static str) -> Result<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).context("process status")?;
-    let line = status.lines().find_map(|line| line.strip_prefix(which)).context(which)?;
+    let line = status.lines().find_map(|line| line.strip_prefix(field)).context(field)?;
     let kib: u64 = line.trim().trim_end_matches(" kB").trim().parse()?;
     Ok(kib * 1024)
 }

@@ -19,7 +19,7 @@ pub enum Role {
     Candidate,
 }
 
-/// One look at `/status`. Positions are log indexes, 0 where nothing was written yet.
+/// One `/status` response. Positions are log indexes, and 0 before the first entry.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Status {
     pub broker_name: String,
@@ -43,8 +43,8 @@ pub struct Status {
 impl Status {
     /// Blocks for at most a few seconds.
     pub fn of(metrics: SocketAddr) -> Result<Self> {
-        let page = http::get(metrics, "/status")?;
-        let status: Self = serde_json::from_str(&page).with_context(|| page)?;
+        let body = http::get(metrics, "/status")?;
+        let status: Self = serde_json::from_str(&body).with_context(|| body)?;
         assert!(
             status.purged <= status.applied
                 && status.applied <= status.committed
@@ -55,11 +55,19 @@ impl Status {
     }
 }
 
-/// What a broker that starts says that it waits for. `None` where it says anything else, or nothing.
+/// The index and status of the leader with the highest term: a deposed leader may still report its
+/// old role. Nodes that did not respond are `None`.
+#[must_use]
+pub fn leader(statuses: &[Option<Status>]) -> Option<(usize, &Status)> {
+    let responses = statuses.iter().enumerate().filter_map(|(i, s)| Some((i, s.as_ref()?)));
+    responses.filter(|(_, s)| s.role == Role::Leader).max_by_key(|(_, s)| s.term)
+}
+
+/// The condition that a starting broker is waiting for. `None` for any other response, or none.
 /// Blocks for at most a few seconds.
 pub fn starting(metrics: SocketAddr) -> Option<String> {
-    let page: Value = serde_json::from_str(&http::get(metrics, "/status").ok()?).ok()?;
-    Some(page.get("starting")?.as_str()?.to_owned())
+    let body: Value = serde_json::from_str(&http::get(metrics, "/status").ok()?).ok()?;
+    Some(body.get("starting")?.as_str()?.to_owned())
 }
 
 impl fmt::Display for Status {

@@ -48,137 +48,138 @@ use self::server::Server;
 use self::volume::{FILES, Volume};
 use crate::net::run;
 
-/// The command of this program that serves such a disk.
+/// The `jepsen` subcommand that runs the FUSE server.
 pub const COMMAND: &str = "torn-disk";
-/// How long the server may take for an answer.
-const PATIENCE: Duration = Duration::from_secs(20);
-/// What the server says and is told.
+/// Timeout for a response from the server.
+const TIMEOUT: Duration = Duration::from_secs(20);
+/// The lines of the control protocol.
 const MOUNTED: &str = "mounted";
 const HANG: &str = "hang";
 const HANGS: &str = "hangs";
 const CUT: &str = "cut ";
 const LOST: &str = "lost ";
 
-/// Such a disk over a directory.
+/// A disk with torn writes, backed by a directory.
 #[derive(Debug)]
 pub struct Torn {
     below: PathBuf,
     at: PathBuf,
     /// None while it is not mounted.
-    serving: Mutex<Option<Serving>>,
+    process: Mutex<Option<ServerProcess>>,
     lost: AtomicU64,
 }
 
-/// The server: a process of its own, so that whoever waits for a file can be ended before it.
+/// The FUSE server. It is a separate process, so that a process blocked on a file can be killed
+/// before it.
 #[derive(Debug)]
-struct Serving {
+struct ServerProcess {
     at: PathBuf,
-    program: Child,
+    child: Child,
     control: BufReader<UnixStream>,
 }
 
 impl Torn {
-    /// Shows what is below at `at`. All of that is durable.
+    /// Mounts the backing directory `below` at `at`. Its existing content counts as durable.
     pub fn new(below: PathBuf, at: PathBuf) -> Result<Self> {
         std::fs::create_dir_all(&at)?;
-        let torn = Self { below, at, serving: Mutex::default(), lost: AtomicU64::new(0) };
+        let torn = Self { below, at, process: Mutex::default(), lost: AtomicU64::new(0) };
         torn.mount()?;
         Ok(torn)
     }
 
-    /// What it holds now, to be read also while syncs hang.
+    /// The backing files, which stay readable while syncs hang.
     #[must_use]
     pub fn files(&self) -> PathBuf {
         self.below.join(FILES)
     }
 
-    fn serving(&self) -> MutexGuard<'_, Option<Serving>> {
-        self.serving.lock().expect("no holder panics")
+    fn process(&self) -> MutexGuard<'_, Option<ServerProcess>> {
+        self.process.lock().expect("no holder panics")
     }
 
-    /// The power is back.
+    /// Mounts the disk, as when power returns.
     pub fn mount(&self) -> Result<()> {
-        *self.serving() = Some(Serving::begin(&self.below, &self.at)?);
+        *self.process() = Some(ServerProcess::spawn(&self.below, &self.at)?);
         Ok(())
     }
 
-    /// Nobody may have files open.
+    /// No file may be open.
     pub fn unmount(&self) {
-        *self.serving() = None;
+        *self.process() = None;
     }
 
-    /// The process that serves it, while it is mounted.
+    /// The server's process id, while the disk is mounted.
     #[must_use]
     pub fn server(&self) -> Option<u32> {
-        self.serving().as_ref().map(|serving| serving.program.id())
+        self.process().as_ref().map(|process| process.child.id())
     }
 
-    /// From now on no sync ends, until the power fails: a disk in memory is synced before anything
-    /// can be lost.
+    /// Blocks all syncs until the power fails. Otherwise a disk in memory syncs too fast to lose
+    /// anything.
     pub fn hang_syncs(&self) -> Result<()> {
-        self.ask(HANG, HANGS).map(drop)
+        self.request(HANG, HANGS).map(drop)
     }
 
-    /// The power fails: from now on nothing is written or read.
+    /// Simulates a power failure: all further I/O fails.
     pub fn cut_power(&self, seed: u64) -> Result<()> {
-        let lost = self.ask(&format!("{CUT}{seed}"), LOST)?.parse()?;
+        let lost = self.request(&format!("{CUT}{seed}"), LOST)?.parse()?;
         self.lost.fetch_add(lost, Ordering::Relaxed);
         Ok(())
     }
 
-    /// How many sectors and names were lost so far.
+    /// The number of sectors and directory entries lost so far.
     #[must_use]
     pub fn lost(&self) -> u64 {
         self.lost.load(Ordering::Relaxed)
     }
 
-    fn ask(&self, what: &str, answer: &str) -> Result<String> {
-        self.serving().as_mut().context("it is not mounted")?.ask(what, answer)
+    fn request(&self, command: &str, expected: &str) -> Result<String> {
+        self.process().as_mut().context("the disk is not mounted")?.request(command, expected)
     }
 }
 
-impl Serving {
-    fn begin(below: &Path, at: &Path) -> Result<Self> {
-        let (control, theirs) = UnixStream::pair()?;
-        control.set_read_timeout(Some(PATIENCE))?;
-        let program = Command::new(std::env::current_exe()?)
+impl ServerProcess {
+    fn spawn(below: &Path, at: &Path) -> Result<Self> {
+        let (control, child_end) = UnixStream::pair()?;
+        control.set_read_timeout(Some(TIMEOUT))?;
+        let child = Command::new(std::env::current_exe()?)
             .arg(COMMAND)
             .args([below, at])
-            .stdin(OwnedFd::from(theirs.try_clone()?))
-            .stdout(Stdio::from(OwnedFd::from(theirs)))
+            .stdin(OwnedFd::from(child_end.try_clone()?))
+            .stdout(Stdio::from(OwnedFd::from(child_end)))
             .spawn()
-            .context("this program, once more")?;
-        let mut serving = Self { at: at.to_owned(), program, control: BufReader::new(control) };
-        serving.answer(MOUNTED)?;
-        Ok(serving)
+            .context("failed to start the FUSE server")?;
+        let mut process = Self { at: at.to_owned(), child, control: BufReader::new(control) };
+        process.read_response(MOUNTED)?;
+        Ok(process)
     }
 
-    fn ask(&mut self, what: &str, answer: &str) -> Result<String> {
-        writeln!(self.control.get_ref(), "{what}")?;
-        self.answer(answer)
+    fn request(&mut self, command: &str, expected: &str) -> Result<String> {
+        writeln!(self.control.get_ref(), "{command}")?;
+        self.read_response(expected)
     }
 
-    fn answer(&mut self, wanted: &str) -> Result<String> {
-        let mut said = String::new();
-        self.control.read_line(&mut said).with_context(|| format!("waiting for {wanted:?}"))?;
-        let rest = said.trim_end().strip_prefix(wanted);
-        Ok(rest.with_context(|| format!("{wanted:?} was expected, and not {said:?}"))?.to_owned())
+    fn read_response(&mut self, expected: &str) -> Result<String> {
+        let mut line = String::new();
+        self.control.read_line(&mut line).with_context(|| format!("waiting for {expected:?}"))?;
+        let rest = line.trim_end().strip_prefix(expected);
+        Ok(rest.with_context(|| format!("expected {expected:?}, got {line:?}"))?.to_owned())
     }
 }
 
-impl Drop for Serving {
+impl Drop for ServerProcess {
     fn drop(&mut self) {
-        // At once, whoever still looks at it: without its server that gets errors. It may not have
-        // been mounted, and the server may have ended by itself.
+        // Lazily: remaining users get errors once the server is gone. Errors are ignored, as the
+        // disk may not be mounted and the server may have exited.
         let _ = run("umount", &format!("--lazy {}", self.at.display()));
-        let _ = self.program.kill();
-        let _ = self.program.wait();
+        let _ = self.child.kill();
+        let _ = self.child.wait();
     }
 }
 
-/// Serves until nobody listens any more.
+/// Runs the FUSE server until its standard input is closed.
 pub fn serve(below: &Path, at: &Path) -> Result<()> {
-    // Each file that the kernel knows is open here.
+    // The server keeps a descriptor for every inode that the kernel has looked up.
     let files = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files })?;
     let volume = Volume::open(below).with_context(|| below.display().to_string())?;
@@ -188,9 +189,9 @@ pub fn serve(below: &Path, at: &Path) -> Result<()> {
         vec![MountOption::FSName("torn".into()), MountOption::DefaultPermissions];
     let _session = Session::new(server.clone(), at, &config).context("mount")?.spawn()?;
     writeln!(stdout(), "{MOUNTED}")?;
-    for asked in stdin().lines() {
-        let asked = asked?;
-        match asked.strip_prefix(CUT) {
+    for command in stdin().lines() {
+        let command = command?;
+        match command.strip_prefix(CUT) {
             Some(seed) => writeln!(stdout(), "{LOST}{}", server.cut_power(seed.parse()?)?)?,
             None => {
                 server.hang_syncs();

@@ -1,7 +1,7 @@
 //! Delays and reorders packets.
 //!
 //! ```text
-//!   network ─▶ a machine's input ─▶ queue ─▶ this process, on that machine ─▶ its sockets
+//!   network ─▶ a machine's input ─▶ NFQUEUE ─▶ this process, on that machine ─▶ its sockets
 //! ```
 //! The kernel queues each packet and waits for a verdict, which is sent when the packet's delay has
 //! elapsed. A constant delay preserves order; a random delay reorders packets.
@@ -18,65 +18,64 @@ use rand::RngExt;
 
 use super::Switch;
 
-/// The number of the queue; each machine has queues of its own.
+/// The NFQUEUE number. Each network namespace has its own queues.
 const QUEUE: u16 = 7;
-/// Packets that are held at a time. More than these pass at once.
-const PACKETS: u32 = 65_536;
-/// Between two looks at the queue.
-const LOOK: Duration = Duration::from_micros(500);
-/// What the program says once packets are held.
+/// The queue's capacity. Further packets pass without delay.
+const MAX_PACKETS: u32 = 65_536;
+const POLL_INTERVAL: Duration = Duration::from_micros(500);
+/// The helper process prints this once it has bound the queue.
 const READY: &str = "holding";
-/// The command of this program that holds packets.
+/// The `jepsen` subcommand that runs the helper process.
 pub const COMMAND: &str = "hold-packets";
 
-/// How long packets are held.
+/// The range of packet delays.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Late {
     pub least: Duration,
     pub most: Duration,
 }
 
-/// What a machine gets by TCP is held, until this is ended.
+/// Delays a machine's incoming TCP packets until [`Hold::end`].
 #[derive(Debug)]
 pub struct Hold {
     switch: Switch,
     machine: u8,
     late: Late,
-    program: Child,
+    child: Child,
 }
 
 impl Hold {
-    /// Holds what this machine gets from now on.
+    /// Starts delaying this machine's incoming packets.
     pub fn begin(switch: Switch, machine: u8, late: Late) -> Result<Self> {
-        let on = switch.on(machine);
-        let mut program = Command::new(&on[0])
-            .args(&on[1..])
+        let prefix = switch.on(machine);
+        let mut child = Command::new(&prefix[0])
+            .args(&prefix[1..])
             .arg(std::env::current_exe()?)
             .arg(COMMAND)
             .args([late.least, late.most].map(|time| time.as_micros().to_string()))
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .spawn()
-            .context("this program, once more")?;
-        let mut said = String::new();
-        let output = program.stdout.take().context("it was piped")?;
-        BufReader::new(output).read_line(&mut said)?;
-        let hold = Self { switch, machine, late, program };
-        ensure!(said.trim() == READY, "packets cannot be held: {said:?}");
+            .context("failed to start the packet delay process")?;
+        let mut line = String::new();
+        let output = child.stdout.take().context("standard output is not piped")?;
+        BufReader::new(output).read_line(&mut line)?;
+        let hold = Self { switch, machine, late, child };
+        ensure!(line.trim() == READY, "the packet delay process is not ready: {line:?}");
         hold.rule("-I")?;
         Ok(hold)
     }
 
-    /// Lets everything through again, first of all what is held.
-    #[allow(clippy::disallowed_methods, reason = "nobody tells when the last packet has gone on")]
+    /// Stops delaying, and waits until the queued packets are delivered.
+    #[allow(clippy::disallowed_methods, reason = "an empty queue is not observable")]
     pub fn end(self) -> Result<()> {
         self.rule("-D")?;
-        sleep(self.late.most + 10 * LOOK);
+        sleep(self.late.most + 10 * POLL_INTERVAL);
         Ok(())
     }
 
-    /// Adds or removes the rule that leads packets into the queue. Whoever reads it may be gone:
-    /// then they pass.
+    /// Inserts or deletes the rule that queues packets. They bypass the queue if the helper process
+    /// has exited.
     fn rule(&self, action: &str) -> Result<()> {
         let to = format!("-j NFQUEUE --queue-num {QUEUE} --queue-bypass");
         let command = format!("iptables -w {action} INPUT -i eth0 -p tcp {to}");
@@ -86,27 +85,26 @@ impl Hold {
 
 impl Drop for Hold {
     fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = self.program.kill();
-        let _ = self.program.wait();
+        // It may have exited already.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
     }
 }
 
-/// Holds what comes into the queue of the machine that this runs on. Never returns but with an
-/// error.
-#[allow(clippy::disallowed_methods, reason = "time itself is what packets wait for")]
+/// The helper process: delays the packets in this network namespace's queue. Returns only on error.
+#[allow(clippy::disallowed_methods, reason = "the sleep implements the delay")]
 pub fn hold(late: Late) -> Result<()> {
     let mut queue = Queue::open().context("open the packet queue")?;
     queue.bind(QUEUE).context("bind the packet queue")?;
-    // What is in them does not matter here.
+    // Payloads are not needed.
     queue.set_copy_range(QUEUE, 0)?;
     queue.set_recv_gso(QUEUE, true)?;
     queue.set_fail_open(QUEUE, true)?;
-    queue.set_queue_max_len(QUEUE, PACKETS)?;
+    queue.set_queue_max_len(QUEUE, MAX_PACKETS)?;
     queue.set_nonblocking(true);
     writeln!(stdout(), "{READY}")?;
     let mut random = rand::rng();
-    // By the time at which each may go on, and then as they came.
+    // Ordered by release time, then by arrival.
     let mut held: BTreeMap<(Instant, u64), Message> = BTreeMap::new();
     for count in 0.. {
         match queue.recv() {
@@ -114,7 +112,7 @@ pub fn hold(late: Late) -> Result<()> {
                 let wait = random.random_range(late.least..=late.most);
                 held.insert((Instant::now() + wait, count), packet);
             }
-            Err(error) if error.kind() == ErrorKind::WouldBlock => sleep(LOOK),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => sleep(POLL_INTERVAL),
             Err(error) => return Err(error).context("read the packet queue"),
         }
         while let Some(next) = held.first_entry()
@@ -122,7 +120,7 @@ pub fn hold(late: Late) -> Result<()> {
         {
             let mut packet = next.remove();
             packet.set_verdict(Verdict::Accept);
-            queue.verdict(packet).context("let a packet go on")?;
+            queue.verdict(packet).context("release a packet")?;
         }
     }
     Ok(())

@@ -12,38 +12,38 @@ use anyhow::{Context, Result};
 
 use super::tool::{output, run_input};
 
-/// Packets from one machine to another.
+/// A rule that drops packets from one machine to another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Cut {
     pub from: Ipv4Addr,
     pub to: Ipv4Addr,
-    /// How many of a hundred are dropped; all where it is 100.
+    /// The percentage of packets dropped.
     pub percent: u8,
 }
 
 impl Cut {
-    /// Both ways, completely.
+    /// Drops all packets in both directions.
     #[must_use]
     pub fn between(one: Ipv4Addr, other: Ipv4Addr) -> [Self; 2] {
         [Self::one_way(one, other), Self::one_way(other, one)]
     }
 
-    /// One way, completely.
+    /// Drops all packets in one direction.
     #[must_use]
     pub fn one_way(from: Ipv4Addr, to: Ipv4Addr) -> Self {
         Self { from, to, percent: 100 }
     }
 }
 
-/// The rules of the switch, of several faults at a time.
+/// The switch's drop rules, for any number of concurrent faults.
 #[derive(Debug, Default)]
 pub struct Rules {
-    /// By fault, with the counter of what they drop.
+    /// By fault id: the name of its counter, and its rules.
     cuts: Mutex<BTreeMap<u64, (String, Vec<Cut>)>>,
 }
 
 impl Rules {
-    /// The table in which the rules are. What this process sends and gets passes the bridge too.
+    /// Creates the nftables table. It also filters this process's own traffic on the bridge.
     pub fn build() -> Result<Self> {
         let mut script = String::from("add table bridge cuts\nadd chain bridge cuts dropped\n");
         for hook in ["forward", "input", "output"] {
@@ -55,7 +55,7 @@ impl Rules {
         Ok(Self::default())
     }
 
-    /// Replaces the rules of one fault; all at once. What they drop is counted under `counter`.
+    /// Atomically replaces the rules of one fault. Dropped packets are counted under `counter`.
     pub fn set(&self, fault: u64, counter: &str, cuts: Vec<Cut>) -> Result<()> {
         let mut all = self.cuts.lock().expect("no holder panics");
         if cuts.is_empty() {
@@ -67,14 +67,14 @@ impl Rules {
         for (counter, cuts) in all.values() {
             writeln!(script, "add counter bridge cuts {counter}")?;
             for Cut { from, to, percent } in cuts {
-                let which = match percent {
+                let sampling = match percent {
                     100 => String::new(),
                     _ => format!("numgen random mod 100 < {percent} "),
                 };
                 let link = format!("ip saddr {from} ip daddr {to}");
                 writeln!(
                     script,
-                    "add rule bridge cuts dropped {link} {which}counter name {counter} drop"
+                    "add rule bridge cuts dropped {link} {sampling}counter name {counter} drop"
                 )?;
             }
         }
@@ -83,23 +83,26 @@ impl Rules {
 
     /// Packets that were dropped so far, by counter.
     pub fn dropped(&self) -> Result<BTreeMap<String, u64>> {
-        let said = output("nft", "list counters table bridge cuts")?;
-        let counters = said.split("counter ").skip(1).map(|counter| {
+        let listing = output("nft", "list counters table bridge cuts")?;
+        let counters = listing.split("counter ").skip(1).map(|counter| {
             let name = counter.split_ascii_whitespace().next().unwrap_or_default();
             Ok((name.to_owned(), packets(counter)?))
         });
         counters.collect()
     }
 
-    /// Mends everything.
+    /// Removes all rules.
     pub fn clear(&self) -> Result<()> {
         self.cuts.lock().expect("no holder panics").clear();
         run_input("nft", "-f -", "flush chain bridge cuts dropped\n").map(drop)
     }
 }
 
-/// What the first counter shows of those that the system lists.
-pub fn packets(said: &str) -> Result<u64> {
-    let mut words = said.split_ascii_whitespace().skip_while(|word| *word != "packets").skip(1);
-    words.next().and_then(|word| word.parse().ok()).with_context(|| format!("no packets in {said}"))
+/// The packet count of the first counter in an `nft` listing.
+pub fn packets(listing: &str) -> Result<u64> {
+    let mut words = listing.split_ascii_whitespace().skip_while(|word| *word != "packets").skip(1);
+    words
+        .next()
+        .and_then(|word| word.parse().ok())
+        .with_context(|| format!("no packet count in {listing}"))
 }

@@ -15,21 +15,21 @@ use anyhow::{Context, Result};
 
 use super::tool::{run, run_input};
 
-/// Where the process itself is: the last part of its address.
-const HERE: u8 = 254;
+/// The last octet of this process's address.
+const LOCAL_MACHINE: u8 = 254;
 
-/// A network of machines with addresses of their own.
+/// A bridge that connects the machines, each with its own address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Switch {
     network: [u8; 3],
 }
 
 impl Switch {
-    /// Builds the network `a.b.c.0/24`, with this process at its end.
+    /// Creates the network `a.b.c.0/24`, with this process at `.254`.
     pub fn build(network: [u8; 3]) -> Result<Self> {
         let switch = Self { network };
-        // Names of name spaces are files; these are seen by this process and its children only.
-        std::fs::create_dir_all("/run").context("a directory for names")?;
+        // Named namespaces are files under `/run`. A private tmpfs hides them from other processes.
+        std::fs::create_dir_all("/run").context("failed to create /run")?;
         run("mount", "-t tmpfs none /run")?;
         run("ip", "link set lo up")?;
         run("ip", "link add switch type bridge")?;
@@ -38,10 +38,10 @@ impl Switch {
         Ok(switch)
     }
 
-    /// Where this process is.
+    /// The address of this process.
     #[must_use]
     pub fn here(self) -> Ipv4Addr {
-        self.address(HERE)
+        self.address(LOCAL_MACHINE)
     }
 
     /// The address of a machine.
@@ -57,7 +57,7 @@ impl Switch {
         address.octets()[3]
     }
 
-    /// The switch's end of a machine's cable.
+    /// The bridge's end of a machine's veth pair.
     #[must_use]
     pub fn port(self, machine: u8) -> String {
         format!("port{machine}")
@@ -65,31 +65,32 @@ impl Switch {
 
     /// Adds a machine.
     pub fn plug_in(self, machine: u8) -> Result<()> {
-        let (space, address) = (space(machine), self.address(machine));
-        run("ip", &format!("netns add {space}"))?;
+        let (namespace, address) = (namespace(machine), self.address(machine));
+        run("ip", &format!("netns add {namespace}"))?;
         let port = self.port(machine);
-        run("ip", &format!("link add {port} type veth peer name eth0 netns {space}"))?;
+        run("ip", &format!("link add {port} type veth peer name eth0 netns {namespace}"))?;
         run("ip", &format!("link set {port} master switch up"))?;
-        run("ip", &format!("-n {space} addr add {address}/24 dev eth0"))?;
-        run("ip", &format!("-n {space} link set eth0 up"))?;
-        run("ip", &format!("-n {space} link set lo up"))
+        run("ip", &format!("-n {namespace} addr add {address}/24 dev eth0"))?;
+        run("ip", &format!("-n {namespace} link set eth0 up"))?;
+        run("ip", &format!("-n {namespace} link set lo up"))
     }
 
-    /// What has to be put before a program and its arguments to run it on a machine.
+    /// The command prefix that runs a binary on a machine.
     #[must_use]
     pub fn on(self, machine: u8) -> Vec<String> {
-        // Not `ip netns exec`, which gives each program its own view of the mounts: a disk that is
-        // taken away here would stay there.
-        vec!["nsenter".to_owned(), format!("--net=/run/netns/{}", space(machine))]
+        // Not `ip netns exec`, which creates a mount namespace: a disk unmounted here would stay
+        // mounted there.
+        vec!["nsenter".to_owned(), format!("--net=/run/netns/{}", namespace(machine))]
     }
 
-    /// Runs a program on a machine, with arguments that hold no spaces and an input; what it printed.
+    /// Runs a command on a machine with this standard input, and returns its output. Arguments are
+    /// split at whitespace.
     pub fn run_on(self, machine: u8, command: &str, input: &str) -> Result<String> {
-        let on = self.on(machine);
-        run_input(&on[0], &format!("{} {command}", on[1..].join(" ")), input)
+        let prefix = self.on(machine);
+        run_input(&prefix[0], &format!("{} {command}", prefix[1..].join(" ")), input)
     }
 }
 
-fn space(machine: u8) -> String {
+fn namespace(machine: u8) -> String {
     format!("machine-{machine}")
 }

@@ -5,11 +5,12 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
+use rustix::process::geteuid;
 
-/// These programs are not in every user's path.
+/// The `sbin` directories are not in every user's `PATH`.
 fn find(program: &str) -> String {
-    let places = ["/usr/sbin", "/sbin", "/usr/bin", "/bin"];
-    let found = places.map(|place| format!("{place}/{program}"));
+    let directories = ["/usr/sbin", "/sbin", "/usr/bin", "/bin"];
+    let found = directories.map(|directory| format!("{directory}/{program}"));
     found.into_iter().find(|path| Path::new(path).exists()).unwrap_or_else(|| program.to_owned())
 }
 
@@ -19,31 +20,40 @@ pub fn command(program: &str) -> Command {
     Command::new(find(program))
 }
 
-/// Runs a program with arguments that hold no spaces; what it said of an error is in the error.
+/// The arguments of `unshare` for new network and mount namespaces, as root or as any other user.
+#[must_use]
+pub fn unshare_arguments() -> &'static [&'static str] {
+    match geteuid().is_root() {
+        true => &["--net", "--mount"],
+        false => &["--net", "--mount", "--user", "--map-root-user"],
+    }
+}
+
+/// Runs a tool, with `arguments` split at whitespace. An error includes its standard error.
 pub fn run(program: &str, arguments: &str) -> Result<()> {
     output(program, arguments).map(drop)
 }
 
-/// The same, and what it printed.
+/// Like [`run`], and returns the standard output.
 pub fn output(program: &str, arguments: &str) -> Result<String> {
     run_input(program, arguments, "")
 }
 
-/// The same, with an input.
+/// Like [`output`], with this standard input.
 pub fn run_input(program: &str, arguments: &str, input: &str) -> Result<String> {
-    let what = || format!("{program} {arguments}");
+    let command_line = || format!("{program} {arguments}");
     let mut child = command(program)
         .args(arguments.split_ascii_whitespace())
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
-        .with_context(what)?;
+        .with_context(command_line)?;
     if let Some(mut stdin) = child.stdin.take() {
-        stdin.write_all(input.as_bytes()).with_context(what)?;
+        stdin.write_all(input.as_bytes()).with_context(command_line)?;
     }
-    let output = child.wait_with_output().with_context(what)?;
+    let output = child.wait_with_output().with_context(command_line)?;
     let errors = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{}: {}: {}", what(), output.status, errors.trim());
+    ensure!(output.status.success(), "{}: {}: {}", command_line(), output.status, errors.trim());
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

@@ -15,7 +15,7 @@ use proto::{clock::wall_now, v2::MessageType};
 use raftmq_client::{ClientConfig, Message, Producer, SimpleConsumer};
 use tests::{Cluster, binaries};
 
-/// Figures of a cluster on this machine, each beside a ceiling of the same run.
+/// Benchmarks a cluster on this machine, each load beside a ceiling from the same run.
 #[derive(Debug, Parser)]
 struct Args {
     /// How long each load is measured.
@@ -38,7 +38,7 @@ const LOADS: [(&str, &[&str]); 8] = [
         &["both", "--in-flight", "64", "--ack", "together"],
     ),
     ("send to receive, idle cluster", &["send-to-receive"]),
-    ("what the forwarding hop costs", &["hop"]),
+    ("the cost of the forwarding hop", &["hop"]),
 ];
 
 #[tokio::main]

@@ -14,7 +14,7 @@ pub enum Refusal {
     Library { text: String },
     /// The library has no such call.
     Impossible,
-    /// The library did not come back in time.
+    /// The call did not return in time.
     Hangs,
 }
 

@@ -13,85 +13,85 @@ use rustix::io::Errno;
 
 /// A name in a directory.
 #[derive(Debug, Clone)]
-pub(super) struct Place {
+pub(super) struct DirEntry {
     pub(super) directory: Arc<File>,
     pub(super) name: OsString,
 }
 
-/// What has changed, in its order.
+/// The undo log of directory changes, oldest first.
 #[derive(Debug)]
-pub(super) struct Names {
-    /// Where files are that have lost their names, for as long as they may get them back.
+pub(super) struct DirectoryLog {
+    /// The directory that holds unlinked files while their removal can still be undone.
     orphans: Arc<File>,
     changes: Vec<Change>,
-    /// How many orphans there have been.
+    /// The number of orphan names used so far.
     orphaned: u64,
 }
 
 #[derive(Debug)]
 struct Change {
-    /// The directories that it belongs to: those that the names are in, and those that got or lost
-    /// a name themselves.
+    /// The affected directories: the parents of the entries, and any directory that is itself
+    /// created, removed or renamed.
     directories: Vec<u64>,
-    /// What went from where to where.
-    moves: Vec<(Place, Place)>,
-    /// What has no name by it, or would have none without it.
-    orphan: Place,
-    /// The size of what is kept for it.
-    kept: u64,
+    /// The renames that make up the change, as source and target.
+    moves: Vec<(DirEntry, DirEntry)>,
+    /// The name of the entry that the change removed, or that undoing it would remove.
+    orphan: DirEntry,
+    /// The size of the orphan in bytes.
+    undo_bytes: u64,
 }
 
-impl Names {
+impl DirectoryLog {
     pub(super) fn new(orphans: Arc<File>) -> Self {
         Self { orphans, changes: Vec::new(), orphaned: 0 }
     }
 
-    /// Something was given a name.
-    pub(super) fn appeared(&mut self, at: Place, directories: Vec<u64>) {
+    /// Records a new entry.
+    pub(super) fn created(&mut self, at: DirEntry, directories: Vec<u64>) {
         let orphan = self.orphan();
         let moves = vec![(orphan.clone(), at)];
-        self.changes.push(Change { directories, moves, orphan, kept: 0 });
+        self.changes.push(Change { directories, moves, orphan, undo_bytes: 0 });
     }
 
-    /// Takes a name away.
-    pub(super) fn remove(&mut self, at: Place, directories: Vec<u64>) -> io::Result<()> {
+    /// Removes an entry.
+    pub(super) fn remove(&mut self, at: DirEntry, directories: Vec<u64>) -> io::Result<()> {
         let orphan = self.orphan();
         at.rename_to(&orphan)?;
-        let (moves, kept) = (vec![(at, orphan.clone())], orphan.size()?);
-        self.changes.push(Change { directories, moves, orphan, kept });
+        let (moves, undo_bytes) = (vec![(at, orphan.clone())], orphan.size()?);
+        self.changes.push(Change { directories, moves, orphan, undo_bytes });
         Ok(())
     }
 
-    /// Gives something another name, in the place of whatever has it.
+    /// Renames an entry, replacing the target if it exists.
     pub(super) fn rename(
         &mut self,
-        from: Place,
-        to: Place,
+        from: DirEntry,
+        to: DirEntry,
         directories: Vec<u64>,
     ) -> io::Result<()> {
         let orphan = self.orphan();
         let replaced = match to.link_to(&orphan) {
             Ok(()) => true,
             Err(Errno::NOENT) => false,
-            // Directories have no second names.
+            // Directories cannot be hard-linked.
             Err(Errno::PERM) => to.rename_to(&orphan).map(|()| true)?,
             Err(error) => return Err(error.into()),
         };
         from.rename_to(&to)?;
-        let kept = if replaced { orphan.size()? } else { 0 };
+        let undo_bytes = if replaced { orphan.size()? } else { 0 };
         let replaced = replaced.then(|| (to.clone(), orphan.clone()));
         let moves = replaced.into_iter().chain([(from, to)]).collect();
-        self.changes.push(Change { directories, moves, orphan, kept });
+        self.changes.push(Change { directories, moves, orphan, undo_bytes });
         Ok(())
     }
 
-    fn orphan(&mut self) -> Place {
+    fn orphan(&mut self) -> DirEntry {
         self.orphaned += 1;
-        Place { directory: Arc::clone(&self.orphans), name: self.orphaned.to_string().into() }
+        DirEntry { directory: Arc::clone(&self.orphans), name: self.orphaned.to_string().into() }
     }
 
-    /// Makes a directory durable, and with it whatever came before in any that it shares a change
-    /// with.
+    /// Makes a directory's changes durable, and the earlier changes of every directory that shares
+    /// one of them.
     pub(super) fn sync(&mut self, directory: u64) -> io::Result<()> {
         let mut durable = BTreeSet::from([directory]);
         let changes = std::mem::take(&mut self.changes);
@@ -112,32 +112,32 @@ impl Names {
         self.changes.drain(..).try_for_each(|change| change.orphan.remove())
     }
 
-    /// Bytes of files that have lost their names.
-    pub(super) fn kept(&self) -> u64 {
-        self.changes.iter().map(|change| change.kept).sum()
+    /// The total size of the orphans in bytes.
+    pub(super) fn undo_bytes(&self) -> u64 {
+        self.changes.iter().map(|change| change.undo_bytes).sum()
     }
 
-    /// How many changes are not durable.
+    /// The number of unsynced changes.
     pub(super) fn len(&self) -> usize {
         self.changes.len()
     }
 
-    /// The power fails: each directory keeps its first changes, and none of the others. Returns how
-    /// many are lost.
+    /// Simulates a power failure: each directory keeps a prefix of its changes. Returns the number
+    /// of lost changes.
     pub(super) fn lose(self, random: &mut StdRng) -> io::Result<u64> {
-        let mut ahead: BTreeMap<u64, u64> = BTreeMap::new();
+        let mut remaining: BTreeMap<u64, u64> = BTreeMap::new();
         for directory in self.changes.iter().flat_map(|change| &change.directories) {
-            *ahead.entry(*directory).or_default() += 1;
+            *remaining.entry(*directory).or_default() += 1;
         }
         let (mut stale, mut lost) = (BTreeSet::new(), Vec::new());
         for change in &self.changes {
             for directory in &change.directories {
-                let ahead = ahead.get_mut(directory).expect("all were counted");
-                // So that each place to stop at is as likely as the others, the end included.
-                if random.random_range(0..=*ahead) == 0 {
+                let remaining = remaining.get_mut(directory).expect("all were counted");
+                // Every prefix is equally likely, including the complete one.
+                if random.random_range(0..=*remaining) == 0 {
                     stale.insert(*directory);
                 }
-                *ahead -= 1;
+                *remaining -= 1;
             }
             if change.directories.iter().any(|one| stale.contains(one)) {
                 stale.extend(&change.directories);
@@ -151,7 +151,7 @@ impl Names {
     }
 }
 
-impl Place {
+impl DirEntry {
     fn rename_to(&self, to: &Self) -> io::Result<()> {
         Ok(renameat(&self.directory, &self.name, &to.directory, &to.name)?)
     }
@@ -165,7 +165,7 @@ impl Place {
         Ok(found.st_size.cast_unsigned())
     }
 
-    /// Removes what is there, if anything is.
+    /// Removes the entry if it exists.
     fn remove(&self) -> io::Result<()> {
         let remove = |flags| unlinkat(&self.directory, &self.name, flags);
         match remove(AtFlags::empty()) {

@@ -21,18 +21,18 @@ use rustix::fs::{FallocateFlags, Mode};
 
 use super::volume::Volume;
 
-/// Nobody else changes the files, so the kernel may believe what it knows.
+/// All changes go through this server, so the kernel's caches never expire.
 const FOREVER: Duration = Duration::from_secs(1 << 30);
 
-/// A file system until its power fails.
+/// The FUSE file system.
 #[derive(Debug, Clone)]
 pub(super) struct Server(Arc<Mutex<State>>);
 
 #[derive(Debug)]
 struct State {
-    /// None without power.
+    /// `None` after a power failure.
     volume: Option<Volume>,
-    /// Syncs that never end, once the power is about to fail.
+    /// The blocked syncs, after [`Server::hang_syncs`].
     hanging: Option<Vec<ReplyEmpty>>,
 }
 
@@ -45,12 +45,12 @@ impl Server {
         self.0.lock().expect("no holder panics")
     }
 
-    /// From now on no sync ends.
+    /// Blocks all further syncs.
     pub(super) fn hang_syncs(&self) {
         self.state().hanging.get_or_insert_default();
     }
 
-    /// The power fails: from now on everything does. Returns how many sectors and names are lost.
+    /// Fails all further requests. Returns the number of sectors and directory entries lost.
     pub(super) fn cut_power(&self, seed: u64) -> io::Result<u64> {
         let (volume, hanging) = {
             let mut state = self.state();
@@ -70,25 +70,25 @@ impl Server {
         if let Some(hanging) = &mut self.state().hanging {
             return hanging.push(reply);
         }
-        done(self.with(|volume| volume.sync(number.0)), reply);
+        reply_empty(self.with(|volume| volume.sync(number.0)), reply);
     }
 }
 
-fn done(done: Result<(), Errno>, reply: ReplyEmpty) {
-    match done {
+fn reply_empty(result: Result<(), Errno>, reply: ReplyEmpty) {
+    match result {
         Ok(()) => reply.ok(),
         Err(error) => reply.error(error),
     }
 }
 
-fn entry(found: Result<Metadata, Errno>, reply: ReplyEntry) {
+fn reply_entry(found: Result<Metadata, Errno>, reply: ReplyEntry) {
     match found.and_then(|found| Ok(FileAttr::try_from(&found)?)) {
         Ok(found) => reply.entry(&FOREVER, &found, Generation(0)),
         Err(error) => reply.error(error),
     }
 }
 
-fn attributes(found: Result<Metadata, Errno>, reply: ReplyAttr) {
+fn reply_attributes(found: Result<Metadata, Errno>, reply: ReplyAttr) {
     match found.and_then(|found| Ok(FileAttr::try_from(&found)?)) {
         Ok(found) => reply.attr(&FOREVER, &found),
         Err(error) => reply.error(error),
@@ -97,17 +97,17 @@ fn attributes(found: Result<Metadata, Errno>, reply: ReplyAttr) {
 
 impl Filesystem for Server {
     fn lookup(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        entry(self.with(|volume| volume.lookup(parent.0, name)), reply);
+        reply_entry(self.with(|volume| volume.lookup(parent.0, name)), reply);
     }
 
-    fn forget(&self, _: &Request, file: INodeNo, told: u64) {
+    fn forget(&self, _: &Request, file: INodeNo, lookups: u64) {
         if let Some(volume) = &mut self.state().volume {
-            volume.forget(file.0, told);
+            volume.forget(file.0, lookups);
         }
     }
 
     fn getattr(&self, _: &Request, file: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
-        attributes(self.with(|volume| volume.metadata(file.0)), reply);
+        reply_attributes(self.with(|volume| volume.metadata(file.0)), reply);
     }
 
     fn setattr(
@@ -134,11 +134,11 @@ impl Filesystem for Server {
                 volume.resize(file.0, size)?;
             }
             if let Some(mode) = mode {
-                volume.permit(file.0, Mode::from_raw_mode(mode))?;
+                volume.set_mode(file.0, Mode::from_raw_mode(mode))?;
             }
             volume.metadata(file.0)
         });
-        attributes(set, reply);
+        reply_attributes(set, reply);
     }
 
     fn mknod(
@@ -156,7 +156,7 @@ impl Filesystem for Server {
             return reply.error(Errno::EPERM);
         }
         let mode = Mode::from_raw_mode(mode);
-        entry(self.with(|volume| volume.create(parent.0, name, mode)), reply);
+        reply_entry(self.with(|volume| volume.create(parent.0, name, mode)), reply);
     }
 
     fn mkdir(
@@ -170,15 +170,15 @@ impl Filesystem for Server {
         reply: ReplyEntry,
     ) {
         let mode = Mode::from_raw_mode(mode);
-        entry(self.with(|volume| volume.make_directory(parent.0, name, mode)), reply);
+        reply_entry(self.with(|volume| volume.make_directory(parent.0, name, mode)), reply);
     }
 
     fn unlink(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        done(self.with(|volume| volume.remove(parent.0, name)), reply);
+        reply_empty(self.with(|volume| volume.remove(parent.0, name)), reply);
     }
 
     fn rmdir(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        done(self.with(|volume| volume.remove(parent.0, name)), reply);
+        reply_empty(self.with(|volume| volume.remove(parent.0, name)), reply);
     }
 
     fn rename(
@@ -196,15 +196,15 @@ impl Filesystem for Server {
             return reply.error(Errno::EINVAL);
         }
         let (from, to) = ((parent.0, name), (new_parent.0, new_name));
-        done(self.with(|volume| volume.rename(from, to)), reply);
+        reply_empty(self.with(|volume| volume.rename(from, to)), reply);
     }
 
     fn link(&self, _: &Request, file: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        entry(self.with(|volume| volume.link(file.0, parent.0, name)), reply);
+        reply_entry(self.with(|volume| volume.link(file.0, parent.0, name)), reply);
     }
 
     fn open(&self, _: &Request, _: INodeNo, _: OpenFlags, _: bool, reply: ReplyOpen) {
-        // The kernel takes that for a yes, and asks no more.
+        // The kernel treats `ENOSYS` as success, and sends no more opens.
         reply.error(Errno::ENOSYS);
     }
 
@@ -239,7 +239,9 @@ impl Filesystem for Server {
         reply: ReplyWrite,
     ) {
         match self.with(|volume| volume.write(file.0, offset, data)) {
-            Ok(written) => reply.written(u32::try_from(written).expect("no more than was asked")),
+            Ok(written) => {
+                reply.written(u32::try_from(written).expect("at most the request's size"))
+            }
             Err(error) => reply.error(error),
         }
     }
@@ -255,7 +257,7 @@ impl Filesystem for Server {
         reply: ReplyEmpty,
     ) {
         let flags = FallocateFlags::from_bits_retain(mode.cast_unsigned());
-        done(self.with(|volume| volume.allocate(file.0, flags, offset, length)), reply);
+        reply_empty(self.with(|volume| volume.allocate(file.0, flags, offset, length)), reply);
     }
 
     fn fsync(&self, _: &Request, file: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
@@ -296,14 +298,14 @@ impl Filesystem for Server {
     }
 
     fn statfs(&self, _: &Request, _: INodeNo, reply: ReplyStatfs) {
-        match self.with(|volume| volume.room()) {
-            Ok(room) => {
-                let small = |n: u64| u32::try_from(n).unwrap_or(u32::MAX);
-                let (size, name, piece) =
-                    (small(room.f_bsize), small(room.f_namemax), small(room.f_frsize));
-                let (files, unused) = (room.f_files, room.f_ffree);
-                let (blocks, free, left) = (room.f_blocks, room.f_bfree, room.f_bavail);
-                reply.statfs(blocks, free, left, files, unused, size, name, piece);
+        match self.with(|volume| volume.statvfs()) {
+            Ok(stats) => {
+                let clamp = |n: u64| u32::try_from(n).unwrap_or(u32::MAX);
+                let (size, name, fragment) =
+                    (clamp(stats.f_bsize), clamp(stats.f_namemax), clamp(stats.f_frsize));
+                let (files, unused) = (stats.f_files, stats.f_ffree);
+                let (blocks, free, available) = (stats.f_blocks, stats.f_bfree, stats.f_bavail);
+                reply.statfs(blocks, free, available, files, unused, size, name, fragment);
             }
             Err(error) => reply.error(error),
         }

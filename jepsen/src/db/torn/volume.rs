@@ -19,36 +19,36 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 
-use super::content::Content;
-use super::names::{Names, Place};
+use super::content::{ContentLog, read_fully};
+use super::names::{DirEntry, DirectoryLog};
 
-/// What the disk holds, as it is now, in the directory below.
+/// The subdirectory of the backing directory that holds the current files.
 pub(super) const FILES: &str = "files";
-/// The root's number, whatever it is below.
+/// The root's inode number in FUSE, regardless of its number in the backing file system.
 pub(super) const ROOT: u64 = 1;
-/// Old content that is kept, in bytes. With more, everything counts as written: disks catch up.
-const KEPT_MAX: u64 = 64 << 20;
-/// The same for names.
-const CHANGES_MAX: usize = 1_024;
+/// Maximum bytes of undo data. Beyond it everything becomes durable, as by background writeback.
+const MAX_UNDO_BYTES: u64 = 64 << 20;
+/// The same limit for the number of directory changes.
+const MAX_CHANGES: usize = 1_024;
 
-/// What there is, and what was there.
+/// The current files and their undo logs.
 #[derive(Debug)]
 pub(super) struct Volume {
-    /// Those that somebody knows by their numbers; so long the system gives these to nobody else.
-    files: BTreeMap<u64, Known>,
-    contents: BTreeMap<u64, Content>,
-    names: Names,
+    /// The inodes that the kernel has looked up. Keeping them open prevents reuse of their numbers.
+    files: BTreeMap<u64, Inode>,
+    contents: BTreeMap<u64, ContentLog>,
+    names: DirectoryLog,
 }
 
 #[derive(Debug)]
-struct Known {
+struct Inode {
     file: Arc<File>,
-    /// How many answers have told the number.
-    told: u64,
+    /// The FUSE lookup count.
+    lookups: u64,
 }
 
 impl Volume {
-    /// What is in the directory `below`, all of it durable.
+    /// Opens the backing directory `below`. Its existing content counts as durable.
     pub(super) fn open(below: &Path) -> io::Result<Self> {
         let [root, orphans] = [FILES, "orphans"].map(|name| below.join(name));
         if orphans.exists() {
@@ -56,35 +56,35 @@ impl Volume {
         }
         fs::create_dir_all(&root)?;
         fs::create_dir(&orphans)?;
-        // It is never forgotten.
-        let root = Known { file: Arc::new(File::open(root)?), told: u64::MAX };
-        let names = Names::new(Arc::new(File::open(orphans)?));
+        // The root is never forgotten.
+        let root = Inode { file: Arc::new(File::open(root)?), lookups: u64::MAX };
+        let names = DirectoryLog::new(Arc::new(File::open(orphans)?));
         let files = BTreeMap::from([(ROOT, root)]);
         Ok(Self { files, contents: BTreeMap::new(), names })
     }
 
     fn file(&self, number: u64) -> io::Result<Arc<File>> {
-        let known = self.files.get(&number).ok_or(Errno::STALE)?;
-        Ok(Arc::clone(&known.file))
+        let inode = self.files.get(&number).ok_or(Errno::STALE)?;
+        Ok(Arc::clone(&inode.file))
     }
 
-    fn place(&self, directory: u64, name: &OsStr) -> io::Result<Place> {
-        Ok(Place { directory: self.file(directory)?, name: name.to_owned() })
+    fn dir_entry(&self, directory: u64, name: &OsStr) -> io::Result<DirEntry> {
+        Ok(DirEntry { directory: self.file(directory)?, name: name.to_owned() })
     }
 
-    /// Finds a file, whose number is then known until it is forgotten.
+    /// Looks up an entry, and increments its lookup count.
     pub(super) fn lookup(&mut self, directory: u64, name: &OsStr) -> io::Result<Metadata> {
-        let file = open(&self.place(directory, name)?)?;
+        let file = open(&self.dir_entry(directory, name)?)?;
         let found = file.metadata()?;
-        let known = self.files.entry(found.ino());
-        known.or_insert_with(|| Known { file: Arc::new(file), told: 0 }).told += 1;
+        let inode = self.files.entry(found.ino());
+        inode.or_insert_with(|| Inode { file: Arc::new(file), lookups: 0 }).lookups += 1;
         Ok(found)
     }
 
-    pub(super) fn forget(&mut self, number: u64, told: u64) {
-        if let Some(known) = self.files.get_mut(&number) {
-            known.told = known.told.saturating_sub(told);
-            if known.told == 0 {
+    pub(super) fn forget(&mut self, number: u64, lookups: u64) {
+        if let Some(inode) = self.files.get_mut(&number) {
+            inode.lookups = inode.lookups.saturating_sub(lookups);
+            if inode.lookups == 0 {
                 self.files.remove(&number);
             }
         }
@@ -95,10 +95,10 @@ impl Volume {
     }
 
     pub(super) fn create(&mut self, at: u64, name: &OsStr, mode: Mode) -> io::Result<Metadata> {
-        let place = self.place(at, name)?;
+        let dir_entry = self.dir_entry(at, name)?;
         let flags = OFlags::CREATE | OFlags::EXCL | OFlags::WRONLY | OFlags::CLOEXEC;
-        openat(&place.directory, name, flags, mode)?;
-        self.names.appeared(place, vec![at]);
+        openat(&dir_entry.directory, name, flags, mode)?;
+        self.names.created(dir_entry, vec![at]);
         self.lookup(at, name)
     }
 
@@ -108,28 +108,28 @@ impl Volume {
         name: &OsStr,
         mode: Mode,
     ) -> io::Result<Metadata> {
-        let place = self.place(at, name)?;
-        mkdirat(&place.directory, name, mode)?;
+        let dir_entry = self.dir_entry(at, name)?;
+        mkdirat(&dir_entry.directory, name, mode)?;
         let made = self.lookup(at, name)?;
-        self.names.appeared(place, vec![at, made.ino()]);
+        self.names.created(dir_entry, vec![at, made.ino()]);
         Ok(made)
     }
 
-    /// Gives a file a second name.
+    /// Creates a hard link.
     pub(super) fn link(&mut self, number: u64, at: u64, name: &OsStr) -> io::Result<Metadata> {
-        let (file, place) = (self.file(number)?, self.place(at, name)?);
+        let (file, dir_entry) = (self.file(number)?, self.dir_entry(at, name)?);
         let open = format!("/proc/self/fd/{}", file.as_raw_fd());
-        linkat(CWD, open, &place.directory, name, AtFlags::SYMLINK_FOLLOW)?;
-        self.names.appeared(place, vec![at]);
+        linkat(CWD, open, &dir_entry.directory, name, AtFlags::SYMLINK_FOLLOW)?;
+        self.names.created(dir_entry, vec![at]);
         self.lookup(at, name)
     }
 
     /// Removes a file, or a directory that is empty.
     pub(super) fn remove(&mut self, at: u64, name: &OsStr) -> io::Result<()> {
-        let place = self.place(at, name)?;
-        let directories = [at].into_iter().chain(empty_directory(&place)?).collect();
-        self.names.remove(place, directories)?;
-        self.catch_up()
+        let dir_entry = self.dir_entry(at, name)?;
+        let directories = [at].into_iter().chain(empty_directory(&dir_entry)?).collect();
+        self.names.remove(dir_entry, directories)?;
+        self.limit_undo_logs()
     }
 
     pub(super) fn rename(
@@ -137,7 +137,7 @@ impl Volume {
         (at, name): (u64, &OsStr),
         (to, new): (u64, &OsStr),
     ) -> io::Result<()> {
-        let (from, into) = (self.place(at, name)?, self.place(to, new)?);
+        let (from, into) = (self.dir_entry(at, name)?, self.dir_entry(to, new)?);
         let moved = open(&from)?.metadata()?;
         let mut directories = vec![at];
         directories.extend((to != at).then_some(to));
@@ -148,11 +148,10 @@ impl Volume {
             Err(error) => return Err(error),
         }
         self.names.rename(from, into, directories)?;
-        self.catch_up()
+        self.limit_undo_logs()
     }
 
-    /// What is in a directory, from where a call before ended: each entry with where the next
-    /// begins.
+    /// Lists a directory from the offset `from`. Each entry carries the offset of the next.
     pub(super) fn list(&self, number: u64, from: u64) -> io::Result<Dir> {
         let mut entries = Dir::read_from(self.file(number)?)?;
         entries.seek(from.cast_signed())?;
@@ -160,21 +159,14 @@ impl Volume {
     }
 
     pub(super) fn read(&self, number: u64, at: u64, bytes: &mut [u8]) -> io::Result<usize> {
-        let (file, mut filled) = (self.file(number)?, 0);
-        while filled < bytes.len() {
-            match file.read_at(&mut bytes[filled..], at + filled as u64)? {
-                0 => break,
-                more => filled += more,
-            }
-        }
-        Ok(filled)
+        read_fully(&*self.file(number)?, at, bytes)
     }
 
     pub(super) fn write(&mut self, number: u64, at: u64, bytes: &[u8]) -> io::Result<usize> {
         let file = self.file(number)?;
         self.content(number, &file).before_write(at, at + bytes.len() as u64)?;
         let written = file.write_at(bytes, at)?;
-        self.catch_up()?;
+        self.limit_undo_logs()?;
         Ok(written)
     }
 
@@ -182,19 +174,19 @@ impl Volume {
         let (file, now) = (self.file(number)?, self.metadata(number)?.len());
         let content = self.content(number, &file);
         match size < now {
-            true => content.before_cut(size, now)?,
+            true => content.before_discard(size, now)?,
             false => content.before_write(now, now)?,
         }
         file.set_len(size)?;
-        self.catch_up()
+        self.limit_undo_logs()
     }
 
-    /// Who may do what with a file.
-    pub(super) fn permit(&self, number: u64, mode: Mode) -> io::Result<()> {
+    /// Sets a file's permissions.
+    pub(super) fn set_mode(&self, number: u64, mode: Mode) -> io::Result<()> {
         Ok(fchmod(&self.file(number)?, mode)?)
     }
 
-    /// Reserves space, or makes a hole.
+    /// Preallocates space, or punches a hole.
     pub(super) fn allocate(
         &mut self,
         number: u64,
@@ -206,43 +198,43 @@ impl Volume {
         let (file, now) = (self.file(number)?, self.metadata(number)?.len());
         let content = self.content(number, &file);
         if flags == HOLE {
-            content.before_cut(at, (at + len).min(now))?;
+            content.before_discard(at, (at + len).min(now))?;
         } else if flags.is_empty() {
             content.before_write(now, now)?;
         } else if flags != FallocateFlags::KEEP_SIZE {
             return Err(Errno::OPNOTSUPP.into());
         }
         fallocate(&file, flags, at, len)?;
-        self.catch_up()
+        self.limit_undo_logs()
     }
 
-    fn content(&mut self, number: u64, file: &Arc<File>) -> &mut Content {
-        self.contents.entry(number).or_insert_with(|| Content::of(Arc::clone(file)))
+    fn content(&mut self, number: u64, file: &Arc<File>) -> &mut ContentLog {
+        self.contents.entry(number).or_insert_with(|| ContentLog::of(Arc::clone(file)))
     }
 
-    /// What a file holds is durable, or the names in a directory are.
+    /// Makes a file's content or a directory's entries durable.
     pub(super) fn sync(&mut self, number: u64) -> io::Result<()> {
-        // There may be a real disk below.
+        // The backing directory may be on a real disk.
         self.file(number)?.sync_data()?;
         self.contents.remove(&number);
         self.names.sync(number)
     }
 
-    /// Keeps no more than there is room for.
-    fn catch_up(&mut self) -> io::Result<()> {
-        let kept: u64 = self.contents.values().map(Content::kept).sum();
-        if KEPT_MAX < kept + self.names.kept() || CHANGES_MAX < self.names.len() {
+    /// Makes everything durable if the undo logs exceed their limits.
+    fn limit_undo_logs(&mut self) -> io::Result<()> {
+        let undo_bytes: u64 = self.contents.values().map(ContentLog::undo_bytes).sum();
+        if MAX_UNDO_BYTES < undo_bytes + self.names.undo_bytes() || MAX_CHANGES < self.names.len() {
             self.contents.clear();
             self.names.sync_all()?;
         }
         Ok(())
     }
 
-    pub(super) fn room(&self) -> io::Result<StatVfs> {
+    pub(super) fn statvfs(&self) -> io::Result<StatVfs> {
         Ok(fstatvfs(&self.file(ROOT)?)?)
     }
 
-    /// The power fails. Returns how many sectors and names are not any more what they were.
+    /// Simulates a power failure. Returns the number of sectors and directory entries lost.
     pub(super) fn lose(self, seed: u64) -> io::Result<u64> {
         let mut random = StdRng::seed_from_u64(seed);
         let mut lost = 0;
@@ -250,14 +242,14 @@ impl Volume {
             lost += content.lose(&mut random)?;
         }
         lost += self.names.lose(&mut random)?;
-        // What is there now was on the disk, so it stays.
+        // The surviving state must be durable in the backing file system too.
         syncfs(&self.files[&ROOT].file)?;
         Ok(lost)
     }
 }
 
-/// Opens a file for everything, or a directory. There is nothing else.
-fn open(at: &Place) -> io::Result<File> {
+/// Opens a regular file for reading and writing, or a directory. No other types exist here.
+fn open(at: &DirEntry) -> io::Result<File> {
     let open = |how| openat(&at.directory, &at.name, how | OFlags::CLOEXEC, Mode::empty());
     let opened = match open(OFlags::RDWR | OFlags::NOFOLLOW) {
         Err(Errno::ISDIR) => open(OFlags::DIRECTORY),
@@ -266,8 +258,8 @@ fn open(at: &Place) -> io::Result<File> {
     Ok(opened?.into())
 }
 
-/// The number of the directory that is there, which must be empty; none if it is a file.
-fn empty_directory(at: &Place) -> io::Result<Option<u64>> {
+/// The inode number of the directory at this entry, which must be empty; `None` for a file.
+fn empty_directory(at: &DirEntry) -> io::Result<Option<u64>> {
     let found = open(at)?;
     let metadata = found.metadata()?;
     if !metadata.is_dir() {

@@ -15,7 +15,7 @@ use super::volume::{ROOT, Volume};
 const SECTOR: usize = 512;
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
-/// A name in the root, or in a directory of that name there.
+/// An entry: its parent (the root, or a directory in the root) and its name, as indexes of `NAMES`.
 type At = (Option<usize>, usize);
 
 #[derive(Debug, Clone)]
@@ -50,10 +50,10 @@ fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
-/// Who has which name, in directories by their numbers.
+/// Maps a parent's inode number and a name to the entry's inode number.
 type Tree = BTreeMap<(u64, OsString), u64>;
 
-/// A change of names: the directories that it belongs to, and who has which name after it.
+/// A directory change: the affected directories, and the resulting entries.
 #[derive(Debug, Clone)]
 struct Change {
     directories: BTreeSet<u64>,
@@ -64,16 +64,16 @@ struct Change {
 #[derive(Debug, Default)]
 struct Model {
     changes: Vec<Change>,
-    /// What each file has held since it was synced, that included. Directories hold nothing.
+    /// Each version of each regular file since its last sync, starting with the synced one.
     contents: BTreeMap<u64, Vec<Vec<u8>>>,
 }
 
 impl Model {
     fn tree<'a>(changes: impl Iterator<Item = &'a Change>) -> Tree {
         let mut tree = Tree::new();
-        for (name, who) in changes.flat_map(|change| &change.names) {
-            match who {
-                Some(who) => tree.insert(name.clone(), *who),
+        for (name, inode) in changes.flat_map(|change| &change.names) {
+            match inode {
+                Some(inode) => tree.insert(name.clone(), *inode),
                 None => tree.remove(name),
             };
         }
@@ -85,7 +85,7 @@ impl Model {
         directories: impl IntoIterator<Item = u64>,
         names: [((u64, &str), Option<u64>); N],
     ) {
-        let names = names.map(|((at, name), who)| ((at, OsString::from(name)), who)).into();
+        let names = names.map(|((at, name), inode)| ((at, OsString::from(name)), inode)).into();
         self.changes.push(Change {
             directories: directories.into_iter().collect(),
             names,
@@ -95,7 +95,7 @@ impl Model {
 
     fn write(&mut self, file: u64, write: impl FnOnce(&mut Vec<u8>)) {
         let versions = self.contents.get_mut(&file).expect("a file");
-        let mut next = versions.last().expect("at least what was synced").clone();
+        let mut next = versions.last().expect("the synced version").clone();
         write(&mut next);
         versions.push(next);
     }
@@ -118,8 +118,8 @@ impl Model {
         self.changes.extend(later);
     }
 
-    /// Whether some of the changes explain the tree: all that are durable, and of each directory none
-    /// behind one that is missing.
+    /// Whether a subset of the changes yields the tree. It must include all durable changes, and be
+    /// a prefix of each directory's changes.
     fn explains(&self, found: &Tree, next: usize, taken: &mut Vec<bool>) -> bool {
         let Some(change) = self.changes.get(next) else {
             let changes = self.changes.iter().zip(&*taken).filter(|(_, taken)| **taken);
@@ -128,8 +128,8 @@ impl Model {
         let missing = self.changes.iter().zip(&*taken).any(|(earlier, taken)| {
             !taken && !earlier.directories.is_disjoint(&change.directories)
         });
-        let may = if change.durable { vec![true] } else { vec![false, true] };
-        may.into_iter().filter(|take| !take || !missing).any(|take| {
+        let choices = if change.durable { vec![true] } else { vec![false, true] };
+        choices.into_iter().filter(|take| !take || !missing).any(|take| {
             taken.push(take);
             let explained = self.explains(found, next + 1, taken);
             taken.pop();
@@ -138,43 +138,43 @@ impl Model {
     }
 }
 
-/// What can be found from the root.
+/// The entries that are reachable from the root.
 fn reachable(tree: &Tree) -> Tree {
     let within = |at: u64| tree.iter().filter(move |((of, _), _)| *of == at);
-    let below = within(ROOT).flat_map(|(_, who)| within(*who));
-    within(ROOT).chain(below).map(|(name, who)| (name.clone(), *who)).collect()
+    let below = within(ROOT).flat_map(|(_, inode)| within(*inode));
+    within(ROOT).chain(below).map(|(name, inode)| (name.clone(), *inode)).collect()
 }
 
-struct Both {
+struct Harness {
     volume: Volume,
     model: Model,
 }
 
-impl Both {
+impl Harness {
     fn find(&self, at: u64, name: &str) -> Option<u64> {
         Model::tree(self.model.changes.iter()).get(&(at, name.into())).copied()
     }
 
-    /// The directory of a name, if it is one.
+    /// The inode number of the parent, if it is a directory.
     fn directory(&self, at: Option<usize>) -> Option<u64> {
         let Some(name) = at else { return Some(ROOT) };
         self.find(ROOT, NAMES[name]).filter(|found| !self.model.contents.contains_key(found))
     }
 
-    fn is_file(&self, who: u64) -> bool {
-        self.model.contents.contains_key(&who)
+    fn is_file(&self, inode: u64) -> bool {
+        self.model.contents.contains_key(&inode)
     }
 
-    /// `None` where there is nothing to do it with.
+    /// `None` if the operation does not apply to the current tree.
     fn apply(&mut self, op: &Op) -> Option<()> {
-        let place = |both: &Self, at: At| Some((both.directory(at.0)?, NAMES[at.1]));
-        let file = |both: &Self, at: At| {
-            let (at, name) = place(both, at)?;
-            both.find(at, name).filter(|found| both.is_file(*found))
+        let dir_entry = |harness: &Self, at: At| Some((harness.directory(at.0)?, NAMES[at.1]));
+        let file = |harness: &Self, at: At| {
+            let (at, name) = dir_entry(harness, at)?;
+            harness.find(at, name).filter(|found| harness.is_file(*found))
         };
         match op {
             Op::Create(at) => {
-                let (at, name) = place(self, *at)?;
+                let (at, name) = dir_entry(self, *at)?;
                 let made = self.volume.create(at, OsStr::new(name), Mode::RWXU);
                 assert_eq!(made.is_ok(), self.find(at, name).is_none(), "{made:?}");
                 let made = made.ok()?.ino();
@@ -199,7 +199,7 @@ impl Both {
             }
             Op::Resize(at, size) => {
                 let file = file(self, *at)?;
-                self.volume.resize(file, (*size).into()).expect("another size");
+                self.volume.resize(file, (*size).into()).expect("a resize");
                 self.model.write(file, |content| content.resize((*size).into(), 0));
             }
             Op::Punch { at, from, len } => {
@@ -212,15 +212,15 @@ impl Both {
                 });
             }
             Op::Link(from, to) => {
-                let (file, (at, name)) = (file(self, *from)?, place(self, *to)?);
+                let (file, (at, name)) = (file(self, *from)?, dir_entry(self, *to)?);
                 let linked = self.volume.link(file, at, OsStr::new(name));
                 assert_eq!(linked.is_ok(), self.find(at, name).is_none(), "{linked:?}");
                 linked.ok()?;
                 self.model.change([at], [((at, name), Some(file))]);
             }
-            Op::Rename(from, to) => self.rename(place(self, *from)?, place(self, *to)?)?,
+            Op::Rename(from, to) => self.rename(dir_entry(self, *from)?, dir_entry(self, *to)?)?,
             Op::Remove(at) => {
-                let (at, name) = place(self, *at)?;
+                let (at, name) = dir_entry(self, *at)?;
                 let found = self.find(at, name)?;
                 self.volume.remove(at, OsStr::new(name)).ok()?;
                 let directory = (!self.is_file(found)).then_some(found);
@@ -241,12 +241,12 @@ impl Both {
         Some(())
     }
 
-    /// What the kernel refuses never comes: to take the place of something of another kind, or of
-    /// oneself.
+    /// Skips renames that the kernel never passes on: onto another file type, or onto the same
+    /// inode.
     fn rename(&mut self, (at, name): (u64, &str), (to, new): (u64, &str)) -> Option<()> {
         let (moved, replaced) = (self.find(at, name)?, self.find(to, new));
         let same_kind = replaced.is_none_or(|one| self.is_file(one) == self.is_file(moved));
-        // The tree of this model is two storeys high.
+        // The model's tree has two levels.
         if !same_kind || replaced == Some(moved) || (!self.is_file(moved) && to != ROOT) {
             return None;
         }
@@ -259,21 +259,21 @@ impl Both {
     }
 }
 
-/// The names below a directory, and what files hold.
-fn found(path: &Path, at: u64, tree: &mut Tree, contents: &mut BTreeMap<u64, Vec<u8>>) {
+/// Collects the entries and the file contents below a directory.
+fn collect(path: &Path, at: u64, tree: &mut Tree, contents: &mut BTreeMap<u64, Vec<u8>>) {
     for entry in fs::read_dir(path).expect("a directory") {
         let entry = entry.expect("an entry");
         let metadata = entry.metadata().expect("its metadata");
         tree.insert((at, entry.file_name()), metadata.ino());
         if metadata.is_dir() {
-            found(&entry.path(), metadata.ino(), tree, contents);
+            collect(&entry.path(), metadata.ino(), tree, contents);
         } else {
             contents.insert(metadata.ino(), fs::read(entry.path()).expect("its content"));
         }
     }
 }
 
-/// Every sector is one that the file has had since it was synced, and so is about its size.
+/// Whether each sector comes from one of the versions, and the size is within their range.
 fn is_made_of(found: &[u8], versions: &[Vec<u8>]) -> bool {
     let sizes = || versions.iter().map(Vec::len);
     let (least, most) = (sizes().min().unwrap_or(0), sizes().max().unwrap_or(0));
@@ -291,9 +291,9 @@ fn directory() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).expect("a directory")
 }
 
-/// Else all of the above would hold of a disk that never loses anything.
+/// Guards against a vacuous model test: a disk that loses nothing would pass it.
 #[test]
-fn what_was_not_synced_can_be_lost() {
+fn unsynced_changes_can_be_lost() {
     let losses = (0..20).map(|seed| {
         let below = directory();
         let mut volume = Volume::open(below.path()).expect("a volume");
@@ -301,7 +301,7 @@ fn what_was_not_synced_can_be_lost() {
         volume.sync(ROOT).expect("a sync");
         volume.write(file, 0, &[b'a'; 10 * SECTOR]).expect("a write");
         volume.create(ROOT, OsStr::new("b"), Mode::RWXU).expect("a file");
-        volume.lose(seed).expect("a loss")
+        volume.lose(seed).expect("a power failure")
     });
     let losses: BTreeSet<u64> = losses.collect();
     assert!(5 < losses.len(), "{losses:?}");
@@ -311,20 +311,20 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 2_000, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_was_synced_is_there_and_of_the_rest_any_part(
+    fn a_power_failure_loses_only_unsynced_changes(
         ops in proptest::collection::vec(op(), 1..40),
         seed: u64,
     ) {
         let below = directory();
         let volume = Volume::open(below.path()).expect("a volume");
-        let mut both = Both { volume, model: Model::default() };
+        let mut harness = Harness { volume, model: Model::default() };
         for op in &ops {
-            both.apply(op);
+            harness.apply(op);
         }
-        let Both { volume, model } = both;
-        volume.lose(seed).expect("a loss");
+        let Harness { volume, model } = harness;
+        volume.lose(seed).expect("a power failure");
         let (mut tree, mut contents) = (Tree::new(), BTreeMap::new());
-        found(&below.path().join("files"), ROOT, &mut tree, &mut contents);
+        collect(&below.path().join("files"), ROOT, &mut tree, &mut contents);
         prop_assert!(model.explains(&tree, 0, &mut Vec::new()), "{tree:?} by {:#?}", model.changes);
         for (file, content) in contents {
             prop_assert!(is_made_of(&content, &model.contents[&file]), "content of {file}");

@@ -140,7 +140,7 @@ async fn measure(program: &PathBuf, arguments: &[&str]) -> Result<Measured> {
 
 fn show(comparison: &Comparison, theirs: Measured, our: Measured) {
     println!("\n== {}", comparison.title);
-    println!("{:<20}{:>12}{:>24}", "", "messages/s", "processor per message");
+    println!("{:<20}{:>12}{:>24}", "", "messages/s", "CPU per message");
     for (name, measured) in [("official", theirs), ("raftmq-client", our)] {
         let (rate, processor) = (measured.per_second(), measured.processor_us());
         println!("{name:<20}{rate:>12.0}{processor:>21.1} µs");
@@ -148,13 +148,13 @@ fn show(comparison: &Comparison, theirs: Measured, our: Measured) {
     let rate = our.per_second() / theirs.per_second();
     let processor = our.processor_us() / theirs.processor_us();
     println!("{:<20}{rate:>11.2}x{processor:>23.2}x", "ratio");
-    let reach = |what: &str, wanted: String, reached: bool| {
-        println!("to reach: {what} {wanted}{}", if reached { "" } else { ": missed" });
+    let check = |label: &str, target: String, met: bool| {
+        println!("target: {label} {target}{}", if met { "" } else { ": missed" });
     };
     if let Some(least) = comparison.rate {
-        reach("messages/s", format!("{least}x"), rate >= least);
+        check("messages/s", format!("{least}x"), rate >= least);
     }
     if let Some(most) = comparison.processor {
-        reach("processor per message", format!("{most}x"), processor <= most);
+        check("CPU per message", format!("{most}x"), processor <= most);
     }
 }

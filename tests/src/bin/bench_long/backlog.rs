@@ -21,8 +21,8 @@ const BODY: f64 = 1024.0;
 pub(crate) async fn run(plan: Plan, table: &mut Table) -> Result<()> {
     let messages = plan.size.of(FULL, LEAST);
     let cluster = Cluster::of(3).start().await;
-    let what = format!("backlog of {messages} messages");
-    if load::fits(&cluster, &what, messages * STORED, table)? {
+    let label = format!("backlog of {messages} messages");
+    if load::fits(&cluster, &label, messages * STORED, table)? {
         measure(&cluster, plan, messages, table).await?;
     }
     cluster.finish().await;
@@ -44,7 +44,7 @@ async fn measure(cluster: &Cluster, plan: Plan, messages: u64, table: &mut Table
     let alone = pulled(cluster, "historian", Duration::from_secs(plan.seconds)).await?;
     table.note("the backlog is pulled while nothing is sent", rated(alone));
 
-    // Drained as fast as it goes while sends go on, which take what the drain leaves of the machine.
+    // Drain at full speed while sends continue, with whatever capacity the drain leaves.
     let mut runs = Vec::with_capacity(STEADY_RUNS);
     for nth in 0..STEADY_RUNS {
         let sending = load::start(cluster, &load::paced("backlog", &duration)).await?;
@@ -55,8 +55,8 @@ async fn measure(cluster: &Cluster, plan: Plan, messages: u64, table: &mut Table
     runs.sort_by(|one, other| one.0.total_cmp(&other.0));
     let (slowest, fastest) = (runs[0].0, runs[STEADY_RUNS - 1].0);
     let (rate, beside) = runs[STEADY_RUNS / 2];
-    let reach = format!("{:.0} MB/s", DRAIN / 1e6);
-    table.reach("the backlog is pulled while sends go on", rated(rate), reach, rate >= DRAIN);
+    let target = format!("{:.0} MB/s", DRAIN / 1e6);
+    table.check("the backlog is pulled while sends go on", rated(rate), target, rate >= DRAIN);
     table.note("slowest and fastest time", format!("{}; {}", rated(slowest), rated(fastest)));
     table.note("sends meanwhile", latencies(beside));
 
@@ -68,7 +68,7 @@ async fn measure(cluster: &Cluster, plan: Plan, messages: u64, table: &mut Table
     table.note("the backlog is received, each message acknowledged", rated(rate));
     table.note("sends meanwhile", latencies(beside));
     let elections = cluster.leader().await.1.term - term;
-    table.reach("elections", elections.to_string(), "0", elections == 0);
+    table.check("elections", elections.to_string(), "0", elections == 0);
     let mut resident = Vec::new();
     for node in &cluster.nodes {
         resident.push(format!("{} MiB", node.memory()? >> 20));
@@ -86,7 +86,7 @@ fn rated(bytes_per_second: f64) -> String {
     format!("{:.0} MB/s, {messages:.0} messages/s", bytes_per_second / 1e6)
 }
 
-/// Bytes of bodies a second that come when each queue is pulled from its beginning.
+/// The drain rate in bytes of bodies per second, pulling each queue from its start.
 async fn pulled(cluster: &Cluster, group: &str, lasts: Duration) -> Result<f64> {
     let (leader, _) = cluster.leader().await;
     let config = ClientConfig::new(&leader.addresses.client.to_string())?;

@@ -69,7 +69,7 @@ async fn rates(plan: Plan, url: &str, table: &mut Table) -> Result<()> {
     for (name, rate) in names.into_iter().zip(medians).skip(1) {
         let ratio = rate / medians[0];
         let measured = format!("{rate:.0} messages/s over {:.0}: {ratio:.2}x", medians[0]);
-        table.reach(
+        table.check(
             format!("sends with a backup to {name}"),
             measured,
             format!("at least {LEAST}x"),
@@ -95,12 +95,12 @@ async fn memory(
         }
         load::fill(cluster, "orders", steps * plan.size.of(1 << 30, 16 << 20)).await?;
         let (leader, follower) = (cluster.leader().await.0, cluster.followers().await.remove(0));
-        let what = format!(
+        let label = format!(
             "peak memory with {} MiB of log, the store {state}",
             load::log_end(&leader).await? >> 20
         );
         let [leader, follower] = [leader.peak_memory()? >> 20, follower.peak_memory()? >> 20];
-        table.note(what, format!("leader {leader} MiB, follower {follower} MiB"));
+        table.note(label, format!("leader {leader} MiB, follower {follower} MiB"));
     }
     store.process.resume();
     let resumed = Instant::now();
@@ -138,7 +138,7 @@ async fn restore(cluster: &Cluster, url: &str, table: &mut Table) -> Result<()> 
     cluster.groups[0].start();
     ensure!(producer.send(1, 1).await == 1, "the restored group takes no message");
     let took = started.elapsed();
-    table.reach(
+    table.check(
         "a restored group, from its start to the first ack",
         ms(took),
         ms(FIRST_ACK),

@@ -27,10 +27,10 @@ pub(crate) async fn run(table: &mut Table) -> Result<()> {
         together.push(three().await?);
     }
     let (alone, together) = (middle(alone), middle(together));
-    let reached = alone <= READY;
-    table.reach("a lone broker, from its start to `/ready`", ms(alone), ms(READY), reached);
-    let what = "a group of 3, from the last start to the first ack";
-    table.reach(what, ms(together), ms(FIRST_ACK), together <= FIRST_ACK);
+    let met = alone <= READY;
+    table.check("a lone broker, from its start to `/ready`", ms(alone), ms(READY), met);
+    let label = "a group of 3, from the last start to the first ack";
+    table.check(label, ms(together), ms(FIRST_ACK), together <= FIRST_ACK);
     memory(table).await
 }
 
@@ -77,10 +77,10 @@ async fn memory(table: &mut Table) -> Result<()> {
     }
     let nameserver = cluster.nameservers[0].memory()? >> 20;
     let mib = |mib: u64| format!("{mib} MiB");
-    let what = "resident while idle, the largest broker";
-    table.reach(what, mib(brokers), mib(BROKER_MIB), brokers <= BROKER_MIB);
-    let reached = nameserver <= NAMESERVER_MIB;
-    table.reach("the NameServer", mib(nameserver), mib(NAMESERVER_MIB), reached);
+    let label = "resident while idle, the largest broker";
+    table.check(label, mib(brokers), mib(BROKER_MIB), brokers <= BROKER_MIB);
+    let met = nameserver <= NAMESERVER_MIB;
+    table.check("the NameServer", mib(nameserver), mib(NAMESERVER_MIB), met);
     cluster.finish().await;
     Ok(())
 }

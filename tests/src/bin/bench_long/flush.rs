@@ -29,7 +29,7 @@ pub(crate) async fn run(plan: Plan, table: &mut Table) -> Result<()> {
     let [sync, lazy] = rounds[ROUNDS / 2];
     let ratio = lazy / sync;
     let measured = format!("{lazy:.0} messages/s over {sync:.0}: {ratio:.2}x");
-    let what = "asynchronous over synchronous flush, 256 sends in flight";
-    table.reach(what, measured, format!("at most {MOST}x"), ratio <= MOST);
+    let label = "asynchronous over synchronous flush, 256 sends in flight";
+    table.check(label, measured, format!("at most {MOST}x"), ratio <= MOST);
     Ok(())
 }

@@ -65,14 +65,14 @@ pub(crate) async fn run(plan: Plan, table: &mut Table) -> Result<()> {
         cluster.replicas_agree().await;
         let each = Work::of(&cluster).await?.each_since(before);
         let first = *alone.get_or_insert(each);
-        let what = format!("{groups} broker groups of 3, 256 sends in flight");
+        let label = format!("{groups} broker groups of 3, 256 sends in flight");
         let measured = format!(
             "{:.0} messages/s; each {:.3} hops, {:.0} bytes of log and {:.0} of disk a replica",
             figure.per_second, each.hops, each.log_bytes, each.disk_bytes
         );
         let good = each.hops <= HOPS && each.log_bytes <= GROWTH * first.log_bytes;
-        let reach = format!("{HOPS} hops, log at most {GROWTH}x of one group");
-        table.reach(what, measured, reach, good);
+        let target = format!("{HOPS} hops, log at most {GROWTH}x of one group");
+        table.check(label, measured, target, good);
         cluster.finish().await;
     }
     Ok(())

@@ -38,8 +38,8 @@ pub(crate) async fn run(plan: Plan, table: &mut Table) -> Result<()> {
     let large = plan.size.of(FULL, LEAST);
     let small = large / 10;
     let cluster = Cluster::of(1).start().await;
-    let what = format!("{large} messages against {small}");
-    if load::fits(&cluster, &what, large * STORED, table)? {
+    let label = format!("{large} messages against {small}");
+    if load::fits(&cluster, &label, large * STORED, table)? {
         cluster.topic(TOPIC, 8).await;
         let node = &cluster.nodes[0];
         let config = ClientConfig::new(&node.addresses.client.to_string())?;
@@ -51,8 +51,8 @@ pub(crate) async fn run(plan: Plan, table: &mut Table) -> Result<()> {
         for (cost, (before, after)) in COSTS.into_iter().zip(before.into_iter().zip(after)) {
             let ratio = after / before;
             let measured = format!("{after:.1} against {before:.1}: {ratio:.1}x");
-            let reach = format!("{MOST_RATIO}x");
-            table.reach(format!("{what}: {cost}"), measured, reach, ratio <= MOST_RATIO);
+            let target = format!("{MOST_RATIO}x");
+            table.check(format!("{label}: {cost}"), measured, target, ratio <= MOST_RATIO);
         }
     }
     cluster.finish().await;

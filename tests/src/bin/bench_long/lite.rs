@@ -52,7 +52,7 @@ pub(crate) async fn run(plan: Plan, table: &mut Table) -> Result<()> {
     let many = latency(&producer, &consumer, |nth| (FEW + nth) * step).await?;
     let measured =
         format!("p50 {}, {} with ten: {:.1}x", load::ms(many), load::ms(few), many / few);
-    table.reach(
+    table.check(
         "send to receive, with 2,000 subscriptions",
         measured,
         "p50 at most 2x",
@@ -61,8 +61,8 @@ pub(crate) async fn run(plan: Plan, table: &mut Table) -> Result<()> {
 
     let memory: Result<Vec<_>> = cluster.nodes.iter().map(|node| node.anonymous_memory()).collect();
     let most = memory?.into_iter().max().unwrap_or(0) >> 20;
-    let what = "anonymous memory with them, the largest node";
-    table.reach(what, format!("{most} MiB"), format!("{MEMORY_MIB} MiB"), most <= MEMORY_MIB);
+    let label = "anonymous memory with them, the largest node";
+    table.check(label, format!("{most} MiB"), format!("{MEMORY_MIB} MiB"), most <= MEMORY_MIB);
     let follower = cluster.followers().await.remove(0);
     follower.kill();
     let started = Instant::now();

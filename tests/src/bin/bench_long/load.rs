@@ -70,7 +70,7 @@ impl Running {
     async fn end(self) -> Result<Value> {
         let output = self.0.wait_with_output().await.context("wait for mqbench")?;
         ensure!(output.status.success(), "mqbench: {}", output.status);
-        serde_json::from_slice(&output.stdout).context("what mqbench says")
+        serde_json::from_slice(&output.stdout).context("parse mqbench's report")
     }
 }
 
@@ -125,14 +125,14 @@ pub(crate) async fn log_end(node: &tests::node::Node) -> Result<u64> {
 
 /// Whether `bytes` for each replica fit on the disk, with some to spare. If not, notes that in the
 /// table.
-pub(crate) fn fits(cluster: &Cluster, what: &str, bytes: u64, table: &mut Table) -> Result<bool> {
+pub(crate) fn fits(cluster: &Cluster, label: &str, bytes: u64, table: &mut Table) -> Result<bool> {
     const SPARE: u64 = 8 << 30;
     let found = rustix::fs::statvfs(cluster.scratch.path())?;
     let free = found.f_bavail * found.f_frsize;
     let needed = bytes * cluster.nodes.len() as u64 + SPARE;
     if needed > free {
         let (needed, free) = (needed >> 20, free >> 20);
-        table.note(what, format!("left out: {needed} MiB of disk needed, {free} MiB free"));
+        table.note(label, format!("left out: {needed} MiB of disk needed, {free} MiB free"));
     }
     Ok(needed <= free)
 }
@@ -143,8 +143,8 @@ pub(crate) fn ms(value: f64) -> String {
 }
 
 /// Adds a row whose target is a p99 of at most `times` that of `before`.
-pub(crate) fn beside(table: &mut Table, what: &str, now: Figure, before: Figure, times: f64) {
+pub(crate) fn beside(table: &mut Table, label: &str, now: Figure, before: Figure, times: f64) {
     let ratio = now.p99_ms / before.p99_ms;
     let measured = format!("p50 {}, p99 {}: {ratio:.1}x", ms(now.p50_ms), ms(now.p99_ms));
-    table.reach(what, measured, format!("p99 at most {times}x"), ratio <= times);
+    table.check(label, measured, format!("p99 at most {times}x"), ratio <= times);
 }

@@ -30,13 +30,13 @@ use clap::{Parser, ValueEnum};
 use self::size::Size;
 use self::table::Table;
 
-/// Figures that need a long log.
+/// Benchmarks that need a long log.
 #[derive(Debug, Parser)]
 struct Args {
-    /// All of them unless some are named.
+    /// The scenarios to run; all by default.
     scenarios: Vec<Scenario>,
-    /// Of the full sizes: 4 GiB of log, 10,000,000 messages of backlog, 1,000,000 queues, a
-    /// snapshot of 1 GiB, 100,000,000 small messages.
+    /// A fraction of the full sizes: 4 GiB of log, 10,000,000 messages of backlog, 1,000,000
+    /// queues, a snapshot of 1 GiB, 100,000,000 small messages.
     #[arg(long, env = "BENCH_SCALE", default_value = "1")]
     scale: Size,
     /// How long each load is measured.
@@ -46,9 +46,9 @@ struct Args {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Scenario {
-    /// Starts over a long log.
+    /// Restarts with a long log.
     Restart,
-    /// Messages that nobody consumes, and their end.
+    /// An unconsumed backlog, and its drain.
     Backlog,
     /// Very many queues in one group.
     Queues,
@@ -56,9 +56,9 @@ enum Scenario {
     Snapshot,
     /// One, two and four broker groups.
     Groups,
-    /// First starts, and what idle processes take.
+    /// First starts, and idle memory.
     Empty,
-    /// Asynchronous beside synchronous flush.
+    /// Asynchronous compared with synchronous flush.
     Flush,
     /// Ten times the messages.
     Growth,

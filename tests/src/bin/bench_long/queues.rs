@@ -32,29 +32,29 @@ pub(crate) async fn run(plan: Plan, table: &mut Table) -> Result<()> {
     // The limit of a group counts the first topic too.
     let topics = queues / QUEUES_PER_TOPIC - 1;
     let took = create(&cluster, topics).await?;
-    let what = format!("{} queues created", topics * QUEUES_PER_TOPIC);
+    let label = format!("{} queues created", topics * QUEUES_PER_TOPIC);
     let measured = format!("{:.1} s", took.as_secs_f64());
-    table.reach(what, measured, ms(CREATED), took <= CREATED);
+    table.check(label, measured, ms(CREATED), took <= CREATED);
     let began = Instant::now();
     let config = ClientConfig::new(&cluster.nameservers[0].address.to_string())?;
     let uses = stream::iter(0..topics).map(|number| use_every_queue(config.clone(), number));
     uses.buffer_unordered(AT_ONCE).try_collect::<()>().await?;
-    let what = "a message sent to each, received and acknowledged, by the NameServer's routes";
-    table.note(what, format!("{:.0} s", began.elapsed().as_secs_f64()));
+    let label = "a message sent to each, received and acknowledged, by the NameServer's routes";
+    table.note(label, format!("{:.0} s", began.elapsed().as_secs_f64()));
     cluster.replicas_agree().await;
     let mut resident = Vec::new();
     for node in &cluster.nodes {
         resident.push(node.anonymous_memory()? >> 20);
     }
     let most = resident.iter().max().copied().unwrap_or(0);
-    let reach = format!("{RESIDENT_MIB} MiB");
-    let what = "anonymous memory with them, the largest node";
-    table.reach(what, format!("{most} MiB"), reach, most <= RESIDENT_MIB);
+    let target = format!("{RESIDENT_MIB} MiB");
+    let label = "anonymous memory with them, the largest node";
+    table.check(label, format!("{most} MiB"), target, most <= RESIDENT_MIB);
     let many = load::figure(&cluster, &latency).await?;
     let ratio = many.p50_ms / few.p50_ms;
     let (now, before) = (load::ms(many.p50_ms), load::ms(few.p50_ms));
     let measured = format!("p50 {now}, {before} with 8 queues: {ratio:.1}x");
-    table.reach("one send at a time", measured, "p50 at most 2x", ratio <= 2.0);
+    table.check("one send at a time", measured, "p50 at most 2x", ratio <= 2.0);
     let follower = cluster.followers().await.remove(0);
     follower.kill();
     let started = Instant::now();
@@ -101,8 +101,8 @@ async fn create(cluster: &Cluster, topics: u64) -> Result<Duration> {
             async move { admin.put_topic(request).await }
         })
         .buffer_unordered(AT_ONCE);
-    while let Some(answer) = made.next().await {
-        let error = answer?.into_inner().error;
+    while let Some(response) = made.next().await {
+        let error = response?.into_inner().error;
         ensure!(error.is_none(), "{error:?}");
     }
     Ok(started.elapsed())

@@ -1,4 +1,4 @@
-//! Starts over a long log: of one node, and of all of them at once.
+//! Restarts with a long log: of one node, and of all at once.
 
 use std::time::{Duration, Instant};
 
@@ -44,8 +44,8 @@ async fn measure(cluster: &Cluster, bytes: u64, over: &str, table: &mut Table) -
         follower.start();
         ready(&follower, started).await?;
         let took = started.elapsed();
-        let what = format!("{over}: one node after {how}, to `/ready`");
-        table.reach(what, ms(took), ms(READY), took <= READY);
+        let label = format!("{over}: one node after {how}, to `/ready`");
+        table.check(label, ms(took), ms(READY), took <= READY);
         cluster.replicas_agree().await;
     }
     let producer = cluster.producer("long");
@@ -57,8 +57,8 @@ async fn measure(cluster: &Cluster, bytes: u64, over: &str, table: &mut Table) -
         tokio::time::sleep(LOOK_EVERY).await;
     }
     let took = started.elapsed();
-    let what = format!("{over}: all nodes after SIGKILL, to the first ack");
-    table.reach(what, ms(took), ms(FIRST_ACK), took <= FIRST_ACK);
+    let label = format!("{over}: all nodes after SIGKILL, to the first ack");
+    table.check(label, ms(took), ms(FIRST_ACK), took <= FIRST_ACK);
     Ok(())
 }
 

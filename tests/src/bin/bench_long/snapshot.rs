@@ -15,7 +15,7 @@ const FULL: u64 = 1 << 30;
 const LEAST: u64 = 64 << 20;
 /// Bytes a second.
 const RATE: u64 = 50 << 20;
-/// A smaller snapshot goes more slowly, so that a load has the time to meet it.
+/// A smaller snapshot is throttled further, so that the load overlaps it.
 const SHORTEST: Duration = Duration::from_secs(10);
 const SEGMENTS: u64 = 16;
 const SMALLEST_SEGMENT: u64 = 9 << 20;
@@ -61,8 +61,8 @@ pub(crate) async fn run(plan: Plan, table: &mut Table) -> Result<()> {
         follower.metric("raftmq_snapshots_installed_total").await? >= 1.0,
         "it was fed from the log, not by a snapshot"
     );
-    let what = format!("sends while a snapshot of {sent:.0} MiB goes at {} MiB/s", rate >> 20);
-    load::beside(table, &what, during, before, 3.0);
+    let label = format!("sends while a snapshot of {sent:.0} MiB goes at {} MiB/s", rate >> 20);
+    load::beside(table, &label, during, before, 3.0);
     table.note("its receiver is as far as the others", format!("{took:.0?} after its start"));
     cluster.finish().await;
     Ok(())

@@ -7,9 +7,9 @@ use crate::size::Size;
 /// One measurement, and whether it meets its target, if it has one.
 #[derive(Debug)]
 struct Row {
-    what: String,
+    label: String,
     measured: String,
-    reach: String,
+    target: String,
     missed: bool,
 }
 
@@ -26,23 +26,23 @@ impl Table {
     }
 
     /// Adds a measurement without a target.
-    pub(crate) fn note(&mut self, what: impl Into<String>, measured: impl Into<String>) {
-        self.push(what.into(), measured.into(), String::new(), false);
+    pub(crate) fn note(&mut self, label: impl Into<String>, measured: impl Into<String>) {
+        self.push(label.into(), measured.into(), String::new(), false);
     }
 
     /// Adds a measurement with its target, and whether it is met.
-    pub(crate) fn reach(
+    pub(crate) fn check(
         &mut self,
-        what: impl Into<String>,
+        label: impl Into<String>,
         measured: impl Into<String>,
-        reach: impl Into<String>,
-        reached: bool,
+        target: impl Into<String>,
+        met: bool,
     ) {
-        self.push(what.into(), measured.into(), reach.into(), !reached);
+        self.push(label.into(), measured.into(), target.into(), !met);
     }
 
-    fn push(&mut self, what: String, measured: String, reach: String, missed: bool) {
-        let row = Row { what, measured, reach, missed };
+    fn push(&mut self, label: String, measured: String, target: String, missed: bool) {
+        let row = Row { label, measured, target, missed };
         println!("  {row}");
         self.rows.push(row);
     }
@@ -51,16 +51,16 @@ impl Table {
 impl fmt::Display for Row {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let missed = if self.missed { ": missed" } else { "" };
-        write!(f, "| {} | {} | {}{missed} |", self.what, self.measured, self.reach)
+        write!(f, "| {} | {} | {}{missed} |", self.label, self.measured, self.target)
     }
 }
 
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if !self.size.is_full() {
-            writeln!(f, "At {} of the full sizes, which is a trial and no figure:\n", self.size)?;
+            writeln!(f, "At {} of the full sizes, so this is only a smoke test:\n", self.size)?;
         }
-        writeln!(f, "| what | measured | to reach |")?;
+        writeln!(f, "| measurement | result | target |")?;
         write!(f, "|---|---|---|")?;
         self.rows.iter().try_for_each(|row| write!(f, "\n{row}"))
     }
