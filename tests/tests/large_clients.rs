@@ -1,8 +1,8 @@
 //! Official clients whose toolchains are large: Java and Go, which encrypt without verification
-//! unless they are told otherwise. `make test-clients` runs them.
+//! by default. `make test-clients` runs them.
 
 #![allow(clippy::tests_outside_test_module, reason = "an integration test is one")]
-#![allow(clippy::print_stderr, reason = "measured figures are printed for the reader")]
+#![allow(clippy::print_stderr, reason = "tests print their measurements")]
 
 #[path = "cluster/conformance/scenarios/mod.rs"]
 mod scenarios;
@@ -41,7 +41,7 @@ use tests::{Cluster, classic, mqadmin};
 const TIMEOUT: Duration = Duration::from_secs(90);
 const COUNT: usize = 60;
 
-/// Sends, receives through every consumer that the stack has, and goes on when the leader dies.
+/// Sends, receives with every consumer type of the library, and continues after a leader kill.
 async fn works(language: Language) {
     let cluster = Cluster::of(3).nameservers(2).start().await;
     cluster.topic("orders", 4).await;
@@ -79,7 +79,7 @@ async fn works(language: Language) {
     producer.has("sent", at + 100, TIMEOUT).await;
     cluster.leader_after(status.term).await;
     eprintln!(
-        "{name}: {verdict}; write gap at the death of the leader {} ms, {} failed",
+        "{name}: {verdict}; write gap at the leader kill {} ms, {} failed",
         producer.write_gap_ms(),
         producer.of("failed").len()
     );
@@ -121,7 +121,7 @@ async fn the_grpc_spring_starter_works() {
 
 /// The scenarios of `conformance`, through these libraries.
 #[tokio::test(flavor = "multi_thread")]
-async fn every_large_library_finds_what_it_expects() {
+async fn every_large_library_passes_the_scenarios() {
     scenarios::run(&LARGE).await;
 }
 
@@ -136,12 +136,12 @@ fn the_sdk_and_mqbench_work_with_apache_rocketmq() {
     let jars = rocketmq::install();
     tests::network::on_loopback_only("the_sdk_and_mqbench_work_with_apache_rocketmq", async {
         let server = RocketMq::start(jars).await;
-        let stage = features::Stage {
+        let env = features::TestEnv {
             server: features::Server::Apache(&server),
             round: "apache",
             half_way: None,
         };
-        futures::future::join_all(features::features(&stage)).await;
+        futures::future::join_all(features::features(&env)).await;
 
         server.group("mqbench").await;
         server.topic("bench", 2, MessageType::Normal).await;

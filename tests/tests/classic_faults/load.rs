@@ -23,7 +23,7 @@ pub(crate) struct Event {
     pub(crate) offset: u64,
 }
 
-/// What one producer or consumer has done so far.
+/// The history of one producer or consumer.
 #[derive(Debug, Default)]
 pub(crate) struct History {
     pub(crate) events: Vec<Event>,

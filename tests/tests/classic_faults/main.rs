@@ -3,7 +3,7 @@
 //! back. Gaps are printed, not asserted. `make test-clients` runs these tests.
 
 #![allow(clippy::tests_outside_test_module, reason = "an integration test is one")]
-#![allow(clippy::print_stderr, reason = "measurements are printed for the reader")]
+#![allow(clippy::print_stderr, reason = "tests print their measurements")]
 
 mod load;
 mod probe;
@@ -42,13 +42,13 @@ async fn until_ready(node: &Node) {
 }
 
 async fn transfer_leadership(cluster: &Cluster, to: &Node) {
-    let through = cluster.nameservers[0].address.to_string();
+    let endpoint = cluster.nameservers[0].address.to_string();
     let command = format!("transferLeader -b {} -i {}", cluster.broker_name, to.id);
     eventually("leadership moves", ELECTION, async || {
         if cluster.leader().await.0.id == to.id {
             return Ok(());
         }
-        Err(mqadmin::run(cluster, &through, &command, mqadmin::SOON).await.1)
+        Err(mqadmin::run(cluster, &endpoint, &command, mqadmin::SOON).await.1)
     })
     .await;
 }

@@ -157,8 +157,8 @@ fn times(history: &History, broker: &str) -> Vec<u64> {
 }
 
 /// Polls slowly: reading the logs takes CPU time from the clients.
-async fn until(what: &str, condition: impl Fn() -> Result<(), String>) {
-    eventually(what, RECOVERY_TIMEOUT, async || {
+async fn until(description: &str, condition: impl Fn() -> Result<(), String>) {
+    eventually(description, RECOVERY_TIMEOUT, async || {
         tokio::time::sleep(3 * POLL_INTERVAL).await;
         condition()
     })

@@ -9,7 +9,7 @@ use tests::consumer::{BATCH, INVISIBLE};
 use tests::rpc::DEADLINE;
 use tests::{Cluster, eventually};
 
-/// Every acknowledged message is received by every consumer group, at dense offsets.
+/// The checker also requires dense offsets.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_group_receives_every_acknowledged_message() {
     let cluster = Cluster::of(3).start().await;
@@ -20,10 +20,9 @@ async fn every_group_receives_every_acknowledged_message() {
 
     let verdict = cluster.finish_with_everything_received("orders", &["audit", "billing"]).await;
     assert_eq!((verdict.acknowledged, verdict.received), (2_000, 4_000), "{verdict}");
-    assert_eq!(verdict.duplicates, 0, "nothing failed, so nothing comes twice: {verdict}");
+    assert_eq!(verdict.duplicates, 0, "no duplicates without faults: {verdict}");
 }
 
-/// An acknowledged message survives the loss of the leader that acknowledged it.
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_messages_survive_the_leader() {
     let cluster = Cluster::of(3).start().await;
@@ -37,7 +36,7 @@ async fn acknowledged_messages_survive_the_leader() {
     assert_ne!(old.id, new.id);
     assert!(after.term > status.term);
 
-    assert_eq!(producer.send(300, 32).await, 300, "two of three replicas go on");
+    assert_eq!(producer.send(300, 32).await, 300, "two of three replicas are a quorum");
     cluster.consumer("audit", "orders").receives_everything(DRAIN).await;
     cluster.ledger.must_hold(&["audit"]);
 
@@ -45,10 +44,9 @@ async fn acknowledged_messages_survive_the_leader() {
     cluster.finish_with_everything_received("orders", &["billing"]).await;
 }
 
-/// All three brokers are killed at once, in the middle of sends, and started again: nothing that
-/// was acknowledged is lost.
+/// The brokers are killed while sends are in flight.
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_lost_when_all_brokers_are_killed_at_once() {
+async fn acknowledged_messages_survive_killing_all_brokers() {
     let cluster = Cluster::of(3).start().await;
     cluster.topic("orders", 4).await;
     let producer = cluster.producer("orders");
@@ -70,17 +68,16 @@ async fn nothing_is_lost_when_all_brokers_are_killed_at_once() {
     assert!(verdict.acknowledged >= 1_000, "{verdict}");
 }
 
-/// A leader that wrote entries which no other replica got, and died, drops them when it comes back
-/// and follows the new leader.
+/// A leader dies with unreplicated entries. After its restart it must truncate them.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_conflicting_tail_is_truncated_and_its_owner_follows() {
+async fn old_leader_truncates_its_conflicting_tail() {
     let cluster = Cluster::of(3).start().await;
     cluster.topic("orders", 1).await;
     let producer = cluster.producer("orders");
     producer.send(50, 8).await;
     cluster.replicas_agree().await;
 
-    // Nobody answers the leader, which keeps writing what it can commit no more.
+    // With its followers paused, the leader appends entries that it cannot commit.
     let (old, before) = cluster.leader().await;
     let followers = cluster.followers().await;
     followers.iter().for_each(|follower| follower.pause());
@@ -98,16 +95,15 @@ async fn a_conflicting_tail_is_truncated_and_its_owner_follows() {
             ledger.record(began, action);
         });
     }
-    let stranded =
-        eventually("the leader's log runs ahead of what is committed", ELECTION, async || {
-            let status = old.status().await.map_err(|e| e.to_string())?;
-            if status.last > status.committed && status.last > before.last {
-                Ok(status)
-            } else {
-                Err(status.to_string())
-            }
-        })
-        .await;
+    let stranded = eventually("the leader has uncommitted entries", ELECTION, async || {
+        let status = old.status().await.map_err(|e| e.to_string())?;
+        if status.last > status.committed && status.last > before.last {
+            Ok(status)
+        } else {
+            Err(status.to_string())
+        }
+    })
+    .await;
     old.kill();
     followers.iter().for_each(|follower| follower.resume());
     attempts.join_all().await;
@@ -124,8 +120,7 @@ async fn a_conflicting_tail_is_truncated_and_its_owner_follows() {
     cluster.finish_with_everything_received("orders", &["audit"]).await;
 }
 
-/// A receipt handle that the old leader gave out is good at the new one, and what was acked stays
-/// acked.
+/// Acks that the old leader accepted also stay in effect.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_leader_honours_old_receipt_handles() {
     let cluster = Cluster::of(3).start().await;
@@ -146,12 +141,12 @@ async fn a_new_leader_honours_old_receipt_handles() {
     old.kill();
     cluster.leader_after(status.term).await;
 
-    let codes = eventually("the new leader answers acks", ELECTION, async || {
+    let codes = eventually("the new leader accepts acks", ELECTION, async || {
         consumer.ack(acked_after).await.map_err(|e| e.to_string())
     })
     .await;
     assert_all_ok(&codes);
-    // Acking once more is no error either: the answer to the first may have been lost.
+    // A repeated ack succeeds, since the first response may have been lost.
     assert_all_ok(&consumer.ack(acked_before).await.expect("acks"));
     let nothing = consumer.receive(BATCH, INVISIBLE, Duration::from_secs(5)).await;
     assert_eq!(nothing.expect("an empty poll").len(), 0, "everything is acked");
@@ -163,10 +158,10 @@ fn assert_all_ok(codes: &[i32]) {
     assert!(codes.iter().all(|code| *code == i32::from(v2::Code::Ok)), "{codes:?}");
 }
 
-/// What is not acked comes again after its invisible duration, at most three seconds late, with the
-/// next attempt number; the old handle is void by then.
+/// Redelivery follows the invisible duration by at most 3 s, increments the attempt and invalidates
+/// the old receipt handle.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_not_acked_comes_again() {
+async fn unacked_message_is_redelivered() {
     let cluster = Cluster::of(1).set("limits.invisible_min", "1s").start().await;
     cluster.topic("orders", 1).await;
     cluster.producer("orders").send(1, 1).await;
@@ -176,7 +171,7 @@ async fn what_is_not_acked_comes_again() {
     let taken = Instant::now();
     let first = consumer.receive(BATCH, invisible, Duration::from_secs(5)).await.expect("received");
     assert_eq!((first.len(), first[0].attempt), (1, 1));
-    let second = eventually("the message comes again", DRAIN, async || {
+    let second = eventually("the message is redelivered", DRAIN, async || {
         let again = consumer.receive(BATCH, invisible, Duration::from_secs(5)).await;
         let again = again.map_err(|e| e.to_string())?;
         if again.is_empty() { Err("nothing".to_owned()) } else { Ok(again) }
@@ -190,16 +185,15 @@ async fn what_is_not_acked_comes_again() {
     );
     assert_eq!((second[0].id.as_str(), second[0].attempt), (first[0].id.as_str(), 2));
 
-    let late = consumer.ack(&first).await.expect("an answer");
+    let late = consumer.ack(&first).await.expect("a response");
     assert_eq!(late, [i32::from(v2::Code::InvalidReceiptHandle)]);
     assert_all_ok(&consumer.ack(&second).await.expect("acks"));
     cluster.ledger.must_hold(&["audit"]);
     cluster.finish().await;
 }
 
-/// A consumer that gives a message back has it delivered at once.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_given_back_comes_at_once() {
+async fn zero_invisible_duration_redelivers_immediately() {
     let cluster = Cluster::of(1).start().await;
     cluster.topic("orders", 1).await;
     cluster.producer("orders").send(1, 1).await;
@@ -210,7 +204,7 @@ async fn what_is_given_back_comes_at_once() {
     let (leader, _) = cluster.leader().await;
     let rpc = leader.rpc();
     let back = rpc.change_invisible_duration("audit", "orders", first[0].entry(), Duration::ZERO);
-    back.await.expect("given back");
+    back.await.expect("released");
     let start = Instant::now();
     let second =
         consumer.receive(BATCH, INVISIBLE, Duration::from_secs(10)).await.expect("received");
@@ -221,9 +215,8 @@ async fn what_is_given_back_comes_at_once() {
     cluster.finish().await;
 }
 
-/// A consumer that waits gets a message when it is sent, not when its poll ends.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_waiting_consumer_is_woken_by_a_send() {
+async fn send_wakes_a_long_poll() {
     let cluster = Cluster::of(1).start().await;
     cluster.topic("orders", 4).await;
     let mut consumer = cluster.consumer("audit", "orders");
@@ -231,7 +224,7 @@ async fn a_waiting_consumer_is_woken_by_a_send() {
         let got = consumer.receive(BATCH, INVISIBLE, Duration::from_secs(20)).await;
         (got.expect("received"), Instant::now())
     });
-    // Time for the poll to be waiting; without it the test still holds, it only shows less.
+    // Lets the poll start waiting. If it has not, the test passes but checks less.
     tokio::time::sleep(Duration::from_millis(700)).await;
     cluster.producer("orders").send(1, 1).await;
     let sent = Instant::now();
@@ -242,9 +235,9 @@ async fn a_waiting_consumer_is_woken_by_a_send() {
     cluster.finish().await;
 }
 
-/// Filtered-out messages are skipped for the group that filters and for no other.
+/// The filter must not affect other consumer groups.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_tag_filter_delivers_exactly_the_tags_asked_for() {
+async fn tag_filter_delivers_only_matching_messages() {
     let cluster = Cluster::of(1).start().await;
     cluster.topic("orders", 2).await;
     for tag in ["red", "green", "blue"] {
@@ -252,7 +245,7 @@ async fn a_tag_filter_delivers_exactly_the_tags_asked_for() {
     }
     let mut filtering = cluster.consumer("filtering", "orders").with_filter("red || blue");
     let mut tags = Vec::new();
-    eventually("the tags asked for arrive", DRAIN, async || {
+    eventually("the matching messages arrive", DRAIN, async || {
         let got = filtering.receive(BATCH, INVISIBLE, Duration::from_secs(5)).await;
         let got = got.map_err(|e| e.to_string())?;
         let done = got.is_empty();
@@ -266,8 +259,7 @@ async fn a_tag_filter_delivers_exactly_the_tags_asked_for() {
     cluster.finish_with_everything_received("orders", &["audit"]).await;
 }
 
-/// The same send twice, as a client does that did not get the first answer, is stored once and
-/// answered the same.
+/// A client resends after a lost response, and must get the same result.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repeated_send_is_stored_once_even_across_leaders() {
     let cluster = Cluster::of(3).start().await;
@@ -275,12 +267,12 @@ async fn a_repeated_send_is_stored_once_even_across_leaders() {
     let producer = cluster.producer("orders");
     let (number, message) = producer.next_message();
     producer.attempt(number, &message).await.expect("stored");
-    producer.attempt(number, &message).await.expect("the same answer");
+    producer.attempt(number, &message).await.expect("the same response");
 
     let (old, status) = cluster.leader().await;
     old.kill();
     cluster.leader_after(status.term).await;
-    eventually("the new leader answers", ELECTION, async || {
+    eventually("the new leader responds", ELECTION, async || {
         producer.attempt(number, &message).await.map_err(|e| e.to_string())
     })
     .await;

@@ -7,24 +7,24 @@ use tests::mqadmin::{self, SOON, json};
 use tests::official::{Language, Official};
 use tests::{Cluster, eventually};
 
-async fn mqadmin(cluster: &Cluster, through: &str, command: &str) -> (i32, String) {
-    mqadmin::run(cluster, through, command, SOON).await
+async fn mqadmin(cluster: &Cluster, endpoint: &str, command: &str) -> (i32, String) {
+    mqadmin::run(cluster, endpoint, command, SOON).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_operator_sees_and_changes_a_cluster_through_any_node() {
+async fn queries_and_changes_work_through_any_node() {
     let cluster = Cluster::of(3).start().await;
     let nameserver = cluster.nameservers[0].address.to_string();
     let follower = cluster.followers().await[0].addresses.client.to_string();
 
-    for (number, through) in [&nameserver, &follower].into_iter().enumerate() {
+    for (number, endpoint) in [&nameserver, &follower].into_iter().enumerate() {
         let topic = format!("orders-{number}");
-        let made =
-            json(&cluster, through, &format!("updateTopic -c DefaultCluster -t {topic} -w 3"))
+        let created =
+            json(&cluster, endpoint, &format!("updateTopic -c DefaultCluster -t {topic} -w 3"))
                 .await;
-        assert_eq!(made["topic"]["name"], topic.as_str());
-        assert_eq!(made["topic"]["queues_per_broker"], 3);
-        let listed = json(&cluster, through, "topicList").await.to_string();
+        assert_eq!(created["topic"]["name"], topic.as_str());
+        assert_eq!(created["topic"]["queues_per_broker"], 3);
+        let listed = json(&cluster, endpoint, "topicList").await.to_string();
         assert!(listed.contains(&topic), "{listed}");
     }
 
@@ -56,7 +56,7 @@ async fn an_operator_sees_and_changes_a_cluster_through_any_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_done_is_said_with_an_exit_code() {
+async fn failures_set_the_exit_code() {
     let cluster = Cluster::of(1).start().await;
     let nameserver = cluster.nameservers[0].address.to_string();
     let refused = [
@@ -74,14 +74,13 @@ async fn what_cannot_be_done_is_said_with_an_exit_code() {
         let (code, output) = mqadmin(&cluster, &nameserver, command).await;
         assert!(code == 2 && output.contains(named), "{command}: {output}");
     }
-    let nobody = cluster.host.free_port().to_string();
-    let (code, output) = mqadmin(&cluster, &nobody, "clusterList").await;
-    assert!(code != 0 && output.contains(&nobody), "{output}");
+    let unused_port = cluster.host.free_port().to_string();
+    let (code, output) = mqadmin(&cluster, &unused_port, "clusterList").await;
+    assert!(code != 0 && output.contains(&unused_port), "{output}");
     cluster.finish().await;
 }
 
-/// Members of one group that want different messages are named: to the operator who asks, and in
-/// the leader's log.
+/// The conflict appears in `consumerConnection` and in the leader's log.
 #[tokio::test(flavor = "multi_thread")]
 async fn conflicting_subscriptions_are_reported() {
     let cluster = Cluster::of(1).start().await;
@@ -99,18 +98,15 @@ async fn conflicting_subscriptions_are_reported() {
     };
     let red = consumer(Language::Python, "red");
     let blue = consumer(Language::Node, "blue");
-    let report =
-        eventually("both are connected, and their conflict is seen", ELECTION, async || {
-            let report = json(&cluster, &access_point, "consumerConnection -g billing").await;
-            let all = report["connections"].as_array().map_or(0, Vec::len);
-            match report["conflicts"].as_array() {
-                Some(conflicts) if all == 2 && !conflicts.is_empty() => {
-                    Ok(conflicts[0].to_string())
-                }
-                _ => Err(report.to_string()),
-            }
-        })
-        .await;
+    let report = eventually("the conflict is reported", ELECTION, async || {
+        let report = json(&cluster, &access_point, "consumerConnection -g billing").await;
+        let all = report["connections"].as_array().map_or(0, Vec::len);
+        match report["conflicts"].as_array() {
+            Some(conflicts) if all == 2 && !conflicts.is_empty() => Ok(conflicts[0].to_string()),
+            _ => Err(report.to_string()),
+        }
+    })
+    .await;
     for word in ["billing", "orders", "red", "blue"] {
         assert!(report.contains(word), "{word} is not in {report}");
     }
@@ -121,68 +117,69 @@ async fn conflicting_subscriptions_are_reported() {
     cluster.finish().await;
 }
 
-/// What was changed while brokers ran is so on every replica, whoever leads, and after restarts. A
-/// node that is down does not hide the others.
+/// Also checks that `getBrokerConfig` lists the other nodes while one is down.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_setting_that_is_changed_outlives_leaders_and_restarts() {
+async fn replicated_setting_survives_failover_and_restart() {
     const KEY: &str = "auto_create_topics";
     let cluster = Cluster::of(3).start().await;
     let at = cluster.nameservers[0].address.to_string();
     let listed = format!("getBrokerConfig -b broker-a -k {KEY}");
-    let (code, said) = mqadmin(&cluster, &at, "sendMessage -t fresh -p one").await;
-    assert_eq!(code, 1, "nobody made the topic: {said}");
+    let (code, output) = mqadmin(&cluster, &at, "sendMessage -t fresh -p one").await;
+    assert_eq!(code, 1, "the topic does not exist: {output}");
     json(&cluster, &at, &format!("updateBrokerConfig -b broker-a -k {KEY} -v true")).await;
 
     let (leader, before) = cluster.leader().await;
     leader.kill();
     cluster.leader_after(before.term).await;
     json(&cluster, &at, "sendMessage -t fresh -p one").await;
-    let (code, said) = mqadmin(&cluster, &at, &listed).await;
-    assert!(code == 1 && said.matches("replicated").count() == 2, "{code}: {said}");
-    assert!(said.contains(&format!("node {}", leader.id)), "who is silent is named: {said}");
+    let (code, output) = mqadmin(&cluster, &at, &listed).await;
+    assert!(code == 1 && output.matches("replicated").count() == 2, "{code}: {output}");
+    assert!(
+        output.contains(&format!("node {}", leader.id)),
+        "the unreachable node is named: {output}"
+    );
 
     cluster.groups[0].kill();
     cluster.groups[0].start();
-    eventually("all three have it again", ELECTION, async || {
+    eventually("all replicas have the setting again", ELECTION, async || {
         match mqadmin(&cluster, &at, &listed).await {
-            (0, said) if said.matches("replicated").count() == 3 => Ok(()),
-            (_, said) => Err(said),
+            (0, output) if output.matches("replicated").count() == 3 => Ok(()),
+            (_, output) => Err(output),
         }
     })
     .await;
     json(&cluster, &at, &format!("updateBrokerConfig -b broker-a -k {KEY} --own")).await;
-    eventually("every replica has its own value again", ELECTION, async || {
+    eventually("every replica reverts to its local value", ELECTION, async || {
         match mqadmin(&cluster, &at, &listed).await {
-            (0, said) if !said.contains("replicated") => Ok(()),
-            (_, said) => Err(said),
+            (0, output) if !output.contains("replicated") => Ok(()),
+            (_, output) => Err(output),
         }
     })
     .await;
     cluster.finish().await;
 }
 
-/// How much a node logs is its own matter, and changes while it runs.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_operator_changes_how_much_a_node_logs() {
+async fn log_level_changes_per_node_at_runtime() {
     const LINE: &str = "connection closed before its first request";
     let cluster = Cluster::of(1).start().await;
     let (nameserver, node) = (&cluster.nameservers[0], &cluster.nodes[0]);
     let all = format!("{};{}", nameserver.address, node.addresses.client);
-    // A connection that ends at once is worth a line at the level debug only.
-    let knock = |address: SocketAddr| drop(TcpStream::connect(address).expect("it listens"));
+    // A connection that closes immediately is logged only at debug level.
+    let connect = |address: SocketAddr| drop(TcpStream::connect(address).expect("it listens"));
     let lines = || {
         let logs = [nameserver.process().log(), node.process().log()];
         logs.map(|log| log.matches(LINE).count())
     };
     for address in [nameserver.address, node.addresses.client] {
-        knock(address);
+        connect(address);
     }
     let (code, output) = mqadmin(&cluster, &all, "changeLogLevel -l debug").await;
     assert!(code == 0 && output.matches("debug").count() == 2, "{output}");
-    assert_eq!(lines(), [0, 0], "at the level info");
-    eventually("both tell of it", ELECTION, async || {
-        knock(nameserver.address);
-        knock(node.addresses.client);
+    assert_eq!(lines(), [0, 0], "at info level");
+    eventually("both log the connection", ELECTION, async || {
+        connect(nameserver.address);
+        connect(node.addresses.client);
         let lines = lines();
         if lines.iter().all(|count| *count > 0) { Ok(()) } else { Err(format!("{lines:?}")) }
     })
@@ -192,21 +189,21 @@ async fn an_operator_changes_how_much_a_node_logs() {
     let (code, output) = mqadmin(&cluster, &one, "changeLogLevel -l warn").await;
     assert_eq!(code, 0, "{output}");
     let before = lines();
-    eventually("the NameServer still tells of it", ELECTION, async || {
-        knock(node.addresses.client);
-        knock(nameserver.address);
+    eventually("the NameServer still logs connections", ELECTION, async || {
+        connect(node.addresses.client);
+        connect(nameserver.address);
         let now = lines();
         if now[0] > before[0] + 3 { Ok(()) } else { Err(format!("{now:?}")) }
     })
     .await;
-    assert_eq!(lines()[1], before[1], "the broker does not");
+    assert_eq!(lines()[1], before[1], "the broker no longer logs them");
     let (code, output) = mqadmin(&cluster, &one, "changeLogLevel -l loud").await;
     assert!(code != 0 && output.contains("debug"), "{output}");
     cluster.finish().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_is_tried_out_from_the_command_line() {
+async fn messages_are_sent_and_read_from_the_command_line() {
     let cluster = Cluster::of(1).start().await;
     let at = cluster.nameservers[0].address.to_string();
     json(&cluster, &at, "updateTopic -t trial -r 2 -a +message.type=MIXED").await;
@@ -215,7 +212,7 @@ async fn a_topic_is_tried_out_from_the_command_line() {
     let queues = route["queues"].as_array().expect("queues");
     assert_eq!(queues.len(), 2, "{route}");
     assert_eq!((&queues[0]["broker"], &queues[0]["writable"]), (&"broker-a".into(), &true.into()));
-    // Clients go on with the address that they asked.
+    // The route names the address that the client queried.
     assert_eq!(queues[0]["addresses"][0], at.as_str(), "{route}");
 
     let command = "sendMessage -t trial -p apples -c fruit -k order-17 --property colour=red";
@@ -229,7 +226,7 @@ async fn a_topic_is_tried_out_from_the_command_line() {
     let late = json(&cluster, &at, "sendMessage -t trial -p later --delayLevel 18").await;
     assert!(late["recall_handle"].is_string(), "{late}");
 
-    // Reading does not consume, so it can be repeated; the delayed message is not there yet.
+    // Reading does not consume, so it is repeatable. The delayed message is not due yet.
     for _ in 0..2 {
         let read = json(&cluster, &at, "consumeMessage -t trial").await;
         let mut bodies: Vec<&str> = read["messages"]
@@ -249,7 +246,7 @@ async fn a_topic_is_tried_out_from_the_command_line() {
 
     json(&cluster, &at, "updateTopicPerm -t trial -p 4").await;
     let (code, output) = mqadmin(&cluster, &at, "sendMessage -t trial -p third").await;
-    assert_eq!(code, 1, "a topic that is only read takes nothing: {output}");
+    assert_eq!(code, 1, "a read-only topic rejects sends: {output}");
     let (code, output) = mqadmin(&cluster, &at, "updateTopicPerm -t nowhere -p 4").await;
     assert!(code == 1 && output.contains("does not exist"), "{output}");
 

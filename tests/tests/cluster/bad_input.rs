@@ -14,8 +14,8 @@ use tests::producer::normal_message;
 use tests::rpc::{DEADLINE, Rpc, resource};
 use tests::{Cluster, Failure, binaries, body};
 
-/// A program that refuses its input does so at once.
-const AT_ONCE: Duration = Duration::from_secs(10);
+/// Time for a binary to reject its input and exit.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The code of the payload status with which a message was rejected.
 async fn rejection(rpc: &Rpc, message: v2::Message) -> i32 {
@@ -39,8 +39,7 @@ fn properties(message: &mut v2::Message) -> &mut v2::SystemProperties {
     message.system_properties.get_or_insert_default()
 }
 
-/// Every rule for messages has its code, at every kind of access point, and afterwards the topic
-/// holds nothing but what was accepted.
+/// Checks each validation rule at each kind of access point. No rejected message may be stored.
 #[tokio::test(flavor = "multi_thread")]
 async fn bad_messages_are_rejected_each_with_its_code() {
     use v2::Code;
@@ -92,35 +91,34 @@ async fn bad_messages_are_rejected_each_with_its_code() {
     assert_eq!(verdict.received, 10, "{verdict}");
 }
 
-/// Nothing is accepted and silently done otherwise.
+/// The request must fail instead of being silently reinterpreted.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lite_subscription_to_a_normal_topic_is_refused() {
     let cluster = Cluster::of(1).start().await;
     cluster.topic("orders", 1).await;
     let illegal_topic = Some(i32::from(v2::Code::IllegalTopic));
     for address in cluster.access_points() {
-        let mut client =
-            MessagingServiceClient::connect(format!("http://{address}")).await.expect("it answers");
+        let mut client = MessagingServiceClient::connect(format!("http://{address}"))
+            .await
+            .expect("a connection");
         let subscription = v2::SyncLiteSubscriptionRequest {
             group: Some(resource("audit")),
             topic: Some(resource("orders")),
             ..Default::default()
         };
-        let answer = client.sync_lite_subscription(identified(subscription)).await;
-        let status = answer.expect("an answer").into_inner().status;
+        let response = client.sync_lite_subscription(with_client_id(subscription)).await;
+        let status = response.expect("a response").into_inner().status;
         assert_eq!(status.map(|s| s.code), illegal_topic);
     }
     cluster.finish().await;
 }
 
-fn identified<T>(message: T) -> tonic::Request<T> {
+fn with_client_id<T>(message: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     request.metadata_mut().insert("x-mq-client-id", "early".parse().expect("ASCII"));
     request
 }
 
-/// A TLS client that does not verify the certificate connects, as plaintext clients do to the same
-/// port.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_tls_client_that_does_not_verify_connects() {
     let cluster = Cluster::of(1).start().await;
@@ -131,13 +129,12 @@ async fn a_tls_client_that_does_not_verify_connects() {
         let topic = Some(resource("orders"));
         let mut request = tonic::Request::new(v2::QueryRouteRequest { topic, endpoints: None });
         request.metadata_mut().insert("x-mq-client-id", "tls".parse().expect("ASCII"));
-        let answer = client.query_route(request).await.expect("an answer").into_inner();
-        assert_eq!(answer.status.map(|s| s.code), Some(v2::Code::Ok.into()), "{address}");
+        let response = client.query_route(request).await.expect("a response").into_inner();
+        assert_eq!(response.status.map(|s| s.code), Some(v2::Code::Ok.into()), "{address}");
     }
     cluster.finish().await;
 }
 
-/// Bodies of exactly the limit are fine.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_body_of_exactly_the_limit_is_stored_and_delivered() {
     let cluster = Cluster::of(3).start().await;
@@ -147,7 +144,6 @@ async fn a_body_of_exactly_the_limit_is_stored_and_delivered() {
     cluster.finish_with_everything_received("orders", &["audit"]).await;
 }
 
-/// Calls that make no sense get an answer that says so.
 #[tokio::test(flavor = "multi_thread")]
 async fn bad_calls_are_rejected_each_with_its_code() {
     use v2::Code;
@@ -184,7 +180,8 @@ async fn bad_calls_are_rejected_each_with_its_code() {
         (request("audit", "a >", v2::FilterType::Sql, 30), Code::IllegalFilterExpression),
     ] {
         let text = format!("{request:?}");
-        let refused = rpc.receive(request, Duration::from_secs(5)).await.expect_err("no sense");
+        let refused =
+            rpc.receive(request, Duration::from_secs(5)).await.expect_err("an invalid request");
         assert_eq!(refused.code(), i32::from(code), "{refused} for {text}");
         assert!(!refused.message().is_empty());
     }
@@ -205,44 +202,43 @@ async fn bad_calls_are_rejected_each_with_its_code() {
     cluster.finish().await;
 }
 
-/// Requests that are no messages, and bytes that are no requests, cost the sender its answer and
-/// nobody else anything.
+/// Undecodable messages and invalid frames fail only the sender's own request.
 #[tokio::test(flavor = "multi_thread")]
-async fn corrupt_requests_and_frames_harm_nobody() {
+async fn corrupt_requests_and_frames_do_not_affect_other_clients() {
     let cluster = Cluster::of(3).start().await;
     cluster.topic("orders", 1).await;
     let (leader, before) = cluster.leader().await;
 
     let mut client = MessagingServiceClient::connect(format!("http://{}", leader.addresses.client))
         .await
-        .expect("it answers");
+        .expect("a connection");
     for bytes in [&b"\xff\xff\xff\xff"[..], b"", b"\x0a\xff\xff\xff\xff\x0f", &[8; 1000]] {
         let request = v2::SendMessageRequest { messages: vec![Bytes::copy_from_slice(bytes)] };
         let mut request = tonic::Request::new(request);
         request.metadata_mut().insert("x-mq-client-id", "corrupt".parse().expect("ASCII"));
-        let answer = client.send_message(request).await;
-        let accepted = answer.as_ref().is_ok_and(|a| {
+        let response = client.send_message(request).await;
+        let accepted = response.as_ref().is_ok_and(|a| {
             a.get_ref().status.as_ref().is_some_and(|s| s.code == i32::from(v2::Code::Ok))
         });
-        assert!(!accepted, "{bytes:?} was stored: {answer:?}");
+        assert!(!accepted, "{bytes:?} was stored: {response:?}");
     }
 
     for node in &cluster.nodes {
         for address in [node.addresses.client, node.addresses.raft, node.addresses.metrics] {
-            noise(address);
+            send_garbage(address);
         }
     }
-    noise(cluster.nameservers[0].address);
-    noise(cluster.nameservers[0].metrics);
+    send_garbage(cluster.nameservers[0].address);
+    send_garbage(cluster.nameservers[0].metrics);
 
     assert_eq!(cluster.producer("orders").send(50, 8).await, 50);
     let (_, after) = cluster.leader().await;
-    assert_eq!(before.term, after.term, "noise elects nobody");
+    assert_eq!(before.term, after.term, "garbage causes no election");
     cluster.finish_with_everything_received("orders", &["audit"]).await;
 }
 
-/// Bytes that are no protocol, a torn HTTP/2 preface, a TLS hello that goes nowhere, and silence.
-fn noise(address: SocketAddr) {
+/// Sends unknown protocols, a truncated HTTP/2 preface, an incomplete TLS hello, and no bytes.
+fn send_garbage(address: SocketAddr) {
     let pieces: [&[u8]; 6] = [
         b"\x00\x00\x00\x00\x00\x00\x00\x00",
         b"GET / HTTP/1.1\r\n\r\n",
@@ -259,17 +255,17 @@ fn noise(address: SocketAddr) {
     }
 }
 
-/// Runs `broker` with these arguments, which it must refuse, and returns what it says.
+/// Runs `broker`, asserts that it rejects the arguments, and returns its output in lower case.
 async fn refused(directory: &Path, arguments: &[&str]) -> String {
     let broker = binaries::program("broker");
-    let (status, text) = run_to_end(&broker, arguments, directory, AT_ONCE).await;
+    let (status, text) = run_to_end(&broker, arguments, directory, EXIT_TIMEOUT).await;
     assert!(!status.success(), "{arguments:?} was accepted: {text}");
     assert!(!text.contains("panicked"), "{arguments:?}: {text}");
     assert!(!text.trim().is_empty(), "{arguments:?}: no text at all");
     text.to_lowercase()
 }
 
-/// Flags and keys that do not exist, values that cannot be, and files that are not there.
+/// Covers unknown flags and keys, invalid values and missing files.
 #[tokio::test(flavor = "multi_thread")]
 async fn bad_settings_are_refused_by_name() {
     let scratch = tests::scratch::Scratch::new();
@@ -308,11 +304,12 @@ async fn bad_settings_are_refused_by_name() {
     assert!(text.contains("raft-peers") || text.contains("raft_peers"), "{text}");
 
     let namesrv = binaries::program("namesrv");
-    let (status, text) = run_to_end(&namesrv, &["--listen", "nowhere"], directory, AT_ONCE).await;
+    let (status, text) =
+        run_to_end(&namesrv, &["--listen", "nowhere"], directory, EXIT_TIMEOUT).await;
     assert!(!status.success() && text.contains("listen"), "{text}");
 }
 
-/// A port that is taken is named, and the data directory is free again for the next try.
+/// The failed start must also release the data directory.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_port_in_use_is_named() {
     let cluster = Cluster::of(1).lay_out().await;
@@ -320,7 +317,7 @@ async fn a_port_in_use_is_named() {
     for address in [node.addresses.client, node.addresses.raft, node.addresses.metrics] {
         let taken = TcpListener::bind(address).expect("the port was free");
         node.start();
-        let exit = node.exit(AT_ONCE).await.expect("it refuses");
+        let exit = node.exit(EXIT_TIMEOUT).await.expect("it exits");
         assert!(!exit.success());
         let log = node.process().tail();
         assert!(log.contains(&address.to_string()), "{address} is not named: {log}");
@@ -329,7 +326,7 @@ async fn a_port_in_use_is_named() {
     let nameserver = &cluster.nameservers[0];
     let taken = TcpListener::bind(nameserver.address).expect("the port was free");
     nameserver.start();
-    assert!(!nameserver.exit(AT_ONCE).await.success());
+    assert!(!nameserver.exit(EXIT_TIMEOUT).await.success());
     assert!(nameserver.process().tail().contains(&nameserver.address.to_string()));
     drop(taken);
 
@@ -339,7 +336,7 @@ async fn a_port_in_use_is_named() {
     cluster.finish().await;
 }
 
-/// Directories that cannot be used are refused, and left as they are.
+/// The directories must stay unchanged.
 #[tokio::test(flavor = "multi_thread")]
 async fn unusable_data_directories_are_refused() {
     let cluster = Cluster::of(1).start().await;
@@ -373,7 +370,7 @@ async fn unusable_data_directories_are_refused() {
     assert!(text.contains("a-file"), "{text}");
     assert_eq!(std::fs::read_to_string(&file).expect("it is still there"), "not a directory");
 
-    // Something that is no broker's.
+    // A directory with unrelated data.
     let foreign = scratch.join("foreign");
     std::fs::create_dir_all(foreign.join("raft")).expect("a directory");
     std::fs::write(foreign.join("raft/identity"), "years of work").expect("a file");
@@ -387,10 +384,9 @@ async fn unusable_data_directories_are_refused() {
     cluster.finish_with_everything_received("orders", &["audit"]).await;
 }
 
-/// A broker that finds damage in the middle of its log refuses to serve from it instead of dropping
-/// what follows.
+/// The broker must refuse to start instead of truncating the entries after the corruption.
 #[tokio::test(flavor = "multi_thread")]
-async fn damage_in_the_middle_of_the_log_is_refused() {
+async fn mid_log_corruption_prevents_startup() {
     let cluster = Cluster::of(1).start().await;
     cluster.topic("orders", 1).await;
     cluster.producer("orders").with_bodies_of(4096).send(200, 8).await;
@@ -400,10 +396,10 @@ async fn damage_in_the_middle_of_the_log_is_refused() {
     let mut bytes = std::fs::read(&segment).expect("the segment");
     let middle = bytes.windows(4).position(|w| w == b"RMQT").expect("a body") + 3000;
     bytes[middle] ^= 0x40;
-    std::fs::write(&segment, bytes).expect("the damaged segment");
+    std::fs::write(&segment, bytes).expect("the corrupt segment");
 
     node.start();
-    let exit = node.exit(AT_ONCE).await.expect("it refuses");
+    let exit = node.exit(EXIT_TIMEOUT).await.expect("it exits");
     assert!(!exit.success());
     let log = node.process().tail().to_lowercase();
     assert!(log.contains("damage") || log.contains("corrupt") || log.contains("crc"), "{log}");

@@ -1,4 +1,4 @@
-//! Delayed messages: on time, once, never when recalled, whoever leads.
+//! Delayed messages are delivered once and on time, or never if recalled, across leader changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -17,11 +17,11 @@ use tests::{Cluster, Failure, Written, body, eventually};
 
 const POLL: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(20);
-/// How late half of the messages may be while nothing is broken. `make bench` measures the rest.
+/// The p50 limit on lateness without faults. `make bench` measures the other percentiles.
 const LATE_P50: Duration = Duration::from_millis(100);
-/// How many are sent, or taken back, at a time.
+/// Concurrent sends or recalls.
 const IN_FLIGHT: usize = 32;
-/// How long after a new leader is there what became due meanwhile has to be visible.
+/// Time for a new leader to make visible the messages that became due during the failover.
 const CAUGHT_UP: Duration = Duration::from_secs(2);
 
 async fn delay_topic(cluster: &Cluster, name: &str, queues: u32) {
@@ -34,8 +34,8 @@ async fn delay_topic(cluster: &Cluster, name: &str, queues: u32) {
     let request = admin::PutTopicRequest { config: Some(config), ..Default::default() };
     eventually("a topic is created", ELECTION, async || {
         let (leader, _) = cluster.leader().await;
-        let answer = leader.rpc().admin().put_topic(request.clone()).await;
-        match answer.map_err(|e| e.to_string())?.into_inner().error {
+        let response = leader.rpc().admin().put_topic(request.clone()).await;
+        match response.map_err(|e| e.to_string())?.into_inner().error {
             None => Ok(()),
             Some(error) => Err(format!("{error:?}")),
         }
@@ -52,17 +52,17 @@ async fn delay_topic(cluster: &Cluster, name: &str, queues: u32) {
 pub(crate) fn delayed(topic: &str, number: u32, due: Timestamp, bytes: usize) -> v2::Message {
     let number = Message::new(1, number);
     let mut message = normal_message(topic, number, body::of(number, bytes));
-    let properties = message.system_properties.as_mut().expect("it has some");
+    let properties = message.system_properties.as_mut().expect("system properties");
     properties.message_type = v2::MessageType::Delay.into();
     properties.delivery_timestamp = Some(due.into());
     message
 }
 
 fn id_of(message: &v2::Message) -> String {
-    message.system_properties.as_ref().expect("it has some").message_id.clone()
+    message.system_properties.as_ref().expect("system properties").message_id.clone()
 }
 
-/// The handle of one message, asked for until the answer is known, with the same message id.
+/// Resends `message` with the same id until the outcome is known. Returns its recall handle.
 async fn send(rpcs: &[Rpc], message: &v2::Message) -> String {
     let start = Instant::now();
     for turn in 0.. {
@@ -73,10 +73,10 @@ async fn send(rpcs: &[Rpc], message: &v2::Message) -> String {
         }
         tokio::time::sleep(PAUSE).await;
     }
-    unreachable!("it asks for ever")
+    unreachable!("the loop is unbounded")
 }
 
-/// The definite answer to a recall: OK, or a code.
+/// Retries a recall until the outcome is known. Returns the message id or the error code.
 async fn recall(rpcs: &[Rpc], topic: &str, handle: &str) -> Result<String, i32> {
     let start = Instant::now();
     for turn in 0.. {
@@ -87,23 +87,23 @@ async fn recall(rpcs: &[Rpc], topic: &str, handle: &str) -> Result<String, i32> 
         }
         tokio::time::sleep(PAUSE).await;
     }
-    unreachable!("it asks for ever")
+    unreachable!("the loop is unbounded")
 }
 
-/// What arrived.
+/// Received messages, by id.
 #[derive(Debug, Default)]
-struct Arrived(BTreeMap<String, Arrival>);
+struct Arrivals(BTreeMap<String, Arrival>);
 
 #[derive(Debug)]
 struct Arrival {
     places: BTreeSet<Place>,
-    /// When it entered its queue, which is what is promised.
+    /// When it entered its queue. The delivery time guarantee applies to this.
     visible: Timestamp,
-    /// When it was received first.
+    /// When it was first received.
     received: Timestamp,
 }
 
-impl Arrived {
+impl Arrivals {
     async fn receive(&mut self, consumer: &mut Consumer) {
         let Ok(got) = consumer.receive(BATCH, INVISIBLE, POLL).await else {
             tokio::time::sleep(PAUSE).await;
@@ -113,22 +113,22 @@ impl Arrived {
         for delivery in &got {
             let known = self.0.entry(delivery.id.clone());
             let stored = delivery.raw.system_properties.as_ref().and_then(|s| s.store_timestamp);
-            let visible = (&stored.expect("deliveries say when")).into();
+            let visible = (&stored.expect("a store timestamp")).into();
             let new = || Arrival { places: BTreeSet::new(), visible, received: now };
             known.or_insert_with(new).places.insert(delivery.place.clone());
         }
         if !got.is_empty() {
-            // What could not be acked comes again, at the same place.
+            // If the ack fails, the messages are redelivered with the same queue and offset.
             let _ = consumer.ack(&got).await;
         }
     }
 
-    /// How much later than due it was visible.
+    /// The time from due to visible. Asserts that the message was neither duplicated nor early.
     fn lateness(&self, id: &str, due: Timestamp) -> Duration {
         let Arrival { places, visible, received } = &self.0[id];
-        assert_eq!(places.len(), 1, "{id} is there more than once: {places:?}");
+        assert_eq!(places.len(), 1, "{id} is stored more than once: {places:?}");
         assert!(*visible >= due, "{id} was due at {due} and visible at {visible}");
-        assert!(*received >= due, "{id} was due at {due} and came at {received}");
+        assert!(*received >= due, "{id} was due at {due} and received at {received}");
         visible.since(due)
     }
 }
@@ -138,10 +138,8 @@ fn percentile(mut all: Vec<Duration>, percent: usize) -> Duration {
     all[(all.len() - 1) * percent / 100]
 }
 
-/// Without a fault every message comes after its time and hardly later; those that are taken back
-/// do not come.
 #[tokio::test(flavor = "multi_thread")]
-async fn messages_come_on_time_and_recalled_ones_never() {
+async fn messages_are_delivered_on_time_unless_recalled() {
     const COUNT: u32 = 400;
     let cluster = Cluster::of(3).alone().start().await;
     delay_topic(&cluster, "later", 4).await;
@@ -152,45 +150,45 @@ async fn messages_come_on_time_and_recalled_ones_never() {
         let at = start.plus(Duration::from_millis(5000 + u64::from(number) * 7));
         let message = delayed("later", number, at, 64);
         let handle = send(&rpcs, &message).await;
-        assert_eq!(send(&rpcs, &message).await, handle, "the same send, the same answer");
+        assert_eq!(send(&rpcs, &message).await, handle, "a repeated send returns the same handle");
         (id_of(&message), at, handle)
     });
     let sent: Vec<_> = stream::iter(sends).buffer_unordered(IN_FLIGHT).collect().await;
     let due: BTreeMap<_, _> = sent.iter().map(|(id, at, _)| (id.clone(), *at)).collect();
     let handles: BTreeMap<_, _> = sent.into_iter().map(|(id, _, handle)| (id, handle)).collect();
     let recalls = due.iter().step_by(5).map(async |(id, at)| {
-        let answer = recall(&rpcs, "later", &handles[id]).await;
-        assert_eq!(recall(&rpcs, "later", &handles[id]).await, answer);
+        let response = recall(&rpcs, "later", &handles[id]).await;
+        assert_eq!(recall(&rpcs, "later", &handles[id]).await, response);
         // The first ones may be due by now on a machine this busy.
-        assert!(answer.as_ref() == Ok(id) || wall_now() > *at, "{answer:?}");
-        answer.ok()
+        assert!(response.as_ref() == Ok(id) || wall_now() > *at, "{response:?}");
+        response.ok()
     });
     let recalled: BTreeSet<_> =
         stream::iter(recalls).buffer_unordered(IN_FLIGHT).filter_map(future::ready).collect().await;
-    assert!(!recalled.is_empty(), "all were due before they could be taken back");
+    assert!(!recalled.is_empty(), "all messages were due before their recall");
     let mut consumer = cluster.consumer("audit", "later");
-    let mut arrived = Arrived::default();
+    let mut arrived = Arrivals::default();
     let deadline = Instant::now() + DRAIN;
     let expected = due.len() - recalled.len();
     while arrived.0.len() < expected && Instant::now() < deadline {
         arrived.receive(&mut consumer).await;
     }
-    let came: BTreeSet<String> = arrived.0.keys().cloned().collect();
+    let delivered_ids: BTreeSet<String> = arrived.0.keys().cloned().collect();
     let wanted: BTreeSet<String> =
         due.keys().filter(|id| !recalled.contains(*id)).cloned().collect();
-    assert_eq!(came, wanted);
-    // One that was sent when it was due has no handle, and no lateness.
-    let waited = came.iter().filter(|id| !handles[*id].is_empty());
+    assert_eq!(delivered_ids, wanted);
+    // A message that was already due when sent has no handle, and its lateness is not measured.
+    let waited = delivered_ids.iter().filter(|id| !handles[*id].is_empty());
     let late: Vec<_> = waited.map(|id| arrived.lateness(id, due[id])).collect();
     let of = |percent| percentile(late.clone(), percent);
     let (p50, p99, worst) = (of(50), of(99), of(100));
-    eprintln!("visible {p50:?} after the time at p50, {p99:?} at p99, {worst:?} at most");
+    eprintln!("lateness: p50 {p50:?}, p99 {p99:?}, max {worst:?}");
     tests::assert_timing!(
         p50 <= LATE_P50,
         "{p50:?} late at p50, {p99:?} at p99, {worst:?} at most"
     );
 
-    let some = came.iter().next().expect("messages came");
+    let some = delivered_ids.iter().next().expect("a delivered message");
     let delivered = i32::from(v2::Code::PreconditionFailed);
     assert_eq!(recall(&rpcs, "later", &handles[some]).await, Err(delivered));
     let invalid = i32::from(v2::Code::BadRequest);
@@ -198,9 +196,9 @@ async fn messages_come_on_time_and_recalled_ones_never() {
     cluster.finish().await;
 }
 
-/// A time in the past is now; one beyond the limit is refused; a batch may mix times.
+/// A batch may mix delivery times.
 #[tokio::test(flavor = "multi_thread")]
-async fn times_in_the_past_and_too_far_ahead() {
+async fn past_time_is_delivered_now_and_excessive_delay_is_refused() {
     let cluster = Cluster::of(1).set("max_delay", "40days").start().await;
     delay_topic(&cluster, "later", 1).await;
     let (leader, _) = cluster.leader().await;
@@ -221,7 +219,7 @@ async fn times_in_the_past_and_too_far_ahead() {
     assert_eq!(conflict.code(), i32::from(v2::Code::MessagePropertyConflictWithType));
 
     let mut consumer = cluster.consumer("audit", "later");
-    let mut arrived = Arrived::default();
+    let mut arrived = Arrivals::default();
     eventually("two of three arrive", DRAIN, async || {
         arrived.receive(&mut consumer).await;
         if arrived.0.len() == 2 { Ok(()) } else { Err(format!("{}", arrived.0.len())) }
@@ -233,28 +231,28 @@ async fn times_in_the_past_and_too_far_ahead() {
     cluster.finish().await;
 }
 
-/// What is known of a recall that was asked for while leaders died.
+/// The outcome of each recall, by message id.
 type Recalls = Vec<(String, Result<String, i32>)>;
 
-/// Recalls every third message at a random moment around its time.
+/// Recalls every third message at a random moment just before it is due.
 async fn recall_some(
     rpcs: Vec<Rpc>,
     messages: Vec<(String, Timestamp, String)>,
     mut random: StdRng,
 ) -> Recalls {
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for (id, due, handle) in messages.into_iter().step_by(3) {
         let moment = due.minus(Duration::from_millis(random.random_range(0..60)));
         tokio::time::sleep(moment.since(wall_now())).await;
-        answers.push((id, recall(&rpcs, "later", &handle).await));
+        responses.push((id, recall(&rpcs, "later", &handle).await));
     }
-    answers
+    responses
 }
 
-/// Leaders are killed between due and fired, and between a recall and its answer: each message
-/// comes once, never early and soon after the next leader, or never when its recall was answered so.
+/// Kills leaders between due time and firing, and during recalls. Each message is delivered once,
+/// never early and soon after the failover, unless its recall succeeded.
 #[tokio::test(flavor = "multi_thread")]
-async fn every_outcome_holds_across_leaders() {
+async fn deliveries_and_recalls_survive_failover() {
     const COUNT: u32 = 60;
     let seed = tests::faults::seed("delayed");
     let mut random = StdRng::seed_from_u64(seed);
@@ -263,9 +261,9 @@ async fn every_outcome_holds_across_leaders() {
     let rpcs: Vec<Rpc> = cluster.nodes.iter().map(|node| node.rpc()).collect();
     let mut consumer = cluster.consumer("audit", "later");
     let (mut due, mut recalls) = (BTreeMap::new(), Recalls::new());
-    // When somebody could deliver each of those that waited.
-    let mut possible = BTreeMap::new();
-    let mut arrived = Arrived::default();
+    // The earliest time at which each pending message was due and had a leader.
+    let mut deliverable_at = BTreeMap::new();
+    let mut arrived = Arrivals::default();
     for round in 0..tests::scaled(2, 4) {
         let start = wall_now().plus(Duration::from_millis(1500));
         let sends = (0..COUNT).map(|number| {
@@ -289,44 +287,45 @@ async fn every_outcome_holds_across_leaders() {
         leader.kill();
         cluster.leader_after(status.term).await;
         let ready = wall_now();
-        possible.extend(waiting.into_iter().map(|(id, at)| (id, at.max(ready))));
+        deliverable_at.extend(waiting.into_iter().map(|(id, at)| (id, at.max(ready))));
         leader.start();
         recalls.extend(recalling.await.expect("recalls end"));
         for _ in 0..3 {
             arrived.receive(&mut consumer).await;
         }
     }
-    let (done, not_done): (Vec<_>, Vec<_>) = recalls.iter().partition(|(_, answer)| answer.is_ok());
-    let recalled: BTreeSet<&String> = done.iter().map(|(id, _)| id).collect();
+    let (succeeded, failed): (Vec<_>, Vec<_>) =
+        recalls.iter().partition(|(_, response)| response.is_ok());
+    let recalled: BTreeSet<&String> = succeeded.iter().map(|(id, _)| id).collect();
     let delivered = Err(i32::from(v2::Code::PreconditionFailed));
-    assert!(not_done.iter().all(|(_, answer)| *answer == delivered), "{not_done:?}");
+    assert!(failed.iter().all(|(_, response)| *response == delivered), "{failed:?}");
     let wanted: BTreeSet<&String> = due.keys().filter(|id| !recalled.contains(id)).collect();
     let deadline = Instant::now() + DRAIN;
     while arrived.0.len() < wanted.len() && Instant::now() < deadline {
         arrived.receive(&mut consumer).await;
     }
-    // Nothing comes late that must not come at all.
+    // One more poll catches late deliveries of recalled messages.
     arrived.receive(&mut consumer).await;
-    let came: BTreeSet<&String> = arrived.0.keys().collect();
-    assert_eq!(came, wanted);
-    let late = came.iter().map(|id| arrived.lateness(id, due[*id])).max();
-    for (id, possible) in possible.iter().filter(|(id, _)| came.contains(id)) {
-        let took = arrived.0[id].visible.since(*possible);
+    let delivered_ids: BTreeSet<&String> = arrived.0.keys().collect();
+    assert_eq!(delivered_ids, wanted);
+    let late = delivered_ids.iter().map(|id| arrived.lateness(id, due[*id])).max();
+    for (id, deliverable_at) in deliverable_at.iter().filter(|(id, _)| delivered_ids.contains(id)) {
+        let took = arrived.0[id].visible.since(*deliverable_at);
         tests::assert_timing!(
             took <= CAUGHT_UP,
             "{id} was visible {took:?} after there was a leader for it"
         );
     }
     eprintln!(
-        "{} delivered, {} recalled, {} too late to be, {late:?} late at most",
-        came.len(),
+        "{} delivered, {} recalled, {} recalls too late, max lateness {late:?}",
+        delivered_ids.len(),
         recalled.len(),
-        not_done.len(),
+        failed.len(),
     );
     cluster.finish().await;
 }
 
-/// A delayed message's body is written once: firing moves nothing.
+/// Firing a delayed message does not copy its body.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_body_is_written_once() {
     const BODY: usize = 4096;
@@ -345,13 +344,13 @@ async fn a_body_is_written_once() {
     let sent = wall_now();
     eventually("all have fired", DRAIN, async || {
         let request = admin::DescribeTopicRequest { topic: "later".to_owned() };
-        let answer = rpc.admin().describe_topic(request).await.map_err(|e| e.to_string())?;
-        let fired: u64 = answer.into_inner().queues.iter().map(|q| q.max_offset).sum();
+        let response = rpc.admin().describe_topic(request).await.map_err(|e| e.to_string())?;
+        let fired: u64 = response.into_inner().queues.iter().map(|q| q.max_offset).sum();
         if fired == u64::from(COUNT) { Ok(()) } else { Err(format!("{fired}")) }
     })
     .await;
     let took = millis(wall_now().since(at.max(sent)));
-    let what = format!("4 KiB, delayed, in batches of 64, fired in {took} ms");
-    written.holds_each_body_once(&what, u64::from(COUNT) * BODY as u64).await;
+    let label = format!("4 KiB, delayed, in batches of 64, fired in {took} ms");
+    written.holds_each_body_once(&label, u64::from(COUNT) * BODY as u64).await;
     cluster.finish().await;
 }

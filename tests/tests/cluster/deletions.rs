@@ -1,4 +1,4 @@
-//! Topics and quotas are changed while leaders die: confirmed changes hold on all replicas.
+//! Confirmed changes of topics and quotas hold on all replicas across leader kills.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,14 +14,14 @@ use tests::{Cluster, eventually};
 const ROUNDS: u64 = 3;
 const TOPICS: u64 = 4;
 
-/// Makes a change through whichever node answers; again, if the answer was lost.
+/// Applies a change through any running node, and retries until one confirms it.
 async fn change(cluster: &Cluster, change: Change) {
     let request = ChangeRequest { change: Some(change) };
     eventually("a change is made", ELECTION * 2, async || {
         let mut last = String::new();
         for node in cluster.nodes.iter().filter(|node| node.is_active()) {
             match node.rpc().admin().change(request.clone()).await {
-                Ok(answer) => match answer.into_inner().error {
+                Ok(response) => match response.into_inner().error {
                     None => return Ok(()),
                     Some(error) => last = format!("{error:?}"),
                 },
@@ -35,13 +35,13 @@ async fn change(cluster: &Cluster, change: Change) {
 
 async fn topics(cluster: &Cluster) -> BTreeSet<String> {
     let (leader, _) = cluster.leader().await;
-    let answer = leader.rpc().admin().list_topics(ListTopicsRequest {}).await;
-    let topics = answer.expect("the leader answers").into_inner().topics;
+    let response = leader.rpc().admin().list_topics(ListTopicsRequest {}).await;
+    let topics = response.expect("a response").into_inner().topics;
     topics.into_iter().map(|topic| topic.config.expect("settings").topic).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn deleted_topics_never_come_back_and_quotas_stay() {
+async fn topic_deletions_and_quotas_survive_failover() {
     let cluster = Cluster::of(3).set("auto_create_topics", "false").start().await;
     for round in 0..ROUNDS {
         for number in 0..TOPICS {
@@ -69,7 +69,7 @@ async fn deleted_topics_never_come_back_and_quotas_stay() {
             version: 0,
         };
         change(&cluster, Change::PutQuota(quota)).await;
-        killer.await.expect("it only kills");
+        killer.await.expect("the kill task");
         cluster.leader_after(before.term).await;
         leader.start();
         let expected: BTreeSet<_> = (0..=round)
@@ -80,8 +80,8 @@ async fn deleted_topics_never_come_back_and_quotas_stay() {
     }
     let (leader, _) = cluster.leader().await;
     let listed = leader.rpc().admin().list_quotas(ListQuotasRequest {}).await;
-    let quotas = listed.expect("the leader answers").into_inner().quotas;
-    let figures: Vec<_> = quotas.iter().map(|quota| quota.messages_per_second).collect();
-    assert_eq!(figures, [1000, 1001, 1002]);
+    let quotas = listed.expect("a response").into_inner().quotas;
+    let rates: Vec<_> = quotas.iter().map(|quota| quota.messages_per_second).collect();
+    assert_eq!(rates, [1000, 1001, 1002]);
     cluster.no_panics();
 }

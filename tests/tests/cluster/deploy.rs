@@ -20,22 +20,22 @@ fn text(file: &str) -> String {
     fs::read_to_string(deploy(file)).unwrap_or_else(|error| panic!("{file}: {error}"))
 }
 
-pub(crate) fn said(output: &Output) -> String {
+pub(crate) fn output_text(output: &Output) -> String {
     let both = [&output.stdout[..], &output.stderr[..]].concat();
     String::from_utf8_lossy(&both).into_owned()
 }
 
-/// The settings that a program makes of these arguments.
+/// The effective configuration that a binary prints for these arguments.
 fn settings(name: &str, arguments: &[&str]) -> String {
     settings_in(&[], name, arguments)
 }
 
-/// Everything that is shipped enforces access control and requires TLS.
+/// Also asserts that access control is enforced and TLS required, as all shipped files must.
 fn settings_in(environment: &[(&str, &str)], name: &str, arguments: &[&str]) -> String {
     let mut command = Command::new(program(name));
     command.envs(environment.iter().copied()).args(arguments).arg("--print-config");
     let output = command.output().expect("it runs");
-    assert!(output.status.success(), "{name} {arguments:?}: {}", said(&output));
+    assert!(output.status.success(), "{name} {arguments:?}: {}", output_text(&output));
     let all = String::from_utf8(output.stdout).expect("text");
     for setting in ["mode = \"enforce\"", "mode = \"required\"", "/cluster.secret\"", "/ca.pem\""] {
         assert!(all.contains(setting), "{name} {arguments:?} lacks {setting}: {all}");
@@ -45,7 +45,7 @@ fn settings_in(environment: &[(&str, &str)], name: &str, arguments: &[&str]) -> 
 }
 
 #[test]
-fn the_example_settings_are_understood() {
+fn example_configurations_are_valid() {
     let path = deploy("broker.toml");
     let all = settings("broker", &["--config", path.to_str().expect("a path")]);
     assert!(all.contains("broker_name = \"broker-a\""), "{all}");
@@ -55,7 +55,7 @@ fn the_example_settings_are_understood() {
 }
 
 #[test]
-fn the_compose_file_starts_programs_with_flags_that_they_know() {
+fn compose_file_uses_valid_flags() {
     let compose = YamlLoader::load_from_str(&text("compose.yaml")).expect("YAML");
     let services = compose[0]["services"].as_hash().expect("services");
     let names: Vec<&str> = services.keys().filter_map(Yaml::as_str).collect();
@@ -98,9 +98,9 @@ fn merged<'a>(map: &'a Yaml, key: &'a str) -> &'a Yaml {
     if map[key].is_badvalue() && !map.is_badvalue() { merged(&map["<<"], key) } else { &map[key] }
 }
 
-/// The units with programs that exist here are what systemd takes.
+/// Points the units at the built binaries, because `systemd-analyze` checks that they exist.
 #[test]
-fn systemd_takes_the_units() {
+fn systemd_accepts_the_units() {
     let scratch = tempfile::tempdir().expect("a directory");
     for (unit, name) in [("raftmq-broker.service", "broker"), ("raftmq-namesrv.service", "namesrv")]
     {
@@ -113,16 +113,15 @@ fn systemd_takes_the_units() {
         fs::write(&path, unit_text.replace(&there, &here)).expect("written");
         let output = Command::new("systemd-analyze").arg("verify").arg(&path).output();
         let output = output.expect("it runs");
-        let complaints = said(&output);
+        let complaints = output_text(&output);
         let ours: Vec<&str> = complaints.lines().filter(|line| line.contains(unit)).collect();
         assert!(ours.is_empty(), "{ours:?}");
     }
 }
 
-/// A start that is refused, for want of space say, is tried again for as long as that takes: systemd
-/// gives up after five attempts unless it is told not to.
+/// A start can keep failing, as on a full disk. By default systemd stops after five attempts.
 #[test]
-fn what_cannot_start_yet_is_started_again_for_ever() {
+fn units_restart_without_limit() {
     for unit in ["raftmq-broker.service", "raftmq-namesrv.service"] {
         let text = text(unit);
         for line in ["Restart=on-failure", "StartLimitIntervalSec=0"] {
@@ -132,22 +131,22 @@ fn what_cannot_start_yet_is_started_again_for_ever() {
 }
 
 #[test]
-fn the_image_starts_a_development_broker_that_variables_configure() {
+fn image_starts_a_dev_broker_configured_by_environment() {
     let image = text("Containerfile");
     for line in ["CMD [\"dev-broker\"]", "USER 999:999", "STOPSIGNAL SIGTERM"] {
         assert!(image.contains(line), "{image}");
     }
     let mut command = Command::new(deploy("dev-broker"));
     command.env("PATH", program("broker").with_file_name("")).env("RAFTMQ_ADVERTISE", "host:1");
-    let all = said(&command.arg("--print-config").output().expect("it runs"));
+    let all = output_text(&command.arg("--print-config").output().expect("it runs"));
     for setting in ["dev = true", "listen = \"0.0.0.0:8081\"", "advertise = \"host:1\""] {
         assert!(all.contains(setting), "{all}");
     }
 }
 
-/// The generated files and printed settings, with mutual TLS: every way in which the tools connect.
+/// Uses the generated files and printed settings with mutual TLS, in every tool that connects.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_tools_reach_a_broker_that_is_set_up_by_init_security() {
+async fn tools_connect_to_a_broker_set_up_by_init_security() {
     let (scratch, host) = (Scratch::new(), Host::reserve());
     let addresses = Addresses::beside(host.free_port(), host);
     let address = addresses.client.to_string();
@@ -161,9 +160,9 @@ async fn the_tools_reach_a_broker_that_is_set_up_by_init_security() {
             .output()
             .expect("it runs");
         if output.status.success() {
-            Ok(said(&output))
+            Ok(output_text(&output))
         } else {
-            Err(format!("{line}: {}", said(&output)))
+            Err(format!("{line}: {}", output_text(&output)))
         }
     };
     let made = run(&format!("mqadmin initSecurity --dir s --hosts {} --json", host.ip())).unwrap();

@@ -15,17 +15,17 @@ use tests::{Cluster, eventually};
 
 const KINDS: [MessageType; 4] =
     [MessageType::Normal, MessageType::Fifo, MessageType::Delay, MessageType::Transaction];
-/// How long messages may be on their way on a loaded machine.
-const ARRIVAL: Duration = Duration::from_secs(60);
+/// Delivery timeout on a busy machine.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 const INVISIBLE: Duration = Duration::from_secs(120);
-/// How far ahead delayed messages are sent; whole seconds, because some libraries know no others.
+/// The delay of delayed messages, in whole seconds because some libraries support nothing finer.
 const DELAY_S: u64 = 5;
 /// Ordered messages of each message group.
 const STEPS: usize = 5;
 
-/// A message as either side shows it.
+/// A message in a form that compares across clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Seen {
+struct Observed {
     topic: String,
     body: String,
     tag: Option<String>,
@@ -35,8 +35,8 @@ struct Seen {
     deliver_at_ms: Option<u64>,
 }
 
-/// What arrived, by message id, and in which order.
-type Arrivals = Vec<(String, Seen)>;
+/// Received messages with their ids, in delivery order.
+type Arrivals = Vec<(String, Observed)>;
 
 fn sorted(keys: &[String]) -> Vec<String> {
     let mut keys = keys.to_vec();
@@ -44,7 +44,7 @@ fn sorted(keys: &[String]) -> Vec<String> {
     keys
 }
 
-impl From<&Outgoing> for Seen {
+impl From<&Outgoing> for Observed {
     fn from(sent: &Outgoing) -> Self {
         Self {
             topic: sent.topic.clone(),
@@ -58,7 +58,7 @@ impl From<&Outgoing> for Seen {
     }
 }
 
-impl From<&Incoming> for Seen {
+impl From<&Incoming> for Observed {
     fn from(received: &Incoming) -> Self {
         assert!(!received.corrupted, "{received:?}");
         Self {
@@ -73,7 +73,7 @@ impl From<&Incoming> for Seen {
     }
 }
 
-impl From<&MessageView> for Seen {
+impl From<&MessageView> for Observed {
     fn from(received: &MessageView) -> Self {
         let properties = received.properties().iter().map(|(k, v)| (k.clone(), v.clone()));
         let due = received.deliver_at().map(|at| at.duration_since(UNIX_EPOCH).expect("later"));
@@ -89,11 +89,11 @@ impl From<&MessageView> for Seen {
     }
 }
 
-/// What one side sends of a kind.
+/// The messages of one type that a client sends.
 fn messages(topic: &str, kind: MessageType, sender: &str) -> Vec<Outgoing> {
-    let text = |what: &str| Outgoing::to(topic, &format!("{what} by {sender}"));
-    let full = |what: &str| {
-        let message = text(what).tag("fruit").key("order-17").key("苹果");
+    let text = |body: &str| Outgoing::to(topic, &format!("{body} by {sender}"));
+    let full = |body: &str| {
+        let message = text(body).tag("fruit").key("order-17").key("苹果");
         message.property("colour", "red").property("größe", "XL 🍎")
     };
     match kind {
@@ -116,7 +116,6 @@ fn messages(topic: &str, kind: MessageType, sender: &str) -> Vec<Outgoing> {
     }
 }
 
-/// Sends by our SDK, and returns the id.
 async fn send(producer: &Producer, outgoing: &Outgoing) -> String {
     let mut message =
         Message::new(&outgoing.topic, outgoing.body.clone().expect("a text").into_bytes());
@@ -139,8 +138,8 @@ async fn send(producer: &Producer, outgoing: &Outgoing) -> String {
     transaction.receipt().message_id().to_owned()
 }
 
-/// Everything that both sides have sent and that anybody may see.
-struct Expected(BTreeMap<String, Seen>);
+/// The messages of both clients that must be delivered, by id.
+struct Expected(BTreeMap<String, Observed>);
 
 impl Expected {
     fn add(&mut self, id: String, sent: &Outgoing) {
@@ -149,26 +148,26 @@ impl Expected {
         }
     }
 
-    /// Each message as it was sent, in the order of its message group, and nothing else. Repeated
-    /// deliveries are legal.
-    fn is_what_came(&self, who: &str, arrivals: &Arrivals) {
-        let came: BTreeMap<String, Seen> = arrivals.iter().cloned().collect();
-        assert_eq!(came, self.0, "{who}");
+    /// Asserts that exactly these messages arrived, unchanged and in order within each message
+    /// group. Duplicates are allowed.
+    fn assert_delivered(&self, consumer: &str, arrivals: &Arrivals) {
+        let delivered: BTreeMap<String, Observed> = arrivals.iter().cloned().collect();
+        assert_eq!(delivered, self.0, "{consumer}");
         let mut steps: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-        for (_, seen) in arrivals {
-            let Some(group) = &seen.message_group else { continue };
+        for (_, observed) in arrivals {
+            let Some(group) = &observed.message_group else { continue };
             let steps = steps.entry(group).or_default();
-            if !steps.contains(&seen.body.as_str()) {
-                steps.push(&seen.body);
+            if !steps.contains(&observed.body.as_str()) {
+                steps.push(&observed.body);
             }
         }
         for (group, steps) in steps {
-            assert!(steps.is_sorted(), "{who}, {group}: {steps:?}");
+            assert!(steps.is_sorted(), "{consumer}, {group}: {steps:?}");
         }
     }
 
     fn missing(&self, arrivals: &Arrivals) -> usize {
-        self.0.keys().filter(|id| !arrivals.iter().any(|(came, _)| came == *id)).count()
+        self.0.keys().filter(|id| !arrivals.iter().any(|(delivered, _)| delivered == *id)).count()
     }
 }
 
@@ -179,7 +178,7 @@ async fn consumer_group(cluster: &Cluster, group: &str, kind: MessageType) {
         .await;
 }
 
-/// Both sides send messages of a kind to one topic, and both read it.
+/// Both clients send messages of one type to one topic, and both consume it.
 async fn exchange(cluster: &Cluster, library: &Library, kind: MessageType) {
     let language = library.language.name();
     let topic = &format!("{language}-{}", kind.as_str_name().to_lowercase());
@@ -193,14 +192,14 @@ async fn exchange(cluster: &Cluster, library: &Library, kind: MessageType) {
     let producer = Producer::builder(config()).topic(topic);
     let producer = producer.checker(|_| async { Resolution::Commit });
     let producer = producer.build().await.expect("it starts");
-    let decides = (kind == MessageType::Transaction).then_some(Verdict::Commit);
-    let official = library.producer(&[topic], decides).await.expect("it starts");
+    let check_result = (kind == MessageType::Transaction).then_some(Verdict::Commit);
+    let official = library.producer(&[topic], check_result).await.expect("it starts");
     let arrived: Arc<Mutex<Arrivals>> = Arc::default();
     let arrive = Arc::clone(&arrived);
     let consumer = PushConsumer::builder(config(), ours).subscribe(topic, "*");
     let consumer = consumer.listen(move |message| {
-        let one = (message.message_id().to_owned(), Seen::from(&message));
-        arrive.lock().expect("no holder panics").push(one);
+        let one = (message.message_id().to_owned(), Observed::from(&message));
+        arrive.lock().expect("not poisoned").push(one);
         async { ConsumeResult::Success }
     });
     let consumer = consumer.await.expect("it starts");
@@ -214,31 +213,31 @@ async fn exchange(cluster: &Cluster, library: &Library, kind: MessageType) {
         expected.add(receipt.unwrap_or_else(|why| panic!("{message:?}: {why:?}")).id, &message);
     }
 
-    // The official client reads all of it...
+    // The official client receives every message.
     let simple = library.simple(&Subscription::of(theirs, topic)).await.expect("it starts");
     let (start, mut read) = (Instant::now(), Arrivals::new());
     while expected.missing(&read) > 0 {
         assert!(
-            start.elapsed() < ARRIVAL,
+            start.elapsed() < DELIVERY_TIMEOUT,
             "{topic}: {expected:?} of {read:?}",
             expected = expected.0
         );
         for message in simple.receive(32, INVISIBLE).await.expect("received") {
             simple.ack(&message).await.expect("acknowledged");
-            read.push((message.id.clone(), Seen::from(&message)));
+            read.push((message.id.clone(), Observed::from(&message)));
         }
     }
-    expected.is_what_came(&format!("{language}: {topic}"), &read);
-    // ...and so does ours.
-    eventually(&format!("{topic} arrives at our consumer"), ARRIVAL, async || {
-        match expected.missing(&arrived.lock().expect("no holder panics")) {
+    expected.assert_delivered(&format!("{language}: {topic}"), &read);
+    // So does the SDK.
+    eventually(&format!("{topic} arrives at our consumer"), DELIVERY_TIMEOUT, async || {
+        match expected.missing(&arrived.lock().expect("not poisoned")) {
             0 => Ok(()),
             missing => Err(format!("{missing} are missing")),
         }
     })
     .await;
     assert!(consumer.close().await, "everything is acknowledged");
-    expected.is_what_came(topic, &arrived.lock().expect("no holder panics"));
+    expected.assert_delivered(topic, &arrived.lock().expect("not poisoned"));
     simple.close().await.expect("it closes");
     official.close().await.expect("it closes");
     producer.close().await;
@@ -252,7 +251,7 @@ async fn all_kinds(cluster: &Cluster, language: Language) {
 
 /// Normal, ordered, delayed and transactional messages with tags, keys and properties, both ways.
 #[tokio::test(flavor = "multi_thread")]
-async fn official_clients_and_the_sdk_understand_each_other() {
+async fn official_clients_and_the_sdk_exchange_messages() {
     let cluster = Cluster::of(1).set("transaction.timeout", "1s").start().await;
     join_all(LANGUAGES.map(|language| all_kinds(&cluster, language))).await;
     cluster.finish().await;

@@ -41,7 +41,7 @@ fn poll(tag: &str) -> v2::ReceiveMessageRequest {
     }
 }
 
-/// Sets a topic in this broker group alone, as an access point does. Returns the refusal, if any.
+/// Sets a topic in this broker group only, as an access point does. Returns the error, if any.
 async fn put(rpc: &Rpc, topic: &str, queues: u32, others: &[u32], version: u64) -> Option<String> {
     let config = admin::TopicConfig {
         topic: topic.to_owned(),
@@ -104,7 +104,7 @@ async fn topics_beyond_the_limits_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_panic_under_a_lock_ends_the_leader_and_the_group_goes_on() {
+async fn panic_under_a_lock_exits_the_leader_and_the_group_fails_over() {
     let cluster = Cluster::of(3).set("fault.hold", "before Pop panic").start().await;
     cluster.topic(TOPIC, 1).await;
     assert_eq!(cluster.producer(TOPIC).send(1, 1).await, 1);

@@ -13,22 +13,20 @@ use tests::node::Node;
 use tests::{Cluster, Producer, eventually};
 
 const BODY: usize = 64 << 10;
-/// Bytes of a segment's header and of a frame's.
+/// The size of a segment header plus a frame header.
 const HEADERS: u64 = 4096 + 64;
-/// How long a process may take to find that it cannot go on.
-const END: Duration = Duration::from_secs(20);
+/// Time for a process to detect a fatal error and exit.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A group with small segments.
 fn plan() -> Plan {
     Cluster::of(3).set("log.segment_size", "9MiB")
 }
 
-/// One that reads everything again all the time.
 fn scrubbing() -> Plan {
     plan().set("raft.scrub_rate", "512MiB").set("raft.scrub_interval", "1s")
 }
 
-fn listed(dir: &Path, ending: &str) -> Vec<PathBuf> {
+fn files_in(dir: &Path, ending: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).unwrap_or_else(|e| panic!("{}: {e}", dir.display()));
     let paths = entries.map(|entry| entry.expect("an entry").path());
     let mut found: Vec<_> = paths.filter(|path| path.to_string_lossy().ends_with(ending)).collect();
@@ -37,12 +35,11 @@ fn listed(dir: &Path, ending: &str) -> Vec<PathBuf> {
 }
 
 fn segments(node: &Node) -> Vec<PathBuf> {
-    listed(&node.directory().join("raft/log"), ".seg")
+    files_in(&node.directory().join("raft/log"), ".seg")
 }
 
-/// Where a disk's fault hits.
 #[derive(Debug, Clone, Copy)]
-enum Place {
+enum Target {
     SealedFrame,
     SealedHeader,
     ActiveFrame,
@@ -56,21 +53,21 @@ enum Place {
     SnapshotFile,
 }
 
-impl Place {
-    const ALL: [Place; 13] = [
-        Place::SealedFrame,
-        Place::SealedHeader,
-        Place::ActiveFrame,
-        Place::ActiveHeader,
-        Place::HardState(0),
-        Place::HardState(4096),
-        Place::Identity("identity"),
-        Place::Identity("identity.copy"),
-        Place::Table,
-        Place::StateManifest,
-        Place::StateCurrent,
-        Place::SnapshotManifest,
-        Place::SnapshotFile,
+impl Target {
+    const ALL: [Target; 13] = [
+        Target::SealedFrame,
+        Target::SealedHeader,
+        Target::ActiveFrame,
+        Target::ActiveHeader,
+        Target::HardState(0),
+        Target::HardState(4096),
+        Target::Identity("identity"),
+        Target::Identity("identity.copy"),
+        Target::Table,
+        Target::StateManifest,
+        Target::StateCurrent,
+        Target::SnapshotManifest,
+        Target::SnapshotFile,
     ];
 
     fn find(self, node: &Node) -> (PathBuf, u64) {
@@ -86,45 +83,46 @@ impl Place {
         // The newest one, because the peers may evict the oldest before it is fetched.
         let sealed = || segments(node).into_iter().nth_back(1).expect("a sealed segment");
         match self {
-            Place::SealedFrame => (sealed(), HEADERS + 1000),
-            Place::SealedHeader => (sealed(), 50),
-            Place::ActiveFrame => (segments(node).pop().expect("a segment"), HEADERS + 1000),
-            Place::ActiveHeader => (segments(node).pop().expect("a segment"), 50),
-            Place::HardState(slot) => (dir.join("raft/log/hardstate"), slot + 60),
-            Place::Identity(name) => (dir.join("raft").join(name), 30),
-            Place::Table => middle(longest(listed(&dir.join("state"), ".sst"))),
-            Place::StateManifest => {
+            Target::SealedFrame => (sealed(), HEADERS + 1000),
+            Target::SealedHeader => (sealed(), 50),
+            Target::ActiveFrame => (segments(node).pop().expect("a segment"), HEADERS + 1000),
+            Target::ActiveHeader => (segments(node).pop().expect("a segment"), 50),
+            Target::HardState(slot) => (dir.join("raft/log/hardstate"), slot + 60),
+            Target::Identity(name) => (dir.join("raft").join(name), 30),
+            Target::Table => middle(longest(files_in(&dir.join("state"), ".sst"))),
+            Target::StateManifest => {
                 let manifests = fs::read_dir(dir.join("state")).expect("a state");
                 let paths = manifests.map(|entry| entry.expect("an entry").path());
                 let is = |path: &PathBuf| path.to_string_lossy().contains("MANIFEST-");
                 middle(paths.filter(is).max().expect("a manifest"))
             }
-            Place::StateCurrent => (dir.join("state/CURRENT"), 3),
-            Place::SnapshotManifest => (snapshot(node).join("MANIFEST"), 40),
-            Place::SnapshotFile => {
-                let files = listed(&snapshot(node).join("state"), ".sst");
+            Target::StateCurrent => (dir.join("state/CURRENT"), 3),
+            Target::SnapshotManifest => (snapshot(node).join("MANIFEST"), 40),
+            Target::SnapshotFile => {
+                let files = files_in(&snapshot(node).join("state"), ".sst");
                 middle(longest(files))
             }
         }
     }
 
-    /// What the node says about it.
-    fn said(self) -> &'static str {
+    /// The message that the node logs for corruption here.
+    fn log_message(self) -> &'static str {
         match self {
-            Place::SealedFrame | Place::SealedHeader | Place::ActiveFrame | Place::ActiveHeader => {
-                "a corrupt segment was replaced by the peer's"
-            }
-            Place::HardState(_) => "a slot of the hard state is torn or corrupt",
-            Place::Identity(_) => "identity file restored from its copy",
-            Place::Table | Place::StateManifest | Place::StateCurrent => "state is corrupt",
-            Place::SnapshotManifest => "a snapshot cannot be used and is removed",
-            Place::SnapshotFile => "this node's snapshot is corrupt",
+            Target::SealedFrame
+            | Target::SealedHeader
+            | Target::ActiveFrame
+            | Target::ActiveHeader => "a corrupt segment was replaced by the peer's",
+            Target::HardState(_) => "a slot of the hard state is torn or corrupt",
+            Target::Identity(_) => "identity file restored from its copy",
+            Target::Table | Target::StateManifest | Target::StateCurrent => "state is corrupt",
+            Target::SnapshotManifest => "a snapshot cannot be used and is removed",
+            Target::SnapshotFile => "this node's snapshot is corrupt",
         }
     }
 }
 
 fn snapshot(node: &Node) -> PathBuf {
-    let mut found = listed(&node.directory().join("raft/snapshot"), "");
+    let mut found = files_in(&node.directory().join("raft/snapshot"), "");
     found.retain(|path| path.join("MANIFEST").exists());
     found.pop().unwrap_or_else(|| panic!("{node:?} has no snapshot"))
 }
@@ -148,32 +146,31 @@ async fn exceed_retention(cluster: &Cluster, producer: &Producer) {
     cluster.groups[0].logs_shrink_to(27 << 20).await;
 }
 
-/// A node is killed, a bit flips in one of its files, and it is started again while messages are
-/// sent: for each kind of file.
+/// For each kind of file: kills a node, flips a bit, and restarts the node under load.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bit_that_flips_while_a_node_is_down_is_repaired_without_anybody() {
+async fn bit_flip_on_a_stopped_node_is_repaired_at_startup() {
     let cluster = scrubbing().set("log.retention_bytes", "27MiB").alone().start().await;
     cluster.topic("orders", 4).await;
     let producer = cluster.producer("orders").with_bodies_of(BODY);
     exceed_retention(&cluster, &producer).await;
-    for place in Place::ALL {
+    for target in Target::ALL {
         let node = cluster.followers().await.remove(0);
         eventually("each node has a snapshot", CATCH_UP, async || {
             let dir = node.directory().join("raft/snapshot");
-            let whole = listed(&dir, "").iter().any(|path| path.join("MANIFEST").exists());
-            if whole { Ok(()) } else { Err(format!("{dir:?}")) }
+            let complete = files_in(&dir, "").iter().any(|path| path.join("MANIFEST").exists());
+            if complete { Ok(()) } else { Err(format!("{dir:?}")) }
         })
         .await;
         node.kill();
         let before = node.process().log().len();
-        let (path, at) = place.find(&node);
-        cluster.ledger.fault(format!("{place:?}: {} at {at}", path.display()));
+        let (path, at) = target.find(&node);
+        cluster.ledger.fault(format!("{target:?}: {} at {at}", path.display()));
         flip(&path, at);
         let sender = producer.clone();
         let load = tokio::spawn(async move { sender.send(30, 4).await });
         node.start();
-        assert_eq!(load.await.expect("it ends"), 30, "{place:?}: the group goes on");
-        node.says(before, place.said()).await;
+        assert_eq!(load.await.expect("it finishes"), 30, "{target:?}: the group stays available");
+        node.says(before, target.log_message()).await;
         cluster.replicas_agree().await;
         send_and_receive(&cluster, &producer, 20).await;
     }
@@ -181,22 +178,22 @@ async fn a_bit_that_flips_while_a_node_is_down_is_repaired_without_anybody() {
     cluster.finish().await;
 }
 
-/// How far its log is committed a node writes down now and then. One that is killed twice knows that all
-/// of it was synced, but not that it is committed; and a bit has flipped in each segment that it looks at
-/// before it takes part.
+/// The commit index is persisted only periodically. A node that is killed twice knows that its
+/// whole log is synced, but not that it is committed. A bit is flipped in each segment that it
+/// reads before it rejoins.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_starts_repairs_what_it_does_not_know_to_be_committed() {
+async fn startup_repairs_entries_beyond_the_known_commit_index() {
     /// In the header of a segment's first frame.
     const FRAME: u64 = 4096 + 20;
     let cluster = plan().set("raft.scrub_rate", "0").alone().start().await;
     cluster.topic("orders", 4).await;
     let producer = cluster.producer("orders").with_bodies_of(BODY);
     assert_eq!(producer.send(100, 16).await, 100);
-    // Who starts looks for where terms begin.
+    // Startup searches the log for term boundaries, so create one.
     let (leader, _) = cluster.leader().await;
     leader.restart();
     assert_eq!(producer.send(400, 16).await, 400);
-    // At once, both times: idle nodes write it down.
+    // Kill it immediately both times, because an idle node persists its commit index.
     let node = cluster.followers().await.remove(0);
     node.kill();
     let before = node.process().log().len();
@@ -210,29 +207,29 @@ async fn a_node_that_starts_repairs_what_it_does_not_know_to_be_committed() {
         flip(path, FRAME);
     }
     node.start();
-    node.says(before, Place::SealedFrame.said()).await;
+    node.says(before, Target::SealedFrame.log_message()).await;
     cluster.replicas_agree().await;
     cluster.finish_with_everything_received("orders", &["audit"]).await;
 }
 
-/// A bit flips in a segment that a running node has read already, on the leader and on a follower:
-/// reading everything again finds it, and it is the same file as everywhere else afterwards.
+/// Flips a bit in a segment that was already read, on the leader and on a follower. The scrub must
+/// find it and restore the same bytes as on the other replicas.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bit_that_flips_under_a_running_node_is_found_and_repaired() {
+async fn scrub_repairs_a_bit_flip_on_a_running_node() {
     let cluster = scrubbing().alone().start().await;
     cluster.topic("orders", 4).await;
     let producer = cluster.producer("orders").with_bodies_of(BODY);
     send_and_receive(&cluster, &producer, 300).await;
     let (leader, _) = cluster.leader().await;
     let follower = cluster.followers().await.remove(0);
-    let whole = cluster.followers().await.remove(1);
-    let good = fs::read(&segments(&whole)[0]).expect("a segment");
+    let intact = cluster.followers().await.remove(1);
+    let good = fs::read(&segments(&intact)[0]).expect("a segment");
     for node in [&leader, &follower] {
         let path = segments(node).remove(0);
         flip(&path, HEADERS + 5000);
         let sender = producer.clone();
         let load = tokio::spawn(async move { sender.send(50, 4).await });
-        eventually("the segment is whole again", CATCH_UP, async || {
+        eventually("the segment is intact again", CATCH_UP, async || {
             let repaired = node.metric("raftmq_damage_repaired_total").await.unwrap_or(0.0);
             match fs::read(&path).expect("a segment") == good && repaired >= 1.0 {
                 true => Ok(()),
@@ -240,28 +237,27 @@ async fn a_bit_that_flips_under_a_running_node_is_found_and_repaired() {
             }
         })
         .await;
-        assert_eq!(load.await.expect("it ends"), 50);
+        assert_eq!(load.await.expect("it finishes"), 50);
     }
     assert!(leader.metric("raftmq_scrubbed_bytes_total").await.expect("a metric") > 1e6);
     cluster.finish_with_everything_received("orders", &["audit", "late"]).await;
 }
 
-/// Nothing looks for damage, but somebody reads what is damaged: the leader repairs it before it
-/// answers.
+/// With the scrub off, a consumer's read finds the corruption.
 #[tokio::test(flavor = "multi_thread")]
-async fn damage_that_a_consumer_meets_is_repaired_before_it_gets_an_answer() {
+async fn corruption_found_by_a_read_is_repaired_before_the_response() {
     let cluster = plan().set("raft.scrub_rate", "0").alone().start().await;
     cluster.topic("orders", 4).await;
     let producer = cluster.producer("orders").with_bodies_of(BODY);
     assert_eq!(producer.send(300, 16).await, 300);
-    // What is kept in memory would be read from there.
+    // Restart, so that reads are not served from memory.
     for node in &cluster.nodes {
         node.stop().await;
     }
     cluster.heal();
     cluster.leader().await;
     cluster.replicas_agree().await;
-    // Each node has another place of damage: whoever leads has one, and the others can help.
+    // A different offset on each node: any leader has a corrupt entry that its peers have intact.
     for (node, at) in cluster.nodes.iter().zip([1_u64, 2, 3]) {
         flip(&segments(node)[0], HEADERS + at * 1_500_000);
     }
@@ -273,60 +269,60 @@ async fn damage_that_a_consumer_meets_is_repaired_before_it_gets_an_answer() {
     cluster.finish().await;
 }
 
-/// The leader's state is damaged while it leads: it hands over, takes its own place without the
-/// state, and gets another replica's, but for the log, which it has.
+/// The leader transfers leadership, re-executes itself without its state, and fetches a peer's
+/// state. It keeps its own log.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_with_a_damaged_state_hands_over_and_comes_back() {
+async fn leader_with_corrupt_state_steps_down_and_recovers() {
     let cluster = scrubbing().set("log.retention_bytes", "27MiB").alone().start().await;
     cluster.topic("orders", 4).await;
     let producer = cluster.producer("orders").with_bodies_of(BODY);
     exceed_retention(&cluster, &producer).await;
     let (leader, status) = cluster.leader().await;
     let pid = leader.process().pid();
-    let (path, at) = Place::Table.find(&leader);
+    let (path, at) = Target::Table.find(&leader);
     flip(&path, at);
     let sender = producer.clone();
     let load = tokio::spawn(async move { sender.send(100, 4).await });
     leader.says(0, "starting over without the damaged state").await;
     cluster.leader_after(status.term).await;
-    assert_eq!(load.await.expect("it ends"), 100);
+    assert_eq!(load.await.expect("it finishes"), 100);
     cluster.replicas_agree().await;
-    assert_eq!(leader.process().pid(), pid, "nobody had to start it");
+    assert_eq!(leader.process().pid(), pid, "it restarted within the same process");
     cluster.consumer("audit", "orders").receives_everything(DRAIN).await;
     cluster.ledger.must_hold(&["audit"]);
     cluster.finish().await;
 }
 
-/// Who is told to end just when it finds its state damaged ends, instead of starting over.
+/// A node that gets SIGTERM just as it finds its state corrupt exits instead of re-executing.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_told_to_end_does_not_start_over() {
+async fn sigterm_takes_precedence_over_a_restart_for_corruption() {
     let cluster = scrubbing().set("log.retention_bytes", "27MiB").alone().start().await;
     cluster.topic("orders", 4).await;
     let producer = cluster.producer("orders").with_bodies_of(BODY);
     exceed_retention(&cluster, &producer).await;
     let (leader, _) = cluster.leader().await;
-    let (path, at) = Place::Table.find(&leader);
+    let (path, at) = Target::Table.find(&leader);
     let sender = producer.clone();
     let load = tokio::spawn(async move { sender.send(100, 4).await });
     flip(&path, at);
     leader.says(0, "the state is corrupt").await;
     assert!(leader.stop().await.success());
-    assert_eq!(load.await.expect("it ends"), 100);
+    assert_eq!(load.await.expect("it finishes"), 100);
     leader.start();
     cluster.replicas_agree().await;
     cluster.finish().await;
 }
 
-/// A state that is lost altogether comes back from a peer, of whose snapshot the log is spared.
+/// The peer's snapshot omits the segments that the node already has.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_state_is_rebuilt_from_a_peer_which_sends_no_log_that_is_there() {
+async fn lost_state_is_fetched_from_a_peer_without_resending_the_log() {
     let cluster = plan().set("log.retention_bytes", "27MiB").alone().start().await;
     cluster.topic("orders", 4).await;
     let producer = cluster.producer("orders").with_bodies_of(BODY);
     exceed_retention(&cluster, &producer).await;
     // The snapshot of the last purge may end in the oldest segment, and then holds no sealed one.
-    let through = cluster.nameservers[0].address.to_string();
-    tests::mqadmin::json(&cluster, &through, "snapshotNow -b broker-a").await;
+    let endpoint = cluster.nameservers[0].address.to_string();
+    tests::mqadmin::json(&cluster, &endpoint, "snapshotNow -b broker-a").await;
     let node = cluster.followers().await.remove(0);
     node.kill();
     fs::remove_dir_all(node.directory().join("state")).expect("a state");
@@ -338,7 +334,7 @@ async fn a_lost_state_is_rebuilt_from_a_peer_which_sends_no_log_that_is_there() 
     for node in &cluster.nodes {
         spared += node.metric("raftmq_snapshot_spared_bytes_total").await.expect("a metric");
     }
-    assert!(spared > 9e6, "segments that are there are not sent: {spared}");
+    assert!(spared > 9e6, "existing segments are not sent: {spared}");
     node.says(0, "recovered").await;
     let log = node.process().log();
     let line = log.lines().rfind(|line| line.contains(" recovered ")).expect("one line");
@@ -350,49 +346,47 @@ async fn a_lost_state_is_rebuilt_from_a_peer_which_sends_no_log_that_is_there() 
     cluster.finish().await;
 }
 
-/// With both copies of what a node must not guess gone, it does not start and says what to do; the
-/// others go on.
+/// With both copies of its hard state or identity corrupt, a node refuses to start and logs the
+/// recovery procedure. The group stays available.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_cannot_know_its_vote_or_its_group_refuses_and_names_the_way_out() {
+async fn node_with_corrupt_vote_or_identity_refuses_to_start() {
     let cluster = Cluster::of(3).start().await;
     cluster.topic("orders", 2).await;
     let producer = cluster.producer("orders");
     producer.send(100, 16).await;
     let node = cluster.followers().await.remove(0);
     let raft = node.directory().join("raft");
-    let places: [[(PathBuf, u64); 2]; 2] = [
+    let targets: [[(PathBuf, u64); 2]; 2] = [
         [(raft.join("log/hardstate"), 60), (raft.join("log/hardstate"), 4096 + 60)],
         [(raft.join("identity"), 30), (raft.join("identity.copy"), 30)],
     ];
-    for places in places {
+    for targets in targets {
         node.kill();
         let before = node.process().log().len();
-        places.iter().for_each(|(path, at)| flip(path, *at));
+        targets.iter().for_each(|(path, at)| flip(path, *at));
         node.start();
-        let status = node.exit(END).await.expect("it refuses");
+        let status = node.exit(EXIT_TIMEOUT).await.expect("it exits");
         assert!(!status.success());
         node.says(before, "let it join under a new id with an empty data directory").await;
-        assert_eq!(producer.send(50, 16).await, 50, "two of three go on");
-        places.iter().for_each(|(path, at)| flip(path, *at));
+        assert_eq!(producer.send(50, 16).await, 50, "two of three replicas are a quorum");
+        targets.iter().for_each(|(path, at)| flip(path, *at));
     }
     node.start();
     cluster.finish_with_everything_received("orders", &["audit"]).await;
 }
 
-/// The exit code of a program, and what it wrote.
 fn run(program: &str, arguments: &[&str]) -> (i32, String) {
     let output = std::process::Command::new(tests::binaries::program(program))
         .args(arguments)
         .output()
         .expect("it runs");
     let text = [output.stdout, output.stderr].concat();
-    (output.status.code().expect("it ends by itself"), String::from_utf8_lossy(&text).into_owned())
+    (output.status.code().expect("it exits"), String::from_utf8_lossy(&text).into_owned())
 }
 
-/// The tools that look for damage find it and say where: the one that asks all replicas, and the one
-/// that needs none of them.
+/// `verifyReplicas` queries all replicas; `broker inspect` works offline.
 #[tokio::test(flavor = "multi_thread")]
-async fn tools_find_what_is_damaged_and_name_it() {
+async fn verify_replicas_and_inspect_locate_corruption() {
     let cluster = plan().set("raft.scrub_rate", "0").start().await;
     cluster.topic("orders", 4).await;
     let producer = cluster.producer("orders").with_bodies_of(BODY);
@@ -413,7 +407,7 @@ async fn tools_find_what_is_damaged_and_name_it() {
     assert_eq!(replicas.len(), 3);
     assert!(replicas.iter().all(|replica| replica["digest"] == replicas[0]["digest"]), "{text}");
     assert!(replicas[0]["segments"].as_array().is_some_and(|all| !all.is_empty()), "{text}");
-    assert_eq!(load.await.expect("it ends"), 100);
+    assert_eq!(load.await.expect("it finishes"), 100);
 
     let node = cluster.followers().await.remove(0);
     let dir = node.directory().display().to_string();
@@ -429,7 +423,7 @@ async fn tools_find_what_is_damaged_and_name_it() {
     assert_eq!(code, 3, "{text}");
     node.stop().await;
     let (code, text) = run("broker", &["inspect", &dir]);
-    assert_eq!(code, 0, "nothing was compared: {text}");
+    assert_eq!(code, 0, "checksums are verified only with --check: {text}");
     let arguments = ["inspect", &dir, "--check", "--json", "--from", "3", "--limit", "2"];
     let (code, text) = run("broker", &arguments);
     assert_eq!(code, 3, "{text}");
@@ -451,43 +445,43 @@ async fn tools_find_what_is_damaged_and_name_it() {
     cluster.finish_with_everything_received("orders", &["audit"]).await;
 }
 
-/// Two of three are damaged while they are down, in different places: each makes up for the other, or
-/// the third does, and meanwhile nobody is told anything wrong.
+/// Two stopped followers are corrupted in different places. Each is repaired from the other or from
+/// the leader, and clients never see wrong data.
 #[tokio::test(flavor = "multi_thread")]
-async fn two_of_three_that_are_damaged_in_different_places_make_each_other_whole() {
+async fn two_replicas_with_different_corruption_are_repaired() {
     let cluster = scrubbing().set("log.retention_bytes", "27MiB").alone().start().await;
     cluster.topic("orders", 4).await;
     let producer = cluster.producer("orders").with_bodies_of(BODY);
     exceed_retention(&cluster, &producer).await;
     let pairs = [
-        [Place::SealedFrame, Place::ActiveFrame],
-        [Place::ActiveHeader, Place::SealedHeader],
-        [Place::StateManifest, Place::SealedFrame],
-        [Place::Table, Place::StateCurrent],
+        [Target::SealedFrame, Target::ActiveFrame],
+        [Target::ActiveHeader, Target::SealedHeader],
+        [Target::StateManifest, Target::SealedFrame],
+        [Target::Table, Target::StateCurrent],
     ];
-    for places in pairs {
+    for targets in pairs {
         let two = cluster.followers().await;
         eventually("each node has a snapshot", CATCH_UP, async || {
             let has = |node: &Node| {
                 let dir = node.directory().join("raft/snapshot");
-                listed(&dir, "").iter().any(|path| path.join("MANIFEST").exists())
+                files_in(&dir, "").iter().any(|path| path.join("MANIFEST").exists())
             };
             if two.iter().all(|node| has(node)) { Ok(()) } else { Err("no".to_owned()) }
         })
         .await;
         two.iter().for_each(|node| node.kill());
         let before: Vec<usize> = two.iter().map(|node| node.process().log().len()).collect();
-        for (node, place) in two.iter().zip(places) {
-            let (path, at) = place.find(node);
-            cluster.ledger.fault(format!("{node:?}: {place:?}: {} at {at}", path.display()));
+        for (node, target) in two.iter().zip(targets) {
+            let (path, at) = target.find(node);
+            cluster.ledger.fault(format!("{node:?}: {target:?}: {} at {at}", path.display()));
             flip(&path, at);
         }
         let sender = producer.clone();
         let load = tokio::spawn(async move { sender.send(30, 4).await });
         two.iter().for_each(|node| node.start());
-        assert_eq!(load.await.expect("it ends"), 30, "{places:?}: the group goes on");
-        for ((node, place), before) in two.iter().zip(places).zip(before) {
-            node.says(before, place.said()).await;
+        assert_eq!(load.await.expect("it finishes"), 30, "{targets:?}: the group stays available");
+        for ((node, target), before) in two.iter().zip(targets).zip(before) {
+            node.says(before, target.log_message()).await;
         }
         cluster.replicas_agree().await;
         send_and_receive(&cluster, &producer, 20).await;
@@ -501,11 +495,10 @@ async fn two_of_three_that_are_damaged_in_different_places_make_each_other_whole
     cluster.finish().await;
 }
 
-/// A whole group was killed, and a bit has flipped in a part of the log that is committed. Whoever else
-/// starts does not know how far the log is committed before somebody leads: his copy does not reach the
-/// damage, and that does not mean that nobody has more.
+/// All nodes are killed, and a bit flips in a committed entry. Until there is a leader, a restarted
+/// peer's commit index is below it. The node must not conclude that no peer has the entry.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_node_waits_until_others_know_what_is_committed() {
+async fn corrupt_node_waits_until_a_peer_knows_the_commit_index() {
     let cluster = plan().alone().start().await;
     cluster.topic("orders", 4).await;
     assert_eq!(cluster.producer("orders").with_bodies_of(BODY).send(200, 16).await, 200);
@@ -516,7 +509,7 @@ async fn a_damaged_node_waits_until_others_know_what_is_committed() {
         rewind_hard_state(&node.directory().join("raft/log/hardstate"));
     }
     let first = segments(&nodes[0]).remove(0);
-    // The end of a sealed segment is padding, as long as a whole batch.
+    // A sealed segment can end in padding of up to one batch.
     let at = fs::metadata(&first).expect("a segment").size() / 2;
     cluster.ledger.fault(format!("{} at {at}", first.display()));
     flip(&first, at);
@@ -529,9 +522,9 @@ async fn a_damaged_node_waits_until_others_know_what_is_committed() {
     cluster.finish_with_everything_received("orders", &["audit"]).await;
 }
 
-/// A node that waits for others to repair it is alive, is not ready, and says what it waits for.
+/// The node is live but not ready, and its status gives the reason.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_waits_to_be_repaired_says_so() {
+async fn node_awaiting_repair_reports_the_reason() {
     let cluster = plan().set("log.retention_bytes", "27MiB").alone().start().await;
     cluster.topic("orders", 4).await;
     let producer = cluster.producer("orders").with_bodies_of(BODY);
@@ -545,21 +538,22 @@ async fn a_node_that_waits_to_be_repaired_says_so() {
         fs::remove_dir_all(node.directory().join("state")).expect("a state");
         fs::remove_dir_all(node.directory().join("raft/snapshot")).expect("snapshots");
     };
-    let damaged_log = || {
-        let (path, at) = Place::ActiveFrame.find(&node);
+    let corrupt_log = || {
+        let (path, at) = Target::ActiveFrame.find(&node);
         flip(&path, at);
     };
     let faults: [(&dyn Fn(), &str); 2] =
-        [(&damaged_log, "repairing the log"), (&lost_state, "getting the state as of entry ")];
+        [(&corrupt_log, "repairing the log"), (&lost_state, "getting the state as of entry ")];
     for (fault, why) in faults {
         cluster.groups[0].kill();
         fault();
-        // An unclean stop has everything looked at.
+        // After an unclean stop, startup verifies everything.
         node.start();
-        eventually("it says what it waits for", END, async || {
+        eventually("/ready gives the reason", EXIT_TIMEOUT, async || {
             let ready = page("/ready").await;
-            let said = ready.as_ref().err().is_some_and(|e| e.contains("503") && e.contains(why));
-            if said { Ok(()) } else { Err(format!("{ready:?}")) }
+            let names_reason =
+                ready.as_ref().err().is_some_and(|e| e.contains("503") && e.contains(why));
+            if names_reason { Ok(()) } else { Err(format!("{ready:?}")) }
         })
         .await;
         assert_eq!(page("/health").await.as_deref(), Ok("live\n"));
@@ -567,10 +561,10 @@ async fn a_node_that_waits_to_be_repaired_says_so() {
         let status: serde_json::Value = serde_json::from_str(&status).expect("JSON");
         assert_eq!(status["node_id"], node.id, "{status}");
         assert!(status["starting"].as_str().is_some_and(|text| text.contains(why)), "{status}");
-        assert!(node.stop().await.success(), "it can be told to end while it waits");
+        assert!(node.stop().await.success(), "SIGTERM stops it while it waits");
         cluster.heal();
         cluster.replicas_agree().await;
-        eventually("it is ready", END, async || match node.is_ready().await {
+        eventually("the node is ready", EXIT_TIMEOUT, async || match node.is_ready().await {
             true => Ok(()),
             false => Err(format!("{:?}", page("/ready").await)),
         })

@@ -14,20 +14,19 @@ const ILLEGAL_OFFSET: i32 = 40019;
 const NO_WAIT: Duration = Duration::ZERO;
 const WAIT: Duration = Duration::from_secs(10);
 
-/// Pulls that this node answered itself.
+/// The number of pulls that this node served locally.
 pub(super) async fn pulls(node: &Node) -> u64 {
-    answered(node, "pull").await
+    served(node, "pull").await
 }
 
-/// Calls of this kind that the node answered itself.
-async fn answered(node: &Node, rpc: &str) -> u64 {
+/// The number of calls of this RPC that the node served locally.
+async fn served(node: &Node, rpc: &str) -> u64 {
     let page = tests::http::get_async(node.addresses.metrics, "/metrics").await.expect("a page");
     let label = format!("\"{rpc}\"");
     let of_rpc = page.lines().filter(|l| l.contains("_total{") && l.contains(&label));
     of_rpc.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum()
 }
 
-/// Looks messages up at this node.
 async fn look_up(
     node: &Node,
     by: By,
@@ -41,9 +40,10 @@ async fn look_up(
         reading: reading.into(),
         ..Default::default()
     };
-    let answer = node.rpc().admin().query_messages(request).await.expect("an answer").into_inner();
-    match answer.error {
-        None => Ok(answer.messages),
+    let response =
+        node.rpc().admin().query_messages(request).await.expect("a response").into_inner();
+    match response.error {
+        None => Ok(response.messages),
         Some(error) => Err(error.message),
     }
 }
@@ -65,7 +65,7 @@ async fn pull_all(rpc: &Rpc, queue: &v2::MessageQueue) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_answers_pulls_by_itself_and_leaves_what_it_cannot_know_to_the_leader() {
+async fn follower_serves_pulls_and_forwards_offsets_beyond_its_end() {
     let cluster = Cluster::of(3).set("read.mode", "follower").start().await;
     cluster.topic("orders", 1).await;
     let producer = cluster.producer("orders");
@@ -76,28 +76,28 @@ async fn a_follower_answers_pulls_by_itself_and_leaves_what_it_cannot_know_to_th
     let (queue, rpc) = (queue(&follower, "orders").await, follower.rpc());
 
     assert_eq!(pull_all(&rpc, &queue).await, 300);
-    assert!(pulls(&follower).await > 0, "the follower answered none of them");
-    assert_eq!(pulls(&leader).await, 0, "the leader was asked");
+    assert!(pulls(&follower).await > 0, "the follower served no pull");
+    assert_eq!(pulls(&leader).await, 0, "a pull was forwarded to the leader");
 
-    // A pull that waits hears of what comes.
-    let (waiting, asked) = (follower.rpc(), queue.clone());
-    let waits = tokio::spawn(async move { waiting.pull("audit", &asked, 300, WAIT).await });
+    // A long poll on the follower is woken by a new message.
+    let (waiting, polled_queue) = (follower.rpc(), queue.clone());
+    let waits = tokio::spawn(async move { waiting.pull("audit", &polled_queue, 300, WAIT).await });
     assert_eq!(producer.send_one().await, Fate::Done);
-    let (messages, next) = waits.await.expect("it ends").expect("an answer");
+    let (messages, next) = waits.await.expect("it finishes").expect("a response");
     assert_eq!((messages.len(), next), (1, 301));
     assert_eq!(pulls(&leader).await, 0);
 
-    // Beyond its end may be no more than what it lacks.
+    // An offset beyond the follower's end may only mean that it lags, so the leader decides.
     match rpc.pull("audit", &queue, 400, NO_WAIT).await {
         Err(Failure::Rejected { code, .. }) => assert_eq!(code, ILLEGAL_OFFSET),
         other => panic!("{other:?}"),
     }
-    assert!(pulls(&leader).await > 0, "the leader was not asked");
+    assert!(pulls(&leader).await > 0, "the pull was not forwarded");
     cluster.finish_with_everything_received("orders", &["billing"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_the_setting_the_leader_answers_every_pull() {
+async fn leader_serves_all_pulls_by_default() {
     let cluster = Cluster::of(3).start().await;
     cluster.topic("orders", 1).await;
     assert_eq!(cluster.producer("orders").send(20, 4).await, 20);
@@ -110,25 +110,25 @@ async fn without_the_setting_the_leader_answers_every_pull() {
     cluster.finish_with_everything_received("orders", &["billing"]).await;
 }
 
-/// Where a message is, and what it says: the rest tells of the node that answers.
-fn place(stored: &StoredMessage) -> (u32, u64, u64, u64, &[u8]) {
+/// A message's location and body. The other fields depend on the node that responds.
+fn location(stored: &StoredMessage) -> (u32, u64, u64, u64, &[u8]) {
     let body = stored.message.as_ref().map_or(&[][..], |message| &message.body[..]);
     (stored.queue_id, stored.offset, stored.stored_ms, stored.log_offset, body)
 }
 
-/// One message in all four ways of looking it up: what it says of itself.
-async fn in_all_ways(node: &Node, stored: &StoredMessage, reading: Reading) {
+/// Looks a message up by id, key, time and offset.
+async fn assert_found_by_all_queries(node: &Node, stored: &StoredMessage, reading: Reading) {
     let system = stored.message.as_ref().and_then(|m| m.system_properties.clone());
     let (queue_id, offset) = (stored.queue_id, stored.offset);
-    let ways = [
-        (By::MessageId(system.expect("it has them").message_id), 0),
+    let lookups = [
+        (By::MessageId(system.expect("system properties").message_id), 0),
         (By::Key("a key".into()), 0),
         (By::Any(QueueChoice { queue_id: Some(queue_id) }), stored.stored_ms),
         (By::Place(QueuePlace { queue_id, offset }), 0),
     ];
-    for (by, from_ms) in ways {
+    for (by, from_ms) in lookups {
         let found = look_up(node, by.clone(), from_ms, reading).await.expect("it is found");
-        assert!(found.iter().any(|one| place(one) == place(stored)), "{by:?}: {found:?}");
+        assert!(found.iter().any(|one| location(one) == location(stored)), "{by:?}: {found:?}");
     }
 }
 
@@ -136,7 +136,7 @@ async fn in_all_ways(node: &Node, stored: &StoredMessage, reading: Reading) {
 async fn stored(cluster: &Cluster) -> StoredMessage {
     let producer = cluster.producer("orders");
     let (number, mut message) = producer.next_message();
-    message.system_properties.as_mut().expect("they are set").keys.push("a key".into());
+    message.system_properties.as_mut().expect("system properties").keys.push("a key".into());
     producer.attempt(number, &message).await.expect("it is stored");
     cluster.replicas_agree().await;
     let (leader, _) = cluster.leader().await;
@@ -145,28 +145,28 @@ async fn stored(cluster: &Cluster) -> StoredMessage {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_looks_messages_up_by_itself_where_that_is_asked_for() {
+async fn follower_serves_queries_that_request_applied_state() {
     let cluster = Cluster::of(3).start().await;
     cluster.topic("orders", 1).await;
     let stored = stored(&cluster).await;
     let (leader, _) = cluster.leader().await;
     let follower = cluster.followers().await.remove(0);
-    let queries = async |node: &Node| answered(node, "query").await;
+    let queries = async |node: &Node| served(node, "query").await;
     let before = queries(&leader).await;
 
-    in_all_ways(&follower, &stored, Reading::Applied).await;
-    assert_eq!(queries(&leader).await, before, "the leader was asked");
-    assert!(queries(&follower).await >= 4, "the follower did not answer");
+    assert_found_by_all_queries(&follower, &stored, Reading::Applied).await;
+    assert_eq!(queries(&leader).await, before, "a query was forwarded to the leader");
+    assert!(queries(&follower).await >= 4, "the follower served no query");
 
-    // What may only be missing here is the leader's to know.
+    // A miss on the follower may only mean that it lags, so the leader decides.
     let beyond = By::Place(QueuePlace { queue_id: 0, offset: 100 });
     assert_eq!(look_up(&follower, beyond, 0, Reading::Applied).await, Ok(vec![]));
-    assert_eq!(queries(&leader).await, before + 1, "the leader was not asked");
+    assert_eq!(queries(&leader).await, before + 1, "the query was not forwarded");
 
-    // Without the wish, and against it, the leader answers.
+    // Other read consistencies are served by the leader.
     let own = queries(&follower).await;
     for reading in [Reading::Unspecified, Reading::Latest] {
-        in_all_ways(&follower, &stored, reading).await;
+        assert_found_by_all_queries(&follower, &stored, reading).await;
     }
     assert_eq!(queries(&follower).await, own);
     assert_eq!(queries(&leader).await, before + 9);
@@ -174,17 +174,17 @@ async fn a_follower_looks_messages_up_by_itself_where_that_is_asked_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_that_is_set_up_so_looks_up_by_itself_unless_the_latest_is_asked_for() {
+async fn follower_read_mode_serves_queries_unless_latest_is_requested() {
     let cluster = Cluster::of(3).set("read.mode", "follower").start().await;
     cluster.topic("orders", 1).await;
     let stored = stored(&cluster).await;
     let (leader, _) = cluster.leader().await;
     let follower = cluster.followers().await.remove(0);
-    let queries = async |node: &Node| answered(node, "query").await;
+    let queries = async |node: &Node| served(node, "query").await;
     let before = queries(&leader).await;
-    in_all_ways(&follower, &stored, Reading::Unspecified).await;
-    assert_eq!(queries(&leader).await, before, "the leader was asked");
-    in_all_ways(&follower, &stored, Reading::Latest).await;
+    assert_found_by_all_queries(&follower, &stored, Reading::Unspecified).await;
+    assert_eq!(queries(&leader).await, before, "a query was forwarded to the leader");
+    assert_found_by_all_queries(&follower, &stored, Reading::Latest).await;
     assert_eq!(queries(&leader).await, before + 4);
 
     let (id, broker) = (stored.offset.to_string(), follower.addresses.client.to_string());

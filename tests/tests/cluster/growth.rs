@@ -18,16 +18,15 @@ const TOPIC: &str = "orders";
 
 type Admin = admin::admin_client::AdminClient<tonic::transport::Channel>;
 
-/// Administration at a NameServer, which holds nothing itself.
+/// An admin client for a NameServer, which stores no state.
 fn admin(cluster: &Cluster) -> Admin {
     cluster.nameservers[0].rpc().admin()
 }
 
-/// What a change ended with, if not well.
 async fn change(cluster: &Cluster, change: Change) -> Option<admin::Error> {
     let request = admin::ChangeRequest { change: Some(change) };
-    let answer = admin(cluster).change(request).await;
-    answer.expect("an answer").into_inner().error
+    let response = admin(cluster).change(request).await;
+    response.expect("a response").into_inner().error
 }
 
 async fn put_topic(cluster: &Cluster, brokers: &[&str], queues: u32) -> Option<admin::Error> {
@@ -42,8 +41,8 @@ async fn put_topic(cluster: &Cluster, brokers: &[&str], queues: u32) -> Option<a
         broker_names: brokers.iter().map(|name| (*name).to_owned()).collect(),
         ..Default::default()
     };
-    let answer = admin(cluster).put_topic(request).await;
-    answer.expect("an answer").into_inner().error
+    let response = admin(cluster).put_topic(request).await;
+    response.expect("a response").into_inner().error
 }
 
 async fn put_group(cluster: &Cluster, max_attempts: u32) -> Option<admin::Error> {
@@ -54,8 +53,8 @@ async fn put_group(cluster: &Cluster, max_attempts: u32) -> Option<admin::Error>
         ..Default::default()
     };
     let request = admin::PutGroupRequest { config: Some(config) };
-    let answer = admin(cluster).put_group(request).await;
-    answer.expect("an answer").into_inner().error
+    let response = admin(cluster).put_group(request).await;
+    response.expect("a response").into_inner().error
 }
 
 fn quota(messages_per_second: u64) -> Change {
@@ -72,7 +71,7 @@ fn retire(broker: &str, force: bool) -> Change {
     Change::RetireTopic(admin::RetireTopic { topic, broker_name, force })
 }
 
-/// The consumer group `audit` and the quota as this node's broker group has them.
+/// The consumer group `audit` and the quota, as stored in this node's broker group.
 async fn settings_at(
     node: &Node,
     name: &str,
@@ -89,11 +88,11 @@ async fn settings_at(
     (group, quotas.into_iter().find(|quota| quota.name == "somebody"))
 }
 
-/// Messages per broker group that its queues were given in all.
-async fn given(cluster: &Cluster, broker: &str) -> u64 {
+/// The total number of messages written to a broker group's queues.
+async fn written_to(cluster: &Cluster, broker: &str) -> u64 {
     let request = admin::DescribeTopicRequest { topic: TOPIC.into() };
-    let answer = admin(cluster).describe_topic(request).await.expect("an answer");
-    let queues = answer.into_inner().queues;
+    let response = admin(cluster).describe_topic(request).await.expect("a response");
+    let queues = response.into_inner().queues;
     queues.iter().filter(|queue| queue.broker_name == broker).map(|queue| queue.max_offset).sum()
 }
 
@@ -106,22 +105,22 @@ async fn route(cluster: &Cluster) -> BTreeSet<(String, i32)> {
     route.into_iter().map(queue).collect()
 }
 
-fn is(name: &str, permission: v2::Permission) -> (String, i32) {
+fn entry(name: &str, permission: v2::Permission) -> (String, i32) {
     (name.to_owned(), permission.into())
 }
 
 async fn routes_become(cluster: &Cluster, expected: BTreeSet<(String, i32)>) {
-    eventually("routes follow", ELECTION, async || {
+    eventually("the route is updated", ELECTION, async || {
         let route = route(cluster).await;
         if route == expected { Ok(()) } else { Err(format!("{route:?}")) }
     })
     .await;
 }
 
-/// A broker group is added to a topic and brings its share, with every setting that the others have;
-/// another one is closed, drained and taken out. Producers and consumers see nothing of it.
+/// A new broker group joins a topic, takes part of the load and inherits all settings. The old one
+/// is closed, drained and retired. Clients are unaffected.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_is_added_and_another_one_leaves() {
+async fn broker_groups_are_added_and_retired_under_load() {
     let mut cluster = Cluster::of(1).start().await;
     cluster.topic(TOPIC, 2).await;
     assert_eq!(put_group(&cluster, 5).await, None);
@@ -152,29 +151,31 @@ async fn a_group_is_added_and_another_one_leaves() {
     let (group, quota) = settings_at(&new, "broker-b").await;
     let (known, limit) = settings_at(&cluster.groups[0].nodes[0], "broker-a").await;
     assert!(group.as_ref().is_some_and(|group| group.fifo && group.max_attempts == 5));
-    assert_eq!((group, quota), (known, limit), "it has what the others have");
-    eventually("the new group has its share", ELECTION, async || {
-        let given = given(&cluster, "broker-b").await;
-        if given > 50 { Ok(()) } else { Err(format!("{given} messages")) }
+    assert_eq!((group, quota), (known, limit), "it inherits the settings");
+    eventually("the new group receives messages", ELECTION, async || {
+        let written = written_to(&cluster, "broker-b").await;
+        if written > 50 { Ok(()) } else { Err(format!("{written} messages")) }
     })
     .await;
 
-    let both = |a| BTreeSet::from([is("broker-a", a), is("broker-b", v2::Permission::ReadWrite)]);
-    let last = change(&cluster, retire("broker-a", false)).await.expect("it is open");
+    let both =
+        |a| BTreeSet::from([entry("broker-a", a), entry("broker-b", v2::Permission::ReadWrite)]);
+    let last =
+        change(&cluster, retire("broker-a", false)).await.expect("the queues are still writable");
     assert_eq!(last.fate(), Ended::Rejected, "{last:?}");
     assert_eq!(put_topic(&cluster, &["broker-a"], 0).await, None);
     routes_become(&cluster, both(v2::Permission::Read)).await;
-    let closed = given(&cluster, "broker-a").await;
+    let closed = written_to(&cluster, "broker-a").await;
     let sent = cluster.ledger.acknowledged();
-    eventually("sends go on", ELECTION, async || {
+    eventually("sends continue", ELECTION, async || {
         let more = cluster.ledger.acknowledged() - sent;
         if more > 50 { Ok(()) } else { Err(format!("{more}")) }
     })
     .await;
-    assert_eq!(given(&cluster, "broker-a").await, closed, "nothing goes there any more");
-    let left = change(&cluster, retire("broker-a", false)).await.expect("nobody read anything");
+    assert_eq!(written_to(&cluster, "broker-a").await, closed, "the closed group gets no messages");
+    let left = change(&cluster, retire("broker-a", false)).await.expect("messages are unconsumed");
     assert!(left.message.contains(&format!("{closed} messages")), "{left:?}");
-    let none = put_topic(&cluster, &["broker-b"], 0).await.expect("nobody would be left");
+    let none = put_topic(&cluster, &["broker-b"], 0).await.expect("no writable group would remain");
     assert_eq!(none.fate(), Ended::Rejected, "{none:?}");
 
     let mut reader = tests::Consumer::new(&access, "reader", TOPIC, &cluster.ledger);
@@ -182,41 +183,41 @@ async fn a_group_is_added_and_another_one_leaves() {
         let stopped = stopped.clone();
         tokio::spawn(async move { reader.consume_until(stopped).await })
     };
-    eventually("the group is drained and leaves", DRAIN, async || {
+    eventually("the group is drained and retired", DRAIN, async || {
         match change(&cluster, retire("broker-a", false)).await {
             None => Ok(()),
             Some(error) => Err(error.message),
         }
     })
     .await;
-    routes_become(&cluster, BTreeSet::from([is("broker-b", v2::Permission::ReadWrite)])).await;
-    assert_eq!(change(&cluster, retire("broker-a", false)).await, None, "again does no harm");
+    routes_become(&cluster, BTreeSet::from([entry("broker-b", v2::Permission::ReadWrite)])).await;
+    assert_eq!(change(&cluster, retire("broker-a", false)).await, None, "retiring is idempotent");
     let sent = cluster.ledger.acknowledged();
-    eventually("sends go on without it", ELECTION, async || {
+    eventually("sends continue without it", ELECTION, async || {
         let more = cluster.ledger.acknowledged() - sent;
         if more > 50 { Ok(()) } else { Err(format!("{more}")) }
     })
     .await;
-    stop.send(true).expect("they listen");
+    stop.send(true).expect("the tasks are running");
     senders.join_all().await;
-    reading.await.expect("the reader finds nothing wrong");
+    reading.await.expect("the reader succeeds");
     cluster.consumer("reader", TOPIC).receives_everything(DRAIN).await;
     cluster.ledger.must_hold(&["reader"]);
     cluster.finish().await;
 }
 
-/// While a group is gone, whatever concerns it says so: no answer is silently a part of the truth,
-/// nothing is said not to exist, and what was not done everywhere is completed by doing it again.
+/// While a broker group is down, every request that involves it fails with its name. No response is
+/// silently partial or a false "not found", and a retry completes a partial change.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_missing_group_keeps_from_being_done_is_said() {
+async fn requests_that_need_a_missing_broker_group_name_it() {
     let cluster = Cluster::of(1).groups(2).start().await;
     cluster.topic(TOPIC, 2).await;
     assert_eq!(put_group(&cluster, 5).await, None);
     let producer = cluster.producer(TOPIC);
     assert_eq!(producer.send(40, 4).await, 40);
     cluster.groups[1].kill();
-    // NameServers give a silent node up after 15 s; the group must not be forgotten with it.
-    eventually("the group is given up", Duration::from_secs(30), async || {
+    // NameServers time a node out after 15 s, but must remember its broker group.
+    eventually("the group's leader times out", Duration::from_secs(30), async || {
         let status = admin(&cluster).cluster_status(admin::ClusterStatusRequest {}).await;
         let groups = status.map_err(|e| e.to_string())?.into_inner().groups;
         let gone = groups.iter().find(|group| group.broker_name == "broker-b");
@@ -227,37 +228,38 @@ async fn what_a_missing_group_keeps_from_being_done_is_said() {
     })
     .await;
 
-    let named = |error: Option<admin::Error>, what: &str| {
-        let error = error.unwrap_or_else(|| panic!("{what}: no error, though a group is gone"));
-        assert!(error.message.contains("broker-b"), "{what}: {error:?}");
-        assert_eq!(error.fate(), Ended::NotDone, "{what}: {error:?}");
+    let fails = |error: Option<admin::Error>, operation: &str| {
+        let error =
+            error.unwrap_or_else(|| panic!("{operation}: no error, though a group is gone"));
+        assert!(error.message.contains("broker-b"), "{operation}: {error:?}");
+        assert_eq!(error.fate(), Ended::NotDone, "{operation}: {error:?}");
     };
     let mut client = admin(&cluster);
-    let listed = client.list_topics(admin::ListTopicsRequest {}).await.expect("an answer");
-    named(listed.into_inner().error, "topics");
-    let listed = client.list_groups(admin::ListGroupsRequest {}).await.expect("an answer");
-    named(listed.into_inner().error, "consumer groups");
+    let listed = client.list_topics(admin::ListTopicsRequest {}).await.expect("a response");
+    fails(listed.into_inner().error, "topics");
+    let listed = client.list_groups(admin::ListGroupsRequest {}).await.expect("a response");
+    fails(listed.into_inner().error, "consumer groups");
     let request = admin::GroupProgressRequest { group: "audit".into(), topic: String::new() };
-    named(client.group_progress(request).await.expect("an answer").into_inner().error, "progress");
+    fails(client.group_progress(request).await.expect("a response").into_inner().error, "progress");
     let request = admin::DescribeTopicRequest { topic: TOPIC.into() };
-    named(client.describe_topic(request).await.expect("an answer").into_inner().error, "offsets");
+    fails(client.describe_topic(request).await.expect("a response").into_inner().error, "offsets");
     let by = Some(By::Key("key".into()));
     let request = admin::QueryMessagesRequest { topic: TOPIC.into(), by, ..Default::default() };
-    named(client.query_messages(request).await.expect("an answer").into_inner().error, "messages");
+    fails(client.query_messages(request).await.expect("a response").into_inner().error, "messages");
     let request = admin::ResetOffsetsRequest {
         group: "audit".into(),
         topic: TOPIC.into(),
         to: Some(admin::reset_offsets_request::To::Begin(true)),
         ..Default::default()
     };
-    named(client.reset_offsets(request).await.expect("an answer").into_inner().error, "reset");
-    named(put_topic(&cluster, &[], 4).await, "a wider topic");
+    fails(client.reset_offsets(request).await.expect("a response").into_inner().error, "reset");
+    fails(put_topic(&cluster, &[], 4).await, "a wider topic");
     let request = admin::DescribeTopicRequest { topic: TOPIC.into() };
-    let queues = client.describe_topic(request).await.expect("an answer").into_inner().queues;
-    assert_eq!(queues.len(), 2, "what cannot be done everywhere is begun nowhere");
-    named(put_group(&cluster, 9).await, "a changed consumer group");
-    named(change(&cluster, quota(7)).await, "a quota");
-    named(change(&cluster, Change::DeleteTopic("bills".into())).await, "a topic that may be there");
+    let queues = client.describe_topic(request).await.expect("a response").into_inner().queues;
+    assert_eq!(queues.len(), 2, "no partial change");
+    fails(put_group(&cluster, 9).await, "a changed consumer group");
+    fails(change(&cluster, quota(7)).await, "a quota");
+    fails(change(&cluster, Change::DeleteTopic("bills".into())).await, "a topic that may be there");
     let rpc: Rpc = cluster.nameservers[0].rpc();
     let unknown = rpc.query_route("bills").await.expect_err("it may be in the missing group");
     assert_eq!(unknown.code(), i32::from(v2::Code::HaNotAvailable), "{unknown}");
@@ -275,8 +277,8 @@ async fn what_a_missing_group_keeps_from_being_done_is_said() {
     cluster.finish_with_everything_received(TOPIC, &["reader"]).await;
 }
 
-/// Messages with a key are found in whichever group they are; dead letters of both are read under
-/// one name, and go back where they came from.
+/// Key queries cover all broker groups. Their dead letters are read under one topic name, and are
+/// redriven to their original group.
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_and_dead_letters_of_all_groups_are_found() {
     let cluster = Cluster::of(1).groups(2).start().await;
@@ -287,7 +289,7 @@ async fn messages_and_dead_letters_of_all_groups_are_found() {
     for n in 0..30 {
         let number = jepsen::Message::new(5000, n);
         let mut message = tests::producer::normal_message(TOPIC, number, "body".into());
-        let system = message.system_properties.as_mut().expect("they are set");
+        let system = message.system_properties.as_mut().expect("system properties");
         system.keys = vec!["invoice".into()];
         ids.push(system.message_id.clone());
         rpc.send(&[message], tests::rpc::DEADLINE).await.expect("it is stored");
@@ -295,9 +297,9 @@ async fn messages_and_dead_letters_of_all_groups_are_found() {
     let find = async |by: By, topic: &str| {
         let topic = topic.to_owned();
         let request = admin::QueryMessagesRequest { topic, by: Some(by), ..Default::default() };
-        let answer = rpc.admin().query_messages(request).await.expect("an answer").into_inner();
-        assert_eq!(answer.error, None);
-        answer.messages
+        let response = rpc.admin().query_messages(request).await.expect("a response").into_inner();
+        assert_eq!(response.error, None);
+        response.messages
     };
     let brokers = |found: &[admin::StoredMessage]| -> BTreeSet<String> {
         found.iter().map(|message| message.broker_name.clone()).collect()
@@ -317,37 +319,37 @@ async fn messages_and_dead_letters_of_all_groups_are_found() {
             queue_id: one.queue_id,
             offset: one.offset,
         };
-        let track = rpc.admin().track_message(request).await.expect("an answer").into_inner();
+        let track = rpc.admin().track_message(request).await.expect("a response").into_inner();
         assert_eq!(track.error, None);
     }
 
-    let mut given_up = 0;
+    let mut dead_lettered = 0;
     let mut worker = tests::Consumer::new(&access, "worker", TOPIC, &cluster.ledger)
         .identifying_by(Arc::new(|_: &v2::Message| None));
-    while given_up < ids.len() {
+    while dead_lettered < ids.len() {
         let poll = Duration::from_secs(5);
         let deliveries = worker.receive(8, Duration::from_secs(30), poll).await.expect("a poll");
         for delivery in deliveries {
-            rpc.give_up("worker", TOPIC, delivery.entry()).await.expect("it is given up");
-            given_up += 1;
+            rpc.give_up("worker", TOPIC, delivery.entry()).await.expect("it is dead-lettered");
+            dead_lettered += 1;
         }
     }
-    let graves = "%DLQ%worker";
-    let dead = find(By::Any(admin::QueueChoice { queue_id: None }), graves).await;
+    let dlq = "%DLQ%worker";
+    let dead = find(By::Any(admin::QueueChoice { queue_id: None }), dlq).await;
     assert_eq!((dead.len(), brokers(&dead)), (30, both.clone()));
     eventually("the route leads to the dead letters of both", ELECTION, async || {
-        let route = rpc.query_route(graves).await.map_err(|e| e.to_string())?;
+        let route = rpc.query_route(dlq).await.map_err(|e| e.to_string())?;
         let names: BTreeSet<_> =
             route.into_iter().filter_map(|queue| queue.broker).map(|broker| broker.name).collect();
         if names == both { Ok(()) } else { Err(format!("{names:?}")) }
     })
     .await;
-    let mut undertaker = tests::Consumer::new(&access, "undertaker", graves, &cluster.ledger)
+    let mut dlq_reader = tests::Consumer::new(&access, "undertaker", dlq, &cluster.ledger)
         .identifying_by(Arc::new(|_: &v2::Message| None));
     let mut letters = BTreeSet::new();
     eventually("all dead letters are read", DRAIN, async || {
         let poll = Duration::from_secs(5);
-        let deliveries = undertaker.receive(32, Duration::from_secs(30), poll).await;
+        let deliveries = dlq_reader.receive(32, Duration::from_secs(30), poll).await;
         for delivery in deliveries.map_err(|e| e.to_string())? {
             letters.insert(delivery.id);
         }
@@ -355,13 +357,13 @@ async fn messages_and_dead_letters_of_all_groups_are_found() {
     })
     .await;
     let request = admin::RedriveDeadLettersRequest { group: "worker".into(), ..Default::default() };
-    let answer = rpc.admin().redrive_dead_letters(request.clone()).await.expect("an answer");
-    assert_eq!((answer.get_ref().error.clone(), answer.get_ref().count), (None, 30));
-    let again = rpc.admin().redrive_dead_letters(request).await.expect("an answer");
-    assert_eq!(again.into_inner().count, 0, "each goes back once");
-    assert_eq!(given(&cluster, "broker-a").await + given(&cluster, "broker-b").await, 60);
+    let response = rpc.admin().redrive_dead_letters(request.clone()).await.expect("a response");
+    assert_eq!((response.get_ref().error.clone(), response.get_ref().count), (None, 30));
+    let again = rpc.admin().redrive_dead_letters(request).await.expect("a response");
+    assert_eq!(again.into_inner().count, 0, "each is redriven once");
+    assert_eq!(written_to(&cluster, "broker-a").await + written_to(&cluster, "broker-b").await, 60);
 
-    // Two that pull everything, each by offsets of its own, in all groups.
+    // Two pull consumers with separate offsets each read all broker groups.
     let route = rpc.query_route(TOPIC).await.expect("a route");
     for name in ["first", "second"] {
         let client = Rpc::with_id(access[0], name);
@@ -385,10 +387,10 @@ async fn messages_and_dead_letters_of_all_groups_are_found() {
         to: Some(admin::reset_offsets_request::To::End(true)),
         ..Default::default()
     };
-    let reset = rpc.admin().reset_offsets(request).await.expect("an answer").into_inner();
+    let reset = rpc.admin().reset_offsets(request).await.expect("a response").into_inner();
     assert_eq!((reset.error, reset.queues.len()), (None, 4));
     let request = admin::GroupProgressRequest { group: "worker".into(), topic: TOPIC.into() };
-    let progress = rpc.admin().group_progress(request).await.expect("an answer").into_inner();
+    let progress = rpc.admin().group_progress(request).await.expect("a response").into_inner();
     assert_eq!((progress.error, progress.queues.len()), (None, 4));
     assert!(progress.queues.iter().all(|queue| queue.ready + queue.lasting == 0));
     cluster.finish().await;

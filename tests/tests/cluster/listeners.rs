@@ -1,5 +1,5 @@
-//! A cluster in two networks: nodes and clients inside, and clients outside that reach it through
-//! mapped ports alone.
+//! A cluster in two networks: nodes and clients inside, and clients outside that connect only
+//! through mapped ports.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -18,9 +18,9 @@ const INVISIBLE: Duration = Duration::from_secs(30);
 /// A cluster of three whose nodes have a second listener each, behind a mapped port.
 struct TwoNetworks {
     cluster: Cluster,
-    /// Of the nodes, in their order.
+    /// One mapping per node, in node order.
     outside: Vec<PortMapping>,
-    /// Of the NameServer.
+    /// The NameServer's mapping.
     nameserver: PortMapping,
 }
 
@@ -48,33 +48,31 @@ impl TwoNetworks {
         Self { cluster, outside, nameserver }
     }
 
-    /// The place of the node that leads.
     async fn leader(&self) -> usize {
         let (leader, _) = self.cluster.leader().await;
         self.cluster.nodes.iter().position(|node| node.id == leader.id).expect("one of them")
     }
 }
 
-/// What the route names, seen from this access point.
-async fn named(access_point: SocketAddr) -> Result<BTreeSet<String>, String> {
+/// The addresses in the route that this access point returns.
+async fn route_addresses(access_point: SocketAddr) -> Result<BTreeSet<String>, String> {
     let route = Rpc::new(access_point).query_route(TOPIC).await.map_err(|e| e.to_string())?;
     let addresses = route.iter().filter_map(|queue| queue.broker.as_ref()?.endpoints.as_ref());
     let addresses = addresses.flat_map(|endpoints| &endpoints.addresses);
     Ok(addresses.map(|at| format!("{}:{}", at.host, at.port)).collect())
 }
 
-/// The brokers' addresses as tools are told them.
-async fn told(access_point: SocketAddr) -> Result<Vec<String>, String> {
-    let asked = Rpc::new(access_point).admin().cluster_status(ClusterStatusRequest {}).await;
-    let status = asked.map_err(|e| e.to_string())?.into_inner();
+/// The broker addresses in the cluster status that this access point returns.
+async fn status_addresses(access_point: SocketAddr) -> Result<Vec<String>, String> {
+    let response = Rpc::new(access_point).admin().cluster_status(ClusterStatusRequest {}).await;
+    let status = response.map_err(|e| e.to_string())?.into_inner();
     let members = status.groups.into_iter().flat_map(|group| group.members);
     Ok(members.map(|member| member.client_address).collect())
 }
 
-/// Routes that name brokers name them by the address that works where the client is, whichever node
-/// it asks; and so does what tools ask for.
+/// Checks direct routes and the cluster status, at every node.
 #[tokio::test(flavor = "multi_thread")]
-async fn everybody_is_told_addresses_of_the_own_network() {
+async fn clients_get_the_addresses_of_their_own_network() {
     let networks = TwoNetworks::start().await;
     let TwoNetworks { cluster, outside, nameserver } = &networks;
     let leader = networks.leader().await;
@@ -87,9 +85,10 @@ async fn everybody_is_told_addresses_of_the_own_network() {
     {
         let all: Vec<String> = brokers.iter().map(ToString::to_string).collect();
         for access_point in access_points {
-            // A node that has only just met the others knows their first address alone.
+            // Right after startup a node knows only the first address of its peers.
             eventually(&format!("{access_point} names the network"), ELECTION, async || {
-                let (route, tools) = (named(access_point).await?, told(access_point).await?);
+                let (route, tools) =
+                    (route_addresses(access_point).await?, status_addresses(access_point).await?);
                 if route == [all[leader].clone()].into() && tools == all {
                     Ok(())
                 } else {
@@ -102,19 +101,18 @@ async fn everybody_is_told_addresses_of_the_own_network() {
     networks.cluster.finish().await;
 }
 
-/// Our client is given the NameServer's mapped port, finds the leader's, and after the leader's death
-/// that of the next one.
+/// The SDK starts from the NameServer's mapped port and finds the leader's, also after a failover.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_sdk_talks_to_leaders_from_outside() {
     let networks = TwoNetworks::start().await;
     let access_point = networks.nameserver.address.to_string();
     let config = || ClientConfig::new(&access_point).expect("an address");
     let producer = Producer::builder(config()).topic(TOPIC).build().await.expect("it starts");
-    let reaches = async |place: usize| {
+    let reaches = async |index: usize| {
         eventually("sends go to the leader", ELECTION, async || {
             producer.send(Message::new(TOPIC, "x")).await.map_err(|e| e.to_string())?;
-            match networks.outside[place].connections() {
-                0 => Err("nobody dialled it".to_owned()),
+            match networks.outside[index].connections() {
+                0 => Err("no connection yet".to_owned()),
                 _ => Ok(()),
             }
         })

@@ -181,7 +181,7 @@ async fn an_exclusive_subscription_moves_to_the_newest_subscriber_and_ends_with_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn quotas_hold_and_an_idle_lite_topic_expires() {
+async fn quotas_are_enforced_and_an_idle_lite_topic_expires() {
     let cluster = Cluster::of(1).set("log.retention_grace", "0s").nameservers(1).start().await;
     let producer = chat(&cluster, ",+lite.topic.quota=1", ",+lite.sub.client.quota=1").await;
     let (consumer, lite) = lite_consumer(&cluster).await;

@@ -2,8 +2,8 @@
 //!
 //! They are one binary, because separate ones would each be linked with everything again.
 
-#![allow(clippy::print_stderr, reason = "measured figures are printed for the reader")]
-#![allow(clippy::print_stdout, reason = "the figures are what a reader wants to see")]
+#![allow(clippy::print_stderr, reason = "tests print their measurements")]
+#![allow(clippy::print_stdout, reason = "tests print their measurements")]
 #![allow(clippy::tests_outside_test_module, reason = "an integration test is one")]
 
 mod acknowledged;
@@ -12,15 +12,13 @@ mod architecture;
 mod audit;
 mod backup;
 mod bad_input;
-mod broken_disks;
 mod conformance;
-mod consoles;
 mod continuous_backup;
-mod cut_links;
 mod delayed;
 mod deletions;
 mod delivery;
 mod deploy;
+mod disk_errors;
 mod disk_full;
 mod exchange;
 mod extremes;
@@ -28,20 +26,22 @@ mod filling_disks;
 mod fixture;
 mod flipped_bits;
 mod follower_reads;
-mod given_back;
 mod growth;
+mod interrupted_responses;
+mod kill_points;
 mod listeners;
 mod lite;
-mod long_life;
 mod manual;
 mod membership;
 mod mqadmin;
 mod nameservers;
 mod official_clients;
+mod operational_events;
 mod operations;
 mod operators;
 mod ordered;
 mod ordered_clients;
+mod partitions;
 mod pressure;
 mod pull;
 mod queues;
@@ -49,6 +49,7 @@ mod random_faults;
 mod remoting;
 mod retention;
 mod retries;
+mod rocketmq_admin;
 mod scaling;
 mod sdk;
 mod sdk_examples;
@@ -62,5 +63,4 @@ mod startup;
 mod telemetry;
 mod transactions;
 mod upgrade;
-mod worst_moments;
 mod zones;

@@ -13,17 +13,16 @@ use tests::{Cluster, eventually};
 
 const TOPIC: &str = "orders";
 const TIMEOUT: Duration = Duration::from_secs(90);
-/// How long a node that was removed may take to notice it and to end in good order.
+/// Time for a removed node to notice its removal and exit cleanly.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
-/// Messages that make the log drop its oldest files, and their bodies' bytes.
-const NOISE: usize = 800;
-const NOISE_BODY: usize = 64 << 10;
+/// Enough messages to purge the oldest segments, and their body size.
+const FILLER: usize = 800;
+const FILLER_BODY: usize = 64 << 10;
 
 async fn admin(cluster: &Cluster, command: &str) -> serde_json::Value {
     json(cluster, &cluster.nameservers[0].address.to_string(), command).await
 }
 
-/// The voters, as the leader has them.
 async fn voters(cluster: &Cluster) -> Vec<u64> {
     let status = admin(cluster, "raftStatus -b broker-a").await;
     let members = status["members"].as_array().expect("members");
@@ -31,12 +30,12 @@ async fn voters(cluster: &Cluster) -> Vec<u64> {
     voters.map(|member| member["node_id"].as_u64().expect("an id")).collect()
 }
 
-/// Waits until the leader has seen that the node waits.
-async fn waits(cluster: &Cluster, id: u64) {
-    let through = cluster.nameservers[0].address.to_string();
-    eventually("the newcomer waits", ELECTION, async || {
+/// Waits until the leader lists the node as waiting to join.
+async fn wait_until_pending(cluster: &Cluster, id: u64) {
+    let endpoint = cluster.nameservers[0].address.to_string();
+    eventually("the new node is waiting to join", ELECTION, async || {
         let (_, output) =
-            mqadmin::run(cluster, &through, "raftStatus -b broker-a --json", SOON).await;
+            mqadmin::run(cluster, &endpoint, "raftStatus -b broker-a --json", SOON).await;
         let status: serde_json::Value =
             serde_json::from_str(&output).map_err(|_| output.clone())?;
         let waiting = status["waiting"].as_array().cloned().unwrap_or_default();
@@ -47,7 +46,7 @@ async fn waits(cluster: &Cluster, id: u64) {
 
 async fn add(cluster: &mut Cluster, id: u64) -> Arc<Node> {
     let node = cluster.newcomer(id);
-    waits(cluster, id).await;
+    wait_until_pending(cluster, id).await;
     admin(cluster, &format!("addLearner -b broker-a -i {id} --watch --timeout 60")).await;
     node
 }
@@ -63,18 +62,18 @@ async fn remove(cluster: &mut Cluster, id: u64) {
     exits_as_removed(cluster, id).await;
 }
 
-/// A removed node ends by itself and says why.
+/// Asserts that a removed node exits and logs the reason.
 async fn exits_as_removed(cluster: &mut Cluster, id: u64) {
     let group = &cluster.groups[0];
     let node = group.nodes.iter().find(|node| node.id == id).expect("it was a member").clone();
-    let status = node.exit(EXIT_TIMEOUT).await.expect("a removed node ends");
+    let status = node.exit(EXIT_TIMEOUT).await.expect("a removed node exits");
     assert!(!status.success());
     let log = node.process().log();
     assert!(log.contains("was permanently removed from the group"), "{log}");
     cluster.forget(id);
 }
 
-/// From one replica to three, to five, and back to three: the clients go on.
+/// From one replica to five, and back to three.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_grows_and_shrinks_under_load() {
     let mut cluster = Cluster::of(1).start().await;
@@ -85,7 +84,7 @@ async fn a_group_grows_and_shrinks_under_load() {
         load.goes_on(10).await;
     }
     assert_eq!(voters(&cluster).await, [1, 2, 3, 4, 5]);
-    // The first, which may lead, and one that does not.
+    // The first node, which may be the leader, and a follower.
     for id in [1, 4] {
         remove(&mut cluster, id).await;
         load.goes_on(10).await;
@@ -94,15 +93,15 @@ async fn a_group_grows_and_shrinks_under_load() {
     load.ends_without_the_leader(cluster).await;
 }
 
-/// All whom a replica was configured with have been replaced when its disk damages log and state.
+/// A replica loses its state and most of its log after all its configured peers have been replaced.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replica_that_lost_nearly_everything_finds_those_who_are_members_now() {
+async fn corrupt_replica_finds_current_members_after_its_peers_were_replaced() {
     let mut cluster = Cluster::of(3).start().await;
     cluster.topic(TOPIC, 4).await;
     let mut load = Load::on(&cluster, TOPIC).await;
     for (old, new) in [(2, 4), (3, 5)] {
         cluster.newcomer(new);
-        waits(&cluster, new).await;
+        wait_until_pending(&cluster, new).await;
         let replace = format!("replacePeer -b broker-a -i {old} --with {new} --yes --timeout 60");
         admin(&cluster, &replace).await;
         // At once, while the NameServer may still list the removed node.
@@ -115,15 +114,14 @@ async fn a_replica_that_lost_nearly_everything_finds_those_who_are_members_now()
     fs::remove_dir_all(first.directory().join("state")).expect("a state");
     let log = first.directory().join("raft/log/00000000000000000000.seg");
     let file = fs::OpenOptions::new().write(true).open(log).expect("a segment");
-    file.set_len(5000).expect("it is cut");
+    file.set_len(5000).expect("it is truncated");
     first.start();
     load.goes_on(10).await;
     cluster.replicas_agree().await;
     load.ends_without_the_leader(cluster).await;
 }
 
-/// The leader's machine burns down. A new one takes its place by one command, and what is left of
-/// the old one cannot come back as if nothing had happened.
+/// One command replaces the lost node, and the wiped node cannot rejoin under its old id.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_whose_disk_is_lost_is_replaced_under_load() {
     let mut cluster = Cluster::of(3).start().await;
@@ -135,30 +133,31 @@ async fn a_leader_whose_disk_is_lost_is_replaced_under_load() {
     cluster.leader_after(status.term).await;
     load.goes_on(10).await;
 
-    // Under its old id it would vote without knowing for whom it voted before.
+    // Under its old id it could vote twice in one term.
     lost.start();
-    assert!(!lost.exit(EXIT_TIMEOUT).await.expect("it ends").success());
+    assert!(!lost.exit(EXIT_TIMEOUT).await.expect("it finishes").success());
     let log = lost.process().log();
     assert!(log.contains("must come back under a new id"), "{log}");
 
     let id = lost.id;
     cluster.newcomer(4);
-    waits(&cluster, 4).await;
+    wait_until_pending(&cluster, 4).await;
     let replace = format!("replacePeer -b broker-a -i {id} --with 4 --yes --timeout");
-    // While another one is down there is no majority that could decide it: that is said, and neither
-    // the attempt nor the outage is in the way afterwards.
+    // With a second node down there is no quorum. The command fails, and neither the attempt nor
+    // the outage blocks a later one.
     let followers = cluster.followers().await;
     let other = followers.iter().find(|node| node.id != 4).expect("the third voter");
     other.kill();
-    let through = cluster.nameservers[0].address.to_string();
-    let vain = mqadmin::run(&cluster, &through, &format!("{replace} 5"), mqadmin::TIMEOUT).await;
-    assert_ne!(vain.0, 0, "{}", vain.1);
+    let endpoint = cluster.nameservers[0].address.to_string();
+    let attempt =
+        mqadmin::run(&cluster, &endpoint, &format!("{replace} 5"), mqadmin::TIMEOUT).await;
+    assert_ne!(attempt.0, 0, "{}", attempt.1);
     other.start();
     cluster.leader().await;
     load.goes_on(10).await;
     let replace = format!("{replace} 60");
     eventually("it is replaced", TIMEOUT, async || {
-        let (code, output) = mqadmin::run(&cluster, &through, &replace, mqadmin::TIMEOUT).await;
+        let (code, output) = mqadmin::run(&cluster, &endpoint, &replace, mqadmin::TIMEOUT).await;
         if code == 0 && output.contains("tolerates one failure") { Ok(()) } else { Err(output) }
     })
     .await;
@@ -166,26 +165,26 @@ async fn a_leader_whose_disk_is_lost_is_replaced_under_load() {
     cluster.forget(id);
     load.goes_on(10).await;
 
-    // The new one counts: with it the group goes on without another.
+    // The new node is a voter, so the group tolerates another failure.
     load.ends_without_the_leader(cluster).await;
 }
 
-/// Leaders and the newcomer itself are killed while it is added and promoted; the commands are
-/// given again until they succeed.
+/// Kills the leader or the new node during a replacement, which is retried until it succeeds.
 #[tokio::test(flavor = "multi_thread")]
-async fn kills_in_the_middle_of_a_change_lose_nothing() {
+async fn kills_during_a_membership_change_lose_nothing() {
     let mut cluster = Cluster::of(3).start().await;
     cluster.topic(TOPIC, 4).await;
     let mut load = Load::on(&cluster, TOPIC).await;
-    let through = cluster.nameservers[0].address.to_string();
+    let endpoint = cluster.nameservers[0].address.to_string();
     for (round, id) in (4..=6).enumerate() {
         let newcomer = cluster.newcomer(id);
-        waits(&cluster, id).await;
-        let gone = voters(&cluster).await[0];
-        let replace = format!("replacePeer -b broker-a -i {gone} --with {id} --yes --timeout 60");
+        wait_until_pending(&cluster, id).await;
+        let removed_id = voters(&cluster).await[0];
+        let replace =
+            format!("replacePeer -b broker-a -i {removed_id} --with {id} --yes --timeout 60");
         let (leader, status) = cluster.leader().await;
         let victim = if round == 1 { Arc::clone(&newcomer) } else { Arc::clone(&leader) };
-        let replacing = mqadmin::run(&cluster, &through, &replace, mqadmin::TIMEOUT);
+        let replacing = mqadmin::run(&cluster, &endpoint, &replace, mqadmin::TIMEOUT);
         let killing = async {
             tokio::time::sleep(Duration::from_millis(150 + 100 * round as u64)).await;
             victim.kill();
@@ -197,57 +196,57 @@ async fn kills_in_the_middle_of_a_change_lose_nothing() {
         let ((code, output), ()) = tokio::join!(replacing, killing);
         eprintln!("round {round}: {code}: {output}");
         eventually("the change is made", TIMEOUT, async || {
-            let (code, output) = mqadmin::run(&cluster, &through, &replace, mqadmin::TIMEOUT).await;
+            let (code, output) =
+                mqadmin::run(&cluster, &endpoint, &replace, mqadmin::TIMEOUT).await;
             if code == 0 { Ok(()) } else { Err(output) }
         })
         .await;
         let now = voters(&cluster).await;
-        assert!(now.contains(&id) && !now.contains(&gone) && now.len() == 3, "{now:?}");
-        exits_as_removed(&mut cluster, gone).await;
+        assert!(now.contains(&id) && !now.contains(&removed_id) && now.len() == 3, "{now:?}");
+        exits_as_removed(&mut cluster, removed_id).await;
         load.goes_on(10).await;
     }
     load.ends(cluster).await;
 }
 
-/// What a replica that was away needs first has gone from everybody's log, and so has what a new one
-/// needs: both come by a snapshot, and count.
+/// The entries that a restarted replica and a new one need are purged everywhere. Both must catch
+/// up by snapshot and count towards the quorum.
 #[tokio::test(flavor = "multi_thread")]
-async fn replicas_come_back_and_new_ones_come_after_the_log_has_been_cut() {
+async fn restarted_and_new_replicas_catch_up_after_a_purge() {
     let mut cluster = Cluster::of(3)
         .set("log.segment_size", "9MiB")
         .set("log.retention_bytes", "27MiB")
         .start()
         .await;
     cluster.topic("noise", 1).await;
-    let producer = cluster.producer("noise").with_bodies_of(NOISE_BODY);
+    let producer = cluster.producer("noise").with_bodies_of(FILLER_BODY);
     producer.send(20, 8).await;
-    let away = cluster.followers().await.remove(0);
-    let left_at = away.status().await.expect("it runs").last;
-    away.kill();
-    assert_eq!(producer.send(NOISE, 8).await, NOISE);
-    eventually("what it needs is gone from the log", CATCH_UP, async || {
+    let follower = cluster.followers().await.remove(0);
+    let stopped_at = follower.status().await.expect("it runs").last;
+    follower.kill();
+    assert_eq!(producer.send(FILLER, 8).await, FILLER);
+    eventually("the entries that it needs are purged", CATCH_UP, async || {
         let (_, leader) = cluster.leader().await;
-        if leader.purged > left_at { Ok(()) } else { Err(leader.to_string()) }
+        if leader.purged > stopped_at { Ok(()) } else { Err(leader.to_string()) }
     })
     .await;
-    away.start();
-    eventually("it is back", CATCH_UP, async || {
+    follower.start();
+    eventually("the follower catches up", CATCH_UP, async || {
         let (_, leader) = cluster.leader().await;
-        let status = away.status().await.map_err(|error| format!("{error:#}"))?;
+        let status = follower.status().await.map_err(|error| format!("{error:#}"))?;
         if status.applied >= leader.committed { Ok(()) } else { Err(status.to_string()) }
     })
     .await;
     cluster.topic(TOPIC, 2).await;
     let mut load = Load::on(&cluster, TOPIC).await;
     grow(&mut cluster, 4).await;
-    let gone = voters(&cluster).await[0];
-    remove(&mut cluster, gone).await;
+    let removed_id = voters(&cluster).await[0];
+    remove(&mut cluster, removed_id).await;
     load.goes_on(10).await;
     load.ends(cluster).await;
 }
 
-/// Each node of the group is stopped and started again while it leads, as an upgrade does: no send of
-/// an official client fails, whether the node was drained first or not.
+/// Restarts each node while it leads, drained or not, under the load of official clients.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rolling_restart_fails_no_send() {
     let cluster = Cluster::of(3).alone().start().await;
@@ -259,9 +258,9 @@ async fn a_rolling_restart_fails_no_send() {
             if leader.id == node.id {
                 return Ok(());
             }
-            let through = cluster.nameservers[0].address.to_string();
+            let endpoint = cluster.nameservers[0].address.to_string();
             let transfer = format!("transferLeader -b broker-a -i {}", node.id);
-            Err(mqadmin::run(&cluster, &through, &transfer, SOON).await.1)
+            Err(mqadmin::run(&cluster, &endpoint, &transfer, SOON).await.1)
         })
         .await;
         load.goes_on(10).await;
@@ -286,14 +285,14 @@ async fn a_rolling_restart_fails_no_send() {
     load.ends(cluster).await;
 }
 
-/// Each replica in turn comes up at another address, the leader too. It has a vote all the while, and
-/// the others find it once they are told; in the end nobody is where the group was founded.
+/// Each replica in turn, including the leader, restarts at a new address. It stays a voter, and its
+/// peers reach it after `updatePeer`. In the end no bootstrap address is in use.
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_move_to_other_addresses_under_load() {
     let cluster = Cluster::of(3).start().await;
     cluster.topic(TOPIC, 4).await;
     let mut load = Load::on(&cluster, TOPIC).await;
-    let through = cluster.nameservers[0].address.to_string();
+    let endpoint = cluster.nameservers[0].address.to_string();
     let mut moved = Vec::new();
     for node in &cluster.nodes {
         let address = cluster.host.free_port().to_string();
@@ -304,8 +303,8 @@ async fn replicas_move_to_other_addresses_under_load() {
         node.set_arguments(arguments);
         node.start();
         let update = format!("updatePeer -b broker-a -i {} -r {address}", node.id);
-        eventually("the group takes the new address", ELECTION, async || {
-            let (code, output) = mqadmin::run(&cluster, &through, &update, SOON).await;
+        eventually("the group accepts the new address", ELECTION, async || {
+            let (code, output) = mqadmin::run(&cluster, &endpoint, &update, SOON).await;
             if code == 0 { Ok(()) } else { Err(output) }
         })
         .await;
@@ -325,13 +324,13 @@ async fn replicas_move_to_other_addresses_under_load() {
     load.ends_without_the_leader(cluster).await;
 }
 
-/// What an operator must not do is refused with a text that says why, and nothing changes.
+/// Each refusal gives its reason, and the membership stays unchanged.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_would_stop_the_group_is_refused() {
+async fn unsafe_membership_changes_are_refused() {
     let cluster = Cluster::of(3).start().await;
     cluster.topic(TOPIC, 1).await;
     cluster.producer(TOPIC).send(20, 4).await;
-    let through = cluster.nameservers[0].address.to_string();
+    let endpoint = cluster.nameservers[0].address.to_string();
     let followers = cluster.followers().await;
     followers[0].kill();
     let (alive, dead) = (followers[1].id, followers[0].id);
@@ -344,31 +343,30 @@ async fn what_would_stop_the_group_is_refused() {
         (format!("removePeer -b broker-a -i {dead}"), "--yes"),
     ];
     for (command, named) in refused {
-        let (code, output) = mqadmin::run(&cluster, &through, &command, SOON).await;
+        let (code, output) = mqadmin::run(&cluster, &endpoint, &command, SOON).await;
         assert!(code != 0 && output.contains(named), "{command}: {code}: {output}");
     }
     assert_eq!(voters(&cluster).await.len(), 3);
-    let (code, table) = mqadmin::run(&cluster, &through, "raftStatus -b broker-a", SOON).await;
+    let (code, table) = mqadmin::run(&cluster, &endpoint, "raftStatus -b broker-a", SOON).await;
     assert!(code == 0 && table.contains("not connected"), "{table}");
     followers[0].start();
     cluster.finish_with_everything_received(TOPIC, &["audit"]).await;
 }
 
-/// Leaders of several broker groups on the same nodes are spread over them.
 #[tokio::test(flavor = "multi_thread")]
 async fn leaders_are_balanced_over_the_nodes() {
     let cluster = Cluster::of(3).groups(3).start().await;
-    let through = cluster.nameservers[0].address.to_string();
+    let endpoint = cluster.nameservers[0].address.to_string();
     for group in ["broker-a", "broker-b", "broker-c"] {
         eventually("the first node leads every group", ELECTION, async || {
             let transfer = format!("transferLeader -b {group} -i 1");
-            let (code, output) = mqadmin::run(&cluster, &through, &transfer, SOON).await;
+            let (code, output) = mqadmin::run(&cluster, &endpoint, &transfer, SOON).await;
             if code == 0 { Ok(()) } else { Err(output) }
         })
         .await;
     }
     eventually("each node leads one", DRAIN, async || {
-        let (_, moved) = mqadmin::run(&cluster, &through, "balanceLeaders", SOON).await;
+        let (_, moved) = mqadmin::run(&cluster, &endpoint, "balanceLeaders", SOON).await;
         let mut leads = Vec::new();
         for group in &cluster.groups {
             leads.push(group.leader().await.0.id);
@@ -380,9 +378,8 @@ async fn leaders_are_balanced_over_the_nodes() {
     cluster.finish().await;
 }
 
-/// In a group with a secret only who knows it can join.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_joins_a_group_that_has_a_secret() {
+async fn joining_requires_the_groups_secret() {
     let secrets = tempfile::tempdir().expect("a directory");
     let secret = |name: &str, text: &str| {
         let path = secrets.path().join(name);
@@ -396,15 +393,15 @@ async fn a_node_joins_a_group_that_has_a_secret() {
     let producer = cluster.producer(TOPIC);
     assert_eq!(producer.send(50, 4).await, 50);
 
-    let stranger = cluster.newcomer_with(4, &[("raft_secret_file", &theirs)]);
-    eventually("the stranger is told why", ELECTION, async || {
-        let log = stranger.process().log();
-        if log.contains("secret") { Ok(()) } else { Err(stranger.process().tail()) }
+    let outsider = cluster.newcomer_with(4, &[("raft_secret_file", &theirs)]);
+    eventually("the rejected node logs the reason", ELECTION, async || {
+        let log = outsider.process().log();
+        if log.contains("secret") { Ok(()) } else { Err(outsider.process().tail()) }
     })
     .await;
     let status = admin(&cluster, "raftStatus -b broker-a").await;
     assert_eq!(status["waiting"], serde_json::json!([]), "{status}");
-    stranger.kill();
+    outsider.kill();
     cluster.forget(4);
 
     grow(&mut cluster, 5).await;

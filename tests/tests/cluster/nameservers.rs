@@ -8,11 +8,10 @@ use proto::registry::{Member, RegisterRequest, Role, SnapshotRequest};
 use tests::cluster::{DRAIN, ELECTION};
 use tests::{Cluster, Consumer, Producer, eventually};
 
-/// Heartbeats come every five seconds.
+/// The interval of the brokers' heartbeats.
 const HEARTBEAT: Duration = Duration::from_secs(5);
 
-/// A NameServer opens no file for writing, changes nothing in its directory, and has written no
-/// byte to a disk.
+/// Checks its open files and its directory.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_nameserver_writes_nothing_to_disk() {
     let cluster = Cluster::of(1).nameservers(2).start().await;
@@ -42,9 +41,8 @@ async fn a_nameserver_writes_nothing_to_disk() {
     cluster.finish().await;
 }
 
-/// A NameServer that is killed and started again knows the routes within a heartbeat.
 #[tokio::test(flavor = "multi_thread")]
-async fn routes_are_back_within_a_heartbeat() {
+async fn restarted_nameserver_has_routes_within_a_heartbeat() {
     let cluster = Cluster::of(1).start().await;
     cluster.topic("orders", 4).await;
     let nameserver = &cluster.nameservers[0];
@@ -63,7 +61,6 @@ async fn routes_are_back_within_a_heartbeat() {
     cluster.finish().await;
 }
 
-/// Clients at one of two NameServers go on at the other.
 #[tokio::test(flavor = "multi_thread")]
 async fn either_of_two_nameservers_is_enough() {
     let cluster = Cluster::of(1).nameservers(2).start().await;
@@ -87,7 +84,7 @@ async fn either_of_two_nameservers_is_enough() {
     cluster.finish().await;
 }
 
-/// Brokers do without NameServers: clients that dial a broker are served while all are down.
+/// Clients that connect to a broker are served while all NameServers are down.
 #[tokio::test(flavor = "multi_thread")]
 async fn brokers_serve_without_any_nameserver() {
     let cluster = Cluster::of(3).start().await;
@@ -101,7 +98,7 @@ async fn brokers_serve_without_any_nameserver() {
     cluster.finish().await;
 }
 
-/// Every broker and every NameServer serves every call, whoever leads.
+/// Every broker and NameServer serves sends and receives, whichever node leads.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_node_is_an_access_point() {
     let cluster = Cluster::of(3).nameservers(2).start().await;
@@ -118,7 +115,7 @@ async fn every_node_is_an_access_point() {
     cluster.finish().await;
 }
 
-/// A report of a leader of an older term changes nothing.
+/// A registration from the leader of an older term has no effect.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stale_leader_is_ignored() {
     let cluster = Cluster::of(3).start().await;
@@ -130,7 +127,7 @@ async fn a_stale_leader_is_ignored() {
     let nameserver = &cluster.nameservers[0];
     let mut registry = RegistryClient::connect(format!("http://{}", nameserver.address))
         .await
-        .expect("the NameServer answers");
+        .expect("a connection");
     let mut leader_known = async || {
         let snapshot = registry.snapshot(SnapshotRequest::default()).await.expect("a snapshot");
         let groups = snapshot.into_inner().groups;
@@ -144,7 +141,7 @@ async fn a_stale_leader_is_ignored() {
     })
     .await;
 
-    // What the old leader would say if it had been cut off instead of killed.
+    // The registration that the old leader would send if it had been partitioned instead of killed.
     let stale = RegisterRequest {
         cluster: "DefaultCluster".into(),
         broker_name: cluster.broker_name.clone(),
@@ -166,8 +163,8 @@ async fn a_stale_leader_is_ignored() {
     };
     let mut second = RegistryClient::connect(format!("http://{}", nameserver.address))
         .await
-        .expect("the NameServer answers");
-    second.register(stale).await.expect("an answer");
+        .expect("a connection");
+    second.register(stale).await.expect("a response");
     let (leader, term, _) = leader_known().await;
     assert_eq!(leader, new.id, "term {term}");
     let producer = Producer::new(&[nameserver.address], "orders", &cluster.ledger);

@@ -12,15 +12,15 @@ use tests::official::{LANGUAGES, Language, Official};
 use tests::tls::certificate_of;
 use tests::{Cluster, eventually};
 
-/// Between two looks at everything that was sent and received.
+/// The interval between checks of the history.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a client may take for a hundred messages on a loaded machine.
+/// Time for a client to handle a hundred messages on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(90);
 /// More than one receive call returns.
 const COUNT: usize = 40;
 
-/// A client of one test: where it dials and where its library may write.
-struct Bench<'a> {
+/// Starts the clients of one test, with its access point and scratch directory.
+struct Launcher<'a> {
     cluster: &'a Cluster,
     access_point: String,
     environment: Vec<(String, String)>,
@@ -28,7 +28,7 @@ struct Bench<'a> {
     tls: bool,
 }
 
-impl<'a> Bench<'a> {
+impl<'a> Launcher<'a> {
     fn at(cluster: &'a Cluster, access_point: &impl ToString) -> Self {
         let access_point = access_point.to_string();
         Self { cluster, access_point, environment: Vec::new(), names: None, tls: false }
@@ -58,7 +58,6 @@ impl<'a> Bench<'a> {
         producer
     }
 
-    /// Receives and acks `count` messages.
     async fn receives(
         &self,
         language: Language,
@@ -76,7 +75,7 @@ impl<'a> Bench<'a> {
     }
 }
 
-fn judge(clients: &[(&Official, &str)], senders: &[&str], groups: &[&str]) -> Verdict {
+fn check_history(clients: &[(&Official, &str)], senders: &[&str], groups: &[&str]) -> Verdict {
     let mut history = History::default();
     for (client, group) in clients {
         client.enter(&mut history, group, senders);
@@ -84,30 +83,30 @@ fn judge(clients: &[(&Official, &str)], senders: &[&str], groups: &[&str]) -> Ve
     jepsen::check(&history, groups)
 }
 
-/// Every stack's producer is understood by every stack's consumers.
+/// Every library's consumers receive the messages of every library's producer.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_client_sends_and_receives() {
     let cluster = Cluster::of(1).nameservers(2).start().await;
     cluster.topic("orders", 4).await;
-    let bench = Bench::at(&cluster, &cluster.nameservers[0].address);
+    let launcher = Launcher::at(&cluster, &cluster.nameservers[0].address);
     let names = LANGUAGES.map(Language::name);
     let mut clients = Vec::new();
     for language in LANGUAGES {
-        clients.push((bench.produces(language, "orders", language.name()).await, String::new()));
+        clients.push((launcher.produces(language, "orders", language.name()).await, String::new()));
     }
     let all = COUNT * LANGUAGES.len();
     for language in LANGUAGES {
         let group = format!("{}-simple", language.name());
-        clients.push((bench.receives(language, "simple", "orders", &group, all).await, group));
+        clients.push((launcher.receives(language, "simple", "orders", &group, all).await, group));
         if language.has_push_consumer() {
             let group = format!("{}-push", language.name());
-            clients.push((bench.receives(language, "push", "orders", &group, all).await, group));
+            clients.push((launcher.receives(language, "push", "orders", &group, all).await, group));
         }
     }
     let groups: Vec<&str> =
         clients.iter().map(|(_, g)| g.as_str()).filter(|g| !g.is_empty()).collect();
     let clients: Vec<_> = clients.iter().map(|(c, g)| (c, g.as_str())).collect();
-    let verdict = judge(&clients, &names, &groups);
+    let verdict = check_history(&clients, &names, &groups);
     eprintln!("official clients: {verdict}");
     assert!(verdict.holds(), "{verdict}");
     assert_eq!(verdict.acknowledged, all as u64);
@@ -115,7 +114,6 @@ async fn every_client_sends_and_receives() {
     cluster.finish().await;
 }
 
-/// Any broker is an access point, leader or not.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_client_works_through_a_leader_and_through_a_follower() {
     let cluster = Cluster::of(3).start().await;
@@ -123,18 +121,18 @@ async fn every_client_works_through_a_leader_and_through_a_follower() {
     let (leader, _) = cluster.leader().await;
     let follower = cluster.followers().await.remove(0);
     for (role, node) in [("leader", &leader), ("follower", &follower)] {
-        let bench = Bench::at(&cluster, &node.addresses.client);
+        let launcher = Launcher::at(&cluster, &node.addresses.client);
         for language in LANGUAGES {
             let topic = format!("through-{role}-{}", language.name());
             cluster.topic(&topic, 2).await;
-            bench.produces(language, &topic, "p").await;
-            bench.receives(language, "simple", &topic, "audit", COUNT).await;
+            launcher.produces(language, &topic, "p").await;
+            launcher.receives(language, "simple", &topic, "audit", COUNT).await;
         }
     }
     cluster.finish().await;
 }
 
-/// Clients that verify certificates trust the one that the node shows once they are told to.
+/// Clients that verify certificates are configured to trust the node's.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_client_works_over_tls() {
     let cluster = Cluster::of(1).start().await;
@@ -145,21 +143,21 @@ async fn every_client_works_over_tls() {
     std::fs::write(&pem, certificate).expect("a file");
     let pem = pem.display().to_string();
 
-    let mut bench = Bench::at(&cluster, &address);
-    bench.tls = true;
-    // Where each stack looks for roots besides the system's.
+    let mut launcher = Launcher::at(&cluster, &address);
+    launcher.tls = true;
+    // The variables from which the TLS stacks read extra root certificates.
     let trust = ["GRPC_DEFAULT_SSL_ROOTS_FILE_PATH", "NODE_EXTRA_CA_CERTS", "SSL_CERT_FILE"];
-    bench.environment = trust.map(|name| (name.to_owned(), pem.clone())).to_vec();
+    launcher.environment = trust.map(|name| (name.to_owned(), pem.clone())).to_vec();
     for language in LANGUAGES {
         let topic = format!("tls-{}", language.name());
         cluster.topic(&topic, 2).await;
-        bench.produces(language, &topic, "p").await;
-        bench.receives(language, "simple", &topic, "audit", COUNT).await;
+        launcher.produces(language, &topic, "p").await;
+        launcher.receives(language, "simple", &topic, "audit", COUNT).await;
     }
     cluster.finish().await;
 }
 
-/// Kills of the leader that each figure stands for, unless `MQTEST_KILLS` says otherwise.
+/// Leader kills per measurement. `MQTEST_KILLS` overrides it.
 fn kills() -> usize {
     std::env::var("MQTEST_KILLS")
         .ok()
@@ -167,26 +165,24 @@ fn kills() -> usize {
         .unwrap_or(tests::scaled(3, 20))
 }
 
-/// The leader is killed under running clients and left dead while they are watched. No send fails
-/// for good, the writes of each client pause only for the election, and nothing is lost.
+/// Each killed leader stays down while the write gap is measured. No send fails after retries,
+/// writes pause only for the election, and no message is lost.
 #[tokio::test(flavor = "multi_thread")]
-async fn no_client_notices_the_death_of_a_leader_as_more_than_a_pause() {
-    leaders_die("simple", kills()).await;
+async fn leader_kill_only_pauses_clients() {
+    kill_leaders_under_load("simple", kills()).await;
 }
 
-/// Push consumers, whose deliveries the server keeps invisible for as long as they live, get
-/// everything too.
+/// The server renews the deliveries of push consumers for as long as they are alive.
 #[tokio::test(flavor = "multi_thread")]
 async fn push_consumers_receive_everything_when_leaders_die() {
-    leaders_die("push", kills().div_ceil(3)).await;
+    kill_leaders_under_load("push", kills().div_ceil(3)).await;
 }
 
-/// Producers of all stacks send and all consumers of this mode receive while one leader after the
-/// other is killed.
-async fn leaders_die(mode: &str, kills: usize) {
+/// Kills successive leaders while all libraries send, and consume in `mode`.
+async fn kill_leaders_under_load(mode: &str, kills: usize) {
     let cluster = Cluster::of(3).nameservers(2).alone().start().await;
     cluster.topic("orders", 4).await;
-    let bench = Bench::at(&cluster, &cluster.nameservers[0].address);
+    let launcher = Launcher::at(&cluster, &cluster.nameservers[0].address);
     let mut producers: Vec<Official> = LANGUAGES
         .map(|language| {
             let options = [
@@ -194,13 +190,13 @@ async fn leaders_die(mode: &str, kills: usize) {
                 ("prefix", language.name()),
                 ("interval-ms", tests::scaled("50", "20")),
             ];
-            bench.start(language, "produce", &options)
+            launcher.start(language, "produce", &options)
         })
         .into_iter()
         .collect();
     let consuming = LANGUAGES.into_iter().filter(|l| mode == "simple" || l.has_push_consumer());
     let consumers: Vec<Official> = consuming
-        .map(|l| bench.start(l, mode, &[("topic", "orders"), ("group", l.name())]))
+        .map(|l| launcher.start(l, mode, &[("topic", "orders"), ("group", l.name())]))
         .collect();
     for producer in &mut producers {
         producer.ready().await;
@@ -214,20 +210,20 @@ async fn leaders_die(mode: &str, kills: usize) {
     for producer in &mut producers {
         producer.kill().await;
     }
-    everything_arrives(&cluster, &producers, &consumers).await;
+    assert_all_received(&cluster, &producers, &consumers).await;
 
     let mut failures = Vec::new();
     for (producer, mut gaps) in producers.iter().zip(gaps) {
         gaps.sort_unstable();
-        let (middle, worst) = (gaps[gaps.len() / 2], gaps[gaps.len() - 1]);
+        let (p50, worst) = (gaps[gaps.len() / 2], gaps[gaps.len() - 1]);
         let failed = producer.of("failed");
         eprintln!(
-            "{}: write gap over {kills} kills of the leader: p50 {middle} ms, max {worst} ms; {} sends, {} failed",
+            "{}: write gap over {kills} kills of the leader: p50 {p50} ms, max {worst} ms; {} sends, {} failed",
             producer.language.name(),
             producer.of("sent").len(),
             failed.len()
         );
-        let slow = tests::scale::is_timed() && (middle > 500 || worst > 1_500);
+        let slow = tests::scale::is_timed() && (p50 > 500 || worst > 1_500);
         if slow || !failed.is_empty() {
             failures.push(format!("{}: {gaps:?} {failed:?}", producer.language.name()));
         }
@@ -241,8 +237,7 @@ async fn leaders_die(mode: &str, kills: usize) {
     cluster.finish().await;
 }
 
-/// Kills the leader, waits until each producer goes on, notes its write gap, and starts the dead
-/// broker again.
+/// Kills the leader, records each producer's write gap once it resumes, and restarts the broker.
 async fn kill_one_leader(cluster: &Cluster, producers: &mut [Official], gaps: &mut [Vec<u64>]) {
     for producer in producers.iter_mut() {
         let before = producer.of("sent").len();
@@ -276,8 +271,8 @@ async fn caught_up(cluster: &Cluster, kill: usize) {
     .await;
 }
 
-/// Waits until every consumer has received all that was acknowledged, and judges.
-async fn everything_arrives(cluster: &Cluster, producers: &[Official], consumers: &[Official]) {
+/// Waits until every consumer has received all acknowledged messages, and checks the history.
+async fn assert_all_received(cluster: &Cluster, producers: &[Official], consumers: &[Official]) {
     let senders = LANGUAGES.map(Language::name);
     let groups: Vec<&str> = consumers.iter().map(|c| c.language.name()).collect();
     let verdict = eventually("every consumer received everything", TIMEOUT, async || {
@@ -301,23 +296,22 @@ async fn everything_arrives(cluster: &Cluster, producers: &[Official], consumers
             let in_flight = cluster.in_flight(name).await;
             missing.push_str(&format!("{consumer} misses {lost}, in flight {in_flight:?}; "));
         }
-        // Judging takes a processor that the clients need.
+        // The checker competes with the clients for CPU.
         tokio::time::sleep(CHECK_INTERVAL).await;
         Err(missing)
     })
     .await;
     eprintln!("official clients under kills: {verdict}");
-    // A message of unknown fate that one group has got and another will get is no loss.
-    let never = |a: &jepsen::Anomaly| !matches!(a, jepsen::Anomaly::Vanished { .. });
-    let anomalies: Vec<_> = verdict.anomalies.iter().filter(|a| never(a)).collect();
+    // A message of unknown outcome that one group has received and another has not yet is not lost.
+    let is_violation = |a: &jepsen::Anomaly| !matches!(a, jepsen::Anomaly::Vanished { .. });
+    let anomalies: Vec<_> = verdict.anomalies.iter().filter(|a| is_violation(a)).collect();
     assert!(anomalies.is_empty(), "{anomalies:#?}");
 }
 
-/// What becomes of clients that dial one name with several addresses while one after the other of
-/// the processes behind it is killed and comes back.
+/// Kills and restarts each process behind the one host name that the clients connect to.
 async fn survives_each_in_turn(
-    bench: &Bench<'_>,
-    what: &str,
+    launcher: &Launcher<'_>,
+    fault: &str,
     count: usize,
     kill: impl Fn(usize),
     restart: impl AsyncFn(usize),
@@ -325,7 +319,7 @@ async fn survives_each_in_turn(
     let mut producers: Vec<Official> = LANGUAGES
         .map(|language| {
             let options = [("topic", "orders"), ("prefix", language.name()), ("interval-ms", "50")];
-            bench.start(language, "produce", &options)
+            launcher.start(language, "produce", &options)
         })
         .into_iter()
         .collect();
@@ -339,8 +333,8 @@ async fn survives_each_in_turn(
             producer.has("sent", before + 20, TIMEOUT).await;
         }
         restart(victim).await;
-        // gRPC stacks do not try an address again within the second or two after it refused them;
-        // the next death comes later than that.
+        // gRPC stacks back off from an address for a second or two after a refused connection, so
+        // delay the next kill beyond that.
         for producer in &mut producers {
             let now = producer.of("sent").len();
             producer.has("sent", now + 80, TIMEOUT).await;
@@ -349,28 +343,27 @@ async fn survives_each_in_turn(
     for producer in &producers {
         let failed = producer.of("failed");
         eprintln!(
-            "{}: {what}: write gap {} ms, {} sends, {} failed",
+            "{}: {fault}: write gap {} ms, {} sends, {} failed",
             producer.language.name(),
             producer.write_gap_ms(),
             producer.of("sent").len(),
             failed.len()
         );
-        // The Rust client has no retries of its own: the call that was under way is lost with the
-        // connection, and it dials again only after that. The others ask again.
-        let excused = if producer.language == Language::Rust { 2 * count } else { 0 };
-        assert!(failed.len() <= excused, "{}: {failed:?}", producer.language.name());
+        // The Rust client does not retry: it loses the call in flight with the connection, and
+        // reconnects only afterwards. The other clients retry.
+        let allowed_failures = if producer.language == Language::Rust { 2 * count } else { 0 };
+        assert!(failed.len() <= allowed_failures, "{}: {failed:?}", producer.language.name());
     }
 }
 
-/// One name that resolves to two NameServers: clients go on when one dies, and when it is back the
-/// other may die.
+/// One name resolves to two NameServers, and each is killed in turn.
 #[tokio::test(flavor = "multi_thread")]
-async fn no_client_notices_the_death_of_one_of_two_nameservers_behind_one_name() {
+async fn clients_survive_each_nameserver_kill_behind_one_name() {
     let cluster = Cluster::of(1).nameservers(2).with_shared_ports().start().await;
     cluster.topic("orders", 4).await;
     let port = cluster.nameservers[0].address.port();
-    let mut bench = Bench::at(&cluster, &format!("{NAMESERVERS}:{port}"));
-    bench.names = Some(cluster.names());
+    let mut launcher = Launcher::at(&cluster, &format!("{NAMESERVERS}:{port}"));
+    launcher.names = Some(cluster.names());
     let kill = |victim: usize| cluster.nameservers[victim].kill();
     let restart = async |victim: usize| {
         cluster.nameservers[victim].start();
@@ -380,28 +373,26 @@ async fn no_client_notices_the_death_of_one_of_two_nameservers_behind_one_name()
         })
         .await;
     };
-    survives_each_in_turn(&bench, "each of two NameServers behind one name dies", 2, kill, restart)
-        .await;
+    survives_each_in_turn(&launcher, "NameServer kills behind one name", 2, kill, restart).await;
     cluster.finish().await;
 }
 
-/// One name that resolves to all brokers: clients need no NameServer, and any broker may die.
+/// One name resolves to all brokers, so clients need no NameServer. Each is killed in turn.
 #[tokio::test(flavor = "multi_thread")]
-async fn no_client_notices_the_death_of_any_broker_behind_one_name() {
+async fn clients_survive_each_broker_kill_behind_one_name() {
     let cluster = Cluster::of(3).with_shared_ports().start().await;
     cluster.topic("orders", 4).await;
     // Clients ask any broker for the route, and do not start without one.
     cluster.replicas_agree().await;
     let port = cluster.nodes[0].addresses.client.port();
-    let mut bench = Bench::at(&cluster, &format!("{BROKERS}:{port}"));
-    bench.names = Some(cluster.names());
+    let mut launcher = Launcher::at(&cluster, &format!("{BROKERS}:{port}"));
+    launcher.names = Some(cluster.names());
     let kill = |victim: usize| cluster.nodes[victim].kill();
     let restart = async |victim: usize| {
         cluster.nodes[victim].start();
         caught_up(&cluster, victim).await;
     };
-    survives_each_in_turn(&bench, "each of three brokers behind one name dies", 3, kill, restart)
-        .await;
+    survives_each_in_turn(&launcher, "broker kills behind one name", 3, kill, restart).await;
     cluster.finish().await;
 }
 
@@ -426,18 +417,18 @@ async fn every_client_works_with_routes_that_name_brokers() {
             .collect();
         match mode {
             "direct" => assert_eq!(nodes, [leader.id].into(), "the leader alone"),
-            // Which stacks are spread over the replicas is the gateway's business: this client,
-            // of no stack that copes with it, is not.
-            _ => assert_eq!(nodes, [follower.id].into(), "what was dialled"),
+            // The gateway spreads only known client libraries over the replicas, and this test
+            // client is not one of them.
+            _ => assert_eq!(nodes, [follower.id].into(), "the dialled address"),
         }
-        let bench = Bench::at(&cluster, &follower.addresses.client);
+        let launcher = Launcher::at(&cluster, &follower.addresses.client);
         for language in LANGUAGES {
-            bench.produces(language, "orders", language.name()).await;
+            launcher.produces(language, "orders", language.name()).await;
         }
         let all = COUNT * LANGUAGES.len();
         for language in LANGUAGES {
             let group = format!("{}-simple", language.name());
-            let consumer = bench.receives(language, "simple", "orders", &group, all).await;
+            let consumer = launcher.receives(language, "simple", "orders", &group, all).await;
             assert_eq!(consumer.of("received").len(), all, "{mode}: {group}");
         }
         cluster.finish().await;

@@ -5,17 +5,17 @@ use tests::cluster::ELECTION;
 use tests::mqadmin::{self, SOON, TIMEOUT};
 use tests::{Cluster, eventually};
 
-/// The text of a refusal for want of a proof.
-const NO_PROOF: &str = "needs the operators' secret";
+/// The error text for a request without an HMAC token.
+const NO_TOKEN: &str = "needs the operators' secret";
 
-async fn put_topic(cluster: &Cluster, through: &str, topic: &str, secret: &str) -> (i32, String) {
+async fn put_topic(cluster: &Cluster, endpoint: &str, topic: &str, secret: &str) -> (i32, String) {
     let secret = if secret.is_empty() { String::new() } else { format!("--secret-file {secret}") };
     let command = format!("updateTopic -c DefaultCluster -t {topic} -w 2 {secret}");
-    mqadmin::run(cluster, through, &command, SOON).await
+    mqadmin::run(cluster, endpoint, &command, SOON).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_changes_or_copies_takes_the_secret_and_what_looks_does_not() {
+async fn changes_and_backups_need_the_secret_but_queries_do_not() {
     let dir = tempfile::tempdir().expect("a directory");
     let secret = |name: &str, text: &str| {
         let path = dir.path().join(name);
@@ -31,15 +31,15 @@ async fn what_changes_or_copies_takes_the_secret_and_what_looks_does_not() {
     let (leader, follower) =
         (leader.addresses.client.to_string(), follower.addresses.client.to_string());
 
-    // By way of any node, and with another secret as well as without one.
-    for through in [&nameserver, &leader, &follower] {
-        for (secret, why) in [("", NO_PROOF), (theirs.as_str(), "secret does not match")] {
-            let (code, text) = put_topic(&cluster, through, "orders", secret).await;
+    // Every node rejects both a missing and a wrong secret.
+    for endpoint in [&nameserver, &leader, &follower] {
+        for (secret, why) in [("", NO_TOKEN), (theirs.as_str(), "secret does not match")] {
+            let (code, text) = put_topic(&cluster, endpoint, "orders", secret).await;
             assert!(code == 1 && text.contains(why), "{code}: {text}");
         }
     }
-    for (number, through) in [&nameserver, &leader, &follower].into_iter().enumerate() {
-        let (code, text) = put_topic(&cluster, through, &format!("orders-{number}"), &ours).await;
+    for (number, endpoint) in [&nameserver, &leader, &follower].into_iter().enumerate() {
+        let (code, text) = put_topic(&cluster, endpoint, &format!("orders-{number}"), &ours).await;
         assert_eq!(code, 0, "{text}");
     }
 
@@ -54,7 +54,7 @@ async fn what_changes_or_copies_takes_the_secret_and_what_looks_does_not() {
     ];
     for command in &guarded {
         let (code, text) = mqadmin::run(&cluster, &nameserver, command, SOON).await;
-        assert!(code == 1 && text.contains(NO_PROOF), "{command}: {code}: {text}");
+        assert!(code == 1 && text.contains(NO_TOKEN), "{command}: {code}: {text}");
     }
     for command in ["topicList", "clusterList", "raftStatus -b broker-a", "topicStatus -t orders-0"]
     {
@@ -65,16 +65,16 @@ async fn what_changes_or_copies_takes_the_secret_and_what_looks_does_not() {
     let (code, text) = mqadmin::run(&cluster, &nameserver, &command, TIMEOUT).await;
     assert_eq!(code, 0, "{text}");
 
-    // Who says that another node sent it is no operator either.
+    // Marking a request as forwarded by a node does not bypass the check.
     let mut request = tonic::Request::new(admin::ChangeRequest {
         change: Some(admin::change_request::Change::DeleteTopic("orders-0".into())),
     });
     hop::mark(request.metadata_mut(), &"broker-a".parse().expect("a name"));
     let (node, _) = cluster.leader().await;
-    let refused = node.rpc().admin().change(request).await.expect_err("no proof");
+    let refused = node.rpc().admin().change(request).await.expect_err("no token");
     assert_eq!(refused.code(), tonic::Code::Unauthenticated);
 
-    // Clients need none.
+    // Messaging clients need no secret.
     eventually("the topic is known", ELECTION, async || {
         let route = cluster.nameservers[0].rpc().query_route("orders-0").await;
         route.map(drop).map_err(|error| error.to_string())

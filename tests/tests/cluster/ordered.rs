@@ -19,53 +19,53 @@ const MAX_ATTEMPTS: u32 = 3;
 const INVISIBLE: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(20);
-/// For everything to be consumed after the last kill.
+/// Time to consume everything after the last kill.
 const DRAIN: Duration = Duration::from_secs(60);
 
-/// Message group and number in it.
-type Name = (u32, u32);
+/// A message group, and a sequence number within it.
+type MessageKey = (u32, u32);
 
-fn name_of(body: &[u8]) -> Name {
+fn key_of(body: &[u8]) -> MessageKey {
     let text = str::from_utf8(body).expect("bodies are text");
     let (group, number) = text.split_once('-').expect("bodies are <group>-<number>");
     (group.parse().expect("a number"), number.parse().expect("a number"))
 }
 
 /// No consumer can process it.
-fn is_poisoned((_, number): Name) -> bool {
+fn is_poisoned((_, number): MessageKey) -> bool {
     number % 13 == 4
 }
 
-/// Its consumer says so itself, rather than let the attempts be used up.
-fn is_given_up((_, number): Name) -> bool {
+/// The consumer dead-letters it explicitly instead of exhausting its attempts.
+fn is_forwarded_to_dlq((_, number): MessageKey) -> bool {
     number % 26 == 4
 }
 
-/// What consumers may rely on, checked as they go.
+/// Checks the ordering guarantees as messages are delivered.
 #[derive(Default)]
 struct OrderChecker {
-    /// An ack or a farewell was sent, or the last attempt failed.
-    left: BTreeSet<Name>,
-    /// The server has confirmed it.
-    done: BTreeSet<Name>,
+    /// An ack or a dead-letter request was sent, or the last attempt failed.
+    settled: BTreeSet<MessageKey>,
+    /// The server confirmed the ack or dead-letter request.
+    confirmed: BTreeSet<MessageKey>,
     deliveries: usize,
-    repeats: usize,
+    redeliveries: usize,
 }
 
 impl OrderChecker {
-    /// A batch has arrived: nothing that is done comes again, and nothing overtakes.
+    /// Asserts that the batch redelivers no confirmed message and skips no earlier one.
     fn deliver(&mut self, batch: &[v2::Message]) {
         let mut before = BTreeSet::new();
         for message in batch {
-            let name = name_of(&message.body);
-            assert!(!self.done.contains(&name), "{name:?} was done and comes again");
-            let missing = (0..name.1)
-                .map(|number| (name.0, number))
-                .find(|earlier| !self.left.contains(earlier) && !before.contains(earlier));
-            assert!(missing.is_none(), "{name:?} overtook {missing:?}");
-            before.insert(name);
+            let key = key_of(&message.body);
+            assert!(!self.confirmed.contains(&key), "{key:?} was redelivered");
+            let missing = (0..key.1)
+                .map(|number| (key.0, number))
+                .find(|earlier| !self.settled.contains(earlier) && !before.contains(earlier));
+            assert!(missing.is_none(), "{key:?} overtook {missing:?}");
+            before.insert(key);
             self.deliveries += 1;
-            self.repeats += usize::from(attempt_of(message) > 1);
+            self.redeliveries += usize::from(attempt_of(message) > 1);
         }
     }
 }
@@ -97,7 +97,7 @@ impl Workload {
     }
 }
 
-/// One client, at whichever access point answers.
+/// A client that moves to the next access point after a failure.
 struct Client {
     rpcs: Vec<Rpc>,
     at: usize,
@@ -114,7 +114,7 @@ impl Client {
         &self.rpcs[self.at % self.rpcs.len()]
     }
 
-    async fn move_on(&mut self) {
+    async fn try_next_access_point(&mut self) {
         self.at += 1;
         tokio::time::sleep(PAUSE).await;
     }
@@ -122,18 +122,18 @@ impl Client {
     /// Sends until it is stored.
     async fn send(&mut self, message: &v2::Message) {
         while self.rpc().send(std::slice::from_ref(message), DEADLINE).await.is_err() {
-            self.move_on().await;
+            self.try_next_access_point().await;
         }
     }
 
-    /// One receive call, under one attempt id until it is answered.
+    /// One receive call, retried with the same attempt id until it gets a response.
     async fn receive(&mut self, group: &str, topic: &str, until: &AtomicBool) -> Vec<v2::Message> {
         self.calls += 1;
         let attempt = format!("{}-{}", self.rpc().client_id(), self.calls);
         while !until.load(Ordering::Relaxed) {
             match self.attempt(group, topic, &attempt).await {
                 Ok(messages) => return messages,
-                Err(_) => self.move_on().await,
+                Err(_) => self.try_next_access_point().await,
             }
         }
         Vec::new()
@@ -162,18 +162,18 @@ impl Client {
         self.rpc().receive(request, POLL).await
     }
 
-    /// Asks until it is confirmed, or the handle is worth nothing any more.
-    async fn confirmed(&mut self, end: &End, message: &v2::Message) -> bool {
+    /// Retries until the server confirms (true) or rejects the receipt handle (false).
+    async fn settle(&mut self, settlement: &Settlement, message: &v2::Message) -> bool {
         let invalid = i32::from(v2::Code::InvalidReceiptHandle);
         loop {
             let entry = entry_of(message);
-            let answer = match end {
-                End::Ack => match self.rpc().ack("audit", "orders", vec![entry]).await {
+            let response = match settlement {
+                Settlement::Ack => match self.rpc().ack("audit", "orders", vec![entry]).await {
                     Ok(entries) => Ok(entries[0].status.as_ref().map_or(0, |status| status.code)),
                     Err(failure) => Err(failure),
                 },
-                End::GiveUp => self.rpc().give_up("audit", "orders", entry).await,
-                End::Nack => {
+                Settlement::DeadLetter => self.rpc().give_up("audit", "orders", entry).await,
+                Settlement::Nack => {
                     let nack = self.rpc().change_invisible_duration(
                         "audit",
                         "orders",
@@ -183,12 +183,12 @@ impl Client {
                     nack.await.map(|_| v2::Code::Ok.into())
                 }
             };
-            match answer {
+            match response {
                 Ok(code) if code == i32::from(v2::Code::Ok) => return true,
-                Ok(code) => assert_eq!(code, invalid, "an end is confirmed or too late"),
+                Ok(code) => assert_eq!(code, invalid, "only an invalid handle may fail"),
                 Err(failure) if failure.code() == invalid => (),
                 Err(_) => {
-                    self.move_on().await;
+                    self.try_next_access_point().await;
                     continue;
                 }
             }
@@ -197,9 +197,9 @@ impl Client {
     }
 }
 
-enum End {
+enum Settlement {
     Ack,
-    GiveUp,
+    DeadLetter,
     Nack,
 }
 
@@ -211,7 +211,7 @@ async fn produce(mut client: Client, workload: Arc<Workload>, group: u32) {
             Message::new(1000 + group, number),
             format!("{group}-{number}").into(),
         );
-        let system = message.system_properties.as_mut().expect("it has properties");
+        let system = message.system_properties.as_mut().expect("system properties");
         system.message_group = Some(format!("group-{group}"));
         system.message_type = v2::MessageType::Fifo.into();
         client.send(&message).await;
@@ -225,35 +225,35 @@ async fn consume(mut client: Client, workload: Arc<Workload>) {
     while !workload.finished.load(Ordering::Relaxed) {
         let batch = client.receive("audit", "orders", &workload.finished).await;
         workload.checker().deliver(&batch);
-        // What follows a failure in its message group is given back, in reverse: the block is
-        // ready again when its first message is.
+        // Messages after a failure in their message group are released in reverse order, because
+        // the block becomes ready again with its first message.
         let mut failed: BTreeMap<u32, Vec<&v2::Message>> = BTreeMap::new();
         for message in &batch {
-            let name = name_of(&message.body);
-            if let Some(after) = failed.get_mut(&name.0) {
+            let key = key_of(&message.body);
+            if let Some(after) = failed.get_mut(&key.0) {
                 after.push(message);
                 continue;
             }
             let attempt = attempt_of(message);
-            let end = match () {
-                () if !is_poisoned(name) => End::Ack,
-                () if is_given_up(name) && attempt > 1 => End::GiveUp,
-                () => End::Nack,
+            let settlement = match () {
+                () if !is_poisoned(key) => Settlement::Ack,
+                () if is_forwarded_to_dlq(key) && attempt > 1 => Settlement::DeadLetter,
+                () => Settlement::Nack,
             };
-            if matches!(end, End::Nack) {
+            if matches!(settlement, Settlement::Nack) {
                 if attempt >= MAX_ATTEMPTS {
-                    workload.checker().left.insert(name);
+                    workload.checker().settled.insert(key);
                 }
-                failed.insert(name.0, vec![message]);
+                failed.insert(key.0, vec![message]);
                 continue;
             }
-            workload.checker().left.insert(name);
-            if client.confirmed(&end, message).await {
-                workload.checker().done.insert(name);
+            workload.checker().settled.insert(key);
+            if client.settle(&settlement, message).await {
+                workload.checker().confirmed.insert(key);
             }
         }
         for message in failed.into_values().flat_map(|messages| messages.into_iter().rev()) {
-            client.confirmed(&End::Nack, message).await;
+            client.settle(&Settlement::Nack, message).await;
         }
     }
 }
@@ -268,8 +268,8 @@ async fn set_up() -> Cluster {
         accepts: vec![v2::MessageType::Fifo.into()],
     };
     let put = admin::PutTopicRequest { config: Some(config), ..Default::default() };
-    let answer = leader.rpc().admin().put_topic(put).await.expect("an answer").into_inner();
-    assert_eq!(answer.error, None);
+    let response = leader.rpc().admin().put_topic(put).await.expect("a response").into_inner();
+    assert_eq!(response.error, None);
     let config = admin::GroupConfig {
         group: "audit".into(),
         fifo: true,
@@ -280,11 +280,11 @@ async fn set_up() -> Cluster {
     cluster
 }
 
-/// Leaders are killed while messages are received, acknowledged, given back and given up: nothing
-/// overtakes an unacknowledged message of its group, nothing acknowledged comes again, and each
-/// poisoned message becomes one dead letter.
+/// Kills leaders during receives, acks, releases and dead-lettering. No message overtakes an
+/// unacked one of its group, none is redelivered after its ack, and each poisoned one is
+/// dead-lettered once.
 #[tokio::test(flavor = "multi_thread")]
-async fn order_and_dead_letters_survive_leaders() {
+async fn order_and_dead_letters_survive_leader_kills() {
     let cluster = set_up().await;
     let workload = Arc::new(Workload {
         checker: Mutex::default(),
@@ -306,7 +306,7 @@ async fn order_and_dead_letters_survive_leaders() {
         let (old, status) = cluster.leader().await;
         let before = workload.checker().deliveries;
         let moment = Duration::from_millis(proto::clock::wall_now().0 % 700);
-        eventually("deliveries go on", ELECTION, async || {
+        eventually("deliveries continue", ELECTION, async || {
             let more = workload.checker().deliveries - before;
             if more > 40 { Ok(()) } else { Err(format!("{more} deliveries")) }
         })
@@ -319,29 +319,29 @@ async fn order_and_dead_letters_survive_leaders() {
     workload.stop.store(true, Ordering::Relaxed);
     producers.join_all().await;
     let sent = workload.sent.load(Ordering::Relaxed);
-    eventually("everything is consumed or given up", DRAIN, async || {
+    eventually("every message is consumed or dead-lettered", DRAIN, async || {
         while let Some(ended) = consumers.try_join_next() {
-            ended.expect("consumers find nothing wrong");
+            ended.expect("the consumer succeeds");
         }
-        let left = workload.checker().left.len();
-        if left == sent { Ok(()) } else { Err(format!("{left} of {sent}")) }
+        let settled = workload.checker().settled.len();
+        if settled == sent { Ok(()) } else { Err(format!("{settled} of {sent}")) }
     })
     .await;
 
-    let mut dead: BTreeMap<Name, usize> = BTreeMap::new();
-    let expected: BTreeSet<Name> =
-        workload.checker().left.iter().copied().filter(|name| is_poisoned(*name)).collect();
-    let mut undertaker = Client::new(&cluster, "undertaker");
+    let mut dead: BTreeMap<MessageKey, usize> = BTreeMap::new();
+    let expected: BTreeSet<MessageKey> =
+        workload.checker().settled.iter().copied().filter(|key| is_poisoned(*key)).collect();
+    let mut dlq_reader = Client::new(&cluster, "undertaker");
     eventually("the dead letters are read", DRAIN, async || {
-        let letters = undertaker.receive("undertaker", "%DLQ%audit", &AtomicBool::new(false)).await;
+        let letters = dlq_reader.receive("undertaker", "%DLQ%audit", &AtomicBool::new(false)).await;
         for letter in &letters {
-            *dead.entry(name_of(&letter.body)).or_default() += 1;
-            let system = letter.system_properties.as_ref().expect("it has properties");
-            let origin = system.dead_letter_queue.as_ref().expect("dead letters say whence");
+            *dead.entry(key_of(&letter.body)).or_default() += 1;
+            let system = letter.system_properties.as_ref().expect("system properties");
+            let origin = system.dead_letter_queue.as_ref().expect("a dead letter names its origin");
             assert_eq!((&*origin.topic, &origin.message_id), ("orders", &system.message_id));
         }
         let entries = letters.iter().map(entry_of).collect();
-        let _ = undertaker.rpc().ack("undertaker", "%DLQ%audit", entries).await;
+        let _ = dlq_reader.rpc().ack("undertaker", "%DLQ%audit", entries).await;
         if letters.is_empty() && dead.len() >= expected.len() {
             return Ok(());
         }
@@ -350,12 +350,12 @@ async fn order_and_dead_letters_survive_leaders() {
     .await;
     workload.finished.store(true, Ordering::Relaxed);
     while let Some(ended) = consumers.join_next().await {
-        ended.expect("consumers find nothing wrong");
+        ended.expect("the consumer succeeds");
     }
     assert_eq!(dead.keys().copied().collect::<BTreeSet<_>>(), expected);
-    assert!(dead.values().all(|count| *count == 1), "each of them once: {dead:?}");
+    assert!(dead.values().all(|count| *count == 1), "duplicate dead letters: {dead:?}");
     let checker = std::mem::take(&mut *workload.checker());
-    assert!(checker.repeats > 0, "leaders were killed, so something came again");
+    assert!(checker.redeliveries > 0, "the kills caused no redelivery");
     cluster.replicas_agree().await;
     cluster.finish().await;
 }

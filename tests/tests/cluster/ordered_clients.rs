@@ -1,6 +1,5 @@
-//! Unmodified official clients that keep order: producers of several languages share message
-//! groups' topics, consumers get each group in order, and a message that cannot be processed
-//! becomes a dead letter.
+//! Ordered messages with unmodified official clients: producers in several languages share a topic,
+//! consumers get each message group in order, and an unprocessable message becomes a dead letter.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,8 +24,8 @@ async fn set_up(groups: &[&str]) -> Cluster {
         accepts: vec![v2::MessageType::Fifo.into()],
     };
     let put = admin::PutTopicRequest { config: Some(config), ..Default::default() };
-    let answer = leader.rpc().admin().put_topic(put).await.expect("an answer").into_inner();
-    assert_eq!(answer.error, None);
+    let response = leader.rpc().admin().put_topic(put).await.expect("a response").into_inner();
+    assert_eq!(response.error, None);
     for group in groups {
         let config = admin::GroupConfig {
             group: (*group).to_owned(),
@@ -47,8 +46,8 @@ fn start(cluster: &Cluster, language: Language, mode: &str, options: &[(&str, &s
     Official::start(language, mode, cluster.scratch.path(), &all, &[], None)
 }
 
-/// First deliveries of each message group are in the order in which they were sent.
-fn in_order(client: &Official) {
+/// Asserts that the first deliveries of each message group are in send order.
+fn assert_in_order(client: &Official) {
     let mut last: BTreeMap<(String, usize), usize> = BTreeMap::new();
     for line in client.of("received") {
         let body = line.body.expect("it has one");
@@ -90,16 +89,16 @@ async fn official_clients_send_and_receive_in_order() {
         options.extend(poisoned.map(|body| ("fail-body", body)));
         let mut consumer = start(&cluster, language, mode, &options);
         consumer.done(TIMEOUT).await;
-        in_order(&consumer);
+        assert_in_order(&consumer);
         let Some(poisoned) = poisoned else { continue };
         let received = consumer.of("received");
         let tries = received.iter().filter(|line| line.body.as_deref() == Some(poisoned));
-        assert_eq!(tries.count(), 2, "{}: as often as the group's policy says", language.name());
-        let graves = format!("%DLQ%{group}");
-        let options = [("topic", graves.as_str()), ("group", "undertaker"), ("count", "1")];
-        let mut undertaker = start(&cluster, Language::Python, "simple", &options);
-        undertaker.done(TIMEOUT).await;
-        let dead = undertaker.of("received");
+        assert_eq!(tries.count(), 2, "{}: the group's max_attempts", language.name());
+        let dlq = format!("%DLQ%{group}");
+        let options = [("topic", dlq.as_str()), ("group", "undertaker"), ("count", "1")];
+        let mut dlq_reader = start(&cluster, Language::Python, "simple", &options);
+        dlq_reader.done(TIMEOUT).await;
+        let dead = dlq_reader.of("received");
         let bodies: Vec<_> = dead.iter().filter_map(|line| line.body.as_deref()).collect();
         assert_eq!(bodies, [poisoned]);
     }

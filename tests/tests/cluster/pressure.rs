@@ -13,19 +13,19 @@ use tests::{Cluster, Failure, Producer, Written};
 
 const MIB: u64 = 1 << 20;
 
-/// Send latencies of `count` messages sent `at_once` at a time, sorted.
-async fn latencies(producer: &Producer, count: usize, at_once: usize) -> Vec<Duration> {
+/// The sorted latencies of `count` sends, `concurrency` at a time.
+async fn latencies(producer: &Producer, count: usize, concurrency: usize) -> Vec<Duration> {
     let mut senders = tokio::task::JoinSet::new();
-    for _ in 0..at_once {
+    for _ in 0..concurrency {
         let producer = producer.clone();
         senders.spawn(async move {
-            let mut taken = Vec::new();
-            for _ in 0..count / at_once {
+            let mut samples = Vec::new();
+            for _ in 0..count / concurrency {
                 let start = Instant::now();
                 assert_eq!(producer.send_one().await, Fate::Done);
-                taken.push(start.elapsed());
+                samples.push(start.elapsed());
             }
-            taken
+            samples
         });
     }
     let mut all: Vec<Duration> = senders.join_all().await.into_iter().flatten().collect();
@@ -37,14 +37,12 @@ fn percentile(sorted: &[Duration], percent: usize) -> Duration {
     sorted[(sorted.len() - 1) * percent / 100]
 }
 
-/// Producers do not notice that a consumer group is offline behind a growing backlog, and the
-/// group catches up while sends go on.
 #[tokio::test(flavor = "multi_thread")]
-async fn offline_consumers_do_not_slow_producers_and_catch_up_while_sends_go_on() {
+async fn backlog_does_not_slow_producers_and_drains_under_load() {
     let cluster = Cluster::of(3).alone().start().await;
     cluster.topic("orders", 4).await;
     let producer = cluster.producer("orders").with_bodies_of(1024);
-    // The group exists, so that its position is kept while it is away.
+    // Create the group, so that it keeps its offsets while it is offline.
     cluster.producer("orders").send(10, 2).await;
     cluster.consumer("offline", "orders").receives_everything(DRAIN).await;
 
@@ -60,7 +58,7 @@ async fn offline_consumers_do_not_slow_producers_and_catch_up_while_sends_go_on(
         percentile(&empty, 50),
         percentile(&behind, 50)
     );
-    // Twice, and what the scheduler of a shared two-core machine adds to any p99.
+    // Allow twice the p99, plus the scheduling jitter of a shared two-core machine.
     tests::assert_timing!(
         after <= 2 * before + Duration::from_millis(25),
         "{before:?} became {after:?}"
@@ -92,21 +90,20 @@ async fn offline_consumers_do_not_slow_producers_and_catch_up_while_sends_go_on(
     consumers.join_all().await;
     let took = start.elapsed();
     stop.store(true, Ordering::Relaxed);
-    let meanwhile = sends.await.expect("the sender ends");
-    eprintln!("{backlog} messages drained in {took:?} while {meanwhile} were sent");
-    assert!(meanwhile > 0, "no send went through beside the consumers");
+    let sent_during_drain = sends.await.expect("the sender ends");
+    eprintln!("{backlog} messages drained in {took:?} while {sent_during_drain} were sent");
+    assert!(sent_during_drain > 0, "no send succeeded during the drain");
     tests::assert_timing!(
-        meanwhile > tests::scaled(5, 50),
-        "only {meanwhile} sends went through beside the consumers"
+        sent_during_drain > tests::scaled(5, 50),
+        "only {sent_during_drain} sends succeeded during the drain"
     );
     cluster.finish_with_everything_received("orders", &["offline"]).await;
 }
 
-/// A burst far above what the disks take: a bounded part is taken, the rest is told to come again
-/// before anything was done for it; memory stays bounded, nobody is elected, and afterwards all is
-/// as before.
+/// A bounded part of a burst far above disk throughput is accepted, and the rest is refused as
+/// retryable. Memory stays bounded, no election occurs, and service is normal afterwards.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_overload_is_refused_early_and_leaves_no_trace() {
+async fn overload_is_refused_early_with_bounded_memory() {
     const BOUND: u64 = 8 * MIB;
     const BODY: usize = 256 << 10;
     let bound = format!("{}MiB", BOUND / MIB);
@@ -155,14 +152,14 @@ async fn an_overload_is_refused_early_and_leaves_no_trace() {
         peak / MIB
     );
     assert!(refused > 0, "the burst was no overload");
-    assert!(refused < 1024, "nothing was taken at all");
-    // In progress per bound: the request, the entry, what is on its way to two followers, and the
-    // transport's buffers; and the part of the log that is served from memory.
+    assert!(refused < 1024, "no send was accepted");
+    // Each admitted byte is held in the request, the entry, the appends to two followers and the
+    // transport's buffers. The constant covers the cached part of the log.
     let growth = peak.saturating_sub(resident);
     assert!(growth < 16 * BOUND + 128 * MIB, "memory grew by {} MiB", growth / MIB);
 
     let (same, after) = cluster.leader().await;
-    assert_eq!((same.id, after.term), (leader.id, before.term), "an overload elects nobody");
+    assert_eq!((same.id, after.term), (leader.id, before.term), "an overload causes no election");
     let small = cluster.producer("orders");
     assert_eq!(small.send(500, 16).await, 500, "full service afterwards");
     cluster.finish_with_everything_received("orders", &["audit"]).await;
@@ -177,7 +174,7 @@ async fn watch_memory(node: Arc<Node>, peak: Arc<AtomicU64>) {
     }
 }
 
-/// Each replica writes each body once: the log is the store.
+/// Each replica writes each body once, because the log is also the message store.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_writes_hardly_more_than_the_bodies() {
     const BODY: usize = 1024;
@@ -190,7 +187,7 @@ async fn a_replica_writes_hardly_more_than_the_bodies() {
     let start = Instant::now();
     producer.send_batches(count, 64, 8).await;
     let took = start.elapsed();
-    let what = format!("1 KiB, batches of 64, 3 replicas, sync flush, {took:?}");
-    written.holds_each_body_once(&what, (count * BODY) as u64).await;
+    let label = format!("1 KiB, batches of 64, 3 replicas, sync flush, {took:?}");
+    written.holds_each_body_once(&label, (count * BODY) as u64).await;
     cluster.finish().await;
 }

@@ -1,4 +1,4 @@
-//! Pulling, offsets, sharing of queues, resets, queries, and counts, on a cluster whose leader dies.
+//! Pulls, offsets, queue assignment, resets, queries and backlog counts, across leader kills.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -24,7 +24,7 @@ use tests::{Cluster, Producer, eventually, puller};
 const ILLEGAL_OFFSET: i32 = 40019;
 const OFFSET_NOT_FOUND: i32 = 40404;
 const NO_WAIT: Duration = Duration::ZERO;
-/// How soon those who share queues hear of a join or a leave.
+/// Time for the queue assignment to reflect a join or a leave.
 const REBALANCE: Duration = Duration::from_secs(1);
 
 async fn queue(cluster: &Cluster, topic: &str, id: i32) -> v2::MessageQueue {
@@ -33,7 +33,6 @@ async fn queue(cluster: &Cluster, topic: &str, id: i32) -> v2::MessageQueue {
     route.into_iter().find(|queue| queue.id == id).expect("the topic has the queue")
 }
 
-/// Everything of a queue from an offset on.
 async fn pull_all(rpc: &Rpc, group: &str, queue: &v2::MessageQueue) -> Vec<v2::Message> {
     let (mut all, mut next) = (Vec::new(), 0);
     loop {
@@ -46,23 +45,22 @@ async fn pull_all(rpc: &Rpc, group: &str, queue: &v2::MessageQueue) -> Vec<v2::M
     }
 }
 
-/// Sends so many messages, in turn to each queue. All must be acknowledged.
+/// Sends `count` messages round-robin over the queues. All must be acknowledged.
 async fn spread(producer: &Producer, count: usize, queues: i32) {
     for turn in (0..queues).cycle().take(count) {
         let (number, mut message) = producer.next_message();
-        let system = message.system_properties.as_mut().expect("they have");
+        let system = message.system_properties.as_mut().expect("system properties");
         system.queue_id = turn;
-        producer.attempt(number, &message).await.expect("no fault now");
+        producer.attempt(number, &message).await.expect("no fault is active");
     }
 }
 
 fn id(message: &v2::Message) -> String {
-    message.system_properties.as_ref().expect("they have").message_id.clone()
+    message.system_properties.as_ref().expect("system properties").message_id.clone()
 }
 
-/// What is committed never goes back, whatever happens to the leader, and is never lost.
 #[tokio::test(flavor = "multi_thread")]
-async fn committed_offsets_survive_the_leader_and_never_go_back() {
+async fn committed_offsets_survive_failover_and_never_decrease() {
     let mut random = StdRng::seed_from_u64(seed("committed offsets"));
     let cluster = Cluster::of(3).start().await;
     cluster.topic("orders", 1).await;
@@ -77,19 +75,19 @@ async fn committed_offsets_survive_the_leader_and_never_go_back() {
         let done = Arc::clone(&acknowledged);
         let committer = tokio::spawn(async move {
             for offset in (round - 1) * 100 + 1..=round * 100 {
-                let at = usize::try_from(offset).expect("small") % task_points.len();
+                let at = usize::try_from(offset).expect("in range") % task_points.len();
                 let rpc = Rpc::new(task_points[at]);
                 if rpc.update_offset("audit", &task_queue, offset).await.is_ok() {
                     done.fetch_max(offset, Ordering::SeqCst);
                 }
-                // A late commit of the past changes nothing.
+                // A stale commit has no effect.
                 let _ = rpc.update_offset("audit", &task_queue, offset / 2).await;
             }
         });
         tokio::time::sleep(Duration::from_millis(random.random_range(5..150))).await;
         old.kill();
         let mut lowest = 0;
-        eventually("a new leader answers", ELECTION, async || {
+        eventually("a new leader responds", ELECTION, async || {
             let known = acknowledged.load(Ordering::SeqCst);
             let rpc = Rpc::new(points[0]);
             let now = rpc.get_offset("audit", &queue).await.map_err(|e| format!("{e:?}"))?;
@@ -105,36 +103,36 @@ async fn committed_offsets_survive_the_leader_and_never_go_back() {
     }
     let rpc = Rpc::new(points[0]);
     let known = acknowledged.load(Ordering::SeqCst);
-    assert!(known > 250, "most commits get through: {known}");
-    assert!(rpc.get_offset("audit", &queue).await.expect("an answer") >= known);
-    let nobody = rpc.get_offset("nobody", &queue).await.expect_err("it has none");
-    assert_eq!(nobody.code(), OFFSET_NOT_FOUND);
+    assert!(known > 250, "most commits succeed: {known}");
+    assert!(rpc.get_offset("audit", &queue).await.expect("a response") >= known);
+    let unknown_group = rpc.get_offset("nobody", &queue).await.expect_err("it has none");
+    assert_eq!(unknown_group.code(), OFFSET_NOT_FOUND);
     cluster.finish().await;
 }
 
 async fn committed(rpc: &Rpc, group: &str, topic: &str) -> Option<Vec<u64>> {
     let request = GroupProgressRequest { group: group.into(), topic: topic.into() };
-    let answer = rpc.admin().group_progress(request).await.ok()?.into_inner();
-    let offsets = answer.queues.iter().map(|queue| queue.committed_offset).collect();
-    answer.error.is_none().then_some(offsets)
+    let response = rpc.admin().group_progress(request).await.ok()?.into_inner();
+    let offsets = response.queues.iter().map(|queue| queue.committed_offset).collect();
+    response.error.is_none().then_some(offsets)
 }
 
-/// A reset moves all queues or none, also when the leader dies over it while producers send.
+/// A reset moves all queues or none, even if the leader is killed during it while producers send.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reset_is_all_or_nothing() {
+async fn offset_reset_is_atomic() {
     let mut random = StdRng::seed_from_u64(seed("reset"));
     let cluster = Cluster::of(3).start().await;
     cluster.topic("orders", 8).await;
     spread(&cluster.producer("orders"), 80, 8).await;
     cluster.consumer("audit", "orders").receives_everything(DRAIN).await;
     let points = cluster.access_points();
-    // The reset may be asked of the very node that is killed; the offsets are not.
-    let lives = Rpc::new(cluster.nameservers[0].address);
+    // The reset may go to the node that is killed, so offsets are read through the NameServer.
+    let nameserver = Rpc::new(cluster.nameservers[0].address);
 
     for round in 0..4 {
         let rpc = Rpc::new(points[round % points.len()]);
         let before = eventually("the group's offsets", ELECTION, async || {
-            committed(&lives, "audit", "orders").await.ok_or_else(|| "no answer".to_owned())
+            committed(&nameserver, "audit", "orders").await.ok_or_else(|| "no response".to_owned())
         })
         .await;
         let (old, status) = cluster.leader().await;
@@ -156,11 +154,11 @@ async fn a_reset_is_all_or_nothing() {
             to: Some(to),
             ..Default::default()
         };
-        let answer = rpc.admin().reset_offsets(request).await.map(tonic::Response::into_inner);
+        let response = rpc.admin().reset_offsets(request).await.map(tonic::Response::into_inner);
         killer.await.expect("the leader is killed");
         cluster.leader_after(status.term).await;
         let after = eventually("the group's offsets", ELECTION, async || {
-            committed(&lives, "audit", "orders").await.ok_or_else(|| "no answer".to_owned())
+            committed(&nameserver, "audit", "orders").await.ok_or_else(|| "no response".to_owned())
         })
         .await;
         let unmoved = after == before;
@@ -169,12 +167,12 @@ async fn a_reset_is_all_or_nothing() {
             _ => after.iter().zip(&before).all(|(after, before)| after > before),
         };
         assert!(unmoved || moved, "{before:?} became {after:?}");
-        if let Ok(answer) = answer
-            && answer.error.is_none()
+        if let Ok(response) = response
+            && response.error.is_none()
         {
             assert!(moved, "the reset was acknowledged: {after:?}");
-            let told: Vec<_> = answer.queues.iter().map(|queue| queue.to_offset).collect();
-            assert_eq!(told, after);
+            let reported: Vec<_> = response.queues.iter().map(|queue| queue.to_offset).collect();
+            assert_eq!(reported, after);
         }
         old.start();
         load.await.expect("sends end");
@@ -183,16 +181,16 @@ async fn a_reset_is_all_or_nothing() {
     cluster.finish().await;
 }
 
-/// A running consumer hears of a reset, and what it had in hand does not undo it.
+/// A running consumer is notified of a reset, and its stale commit does not undo it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_consumer_that_pulls_follows_a_reset() {
+async fn pull_consumer_follows_an_offset_reset() {
     let cluster = Cluster::of(3).start().await;
     cluster.topic("orders", 1).await;
     cluster.producer("orders").send(50, 16).await;
     let queue = queue(&cluster, "orders", 0).await;
     let rpc = Rpc::new(cluster.followers().await[0].addresses.client);
     rpc.update_offset("audit", &queue, 50).await.expect("commits");
-    // A pull that waits at the end of the queue is told too.
+    // A long poll at the end of the queue is notified too.
     let waiting = {
         let (rpc, queue) = (rpc.clone(), queue.clone());
         tokio::spawn(async move { rpc.pull("audit", &queue, 50, Duration::from_secs(15)).await })
@@ -204,24 +202,25 @@ async fn a_consumer_that_pulls_follows_a_reset() {
         to: Some(To::Offset(20)),
         ..Default::default()
     };
-    let answer = rpc.admin().reset_offsets(request).await.expect("an answer").into_inner();
-    assert_eq!((answer.error, answer.queues[0].to_offset), (None, 20));
-    let told = waiting.await.expect("ends").expect_err("the group is elsewhere");
-    assert_eq!(told.code(), ILLEGAL_OFFSET);
-    let late = rpc.update_offset("audit", &queue, 50).await.expect_err("of before the reset");
+    let response = rpc.admin().reset_offsets(request).await.expect("a response").into_inner();
+    assert_eq!((response.error, response.queues[0].to_offset), (None, 20));
+    let error = waiting.await.expect("ends").expect_err("the offset was reset");
+    assert_eq!(error.code(), ILLEGAL_OFFSET);
+    let late =
+        rpc.update_offset("audit", &queue, 50).await.expect_err("the commit predates the reset");
     assert_eq!(late.code(), ILLEGAL_OFFSET);
-    let from = rpc.get_offset("audit", &queue).await.expect("an answer");
+    let from = rpc.get_offset("audit", &queue).await.expect("a response");
     assert_eq!(from, 20);
     let (messages, next) = rpc.pull("audit", &queue, from, NO_WAIT).await.expect("pulls");
     assert_eq!((messages.len(), next), (30, 50));
-    rpc.update_offset("audit", &queue, 35).await.expect("commits count again");
+    rpc.update_offset("audit", &queue, 35).await.expect("commits are accepted again");
     assert_eq!(rpc.get_offset("audit", &queue).await, Ok(35));
     cluster.finish().await;
 }
 
-/// Who broadcasts pulls by himself: every client reads everything, and nobody moves the group.
+/// Broadcasting clients pull with local offsets, and commit nothing for the consumer group.
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_that_keep_their_own_offsets_each_read_everything() {
+async fn broadcasting_clients_each_read_all_messages() {
     let cluster = Cluster::of(3).start().await;
     cluster.topic("orders", 2).await;
     spread(&cluster.producer("orders"), 200, 2).await;
@@ -233,12 +232,12 @@ async fn clients_that_keep_their_own_offsets_each_read_everything() {
             seen.extend(pull_all(&rpc, "everybody", queue).await.iter().map(id));
         }
         assert_eq!(seen.len(), 200);
-        assert!(rpc.get_offset("everybody", &queues[0]).await.is_err(), "nobody committed");
+        assert!(rpc.get_offset("everybody", &queues[0]).await.is_err(), "no offset is committed");
     }
-    // A pull that waits at a follower gets the next message at once.
+    // A long poll at a follower returns the next message immediately.
     let follower = Rpc::new(cluster.followers().await[0].addresses.client);
     let end = pull_all(&follower, "everybody", &queues[0]).await.len();
-    let end = i64::try_from(end).expect("small");
+    let end = i64::try_from(end).expect("in range");
     let waiting = {
         let (rpc, queue) = (follower.clone(), queues[0].clone());
         tokio::spawn(async move { rpc.pull("g", &queue, end, Duration::from_secs(15)).await })
@@ -249,16 +248,15 @@ async fn clients_that_keep_their_own_offsets_each_read_everything() {
     cluster.finish().await;
 }
 
-async fn share(rpc: &Rpc) -> Result<BTreeSet<i32>, String> {
+async fn assigned(rpc: &Rpc) -> Result<BTreeSet<i32>, String> {
     let assignments =
         rpc.query_assignment("orders", "audit").await.map_err(|e| format!("{e:?}"))?;
     Ok(assignments.iter().map(|a| a.message_queue.as_ref().expect("one").id).collect())
 }
 
-/// Those who say that they pull share the queues; a join and a leave show within a second, and a
-/// leader's death does not change who has what for long.
+/// A join or a leave takes effect within a second, and a failover disturbs that only briefly.
 #[tokio::test(flavor = "multi_thread")]
-async fn queues_are_shared_among_those_who_pull() {
+async fn queues_are_assigned_among_pull_consumers() {
     let cluster = Cluster::of(3).start().await;
     cluster.topic("orders", 4).await;
     let points = cluster.access_points();
@@ -271,67 +269,68 @@ async fn queues_are_shared_among_those_who_pull() {
     };
 
     let _stream = first.telemetry(puller("audit", &["orders".to_owned()])).await.expect("settings");
-    eventually("alone it has all", time_limit(REBALANCE), async || is(&all, share(&first).await?))
-        .await;
-    let _other = second.telemetry(puller("audit", &["orders".to_owned()])).await.expect("settings");
-    eventually("both have a half", time_limit(REBALANCE), async || {
-        is(&halves.0, share(&first).await?)?;
-        is(&halves.1, share(&second).await?)
+    eventually("one member has all", time_limit(REBALANCE), async || {
+        is(&all, assigned(&first).await?)
     })
     .await;
-    assert_eq!(share(&push).await, Ok(BTreeSet::from([-1])), "others get what they always did");
+    let _other = second.telemetry(puller("audit", &["orders".to_owned()])).await.expect("settings");
+    eventually("each member has half of the queues", time_limit(REBALANCE), async || {
+        is(&halves.0, assigned(&first).await?)?;
+        is(&halves.1, assigned(&second).await?)
+    })
+    .await;
+    assert_eq!(assigned(&push).await, Ok(BTreeSet::from([-1])), "other clients get queue -1");
 
     let (old, status) = cluster.leader().await;
     if !points[..2].contains(&old.addresses.client) {
         old.kill();
         cluster.leader_after(status.term).await;
-        eventually("still both have a half", ELECTION, async || {
-            is(&halves.0, share(&first).await?)?;
-            is(&halves.1, share(&second).await?)
+        eventually("the assignment survives the failover", ELECTION, async || {
+            is(&halves.0, assigned(&first).await?)?;
+            is(&halves.1, assigned(&second).await?)
         })
         .await;
         old.start();
         cluster.leader().await;
     }
 
-    first.notify_client_termination(Some("audit")).await.expect("an answer");
-    eventually("the one that is left has all", time_limit(REBALANCE), async || {
-        is(&all, share(&second).await?)
+    first.notify_client_termination(Some("audit")).await.expect("a response");
+    eventually("the remaining member has all queues", time_limit(REBALANCE), async || {
+        is(&all, assigned(&second).await?)
     })
     .await;
     cluster.finish().await;
 }
 
-/// A member that crashes says nothing. It keeps its share for as long as it may only be slow, whoever leads
-/// meanwhile, and then the others have it.
+/// A crashed member keeps its queues until its session times out, even across a failover.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_share_of_a_member_that_crashed_goes_to_the_others() {
+async fn queues_of_a_crashed_member_are_reassigned_after_its_session() {
     /// Three heartbeats of the official clients.
     const SESSION: Duration = Duration::from_secs(30);
-    /// Access points tell leaders that often whom they have heard of.
+    /// The interval at which access points report their clients to leaders.
     const REPORT_INTERVAL: Duration = Duration::from_secs(5);
     let cluster = Cluster::of(1).start().await;
     cluster.topic("orders", 4).await;
     let point = cluster.nameservers[0].address;
-    let (crashes, stays) = (Rpc::with_id(point, "a"), Rpc::with_id(point, "b"));
+    let (crashing, alive) = (Rpc::with_id(point, "a"), Rpc::with_id(point, "b"));
     let stream =
-        crashes.telemetry(puller("audit", &["orders".to_owned()])).await.expect("settings");
-    let _other = stays.telemetry(puller("audit", &["orders".to_owned()])).await.expect("settings");
+        crashing.telemetry(puller("audit", &["orders".to_owned()])).await.expect("settings");
+    let _other = alive.telemetry(puller("audit", &["orders".to_owned()])).await.expect("settings");
     let has = async |wanted: &[i32]| {
-        let found = share(&stays).await?;
+        let found = assigned(&alive).await?;
         if found.iter().eq(wanted) { Ok(()) } else { Err(format!("{found:?}")) }
     };
-    eventually("it has a half", ELECTION, async || has(&[2, 3]).await).await;
-    drop((stream, crashes));
+    eventually("it has half of the queues", ELECTION, async || has(&[2, 3]).await).await;
+    drop((stream, crashing));
     let start = Instant::now();
-    // Who leads anew is told of everybody, and may take nobody for alive who was silent before.
+    // A new leader gets a report of all members, which must not restart their sessions.
     tokio::time::sleep(SESSION / 2).await;
     let (leader, _) = cluster.leader().await;
     leader.kill();
     leader.start();
     while start.elapsed() < SESSION - REBALANCE {
-        // While nobody leads there is no answer.
-        if let Ok(found) = share(&stays).await
+        // Queries fail while there is no leader.
+        if let Ok(found) = assigned(&alive).await
             && start.elapsed() < SESSION - REBALANCE
         {
             assert!(found.iter().eq(&[2, 3]), "{found:?} after {:?}", start.elapsed());
@@ -339,11 +338,11 @@ async fn the_share_of_a_member_that_crashed_goes_to_the_others() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let left = (SESSION + REPORT_INTERVAL + REBALANCE).saturating_sub(start.elapsed());
-    eventually("it has all", time_limit(left), async || has(&[0, 1, 2, 3]).await).await;
+    eventually("it has all queues", time_limit(left), async || has(&[0, 1, 2, 3]).await).await;
     cluster.finish().await;
 }
 
-/// At random moments, the counts of a group are those of counting messages one by one.
+/// At random moments, a group's backlog counts equal those that the test tracks.
 #[tokio::test(flavor = "multi_thread")]
 async fn backlogs_are_exact_at_any_moment() {
     let mut random = StdRng::seed_from_u64(seed("backlogs"));
@@ -379,13 +378,14 @@ async fn backlogs_are_exact_at_any_moment() {
         }
         let rpc = Rpc::new(cluster.access_points()[round % 3]);
         let request = GroupProgressRequest { group: "audit".into(), topic: "orders".into() };
-        let answer = rpc.admin().group_progress(request).await.expect("an answer").into_inner();
-        assert_eq!(answer.error, None);
-        let sum =
-            |count: fn(&admin::QueueProgress) -> u64| answer.queues.iter().map(count).sum::<u64>();
+        let response = rpc.admin().group_progress(request).await.expect("a response").into_inner();
+        assert_eq!(response.error, None);
+        let sum = |count: fn(&admin::QueueProgress) -> u64| {
+            response.queues.iter().map(count).sum::<u64>()
+        };
         let counts = (sum(|q| q.ready), sum(|q| q.lasting));
         assert_eq!(counts, ((sent - delivered) as u64, held.len() as u64), "round {round}");
-        for queue in &answer.queues {
+        for queue in &response.queues {
             let of_queue = held.iter().filter(|d| d.place.queue.id == queue.queue_id).count();
             assert_eq!(queue.lasting, of_queue as u64, "{queue:?}");
         }
@@ -403,7 +403,7 @@ fn keyed(number: usize, key: &str) -> v2::Message {
             keys: vec![key.to_owned(), "all".to_owned()],
             tag: Some(if number.is_multiple_of(2) { "even" } else { "odd" }.to_owned()),
             born_host: "test".into(),
-            queue_id: i32::try_from(number % 2).expect("small"),
+            queue_id: i32::try_from(number % 2).expect("in range"),
             ..Default::default()
         })),
         body: format!("body {number}").into(),
@@ -419,13 +419,12 @@ async fn found(rpc: &Rpc, by: By, from_ms: u64, until_ms: u64) -> Vec<admin::Sto
         until_ms,
         ..Default::default()
     };
-    let answer = rpc.admin().query_messages(request).await.expect("an answer").into_inner();
-    assert_eq!((answer.error, answer.truncated), (None, false));
-    answer.messages
+    let response = rpc.admin().query_messages(request).await.expect("a response").into_inner();
+    assert_eq!((response.error, response.truncated), (None, false));
+    response.messages
 }
 
-/// Messages are found by id, key, time and place, at any node and after the leader's death, and
-/// what became of them is known.
+/// Queries by id, key, time and offset after a failover, and tracks the consumption state.
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_are_found_and_tracked() {
     let cluster = Cluster::of(3).start().await;
@@ -442,31 +441,32 @@ async fn messages_are_found_and_tracked() {
 
     let by_id = found(&rpc, By::MessageId("id-7".into()), 0, 0).await;
     assert_eq!(by_id.len(), 1);
-    let place = &by_id[0];
-    assert_eq!(place.message.as_ref().map(|m| m.body.clone()), Some("body 7".into()));
-    assert!(found(&rpc, By::MessageId("all".into()), 0, 0).await.is_empty(), "a key is no id");
+    let stored = &by_id[0];
+    assert_eq!(stored.message.as_ref().map(|m| m.body.clone()), Some("body 7".into()));
+    assert!(found(&rpc, By::MessageId("all".into()), 0, 0).await.is_empty(), "a key is not an id");
     let by_key = found(&rpc, By::Key("customer-3".into()), 0, 0).await;
     assert_eq!(by_key.len(), 10);
     assert!(by_key.is_sorted_by(|a, b| a.stored_ms >= b.stored_ms), "the latest first");
-    assert!(found(&rpc, By::Key("id-7".into()), 0, 0).await.is_empty(), "an id is no key");
+    assert!(found(&rpc, By::Key("id-7".into()), 0, 0).await.is_empty(), "an id is not a key");
     assert_eq!(found(&rpc, By::Key("all".into()), 0, 0).await.len(), 40);
-    let some = found(&rpc, By::Key("all".into()), place.stored_ms, place.stored_ms + 1).await;
-    assert!(some.iter().any(|m| m.offset == place.offset && m.queue_id == place.queue_id));
-    assert!(some.iter().all(|m| m.stored_ms == place.stored_ms));
-    let by_time = found(&rpc, By::Any(QueueChoice { queue_id: Some(1) }), place.stored_ms, 0).await;
-    assert!(by_time.iter().all(|m| m.stored_ms >= place.stored_ms && m.queue_id == 1));
+    let some = found(&rpc, By::Key("all".into()), stored.stored_ms, stored.stored_ms + 1).await;
+    assert!(some.iter().any(|m| m.offset == stored.offset && m.queue_id == stored.queue_id));
+    assert!(some.iter().all(|m| m.stored_ms == stored.stored_ms));
+    let by_time =
+        found(&rpc, By::Any(QueueChoice { queue_id: Some(1) }), stored.stored_ms, 0).await;
+    assert!(by_time.iter().all(|m| m.stored_ms >= stored.stored_ms && m.queue_id == 1));
     assert_eq!(by_time.last().map(|m| m.offset), Some(19));
-    let at = QueuePlace { queue_id: place.queue_id, offset: place.offset };
-    assert_eq!(found(&rpc, By::Place(at), 0, 0).await[0].log_offset, place.log_offset);
+    let at = QueuePlace { queue_id: stored.queue_id, offset: stored.offset };
+    assert_eq!(found(&rpc, By::Place(at), 0, 0).await[0].log_offset, stored.log_offset);
 
     let group = admin::GroupConfig { group: "audit".into(), ..Default::default() };
     let put = rpc.admin().put_group(PutGroupRequest { config: Some(group) }).await;
-    assert_eq!(put.expect("an answer").into_inner().error, None);
+    assert_eq!(put.expect("a response").into_inner().error, None);
     let mut consumer = cluster.consumer("audit", "orders");
     let held = Mutex::new(Vec::new());
     eventually("everything is received", DRAIN, async || {
         let received = consumer.receive(BATCH, INVISIBLE, Duration::from_secs(5)).await;
-        let mut held = held.lock().expect("nobody panics");
+        let mut held = held.lock().expect("not poisoned");
         held.extend(received.map_err(|e| format!("{e:?}"))?);
         if held.len() == 40 { Ok(()) } else { Err(format!("{}", held.len())) }
     })
@@ -474,36 +474,35 @@ async fn messages_are_found_and_tracked() {
     let track = async |offset: u64| {
         let request = TrackMessageRequest {
             topic: "orders".into(),
-            broker_name: place.broker_name.clone(),
-            queue_id: place.queue_id,
+            broker_name: stored.broker_name.clone(),
+            queue_id: stored.queue_id,
             offset,
         };
-        let answer = rpc.admin().track_message(request).await.expect("an answer").into_inner();
-        assert_eq!(answer.error, None);
-        answer.tracks.into_iter().find(|t| t.group == "audit").expect("it consumes the topic")
+        let response = rpc.admin().track_message(request).await.expect("a response").into_inner();
+        assert_eq!(response.error, None);
+        response.tracks.into_iter().find(|t| t.group == "audit").expect("it consumes the topic")
     };
-    let held_now = track(place.offset).await;
+    let held_now = track(stored.offset).await;
     assert_eq!((held_now.state(), held_now.done_ms), (message_track::State::InFlight, 0));
-    let held = held.into_inner().expect("nobody panics");
+    let held = held.into_inner().expect("not poisoned");
     let one = held.iter().find(|delivery| delivery.id == "id-7").expect("it was received");
     let before = wall_now();
     consumer.ack(std::slice::from_ref(one)).await.expect("acks");
     let after = wall_now();
-    let consumed = track(place.offset).await;
+    let consumed = track(stored.offset).await;
     assert_eq!(consumed.state(), message_track::State::Consumed);
     let when = consumed.done_ms;
     assert!((before.0..=after.0).contains(&when), "{when} is not within {before} and {after}");
     let other = held.iter().find(|delivery| delivery.id == "id-9").expect("it was received");
-    assert_eq!(track(other.place.offset).await.done_ms, 0, "another one's end is not its own");
+    assert_eq!(track(other.place.offset).await.done_ms, 0, "this one is not acked");
     rpc.send(&[keyed(41, "late")], DEADLINE).await.expect("sends");
     assert_eq!(track(20).await.state(), message_track::State::NotConsumed);
     cluster.finish().await;
 }
 
-/// What a node says while it stops is true: a pull that is told of nothing means that nothing is
-/// there.
+/// A stopping node must not return an empty pull while the queue has messages.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pull_at_a_node_that_stops_gets_what_is_there() {
+async fn stopping_node_never_returns_a_false_empty_pull() {
     let cluster = Cluster::of(3).start().await;
     cluster.topic("orders", 1).await;
     cluster.producer("orders").send(8, 1).await;
@@ -515,23 +514,23 @@ async fn a_pull_at_a_node_that_stops_gets_what_is_there() {
         let (rpc, queue) = (Rpc::new(follower.addresses.client), queue.clone());
         let ended = Arc::clone(&ended);
         pulls.spawn(async move {
-            let mut answers = 0;
+            let mut responses = 0;
             while !ended.load(Ordering::Relaxed) {
                 match rpc.pull("audit", &queue, 0, NO_WAIT).await {
                     Ok((messages, _)) => {
-                        assert_eq!(messages.len(), 8, "after {answers} answers");
-                        answers += 1;
+                        assert_eq!(messages.len(), 8, "after {responses} responses");
+                        responses += 1;
                     }
                     Err(_) => tokio::time::sleep(Duration::from_millis(1)).await,
                 }
             }
-            answers
+            responses
         });
     }
     follower.stop().await;
     ended.store(true, Ordering::Relaxed);
-    let answers: usize = pulls.join_all().await.into_iter().sum();
-    assert!(0 < answers, "somebody asked");
+    let responses: usize = pulls.join_all().await.into_iter().sum();
+    assert!(0 < responses, "no pull succeeded");
     follower.start();
     cluster.finish().await;
 }

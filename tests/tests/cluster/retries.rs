@@ -12,10 +12,9 @@ const POLL: Duration = Duration::from_secs(2);
 /// Longer than the test.
 const INVISIBLE: Duration = Duration::from_secs(300);
 
-/// Every message is delivered twice, put into the dead-letter queue, read there, put back, and
-/// consumed: each replica writes its body once.
+/// Every message is delivered twice, dead-lettered, read as a dead letter, redriven and consumed.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_body_that_is_retried_and_given_up_is_written_once() {
+async fn retried_and_dead_lettered_body_is_written_once() {
     const BODY: usize = 64 << 10;
     const COUNT: usize = 600;
     let cluster = Cluster::of(tests::scaled(1, 3)).alone().start().await;
@@ -29,7 +28,7 @@ async fn a_body_that_is_retried_and_given_up_is_written_once() {
     let written = Written::by(&cluster).await;
     assert_eq!(cluster.producer("orders").with_bodies_of(BODY).send(COUNT, 8).await, COUNT);
 
-    let attempts = give_back_everything(&cluster, COUNT).await;
+    let attempts = release_all(&cluster, COUNT).await;
     assert_eq!(attempts.len(), COUNT);
     assert!(attempts.values().all(|seen| *seen == [1, 2]), "{attempts:?}");
     assert_eq!(consume(&cluster, "undertaker", "%DLQ%audit", COUNT).await, COUNT);
@@ -37,17 +36,17 @@ async fn a_body_that_is_retried_and_given_up_is_written_once() {
     let (leader, _) = cluster.leader().await;
     let redrive =
         admin::RedriveDeadLettersRequest { group: "audit".to_owned(), ..Default::default() };
-    let answer = leader.rpc().admin().redrive_dead_letters(redrive).await.expect("an answer");
-    assert_eq!(answer.into_inner().count, COUNT as u64);
+    let response = leader.rpc().admin().redrive_dead_letters(redrive).await.expect("a response");
+    assert_eq!(response.into_inner().count, COUNT as u64);
     assert_eq!(consume(&cluster, "audit", "orders", COUNT).await, COUNT);
 
-    let what = "64 KiB, delivered twice, given up, put back and consumed";
-    written.holds_each_body_once(what, (COUNT * BODY) as u64).await;
+    let label = "64 KiB, delivered twice, dead-lettered, redriven and consumed";
+    written.holds_each_body_once(label, (COUNT * BODY) as u64).await;
     cluster.finish().await;
 }
 
-/// Receives and gives back at once until nothing comes any more: the attempts of each message.
-async fn give_back_everything(cluster: &Cluster, count: usize) -> BTreeMap<String, Vec<u32>> {
+/// Receives and immediately releases messages until none is left. Returns each one's attempts.
+async fn release_all(cluster: &Cluster, count: usize) -> BTreeMap<String, Vec<u32>> {
     let mut consumer = cluster.consumer("audit", "orders");
     let (leader, _) = cluster.leader().await;
     let rpc = leader.rpc();
@@ -62,26 +61,25 @@ async fn give_back_everything(cluster: &Cluster, count: usize) -> BTreeMap<Strin
             let entry = delivery.entry();
             rpc.change_invisible_duration("audit", "orders", entry, Duration::ZERO)
                 .await
-                .expect("it is given back");
+                .expect("it is released");
         }
     }
-    // The next look finds that all have had their attempts, and moves them.
+    // The next receive finds their attempts exhausted, and dead-letters them.
     let rest = consumer.receive(BATCH, INVISIBLE, POLL).await.expect("a receive succeeds");
     assert_eq!(rest.len(), 0, "a third attempt");
     attempts
 }
 
-/// Receives and acknowledges this many.
 async fn consume(cluster: &Cluster, group: &str, topic: &str, count: usize) -> usize {
     let mut consumer = cluster.consumer(group, topic);
-    let (mut came, start) = (0, Instant::now());
-    while came < count && start.elapsed() < DRAIN {
+    let (mut received, start) = (0, Instant::now());
+    while received < count && start.elapsed() < DRAIN {
         let got = consumer.receive(BATCH, INVISIBLE, POLL).await.expect("a receive succeeds");
         assert!(got.iter().all(|delivery| delivery.message.is_some()), "a body was changed");
         if !got.is_empty() {
             consumer.ack(&got).await.expect("it is acknowledged");
         }
-        came += got.len();
+        received += got.len();
     }
-    came
+    received
 }

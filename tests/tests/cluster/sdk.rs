@@ -1,4 +1,4 @@
-//! The client SDK against a real group of three brokers, and across the death of its leader.
+//! The SDK against a group of three brokers, across leader kills.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -14,7 +14,6 @@ use raftmq_client::{
 use tests::cluster::{DRAIN, ELECTION};
 use tests::{Cluster, eventually, throughout};
 
-/// Sends of the longer tests.
 const SENDS: usize = 3000;
 const INVISIBLE: Duration = Duration::from_secs(30);
 
@@ -27,36 +26,35 @@ fn text(message: &MessageView) -> String {
     String::from_utf8_lossy(message.body()).into_owned()
 }
 
-/// [`eventually`], for whatever stands in the way.
+/// [`eventually`] for any error type.
 async fn wait<T, E: Debug>(
-    what: &str,
+    goal: &str,
     bound: Duration,
     condition: impl AsyncFn() -> Result<T, E>,
 ) -> T {
-    eventually(what, bound, async || condition().await.map_err(|error| format!("{error:?}"))).await
+    eventually(goal, bound, async || condition().await.map_err(|error| format!("{error:?}"))).await
 }
 
-/// What a listener got, and how often.
+/// The bodies that a listener received, with their delivery counts.
 #[derive(Clone, Default)]
-struct Got(Arc<Mutex<BTreeMap<String, u32>>>);
+struct Received(Arc<Mutex<BTreeMap<String, u32>>>);
 
-impl Got {
+impl Received {
     fn add(&self, text: String) {
-        *self.0.lock().expect("no holder panics").entry(text).or_default() += 1;
+        *self.0.lock().expect("not poisoned").entry(text).or_default() += 1;
     }
 
     fn texts(&self) -> BTreeSet<String> {
-        self.0.lock().expect("no holder panics").keys().cloned().collect()
+        self.0.lock().expect("not poisoned").keys().cloned().collect()
     }
 
     fn deliveries(&self) -> u32 {
-        self.0.lock().expect("no holder panics").values().sum()
+        self.0.lock().expect("not poisoned").values().sum()
     }
 }
 
-/// Keeps `listener` called with the messages of a topic.
-async fn listen(cluster: &Cluster, group: &str, topic: &str) -> (PushConsumer, Got) {
-    let got = Got::default();
+async fn listen(cluster: &Cluster, group: &str, topic: &str) -> (PushConsumer, Received) {
+    let got = Received::default();
     let add = got.clone();
     let consumer = PushConsumer::builder(config(cluster), group)
         .subscribe(topic, "*")
@@ -69,40 +67,40 @@ async fn listen(cluster: &Cluster, group: &str, topic: &str) -> (PushConsumer, G
     (consumer, got)
 }
 
-/// All messages of `orders`, which are so many, and their queues.
-async fn places(cluster: &Cluster, count: usize) -> BTreeMap<String, MessageQueue> {
-    let places: Arc<Mutex<BTreeMap<String, MessageQueue>>> = Arc::default();
-    let add = Arc::clone(&places);
+/// Consumes the `count` messages of `orders`, and returns the queue of each body.
+async fn queues_by_body(cluster: &Cluster, count: usize) -> BTreeMap<String, MessageQueue> {
+    let queues: Arc<Mutex<BTreeMap<String, MessageQueue>>> = Arc::default();
+    let add = Arc::clone(&queues);
     let consumer = PushConsumer::builder(config(cluster), "places").subscribe("orders", "*");
     let listening = consumer.listen(move |message| {
-        add.lock().expect("no holder panics").insert(text(&message), message.queue().clone());
+        add.lock().expect("not poisoned").insert(text(&message), message.queue().clone());
         async { ConsumeResult::Success }
     });
     let consumer = listening.await.expect("it starts");
     eventually("everything arrives", DRAIN, async || {
-        match places.lock().expect("no holder panics").len() {
-            there if there == count => Ok(()),
-            there => Err(format!("{there} of {count}")),
+        match queues.lock().expect("not poisoned").len() {
+            received_count if received_count == count => Ok(()),
+            received_count => Err(format!("{received_count} of {count}")),
         }
     })
     .await;
     assert!(consumer.close().await);
-    let places = places.lock().expect("no holder panics");
-    places.clone()
+    let queues = queues.lock().expect("not poisoned");
+    queues.clone()
 }
 
-/// A broker group that has answered slowly is left alone for a while, by a producer that minds.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_slow_group_is_left_alone_by_those_who_mind() {
-    /// Longer than what RocketMQ calls slow, shorter than what anybody calls dead.
+async fn latency_fault_tolerance_avoids_a_slow_broker_group() {
+    /// Above RocketMQ's threshold for slow, and below every timeout.
     const SLOW: Duration = Duration::from_millis(800);
     const NEXT: usize = 20;
     let cluster = Cluster::of(1).groups(2).start().await;
     cluster.topic("orders", 2).await;
     let slow = &cluster.groups[1].nodes[0];
-    for minds in [false, true] {
+    for avoids_slow in [false, true] {
         let producer = Producer::builder(config(&cluster)).topic("orders");
-        let producer = producer.latency_fault_tolerance(minds).build().await.expect("it starts");
+        let producer =
+            producer.latency_fault_tolerance(avoids_slow).build().await.expect("it starts");
         let send = async |body: String| {
             producer.send(Message::new("orders", body)).await.expect("stored");
         };
@@ -111,27 +109,27 @@ async fn a_slow_group_is_left_alone_by_those_who_mind() {
             tokio::time::sleep(SLOW).await;
             slow.resume();
         };
-        // As many as there are queues: they take turns.
+        // One send per queue, since queues are chosen round-robin.
         let sends =
-            futures::future::join_all((0..4).map(|n| send(format!("meanwhile {minds} {n}"))));
+            futures::future::join_all((0..4).map(|n| send(format!("meanwhile {avoids_slow} {n}"))));
         tokio::join!(sends, resume);
         for n in 0..NEXT {
-            send(format!("next {minds} {n}")).await;
+            send(format!("next {avoids_slow} {n}")).await;
         }
         producer.close().await;
     }
-    let places = places(&cluster, 2 * (4 + NEXT)).await;
+    let queues = queues_by_body(&cluster, 2 * (4 + NEXT)).await;
     let brokers = |prefix: &str| -> BTreeSet<String> {
-        let of = places.iter().filter(|(body, _)| body.starts_with(prefix));
+        let of = queues.iter().filter(|(body, _)| body.starts_with(prefix));
         of.map(|(_, queue)| queue.broker_name().to_owned()).collect()
     };
-    assert_eq!(brokers("meanwhile true").len(), 2, "both groups were asked");
-    assert_eq!(brokers("next false").len(), 2, "who does not mind goes on with both");
+    assert_eq!(brokers("meanwhile true").len(), 2, "both groups got sends");
+    assert_eq!(brokers("next false").len(), 2, "without the option both stay in use");
     assert_eq!(brokers("next true"), ["broker-a".to_owned()].into());
     cluster.finish().await;
 }
 
-/// Which queue a key has does not depend on who takes the message in.
+/// The queue of a key does not depend on how the message is sent.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_has_one_queue_among_those_of_all_groups() {
     const KEYS: usize = 16;
@@ -149,7 +147,7 @@ async fn a_key_has_one_queue_among_those_of_all_groups() {
         producer.close().await;
     }
     let mut queues: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for (body, queue) in places(&cluster, 2 * KEYS * EACH).await {
+    for (body, queue) in queues_by_body(&cluster, 2 * KEYS * EACH).await {
         let key = body.split(' ').next().expect("a key").to_owned();
         queues.entry(key).or_default().insert(queue.to_string());
     }
@@ -159,8 +157,7 @@ async fn a_key_has_one_queue_among_those_of_all_groups() {
     cluster.finish().await;
 }
 
-/// Every send that the SDK said is stored arrives, none fails, and what was acknowledged does not
-/// come again, although the leader dies in the middle: awaited and submitted sends alike.
+/// No awaited or submitted send fails, all are delivered, and none is redelivered after its ack.
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_lost_when_the_leader_dies() {
     let cluster = Cluster::of(3).nameservers(2).start().await;
@@ -172,16 +169,16 @@ async fn nothing_is_lost_when_the_leader_dies() {
     let submitting = {
         let producer = producer.clone();
         tokio::spawn(async move {
-            let mut sendings = Vec::new();
+            let mut pending = Vec::new();
             for n in 0..SENDS {
                 let message = Message::new("orders", format!("submitted-{n}"));
-                sendings.push(producer.submit(message).await.expect("there is room"));
+                pending.push(producer.submit(message).await.expect("submitted"));
                 if n % 50 == 0 {
                     tokio::time::sleep(Duration::from_millis(20)).await;
                 }
             }
-            for sending in sendings {
-                sending.await.expect("stored in the end");
+            for future in pending {
+                future.await.expect("stored after retries");
             }
         })
     };
@@ -191,7 +188,7 @@ async fn nothing_is_lost_when_the_leader_dies() {
             let (mut gap, mut last) = (Duration::ZERO, Instant::now());
             for n in 0..SENDS / 10 {
                 let message = Message::new("orders", format!("awaited-{n}"));
-                producer.send(message).await.expect("stored in the end");
+                producer.send(message).await.expect("stored after retries");
                 gap = gap.max(last.elapsed());
                 last = Instant::now();
                 tokio::time::sleep(Duration::from_millis(4)).await;
@@ -220,22 +217,24 @@ async fn nothing_is_lost_when_the_leader_dies() {
         if missing == 0 { Ok(()) } else { Err(missing) }
     })
     .await;
-    assert_eq!(got.texts(), expected, "nothing that nobody sent");
-    let deliveries = usize::try_from(got.deliveries()).expect("few");
+    assert_eq!(got.texts(), expected, "unexpected messages");
+    let deliveries = usize::try_from(got.deliveries()).expect("in range");
     eprintln!("{} deliveries of {} messages", deliveries, expected.len());
     producer.close().await;
     assert!(consumer.close().await, "no acknowledgement is lost");
-    wait("the group holds nothing", ELECTION, async || match cluster.in_flight("billing").await {
+    wait("no message is in flight", ELECTION, async || match cluster.in_flight("billing").await {
         Some(0) => Ok(()),
         other => Err(other),
     })
     .await;
 
-    // What was acknowledged is not delivered again to anybody of the group.
+    // Acked messages are not redelivered to a new member.
     let (late, again) = listen(&cluster, "billing", "orders").await;
-    throughout("nothing comes again", Duration::from_secs(2), async || match again.deliveries() {
-        0 => Ok(()),
-        _ => Err(format!("{:?}", again.texts())),
+    throughout("nothing is redelivered", Duration::from_secs(2), async || {
+        match again.deliveries() {
+            0 => Ok(()),
+            _ => Err(format!("{:?}", again.texts())),
+        }
     })
     .await;
     late.close().await;
@@ -243,9 +242,8 @@ async fn nothing_is_lost_when_the_leader_dies() {
     cluster.finish().await;
 }
 
-/// Ordered messages that were submitted in order are consumed in order, although the leader dies.
 #[tokio::test(flavor = "multi_thread")]
-async fn order_survives_the_leader() {
+async fn message_order_survives_a_leader_kill() {
     const GROUPS: usize = 10;
     const EACH: usize = 60;
     let cluster = Cluster::of(3).start().await;
@@ -258,15 +256,15 @@ async fn order_survives_the_leader() {
     let producer =
         Producer::builder(config(&cluster)).topic("steps").build().await.expect("it starts");
     let seen: Arc<Mutex<BTreeMap<String, Vec<usize>>>> = Arc::default();
-    let see = Arc::clone(&seen);
+    let recorder = Arc::clone(&seen);
     let consumer = PushConsumer::builder(config(&cluster), "clerk")
         .subscribe("steps", "*")
         .listen(move |message| {
             let group = message.message_group().expect("it is ordered").to_owned();
             let step = text(&message).parse().expect("a number");
-            let mut seen = see.lock().expect("no holder panics");
+            let mut seen = recorder.lock().expect("not poisoned");
             let steps = seen.entry(group).or_default();
-            // A repeated delivery is legal; a step that overtakes another is not.
+            // Duplicates are allowed, reordering is not.
             if !steps.contains(&step) {
                 steps.push(step);
             }
@@ -274,29 +272,29 @@ async fn order_survives_the_leader() {
         })
         .await
         .expect("it starts");
-    let mut sendings = Vec::new();
+    let mut pending = Vec::new();
     for step in 0..EACH {
         for group in 0..GROUPS {
             let message =
                 Message::new("steps", step.to_string()).message_group(format!("order-{group}"));
-            sendings.push(producer.submit(message).await.expect("there is room"));
+            pending.push(producer.submit(message).await.expect("submitted"));
         }
         if step == EACH / 2 {
             leader.kill();
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    for sending in sendings {
-        sending.await.expect("stored in the end");
+    for future in pending {
+        future.await.expect("stored after retries");
     }
     cluster.leader_after(status.term).await;
     wait("every step is done", DRAIN, async || {
-        let seen = seen.lock().expect("no holder panics");
+        let seen = seen.lock().expect("not poisoned");
         let count: usize = seen.values().map(Vec::len).sum();
         if count == GROUPS * EACH { Ok(()) } else { Err(count) }
     })
     .await;
-    for (group, steps) in &*seen.lock().expect("no holder panics") {
+    for (group, steps) in &*seen.lock().expect("not poisoned") {
         assert!(steps.is_sorted(), "{group}: {steps:?}");
     }
     assert!(consumer.close().await);
@@ -304,10 +302,10 @@ async fn order_survives_the_leader() {
     cluster.finish().await;
 }
 
-/// Delayed messages come when they are due and not before, a recalled one never; commits become
-/// visible, rollbacks never, and open transactions as the checker says. The leader dies in between.
+/// Delayed messages are never early, and recalled ones are never delivered. Commits become visible,
+/// rollbacks do not, and the checker resolves open transactions.
 #[tokio::test(flavor = "multi_thread")]
-async fn delays_and_transactions_survive_the_leader() {
+async fn delays_and_transactions_survive_a_leader_kill() {
     let cluster = Cluster::of(3).set("transaction.timeout", "1s").start().await;
     cluster.topic_of("later", 2, v2::MessageType::Delay).await;
     cluster.topic_of("transfers", 2, v2::MessageType::Transaction).await;
@@ -336,14 +334,14 @@ async fn delays_and_transactions_survive_the_leader() {
         producer.send_transactional(Message::new("transfers", body)).await.expect("stored")
     };
     let (commit, rollback) = (half("commit").await, half("rollback").await);
-    // Nobody ends these: the cluster asks.
+    // These stay open until a transaction check.
     let _open = (half("open, done").await, half("open, undone").await);
 
     let (leader, status) = cluster.leader().await;
     leader.kill();
     let handle = drop.recall_handle().expect("it is delayed");
     let recalled =
-        wait("a definite answer", ELECTION, async || producer.recall("later", handle).await).await;
+        wait("a definite outcome", ELECTION, async || producer.recall("later", handle).await).await;
     assert_eq!(recalled, drop.message_id());
     wait("committed", ELECTION, async || commit.commit().await).await;
     wait("rolled back", ELECTION, async || rollback.rollback().await).await;
@@ -351,7 +349,7 @@ async fn delays_and_transactions_survive_the_leader() {
 
     let (transfers, moved) = listen(&cluster, "bank", "transfers").await;
     let (later, arrived) = listen(&cluster, "diary", "later").await;
-    wait("the delayed message is there", DRAIN, async || match arrived.deliveries() {
+    wait("the delayed message is delivered", DRAIN, async || match arrived.deliveries() {
         0 => Err(()),
         _ => Ok(()),
     })
@@ -364,7 +362,7 @@ async fn delays_and_transactions_survive_the_leader() {
     })
     .await;
     let kept: BTreeSet<String> = ["keep".to_owned()].into();
-    throughout("and nothing else", Duration::from_secs(1), async || {
+    throughout("nothing else is delivered", Duration::from_secs(1), async || {
         let seen = (moved.texts(), arrived.texts());
         if seen == (expected.clone(), kept.clone()) { Ok(()) } else { Err(format!("{seen:?}")) }
     })
@@ -375,9 +373,9 @@ async fn delays_and_transactions_survive_the_leader() {
     cluster.finish().await;
 }
 
-/// Filters, acknowledgements and where a group begins, through one NameServer after the other.
+/// Also checks acks, and fails over from one NameServer to the other.
 #[tokio::test(flavor = "multi_thread")]
-async fn simple_consumers_choose_what_they_get() {
+async fn simple_consumers_honour_filters_and_start_positions() {
     let cluster = Cluster::of(1).nameservers(2).start().await;
     cluster.topic("orders", 2).await;
     let producer = Producer::builder(config(&cluster))
@@ -429,10 +427,10 @@ async fn simple_consumers_choose_what_they_get() {
     cluster.finish().await;
 }
 
-/// Members of a group that pull share the queues, go on from what was committed when the leader or
-/// one of them goes, and read everything; broadcasting clients read everything each.
+/// Pull consumers share the queues, and resume from committed offsets after the leader or a member
+/// is gone. Broadcasting consumers each read all messages.
 #[tokio::test(flavor = "multi_thread")]
-async fn pulling_goes_on_after_the_leader() {
+async fn pull_consumers_resume_after_a_leader_kill() {
     const MESSAGES: usize = 400;
     let cluster = Cluster::of(3).start().await;
     cluster.topic("audit", 4).await;
@@ -440,7 +438,7 @@ async fn pulling_goes_on_after_the_leader() {
         Producer::builder(config(&cluster)).topic("audit").build().await.expect("it starts");
     let send = async |from: usize| {
         for n in from..from + MESSAGES / 2 {
-            producer.send_one_way(Message::new("audit", n.to_string())).await.expect("room");
+            producer.send_one_way(Message::new("audit", n.to_string())).await.expect("submitted");
         }
         producer.flush().await;
     };
@@ -456,7 +454,7 @@ async fn pulling_goes_on_after_the_leader() {
         if apart && mine.len() == 2 && yours.len() == 2 { Ok(()) } else { Err((mine, yours)) }
     })
     .await;
-    let got = Got::default();
+    let got = Received::default();
     let read = async |consumer: &PullConsumer, until: usize| {
         let start = Instant::now();
         while got.texts().len() < until {
@@ -471,7 +469,7 @@ async fn pulling_goes_on_after_the_leader() {
     wait("committed", ELECTION, async || one.commit().await.and(other.commit().await)).await;
     leader.kill();
     cluster.leader_after(status.term).await;
-    // The other one gets everything that is left.
+    // The remaining member takes over all queues.
     one.close().await;
     send(MESSAGES / 2).await;
     read(&other, MESSAGES).await;

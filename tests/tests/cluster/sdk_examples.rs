@@ -13,12 +13,12 @@ use tokio::time::timeout;
 
 const EXAMPLES: [&str; 7] =
     ["produce", "consume", "pull", "delayed", "order_flow", "transfer", "peak"];
-/// The slowest of them works for five seconds.
-const BUDGET: Duration = Duration::from_secs(60);
+/// The slowest example runs for five seconds.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What `cargo test` has built beside the tests.
+/// The path of an example that `cargo test` built.
 fn program(example: &str) -> PathBuf {
-    let test = std::env::current_exe().expect("a process knows its program");
+    let test = std::env::current_exe().expect("the path of this binary");
     let program = test.ancestors().nth(2).expect("target/PROFILE/deps").join("examples");
     let program = program.join(example);
     assert!(program.exists(), "{example} is not built: run `cargo build --workspace --examples`");
@@ -27,8 +27,8 @@ fn program(example: &str) -> PathBuf {
 
 async fn run(example: &str, nameservers: &str) -> Output {
     let run = Command::new(program(example)).arg(nameservers).kill_on_drop(true).output();
-    let run = timeout(BUDGET, run).await;
-    run.unwrap_or_else(|_| panic!("{example} does not end")).expect("it starts")
+    let run = timeout(TIMEOUT, run).await;
+    run.unwrap_or_else(|_| panic!("{example} timed out")).expect("it starts")
 }
 
 fn sources() -> BTreeSet<String> {
@@ -38,7 +38,7 @@ fn sources() -> BTreeSet<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_example_runs_to_its_end_and_can_be_repeated() {
+async fn every_example_succeeds_twice() {
     assert_eq!(sources(), EXAMPLES.map(str::to_owned).into(), "every example is run");
     let cluster = Cluster::of(1).start().await;
     cluster.topic("orders", 4).await;
@@ -50,9 +50,12 @@ async fn every_example_runs_to_its_end_and_can_be_repeated() {
     let nameservers = cluster.nameservers[0].address.to_string();
     for example in EXAMPLES.into_iter().chain(EXAMPLES) {
         let output = run(example, &nameservers).await;
-        let (said, wrong) = (output.stdout, output.stderr);
-        let (said, wrong) = (String::from_utf8_lossy(&said), String::from_utf8_lossy(&wrong));
-        assert!(output.status.success() && said.ends_with("done\n"), "{example}: {said}{wrong}");
+        let (stdout, stderr) = (output.stdout, output.stderr);
+        let (stdout, stderr) = (String::from_utf8_lossy(&stdout), String::from_utf8_lossy(&stderr));
+        assert!(
+            output.status.success() && stdout.ends_with("done\n"),
+            "{example}: {stdout}{stderr}"
+        );
     }
     cluster.finish().await;
 }

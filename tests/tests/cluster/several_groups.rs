@@ -1,4 +1,4 @@
-//! A topic that lives in two broker groups, while one of them is gone.
+//! A topic in two broker groups, while one of them is down.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,33 +21,34 @@ const INVISIBLE: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// What was sent and consumed, by message group.
+/// Sends and deliveries, by message group.
 #[derive(Default)]
 struct OrderChecker {
-    /// Acknowledged sends; the next number.
+    /// The number of acknowledged sends, which is also the next sequence number.
     sent: BTreeMap<u32, u32>,
-    /// What became of sends that failed.
+    /// Failed sends, with their message group.
     failures: Vec<(u32, Failure)>,
-    /// The broker group that each message group came from.
-    placed: BTreeMap<u32, String>,
-    /// An ack was sent.
-    left: BTreeMap<u32, BTreeSet<u32>>,
+    /// The broker group that delivered each message group.
+    brokers: BTreeMap<u32, String>,
+    /// Messages for which an ack was sent.
+    acked_numbers: BTreeMap<u32, BTreeSet<u32>>,
 }
 
 impl OrderChecker {
-    /// Nothing overtakes in a message group, which stays where it is.
+    /// Asserts that each message group is in order and stays in one broker group.
     fn deliver(&mut self, batch: &[v2::Message]) {
         let mut before = BTreeSet::new();
         for message in batch {
-            let (group, number) = name_of(&message.body);
-            // An idle poll may be answered by another broker group than the one that was asked.
+            let (group, number) = key_of(&message.body);
+            // An idle poll may be served by another broker group than the requested one.
             let system = message.system_properties.as_ref().expect("system properties");
             let handle: proto::ReceiptHandle = system.receipt_handle().parse().expect("a handle");
             let broker = handle.broker.as_str();
-            let placed = self.placed.entry(group).or_insert_with(|| broker.to_owned());
-            assert_eq!(placed, broker, "message group {group} has moved");
-            let left = self.left.entry(group).or_default();
-            let missing = (0..number).find(|n| !left.contains(n) && !before.contains(&(group, *n)));
+            let first = self.brokers.entry(group).or_insert_with(|| broker.to_owned());
+            assert_eq!(first, broker, "message group {group} has moved");
+            let acked_numbers = self.acked_numbers.entry(group).or_default();
+            let missing =
+                (0..number).find(|n| !acked_numbers.contains(n) && !before.contains(&(group, *n)));
             assert_eq!(missing, None, "{group}-{number} overtook it");
             before.insert((group, number));
         }
@@ -58,17 +59,16 @@ impl OrderChecker {
     }
 
     fn consumed(&self, group: u32) -> usize {
-        self.left.get(&group).map_or(0, BTreeSet::len)
+        self.acked_numbers.get(&group).map_or(0, BTreeSet::len)
     }
 
-    /// The message groups that live in a broker group.
     fn of(&self, broker: &str) -> Vec<u32> {
-        let here = self.placed.iter().filter(|(_, placed)| *placed == broker);
+        let here = self.brokers.iter().filter(|(_, name)| *name == broker);
         here.map(|(group, _)| *group).collect()
     }
 }
 
-fn name_of(body: &[u8]) -> (u32, u32) {
+fn key_of(body: &[u8]) -> (u32, u32) {
     let text = str::from_utf8(body).expect("bodies are text");
     let (group, number) = text.split_once('-').expect("bodies are <group>-<number>");
     (group.parse().expect("a number"), number.parse().expect("a number"))
@@ -87,13 +87,13 @@ impl Workload {
     }
 }
 
-/// Sends the messages of one group, each until it is stored, through these access points.
+/// Sends the messages of one message group in order, retrying over the access points.
 async fn produce(rpcs: Vec<Rpc>, workload: Arc<Workload>, group: u32) {
     let mut at = 0;
     for number in 0.. {
         let id = Message::new(1000 + group, number);
         let mut message = normal_message(TOPIC, id, format!("{group}-{number}").into());
-        let system = message.system_properties.as_mut().expect("they are set");
+        let system = message.system_properties.as_mut().expect("system properties");
         system.message_type = v2::MessageType::Fifo.into();
         system.message_group = Some(format!("group-{group}"));
         loop {
@@ -115,7 +115,7 @@ async fn produce(rpcs: Vec<Rpc>, workload: Arc<Workload>, group: u32) {
     }
 }
 
-/// Consumes in order, asking one broker group.
+/// Consumes in order from one broker group.
 async fn consume(rpcs: Vec<Rpc>, workload: Arc<Workload>, broker: String) {
     let (mut at, mut calls) = (0, 0);
     while !workload.finished.load(Ordering::Relaxed) {
@@ -129,8 +129,8 @@ async fn consume(rpcs: Vec<Rpc>, workload: Arc<Workload>, broker: String) {
         calls += 1;
         workload.checker().deliver(&batch);
         for message in &batch {
-            let (group, number) = name_of(&message.body);
-            workload.checker().left.entry(group).or_default().insert(number);
+            let (group, number) = key_of(&message.body);
+            workload.checker().acked_numbers.entry(group).or_default().insert(number);
             while !acked(&rpcs[at % rpcs.len()], message).await {
                 at += 1;
                 tokio::time::sleep(PAUSE).await;
@@ -157,7 +157,7 @@ async fn receive(rpc: &Rpc, broker: &str, attempt: &str) -> Result<Vec<v2::Messa
     rpc.receive(request, POLL).await
 }
 
-/// Whether it is acknowledged, or comes again.
+/// Whether the ack has a final outcome: accepted, or too late so that the message is redelivered.
 async fn acked(rpc: &Rpc, message: &v2::Message) -> bool {
     let system = message.system_properties.clone().unwrap_or_default();
     let entry = v2::AckMessageEntry {
@@ -171,11 +171,11 @@ async fn acked(rpc: &Rpc, message: &v2::Message) -> bool {
         .is_ok_and(|entries| codes.contains(&entries[0].status.as_ref().map_or(0, |s| s.code)))
 }
 
-/// Waits until each of these message groups has that many more acknowledged sends.
-async fn all_go_on(workload: &Workload, groups: &[u32], more: u32) {
+/// Waits until each of these message groups has `more` further acknowledged sends.
+async fn wait_for_sends(workload: &Workload, groups: &[u32], more: u32) {
     let before: Vec<_> =
         groups.iter().map(|group| workload.checker().acknowledged(*group)).collect();
-    eventually("sends of these message groups go on", ELECTION, async || {
+    eventually("sends of these message groups continue", ELECTION, async || {
         let behind: Vec<_> = (groups.iter().zip(&before))
             .filter(|(group, before)| workload.checker().acknowledged(**group) < **before + more)
             .collect();
@@ -184,7 +184,7 @@ async fn all_go_on(workload: &Workload, groups: &[u32], more: u32) {
     .await;
 }
 
-fn not_done(failure: &Failure) -> bool {
+fn is_not_applied(failure: &Failure) -> bool {
     matches!(failure, Failure::NotDone { .. })
 }
 
@@ -198,17 +198,16 @@ async fn put_ordered_group(cluster: &Cluster) {
     cluster.consumer_group(config).await;
 }
 
-/// Message groups stay where they are whatever happens: while a broker group has no leader, sends of
-/// its message groups are not done, all others go on, and order holds throughout. That a NameServer
-/// starts anew meanwhile changes nothing.
+/// Message groups never move. While a broker group has no leader, sends to its message groups fail
+/// as retryable and all others succeed. A NameServer restart has no effect on this.
 #[tokio::test(flavor = "multi_thread")]
-async fn order_holds_while_leaders_and_a_whole_group_are_gone() {
+async fn order_holds_while_a_leader_or_a_broker_group_is_down() {
     let cluster = Cluster::of(3).groups(2).start().await;
     cluster.topic_of(TOPIC, 2, v2::MessageType::Fifo).await;
     put_ordered_group(&cluster).await;
     let workload = Arc::new(Workload::default());
     let rpcs = |name: &str| -> Vec<Rpc> {
-        // Nobody depends on a broker that is about to be killed for more than one attempt.
+        // With every access point available, a killed broker costs a client one attempt at most.
         cluster.access_points().into_iter().map(|a| Rpc::with_id(a, name)).collect()
     };
     let mut producers = tokio::task::JoinSet::new();
@@ -221,9 +220,9 @@ async fn order_holds_while_leaders_and_a_whole_group_are_gone() {
         consumers.spawn(consume(rpcs(&id), Arc::clone(&workload), group.name.clone()));
     }
     let all: Vec<u32> = (0..MESSAGE_GROUPS).collect();
-    all_go_on(&workload, &all, 5).await;
+    wait_for_sends(&workload, &all, 5).await;
     eventually("every message group was seen", ELECTION, async || {
-        let seen = workload.checker().placed.len();
+        let seen = workload.checker().brokers.len();
         if seen == all.len() { Ok(()) } else { Err(format!("{seen}")) }
     })
     .await;
@@ -233,49 +232,49 @@ async fn order_holds_while_leaders_and_a_whole_group_are_gone() {
 
     let (old, status) = cluster.groups[0].leader().await;
     old.kill();
-    all_go_on(&workload, &of_b, 5).await;
+    wait_for_sends(&workload, &of_b, 5).await;
     cluster.groups[0].leader_after(status.term).await;
-    all_go_on(&workload, &all, 5).await;
+    wait_for_sends(&workload, &all, 5).await;
     old.start();
 
     cluster.groups[1].kill();
-    // What was under way when it died may have been stored.
+    // Sends that were in flight at the kill may have been stored.
     tokio::time::sleep(DEADLINE).await;
     workload.checker().failures.clear();
     let stuck: Vec<_> = of_b.iter().map(|group| workload.checker().acknowledged(*group)).collect();
-    all_go_on(&workload, &of_a, 20).await;
+    wait_for_sends(&workload, &of_a, 20).await;
     cluster.nameservers[0].restart();
-    all_go_on(&workload, &of_a, 40).await;
-    // Each of them waits for a leader as long as it may, while the others go on.
-    eventually("sends of the dead group are given up", 2 * DEADLINE + ELECTION, async || {
+    wait_for_sends(&workload, &of_a, 40).await;
+    // Each of these sends waits for a leader until its deadline.
+    eventually("sends to the dead group fail", 2 * DEADLINE + ELECTION, async || {
         let checker = workload.checker();
         let tried = |group: &u32| {
-            let failed = |(of, failure): &(u32, Failure)| of == group && not_done(failure);
+            let failed = |(of, failure): &(u32, Failure)| of == group && is_not_applied(failure);
             checker.failures.iter().any(failed)
         };
         let waiting: Vec<_> = of_b.iter().filter(|group| !tried(group)).collect();
-        if waiting.is_empty() { Ok(()) } else { Err(format!("{waiting:?} are not")) }
+        if waiting.is_empty() { Ok(()) } else { Err(format!("{waiting:?} have not failed")) }
     })
     .await;
     let still: Vec<_> = of_b.iter().map(|group| workload.checker().acknowledged(*group)).collect();
-    assert_eq!(still, stuck, "no message group went elsewhere");
+    assert_eq!(still, stuck, "no message group moved");
     let failures = std::mem::take(&mut workload.checker().failures);
-    let untold: Vec<_> = failures
+    let unexpected: Vec<_> = failures
         .iter()
-        .filter(|(group, failure)| !of_b.contains(group) || !not_done(failure))
-        // A NameServer that is killed with a request takes the answer with it.
+        .filter(|(group, failure)| !of_b.contains(group) || !is_not_applied(failure))
+        // A request in flight at a killed NameServer gets no response.
         .filter(|(_, failure)| failure.code() >= 0)
         .collect();
-    assert!(untold.is_empty(), "only the dead group's sends fail, as not done: {untold:?}");
+    assert!(unexpected.is_empty(), "unexpected failures: {unexpected:?}");
 
     cluster.groups[1].start();
     cluster.groups[1].leader().await;
-    all_go_on(&workload, &all, 10).await;
+    wait_for_sends(&workload, &all, 10).await;
     workload.stop.store(true, Ordering::Relaxed);
     producers.join_all().await;
     eventually("everything is consumed", DRAIN, async || {
         while let Some(ended) = consumers.try_join_next() {
-            ended.expect("consumers find nothing wrong");
+            ended.expect("the consumer succeeds");
         }
         let checker = workload.checker();
         let missing: Vec<_> = all
@@ -288,7 +287,7 @@ async fn order_holds_while_leaders_and_a_whole_group_are_gone() {
     .await;
     workload.finished.store(true, Ordering::Relaxed);
     while let Some(ended) = consumers.join_next().await {
-        ended.expect("consumers find nothing wrong");
+        ended.expect("the consumer succeeds");
     }
     cluster.finish().await;
 }
@@ -299,10 +298,10 @@ async fn share(rpc: &Rpc) -> Result<BTreeSet<(String, i32)>, String> {
     Ok(assignments.into_iter().filter_map(|a| a.message_queue).map(queue).collect())
 }
 
-/// Consumers that pull share the queues of all groups: a join and a leave show within a second, and
-/// go on showing while the group is gone that is usually asked.
+/// A join or a leave changes the assignment within a second, also while the broker group that
+/// usually computes it is down.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_queues_of_all_groups_are_shared() {
+async fn queues_of_all_broker_groups_are_assigned_to_pull_consumers() {
     const REBALANCE: Duration = Duration::from_secs(1);
     let cluster = Cluster::of(1).groups(2).start().await;
     cluster.topic(TOPIC, 2).await;
@@ -316,31 +315,30 @@ async fn the_queues_of_all_groups_are_shared() {
         if found == *wanted { Ok(()) } else { Err(format!("{found:?}")) }
     };
     let _stream = first.telemetry(puller(AUDIT, &[TOPIC.to_owned()])).await.expect("settings");
-    eventually("alone it has all", ELECTION, async || is(&all, share(&first).await?)).await;
+    eventually("one member has all", ELECTION, async || is(&all, share(&first).await?)).await;
     let other = second.telemetry(puller(AUDIT, &[TOPIC.to_owned()])).await.expect("settings");
-    eventually("each has a half", time_limit(REBALANCE), async || {
+    eventually("each member has half of the queues", time_limit(REBALANCE), async || {
         is(&queues(&["broker-a"]), share(&first).await?)?;
         is(&queues(&["broker-b"]), share(&second).await?)
     })
     .await;
     cluster.groups[0].kill();
     let start = Instant::now();
-    is(&queues(&["broker-b"]), share(&second).await.expect("another leader knows"))
+    is(&queues(&["broker-b"]), share(&second).await.expect("another leader responds"))
         .expect("a half");
     tests::assert_timing!(start.elapsed() < REBALANCE, "{:?}", start.elapsed());
     drop(other);
-    second.notify_client_termination(Some(AUDIT)).await.expect("an answer");
-    eventually("who is left has all", time_limit(3 * REBALANCE), async || {
+    second.notify_client_termination(Some(AUDIT)).await.expect("a response");
+    eventually("the remaining member has all queues", time_limit(3 * REBALANCE), async || {
         is(&all, share(&first).await?)
     })
     .await;
     cluster.groups[0].start();
     cluster.groups[0].leader().await;
-    eventually("and still", time_limit(REBALANCE), async || is(&all, share(&first).await?)).await;
+    eventually("no change", time_limit(REBALANCE), async || is(&all, share(&first).await?)).await;
     cluster.finish().await;
 }
 
-/// How long nothing was acknowledged, at most, between two moments.
 struct Gap {
     last: Instant,
     longest: Duration,
@@ -353,10 +351,10 @@ impl Gap {
     }
 }
 
-/// Messages without a message group go to whoever can take them: one group's death is hardly seen,
-/// its queues stay in the routes, and it has its share again as soon as it is back.
+/// Unordered messages go to any available broker group. A dead group causes only a short gap, keeps
+/// its queues in the route, and gets messages again as soon as it is back.
 #[tokio::test(flavor = "multi_thread")]
-async fn producers_and_consumers_go_on_while_a_group_is_gone() {
+async fn unordered_traffic_continues_while_a_broker_group_is_down() {
     let cluster = Cluster::of(1).groups(2).alone().start().await;
     cluster.topic(TOPIC, 4).await;
     let access = [cluster.nameservers[0].address];
@@ -370,7 +368,7 @@ async fn producers_and_consumers_go_on_while_a_group_is_gone() {
             senders.spawn(async move {
                 while !*stopped.borrow() {
                     let fate = producer.send_one().await;
-                    assert_eq!(fate, Fate::Done, "every send is done in the end");
+                    assert_eq!(fate, Fate::Done, "every send succeeds after retries");
                     gap.lock().expect("the lock is not poisoned").sent();
                     tokio::time::sleep(Duration::from_millis(2)).await;
                 }
@@ -390,20 +388,20 @@ async fn producers_and_consumers_go_on_while_a_group_is_gone() {
     let sent = || cluster.ledger.acknowledged();
     let more = async |count: usize| {
         let before = sent();
-        eventually("sends go on", ELECTION, async || {
+        eventually("sends continue", ELECTION, async || {
             let more = sent() - before;
             if more >= count { Ok(()) } else { Err(format!("{more} of {count}")) }
         })
         .await;
     };
     let share = async |broker: &str| {
-        let answer = Rpc::new(access[0])
+        let response = Rpc::new(access[0])
             .admin()
             .describe_topic(admin::DescribeTopicRequest { topic: TOPIC.into() })
             .await
-            .expect("an answer")
+            .expect("a response")
             .into_inner();
-        let queues = answer.queues.iter().filter(|queue| queue.broker_name == broker);
+        let queues = response.queues.iter().filter(|queue| queue.broker_name == broker);
         queues.map(|queue| queue.max_offset).sum::<u64>()
     };
     more(200).await;
@@ -411,12 +409,12 @@ async fn producers_and_consumers_go_on_while_a_group_is_gone() {
 
     longest();
     cluster.groups[1].kill();
-    // All senders may have had a message under way to it, and only it can tell what became of those.
+    // All senders may be stuck on a send to the dead group, which alone knows its outcome.
     more_senders();
     more(200).await;
     let received = cluster.ledger.received("reader");
     more(200).await;
-    let killed = longest();
+    let kill_gap = longest();
     let route = cluster.nameservers[0].rpc().query_route(TOPIC).await.expect("a route");
     assert_eq!(route.len(), 8, "the dead group's queues stay in the route");
     eventually("the rest is received meanwhile", ELECTION, async || {
@@ -425,8 +423,8 @@ async fn producers_and_consumers_go_on_while_a_group_is_gone() {
     })
     .await;
     tests::assert_timing!(
-        killed < Duration::from_secs(1),
-        "no send for {killed:?} when a group was killed"
+        kill_gap < Duration::from_secs(1),
+        "no send for {kill_gap:?} when a group was killed"
     );
     cluster.groups[1].start();
     cluster.groups[1].leader().await;
@@ -440,33 +438,30 @@ async fn producers_and_consumers_go_on_while_a_group_is_gone() {
     longest();
     cluster.groups[1].nodes[0].pause();
     more(200).await;
-    let paused = longest();
+    let pause_gap = longest();
     cluster.groups[1].nodes[0].resume();
     more(50).await;
-    eprintln!("longest time without a send: {killed:?} after a kill, {paused:?} after a pause");
-    // Some wait for the answer of the one that is paused, but never all of them for long.
+    eprintln!("longest write gap: {kill_gap:?} after a kill, {pause_gap:?} after a pause");
+    // Some senders wait for the paused node, but never all of them for long.
     tests::assert_timing!(
-        paused < Duration::from_secs(4),
-        "no send for {paused:?} when a group was paused"
+        pause_gap < Duration::from_secs(4),
+        "no send for {pause_gap:?} when a group was paused"
     );
-    stop.send(true).expect("they listen");
+    stop.send(true).expect("the tasks are running");
     senders.join_all().await;
-    reading.await.expect("the reader finds nothing wrong");
+    reading.await.expect("the reader succeeds");
     cluster.consumer("reader", TOPIC).receives_everything(DRAIN).await;
     let verdict = cluster.ledger.verdict(&["reader"]);
     eprintln!("{verdict}");
-    // Dedupe is per group: what was under way when its group died may be stored there and, sent
-    // again, in the other one. That is at most one message per sender and fault; the second fault
-    // found twice as many senders.
+    // Deduplication is per broker group: a send in flight at a fault may be stored there and, when
+    // retried, in the other group. That is at most one message per sender and fault, and the second
+    // fault has twice as many senders.
     let twice: BTreeSet<_> = verdict.anomalies.iter().map(sent_twice).collect();
     assert!(twice.len() <= 3 * SENDERS, "{verdict}");
     cluster.finish().await;
 }
 
-/// The message that lies in two groups, and is delivered from both.
-///
-/// # Panics
-/// When it is another anomaly.
+/// The message of an anomaly that a copy in each broker group explains. Panics on any other.
 fn sent_twice(anomaly: &Anomaly) -> Message {
     match anomaly {
         Anomaly::StoredTwice { message, .. }

@@ -16,23 +16,22 @@ use tests::scratch::Scratch;
 use tests::{Cluster, binaries, eventually, http_server};
 use tokio::net::TcpListener;
 
-/// The events of a node's life and the lines that tell of them.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_nodes_life_is_told_in_one_json_object_a_line() {
+async fn lifecycle_events_are_logged_as_json_lines() {
     let cluster = Cluster::of(3).set("tracing.format", "json").start().await;
     cluster.topic("orders", 2).await;
     let (leader, before) = cluster.leader().await;
     leader.stop().await;
     cluster.leader_after(before.term).await;
     let log = leader.process().log();
-    let mut told: BTreeMap<String, u32> = BTreeMap::new();
+    let mut logged: BTreeMap<String, u32> = BTreeMap::new();
     for line in log.lines().filter(|line| !line.is_empty()) {
         let line: Value = serde_json::from_str(line).unwrap_or_else(|e| panic!("{e}: {line}"));
         for key in ["timestamp", "level", "target"] {
             assert!(line[key].is_string(), "{key} is missing: {line}");
         }
         let message = line["fields"]["message"].as_str().expect("a message");
-        *told.entry(message.to_owned()).or_default() += 1;
+        *logged.entry(message.to_owned()).or_default() += 1;
         match message {
             "serving" => {
                 assert_eq!(line["fields"]["broker"], "broker-a", "{line}");
@@ -45,7 +44,7 @@ async fn a_nodes_life_is_told_in_one_json_object_a_line() {
     for event in
         ["serving", "leading", "topic set", "stopping", "leadership transferred", "stopped"]
     {
-        assert_eq!(told.get(event), Some(&1), "{event}: {told:#?}");
+        assert_eq!(logged.get(event), Some(&1), "{event}: {logged:#?}");
     }
     leader.start();
     cluster.finish().await;
@@ -56,24 +55,24 @@ async fn a_nodes_life_is_told_in_one_json_object_a_line() {
 struct Collector(Arc<Mutex<Option<Request<Bytes>>>>);
 
 impl Collector {
-    /// Returns its port.
+    /// Returns the port.
     async fn listen(&self) -> u16 {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let port = listener.local_addr().expect("an address").port();
         let last = Arc::clone(&self.0);
         tokio::spawn(http_server::serve(listener, move |request| {
-            *last.lock().expect("no holder panics") = Some(request);
+            *last.lock().expect("not poisoned") = Some(request);
             String::new()
         }));
         port
     }
 
     fn last(&self) -> Result<Request<Bytes>, &'static str> {
-        self.0.lock().expect("no holder panics").clone().ok_or("no request yet")
+        self.0.lock().expect("not poisoned").clone().ok_or("no request yet")
     }
 }
 
-/// Reads a push with the OpenTelemetry project's own classes.
+/// Decodes an export with the OpenTelemetry project's own Python classes.
 fn decoded(body: &[u8]) -> Value {
     const PROGRAM: &str = "
 import sys
@@ -91,13 +90,13 @@ print(MessageToJson(Request.FromString(sys.stdin.buffer.read())))
         .expect("python starts");
     use std::io::Write;
     python.stdin.take().expect("a pipe").write_all(body).expect("it reads");
-    let output = python.wait_with_output().expect("it ends");
+    let output = python.wait_with_output().expect("it finishes");
     assert!(output.status.success(), "set MQTEST_PYTHON, see CONTRIBUTING.md");
     serde_json::from_slice(&output.stdout).expect("JSON")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn metrics_reach_a_collector_as_its_own_classes_read_them() {
+async fn otlp_export_decodes_with_the_official_classes() {
     let collector = Collector::default();
     let port = collector.listen().await;
     let endpoint = format!("http://127.0.0.1:{port}");
@@ -105,7 +104,7 @@ async fn metrics_reach_a_collector_as_its_own_classes_read_them() {
     let cluster = cluster.start().await;
     cluster.topic("orders", 2).await;
     assert_eq!(cluster.producer("orders").send(7, 1).await, 7);
-    let metrics = eventually("seven messages are told", ELECTION, async || {
+    let metrics = eventually("seven messages are reported", ELECTION, async || {
         let request = collector.last()?;
         assert_eq!((request.method().as_str(), request.uri().path()), ("POST", "/v1/metrics"));
         assert_eq!(request.headers()["content-type"], "application/x-protobuf");
@@ -138,9 +137,9 @@ async fn metrics_reach_a_collector_as_its_own_classes_read_them() {
     cluster.finish().await;
 }
 
-/// A NameServer pushes what it shows too, and tells of its life in the same words as a broker.
+/// Its lifecycle messages are the same as a broker's.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_nameserver_is_seen_in_the_same_ways() {
+async fn nameserver_exports_metrics_and_logs_json() {
     let collector = Collector::default();
     let endpoint = format!("otlp.endpoint=http://127.0.0.1:{}", collector.listen().await);
     let (scratch, listen) = (Scratch::new(), Host::reserve().free_port().to_string());
@@ -159,32 +158,33 @@ async fn a_nameserver_is_seen_in_the_same_ways() {
     let names = metrics["scopeMetrics"][0]["metrics"].to_string();
     assert!(names.contains("raftmq_namesrv_leaders"), "{names}");
     nameserver.terminate();
-    nameserver.exit(ELECTION).await.expect("it ends");
+    nameserver.exit(ELECTION).await.expect("it finishes");
     let log = nameserver.log();
-    let told: Vec<String> = log
+    let logged: Vec<String> = log
         .lines()
         .map(|line| serde_json::from_str::<Value>(line).unwrap_or_else(|e| panic!("{e}: {line}")))
         .map(|line| line["fields"]["message"].as_str().expect("a message").to_owned())
         .collect();
-    assert_eq!(told, ["serving", "stopping", "stopped"]);
+    assert_eq!(logged, ["serving", "stopping", "stopped"]);
 }
 
-/// A collector that is away costs one line, not one for each push.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_collector_that_is_away_is_told_of_once() {
+async fn unreachable_collector_is_logged_once() {
     let cluster = Cluster::of(1).set("otlp.endpoint", "http://127.0.0.1:1");
     let cluster = cluster.set("otlp.interval", "1s").start().await;
     let (leader, _) = cluster.leader().await;
     let lines =
         || leader.process().log().matches("failed to export metrics to the OTLP collector").count();
-    eventually("it is told of", ELECTION, async || match lines() {
+    eventually("the failure is logged", ELECTION, async || match lines() {
         0 => Err("no line".to_owned()),
         _ => Ok(()),
     })
     .await;
-    tests::throughout("it is told of once", Duration::from_secs(3), async || match lines() {
-        1 => Ok(()),
-        more => Err(format!("{more} lines")),
+    tests::throughout("the failure is logged once", Duration::from_secs(3), async || {
+        match lines() {
+            1 => Ok(()),
+            more => Err(format!("{more} lines")),
+        }
     })
     .await;
     cluster.finish().await;

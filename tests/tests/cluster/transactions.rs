@@ -1,5 +1,4 @@
-//! Transactions on a real cluster: official clients, leaders that die at the worst moment, and
-//! write amplification.
+//! Transactions on a real cluster: official clients, leader kills and write amplification.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -20,11 +19,10 @@ use tests::{Cluster, Written, eventually};
 const TOPIC: &str = "orders";
 const COMMIT: TransactionResolution = TransactionResolution::Commit;
 const ROLLBACK: TransactionResolution = TransactionResolution::Rollback;
-/// Between two attempts of one call.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// A cluster that soon asks about what is left open.
-async fn impatient(brokers: u64, check_max: u32) -> Cluster {
+/// A cluster that checks open transactions after one second.
+async fn start_with_fast_checks(brokers: u64, check_max: u32) -> Cluster {
     let cluster = Cluster::of(brokers)
         .set("transaction.timeout", "1s")
         .set("transaction.check_interval", "1s")
@@ -35,11 +33,10 @@ async fn impatient(brokers: u64, check_max: u32) -> Cluster {
     cluster
 }
 
-/// Every stack commits, rolls back, and answers the server's questions, by its own library.
 #[tokio::test(flavor = "multi_thread")]
-async fn every_client_ends_its_transactions_itself_and_when_it_is_asked() {
+async fn every_client_commits_rolls_back_and_responds_to_checks() {
     const COUNT: usize = 16;
-    let cluster = impatient(1, 15).await;
+    let cluster = start_with_fast_checks(1, 15).await;
     let access_point = cluster.nameservers[0].address.to_string();
     let count = COUNT.to_string();
     let mut clients: Vec<Official> = Vec::new();
@@ -61,11 +58,11 @@ async fn every_client_ends_its_transactions_itself_and_when_it_is_asked() {
         assert_eq!(client.of("sent").len(), COUNT, "{client}");
         assert_eq!(client.of("committed").len(), COUNT / 4, "{client}");
         assert_eq!(client.of("rolled_back").len(), COUNT / 4, "{client}");
-        let asked: BTreeSet<_> = client.of("asked").into_iter().filter_map(|l| l.body).collect();
+        let checked: BTreeSet<_> = client.of("asked").into_iter().filter_map(|l| l.body).collect();
         let left = |n: &usize| n % 4 >= 2;
         let prefix = client.language.name();
         let bodies = |n: usize| format!("{prefix}-{n}");
-        assert_eq!(asked, (0..COUNT).filter(left).map(bodies).collect(), "{client}");
+        assert_eq!(checked, (0..COUNT).filter(left).map(bodies).collect(), "{client}");
         expected.extend((0..COUNT).filter(|n| n % 2 == 0).map(bodies));
     }
     eventually("no transaction is open", ELECTION, async || {
@@ -82,45 +79,44 @@ async fn every_client_ends_its_transactions_itself_and_when_it_is_asked() {
     cluster.finish().await;
 }
 
-/// Receives and acks until this many bodies were received and nothing more comes.
+/// Receives and acks until `count` bodies have arrived and a poll is empty.
 async fn bodies(cluster: &Cluster, group: &str, count: usize) -> BTreeSet<String> {
     let seen = Arc::new(Mutex::new(BTreeSet::new()));
     let noted = Arc::clone(&seen);
     let identify = Arc::new(move |message: &v2::Message| {
         let body = String::from_utf8_lossy(&message.body).into_owned();
-        noted.lock().expect("no holder panics").insert(body);
+        noted.lock().expect("not poisoned").insert(body);
         None
     });
     let mut consumer = cluster.consumer(group, TOPIC).identifying_by(identify);
     let start = Instant::now();
     while start.elapsed() < DRAIN {
         let found = consumer.receive(32, Duration::from_secs(30), Duration::from_secs(5)).await;
-        let enough = seen.lock().expect("no holder panics").len() >= count;
+        let enough = seen.lock().expect("not poisoned").len() >= count;
         match found {
             Ok(found) if found.is_empty() && enough => break,
             Ok(found) => drop(consumer.ack(&found).await),
             Err(_) => tokio::time::sleep(PAUSE).await,
         }
     }
-    let seen = seen.lock().expect("no holder panics");
+    let seen = seen.lock().expect("not poisoned");
     seen.clone()
 }
 
-/// Entries of all queues of the topic.
 async fn entries(cluster: &Cluster) -> u64 {
     let (leader, _) = cluster.leader().await;
     let request = admin::DescribeTopicRequest { topic: TOPIC.into() };
-    let answer = leader.rpc().admin().describe_topic(request).await.expect("an answer");
-    answer.into_inner().queues.iter().map(|queue| queue.max_offset - queue.min_offset).sum()
+    let response = leader.rpc().admin().describe_topic(request).await.expect("a response");
+    response.into_inner().queues.iter().map(|queue| queue.max_offset - queue.min_offset).sum()
 }
 
 async fn transactions(cluster: &Cluster, parked_only: bool) -> Result<Vec<Transaction>, String> {
     let rpc = Rpc::new(cluster.nameservers[0].address);
     let request = ListTransactionsRequest { parked_only, ..Default::default() };
-    let answer = rpc.admin().list_transactions(request).await.map_err(|e| e.to_string())?;
-    let answer = answer.into_inner();
-    match answer.error {
-        None => Ok(answer.transactions),
+    let response = rpc.admin().list_transactions(request).await.map_err(|e| e.to_string())?;
+    let response = response.into_inner();
+    match response.error {
+        None => Ok(response.transactions),
         Some(error) => Err(format!("{error:?}")),
     }
 }
@@ -130,11 +126,11 @@ async fn transactions(cluster: &Cluster, parked_only: bool) -> Result<Vec<Transa
 enum Plan {
     Commit,
     Rollback,
-    /// By the answer to a question; even numbers commit.
-    WhenAsked,
+    /// In response to a transaction check. Even numbers commit.
+    OnCheck,
 }
 
-/// Asks again until an outcome is known, within bounds.
+/// Retries until an outcome is known, for a bounded time.
 struct Retry {
     start: Instant,
     last: Option<Failure>,
@@ -145,7 +141,7 @@ impl Retry {
         Self { start: Instant::now(), last: None }
     }
 
-    /// The result, when it is known; otherwise waits a moment.
+    /// Returns the result if it is known, and otherwise waits before the next attempt.
     async fn known<T>(&mut self, result: Result<T, Failure>) -> Option<T> {
         match result {
             Ok(done) => return Some(done),
@@ -154,17 +150,17 @@ impl Retry {
             }
             Err(failure) => self.last = Some(failure),
         }
-        assert!(self.start.elapsed() < ELECTION, "not done in {ELECTION:?}: {:?}", self.last);
+        assert!(self.start.elapsed() < ELECTION, "no outcome in {ELECTION:?}: {:?}", self.last);
         tokio::time::sleep(PAUSE).await;
         None
     }
 }
 
-/// Producers that begin transactions, end them as planned, and answer questions.
+/// Producers that begin transactions, end them as planned, and respond to checks.
 struct Applications {
     cluster: Arc<Cluster>,
     producer: Producer,
-    /// What is to become of each message; an application knows that before it sends.
+    /// The planned outcome of each message, recorded before it is sent.
     plans: Mutex<HashMap<Message, Plan>>,
     /// Messages whose transactions are known to have ended.
     ended: Mutex<HashSet<Message>>,
@@ -177,19 +173,18 @@ impl Applications {
         Arc::new(Self { cluster: Arc::clone(cluster), producer, plans, ended })
     }
 
-    /// A client at some access point.
     fn rpc(&self) -> Rpc {
         let points = self.cluster.access_points();
         Rpc::new(points[rand::rng().random_range(0..points.len())])
     }
 
-    /// Sends a half message until its transaction is known, and ends it as planned after a while.
+    /// Sends a half message with retries, waits, and ends the transaction as planned.
     async fn transact(self: Arc<Self>, plan: Plan, wait: Duration) {
         let (number, mut message) = self.producer.next_message();
-        let system = message.system_properties.as_mut().expect("made with them");
+        let system = message.system_properties.as_mut().expect("system properties");
         system.message_type = MessageType::Transaction.into();
-        self.plans.lock().expect("no holder panics").insert(number, plan);
-        // One client throughout: a send is recognised by its client and its message.
+        self.plans.lock().expect("not poisoned").insert(number, plan);
+        // Keep the client id across retries: sends are deduplicated by client and message id.
         let id = self.rpc().client_id().to_owned();
         let mut retry = Retry::new();
         let transaction = loop {
@@ -204,11 +199,11 @@ impl Applications {
         match plan {
             Plan::Commit => self.end(number, &transaction, COMMIT).await,
             Plan::Rollback => self.end(number, &transaction, ROLLBACK).await,
-            Plan::WhenAsked => {}
+            Plan::OnCheck => {}
         }
     }
 
-    /// Ends a transaction; a commit is entered into the ledger as a send.
+    /// Ends a transaction, and records a commit in the history as a send.
     async fn end(&self, message: Message, transaction: &str, verdict: TransactionResolution) {
         let began = self.cluster.ledger.now();
         let mut retry = Retry::new();
@@ -222,46 +217,46 @@ impl Applications {
             let action = Action::Send { message, fate: Fate::Done, offset: None };
             self.cluster.ledger.record(began, action);
         }
-        self.ended.lock().expect("no holder panics").insert(message);
+        self.ended.lock().expect("not poisoned").insert(message);
     }
 
     fn verdict(&self, message: Message) -> TransactionResolution {
-        let plan = self.plans.lock().expect("no holder panics")[&message];
+        let plan = self.plans.lock().expect("not poisoned")[&message];
         match plan {
             Plan::Commit => COMMIT,
-            Plan::WhenAsked if message.0.is_multiple_of(2) => COMMIT,
-            Plan::Rollback | Plan::WhenAsked => ROLLBACK,
+            Plan::OnCheck if message.0.is_multiple_of(2) => COMMIT,
+            Plan::Rollback | Plan::OnCheck => ROLLBACK,
         }
     }
 
-    /// Answers the server's questions for ever, after a moment each.
-    async fn answer(self: Arc<Self>, mut telemetry: Telemetry) {
-        while let Ok(Some(said)) = telemetry.down.message().await {
-            let Some(asked) = question(said) else { continue };
-            let message = asked.message.expect("a question holds the message");
+    /// Responds to every transaction check after a random delay.
+    async fn respond(self: Arc<Self>, mut telemetry: Telemetry) {
+        while let Ok(Some(command)) = telemetry.down.message().await {
+            let Some(checked) = check_in(command) else { continue };
+            let message = checked.message.expect("a check includes the message");
             let number = tests::body::message(&message.body).expect("a body of this test");
             let applications = Arc::clone(&self);
             tokio::spawn(async move {
                 let wait = rand::rng().random_range(0..200);
                 tokio::time::sleep(Duration::from_millis(wait)).await;
                 let verdict = applications.verdict(number);
-                applications.end(number, &asked.transaction_id, verdict).await;
+                applications.end(number, &checked.transaction_id, verdict).await;
             });
         }
     }
 }
 
-fn question(said: v2::TelemetryCommand) -> Option<v2::RecoverOrphanedTransactionCommand> {
-    match said.command {
-        Some(v2::telemetry_command::Command::RecoverOrphanedTransactionCommand(asked)) => {
-            Some(asked)
+fn check_in(command: v2::TelemetryCommand) -> Option<v2::RecoverOrphanedTransactionCommand> {
+    match command.command {
+        Some(v2::telemetry_command::Command::RecoverOrphanedTransactionCommand(checked)) => {
+            Some(checked)
         }
         _ => None,
     }
 }
 
-/// Introduces a producer of the topic at the NameServer, which outlives every broker.
-async fn listening(cluster: &Cluster) -> Telemetry {
+/// Connects a producer of the topic to the NameServer, which is never killed.
+async fn connect_producer(cluster: &Cluster) -> Telemetry {
     let publishing = v2::Publishing { topics: vec![resource(TOPIC)], ..Default::default() };
     let settings = v2::Settings {
         client_type: Some(v2::ClientType::Producer.into()),
@@ -269,26 +264,27 @@ async fn listening(cluster: &Cluster) -> Telemetry {
         ..Default::default()
     };
     let rpc = Rpc::new(cluster.nameservers[0].address);
-    rpc.telemetry(settings).await.expect("settings are answered").1
+    rpc.telemetry(settings).await.expect("a settings response").1
 }
 
-/// Leaders are killed while transactions begin, end and are asked about: whatever was told to a
-/// producer is so, nothing else is ever seen, and no commit makes two messages.
+/// Kills leaders while transactions begin, end and are checked. Exactly the committed messages are
+/// delivered, and each is stored once.
 #[tokio::test(flavor = "multi_thread")]
-async fn transactions_end_as_told_whenever_the_leader_dies() {
+async fn transaction_outcomes_survive_leader_kills() {
     const ROUNDS: usize = 5;
     const EACH: usize = 24;
-    let cluster = Arc::new(impatient(3, 1_000).await);
+    let cluster = Arc::new(start_with_fast_checks(3, 1_000).await);
     let applications = Applications::of(&cluster);
-    let answering = tokio::spawn(Arc::clone(&applications).answer(listening(&cluster).await));
+    let responder =
+        tokio::spawn(Arc::clone(&applications).respond(connect_producer(&cluster).await));
     let mut clients = tokio::task::JoinSet::new();
     for round in 0..ROUNDS {
         for n in 0..EACH {
-            let plan = [Plan::Commit, Plan::Rollback, Plan::WhenAsked][n % 3];
+            let plan = [Plan::Commit, Plan::Rollback, Plan::OnCheck][n % 3];
             let wait = Duration::from_millis(rand::rng().random_range(0..600));
             clients.spawn(Arc::clone(&applications).transact(plan, wait));
         }
-        // Between half and commit, commit and answer, check and answer, as it happens.
+        // The kill falls before a commit, before its response, or during a check.
         let moment = rand::rng().random_range(0..1_500);
         tokio::time::sleep(Duration::from_millis(moment)).await;
         let (leader, status) = cluster.leader().await;
@@ -303,13 +299,13 @@ async fn transactions_end_as_told_whenever_the_leader_dies() {
         if open.is_empty() { Ok(()) } else { Err(format!("{} are open: {open:?}", open.len())) }
     })
     .await;
-    eventually("every answer has come back", ELECTION, async || {
-        let ended = applications.ended.lock().expect("no holder panics").len();
+    eventually("every resolution is confirmed", ELECTION, async || {
+        let ended = applications.ended.lock().expect("not poisoned").len();
         if ended == ROUNDS * EACH { Ok(()) } else { Err(format!("{ended} ended")) }
     })
     .await;
-    answering.abort();
-    let _ = answering.await;
+    responder.abort();
+    let _ = responder.await;
     drop(applications);
     for group in ["audit", "billing"] {
         cluster.consumer(group, TOPIC).receives_everything(DRAIN).await;
@@ -317,24 +313,24 @@ async fn transactions_end_as_told_whenever_the_leader_dies() {
     let verdict = cluster.ledger.must_hold(&["audit", "billing"]);
     assert!(verdict.acknowledged >= 5 * EACH as u64 / 3, "{verdict}");
     assert_eq!(entries(&cluster).await, verdict.acknowledged, "each commit is one entry");
-    let cluster = Arc::into_inner(cluster).expect("nobody else uses it");
+    let cluster = Arc::into_inner(cluster).expect("no other reference");
     cluster.finish().await;
 }
 
-/// How often producers were asked survives the leader; a transaction that nobody ends is given up
-/// after its last check, is seen by nobody, and is ended by an administrator.
+/// The check count survives a failover. After its last check an unresolved transaction is parked,
+/// and stays invisible until an administrator resolves it.
 #[tokio::test(flavor = "multi_thread")]
-async fn checks_survive_the_leader_and_end_with_an_administrator() {
-    const MOST: u32 = 4;
-    let cluster = impatient(3, MOST).await;
-    let mut silent = listening(&cluster).await;
+async fn unresolved_transaction_is_parked_after_its_last_check() {
+    const MAX_CHECKS: u32 = 4;
+    let cluster = start_with_fast_checks(3, MAX_CHECKS).await;
+    let mut unresponsive = connect_producer(&cluster).await;
     let producer = cluster.producer(TOPIC);
     let mut ids = Vec::new();
     let rpc = Rpc::new(cluster.nameservers[0].address);
     let mut begun = Vec::new();
     for _ in 0..2 {
         let (number, mut message) = producer.next_message();
-        let system = message.system_properties.as_mut().expect("made with them");
+        let system = message.system_properties.as_mut().expect("system properties");
         system.message_type = MessageType::Transaction.into();
         let sent = rpc.send(&[message], DEADLINE).await.expect("stored");
         ids.push(sent[0].transaction_id.clone());
@@ -353,32 +349,32 @@ async fn checks_survive_the_leader_and_end_with_an_administrator() {
     let (leader, status) = cluster.leader().await;
     leader.kill();
     cluster.leader_after(status.term).await;
-    let after = eventually("the new leader knows of them", ELECTION, counted(2)).await;
+    let after = eventually("the new leader has the check counts", ELECTION, counted(2)).await;
     assert!(before.iter().zip(&after).all(|(before, after)| before <= after));
     leader.start();
 
-    let parked = eventually("both are given up", ELECTION, async || {
+    let parked = eventually("both are parked", ELECTION, async || {
         let parked = transactions(&cluster, true).await?;
         if parked.len() == 2 { Ok(parked) } else { Err(format!("{parked:?}")) }
     })
     .await;
-    assert!(parked.iter().all(|t| t.checks == MOST), "{parked:?}");
-    let mut asked = 0;
-    while let Ok(Ok(Some(said))) =
-        tokio::time::timeout(Duration::from_millis(100), silent.down.message()).await
+    assert!(parked.iter().all(|t| t.checks == MAX_CHECKS), "{parked:?}");
+    let mut checked = 0;
+    while let Ok(Ok(Some(command))) =
+        tokio::time::timeout(Duration::from_millis(100), unresponsive.down.message()).await
     {
-        asked += u32::from(question(said).is_some());
+        checked += u32::from(check_in(command).is_some());
     }
-    // A check whose record was lost with the leader is made again, and one more time only.
-    assert!((2 * MOST..=2 * MOST + 2).contains(&asked), "asked {asked} times");
-    assert_eq!(entries(&cluster).await, 0, "nobody sees what was given up");
+    // A check whose record was lost with the leader is repeated, at most once.
+    assert!((2 * MAX_CHECKS..=2 * MAX_CHECKS + 2).contains(&checked), "{checked} checks");
+    assert_eq!(entries(&cluster).await, 0, "parked messages are invisible");
 
-    let late = rpc.end_transaction(TOPIC, &ids[0], COMMIT).await.expect_err("given up");
+    let late = rpc.end_transaction(TOPIC, &ids[0], COMMIT).await.expect_err("it is parked");
     assert_eq!(late.code(), i32::from(v2::Code::InvalidTransactionId));
     for (id, commit) in ids.iter().zip([true, false]) {
         let request = ResolveTransactionRequest { transaction_id: id.clone(), commit };
-        let answer = rpc.admin().resolve_transaction(request).await.expect("an answer");
-        assert_eq!(answer.into_inner().error, None);
+        let response = rpc.admin().resolve_transaction(request).await.expect("a response");
+        assert_eq!(response.into_inner().error, None);
     }
     let action = Action::Send { message: begun[0], fate: Fate::Done, offset: None };
     cluster.ledger.record(cluster.ledger.now(), action);
@@ -386,7 +382,7 @@ async fn checks_survive_the_leader_and_end_with_an_administrator() {
     assert_eq!((verdict.acknowledged, verdict.received), (1, 1), "{verdict}");
 }
 
-/// A transactional message is written once, like any other: its commit is a few bytes.
+/// A commit adds a few bytes, and does not copy the body.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_committed_body_is_written_once() {
     const BODY: usize = 64 << 10;
@@ -397,19 +393,19 @@ async fn a_committed_body_is_written_once() {
     let (leader, _) = cluster.leader().await;
     let rpc = leader.rpc();
     let written = Written::by(&cluster).await;
-    let left = AtomicU32::new(u32::try_from(COUNT).expect("few"));
-    let one_after_the_other = async || {
+    let left = AtomicU32::new(u32::try_from(COUNT).expect("in range"));
+    let commit_sequentially = async || {
         while left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1)).is_ok()
         {
             let (_, mut message) = producer.next_message();
-            let system = message.system_properties.as_mut().expect("made with them");
+            let system = message.system_properties.as_mut().expect("system properties");
             system.message_type = MessageType::Transaction.into();
             let sent = rpc.send(&[message], 10 * DEADLINE).await.expect("stored");
             let id = &sent[0].transaction_id;
             rpc.end_transaction(TOPIC, id, COMMIT).await.expect("committed");
         }
     };
-    futures::future::join_all((0..8).map(|_| one_after_the_other())).await;
+    futures::future::join_all((0..8).map(|_| commit_sequentially())).await;
     assert_eq!(entries(&cluster).await, COUNT as u64);
     written.holds_each_body_once("64 KiB, committed", (COUNT * BODY) as u64).await;
     cluster.finish().await;

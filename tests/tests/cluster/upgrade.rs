@@ -1,8 +1,7 @@
-//! Two releases: formats of a newer one are refused by name and left alone, a group is upgraded node
-//! by node under load, and does not go back once it uses what only the newer release knows.
+//! Two releases: newer formats are refused by name and left unchanged, and a group is upgraded node
+//! by node under load but cannot be downgraded once it uses the new feature level.
 //!
-//! The newer release is the same program with `fault.level`, which makes it understand one feature
-//! level more.
+//! The newer release is the same binary with `fault.level`, which adds one feature level.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -20,10 +19,10 @@ use tests::{Cluster, binaries, eventually, http, throughout};
 /// The feature level of the newer release.
 const NEXT: u32 = LEVEL + 1;
 
-/// A process that must not start ends soon.
-const REFUSED: Duration = Duration::from_secs(30);
+/// Time for a process to refuse to start.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Every file below `dir` but locks, with its content.
+/// The content of every file below `dir`, except locks.
 fn tree(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
     let mut dirs = vec![dir.to_owned()];
@@ -42,23 +41,23 @@ fn tree(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     found
 }
 
-/// Sets the version in a header, `covered` bytes of which its checksum covers.
-fn at_version(file: &mut [u8], from: usize, covered: usize, version: u32) {
+/// Sets the version in the header at `from`, and updates its checksum over `covered` bytes.
+fn set_version(file: &mut [u8], from: usize, covered: usize, version: u32) {
     file[from + 8..from + 12].copy_from_slice(&version.to_le_bytes());
     let crc = crc32fast::hash(&file[from + 8..from + covered]);
     file[from + 4..from + 8].copy_from_slice(&crc.to_le_bytes());
 }
 
-/// Starts a node that must refuse to, and returns what it said.
+/// Starts a node, asserts that it fails, and returns its new log lines.
 async fn refused(node: &Node) -> String {
     let before = node.process().log().len();
     node.start();
-    let status = node.exit(REFUSED).await.expect("it ends by itself");
+    let status = node.exit(EXIT_TIMEOUT).await.expect("it exits");
     assert!(!status.success(), "{}", node.process().tail());
     node.process().log().split_off(before)
 }
 
-fn the_one(dir: &Path, suffix: &str) -> PathBuf {
+fn first_with_suffix(dir: &Path, suffix: &str) -> PathBuf {
     let mut found: Vec<PathBuf> =
         tree(dir).into_keys().filter(|p| p.to_string_lossy().ends_with(suffix)).collect();
     found.sort();
@@ -71,17 +70,18 @@ async fn a_newer_format_is_refused_by_name_and_nothing_is_changed() {
     let node = &cluster.nodes[0];
     cluster.topic("orders", 1).await;
     assert_eq!(cluster.producer("orders").send(20, 4).await, 20);
-    // It makes a snapshot.
-    let kept = cluster.scratch.path().join("kept").display().to_string();
+    // A backup creates a snapshot.
+    let backup_dir = cluster.scratch.path().join("kept").display().to_string();
     let nameserver = cluster.nameservers[0].address.to_string();
-    let arguments = ["backup", "-b", "broker-a", "--to", &kept, "-n", &nameserver];
+    let arguments = ["backup", "-b", "broker-a", "--to", &backup_dir, "-n", &nameserver];
     let mqadmin = binaries::program("mqadmin");
-    let (status, output) = run_to_end(&mqadmin, &arguments, cluster.scratch.path(), REFUSED).await;
+    let (status, output) =
+        run_to_end(&mqadmin, &arguments, cluster.scratch.path(), EXIT_TIMEOUT).await;
     assert!(status.success(), "{output}");
     node.stop().await;
 
     let raft = node.directory().join("raft");
-    let segment = the_one(&raft.join("log"), ".seg");
+    let segment = first_with_suffix(&raft.join("log"), ".seg");
     let identity = |file: &mut Vec<u8>| {
         let text = String::from_utf8(file.clone()).expect("text");
         let (text, _) = text.rsplit_once("checksum").expect("its last line");
@@ -89,19 +89,19 @@ async fn a_newer_format_is_refused_by_name_and_nothing_is_changed() {
         *file = format!("{text}checksum {:08x}\n", crc32fast::hash(text.as_bytes())).into_bytes();
     };
     let hard_state = |file: &mut Vec<u8>| {
-        at_version(file, 0, 512, 9);
-        at_version(file, 4096, 512, 9);
+        set_version(file, 0, 512, 9);
+        set_version(file, 4096, 512, 9);
     };
     let manifest = |file: &mut Vec<u8>| {
         let all = file.len();
-        at_version(file, 0, all, 9);
+        set_version(file, 0, all, 9);
     };
     type Change<'a> = &'a dyn Fn(&mut Vec<u8>);
     let formats: [(PathBuf, &str, Change<'_>); 4] = [
         (raft.join("identity"), "identity", &identity),
         (raft.join("log").join("hardstate"), "hardstate", &hard_state),
-        (segment, ".seg", &|file| at_version(file, 0, 4096, 9)),
-        (the_one(&raft.join("snapshot"), "MANIFEST"), "snapshot", &manifest),
+        (segment, ".seg", &|file| set_version(file, 0, 4096, 9)),
+        (first_with_suffix(&raft.join("snapshot"), "MANIFEST"), "snapshot", &manifest),
     ];
     for (path, name, change) in formats {
         let good = fs::read(&path).expect("a file");
@@ -110,9 +110,9 @@ async fn a_newer_format_is_refused_by_name_and_nothing_is_changed() {
         assert_ne!(good, newer, "{name}");
         fs::write(&path, &newer).expect("written");
         let before = tree(&raft);
-        let said = refused(node).await;
+        let log = refused(node).await;
         for part in [name, "version 9", "up to", "newer", "nothing was changed"] {
-            assert!(said.contains(part), "{name}: {part:?} is not in {said}");
+            assert!(log.contains(part), "{name}: {part:?} is not in {log}");
         }
         let after = tree(&raft);
         let differ: Vec<_> =
@@ -129,12 +129,11 @@ async fn a_newer_format_is_refused_by_name_and_nothing_is_changed() {
     cluster.finish_with_everything_received("orders", &["billing"]).await;
 }
 
-/// A node of a release that has no wire version in common with the others and they refuse each other,
-/// whatever is asked, and so does the NameServer; all name the versions and the way out. It is not
-/// ready, although it remembers a leader, and takes nothing from it. The others go on, and it is
-/// welcome again in their own release.
+/// With no wire version in common, the node, its peers and the NameServer refuse each other, and
+/// log both versions and the remedy. The node is not ready although it remembers a leader, and
+/// accepts no entries. The group stays available, and the node rejoins after a downgrade.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_speaks_only_a_newer_wire_version_is_refused_by_name() {
+async fn node_with_only_a_newer_wire_version_is_refused() {
     let cluster = Cluster::of(3).start().await;
     cluster.topic("orders", 1).await;
     let producer = cluster.producer("orders");
@@ -147,18 +146,18 @@ async fn a_node_that_speaks_only_a_newer_wire_version_is_refused_by_name() {
     node.set_arguments(newer);
     let before = node.process().log().len();
     let (leader, stopped) = cluster.leader().await;
-    let led = leader.process().log().len();
+    let leader_log_start = leader.process().log().len();
     let named = cluster.nameservers[0].process().log().len();
     node.start();
-    eventually("both name the versions and the way out", ELECTION, async || {
-        let said = node.process().log().split_off(before);
-        let peer = leader.process().log().split_off(led);
+    eventually("both log the versions and the remedy", ELECTION, async || {
+        let log = node.process().log().split_off(before);
+        let peer = leader.process().log().split_off(leader_log_start);
         let names = |log: &str, theirs: u32, ours: u32| {
             log.contains(&format!("it speaks wire versions {theirs}, and this release {ours}"))
                 && log.contains("upgrade by way of a release that speaks both")
         };
-        let good = names(&said, 1, 9) && names(&peer, 9, 1);
-        if good { Ok(()) } else { Err(format!("{said}\n{peer}")) }
+        let good = names(&log, 1, 9) && names(&peer, 9, 1);
+        if good { Ok(()) } else { Err(format!("{log}\n{peer}")) }
     })
     .await;
     eventually("the NameServer names it", ELECTION, async || {
@@ -166,7 +165,7 @@ async fn a_node_that_speaks_only_a_newer_wire_version_is_refused_by_name() {
         if log.contains("wire versions 9") { Ok(()) } else { Err(log) }
     })
     .await;
-    assert_eq!(producer.send(50, 4).await, 50, "two of three go on");
+    assert_eq!(producer.send(50, 4).await, 50, "two of three replicas are a quorum");
     throughout("it is not ready and says why", Duration::from_secs(3), async || {
         let ready = http::get_async(node.addresses.metrics, "/ready").await;
         let why = ready.as_ref().err().map(|error| format!("{error:#}")).unwrap_or_default();
@@ -177,16 +176,16 @@ async fn a_node_that_speaks_only_a_newer_wire_version_is_refused_by_name() {
         if why.contains("503") && why.contains(&named) { Ok(()) } else { Err(format!("{ready:?}")) }
     })
     .await;
-    let alone = node.status().await.expect("it lives");
+    let alone = node.status().await.expect("a status");
     assert!(alone.last <= stopped.last, "it took {} after {stopped}", alone.last);
-    assert!(leader.is_ready().await, "who has a quorum without it is ready");
+    assert!(leader.is_ready().await, "the leader still has a quorum");
     node.kill();
     node.set_arguments(ours);
     node.start();
     cluster.finish_with_everything_received("orders", &["billing"]).await;
 }
 
-/// The arguments of the release that understands `level`.
+/// The arguments of the release that supports `level`.
 fn release(cluster: &Cluster, level: u32) -> Vec<OsString> {
     let mut arguments = cluster.arguments("broker-a", cluster.peers());
     if level > LEVEL {
@@ -200,7 +199,7 @@ async fn level_of(node: &Node) -> Result<u32, String> {
     Ok(level.to_string().parse().expect("a whole number"))
 }
 
-async fn restarted_as(cluster: &Cluster, node: &Node, level: u32) {
+async fn restart_at_level(cluster: &Cluster, node: &Node, level: u32) {
     node.stop().await;
     node.set_arguments(release(cluster, level));
     node.start();
@@ -213,7 +212,7 @@ async fn restarted_as(cluster: &Cluster, node: &Node, level: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_is_upgraded_node_by_node_under_load_and_does_not_go_back() {
+async fn rolling_upgrade_works_under_load_and_cannot_be_undone() {
     let cluster = Cluster::of(3).start().await;
     cluster.topic("orders", 4).await;
     let producer = Arc::new(cluster.producer("orders"));
@@ -227,12 +226,12 @@ async fn a_group_is_upgraded_node_by_node_under_load_and_does_not_go_back() {
         sent
     });
     for node in &cluster.nodes[..2] {
-        restarted_as(&cluster, node, NEXT).await;
+        restart_at_level(&cluster, node, NEXT).await;
     }
-    // Also with a leader that understands more.
+    // The level must also stay when the leader is one of the upgraded nodes.
     let (leader, status) = cluster.leader().await;
     if leader.id == cluster.nodes[2].id {
-        restarted_as(&cluster, &leader, LEVEL).await;
+        restart_at_level(&cluster, &leader, LEVEL).await;
         cluster.leader_after(status.term).await;
     }
     let (leader, _) = cluster.leader().await;
@@ -247,7 +246,7 @@ async fn a_group_is_upgraded_node_by_node_under_load_and_does_not_go_back() {
         Ok(())
     })
     .await;
-    restarted_as(&cluster, &cluster.nodes[2], NEXT).await;
+    restart_at_level(&cluster, &cluster.nodes[2], NEXT).await;
     eventually("the group is at the new level", CATCH_UP, async || {
         for node in &cluster.nodes {
             match level_of(node).await? {
@@ -266,10 +265,10 @@ async fn a_group_is_upgraded_node_by_node_under_load_and_does_not_go_back() {
     let node = &cluster.nodes[1];
     node.stop().await;
     node.set_arguments(release(&cluster, LEVEL));
-    let said = refused(node).await;
+    let log = refused(node).await;
     assert!(
-        said.contains(&format!("feature level {NEXT}")) && said.contains(&format!("up to {LEVEL}")),
-        "{said}"
+        log.contains(&format!("feature level {NEXT}")) && log.contains(&format!("up to {LEVEL}")),
+        "{log}"
     );
     node.set_arguments(release(&cluster, NEXT));
     node.start();

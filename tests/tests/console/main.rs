@@ -3,7 +3,7 @@
 
 #![allow(clippy::tests_outside_test_module, reason = "an integration test is one")]
 
-mod working_day;
+mod classic_clients;
 
 use std::net::TcpListener;
 use std::path::Path;

@@ -75,13 +75,13 @@ fn grpc_clients_see_only_the_known_differences_from_rocketmq() {
         let ours = observe(&access_point, &hosts).await;
         cluster.finish().await;
 
-        let line = |what: &String| {
+        let line = |name: &String| {
             let [ours, theirs] =
-                [&ours, &theirs].map(|it| it.get(what).map_or("-", String::as_str));
+                [&ours, &theirs].map(|it| it.get(name).map_or("-", String::as_str));
             if ours == theirs {
-                format!("{what} | {ours}")
+                format!("{name} | {ours}")
             } else {
-                format!("{what} | {ours} | {theirs}")
+                format!("{name} | {ours} | {theirs}")
             }
         };
         let found: BTreeSet<String> = ours.keys().chain(theirs.keys()).map(line).collect();

@@ -7,7 +7,7 @@ pub(crate) fn parse(output: &str) -> BTreeMap<String, String> {
     let mut outcomes = BTreeMap::new();
     for line in output.lines() {
         match line.strip_prefix("saw ").and_then(|line| line.split_once(" -> ")) {
-            Some((what, outcome)) => drop(outcomes.insert(what.to_owned(), outcome.to_owned())),
+            Some((name, outcome)) => drop(outcomes.insert(name.to_owned(), outcome.to_owned())),
             None => eprintln!("{line}"),
         }
     }

@@ -60,8 +60,8 @@ async fn keys(store: &ObjectStore) -> Vec<String> {
         .collect()
 }
 
-/// Damages and then deletes the backup from before the disaster.
-async fn names_damage_and_deletes(site: &Site, store: &ObjectStore) {
+/// Corrupts and then deletes the backup from before the disaster.
+async fn reports_corruption_and_deletes(site: &Site, store: &ObjectStore) {
     site.independent().await;
     let id = site.backups().await.unwrap()[0]["backup_id"].as_str().unwrap().to_owned();
     let key =
@@ -79,9 +79,9 @@ async fn names_damage_and_deletes(site: &Site, store: &ObjectStore) {
 
 async fn reports(site: &Site, error: &str) {
     eventually(error, TIMEOUT, async || {
-        let through = site.cluster.nameservers[0].address.to_string();
+        let endpoint = site.cluster.nameservers[0].address.to_string();
         let (_, status) =
-            mqadmin::run(&site.cluster, &through, "brokerStatus -b broker-a", TIMEOUT).await;
+            mqadmin::run(&site.cluster, &endpoint, "brokerStatus -b broker-a", TIMEOUT).await;
         let found = status.lines().any(|line| line.contains("backupError") && line.contains(error));
         found.then_some(()).ok_or(status)
     })
@@ -122,7 +122,7 @@ fn minio_with_tls_virtual_hosts_and_encryption() {
             let headers = store.curl(&key, &["-I"]).await.unwrap().to_lowercase();
             assert_has(&headers, "x-amz-server-side-encryption: aws:kms");
         }
-        names_damage_and_deletes(&site, &store).await;
+        reports_corruption_and_deletes(&site, &store).await;
         site.set_environment(&[]);
         assert_has(&site.backups().await.unwrap_err(), "certificate");
         finish(site).await;
@@ -165,7 +165,7 @@ fn seaweedfs() {
         // A new server stalls writes while it waits for volume servers.
         site.backed_up().await;
         survives_a_disaster(&site).await;
-        names_damage_and_deletes(&site, &store).await;
+        reports_corruption_and_deletes(&site, &store).await;
         finish(site).await;
     });
 }

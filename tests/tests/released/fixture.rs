@@ -69,7 +69,7 @@ pub(crate) async fn write(fixture: &Path) {
         expected.handles.insert(body.into(), sent.recall_handle);
     }
     node.rpc().recall("reminders", &expected.handles["recalled"]).await.expect("a recall");
-    // The data directory has what follows in its log alone, the backup has it in its state.
+    // Later changes are only in the data directory's log, but in the backup's state.
     admin(&cluster, "snapshotNow -b broker-a").await;
     deliveries(&cluster, &mut expected).await;
     // A release that refuses this setting has no grace period.

@@ -70,7 +70,7 @@ async fn upgrade_from(commit: &str) {
     }
     // The clients know one NameServer, so sends fail while that one restarts.
     let failed_before = load.failed();
-    let (mqadmin, through) = (released("bin/mqadmin"), cluster.nameservers[0].address.to_string());
+    let (mqadmin, endpoint) = (released("bin/mqadmin"), cluster.nameservers[0].address.to_string());
     for node in &cluster.nodes {
         assert!(node.stop().await.success());
         node.process().set_program(program("broker"));
@@ -80,7 +80,7 @@ async fn upgrade_from(commit: &str) {
         let transfer = ["transferLeader", "-b", "broker-a", "-i", &node.id.to_string()];
         for command in [&transfer[..], &["verifyReplicas"]] {
             eventually(command[0], CATCH_UP, async || {
-                let arguments = [command, &["-n", &through]].concat();
+                let arguments = [command, &["-n", &endpoint]].concat();
                 let (status, output) =
                     run_to_end(&mqadmin, &arguments, cluster.scratch.path(), CATCH_UP).await;
                 if status.success() { Ok(()) } else { Err(output) }

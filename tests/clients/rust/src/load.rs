@@ -1,35 +1,35 @@
-//! A load of sends, and what it costs this process. The SDK is measured by these very lines, too:
-//! `tests/src/bin/bench_clients` includes them.
+//! Generates a send load and measures its CPU cost. `tests/src/bin/bench_clients` includes this
+//! file to measure the SDK in the same way.
 
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// Linux counts the processor time of a process in these for everybody who reads it.
+/// The unit of CPU times in `/proc` (`USER_HZ`).
 const TICK: Duration = Duration::from_millis(10);
 
-/// What is sent and for how long.
+/// The concurrency and duration of a run.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Load {
-    /// Calls under way.
+    /// Concurrent calls.
     pub(crate) in_flight: u64,
-    /// Before anything is counted: connections, routes, the other's caches.
+    /// Unmeasured time to set up connections and routes, and to warm the server's caches.
     pub(crate) warm_up: Duration,
     pub(crate) measured: Duration,
 }
 
-/// What came of it.
+/// The result of the measured period.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Outcome {
-    /// Acknowledged ones.
+    /// Acknowledged messages.
     pub(crate) messages: u64,
     pub(crate) took: Duration,
-    /// Of all threads of this process.
+    /// CPU time of all threads of this process.
     pub(crate) processor: Duration,
 }
 
-/// Keeps calls under way, each of which says how many messages it stored.
+/// Keeps `load.in_flight` calls running. Each returns the number of messages that it stored.
 pub(crate) async fn measure<F, T>(load: Load, call: F) -> Result<Outcome, String>
 where
     F: Fn() -> T + Clone + Send + 'static,
@@ -62,10 +62,10 @@ where
     Ok(outcome)
 }
 
-/// Processor time that this process has used.
+/// The CPU time that this process has used.
 fn processor() -> Result<Duration, String> {
     let stat = std::fs::read_to_string("/proc/self/stat").map_err(|error| error.to_string())?;
-    // The name, in brackets, may hold anything; 11 fields after it come user and system time.
+    // The name in parentheses may contain anything. User and system time follow 11 fields later.
     let times = stat.rsplit(") ").next().unwrap_or_default().split(' ').skip(11).take(2);
     let ticks: u32 = times.filter_map(|ticks| ticks.parse::<u32>().ok()).sum();
     Ok(TICK * ticks)

@@ -1,4 +1,4 @@
-//! The official Rust client, unmodified, as a program that the tests drive.
+//! A test driver for the unmodified official Rust client.
 //!
 //! Reports one JSON object per line on standard output; see `tests/clients/README.md`.
 
@@ -104,7 +104,7 @@ async fn produce(options: &Options) -> Result<(), Failure> {
             message = message.set_tag(tag.as_str());
         }
         let message = message.build()?;
-        // The client panics where it meets a dead address; a task of its own catches that.
+        // The client panics on an unreachable address. A separate task catches that.
         let sender = Arc::clone(&producer);
         match tokio::spawn(async move { sender.send(message).await }).await {
             Ok(Ok(receipt)) => {
@@ -152,7 +152,7 @@ async fn measure(options: &Options) -> Result<(), Failure> {
     Ok(())
 }
 
-/// How often the checker was asked about each body.
+/// The number of transaction checks for each body.
 type Asked = Arc<Mutex<HashMap<String, u32>>>;
 
 fn check(asked: &Asked, started: Instant, id: &str, body: &[u8]) -> TransactionResolution {
@@ -203,7 +203,7 @@ async fn transact(options: &Options) -> Result<(), Failure> {
     if decided() {
         report(started, json!({"event": "decided"}));
     }
-    // The last answer is under way. Whoever started this sees when it has arrived, and ends it.
+    // The last resolution may be in flight. The test waits for it, and then kills this process.
     tokio::time::sleep(deadline.saturating_sub(started.elapsed())).await;
     report(started, json!({"event": "done"}));
     Ok(())

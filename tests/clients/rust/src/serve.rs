@@ -1,6 +1,6 @@
-//! The mode `serve`: does what each line on standard input says, through the official client.
+//! The `serve` mode: executes each line of standard input with the official client.
 //!
-//! The commands and the answers are described in `tests/clients/README.md`.
+//! `tests/clients/README.md` describes the commands and responses.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -17,10 +17,10 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 
 use crate::{report, Options};
 
-/// Larger bodies are told by their size.
+/// Larger bodies are reported only by their size.
 const TOLD: usize = 4096;
 
-/// A simple consumer and what it asks for, which this library is told with each call.
+/// A simple consumer with its topic and filter, which this library needs on every call.
 struct Subscriber {
     consumer: SimpleConsumer,
     topic: String,
@@ -41,11 +41,11 @@ struct Server {
 }
 
 enum Failure {
-    /// The library said so.
+    /// The library returned an error.
     Refused(ClientError),
     /// The library cannot express it.
     Impossible(&'static str),
-    /// The library did not survive it.
+    /// The library panicked.
     Panicked(String),
 }
 
@@ -289,7 +289,7 @@ pub async fn serve(options: Options) -> Result<(), crate::Failure> {
         let server = Arc::clone(&server);
         tokio::spawn(async move {
             let (asked, n) = (Arc::clone(&server), command["n"].clone());
-            // The client panics where it meets what it does not know; a task of its own catches that.
+            // The client panics on unknown status codes. A separate task catches that.
             let result = tokio::spawn(async move { asked.answer(&command).await }).await;
             server.tell(&n, result.unwrap_or_else(|panic| Err(Failure::Panicked(panic.to_string()))));
         });

@@ -16,7 +16,7 @@ use self::log::{assert_last, changes};
 use crate::remoting::{of_queue, until_served};
 
 /// A successful change in broker-a, from the first of two values to the second.
-fn done(protocol: &str, resource: &str, values: &Value) -> Value {
+fn success(protocol: &str, resource: &str, values: &Value) -> Value {
     json!({
         "protocol": protocol, "resource": resource, "outcome": "done",
         "old": { "broker-a": values[0] }, "new": { "broker-a": values[1] },
@@ -27,14 +27,14 @@ fn done(protocol: &str, resource: &str, values: &Value) -> Value {
 async fn a_follower_without_security_logs_old_and_new_values_as_json() {
     let cluster = Cluster::of(3).set("tracing.format", "json").start().await;
     let (leader, follower) = (cluster.leader().await.0, cluster.followers().await.remove(0));
-    let (through, id) = (follower.addresses.client.to_string(), follower.id);
+    let (endpoint, id) = (follower.addresses.client.to_string(), follower.id);
     let run = async |line: &str| {
-        let (code, output) = mqadmin::run(&cluster, &through, line, mqadmin::TIMEOUT).await;
+        let (code, output) = mqadmin::run(&cluster, &endpoint, line, mqadmin::TIMEOUT).await;
         assert_eq!(code, 0, "{line}: {output}");
         follower.process().log()
     };
     let check = async |line: &str, action: &str, resource: &str, values: Value| {
-        assert_last(&run(line).await, action, &done("grpc", resource, &values));
+        assert_last(&run(line).await, action, &success("grpc", resource, &values));
     };
     let (topic, group, broker) = ("Topic:orders", "Group:billing", "Broker:broker-a");
 
@@ -113,7 +113,7 @@ async fn every_protocol_is_audited_without_security() {
     for offset in [2, 4] {
         tool.ok(of_queue(15).with("commitOffset", offset)).await;
     }
-    let moved = done("remoting", "Group:billing", &json!([{ "0": 2 }, { "0": 4 }]));
+    let moved = success("remoting", "Group:billing", &json!([{ "0": 2 }, { "0": 4 }]));
     assert_last(&log(), "UpdateConsumerOffset", &moved);
 
     let mut official = v2::admin_client::AdminClient::new(node.rpc().signed_channel());
@@ -124,7 +124,7 @@ async fn every_protocol_is_audited_without_security() {
         ..Default::default()
     };
     official.reset_group_offset(reset).await.expect("a response");
-    let moved = done("grpc", "Group:billing", &json!([{ "0": 4 }, { "0": 0 }]));
+    let moved = success("grpc", "Group:billing", &json!([{ "0": 4 }, { "0": 0 }]));
     assert_last(&log(), "ResetOffsets", &moved);
     let level = v2::change_log_level_request::Level::Error.into();
     official.change_log_level(v2::ChangeLogLevelRequest { level }).await.expect("a response");
@@ -134,13 +134,13 @@ async fn every_protocol_is_audited_without_security() {
 
     tool.ok(Frame::new(17).with("topic", "orders").with("writeQueueNums", 1).with("perm", 4)).await;
     let closed = json!([{ "permission": "READ_WRITE" }, { "permission": "READ" }]);
-    assert_last(&log(), "UpdateTopic", &done("remoting", "Topic:orders", &closed));
+    assert_last(&log(), "UpdateTopic", &success("remoting", "Topic:orders", &closed));
 
     let console = between(&log(), "console at http://", '/').to_owned();
     let preview = post(&console, "/actions/delete-topic", "name=orders").await;
     let token = between(&preview, r#"name="token" value=""#, '"');
     post(&console, "/confirm", &format!("token={token}")).await;
-    let deleted = done("console", "Topic:orders", &json!([{ "write_queues": 1 }, null]));
+    let deleted = success("console", "Topic:orders", &json!([{ "write_queues": 1 }, null]));
     assert_last(&log(), "DeleteTopic", &deleted);
     for line in changes(&log()) {
         assert!(line["source"].as_str().is_some_and(|it| it.starts_with("127.")), "{line}");

@@ -46,7 +46,7 @@ async fn drain(site: &Site, name: &str, is_ordered: bool) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_old_log_costs_only_its_messages() {
+async fn corrupt_old_log_loses_only_its_own_messages() {
     let store = Scratch::new();
     let plan =
         Cluster::of(3).set("backup.snapshot_interval", "1s").set("raft.auto_replace", "true");
@@ -91,7 +91,7 @@ async fn a_damaged_old_log_costs_only_its_messages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn slight_damage_to_the_only_snapshot_or_the_log_after_it_costs_nothing() {
+async fn single_bit_flip_in_the_only_snapshot_or_later_log_loses_nothing() {
     let store = Scratch::new();
     let (site, backup) = start(Cluster::of(1), &store).await;
     site.cluster.topic("old", 1).await;

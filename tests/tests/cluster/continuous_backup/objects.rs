@@ -1,4 +1,4 @@
-//! Objects that are damaged, cannot be written, or have expired.
+//! Objects that are corrupt, cannot be written, or have expired.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};

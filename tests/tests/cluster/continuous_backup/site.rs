@@ -153,7 +153,7 @@ impl Site {
     }
 }
 
-/// Starts a node that must exit, and returns what it logged.
+/// Starts a node that must exit, and returns its log.
 pub(crate) async fn failed_start(node: &Node) -> String {
     let before = node.process().log().len();
     node.start();

@@ -13,9 +13,9 @@ use crate::operations::prometheus::{assert_fire, scrape};
 
 /// Makes a new broker group of one replica's data, as the manual says, and reads every message.
 async fn continue_from(site: Site, survivor: &Node, store: &Scratch) {
-    let (last, through) = (store.path().join("last"), survivor.addresses.client.to_string());
+    let (last, endpoint) = (store.path().join("last"), survivor.addresses.client.to_string());
     let copy = format!("backup -b broker-a --to {} --without-leader", last.display());
-    mqadmin::json(&site.cluster, &through, &copy).await;
+    mqadmin::json(&site.cluster, &endpoint, &copy).await;
     site.cluster.groups[0].kill();
     for node in site.nodes() {
         if node.directory().join("raft/identity").exists() {
@@ -115,9 +115,9 @@ async fn an_old_disk_returns(is_graceful: bool) {
     let way_back = format!("broker restore --backup-id {}", id_of(&kept));
     cluster.topic("another", 1).await;
     eventually("the leader reports the loss", TIMEOUT, async || {
-        let through = cluster.nameservers[0].address.to_string();
+        let endpoint = cluster.nameservers[0].address.to_string();
         let (_, status) =
-            mqadmin::run(cluster, &through, "brokerStatus -b broker-a", TIMEOUT).await;
+            mqadmin::run(cluster, &endpoint, "brokerStatus -b broker-a", TIMEOUT).await;
         status.contains(&way_back).then_some(()).ok_or(status)
     })
     .await;

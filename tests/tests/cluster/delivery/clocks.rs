@@ -31,7 +31,7 @@ async fn holds(cluster: &Cluster, topic: &str, count: u64) -> Result<(), String>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_with_a_wrong_clock_steps_down_and_costs_nothing() {
+async fn leader_with_a_wrong_clock_steps_down_and_loses_nothing() {
     let (cluster, clocks) = start(3).await;
     let held = receive(&cluster, "audit", "orders", HOUR).await;
     for offset in [4 * DAY, -400 * DAY] {

@@ -1,4 +1,4 @@
-//! A receive returns what is available, in a form that its client can take.
+//! A receive returns the available messages, in a response that its client can accept.
 
 use tests::Cluster;
 use tests::cluster::DRAIN;

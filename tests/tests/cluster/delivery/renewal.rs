@@ -1,4 +1,4 @@
-//! The messages that push consumers hold across leader changes.
+//! Messages that push consumers hold across leader changes.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ async fn is_acked(rpc: &Rpc, group: &str, messages: &[v2::Message]) -> bool {
 
 /// Each consumer group has one kind of evidence that its response arrived, or none.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_leader_renews_what_consumers_hold_and_redelivers_what_was_lost() {
+async fn new_leader_renews_held_messages_and_redelivers_lost_ones() {
     let cluster = Cluster::of(3).start().await;
     cluster.topic_of("orders", 1, MessageType::Fifo).await;
     for name in ["transferred", "confirmed", "reported", "acking", "lost"] {

@@ -16,28 +16,28 @@ fn columns(list: &Value, fields: &[&str]) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_export_of_rocketmq_is_imported_once_and_only_if_valid() {
+async fn rocketmq_export_is_imported_idempotently_and_only_if_valid() {
     let cluster = Cluster::of(1).start().await;
-    let through = cluster.nameservers[0].address.to_string();
-    let ask = async |line: &str| mqadmin::json(&cluster, &through, line).await;
+    let endpoint = cluster.nameservers[0].address.to_string();
+    let admin = async |line: &str| mqadmin::json(&cluster, &endpoint, line).await;
     let good = repository().join("cli/tests/metadata.json");
     let import = format!("importMetadata {}", good.display());
-    ask("updateTopic -t orders -w 2").await;
-    let before = ask("exportMetadata").await;
+    admin("updateTopic -t orders -w 2").await;
+    let before = admin("exportMetadata").await;
 
     // The invalid entry is the last one to be applied.
     let bad = cluster.scratch.path().join("bad.json");
     let text = fs::read_to_string(&good).expect("the sample");
     fs::write(&bad, text.replace("\"billing\"", "\"bill ing\"")).expect("a file");
     let line = format!("importMetadata {}", bad.display());
-    let (code, output) = mqadmin::run(&cluster, &through, &line, TIMEOUT).await;
+    let (code, output) = mqadmin::run(&cluster, &endpoint, &line, TIMEOUT).await;
     assert!(code == 1 && output.contains("group \"bill ing\""), "{code}: {output}");
-    let preview = ask(&format!("{import} --dryRun")).await;
+    let preview = admin(&format!("{import} --dryRun")).await;
     assert_eq!(preview["system"], json!(["%RETRY%billing", "TBW102", "TOOLS_CONSUMER"]));
-    assert_eq!(ask("exportMetadata").await, before);
+    assert_eq!(admin("exportMetadata").await, before);
 
-    assert_eq!(ask(&import).await["topics"], preview["topics"]);
-    let after = ask("exportMetadata").await;
+    assert_eq!(admin(&import).await["topics"], preview["topics"]);
+    let after = admin("exportMetadata").await;
     let fields = ["name", "message_type", "permission", "queues_per_broker", "retention_ms"];
     let topics = json!([
         ["archive", "MIXED", "READ", 1, 0],
@@ -50,21 +50,21 @@ async fn an_export_of_rocketmq_is_imported_once_and_only_if_valid() {
     assert_eq!(columns(&after["groups"], &fields), groups);
     assert_eq!(after["groups"][0]["retry_policy"]["max_ms"], 60_000);
 
-    let again = ask(&import).await;
+    let again = admin(&import).await;
     assert_eq!(
         columns(&again["topics"], &["status"]),
         json!([["exists"], ["exists"], ["differs"]])
     );
     assert_eq!(columns(&again["groups"], &["status"]), json!([["exists"], ["exists"]]));
-    assert_eq!(ask("exportMetadata").await, after);
+    assert_eq!(admin("exportMetadata").await, after);
     cluster.finish().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn our_own_exports_recreate_what_was_deleted() {
+async fn own_exports_recreate_deleted_topics_and_groups() {
     let cluster = Cluster::of(1).groups(2).start().await;
-    let through = cluster.nameservers[0].address.to_string();
-    let ask = async |line: &str| mqadmin::json(&cluster, &through, line).await;
+    let endpoint = cluster.nameservers[0].address.to_string();
+    let admin = async |line: &str| mqadmin::json(&cluster, &endpoint, line).await;
     let second = &cluster.groups[1].name;
     let policy = r#"{"type":"CUSTOMIZED","customizedRetryPolicy":{"next":[1000,7000]}}"#;
     for line in [
@@ -77,10 +77,10 @@ async fn our_own_exports_recreate_what_was_deleted() {
         ),
         "updateQuota -t orders --messages 10",
     ] {
-        ask(line).await;
+        admin(line).await;
     }
     let export = async || {
-        let mut all = ask("exportMetadata").await;
+        let mut all = admin("exportMetadata").await;
         for topic in all["topics"].as_array_mut().expect("topics") {
             topic["version"].take();
         }
@@ -91,11 +91,11 @@ async fn our_own_exports_recreate_what_was_deleted() {
     let import = async |name: &str, contents: &[u8]| {
         let path = cluster.scratch.path().join(name);
         fs::write(&path, contents).expect("a file");
-        ask(&format!("importMetadata {}", path.display())).await
+        admin(&format!("importMetadata {}", path.display())).await
     };
-    // Apache's exportMetadata -b writes what these two requests return.
+    // Apache's exportMetadata -b writes the responses to these two requests.
     let mut tool = Connection::open(cluster.nodes[0].addresses.client).await;
-    let apaches = [tool.ok(Frame::new(21)).await.body, tool.ok(Frame::new(201)).await.body];
+    let apache_exports = [tool.ok(Frame::new(21)).await.body, tool.ok(Frame::new(201)).await.body];
     let delete = async || {
         for name in [
             "deleteTopic -t chat",
@@ -103,12 +103,12 @@ async fn our_own_exports_recreate_what_was_deleted() {
             "deleteTopic -t steps",
             "deleteSubGroup -g gateway",
         ] {
-            ask(&format!("{name} --yes")).await;
+            admin(&format!("{name} --yes")).await;
         }
     };
 
     delete().await;
-    ask("updateQuota -t orders --messages 0").await;
+    admin("updateQuota -t orders --messages 0").await;
     import("ours.json", before.to_string().as_bytes()).await;
     assert_eq!(export().await, before);
     let again = import("ours.json", before.to_string().as_bytes()).await;
@@ -116,10 +116,10 @@ async fn our_own_exports_recreate_what_was_deleted() {
     assert_eq!(again["groups"][0]["status"], "exists");
 
     delete().await;
-    let topics = import("topic.json", &apaches[0]).await;
+    let topics = import("topic.json", &apache_exports[0]).await;
     let found = columns(&topics["topics"], &["name", "message_type", "queues_per_broker"]);
     assert_eq!(found, json!([["chat", "LITE", 1], ["orders", "NORMAL", 2]]));
-    let groups = import("subscriptionGroup.json", &apaches[1]).await;
+    let groups = import("subscriptionGroup.json", &apache_exports[1]).await;
     let found = columns(&groups["groups"], &["group", "consume_enable", "retry_max_times"]);
     assert_eq!(found, json!([["gateway", false, 3]]));
     cluster.finish().await;

@@ -18,7 +18,7 @@ use tests::scratch::Scratch;
 pub(super) struct LocalCluster(Process);
 
 impl LocalCluster {
-    /// Also returns what it printed when it was ready.
+    /// Also returns its output up to the point where it is ready.
     pub(super) async fn start(
         mqadmin: PathBuf,
         directory: &Path,

@@ -28,7 +28,7 @@ const COMMON_HEAD: &str = "
 
 See also [credentials and TLS](security.md#credentials-and-tls-for-the-tools).
 ";
-/// Lines of one command's output that are shown.
+/// The maximum number of output lines shown for a command.
 const LINES: usize = 14;
 
 /// The page of each group of commands in `mqadmin --help`.
@@ -42,7 +42,6 @@ fn path(page: &str) -> PathBuf {
     repository().join(format!("docs/operations/{page}.md"))
 }
 
-/// The examples that the pages have.
 pub(crate) fn examples() -> Examples {
     let mut examples = Examples::new();
     for file in PAGES {
@@ -78,7 +77,7 @@ fn render(examples: &Examples) -> Vec<(PathBuf, String)> {
             index +=
                 &format!("| [`{name}`](mqadmin/{file}.md#{}) | {about} |\n", name.to_lowercase());
             let (line, output) =
-                examples.get(name).unwrap_or_else(|| panic!("{name} was not tried"));
+                examples.get(name).unwrap_or_else(|| panic!("{name} has no example"));
             text +=
                 &format!("\n## `{name}`\n\n{about}.\n{}\n```\n$ mqadmin {line}\n", table(&flags));
             let more = output.lines().nth(LINES).map(|_| "...");

@@ -9,10 +9,10 @@ mod import_metadata;
 mod local_cluster;
 mod manual;
 mod retention;
-mod spellings;
 mod terminal;
 mod tour;
 mod typos;
+mod units;
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -36,9 +36,9 @@ fn commands() -> Vec<String> {
     groups().into_iter().flat_map(|(_, names)| names).collect()
 }
 
-/// A command that nobody tries has no test, no schema and no page in the manual.
+/// Every command needs a step in the tour, a schema and an entry in the manual.
 #[test]
-fn every_command_is_tried_and_shown() {
+fn every_command_is_tested_and_documented() {
     let commands = commands();
     assert!(commands.len() > 50, "{commands:?}");
     let schema = tour::schema();

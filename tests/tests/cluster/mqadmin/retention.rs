@@ -1,4 +1,4 @@
-//! Changes of retention: the warning, the question and the grace period.
+//! Retention changes: the warning, the confirmation prompt and the grace period.
 
 use std::path::Path;
 use std::time::Duration;
@@ -17,15 +17,15 @@ const ROUND: Duration = Duration::from_secs(2);
 
 /// The output of a command, repeated while there is no leader.
 async fn output(cluster: &Cluster, line: &str) -> String {
-    let through = cluster.nameservers[0].address.to_string();
-    eventually(line, ELECTION, async || match mqadmin::run(cluster, &through, line, SOON).await {
+    let endpoint = cluster.nameservers[0].address.to_string();
+    eventually(line, ELECTION, async || match mqadmin::run(cluster, &endpoint, line, SOON).await {
         (0, output) => Ok(output),
         (_, output) => Err(output),
     })
     .await
 }
 
-async fn prints(cluster: &Cluster, line: &str, text: &str) {
+async fn assert_prints(cluster: &Cluster, line: &str, text: &str) {
     let output = output(cluster, line).await;
     assert!(output.contains(text), "{line}: {output}");
 }
@@ -36,7 +36,7 @@ async fn fill(cluster: &Cluster, topic: &str) {
 }
 
 /// Checks the messages in `by-time`, `by-size` and `by-default`, and the lite topics of `chat`.
-async fn holds(cluster: &Cluster, expected: [u64; 4]) -> Result<(), String> {
+async fn check_counts(cluster: &Cluster, expected: [u64; 4]) -> Result<(), String> {
     let number = async |line: &str, pointer: &str| {
         let output = output(cluster, &format!("{line} --json")).await;
         let json: Value = serde_json::from_str(&output).expect("JSON");
@@ -70,20 +70,22 @@ async fn a_lowered_limit_can_be_undone_after_a_failover_and_a_restart() {
     }
     let keeps_all = async |when: &str| {
         cluster.leader().await;
-        throughout(when, ROUND, async || holds(&cluster, [10, 10, 10, 1]).await).await;
+        throughout(when, ROUND, async || check_counts(&cluster, [10, 10, 10, 1]).await).await;
     };
     keeps_all("under the same leader").await;
-    prints(&cluster, idle, "idle for 1 second: 1 unread messages of chat").await;
+    assert_prints(&cluster, idle, "idle for 1 second: 1 unread messages of chat").await;
     cluster.leader().await.0.restart();
     keeps_all("after a failover").await;
     cluster.nodes.iter().for_each(|node| node.kill());
     cluster.nodes.iter().for_each(|node| node.start());
     keeps_all("after a restart").await;
 
-    prints(&cluster, "updateTopic -t by-time --retentionMs 72h", "kept for 3 days").await;
+    assert_prints(&cluster, "updateTopic -t by-time --retentionMs 72h", "kept for 3 days").await;
     admin(&cluster, "updateBrokerConfig -k log.retention_grace -v 1s").await;
-    eventually("the other limits apply", CATCH_UP, async || holds(&cluster, [10, 0, 0, 0]).await)
-        .await;
+    eventually("the other limits apply", CATCH_UP, async || {
+        check_counts(&cluster, [10, 0, 0, 0]).await
+    })
+    .await;
     cluster.finish().await;
 }
 
@@ -119,11 +121,11 @@ async fn a_change_counts_the_unread_messages_and_asks_at_a_terminal() {
             "10 unread messages of orders will expire in 1 minute",
         ),
     ] {
-        prints(&cluster, line, text).await;
+        assert_prints(&cluster, line, text).await;
     }
 
     let (program, at) = (binaries::program("mqadmin"), cluster.nameservers[0].address);
-    for (flags, answer, asks, ms) in [
+    for (flags, reply, prompts, ms) in [
         ("1h", "n", false, 3_600_000),
         ("2", "n", true, 3_600_000),
         ("2", "y", true, 2),
@@ -131,12 +133,12 @@ async fn a_change_counts_the_unread_messages_and_asks_at_a_terminal() {
     ] {
         let line =
             format!("{} updateTopic -n {at} -t orders --retentionMs {flags}", program.display());
-        let line = format!("echo {answer} | script -qec '{line}' /dev/null");
-        let (_, shown) =
+        let line = format!("echo {reply} | script -qec '{line}' /dev/null");
+        let (_, screen) =
             run_to_end(Path::new("sh"), &["-c", &line], cluster.scratch.path(), SOON).await;
-        assert_eq!(shown.contains("[y/N]"), asks, "{line}: {shown}");
+        assert_eq!(screen.contains("[y/N]"), prompts, "{line}: {screen}");
         let status = admin(&cluster, "topicStatus -t orders").await;
-        assert_eq!(status["topic"]["retention_ms"], ms, "{line}: {shown}");
+        assert_eq!(status["topic"]["retention_ms"], ms, "{line}: {screen}");
     }
     cluster.finish().await;
 }

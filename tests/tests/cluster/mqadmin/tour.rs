@@ -1,4 +1,4 @@
-//! One cluster on which every command has something to do.
+//! Runs every command once, on a cluster that is prepared for it.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,9 +16,8 @@ use tests::{Cluster, eventually};
 
 use super::{local_cluster::LocalCluster, manual, terminal};
 
-/// What the run is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Purpose {
+enum Mode {
     Check,
     WriteSchema,
     WriteManual,
@@ -26,10 +25,10 @@ enum Purpose {
 
 pub(crate) struct Tour {
     cluster: Cluster,
-    through: String,
-    /// Flags of every step that are not shown.
+    endpoint: String,
+    /// Flags added to every step, and omitted from the manual.
     credentials: String,
-    purpose: Purpose,
+    mode: Mode,
     schema: BTreeMap<String, String>,
     printed: BTreeMap<String, (String, String)>,
 }
@@ -45,7 +44,7 @@ pub(crate) fn schema() -> BTreeMap<String, String> {
     lines.map(|(name, shape)| (name.to_owned(), shape.to_owned())).collect()
 }
 
-/// The keys of a value; of a list, those of its first element.
+/// The keys of a value. For a list, those of its first element.
 fn shape(value: &Value) -> String {
     match value {
         Value::Object(fields) => {
@@ -63,42 +62,41 @@ fn shape(value: &Value) -> String {
 
 impl Tour {
     pub(crate) async fn begin() -> Self {
-        let purpose = match std::env::var("MQADMIN_WRITE").as_deref() {
-            Ok("schema") => Purpose::WriteSchema,
-            Ok("manual") => Purpose::WriteManual,
-            _ => Purpose::Check,
+        let mode = match std::env::var("MQADMIN_WRITE").as_deref() {
+            Ok("schema") => Mode::WriteSchema,
+            Ok("manual") => Mode::WriteManual,
+            _ => Mode::Check,
         };
         let cluster = Cluster::of(3).start().await;
-        let through = cluster.nameservers[0].address.to_string();
+        let endpoint = cluster.nameservers[0].address.to_string();
         let (schema, printed) = (BTreeMap::new(), BTreeMap::new());
-        Self { cluster, through, credentials: String::new(), purpose, schema, printed }
+        Self { cluster, endpoint, credentials: String::new(), mode, schema, printed }
     }
 
-    /// A step that is needed, of a command that another step is about.
-    async fn quietly(&self, line: &str) -> Value {
-        mqadmin::json(&self.cluster, &self.through, line).await
+    async fn unrecorded(&self, line: &str) -> Value {
+        mqadmin::json(&self.cluster, &self.endpoint, line).await
     }
 
-    /// A step that is shown: `None` where the answer was for people.
+    /// Runs and records a command. Returns its JSON, or `None` when writing the manual.
     async fn step(&mut self, line: &str) -> Option<Value> {
-        let through = self.through.clone();
-        self.step_through(&through, line).await
+        let endpoint = self.endpoint.clone();
+        self.step_at(&endpoint, line).await
     }
 
-    async fn step_through(&mut self, through: &str, line: &str) -> Option<Value> {
+    async fn step_at(&mut self, endpoint: &str, line: &str) -> Option<Value> {
         let name = line.split_whitespace().next().expect("a command").to_owned();
         let signed = format!("{line} {}", self.credentials);
-        if self.purpose == Purpose::WriteManual {
-            let (code, output) = mqadmin::run(&self.cluster, through, &signed, TIMEOUT).await;
+        if self.mode == Mode::WriteManual {
+            let (code, output) = mqadmin::run(&self.cluster, endpoint, &signed, TIMEOUT).await;
             assert_eq!(code, 0, "{line}: {output}");
             let scratch = self.cluster.scratch.path().display().to_string();
             let tidy = |text: &str| text.replace(&scratch, "/backups");
             self.printed.insert(name, (tidy(line), tidy(&output)));
             return None;
         }
-        let said = mqadmin::json(&self.cluster, through, &signed).await;
-        self.schema.insert(name, shape(&said));
-        Some(said)
+        let output = mqadmin::json(&self.cluster, endpoint, &signed).await;
+        self.schema.insert(name, shape(&output));
+        Some(output)
     }
 
     pub(crate) async fn run(mut self) {
@@ -113,14 +111,14 @@ impl Tour {
         self.continuous_backup().await;
         self = self.secured().await;
         self.users().await;
-        match self.purpose {
-            Purpose::Check => self.compare(),
-            Purpose::WriteSchema => {
+        match self.mode {
+            Mode::Check => self.compare(),
+            Mode::WriteSchema => {
                 let line = |(name, shape): (&String, &String)| format!("{name} {shape}\n");
                 let text: String = self.schema.iter().map(line).collect();
                 fs::write(schema_path(), text).expect("the schema can be written");
             }
-            Purpose::WriteManual => manual::write(&self.printed),
+            Mode::WriteManual => manual::write(&self.printed),
         }
         self.cluster.finish().await;
     }
@@ -136,7 +134,7 @@ impl Tour {
         node.start();
         node.says(0, "snapshot backed up").await;
         node.stop().await;
-        let listed = self.quietly(&format!("listBackups --from {url}")).await;
+        let listed = self.unrecorded(&format!("listBackups --from {url}")).await;
         let id = listed["backups"][0]["backup_id"].as_str().expect("an id");
         self.step(&format!("listBackups --from {url}")).await;
         self.step(&format!("verifyBackup --from {url}")).await;
@@ -152,7 +150,7 @@ impl Tour {
     }
 
     fn config(&self) -> ClientConfig {
-        ClientConfig::new(&self.through).expect("an address")
+        ClientConfig::new(&self.endpoint).expect("an address")
     }
 
     async fn topics_and_messages(&mut self) {
@@ -160,9 +158,9 @@ impl Tour {
         self.cluster.topic_of("reminders", 1, v2::MessageType::Delay).await;
         self.cluster.topic_of("payments", 1, v2::MessageType::Transaction).await;
         self.cluster.topic("orders", 4).await;
-        self.quietly("updateTopic -t chat -a +message.type=LITE").await;
-        self.quietly("updateSubGroup -g gateway --attributes +lite.bind.topic=chat").await;
-        self.quietly("sendMessage -t chat --liteTopic session-17 -p hello").await;
+        self.unrecorded("updateTopic -t chat -a +message.type=LITE").await;
+        self.unrecorded("updateSubGroup -g gateway --attributes +lite.bind.topic=chat").await;
+        self.unrecorded("sendMessage -t chat --liteTopic session-17 -p hello").await;
         self.step("listLiteTopics -p chat -g gateway").await;
         self.step("topicList").await;
         self.step("topicRoute -t orders").await;
@@ -170,23 +168,23 @@ impl Tour {
         self.step("sendMessage -t orders -p hello -k order-7 -c red").await;
         self.step("checkMsgSendRT -t orders -a 20").await;
         self.step("topicStatus -t orders").await;
-        let sent = self.quietly("queryMsgByKey -t orders -k order-7").await;
+        let sent = self.unrecorded("queryMsgByKey -t orders -k order-7").await;
         let sent = &sent["messages"][0];
         let id = sent["id"].as_str().expect("an id").to_owned();
         let (queue, offset) = (sent["queue"].clone(), sent["offset"].clone());
         self.step("queryMsgByKey -t orders -k order-7").await;
         self.step("printMsg -t orders -m 3").await;
         self.step("consumeMessage -t orders -c 3").await;
-        self.quietly("sendMessage -t reminders -p later --delayMs 3600000").await;
+        self.unrecorded("sendMessage -t reminders -p later --delayMs 3600000").await;
         let waiting = self.step("timerList -t reminders").await;
         assert!(waiting.is_none_or(|list| list["waiting"] == 1));
         self.step("updateSubGroup -c DefaultCluster -g billing -r 5").await;
-        self.quietly("updateSubGroup -g audit").await;
-        // Now that there are groups, it is known what became of a message in each.
-        self.quietly("resetOffsetByTime -g billing -t orders -s 0 --yes").await;
+        self.unrecorded("updateSubGroup -g audit").await;
+        // Now that consumer groups exist, queries show the message's state in each.
+        self.unrecorded("resetOffsetByTime -g billing -t orders -s 0 --yes").await;
         self.step(&format!("queryMsgById -t orders -i {id}")).await;
-        let place = format!("queryMsgByOffset -t orders -b broker-a -i {queue} -o {offset}");
-        self.step(&place).await;
+        let by_offset = format!("queryMsgByOffset -t orders -b broker-a -i {queue} -o {offset}");
+        self.step(&by_offset).await;
     }
 
     async fn consumers(&mut self) {
@@ -201,14 +199,14 @@ impl Tour {
         let held = consumer.receive(3, Duration::from_secs(60)).await.expect("messages");
         assert!(!held.is_empty());
         self.step("getConsumerConfig -g billing").await;
-        self.sees("consumerConnection -g billing", "connections").await;
+        self.wait_for_entries("consumerConnection -g billing", "connections").await;
         self.step("consumerConnection -g billing").await;
-        self.sees("producerConnection -t orders", "connections").await;
+        self.wait_for_entries("producerConnection -t orders", "connections").await;
         self.step("producerConnection -t orders").await;
         self.step("consumerProgress -g billing").await;
         self.step("brokerConsumeStats -b broker-a").await;
-        let flying = self.step("popInflight -g billing").await;
-        assert!(flying.is_none_or(|list| {
+        let in_flight = self.step("popInflight -g billing").await;
+        assert!(in_flight.is_none_or(|list| {
             list["messages"].as_array().is_some_and(|list| list.len() == held.len())
         }));
         let status = self.step("consumerStatus -g billing").await;
@@ -220,7 +218,7 @@ impl Tour {
         assert!(moved.is_none_or(|moved| moved["queues"].as_array().is_some_and(|q| q.len() == 4)));
         self.step("resetOffsetByTime -g audit -t orders -s now --yes").await;
         self.step("skipAccumulatedMessage -g audit -t orders --yes").await;
-        let progress = self.quietly("consumerProgress -g audit").await;
+        let progress = self.unrecorded("consumerProgress -g audit").await;
         assert_eq!(progress["lag"], 0, "{progress}");
         self.step("dlqRedrive -g billing -m 100").await;
         self.step("allocateMQ -t orders -i 10.0.0.1,10.0.0.2").await;
@@ -239,13 +237,13 @@ impl Tour {
         producer.close().await;
     }
 
-    /// Connections are told by a stream that may be a moment behind.
-    async fn sees(&self, line: &str, list: &str) {
+    /// Connections are reported asynchronously, so the list may lag.
+    async fn wait_for_entries(&self, line: &str, list: &str) {
         eventually(line, ELECTION, async || {
-            let said = self.quietly(line).await;
-            match said[list].as_array().is_some_and(|list| !list.is_empty()) {
+            let output = self.unrecorded(line).await;
+            match output[list].as_array().is_some_and(|list| !list.is_empty()) {
                 true => Ok(()),
-                false => Err(said.to_string()),
+                false => Err(output.to_string()),
             }
         })
         .await;
@@ -257,18 +255,18 @@ impl Tour {
         let open = producer.send_transactional(Message::new("payments", "of one")).await;
         let open = open.expect("it is stored");
         self.step("txList -t payments").await;
-        let list = self.quietly("txList -t payments").await;
+        let list = self.unrecorded("txList -t payments").await;
         let id = list["transactions"][0]["transaction_id"].as_str().expect("an id").to_owned();
         self.step(&format!("txResolve -i {id} --commit")).await;
         drop(open);
         producer.close().await;
-        let visible = self.quietly("topicStatus -t payments").await;
+        let visible = self.unrecorded("topicStatus -t payments").await;
         assert_eq!(visible["queues"][0]["max_offset"], 1, "{visible}");
     }
 
     async fn brokers(&mut self) {
         self.step("clusterList").await;
-        let more = self.quietly("clusterList -m").await;
+        let more = self.unrecorded("clusterList -m").await;
         let stored = more["traffic"].as_array().expect("nodes").iter();
         let stored: Vec<u64> = stored.filter_map(|node| node["in_today"].as_u64()).collect();
         assert!(stored.len() == 3 && stored.iter().sum::<u64>() > 20, "{more}");
@@ -302,24 +300,24 @@ impl Tour {
         self.step(&format!("transferLeader -b broker-a -i {other}")).await;
         self.step("balanceLeaders").await;
         self.step(&format!("drain -b broker-a -i {}", leader.id)).await;
-        self.quietly(&format!("drain -b broker-a -i {} --off", leader.id)).await;
+        self.unrecorded(&format!("drain -b broker-a -i {} --off", leader.id)).await;
         self.step("verifyReplicas").await;
         self.step("snapshotNow -b broker-a").await;
         let to = self.cluster.scratch.path().join("broker-a");
         self.step(&format!("backup -b broker-a --to {}", to.display())).await;
-        terminal::people_see_progress(&self.cluster, &self.through).await;
-        terminal::who_watches_sees_it_again_and_again(&self.cluster, &self.through).await;
+        terminal::progress_shows_only_on_a_terminal(&self.cluster, &self.endpoint).await;
+        terminal::watch_repeats_the_command(&self.cluster, &self.endpoint).await;
         let broker = self.cluster.nodes[0].addresses.client.to_string();
-        self.step_through(&broker, "changeLogLevel -l info").await;
+        self.step_at(&broker, "changeLogLevel -l info").await;
         self.step("exportMetadata").await;
         self.step("exportConfigs -c DefaultCluster -k flush").await;
         self.step("completion bash").await;
     }
 
-    async fn waits(&self, id: u64) {
-        eventually("the newcomer waits", ELECTION, async || {
+    async fn wait_until_pending(&self, id: u64) {
+        eventually("the new node is waiting to join", ELECTION, async || {
             let (_, output) =
-                mqadmin::run(&self.cluster, &self.through, "raftStatus -b broker-a --json", SOON)
+                mqadmin::run(&self.cluster, &self.endpoint, "raftStatus -b broker-a --json", SOON)
                     .await;
             let status: Value = serde_json::from_str(&output).map_err(|_| output.clone())?;
             let waiting = status["waiting"].as_array().cloned().unwrap_or_default();
@@ -330,62 +328,62 @@ impl Tour {
 
     async fn members(&mut self) {
         let learner = self.cluster.newcomer(4);
-        self.waits(4).await;
+        self.wait_until_pending(4).await;
         self.step("addLearner -b broker-a -i 4 --watch").await;
         self.step("promote -b broker-a -i 4 --watch").await;
         let raft = learner.addresses.raft;
         self.step(&format!("updatePeer -b broker-a -i 4 -r {raft}")).await;
         self.step("demote -b broker-a -i 4 --yes").await;
         self.step("removePeer -b broker-a -i 4 --yes").await;
-        self.leaves(4).await;
+        self.wait_for_exit(4).await;
         self.cluster.newcomer(5);
-        self.waits(5).await;
+        self.wait_until_pending(5).await;
         let old = self.cluster.followers().await.iter().map(|node| node.id).find(|id| *id < 4);
         let old = old.expect("a follower");
         self.step(&format!("replacePeer -b broker-a -i {old} --with 5 --yes")).await;
-        self.leaves(old).await;
+        self.wait_for_exit(old).await;
     }
 
-    /// A removed node ends by itself.
-    async fn leaves(&mut self, id: u64) {
+    async fn wait_for_exit(&mut self, id: u64) {
         let node = self.cluster.nodes.iter().find(|node| node.id == id).expect("a node").clone();
-        node.exit(ELECTION).await.expect("it ends");
+        node.exit(ELECTION).await.expect("it finishes");
         self.cluster.forget(id);
     }
 
-    /// Another broker shares a topic, is closed for all that it has, opened again, and retired.
+    /// Adds a second broker group to a topic, closes it for writes, reopens it and retires it.
     async fn second_broker(&mut self) {
         let name = self.cluster.add_group(1).await.name.clone();
         eventually("it is known", ELECTION, async || {
-            let list = self.quietly("clusterList").await.to_string();
+            let list = self.unrecorded("clusterList").await.to_string();
             if list.contains(&name) { Ok(()) } else { Err(list) }
         })
         .await;
-        self.quietly(&format!("updateTopic -t orders -b {name} -w 3")).await;
+        self.unrecorded(&format!("updateTopic -t orders -b {name} -w 3")).await;
         self.step(&format!("wipeWritePerm -b {name} --yes")).await;
         assert_eq!(self.queues_at(&name).await, 0);
         self.step(&format!("addWritePerm -b {name}")).await;
         assert_eq!(self.queues_at(&name).await, 3);
-        // What only this one has would be without a broker.
-        let (code, said) =
-            mqadmin::run(&self.cluster, &self.through, "wipeWritePerm -b broker-a --yes", SOON)
+        // Closing broker-a would leave its exclusive topics without a writable broker.
+        let (code, output) =
+            mqadmin::run(&self.cluster, &self.endpoint, "wipeWritePerm -b broker-a --yes", SOON)
                 .await;
-        assert!(code == 1 && said.contains("payments"), "{code}: {said}");
-        self.quietly("addWritePerm -b broker-a").await;
+        assert!(code == 1 && output.contains("payments"), "{code}: {output}");
+        self.unrecorded("addWritePerm -b broker-a").await;
         self.step(&format!("retireBroker -b {name} --wait 60 --yes")).await;
         self.step("moveTopic status --all").await;
     }
 
-    /// That take messages of `orders` at this broker.
+    /// The number of writable queues of `orders` on this broker.
     async fn queues_at(&self, broker: &str) -> u64 {
-        let status = self.quietly("topicStatus -t orders").await;
-        let places = status["topic"]["placement"].as_array().expect("places").clone();
-        let place = places.iter().find(|place| place["broker"] == broker).expect("it is there");
-        place["queues"].as_u64().expect("a number")
+        let status = self.unrecorded("topicStatus -t orders").await;
+        let placements = status["topic"]["placement"].as_array().expect("placements").clone();
+        let placement =
+            placements.iter().find(|placement| placement["broker"] == broker).expect("it is there");
+        placement["queues"].as_u64().expect("a number")
     }
 
     async fn local_cluster(&mut self) {
-        let (directory, json) = (self.cluster.scratch.path(), self.purpose != Purpose::WriteManual);
+        let (directory, json) = (self.cluster.scratch.path(), self.mode != Mode::WriteManual);
         let (local, printed) =
             LocalCluster::start(program("mqadmin"), directory, self.cluster.host, json).await;
         local.interrupt().await;
@@ -399,13 +397,12 @@ impl Tour {
         }
     }
 
-    /// Goes on with a cluster that enforces access control.
     async fn secured(self) -> Self {
         self.cluster.finish().await;
         let secured = Secured::start(Cluster::of(1), &[]).await;
         let credentials = format!("--credentials-file {}", secured.file("admin.yml").display());
-        let through = secured.cluster.nameservers[0].address.to_string();
-        Self { cluster: secured.cluster, through, credentials, ..self }
+        let endpoint = secured.cluster.nameservers[0].address.to_string();
+        Self { cluster: secured.cluster, endpoint, credentials, ..self }
     }
 
     async fn users(&mut self) {
@@ -434,14 +431,14 @@ impl Tour {
         ] {
             self.step(&line.replace("DIR", &scratch.display().to_string())).await;
         }
-        let imported = self.quietly(&format!("listAcl {}", self.credentials)).await.to_string();
+        let imported = self.unrecorded(&format!("listAcl {}", self.credentials)).await.to_string();
         assert!(imported.contains("legacy") && !imported.contains("billing"), "{imported}");
     }
 
     async fn deletions(&mut self) {
         self.step("deleteSubGroup -g audit --yes").await;
         self.step("deleteTopic -t orders --yes").await;
-        let list = self.quietly("topicList").await;
+        let list = self.unrecorded("topicList").await;
         let topics = list["topics"].as_array().expect("topics").iter();
         assert!(topics.map(|topic| &topic["name"]).all(|name| name != "orders"), "{list}");
     }

@@ -1,4 +1,4 @@
-//! Alerts on traffic and disks. Those on lost nodes and damage are tested with their faults.
+//! Alerts on traffic and disks. Those on lost nodes and corruption are tested with their faults.
 
 use std::time::Duration;
 

@@ -208,7 +208,7 @@ fn the_proxys_file_is_read_with_the_broker_conf_beside_it() {
 }
 
 #[test]
-fn dledger_peers_on_other_machines_are_told_to_share_a_secret() {
+fn dledger_peers_on_other_machines_require_a_shared_secret() {
     for (host, more, warns) in
         [("mq1", "", true), ("mq1", "raft_secret_file=secret", false), ("127.0.0.1", "", false)]
     {
@@ -221,7 +221,7 @@ fn dledger_peers_on_other_machines_are_told_to_share_a_secret() {
 }
 
 #[test]
-fn errors_name_the_file_the_line_the_key_and_what_to_do() {
+fn errors_name_the_file_line_key_and_remedy() {
     for (file, line, advice) in [
         ("broker.conf", "brokerRole=SLAVE", "dLegerPeers"),
         ("broker.conf", "brokerRole=SYNC_MASTER", "dLegerPeers"),

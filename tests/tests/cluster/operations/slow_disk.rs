@@ -64,7 +64,7 @@ async fn a_leader_with_a_slow_or_hung_disk_transfers_leadership() {
         drop(syncs);
         cluster.replicas_agree().await;
     }
-    // The cancelled sends are in no ledger, so only the replicas are compared.
+    // The cancelled sends are not in the history, so only the replicas are compared.
     cluster.finish().await;
 }
 

@@ -79,7 +79,7 @@ impl Client {
         self.connection.call(self.about(15, queue).with("commitOffset", offset)).await
     }
 
-    /// Where a default consumer starts: at the group's offset, else at the end.
+    /// A default consumer's start offset: the group's offset, or else the end.
     pub(super) async fn start_of(&mut self, queue: u32) -> u64 {
         let mut response = self.connection.call(self.about(14, queue)).await;
         if response.code == QUERY_NOT_FOUND {
@@ -96,7 +96,7 @@ impl Client {
         bodies(&pulled)
     }
 
-    /// What Apache's `updateTopic -b` and `updateTopicPerm -b` send.
+    /// Sends the request of Apache's `updateTopic -b` and `updateTopicPerm -b`.
     pub(super) async fn update_topic(&mut self, read: u32, write: u32, perm: u32) {
         let update = Frame::new(17).with("topic", TOPIC).with("perm", perm);
         self.connection.ok(update.with("readQueueNums", read).with("writeQueueNums", write)).await;

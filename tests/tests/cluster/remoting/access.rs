@@ -17,7 +17,7 @@ use super::{
 const NOT_SUPPORTED: i32 = 3;
 const NO_PERMISSION: i32 = 16;
 
-/// A request with everything that any handler needs before it can tell the permissions.
+/// A request with every field that any handler needs to determine the required permissions.
 fn complete(code: i32) -> Frame {
     let body = json!({
         "clientID": "c", "clientId": "c", "consumerGroup": GROUP, "groupName": GROUP,

@@ -23,7 +23,7 @@ async fn started() -> (Cluster, Connection) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bad_frame_costs_its_connection_and_a_bad_request_nothing() {
+async fn bad_frame_closes_its_connection_but_a_bad_request_does_not() {
     let (cluster, mut good) = started().await;
     let huge_header = [0, 0xff, 0, 0, 0, 0xf0, 0, 0];
     for bytes in [&huge_header[..], b"\0\0\0\x06\0\0\0\x02{{", b"\0\0\0\x04\x07\0\0\0"] {

@@ -14,7 +14,7 @@ async fn the_classic_java_client_and_apaches_mqadmin_work() {
     let scenarios = [&more[..], &classic::SCENARIOS_OF_5, &classic::SCENARIOS].concat();
     classic::run(&class_path, &cluster.nameservers[0].address.to_string(), &[], &scenarios).await;
 
-    // What the client compressed reaches gRPC readers plain.
+    // gRPC consumers get the classic client's compressed bodies decompressed.
     let rpc = cluster.nameservers[0].rpc();
     let queue = rpc.query_route("compression").await.expect("a route").remove(0);
     let (pulled, _) = rpc.pull("grpc", &queue, 0, Duration::ZERO).await.expect("messages");

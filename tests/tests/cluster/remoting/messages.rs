@@ -282,7 +282,7 @@ async fn a_batch_is_limited_by_its_size_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pop_counts_no_attempt_for_what_does_not_fit_its_response() {
+async fn pop_counts_no_attempt_for_messages_that_do_not_fit_its_response() {
     let cluster = Cluster::of(1).start().await;
     let mut client = connect(&cluster, 1).await;
     let group = admin::GroupConfig { group: GROUP.into(), max_attempts: 1, ..Default::default() };
@@ -310,7 +310,7 @@ async fn a_pop_counts_no_attempt_for_what_does_not_fit_its_response() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_send_is_told_its_queue() {
+async fn send_response_names_its_queue() {
     let cluster = Cluster::of(1).start().await;
     let mut client = connect(&cluster, 4).await;
     cluster.topic_of("jobs", 4, MessageType::Priority).await;
@@ -318,8 +318,8 @@ async fn a_send_is_told_its_queue() {
         for (properties, queue, offset) in [("3", 3, 0), ("9", 3, 1), ("2;__SHARDINGKEY=k", 0, 0)] {
             let request = send_with(&format!("_SYS_MSG_PRIORITY_={properties}")).with("b", topic);
             let sent = client.ok(request).await;
-            let told = [&sent.fields["queueId"], &sent.fields["queueOffset"]];
-            assert_eq!(told, [&queue.to_string(), &offset.to_string()], "{properties}");
+            let reported = [&sent.fields["queueId"], &sent.fields["queueOffset"]];
+            assert_eq!(reported, [&queue.to_string(), &offset.to_string()], "{properties}");
             let pulled = client.ok(pull(offset).with("topic", topic).with("queueId", queue)).await;
             assert_eq!(records(pulled.body)[0].ticket, ticket(&sent));
         }
@@ -333,7 +333,7 @@ async fn a_send_is_told_its_queue() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_not_supported_is_refused_by_name() {
+async fn unsupported_features_are_refused_by_name() {
     let cluster = Cluster::of(1).set("auto_create_topics", "true").start().await;
     let mut client = connect(&cluster, 1).await;
     let checkpoint = "1 0 0 0 0 broker-a 0 0";

@@ -1,4 +1,4 @@
-//! The classic remoting protocol: Apache's Java client, and single frames for what it cannot show.
+//! The classic remoting protocol: Apache's Java client, and raw frames for the other cases.
 
 mod access;
 mod both_protocols;

@@ -40,8 +40,8 @@ async fn stalled_consumers(address: SocketAddr, count: usize, pulls: usize) -> V
     join_all((0..count).map(stall)).await
 }
 
-async fn until(what: &str, value: impl AsyncFn() -> anyhow::Result<f64>, holds: fn(f64) -> bool) {
-    eventually(what, CATCH_UP, async || match value().await {
+async fn until(goal: &str, value: impl AsyncFn() -> anyhow::Result<f64>, holds: fn(f64) -> bool) {
+    eventually(goal, CATCH_UP, async || match value().await {
         Ok(value) if holds(value) => Ok(()),
         other => Err(format!("{other:?}")),
     })
@@ -81,7 +81,7 @@ async fn stalled_connections_are_closed_when_the_node_needs_their_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_classic_pull_that_finds_no_memory_is_told_to_pull_again() {
+async fn classic_pull_without_free_memory_gets_a_retry_response() {
     const RETRY_IMMEDIATELY: i32 = 20;
     let cluster = Cluster::of(1).set("limits.receive_bytes", "8MiB").start().await;
     let (mut producer, mut consumer) =

@@ -20,7 +20,7 @@ const NO_PERMISSION: i32 = 16;
 const INVALID: i32 = 29;
 const CHECK_TRANSACTION_STATE: i32 = 39;
 
-/// With a topic, and `owner`, who may use it.
+/// A cluster with a topic, and the user `owner` with permissions on it.
 async fn started() -> (Secured, Connection) {
     let secured = Secured::start(Cluster::of(1).set("transaction.timeout", "1s"), &[]).await;
     secured.admin(&format!("updateTopic -c DefaultCluster -t {TOPIC} -w 1")).await;

@@ -216,7 +216,7 @@ async fn each_broker_group_describes_its_own_lite_topics() {
     let found = fields(&mut tool, request, &["/liteTopicCount", "/liteTopicSet"]).await;
     assert_eq!(found, json!([3, [format!("%LMQ%$chat${old}"), format!("%LMQ%$chat${long}")]]));
 
-    // What a group has begun to read counts without a subscriber too.
+    // A lite topic that a group has started to read counts even without a subscriber.
     lite.unsubscribe(old).await.expect("unsubscribed");
     let of_group = || Frame::new(200_078).with("group", "gateway").with("topK", 1);
     let wanted = ["/totalLagCount", "/lagCountTopK/0/liteTopic", "/lagCountTopK/1"];

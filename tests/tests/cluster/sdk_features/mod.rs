@@ -10,26 +10,25 @@ use futures::future::join_all;
 use tests::Cluster;
 use tokio::sync::{Barrier, watch};
 
-use self::features::{Server, Stage, features};
+use self::features::{Server, TestEnv, features};
 
-/// Every feature in peace, then all of them again while the leader dies.
 #[tokio::test(flavor = "multi_thread")]
-async fn every_feature_works_and_survives_the_leader() {
+async fn every_feature_works_with_and_without_a_leader_kill() {
     let cluster = Cluster::of(3).start().await;
-    let peace = Stage { server: Server::RaftMq(&cluster), round: "peace", half_way: None };
-    join_all(features(&peace)).await;
+    let healthy = TestEnv { server: Server::RaftMq(&cluster), round: "healthy", half_way: None };
+    join_all(features(&healthy)).await;
 
-    let count = features(&peace).len();
+    let count = features(&healthy).len();
     let half_way = Some((Barrier::new(count + 1), watch::Sender::new(false)));
-    let fault = Stage { server: Server::RaftMq(&cluster), round: "fault", half_way };
+    let fault = TestEnv { server: Server::RaftMq(&cluster), round: "fault", half_way };
     let (leader, _) = cluster.leader().await;
     let killing = async {
-        let (everybody, dead) = fault.half_way.as_ref().expect("it is that round");
+        let (everybody, dead) = fault.half_way.as_ref().expect("the fault round has a barrier");
         everybody.wait().await;
         leader.kill();
         dead.send_replace(true);
     };
-    // In one task: what fails ends the test, and nobody waits for it.
+    // One task runs both, so that a panic ends the test instead of blocking the barrier.
     tokio::join!(join_all(features(&fault)), killing);
     leader.start();
     cluster.finish().await;

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use super::{client, never_sent, send, until_sent};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mutual_tls_takes_a_certificate_from_the_ca() {
+async fn mutual_tls_requires_a_certificate_from_the_ca() {
     let secured = Secured::start(Cluster::of(3), &["tls.mode=mutual"]).await;
     let cluster = &secured.cluster;
     secured.admin("updateTopic -t orders -w 1").await;
@@ -45,11 +45,11 @@ async fn sighup_reloads_certificates_and_a_broken_file_changes_nothing() {
             kill_process(pid, Signal::HUP).expect("a signal");
         }
     };
-    let until_shown = async |pem: &str| {
+    let until_presented = async |pem: &str| {
         for address in [node.addresses.client, node.addresses.raft, nameserver.address] {
-            eventually("the certificate is shown", ELECTION, async || {
-                let shown = certificate_of(address).await.map_err(|error| error.to_string())?;
-                (shown == pem).then_some(()).ok_or(shown)
+            eventually("the certificate is presented", ELECTION, async || {
+                let presented = certificate_of(address).await.map_err(|error| error.to_string())?;
+                (presented == pem).then_some(()).ok_or(presented)
             })
             .await;
         }
@@ -61,19 +61,19 @@ async fn sighup_reloads_certificates_and_a_broken_file_changes_nothing() {
         .admin(&format!("issueCertificate --dir {} --name next --hosts {host}", dir.display()))
         .await;
 
-    // Half way through a rotation, the key is not the certificate's.
+    // Half way through a rotation, the key does not match the certificate.
     std::fs::write(secured.file("node.pem"), read("next.pem")).expect("a file");
     hang_up();
     node.says(0, "the old ones stay in use").await;
-    until_shown(&old).await;
+    until_presented(&old).await;
     std::fs::write(secured.file("node.key"), read("next.key")).expect("a file");
     hang_up();
-    until_shown(&read("next.pem")).await;
+    until_presented(&read("next.pem")).await;
     secured.admin("updateTopic -t orders -w 1").await;
     secured.cluster.no_panics();
 }
 
-/// A balancer before `to` that connects from `from` and names `client` as the source.
+/// A balancer in front of `to` that connects from `from` and names `client` as the source.
 async fn balancer(tasks: &mut JoinSet<()>, from: &str, client: &str, to: SocketAddr) -> SocketAddr {
     let listener = TcpListener::bind((to.ip(), 0)).await.expect("a port");
     let address = listener.local_addr().expect("an address");
@@ -98,12 +98,12 @@ async fn the_source_address_comes_from_listed_balancers_only_and_reaches_the_lea
     let app = secured.user("app", &[]).await;
     secured.admin("createAcl -s User:app -r Topic:orders -a Pub -i 192.0.2.0/24 -d Allow").await;
     let (nameserver, mut tasks) = (secured.cluster.nameservers[0].address, JoinSet::new());
-    let mut through =
+    let mut via_balancer =
         async |from, source| client(balancer(&mut tasks, from, source, nameserver).await, &app);
-    until_sent(&through("127.0.0.2", "192.0.2.7").await, "orders").await;
-    never_sent(&through("127.0.0.2", "198.51.100.7").await, "orders").await;
+    until_sent(&via_balancer("127.0.0.2", "192.0.2.7").await, "orders").await;
+    never_sent(&via_balancer("127.0.0.2", "198.51.100.7").await, "orders").await;
     never_sent(&client(nameserver, &app), "orders").await;
-    assert!(send(&through("127.0.0.3", "192.0.2.7").await, "orders").await.is_err());
+    assert!(send(&via_balancer("127.0.0.3", "192.0.2.7").await, "orders").await.is_err());
     assert!(secured.cluster.nameservers[0].process().log().contains("source=198.51.100.7"));
     secured.cluster.finish().await;
 }

@@ -26,8 +26,8 @@ use tower::ServiceExt as _;
 use super::raw::{Call, TOPIC, all_calls};
 use super::{DEADLINE, UNAUTHORIZED, client, message, until_sent};
 
-/// Well below the 10 s after which a silent connection is closed anyway.
-const AT_ONCE: Duration = Duration::from_secs(5);
+/// Well below the 10 s after which an idle connection is closed anyway.
+const PROMPTLY: Duration = Duration::from_secs(5);
 
 /// A message that holds, under the fields of `path`, this many bytes of empty entries.
 pub(super) fn empty_entries(path: &[u32], bytes: usize) -> Vec<u8> {
@@ -74,7 +74,7 @@ async fn no_request_takes_much_more_memory_than_its_size() {
         let signed = call.make(channel.clone(), Some(&user), &[]).await.expect_err("too large");
         assert!(signed.code() == Code::OutOfRange && signed.message().contains(limit), "{signed}");
     }
-    // A caller that is unknown is told so, and not that its request is corrupt.
+    // An unknown caller gets an authentication error, not a decoding error.
     for call in all_calls() {
         let corrupt = Call { request: vec![0xff; 64].into(), ..call };
         if let Err(status) = corrupt.make(channel.clone(), None, &[]).await {
@@ -135,7 +135,7 @@ async fn idle(address: SocketAddr, count: usize) -> Vec<TcpStream> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn idle_connections_keep_nobody_out() {
+async fn idle_connections_do_not_lock_out_new_clients() {
     gateway::listener::raise_open_file_limit();
     let cluster = Cluster::of(1).set("limits.connections", "50").start().await;
     cluster.topic(TOPIC, 1).await;
@@ -143,11 +143,11 @@ async fn idle_connections_keep_nobody_out() {
     let mut held = Vec::new();
     for (address, count) in [(nameserver.address, 1400), (node.addresses.client, 200)] {
         held.push(idle(address, count).await);
-        let route = timeout(AT_ONCE, tests::rpc::Rpc::new(address).query_route(TOPIC)).await;
+        let route = timeout(PROMPTLY, tests::rpc::Rpc::new(address).query_route(TOPIC)).await;
         route.expect("a new client is served").expect("a route");
     }
     held.push(idle(node.addresses.metrics, 100).await);
-    assert!(timeout(AT_ONCE, node.is_ready()).await.expect("a probe is served"));
+    assert!(timeout(PROMPTLY, node.is_ready()).await.expect("a probe is served"));
 
     node.says(0, "limits.connections").await;
     eventually("evictions are counted", DEADLINE, async || {

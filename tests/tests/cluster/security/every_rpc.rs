@@ -29,7 +29,7 @@ const NODES: [&str; 9] = [
 ];
 /// Parts of the paths that only super users may call.
 const SUPER_USERS: [&str; 2] = [".Backup/", "/ChangeUser"];
-/// Any user may call these, and sees what is its own.
+/// Any user may call these, and sees only its own resources.
 const LISTINGS: [&str; 7] = [
     ".Registry/Snapshot",
     ".Registry/Watch",
@@ -73,7 +73,7 @@ fn contains(bytes: &[u8], part: &[u8]) -> bool {
     bytes.windows(part.len()).any(|window| window == part)
 }
 
-fn is(call: &Call, parts: &[&str]) -> bool {
+fn is_in(call: &Call, parts: &[&str]) -> bool {
     parts.iter().any(|part| call.path.contains(part))
 }
 
@@ -81,17 +81,17 @@ fn endpoint(address: SocketAddr) -> Endpoint {
     Endpoint::from_shared(format!("http://{address}")).expect("an address")
 }
 
-async fn made(
+async fn try_call(
     call: &Call,
     channel: &Channel,
     user: Option<&Credentials>,
     headers: &[(&'static str, &str)],
 ) -> Outcome {
-    let made = tokio::time::timeout(DEADLINE, call.make(channel.clone(), user, headers)).await;
-    outcome(made.unwrap_or_else(|_| panic!("{} gives no response", call.path)))
+    let result = tokio::time::timeout(DEADLINE, call.make(channel.clone(), user, headers)).await;
+    outcome(result.unwrap_or_else(|_| panic!("{} gives no response", call.path)))
 }
 
-/// A channel with the node handshake under this secret, which is not given up if that fails.
+/// A channel that does the node handshake with this secret, and stays usable if that fails.
 fn as_node(secret_file: std::path::PathBuf, address: SocketAddr) -> Channel {
     let mut settings = Settings::default();
     (settings.secret_file, settings.require_secret) = (Some(secret_file), true);
@@ -112,9 +112,9 @@ async fn every_rpc_is_refused_without_the_right_credentials_and_served_with_them
     let (leader, _) = cluster.leader().await;
     let follower = cluster.followers().await.remove(0);
     let nameserver = cluster.nameservers[0].address;
-    let places = [leader.addresses.client, follower.addresses.client, nameserver];
+    let access_points = [leader.addresses.client, follower.addresses.client, nameserver];
     // No send yet: its count would reach the state a moment later.
-    for address in places {
+    for address in access_points {
         let rpc = client(address, &owner);
         eventually("the owner is known", tests::cluster::ELECTION, async || {
             rpc.query_route(TOPIC).await.map_err(|error| error.to_string())
@@ -133,40 +133,40 @@ async fn every_rpc_is_refused_without_the_right_credentials_and_served_with_them
     };
     let began = std::time::Instant::now();
     let before = state().await;
-    for address in places {
+    for address in access_points {
         let channel = endpoint(address).connect_lazy();
         for call in &calls {
             let path = &call.path;
             for user in [None, Some(&wrong), Some(&tenant)] {
-                match made(call, &channel, user, &[]).await {
+                match try_call(call, &channel, user, &[]).await {
                     Outcome::Refused => {}
-                    Outcome::Absent if user == Some(&tenant) && is(call, &LISTINGS) => {
-                        assert!(address != nameserver && is(call, &[".Registry/"]), "{path}");
+                    Outcome::Absent if user == Some(&tenant) && is_in(call, &LISTINGS) => {
+                        assert!(address != nameserver && is_in(call, &[".Registry/"]), "{path}");
                     }
-                    Outcome::Served(shown) if user == Some(&tenant) && is(call, &LISTINGS) => {
+                    Outcome::Served(listing) if user == Some(&tenant) && is_in(call, &LISTINGS) => {
                         let leaks =
-                            [TOPIC, GROUP].iter().any(|name| contains(&shown, name.as_bytes()));
-                        assert!(!leaks, "{path} at {address} shows {shown:?}");
+                            [TOPIC, GROUP].iter().any(|name| contains(&listing, name.as_bytes()));
+                        assert!(!leaks, "{path} at {address} shows {listing:?}");
                     }
                     other => panic!("{path} at {address} as {user:?}: {other:?}"),
                 }
             }
             // Neither a header nor the highest rights make a client a node.
             let admin = Some(&secured.admin);
-            let posing = made(call, &channel, admin, &[("x-raftmq-hop", "broker-a")]).await;
-            assert_eq!(posing, Outcome::Refused, "{path} at {address} as forwarded");
-            if is(call, &NODES) {
-                assert_eq!(made(call, &channel, admin, &[]).await, Outcome::Refused, "{path}");
-            } else if is(call, &SUPER_USERS) {
+            let hop = try_call(call, &channel, admin, &[("x-raftmq-hop", "broker-a")]).await;
+            assert_eq!(hop, Outcome::Refused, "{path} at {address} as forwarded");
+            if is_in(call, &NODES) {
+                assert_eq!(try_call(call, &channel, admin, &[]).await, Outcome::Refused, "{path}");
+            } else if is_in(call, &SUPER_USERS) {
                 assert_eq!(
-                    made(call, &channel, Some(&owner), &[]).await,
+                    try_call(call, &channel, Some(&owner), &[]).await,
                     Outcome::Refused,
                     "{path}"
                 );
             }
         }
-        let stranger = as_node(other_secret.clone(), address);
-        assert_eq!(made(&calls[0], &stranger, None, &[]).await, Outcome::Closed);
+        let foreign_node = as_node(other_secret.clone(), address);
+        assert_eq!(try_call(&calls[0], &foreign_node, None, &[]).await, Outcome::Closed);
     }
     let raft_calls = || calls.iter().filter(|call| call.path.contains(".Raft/"));
     for address in [leader.addresses.raft, follower.addresses.raft] {
@@ -174,13 +174,13 @@ async fn every_rpc_is_refused_without_the_right_credentials_and_served_with_them
             for channel in
                 [endpoint(address).connect_lazy(), as_node(other_secret.clone(), address)]
             {
-                let outcome = made(call, &channel, Some(&secured.admin), &[]).await;
+                let outcome = try_call(call, &channel, Some(&secured.admin), &[]).await;
                 assert_eq!(outcome, Outcome::Closed, "{} at {address}", call.path);
             }
         }
     }
     assert_eq!(state().await, before, "refused calls change nothing");
-    for address in places {
+    for address in access_points {
         until_sent(&client(address, &owner), TOPIC).await;
     }
     let refusals = leader.metric("raftmq_auth_refusals_total").await.expect("a metric");
@@ -196,15 +196,16 @@ async fn every_rpc_is_refused_without_the_right_credentials_and_served_with_them
     assert!((1..=intervals).contains(&(log.lines().filter(audited).count() as u64)), "{log}");
 
     let mut served = std::collections::BTreeSet::new();
-    for address in places.into_iter().chain([follower.addresses.raft]) {
+    for address in access_points.into_iter().chain([follower.addresses.raft]) {
         let (plain, node) =
             (endpoint(address).connect_lazy(), as_node(secured.file("cluster.secret"), address));
-        let allowed =
-            calls.iter().filter(|call| address != follower.addresses.raft || is(call, &[".Raft/"]));
+        let allowed = calls
+            .iter()
+            .filter(|call| address != follower.addresses.raft || is_in(call, &[".Raft/"]));
         for call in allowed {
-            let user = if is(call, &SUPER_USERS) { &secured.admin } else { &owner };
+            let user = if is_in(call, &SUPER_USERS) { &secured.admin } else { &owner };
             let (channel, user) =
-                if is(call, &NODES) { (&node, None) } else { (&plain, Some(user)) };
+                if is_in(call, &NODES) { (&node, None) } else { (&plain, Some(user)) };
             let response = tokio::time::timeout(OPEN, call.make(channel.clone(), user, &[])).await;
             match outcome(response.unwrap_or(Ok(Bytes::new()))) {
                 Outcome::Served(_) => drop(served.insert(&call.path)),

@@ -25,7 +25,7 @@ async fn users_and_revocations_survive_failover_restart_and_restore() {
     let gone = secured.user("gone", &["Topic:orders"]).await;
     until_sent(&client(cluster.nameservers[0].address, &gone), "orders").await;
     secured.admin("deleteUser -u gone").await;
-    let holds = async || {
+    let assert_access = async || {
         for address in cluster.access_points() {
             never_sent(&client(address, &gone), "orders").await;
             until_sent(&client(address, &kept), "orders").await;
@@ -35,9 +35,9 @@ async fn users_and_revocations_survive_failover_restart_and_restore() {
     let (leader, status) = cluster.leader().await;
     leader.restart();
     cluster.leader_after(status.term).await;
-    holds().await;
+    assert_access().await;
 
-    // A NameServer that knows no users lets nobody in, and says that this will pass.
+    // A NameServer without users refuses everyone, with a retryable error.
     cluster.groups[0].kill();
     cluster.nameservers[0].restart();
     eventually("the NameServer refuses", ELECTION, async || {
@@ -48,7 +48,7 @@ async fn users_and_revocations_survive_failover_restart_and_restore() {
     })
     .await;
     cluster.groups[0].start();
-    holds().await;
+    assert_access().await;
 
     let (scratch, backup) = (cluster.scratch.path(), cluster.scratch.path().join("backup"));
     secured.admin(&format!("backup -b broker-a --to {}", backup.display())).await;
@@ -76,9 +76,9 @@ async fn users_and_revocations_survive_failover_restart_and_restore() {
         cluster.nodes[0].is_ready().await.then_some(()).ok_or_else(String::new)
     })
     .await;
-    holds().await;
+    assert_access().await;
 
-    let mut shown = Vec::new();
+    let mut outputs = Vec::new();
     let export =
         format!("exportMetadata -c DefaultCluster -f {}", scratch.join("export").display());
     for command in [
@@ -88,17 +88,17 @@ async fn users_and_revocations_survive_failover_restart_and_restore() {
         "getBrokerConfig -b broker-a",
         &export,
     ] {
-        shown.push(secured.admin(command).await);
+        outputs.push(secured.admin(command).await);
     }
-    shown.push(std::fs::read_to_string(scratch.join("export")).expect("the export"));
-    shown.extend(cluster.nodes.iter().map(|node| node.process().log()));
-    shown.push(cluster.nameservers[0].process().log());
-    let shown = shown.concat();
-    assert!(shown.contains("ChangeUser") && shown.contains("kept"));
+    outputs.push(std::fs::read_to_string(scratch.join("export")).expect("the export"));
+    outputs.extend(cluster.nodes.iter().map(|node| node.process().log()));
+    outputs.push(cluster.nameservers[0].process().log());
+    let outputs = outputs.concat();
+    assert!(outputs.contains("ChangeUser") && outputs.contains("kept"));
     let file = |name| std::fs::read_to_string(secured.file(name)).expect("a file");
     for secret in [secret_key("kept"), file("cluster.secret"), file("admin.yml")] {
         let secret = secret.split_whitespace().last().expect("a secret");
-        assert!(!shown.contains(secret), "{secret} is shown");
+        assert!(!outputs.contains(secret), "{secret} is exposed");
     }
     secured.cluster.finish().await;
 }
@@ -124,10 +124,10 @@ async fn users_reach_a_group_that_is_added_or_was_down() {
     until_stored(1).await;
     secured.admin("updateTopic -c DefaultCluster -t orders -w 1").await;
 
-    // Concurrent changes through different nodes lose none of each other.
-    let through = cluster.access_points();
+    // Concurrent changes through different nodes do not overwrite each other.
+    let endpoint = cluster.access_points();
     let grants = (0..9)
-        .map(|n| (through[n % 3], format!("createAcl -s User:app -r Topic:t{n} -a Pub -d Allow")));
+        .map(|n| (endpoint[n % 3], format!("createAcl -s User:app -r Topic:t{n} -a Pub -d Allow")));
     for (code, output) in
         join_all(grants.map(async |(at, grant)| secured.try_admin(at, &grant).await)).await
     {
@@ -140,7 +140,7 @@ async fn users_reach_a_group_that_is_added_or_was_down() {
     until_sent(&rpc, "orders").await;
     let stored = second.nodes[0].process().log().matches("user stored").count();
     second.kill();
-    let (code, output) = secured.try_admin(through[0], "updateUser -u app -s disable").await;
+    let (code, output) = secured.try_admin(endpoint[0], "updateUser -u app -s disable").await;
     assert!(code == 4 && output.contains("broker-b"), "{code}: {output}");
     second.start();
     // One of the lines is the first user's.

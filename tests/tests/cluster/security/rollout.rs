@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use super::send;
 
-/// Restarts every node with these arguments, each when `sent` has grown since the one before.
+/// Restarts each node with these arguments, and waits for `sent` to grow before the next.
 async fn roll(cluster: &Cluster, settings: Vec<OsString>, sent: &watch::Receiver<u64>) {
     for node in &cluster.nodes {
         assert!(node.stop().await.success());
@@ -36,7 +36,7 @@ async fn until_serving(is_ready: impl AsyncFn() -> bool, sent: &watch::Receiver<
     let wanted = *sent.borrow() + 20;
     let mut sent = sent.clone();
     let grown = tokio::time::timeout(ELECTION, sent.wait_for(|sent| *sent >= wanted)).await;
-    assert!(grown.is_ok_and(|grown| grown.is_ok()), "sends go on");
+    assert!(grown.is_ok_and(|grown| grown.is_ok()), "sends continue");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -70,7 +70,7 @@ async fn security_is_turned_on_node_by_node_without_a_failed_send() {
     assert!(code == 1 && output.contains("not signed"), "{output}");
     secured.user("app", &["Topic:orders"]).await;
 
-    // A client that has what it needs leaves the audit log silent, also when it starts.
+    // A client with sufficient permissions causes no audit entry, even at startup.
     let before = cluster.nameservers[0].process().log().len();
     let config = ClientConfig::new(&list[0]).expect("an address").credentials(credentials("app"));
     let second = Producer::builder(config).topic("orders").build().await.expect("it starts");

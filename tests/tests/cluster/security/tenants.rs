@@ -46,14 +46,14 @@ async fn handles_ids_and_dead_letters_give_no_access() {
     for topic in ["orders", "other", "payments -a +message.type=TRANSACTION"] {
         secured.admin(&format!("updateTopic -w 1 -t {topic}")).await;
     }
-    let through = secured.cluster.nameservers[0].address;
+    let endpoint = secured.cluster.nameservers[0].address;
     let owner = secured
         .user("owner", &["Topic:orders", "Topic:payments", "Topic:%DLQ%*", "Group:billing*"])
         .await;
     let thief = secured.user("thief", &["Topic:other", "Topic:%DLQ%*", "Group:other"]).await;
-    // Both call themselves the same.
+    // Both use the same client id.
     let [owner, thief] =
-        [owner, thief].map(|user| Rpc::with_id(through, "shared").signing(Some(user)));
+        [owner, thief].map(|user| Rpc::with_id(endpoint, "shared").signing(Some(user)));
     until_sent(&thief, "other").await;
     until_sent(&owner, "orders").await;
 
@@ -98,7 +98,7 @@ async fn handles_ids_and_dead_letters_give_no_access() {
         .await
         .expect("still open");
 
-    owner.give_up("billing", "orders", entry).await.expect("given up");
+    owner.give_up("billing", "orders", entry).await.expect("dead-lettered");
     let stolen = receive(&thief, "other", "%DLQ%billing").await.expect_err("not its group");
     assert!(
         stolen.code() == UNAUTHORIZED && stolen.to_string().contains("Group:billing"),
@@ -143,7 +143,7 @@ async fn a_revocation_ends_long_polls_and_streams_at_every_node() {
         .await;
         secured.admin(revocation).await;
         for poll in polls {
-            // One that ran to its end would be empty instead.
+            // A poll that ran until its timeout would be empty instead.
             let ended = poll.await.expect("no panic");
             assert_eq!(ended.map_err(|failure| failure.code()), Err(UNAUTHORIZED), "{revocation}");
         }
@@ -156,14 +156,14 @@ async fn a_revocation_ends_long_polls_and_streams_at_every_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_tenant_administers_its_own_and_a_reader_creates_nothing() {
+async fn tenant_administers_only_its_namespace_and_a_reader_creates_nothing() {
     let secured = Secured::start(Cluster::of(1), &[]).await;
-    let (cluster, through) = (&secured.cluster, secured.cluster.nameservers[0].address);
+    let (cluster, endpoint) = (&secured.cluster, secured.cluster.nameservers[0].address);
     secured.admin("updateBrokerConfig -b broker-a -k auto_create_topics -v true").await;
     secured.admin("updateTopic -t foreign -w 1").await;
     let reader = secured.user("reader", &[]).await;
     secured.admin("createAcl -s User:reader -r Topic:* -a Get -d Allow").await;
-    let missing = client(through, &reader).query_route("looked-at").await.expect_err("no topic");
+    let missing = client(endpoint, &reader).query_route("looked-at").await.expect_err("no topic");
     assert_eq!(missing.code(), v2::Code::TopicNotFound as i32, "{missing}");
 
     secured.user("tenant", &["Namespace:a"]).await;
@@ -184,7 +184,7 @@ async fn a_tenant_administers_its_own_and_a_reader_creates_nothing() {
     ] {
         let line = format!("{command} --credentials-file {}", file.display());
         let (code, output) =
-            mqadmin::run(cluster, &through.to_string(), &line, mqadmin::SOON).await;
+            mqadmin::run(cluster, &endpoint.to_string(), &line, mqadmin::SOON).await;
         assert_eq!(code, expected, "{command}: {output}");
         if command == "topicList" {
             assert!(output.contains("a%orders") && !output.contains("foreign"), "{output}");

@@ -5,7 +5,7 @@ use std::process::{Command, Output};
 
 use tests::binaries::{program, repository};
 
-use crate::deploy::said;
+use crate::deploy::output_text;
 
 fn dist(arguments: &[&Path]) -> Output {
     Command::new(repository().join(".ci/dist")).args(arguments).output().expect("bash runs it")
@@ -15,7 +15,7 @@ fn dist(arguments: &[&Path]) -> Output {
 fn the_tested_build_can_be_shipped_and_one_with_fault_hooks_cannot() {
     let programs = program("broker").parent().expect("a directory").to_owned();
     let output = dist(&[Path::new("check"), &programs]);
-    assert!(output.status.success(), "{}", said(&output));
+    assert!(output.status.success(), "{}", output_text(&output));
     for text in ["held by fault.hold", "sown as asked for"] {
         let contains = |name| {
             let grep = Command::new("grep").args(["-qF", text]).arg(program(name)).status();
@@ -29,26 +29,26 @@ fn the_tested_build_can_be_shipped_and_one_with_fault_hooks_cannot() {
         std::os::unix::fs::symlink(program(name), link).expect("a link");
     }
     let output = dist(&[Path::new("check"), faulty.path()]);
-    let said = said(&output);
-    assert!(!output.status.success() && said.contains("no release build"), "{said}");
+    let text = output_text(&output);
+    assert!(!output.status.success() && text.contains("no release build"), "{text}");
     let scratch = tempfile::tempdir().expect("a directory");
     let output = dist(&[Path::new("check"), scratch.path()]);
     assert!(!output.status.success(), "programs are missing");
 }
 
 #[test]
-fn the_archive_holds_programs_that_run_and_what_they_are_deployed_with() {
+fn archive_holds_working_binaries_and_deployment_files() {
     let programs = program("broker").parent().expect("a directory").to_owned();
     let scratch = tempfile::tempdir().expect("a directory");
     let output = dist(&[Path::new("pack"), &programs, scratch.path()]);
-    assert!(output.status.success(), "{}", said(&output));
-    let archive = said(&output).lines().last().expect("its name").to_owned();
+    assert!(output.status.success(), "{}", output_text(&output));
+    let archive = output_text(&output).lines().last().expect("its name").to_owned();
     let sum = Command::new("sha256sum")
         .args(["-c", &format!("{archive}.sha256")])
         .current_dir(scratch.path())
         .output()
         .expect("coreutils");
-    assert!(sum.status.success(), "{}", said(&sum));
+    assert!(sum.status.success(), "{}", output_text(&sum));
     let unpacked = Command::new("tar")
         .args(["-xzf", &archive, "-C"])
         .arg(scratch.path())
@@ -75,14 +75,14 @@ fn installed_binaries_run() {
     let prefix = tempfile::tempdir().expect("a directory");
     let output =
         dist(&[Path::new("install"), &program("broker").with_file_name(""), prefix.path()]);
-    assert!(output.status.success(), "{}", said(&output));
+    assert!(output.status.success(), "{}", output_text(&output));
     assert_binaries_run(prefix.path());
 }
 
 fn assert_binaries_run(root: &Path) {
     for program in ["broker", "namesrv", "mqadmin", "mqbench"] {
         let version = Command::new(root.join("bin").join(program)).arg("--version").output();
-        let version = said(&version.expect("it runs"));
+        let version = output_text(&version.expect("it runs"));
         assert!(version.starts_with(&format!("{program} ")), "{version}");
     }
 }

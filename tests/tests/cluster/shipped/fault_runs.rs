@@ -14,8 +14,8 @@ use tests::cluster::alone;
 use tests::process::run_to_end;
 use tests::{eventually, scratch::Scratch};
 
-/// A short run with everything around it, on a machine that does other things too.
-const BUDGET: Duration = Duration::from_secs(150);
+/// Time for a short run with its setup and checks, on a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(150);
 
 /// Paths of the binaries under test.
 fn programs() -> PathBuf {
@@ -27,24 +27,24 @@ fn arguments<'a>(more: &[&'a str], store: &'a str) -> Vec<&'a str> {
     common.into_iter().chain(more.iter().copied()).collect()
 }
 
-/// A leader that is killed under load loses nothing; the run is judged from a record that can be
-/// judged again, and its faults can be made again from its schedule.
+/// Leader kills under load lose nothing. The stored history can be checked again, and the stored
+/// schedule can replay the faults.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_run_breaks_a_cluster_records_it_and_judges_it() {
+async fn run_injects_faults_records_a_history_and_checks_it() {
     let _alone = alone().await;
     let scratch = Scratch::new();
     let store = scratch.path().join("store");
     let at = store.display().to_string();
-    let asked = arguments(&["--workload", "log+offset", "--nemesis", "kill", "--seed", "11"], &at);
-    let (status, said) = run_to_end(&program("jepsen"), &asked, scratch.path(), BUDGET).await;
+    let flags = arguments(&["--workload", "log+offset", "--nemesis", "kill", "--seed", "11"], &at);
+    let (status, output) = run_to_end(&program("jepsen"), &flags, scratch.path(), TIMEOUT).await;
     let run = RunDir::open(&store.join("latest")).expect("a record");
-    let judgement = judge(&run.plan, &run.record);
-    assert!(judgement.kinds().is_empty(), "{judgement}\n{said}");
-    let unknown = judgement.valid == Validity::Unknown;
-    // Times of a busy machine prove nothing, and nothing else may be in doubt.
-    let busy = judgement.doubts().all(|(checker, _)| checker == "availability");
-    assert!(!unknown || busy, "{judgement}\n{said}");
-    assert_eq!(status.code(), Some(if unknown { 2 } else { 0 }), "{said}");
+    let results = judge(&run.plan, &run.record);
+    assert!(results.kinds().is_empty(), "{results}\n{output}");
+    let unknown = results.valid == Validity::Unknown;
+    // Timings on a busy machine are inconclusive, but no other checker may be unknown.
+    let busy = results.doubts().all(|(checker, _)| checker == "availability");
+    assert!(!unknown || busy, "{results}\n{output}");
+    assert_eq!(status.code(), Some(if unknown { 2 } else { 0 }), "{output}");
 
     let schedule = fs::read_to_string(store.join("latest/schedule.json")).expect("a schedule");
     let schedule: Schedule = serde_json::from_str(&schedule).expect("a schedule");
@@ -60,55 +60,53 @@ async fn a_run_breaks_a_cluster_records_it_and_judges_it() {
         .iter()
         .filter(|seen| matches!(seen.what, Observation::Digest { .. }));
     assert_eq!(digests.count(), 3);
-    let exported = jepsen::export::elle(&run.record, std::io::sink()).expect("a sink takes all");
+    let exported = jepsen::export::elle(&run.record, std::io::sink()).expect("a sink never fails");
     assert!(4 * 3 <= exported.reads, "Elle gets each queue from each replica: {exported:?}");
     assert!(store.join("latest/report.html").exists());
 }
 
-/// A scenario comes about, and the record says so; the leader that was cut off was read from.
+/// The history must record that the scenario's conditions were reached.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_scenario_is_played_and_says_whether_it_came_about() {
+async fn scenario_runs_and_reports_its_coverage() {
     let _alone = alone().await;
     let scratch = Scratch::new();
     let store = scratch.path().join("store");
     let at = store.display().to_string();
-    let asked = ["--workload", "log+offset", "--nemesis", "scenario:reconf-storm", "--seed", "5"];
-    let asked = arguments(&asked, &at);
-    let (status, said) = run_to_end(&program("jepsen"), &asked, scratch.path(), BUDGET).await;
+    let flags = ["--workload", "log+offset", "--nemesis", "scenario:reconf-storm", "--seed", "5"];
+    let flags = arguments(&flags, &at);
+    let (status, output) = run_to_end(&program("jepsen"), &flags, scratch.path(), TIMEOUT).await;
     let run = RunDir::open(&store.join("latest")).expect("a record");
-    let judgement = judge(&run.plan, &run.record);
-    assert!(judgement.kinds().is_empty(), "{judgement}\n{said}");
-    assert_ne!(status.code(), Some(3), "{said}");
-    let counts = &judgement.coverage.counts;
-    assert_eq!(counts.get("scenario:reconf-storm"), Some(&1), "{counts:?}\n{said}");
+    let results = judge(&run.plan, &run.record);
+    assert!(results.kinds().is_empty(), "{results}\n{output}");
+    assert_ne!(status.code(), Some(3), "{output}");
+    let counts = &results.coverage.counts;
+    assert_eq!(counts.get("scenario:reconf-storm"), Some(&1), "{counts:?}\n{output}");
     assert!(12 <= counts["membership changes"] && 6 <= counts["snapshots built"], "{counts:?}");
 }
 
-/// Disks that lose any part of what was not synced lose nothing that was acknowledged: neither that of
-/// one node, nor all at once.
+/// Disks lose arbitrary parts of their unsynced writes, on one node or on all at once.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root to mount file systems"]
-async fn disks_that_tear_writes_cost_nothing_that_was_acknowledged() {
+async fn torn_writes_lose_no_acknowledged_message() {
     let missing = missing(&Class::of("torn"), &programs());
     assert!(missing.is_empty(), "{missing:?}");
     let _alone = alone().await;
     let scratch = Scratch::new();
     let store = scratch.path().join("store");
     let at = store.display().to_string();
-    let asked = arguments(&["--workload", "log+offset", "--nemesis", "torn", "--seed", "3"], &at);
-    let (status, said) = run_to_end(&program("jepsen"), &asked, scratch.path(), BUDGET).await;
+    let flags = arguments(&["--workload", "log+offset", "--nemesis", "torn", "--seed", "3"], &at);
+    let (status, output) = run_to_end(&program("jepsen"), &flags, scratch.path(), TIMEOUT).await;
     let run = RunDir::open(&store.join("latest")).expect("a record");
-    let judgement = judge(&run.plan, &run.record);
-    assert!(judgement.kinds().is_empty(), "{judgement}\n{said}");
-    assert_ne!(status.code(), Some(3), "{said}");
-    let counts = &judgement.coverage.counts;
-    assert!(0 < counts["sectors and names lost"], "{counts:?}\n{said}");
+    let results = judge(&run.plan, &run.record);
+    assert!(results.kinds().is_empty(), "{results}\n{output}");
+    assert_ne!(status.code(), Some(3), "{output}");
+    let counts = &results.coverage.counts;
+    assert!(0 < counts["sectors and names lost"], "{counts:?}\n{output}");
 }
 
-/// Nodes go from one release to another, one by one and under load: here from a copy of the same one,
-/// which takes the same way.
+/// The earlier release is a copy of the current one, which exercises the same procedure.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_upgrade_under_load_costs_nothing_that_was_acknowledged() {
+async fn rolling_upgrade_loses_no_acknowledged_message() {
     let _alone = alone().await;
     let scratch = Scratch::new();
     let store = scratch.path().join("store");
@@ -118,39 +116,40 @@ async fn an_upgrade_under_load_costs_nothing_that_was_acknowledged() {
         fs::copy(program(name), earlier.join(name)).expect("a copy");
     }
     let (at, earlier) = (store.display().to_string(), earlier.display().to_string());
-    let asked = ["--workload", "log+offset", "--nemesis", "upgrade", "--prev-bin", &earlier];
-    let (status, said) =
-        run_to_end(&program("jepsen"), &arguments(&asked, &at), scratch.path(), BUDGET).await;
+    let flags = ["--workload", "log+offset", "--nemesis", "upgrade", "--prev-bin", &earlier];
+    let (status, output) =
+        run_to_end(&program("jepsen"), &arguments(&flags, &at), scratch.path(), TIMEOUT).await;
     let run = RunDir::open(&store.join("latest")).expect("a record");
-    let judgement = judge(&run.plan, &run.record);
-    assert!(judgement.kinds().is_empty(), "{judgement}\n{said}");
-    assert_ne!(status.code(), Some(3), "{said}");
-    let upgrades = judgement.recoveries.iter().filter(|recovery| recovery.class == "upgrade");
-    assert_eq!(upgrades.count(), 1, "after the first one there is nothing to upgrade\n{said}");
+    let results = judge(&run.plan, &run.record);
+    assert!(results.kinds().is_empty(), "{results}\n{output}");
+    assert_ne!(status.code(), Some(3), "{output}");
+    let upgrades = results.recoveries.iter().filter(|recovery| recovery.class == "upgrade");
+    assert_eq!(upgrades.count(), 1, "after the first one there is nothing to upgrade\n{output}");
 }
 
-/// Nobody is left in the belief that something was tested that this run cannot do.
+/// A run must not appear to have tested a fault that it cannot inject.
 #[tokio::test]
-async fn a_fault_that_cannot_be_made_is_unknown_and_not_skipped() {
+async fn unavailable_fault_makes_the_result_unknown() {
     let scratch = Scratch::new();
     let store = scratch.path().join("store").display().to_string();
     let same = programs().join(".").display().to_string();
     for earlier in [&[][..], &["--prev-bin", &same]] {
-        let mut asked = arguments(&["--workload", "log", "--nemesis", "kill,upgrade"], &store);
-        asked.extend(earlier);
-        let (status, said) = run_to_end(&program("jepsen"), &asked, scratch.path(), BUDGET).await;
-        assert_eq!(status.code(), Some(2), "{said}");
-        assert!(said.contains("--prev-bin") && said.contains("0 passed, 1 failed"), "{said}");
+        let mut flags = arguments(&["--workload", "log", "--nemesis", "kill,upgrade"], &store);
+        flags.extend(earlier);
+        let (status, output) =
+            run_to_end(&program("jepsen"), &flags, scratch.path(), TIMEOUT).await;
+        assert_eq!(status.code(), Some(2), "{output}");
+        assert!(output.contains("--prev-bin") && output.contains("0 passed, 1 failed"), "{output}");
     }
-    assert!(!Path::new(&store).exists(), "that is known before anything starts");
+    assert!(!Path::new(&store).exists(), "the run fails before it starts anything");
 }
 
-/// A fault that five nodes are needed for, a workload that there is none of: refused, at once.
+/// For example an unknown workload, or a fault that needs five nodes.
 #[tokio::test]
-async fn what_makes_no_sense_is_refused_before_anything_starts() {
+async fn invalid_arguments_are_refused_before_anything_starts() {
     let scratch = Scratch::new();
     let store = scratch.path().join("store").display().to_string();
-    for (asked, word) in [
+    for (flags, word) in [
         (["--workload", "log", "--nemesis", "part-ring"], "five nodes"),
         (["--workload", "nothing", "--nemesis", "kill"], "no workload"),
         (["--workload", "log", "--nemesis", "earthquake"], "no fault"),
@@ -158,10 +157,11 @@ async fn what_makes_no_sense_is_refused_before_anything_starts() {
         (["--workload", "log", "--nemesis", "scenario:member-part-kill"], "5 nodes"),
         (["--workload", "log", "--nemesis", "kill,scenario:fsyncgate"], "without other faults"),
     ] {
-        let asked = arguments(&asked, &store);
-        let (status, said) = run_to_end(&program("jepsen"), &asked, scratch.path(), BUDGET).await;
-        assert_eq!(status.code(), Some(64), "{said}");
-        assert!(said.contains(word), "{said}");
+        let flags = arguments(&flags, &store);
+        let (status, output) =
+            run_to_end(&program("jepsen"), &flags, scratch.path(), TIMEOUT).await;
+        assert_eq!(status.code(), Some(64), "{output}");
+        assert!(output.contains(word), "{output}");
     }
     assert!(!Path::new(&store).exists());
 }
@@ -175,25 +175,25 @@ fn processes(word: &str) -> Vec<String> {
     all.filter(|line| line.contains(word)).collect()
 }
 
-/// A run that is killed takes its processes with it, and what is left of its disks is found.
+/// Its leftover disks must be listed as stale.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_run_that_is_killed_leaves_nothing_that_runs() {
+async fn killed_run_leaves_no_processes() {
     let _alone = alone().await;
     let scratch = Scratch::new();
     let disks = scratch.path().join("disks");
     fs::create_dir(&disks).expect("a directory");
     let (disks_at, store) =
         (disks.display().to_string(), scratch.path().join("store").display().to_string());
-    let asked =
+    let flags =
         arguments(&["--workload", "log", "--nemesis", "none", "--disks", &disks_at], &store);
     let mut run = Command::new(program("jepsen"))
-        .args(asked)
+        .args(flags)
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .spawn()
         .expect("it starts");
-    eventually("three brokers run", BUDGET, async || {
+    eventually("three brokers run", TIMEOUT, async || {
         let found = processes(&disks_at);
         let brokers = found.iter().filter(|line| line.contains("--node-id")).count();
         if brokers == 3 { Ok(()) } else { Err(format!("{found:?}")) }
@@ -201,7 +201,7 @@ async fn a_run_that_is_killed_leaves_nothing_that_runs() {
     .await;
     run.kill().expect("it can be killed");
     run.wait().expect("it is dead");
-    eventually("nobody is left", Duration::from_secs(20), async || {
+    eventually("no process is left", Duration::from_secs(20), async || {
         let found = processes(&disks_at);
         if found.is_empty() { Ok(()) } else { Err(format!("{found:?}")) }
     })

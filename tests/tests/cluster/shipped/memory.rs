@@ -4,7 +4,6 @@ use tests::Cluster;
 
 const MIB: u64 = 1 << 20;
 
-/// An idle broker and an idle NameServer are small.
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_processes_are_small() {
     let cluster = Cluster::of(3).start().await;

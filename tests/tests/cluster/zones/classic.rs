@@ -6,7 +6,7 @@ use tests::classic::Connection;
 use tests::{Cluster, assert_timing};
 use tokio::time::{sleep, timeout_at};
 
-use super::links::{fills_pipeline, patient};
+use super::links::{fills_pipeline, long_timeouts};
 use super::{TOPIC, admin, behind_relays, start_with_topic};
 use crate::remoting::{of_queue, send, until_served};
 
@@ -35,7 +35,7 @@ async fn paced(cluster: &Cluster, queue: u32, count: usize) -> Vec<(Option<u64>,
 
 #[tokio::test(flavor = "multi_thread")]
 async fn overlapping_sends_keep_their_order_across_a_leader_change() {
-    let (cluster, relays) = behind_relays(patient().alone()).await;
+    let (cluster, relays) = behind_relays(long_timeouts().alone()).await;
     relays.iter().for_each(|relay| relay.set_round_trip(Duration::from_millis(100)));
     let (leader, _) = start_with_topic(&cluster).await;
     let mut observer = Connection::open(leader.addresses.client).await;

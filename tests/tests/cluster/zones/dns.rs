@@ -48,8 +48,8 @@ fn name(address: SocketAddr) -> String {
 }
 
 #[test]
-fn servers_and_clients_work_with_slow_dns_and_go_on_without_it() {
-    let test = "zones::dns::servers_and_clients_work_with_slow_dns_and_go_on_without_it";
+fn servers_and_clients_work_with_slow_dns_and_continue_without_it() {
+    let test = "zones::dns::servers_and_clients_work_with_slow_dns_and_continue_without_it";
     on_loopback_only(test, async {
         let cluster = Cluster::of(3).lay_out().await;
         let dns = resolver(&cluster, Duration::from_millis(scaled(3500, 5000))).await;
@@ -69,9 +69,9 @@ fn servers_and_clients_work_with_slow_dns_and_go_on_without_it() {
         cluster.topic("sdk", 1).await;
 
         nodes[2].restart();
-        let through = name(nameserver.address);
-        let sdk = raftmq_client::Producer::builder(ClientConfig::new(&through).unwrap());
-        let listing = mqadmin::json(&cluster, &through, "topicList");
+        let endpoint = name(nameserver.address);
+        let sdk = raftmq_client::Producer::builder(ClientConfig::new(&endpoint).unwrap());
+        let listing = mqadmin::json(&cluster, &endpoint, "topicList");
         let ((), sdk, _) = tokio::join!(start(&cluster), sdk.topic("sdk").build(), listing);
         let sdk = sdk.unwrap();
         sdk.send(Message::new("sdk", "slow")).await.unwrap();

@@ -8,7 +8,7 @@ use tests::cluster::CATCH_UP;
 use tests::port_mapping::PortMapping;
 use tests::{Cluster, assert_timing, eventually, mqadmin, scaled, throughout};
 
-use super::links::patient;
+use super::links::long_timeouts;
 use super::{admin, advertise, behind_relays, start, start_with_topic};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -37,7 +37,7 @@ async fn a_preferred_node_succeeds_a_stopped_or_killed_leader() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_that_is_seconds_behind_is_not_caught_up() {
-    let (cluster, relays) = behind_relays(patient()).await;
+    let (cluster, relays) = behind_relays(long_timeouts()).await;
     relays[2].set_round_trip(Duration::from_millis(60));
     let (leader, producer) = start_with_topic(&cluster).await;
     relays[1].set_bandwidth(Some(50_000));
@@ -47,9 +47,9 @@ async fn a_follower_that_is_seconds_behind_is_not_caught_up() {
         if status.contains("node 2 is behind") { Ok(()) } else { Err(status) }
     })
     .await;
-    let through = leader.addresses.client.to_string();
+    let endpoint = leader.addresses.client.to_string();
     let transfer = "transferLeader -b broker-a -i 2";
-    let (code, output) = mqadmin::run(&cluster, &through, transfer, CATCH_UP).await;
+    let (code, output) = mqadmin::run(&cluster, &endpoint, transfer, CATCH_UP).await;
     assert!(code != 0 && output.contains("node 2 lags"), "{output}");
     admin(&cluster, "transferLeader -b broker-a").await;
     assert!(!leader.process().log().contains("transferring leadership to=2"));
@@ -59,7 +59,7 @@ async fn a_follower_that_is_seconds_behind_is_not_caught_up() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transfer_takes_few_round_trips_however_long_the_log_is() {
-    let (cluster, relays) = behind_relays(patient()).await;
+    let (cluster, relays) = behind_relays(long_timeouts()).await;
     let (_, producer) = start_with_topic(&cluster).await;
     let (entries, round_trip) = (scaled(300, 8000), Duration::from_millis(100));
     assert_eq!(producer.send(entries, 1).await, entries);

@@ -18,8 +18,8 @@ use crate::delayed::delayed;
 
 const MB: usize = 1_000_000;
 
-/// With timeouts that a busy machine does not reach.
-pub(super) fn patient() -> Plan {
+/// A plan with timeouts that a busy machine does not reach.
+pub(super) fn long_timeouts() -> Plan {
     Cluster::of(3)
         .set("raft.heartbeat_interval", "500ms")
         .set("raft.election_timeout_min", "3s")
@@ -60,7 +60,7 @@ pub(super) async fn fills_pipeline(leader: &Node, entries: u64, load: impl Async
 
 #[tokio::test(flavor = "multi_thread")]
 async fn entries_are_pipelined_over_a_long_link() {
-    let (cluster, relays) = behind_relays(patient().alone()).await;
+    let (cluster, relays) = behind_relays(long_timeouts().alone()).await;
     let round_trip = Duration::from_millis(if tests::scale::is_timed() { 100 } else { 200 });
     relays.iter().for_each(|relay| relay.set_round_trip(round_trip));
     let (leader, producer) = start_with_topic(&cluster).await;
@@ -107,7 +107,7 @@ async fn a_far_peer_is_reported_with_the_timeouts_that_it_needs() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_message_crosses_a_slow_link_once() {
-    let (cluster, relays) = behind_relays(patient()).await;
+    let (cluster, relays) = behind_relays(long_timeouts()).await;
     let producer = start_with_topic(&cluster).await.1.with_bodies_of(4 * MB);
     relays[2].set_bandwidth(Some(600_000));
     // The second time, a new leader has to find the follower's position first.
@@ -129,7 +129,7 @@ async fn a_large_message_crosses_a_slow_link_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_forwarded_send_survives_a_slow_link_and_a_silent_connection() {
-    let cluster = patient().lay_out().await;
+    let cluster = long_timeouts().lay_out().await;
     let leader = &cluster.nodes[0];
     let relay = PortMapping::new(cluster.host.free_port(), leader.addresses.client).await;
     let settings = cluster.arguments("broker-a", &cluster.groups[0].peers);
@@ -152,7 +152,7 @@ async fn a_forwarded_send_survives_a_slow_link_and_a_silent_connection() {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_connection_between_replicas_is_idle_long_enough_to_be_forgotten() {
     const IDLE_LIMIT: Duration = Duration::from_secs(5);
-    let (cluster, relays) = behind_relays(patient()).await;
+    let (cluster, relays) = behind_relays(long_timeouts()).await;
     let (_, producer) = start_with_topic(&cluster).await;
     let read = async || admin(&cluster, "topicStatus -t orders").await;
     read().await;
@@ -165,7 +165,7 @@ async fn no_connection_between_replicas_is_idle_long_enough_to_be_forgotten() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sends_go_on_while_a_follower_catches_up_from_a_slow_disk() {
+async fn sends_continue_while_a_follower_catches_up_from_a_slow_disk() {
     let cluster = Cluster::of(3).alone().lay_out().await;
     // In the short form, one read outlasts the election timeout.
     let (megabytes, rate) = scaled((20, MB), (120, 8 * MB));

@@ -39,7 +39,7 @@ fn advertise(node: &Node, address: &str, more: Vec<OsString>) {
     node.process().set_arguments([all, more].concat());
 }
 
-/// Starts what does not run, and waits until every node is ready.
+/// Starts the stopped processes, and waits until every node is ready.
 async fn start(cluster: &Cluster) {
     cluster.heal();
     for node in &cluster.nodes {
@@ -51,9 +51,9 @@ async fn start(cluster: &Cluster) {
 }
 
 async fn admin(cluster: &Cluster, command: &str) -> String {
-    let through = cluster.nameservers[0].address.to_string();
+    let endpoint = cluster.nameservers[0].address.to_string();
     eventually(command, ELECTION, async || {
-        let (code, output) = mqadmin::run(cluster, &through, command, mqadmin::SOON).await;
+        let (code, output) = mqadmin::run(cluster, &endpoint, command, mqadmin::SOON).await;
         if code == 0 { Ok(output) } else { Err(output) }
     })
     .await

@@ -60,10 +60,10 @@ impl Comparison<'_> {
             cluster.finish().await;
 
             let all: BTreeSet<_> = ours.keys().chain(theirs.keys()).collect();
-            let line = |what: &&String| {
+            let line = |name: &&String| {
                 let [ours, theirs] =
-                    [&ours, &theirs].map(|it| it.get(*what).map_or("-", String::as_str));
-                (ours != theirs).then(|| format!("{what} | {ours} | {theirs}"))
+                    [&ours, &theirs].map(|it| it.get(*name).map_or("-", String::as_str));
+                (ours != theirs).then(|| format!("{name} | {ours} | {theirs}"))
             };
             let found: BTreeSet<String> = all.iter().filter_map(line).collect();
             assert!(ours.values().all(|it| it != FAILS), "a scenario fails here: {found:#?}");
@@ -73,7 +73,7 @@ impl Comparison<'_> {
         });
     }
 
-    /// Runs the scenarios, and returns what they observed and whether they passed.
+    /// Runs the scenarios, and returns their outcomes and whether they passed.
     async fn outcomes(
         &self,
         class_path: &str,

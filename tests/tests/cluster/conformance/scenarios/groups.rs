@@ -1,27 +1,27 @@
-//! Every consumer group gets everything, whatever others get.
+//! Consumer groups are independent: each receives every message.
 
 use proto::v2::MessageType;
 use tests::library::Subscription;
 
-use super::abilities::{Ability, has};
-use super::stage::{Stage, each_once, sends_many};
+use super::env::{TestEnv, send_many, unique_bodies};
+use super::libraries::{Feature, has};
 
-pub(super) async fn every_group_gets_everything(stage: &Stage<'_>) {
-    let topic = stage.topic("groups", MessageType::Normal).await;
-    let producer = stage.producer(&topic).await;
-    let sent = sends_many(&producer, &topic, 100).await;
+pub(super) async fn every_group_receives_every_message(env: &TestEnv<'_>) {
+    let topic = env.topic("groups", MessageType::Normal).await;
+    let producer = env.producer(&topic).await;
+    let sent = send_many(&producer, &topic, 100).await;
     let received = (0..3).map(|n| {
-        let subscription = Subscription::of(&stage.own(&format!("groups-{n}")), &topic);
+        let subscription = Subscription::of(&env.scoped(&format!("groups-{n}")), &topic);
         async move {
-            if !has(stage.language(), Ability::Push) {
-                return stage.drain(&subscription).await;
+            if !has(env.language(), Feature::Push) {
+                return env.drain(&subscription).await;
             }
-            let push = stage.push(&subscription).await;
-            stage.consumed(&push, 100, &subscription.group, &subscription.topic).await;
+            let push = env.push(&subscription).await;
+            env.wait_for(&push, 100, &subscription.group, &subscription.topic).await;
             push.received()
         }
     });
     for messages in futures::future::join_all(received).await {
-        assert_eq!(each_once(&messages), sent);
+        assert_eq!(unique_bodies(&messages), sent);
     }
 }

@@ -1,16 +1,16 @@
-//! Message contents: limits to the byte, errors with their codes, any script.
+//! Message contents: exact limits, error codes and Unicode.
 
 use std::collections::BTreeMap;
 
 use proto::v2::{Code, MessageType};
 use tests::library::{Outgoing, Subscription};
 
-use super::abilities::{Check, checks};
-use super::stage::{Stage, refused, refused_by_library, sends};
+use super::env::{TestEnv, must_send, refused, refused_by_library};
+use super::libraries::{Check, checks};
 
-/// Bytes of a message's properties, tag and keys together.
+/// The limit on the total bytes of a message's properties, tag and keys.
 const PROPERTIES: usize = 16 << 10;
-/// User properties of a message.
+/// The limit on the number of user properties.
 const COUNT: usize = 128;
 
 fn many(count: usize) -> BTreeMap<String, String> {
@@ -22,11 +22,11 @@ fn one_of(bytes: usize) -> BTreeMap<String, String> {
     BTreeMap::from([("k".to_owned(), "v".repeat(bytes - 1))])
 }
 
-pub(super) async fn limits_hold_to_the_byte(stage: &Stage<'_>) {
-    let topic = &stage.topic("limits", MessageType::Normal).await;
-    let producer = stage.producer(topic).await;
-    let message = |what: &str| Outgoing::to(topic, what);
-    let with = |what: &str, properties| Outgoing { properties, ..message(what) };
+pub(super) async fn limits_hold_to_the_byte(env: &TestEnv<'_>) {
+    let topic = &env.topic("limits", MessageType::Normal).await;
+    let producer = env.producer(topic).await;
+    let message = |case: &str| Outgoing::to(topic, case);
+    let with = |case: &str, properties| Outgoing { properties, ..message(case) };
     let (too_large, three) = (Code::MessagePropertiesTooLarge, PROPERTIES - 200);
     let fits = vec![
         message("tag").tag(&"t".repeat(PROPERTIES)),
@@ -44,25 +44,25 @@ pub(super) async fn limits_hold_to_the_byte(stage: &Stage<'_>) {
         with("together", one_of(three)).tag(&"t".repeat(100)).key(&"k".repeat(101)),
     ];
     for message in &fits {
-        sends(&producer, message).await;
+        must_send(&producer, message).await;
     }
     for message in &exceeds {
-        let what = message.body.as_deref().unwrap_or_default();
-        refused(what, producer.send(message).await, too_large);
+        let case = message.body.as_deref().unwrap_or_default();
+        refused(case, producer.send(message).await, too_large);
     }
-    let received = stage.drain(&Subscription::of(&stage.own("limits"), topic)).await;
+    let received = env.drain(&Subscription::of(&env.scoped("limits"), topic)).await;
     assert_eq!(received.len(), fits.len());
     for sent in &fits {
-        let same = received.iter().find(|r| r.body == sent.body).expect("what fits arrives");
+        let same = received.iter().find(|r| r.body == sent.body).expect("it is delivered");
         assert_eq!((&same.tag, &same.keys), (&sent.tag, &sent.keys));
         assert_eq!(same.properties, sent.properties);
     }
 }
 
-pub(super) async fn what_is_wrong_is_refused_with_its_code(stage: &Stage<'_>) {
-    let topic = &stage.topic("wrong", MessageType::Normal).await;
-    let fifo = &stage.topic("wrong-order", MessageType::Fifo).await;
-    let producer = stage.producer(topic).await;
+pub(super) async fn invalid_messages_are_refused_with_their_code(env: &TestEnv<'_>) {
+    let topic = &env.topic("wrong", MessageType::Normal).await;
+    let fifo = &env.topic("wrong-order", MessageType::Fifo).await;
+    let producer = env.producer(topic).await;
     let message = || Outgoing::to(topic, "wrong");
     let ordered = |group: &str| Outgoing::to(fifo, "wrong").message_group(group);
     let property = |key: &str, value: &str| message().property(key, value);
@@ -81,25 +81,25 @@ pub(super) async fn what_is_wrong_is_refused_with_its_code(stage: &Stage<'_>) {
         ("64 bytes", ordered(&"g".repeat(64)), Code::IllegalMessageGroup, Check::Never),
         ("NUL in a group", ordered("g\0"), Code::IllegalMessageGroup, Check::Never),
     ];
-    for (what, message, code, check) in cases {
+    for (case, message, code, check) in cases {
         let sent = producer.send(&message).await;
-        if checks(stage.language(), check) {
-            refused_by_library(what, sent);
+        if checks(env.language(), check) {
+            refused_by_library(case, sent);
         } else {
-            refused(what, sent, code);
+            refused(case, sent, code);
         }
     }
-    sends(&producer, &ordered(&"g".repeat(63))).await;
+    must_send(&producer, &ordered(&"g".repeat(63))).await;
     for (topic, count) in [(topic, 0), (fifo, 1)] {
-        let received = stage.drain(&Subscription::of(&stage.own("wrong"), topic)).await;
-        assert_eq!(received.len(), count, "nothing was stored that was refused");
+        let received = env.drain(&Subscription::of(&env.scoped("wrong"), topic)).await;
+        assert_eq!(received.len(), count, "refused messages are not stored");
     }
 }
 
 /// Names that the server uses itself.
-pub(super) async fn reserved_property_names_are_refused(stage: &Stage<'_>) {
-    let topic = stage.topic("reserved", MessageType::Normal).await;
-    let producer = stage.producer(&topic).await;
+pub(super) async fn reserved_property_names_are_refused(env: &TestEnv<'_>) {
+    let topic = env.topic("reserved", MessageType::Normal).await;
+    let producer = env.producer(&topic).await;
     let reserved = "UNIQ_KEY TAGS KEYS DELAY TRAN_MSG REAL_TOPIC REAL_QID RETRY_TOPIC PGROUP \
                     MIN_OFFSET MAX_OFFSET CONSUME_START_TIME POP_CK 1ST_POP_TIME INSTANCE_ID \
                     TIMER_DELIVER_MS TIMER_DELAY_SEC MSG_TYPE CLUSTER DLQ_ORIGIN_TOPIC __BORNHOST";
@@ -108,13 +108,13 @@ pub(super) async fn reserved_property_names_are_refused(stage: &Stage<'_>) {
         refused(name, producer.send(&message).await, Code::IllegalMessagePropertyKey);
     }
     for name in ["uniq_key", "MY_TAGS", "DELAYED"] {
-        sends(&producer, &Outgoing::to(&topic, "free").property(name, "v")).await;
+        must_send(&producer, &Outgoing::to(&topic, "free").property(name, "v")).await;
     }
 }
 
-pub(super) async fn any_script_comes_back_as_it_was(stage: &Stage<'_>) {
-    let topic = stage.topic("scripts", MessageType::Normal).await;
-    let producer = stage.producer(&topic).await;
+pub(super) async fn unicode_round_trips(env: &TestEnv<'_>) {
+    let topic = env.topic("scripts", MessageType::Normal).await;
+    let producer = env.producer(&topic).await;
     let texts = ["中文字符", "😱🤣👩‍👩‍👧", " ", "!@#$%^&*()_+-=[]{};':\",./<>?\\", "Ωπ אב é\u{301}"];
     let mut ids = BTreeMap::new();
     for text in texts {
@@ -124,9 +124,9 @@ pub(super) async fn any_script_comes_back_as_it_was(stage: &Stage<'_>) {
         } else {
             message.properties.clear();
         }
-        ids.insert(sends(&producer, &message).await.id, message);
+        ids.insert(must_send(&producer, &message).await.id, message);
     }
-    let received = stage.drain(&Subscription::of(&stage.own("scripts"), &topic)).await;
+    let received = env.drain(&Subscription::of(&env.scoped("scripts"), &topic)).await;
     assert_eq!(received.len(), texts.len());
     for message in received {
         let sent = ids.remove(&message.id).expect("with the id of the receipt, once");

@@ -1,4 +1,4 @@
-//! Message groups in order: by push and by receiving, over retries, with a filter.
+//! Order within message groups: push and simple consumers, retries and filters.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -6,18 +6,18 @@ use std::time::{Duration, Instant};
 use proto::v2::MessageType;
 use tests::library::{Incoming, Outgoing, Producer, Subscription};
 
-use super::abilities::{Ability, has};
-use super::stage::{ARRIVAL, INVISIBLE, Stage, sends};
+use super::env::{INVISIBLE, TIMEOUT, TestEnv, must_send};
+use super::libraries::{Feature, has};
 
 const SHORT: Duration = Duration::from_secs(10);
 
-/// Sends `<group>-<n>` to message groups by turns.
-async fn sends_in_order(producer: &Producer<'_>, topic: &str, groups: &[&str], count: usize) {
+/// Sends `<group>-<n>` to the message groups round-robin.
+async fn send_in_order(producer: &Producer<'_>, topic: &str, groups: &[&str], count: usize) {
     for n in 0..count {
         for group in groups {
             let message = Outgoing::to(topic, &format!("{group}-{n}")).message_group(group);
             let message = message.property("n", &n.to_string());
-            sends(producer, &message.tag(if n % 2 == 0 { "even" } else { "odd" })).await;
+            must_send(producer, &message.tag(if n % 2 == 0 { "even" } else { "odd" })).await;
         }
     }
 }
@@ -41,22 +41,22 @@ fn texts(messages: &[Incoming]) -> Vec<&str> {
     messages.iter().map(Incoming::text).collect()
 }
 
-pub(super) async fn two_message_groups_arrive_in_order(stage: &Stage<'_>) {
+pub(super) async fn two_message_groups_arrive_in_order(env: &TestEnv<'_>) {
     const EACH: usize = 50;
-    let topic = stage.topic("ordered", MessageType::Fifo).await;
-    let producer = stage.producer(&topic).await;
-    let push = match has(stage.language(), Ability::Push) {
+    let topic = env.topic("ordered", MessageType::Fifo).await;
+    let producer = env.producer(&topic).await;
+    let push = match has(env.language(), Feature::Push) {
         true => {
-            let group = stage.fifo_group("ordered-push").await;
-            Some((stage.push(&Subscription::of(&group, &topic)).await, group))
+            let group = env.fifo_group("ordered-push").await;
+            Some((env.push(&Subscription::of(&group, &topic)).await, group))
         }
         false => None,
     };
-    sends_in_order(&producer, &topic, &["a", "b"], EACH).await;
-    let group = stage.fifo_group("ordered").await;
-    let mut all = vec![stage.drain(&Subscription::of(&group, &topic)).await];
+    send_in_order(&producer, &topic, &["a", "b"], EACH).await;
+    let group = env.fifo_group("ordered").await;
+    let mut all = vec![env.drain(&Subscription::of(&group, &topic)).await];
     if let Some((push, group)) = &push {
-        stage.consumed(push, 2 * EACH, group, &topic).await;
+        env.wait_for(push, 2 * EACH, group, &topic).await;
         all.push(push.received());
     }
     let expected: Vec<usize> = (0..EACH).collect();
@@ -67,17 +67,17 @@ pub(super) async fn two_message_groups_arrive_in_order(stage: &Stage<'_>) {
     }
 }
 
-pub(super) async fn an_unacknowledged_head_blocks_its_message_group(stage: &Stage<'_>) {
-    let topic = stage.topic("head", MessageType::Fifo).await;
-    let producer = stage.producer(&topic).await;
-    sends_in_order(&producer, &topic, &["g"], 4).await;
-    let group = stage.fifo_group("head").await;
+pub(super) async fn an_unacknowledged_head_blocks_its_message_group(env: &TestEnv<'_>) {
+    let topic = env.topic("head", MessageType::Fifo).await;
+    let producer = env.producer(&topic).await;
+    send_in_order(&producer, &topic, &["g"], 4).await;
+    let group = env.fifo_group("head").await;
     let wanted = Subscription::of(&group, &topic);
-    let (one, other) = (stage.simple(&wanted).await, stage.simple(&wanted).await);
+    let (one, other) = (env.simple(&wanted).await, env.simple(&wanted).await);
     let head = one.receive(1, SHORT).await.expect("a receive succeeds");
     assert_eq!(texts(&head), ["g-0"]);
     for consumer in [&one, &other] {
-        let blocked = consumer.receive(4, INVISIBLE).await.expect("nothing is no error");
+        let blocked = consumer.receive(4, INVISIBLE).await.expect("an empty poll");
         // Both polls together last as long as the head is invisible, or a little longer.
         assert!(texts(&blocked).first().is_none_or(|first| *first == "g-0"), "{blocked:?}");
         if let Some(again) = blocked.first() {
@@ -87,79 +87,78 @@ pub(super) async fn an_unacknowledged_head_blocks_its_message_group(stage: &Stag
             }
         }
     }
-    let rest = stage.drain(&wanted).await;
+    let rest = env.drain(&wanted).await;
     assert!(order(&rest).values().flatten().is_sorted(), "{rest:?}");
-    assert_eq!(stage.lag(&group, &topic).await, 0);
+    assert_eq!(env.lag(&group, &topic).await, 0);
 }
 
-pub(super) async fn a_batch_begins_again_at_its_first_unacknowledged_message(stage: &Stage<'_>) {
-    let topic = stage.topic("batch", MessageType::Fifo).await;
-    let producer = stage.producer(&topic).await;
-    sends_in_order(&producer, &topic, &["g"], 6).await;
-    let group = stage.fifo_group("batch").await;
+pub(super) async fn batch_restarts_at_its_first_unacked_message(env: &TestEnv<'_>) {
+    let topic = env.topic("batch", MessageType::Fifo).await;
+    let producer = env.producer(&topic).await;
+    send_in_order(&producer, &topic, &["g"], 6).await;
+    let group = env.fifo_group("batch").await;
     let wanted = Subscription::of(&group, &topic);
-    let consumer = stage.simple(&wanted).await;
+    let consumer = env.simple(&wanted).await;
     let start = Instant::now();
     let batch = consumer.receive(3, SHORT).await.expect("a receive succeeds");
     assert_eq!(texts(&batch), ["g-0", "g-1", "g-2"]);
-    // Out of order, and the head not at all.
+    // Ack out of order, and skip the head.
     consumer.ack(&batch[2]).await.expect("an ack succeeds");
     consumer.ack(&batch[1]).await.expect("an ack succeeds");
     let mut again = Vec::new();
-    while again.is_empty() && start.elapsed() < ARRIVAL {
-        again = consumer.receive(1, INVISIBLE).await.expect("nothing is no error");
+    while again.is_empty() && start.elapsed() < TIMEOUT {
+        again = consumer.receive(1, INVISIBLE).await.expect("an empty poll");
     }
     assert!(start.elapsed() >= SHORT - Duration::from_millis(200), "{:?}", start.elapsed());
     assert_eq!((texts(&again), again[0].attempt), (vec!["g-0"], 2));
     consumer.ack(&again[0]).await.expect("an ack succeeds");
-    let rest = stage.drain_with(&consumer, &wanted).await;
-    assert_eq!(texts(&rest), ["g-3", "g-4", "g-5"], "what was acknowledged does not come again");
+    let rest = env.drain_with(&consumer, &wanted).await;
+    assert_eq!(texts(&rest), ["g-3", "g-4", "g-5"], "acked messages are not redelivered");
 }
 
-pub(super) async fn a_retry_keeps_the_order(stage: &Stage<'_>) {
+pub(super) async fn a_retry_keeps_the_order(env: &TestEnv<'_>) {
     const COUNT: usize = 10;
     // `large_clients/grpc_outcomes.txt` asserts the order that Go delivers instead.
-    if !has(stage.language(), Ability::Push) || !has(stage.language(), Ability::WaitsForOwnRetries)
-    {
+    if !has(env.language(), Feature::Push) || !has(env.language(), Feature::WaitsForOwnRetries) {
         return;
     }
-    let topic = stage.topic("retried", MessageType::Fifo).await;
-    let group = stage.fifo_group("retried").await;
+    let topic = env.topic("retried", MessageType::Fifo).await;
+    let group = env.fifo_group("retried").await;
     let mut wanted = Subscription::of(&group, &topic).failing(1);
     wanted.fail_body = Some("g-3".to_owned());
-    let push = stage.push(&wanted).await;
-    let producer = stage.producer(&topic).await;
-    sends_in_order(&producer, &topic, &["g"], COUNT).await;
-    stage.consumed(&push, COUNT + 1, &group, &topic).await;
+    let push = env.push(&wanted).await;
+    let producer = env.producer(&topic).await;
+    send_in_order(&producer, &topic, &["g"], COUNT).await;
+    env.wait_for(&push, COUNT + 1, &group, &topic).await;
     let received = push.received();
     let expected = [0, 1, 2, 3, 3, 4, 5, 6, 7, 8, 9].map(|n| format!("g-{n}"));
     assert_eq!(texts(&received), expected);
-    let second = if has(stage.language(), Ability::CountsOwnRetries) { 2 } else { 1 };
+    let second = if has(env.language(), Feature::CountsOwnRetries) { 2 } else { 1 };
     assert_eq!((received[3].attempt, received[4].attempt), (1, second));
 }
 
-/// Whether a filter wants the message of this number.
+/// Whether a filter matches the message with this number.
 type Wanted = fn(usize) -> bool;
 
-pub(super) async fn a_filtered_message_group_keeps_its_order(stage: &Stage<'_>) {
+pub(super) async fn a_filtered_message_group_keeps_its_order(env: &TestEnv<'_>) {
     const COUNT: usize = 12;
-    let topic = &stage.topic("filtered", MessageType::Fifo).await;
-    let producer = stage.producer(topic).await;
-    sends_in_order(&producer, topic, &["a", "b"], COUNT).await;
+    let topic = &env.topic("filtered", MessageType::Fifo).await;
+    let producer = env.producer(topic).await;
+    send_in_order(&producer, topic, &["a", "b"], COUNT).await;
     let rows: [(&str, bool, Wanted); 3] = [
         ("n > 5", true, |n| n > 5),
         ("n BETWEEN 3 AND 8 AND TAGS = 'odd'", true, |n| (3..=8).contains(&n) && n % 2 == 1),
         ("even", false, |n| n % 2 == 0),
     ];
     let checks = rows.into_iter().enumerate().map(|(row, (filter, sql, expected))| async move {
-        let group = stage.fifo_group(&format!("filtered-{row}")).await;
+        let group = env.fifo_group(&format!("filtered-{row}")).await;
         let wanted = Subscription::of(&group, topic);
         let wanted = if sql { wanted.sql(filter) } else { wanted.tags(filter) };
-        let received = match has(stage.language(), Ability::Push) {
-            false => stage.drain(&wanted).await,
+        let received = match has(env.language(), Feature::Push) {
+            false => env.drain(&wanted).await,
             true => {
-                let push = stage.push(&wanted).await;
-                stage.consumed(&push, 1, &group, topic).await;
+                let push = env.push(&wanted).await;
+                env.wait_for(&push, 1, &group, topic).await;
                 push.received()
             }
         };

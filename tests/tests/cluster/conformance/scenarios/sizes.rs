@@ -8,15 +8,15 @@ use proto::v2::{self, Code, MessageType};
 use tests::eventually;
 use tests::library::{Ending, Outgoing, Producer, Verdict};
 
-use super::abilities::{Check, checks};
-use super::stage::{
-    ARRIVAL, INVISIBLE, Stage, now_ms, refused, refused_by_library, sends, type_name,
+use super::env::{
+    INVISIBLE, TIMEOUT, TestEnv, must_send, now_ms, refused, refused_by_library, type_name,
 };
+use super::libraries::{Check, checks};
 
 const LIMIT: usize = 4 << 20;
 const PROPERTIES: usize = 16 << 10;
 
-fn shaped(kind: MessageType, message: Outgoing) -> Outgoing {
+fn as_type(kind: MessageType, message: Outgoing) -> Outgoing {
     match kind {
         MessageType::Delay => message.deliver_at(now_ms() + 2_000),
         MessageType::Fifo => message.message_group("large"),
@@ -25,46 +25,46 @@ fn shaped(kind: MessageType, message: Outgoing) -> Outgoing {
     }
 }
 
-pub(super) async fn the_largest_bodies_of_every_type_are_taken(stage: &Stage<'_>) {
+pub(super) async fn maximum_body_size_is_accepted_for_every_type(env: &TestEnv<'_>) {
     let kinds =
         [MessageType::Normal, MessageType::Fifo, MessageType::Delay, MessageType::Transaction];
     for kind in kinds {
-        let topic = stage.topic(&format!("large-{}", type_name(kind)), kind).await;
-        let producer: Producer<'_> = stage.decider(&topic, Verdict::Unknown).await;
+        let topic = env.topic(&format!("large-{}", type_name(kind)), kind).await;
+        let producer: Producer<'_> = env.transaction_producer(&topic, Verdict::Unknown).await;
         let exact = Outgoing::of_size(&topic, LIMIT);
-        sends(&producer, &shaped(kind, exact.clone())).await;
+        must_send(&producer, &as_type(kind, exact.clone())).await;
         let properties = BTreeMap::from([("k".to_owned(), "v".repeat(PROPERTIES - 1))]);
-        sends(&producer, &shaped(kind, Outgoing { properties, ..exact })).await;
+        must_send(&producer, &as_type(kind, Outgoing { properties, ..exact })).await;
 
-        let larger = producer.send(&shaped(kind, Outgoing::of_size(&topic, LIMIT + 1))).await;
-        let what = format!("{kind:?} of {} bytes", LIMIT + 1);
-        if checks(stage.language(), Check::BodySize) {
-            refused_by_library(&what, larger);
+        let larger = producer.send(&as_type(kind, Outgoing::of_size(&topic, LIMIT + 1))).await;
+        let case = format!("{kind:?} of {} bytes", LIMIT + 1);
+        if checks(env.language(), Check::BodySize) {
+            refused_by_library(&case, larger);
         } else {
-            refused(&what, larger, Code::MessageBodyTooLarge);
+            refused(&case, larger, Code::MessageBodyTooLarge);
         }
         producer.close().await.expect("it closes");
-        arrive(stage, &topic, 2).await;
+        assert_received(env, &topic, 2).await;
     }
 }
 
-/// This many bodies of the limit's size arrive, whole.
-async fn arrive(stage: &Stage<'_>, topic: &str, count: usize) {
-    let whole = Arc::new(Mutex::new(0));
-    let counted = Arc::clone(&whole);
+/// Asserts that `count` intact bodies of the maximum size arrive.
+async fn assert_received(env: &TestEnv<'_>, topic: &str, count: usize) {
+    let intact = Arc::new(Mutex::new(0));
+    let counted = Arc::clone(&intact);
     let identify = Arc::new(move |message: &v2::Message| {
         assert!(message.body.len() == LIMIT && message.body.iter().all(|byte| *byte == b'x'));
-        *counted.lock().expect("no holder panics") += 1;
+        *counted.lock().expect("not poisoned") += 1;
         None
     });
-    let group = stage.own("large");
-    let mut consumer = stage.cluster.consumer(&group, topic).identifying_by(identify);
-    eventually("large messages arrive", ARRIVAL, async || {
+    let group = env.scoped("large");
+    let mut consumer = env.cluster.consumer(&group, topic).identifying_by(identify);
+    eventually("large messages arrive", TIMEOUT, async || {
         let poll = std::time::Duration::from_secs(5);
         let found = consumer.receive(1, INVISIBLE, poll).await.map_err(|e| e.to_string())?;
         consumer.ack(&found).await.map_err(|e| e.to_string())?;
-        let whole = *whole.lock().expect("no holder panics");
-        if whole == count { Ok(()) } else { Err(format!("{whole} of {count}")) }
+        let intact = *intact.lock().expect("not poisoned");
+        if intact == count { Ok(()) } else { Err(format!("{intact} of {count}")) }
     })
     .await;
 }

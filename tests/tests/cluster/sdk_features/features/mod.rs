@@ -28,25 +28,25 @@ pub(crate) enum Server<'a> {
     Apache(&'a tests::rocketmq::RocketMq),
 }
 
-/// One round on the cluster.
-pub(crate) struct Stage<'a> {
+/// One round of all features.
+pub(crate) struct TestEnv<'a> {
     pub(crate) server: Server<'a>,
     pub(crate) round: &'static str,
-    /// In the round in which the leader dies: where all features meet, and what tells them that it
-    /// is dead.
+    /// In the fault round: a barrier for all features, and the signal that the leader was killed.
     pub(crate) half_way: Option<(Barrier, watch::Sender<bool>)>,
 }
 
-impl Stage<'_> {
-    /// Comes back when the leader is dead and nobody leads yet, or at once when none is to die.
+impl TestEnv<'_> {
+    /// In the fault round, returns after the leader is killed and before the next is elected.
+    /// Otherwise returns immediately.
     async fn half_way(&self) {
-        let Some((everybody, dead)) = &self.half_way else { return };
-        everybody.wait().await;
-        dead.subscribe().wait_for(|dead| *dead).await.expect("the stage is there");
+        let Some((barrier, killed)) = &self.half_way else { return };
+        barrier.wait().await;
+        killed.subscribe().wait_for(|killed| *killed).await.expect("an open channel");
     }
 
-    /// A name that only this round uses.
-    fn own(&self, name: &str) -> String {
+    /// A name that is unique to this round.
+    fn scoped(&self, name: &str) -> String {
         format!("{name}-{}", self.round)
     }
 
@@ -60,7 +60,7 @@ impl Stage<'_> {
     }
 
     async fn topic_of(&self, name: &str, accepts: MessageType) -> String {
-        let topic = self.own(name);
+        let topic = self.scoped(name);
         match self.server {
             Server::RaftMq(cluster) => cluster.topic_of(&topic, 2, accepts).await,
             Server::Apache(server) => {
@@ -96,10 +96,10 @@ impl Stage<'_> {
         PushConsumer::builder(self.config(), topic).subscribe(topic, "*")
     }
 
-    /// Everything that a topic holds, by a group of this name.
+    /// Consumes `count` messages of a topic as `group`.
     async fn drain(&self, group: &str, topic: &str, count: usize) -> Vec<MessageView> {
         self.group(group).await;
-        let got = Got::default();
+        let got = Received::default();
         let consumer = PushConsumer::builder(self.config(), group).subscribe(topic, "*");
         let consumer = got.listen(consumer).await;
         got.has(count).await;
@@ -108,27 +108,27 @@ impl Stage<'_> {
     }
 }
 
-/// What a listener got, each message once: a repeated delivery is legal.
+/// The messages that a listener received, without duplicates.
 #[derive(Clone, Default)]
-struct Got(Arc<Mutex<Vec<MessageView>>>);
+struct Received(Arc<Mutex<Vec<MessageView>>>);
 
-impl Got {
+impl Received {
     fn add(&self, message: MessageView) {
-        let mut all = self.0.lock().expect("no holder panics");
+        let mut all = self.0.lock().expect("not poisoned");
         if all.iter().all(|known| known.message_id() != message.message_id()) {
             all.push(message);
         }
     }
 
     fn messages(&self) -> Vec<MessageView> {
-        self.0.lock().expect("no holder panics").clone()
+        self.0.lock().expect("not poisoned").clone()
     }
 
     fn texts(&self) -> BTreeSet<String> {
         self.messages().iter().map(text).collect()
     }
 
-    /// Keeps a consumer's messages, all of which are a success.
+    /// Starts the consumer with a listener that records each message and succeeds.
     async fn listen(&self, consumer: PushConsumerBuilder) -> PushConsumer {
         let got = self.clone();
         let listening = consumer.listen(move |message| {
@@ -140,8 +140,8 @@ impl Got {
 
     async fn has(&self, count: usize) {
         eventually("everything arrives", DRAIN, async || match self.messages().len() {
-            there if there >= count => Ok(()),
-            there => Err(format!("{there} of {count}: {:?}", self.texts())),
+            received if received >= count => Ok(()),
+            received => Err(format!("{received} of {count}: {:?}", self.texts())),
         })
         .await;
     }
@@ -159,43 +159,43 @@ async fn send(producer: &Producer, topic: &str, body: &str) {
     producer.send(Message::new(topic, body.to_owned())).await.expect("stored");
 }
 
-/// [`eventually`], for whatever stands in the way while nobody leads.
-async fn wait<T, E: Debug>(what: &str, call: impl AsyncFn() -> Result<T, E>) -> T {
-    eventually(what, DRAIN, async || call().await.map_err(|error| format!("{error:?}"))).await
+/// [`eventually`] for any error type, to ride out an election.
+async fn wait<T, E: Debug>(goal: &str, call: impl AsyncFn() -> Result<T, E>) -> T {
+    eventually(goal, DRAIN, async || call().await.map_err(|error| format!("{error:?}"))).await
 }
 
 type Feature<'a> = Pin<Box<dyn Future<Output = ()> + 'a>>;
 
 macro_rules! features {
-    ($stage:ident: $($name:path),+ $(,)?) => { vec![$(Box::pin($name($stage)) as Feature<'_>),+] };
+    ($env:ident: $($name:path),+ $(,)?) => { vec![$(Box::pin($name($env)) as Feature<'_>),+] };
 }
 
-pub(crate) fn features<'a>(stage: &'a Stage<'a>) -> Vec<Feature<'a>> {
-    let mut all = features![stage:
+pub(crate) fn features<'a>(env: &'a TestEnv<'a>) -> Vec<Feature<'a>> {
+    let mut all = features![env:
         sending::batches_keep_order_delays_and_encodings,
-        sending::a_batch_is_stored_as_one,
-        sending::callbacks_are_told,
+        sending::batch_is_stored_contiguously,
+        sending::callbacks_get_send_results,
         sending::a_full_producer_refuses_or_waits,
         sending::long_bodies_are_compressed,
-        sending::traces_go_on,
-        receiving::what_was_received_is_acknowledged_later,
-        receiving::messages_come_as_a_stream,
+        sending::trace_context_is_propagated,
+        receiving::receipt_handles_survive_a_failover,
+        receiving::messages_arrive_as_a_stream,
         receiving::subscriptions_change,
         receiving::a_paused_consumer_gets_nothing,
-        receiving::at_most_once_is_once,
-        receiving::a_payment_is_made_once,
-        receiving::filters_hold,
+        receiving::at_most_once_never_redelivers,
+        receiving::idempotent_consumer_processes_a_key_once,
+        receiving::tag_and_sql_filters_apply,
     ];
     // Apache's proxy chooses queues itself, and has neither pulls nor an address list.
-    if matches!(stage.server, Server::Apache(_)) {
+    if matches!(env.server, Server::Apache(_)) {
         return all;
     }
-    all.extend(features![stage:
-        sending::a_key_has_a_queue,
+    all.extend(features![env:
+        sending::key_maps_to_one_queue,
         sending::nameservers_are_found_by_http,
-        pulling::queues_are_read_again_from_any_place,
-        pulling::a_broadcast_goes_on_where_its_file_says,
-        pulling::a_group_begins_at_a_time,
+        pulling::assigned_queues_are_reread_after_a_seek,
+        pulling::broadcast_resumes_from_its_offset_file,
+        pulling::group_starts_at_a_timestamp,
     ]);
     all
 }

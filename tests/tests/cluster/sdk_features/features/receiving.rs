@@ -13,47 +13,45 @@ use raftmq_client::{
 use tests::cluster::DRAIN;
 use tests::throughout;
 
-use super::{Got, INVISIBLE, Stage, send, text, texts, wait};
+use super::{INVISIBLE, Received, TestEnv, send, text, texts, wait};
 
-/// What must not happen gets this long to happen.
-const WATCHED: Duration = Duration::from_secs(2);
+/// How long to watch for an event that must not occur.
+const OBSERVATION: Duration = Duration::from_secs(2);
 
-async fn simple(stage: &Stage<'_>, topic: &str, filter: FilterExpression) -> SimpleConsumer {
-    let consumer = SimpleConsumer::builder(stage.config(), topic).subscribe(topic, filter);
+async fn simple(env: &TestEnv<'_>, topic: &str, filter: FilterExpression) -> SimpleConsumer {
+    let consumer = SimpleConsumer::builder(env.config(), topic).subscribe(topic, filter);
     let consumer = consumer.await_duration(Duration::from_secs(1));
     consumer.build().await.expect("it starts")
 }
 
-/// Receives until so many came.
 async fn receive(consumer: &SimpleConsumer, count: usize) -> Vec<MessageView> {
     let all = Mutex::new(Vec::new());
     wait("everything is received", async || {
         let got = consumer.receive(32, INVISIBLE).await.map_err(|error| error.to_string())?;
-        let mut all = all.lock().expect("no holder panics");
+        let mut all = all.lock().expect("not poisoned");
         all.extend(got);
         if all.len() >= count { Ok(()) } else { Err(format!("{} of {count}", all.len())) }
     })
     .await;
-    all.into_inner().expect("no holder panics")
+    all.into_inner().expect("not poisoned")
 }
 
-/// The next leader takes acknowledgements for what the one before handed out, and knows when a
-/// message is to come again.
-pub(super) async fn what_was_received_is_acknowledged_later(stage: &Stage<'_>) {
-    let topic = &stage.topic("acks").await;
-    let producer = stage.producer(topic).build().await.expect("it starts");
+/// The new leader accepts acks and invisible duration changes for its predecessor's deliveries.
+pub(super) async fn receipt_handles_survive_a_failover(env: &TestEnv<'_>) {
+    let topic = &env.topic("acks").await;
+    let producer = env.producer(topic).build().await.expect("it starts");
     for n in 0..8 {
         send(&producer, topic, &n.to_string()).await;
     }
-    let consumer = simple(stage, topic, FilterExpression::all()).await;
+    let consumer = simple(env, topic, FilterExpression::all()).await;
     let mut messages = receive(&consumer, 8).await;
-    stage.half_way().await;
+    env.half_way().await;
     let again = messages.pop().expect("eight");
     wait("all are acknowledged", async || {
         consumer.ack_all(&messages).await.into_iter().collect::<Result<(), _>>()
     })
     .await;
-    wait("one is given back", async || {
+    wait("one is released", async || {
         let mut again = again.clone();
         consumer.change_invisible_duration(&mut again, Duration::ZERO).await
     })
@@ -66,14 +64,14 @@ pub(super) async fn what_was_received_is_acknowledged_later(stage: &Stage<'_>) {
     producer.close().await;
 }
 
-pub(super) async fn messages_come_as_a_stream(stage: &Stage<'_>) {
-    let topic = &stage.topic("stream").await;
-    let producer = stage.producer(topic).build().await.expect("it starts");
-    let consumer = simple(stage, topic, FilterExpression::all()).await;
+pub(super) async fn messages_arrive_as_a_stream(env: &TestEnv<'_>) {
+    let topic = &env.topic("stream").await;
+    let producer = env.producer(topic).build().await.expect("it starts");
+    let consumer = simple(env, topic, FilterExpression::all()).await;
     let mut stream = consumer.messages(INVISIBLE);
     let mut next = async || loop {
         let item = tokio::time::timeout(DRAIN, stream.next()).await.expect("in time");
-        // While nobody leads, an item is an error and the next one another try.
+        // Without a leader the stream yields an error, and retries on the next item.
         if let Ok(message) = item.expect("it never ends") {
             wait("it is acknowledged", async || consumer.ack(&message).await).await;
             return text(&message);
@@ -81,30 +79,30 @@ pub(super) async fn messages_come_as_a_stream(stage: &Stage<'_>) {
     };
     send(&producer, topic, "before").await;
     assert_eq!(next().await, "before");
-    stage.half_way().await;
+    env.half_way().await;
     send(&producer, topic, "after").await;
     assert_eq!(next().await, "after");
     consumer.close().await;
     producer.close().await;
 }
 
-/// A topic more, and one less.
-pub(super) async fn subscriptions_change(stage: &Stage<'_>) {
-    let (first, second) = (&stage.topic("first").await, &stage.topic("second").await);
-    let producer = stage.producer(first).topic(second).build().await.expect("it starts");
-    let got = Got::default();
-    let consumer = got.listen(stage.push(first)).await;
+/// Adds one topic, and removes another.
+pub(super) async fn subscriptions_change(env: &TestEnv<'_>) {
+    let (first, second) = (&env.topic("first").await, &env.topic("second").await);
+    let producer = env.producer(first).topic(second).build().await.expect("it starts");
+    let got = Received::default();
+    let consumer = got.listen(env.push(first)).await;
     send(&producer, first, "first").await;
     got.has(1).await;
-    stage.half_way().await;
+    env.half_way().await;
     wait("another topic", async || consumer.subscribe(second, "*").await).await;
     send(&producer, second, "second").await;
     got.has(2).await;
     consumer.unsubscribe(first);
-    // A poll that is under way may still bring something.
-    tokio::time::sleep(WATCHED).await;
+    // A poll in flight may still return messages.
+    tokio::time::sleep(OBSERVATION).await;
     send(&producer, first, "nobody listens").await;
-    throughout("it is not subscribed any more", WATCHED, async || {
+    throughout("it is not subscribed any more", OBSERVATION, async || {
         let texts = got.texts();
         if texts == super::texts(&["first", "second"]) { Ok(()) } else { Err(format!("{texts:?}")) }
     })
@@ -113,18 +111,18 @@ pub(super) async fn subscriptions_change(stage: &Stage<'_>) {
     producer.close().await;
 }
 
-pub(super) async fn a_paused_consumer_gets_nothing(stage: &Stage<'_>) {
-    let topic = &stage.topic("pause").await;
-    let producer = stage.producer(topic).build().await.expect("it starts");
-    let got = Got::default();
-    let consumer = got.listen(stage.push(topic)).await;
+pub(super) async fn a_paused_consumer_gets_nothing(env: &TestEnv<'_>) {
+    let topic = &env.topic("pause").await;
+    let producer = env.producer(topic).build().await.expect("it starts");
+    let got = Received::default();
+    let consumer = got.listen(env.push(topic)).await;
     send(&producer, topic, "before").await;
     got.has(1).await;
     consumer.pause();
-    tokio::time::sleep(WATCHED).await;
+    tokio::time::sleep(OBSERVATION).await;
     send(&producer, topic, "meanwhile").await;
-    stage.half_way().await;
-    throughout("it is paused", WATCHED, async || match got.messages().len() {
+    env.half_way().await;
+    throughout("it is paused", OBSERVATION, async || match got.messages().len() {
         1 => Ok(()),
         _ => Err(format!("{:?}", got.texts())),
     })
@@ -135,31 +133,31 @@ pub(super) async fn a_paused_consumer_gets_nothing(stage: &Stage<'_>) {
     producer.close().await;
 }
 
-/// The listener fails, and is not called again.
-pub(super) async fn at_most_once_is_once(stage: &Stage<'_>) {
-    let topic = &stage.topic("at-most-once").await;
-    let producer = stage.producer(topic).build().await.expect("it starts");
+/// A message whose listener fails is not redelivered.
+pub(super) async fn at_most_once_never_redelivers(env: &TestEnv<'_>) {
+    let topic = &env.topic("at-most-once").await;
+    let producer = env.producer(topic).build().await.expect("it starts");
     let calls: Arc<Mutex<Vec<String>>> = Arc::default();
     let call = Arc::clone(&calls);
-    let consumer = stage.push(topic).at_most_once(true).listen(move |message| {
-        call.lock().expect("no holder panics").push(text(&message));
+    let consumer = env.push(topic).at_most_once(true).listen(move |message| {
+        call.lock().expect("not poisoned").push(text(&message));
         async { ConsumeResult::Failure }
     });
     let consumer = consumer.await.expect("it starts");
     let called = async |count: usize| {
         wait("the listener is called", async || {
-            let calls = calls.lock().expect("no holder panics").clone();
+            let calls = calls.lock().expect("not poisoned").clone();
             if calls.len() >= count { Ok(()) } else { Err(calls) }
         })
         .await;
     };
     send(&producer, topic, "before").await;
     called(1).await;
-    stage.half_way().await;
+    env.half_way().await;
     send(&producer, topic, "after").await;
     called(2).await;
-    throughout("a failure is the end", WATCHED, async || {
-        let calls = calls.lock().expect("no holder panics").clone();
+    throughout("failed messages are not redelivered", OBSERVATION, async || {
+        let calls = calls.lock().expect("not poisoned").clone();
         if calls == ["before", "after"] { Ok(()) } else { Err(format!("{calls:?}")) }
     })
     .await;
@@ -167,15 +165,15 @@ pub(super) async fn at_most_once_is_once(stage: &Stage<'_>) {
     producer.close().await;
 }
 
-/// Two messages about one payment, one before and one after the leader's death: it is made once.
-pub(super) async fn a_payment_is_made_once(stage: &Stage<'_>) {
-    let topic = &stage.topic("payments").await;
-    let producer = stage.producer(topic).build().await.expect("it starts");
+/// Two messages for one payment, before and after the leader kill, are processed once.
+pub(super) async fn idempotent_consumer_processes_a_key_once(env: &TestEnv<'_>) {
+    let topic = &env.topic("payments").await;
+    let producer = env.producer(topic).build().await.expect("it starts");
     let once = Idempotent::new(MemoryDedupStore::new(1000, Duration::from_secs(60)));
     let once = Arc::new(once.by(|message| message.property("payment").map(str::to_owned)));
-    let (made, seen) = (Arc::new(AtomicUsize::new(0)), Got::default());
+    let (made, seen) = (Arc::new(AtomicUsize::new(0)), Received::default());
     let (make, see) = (Arc::clone(&made), seen.clone());
-    let consumer = stage.push(topic).listen(move |message| {
+    let consumer = env.push(topic).listen(move |message| {
         let (once, make, see) = (Arc::clone(&once), Arc::clone(&make), see.clone());
         async move {
             see.add(message.clone());
@@ -193,7 +191,7 @@ pub(super) async fn a_payment_is_made_once(stage: &Stage<'_>) {
     };
     pay("before").await;
     seen.has(1).await;
-    stage.half_way().await;
+    env.half_way().await;
     pay("after").await;
     seen.has(2).await;
     assert!(consumer.close().await);
@@ -201,16 +199,15 @@ pub(super) async fn a_payment_is_made_once(stage: &Stage<'_>) {
     producer.close().await;
 }
 
-/// By tag and by SQL, evaluated by whoever leads.
-pub(super) async fn filters_hold(stage: &Stage<'_>) {
-    let topic = &stage.topic("filters").await;
-    let producer = stage.producer(topic).build().await.expect("it starts");
+pub(super) async fn tag_and_sql_filters_apply(env: &TestEnv<'_>) {
+    let topic = &env.topic("filters").await;
+    let producer = env.producer(topic).build().await.expect("it starts");
     for group in ["by-tag", "by-sql"] {
-        stage.group(&stage.own(group)).await;
+        env.group(&env.scoped(group)).await;
     }
     let consumer = |group: &str, filter: FilterExpression| {
-        let group = stage.own(group);
-        let consumer = SimpleConsumer::builder(stage.config(), group).subscribe(topic, filter);
+        let group = env.scoped(group);
+        let consumer = SimpleConsumer::builder(env.config(), group).subscribe(topic, filter);
         consumer.await_duration(Duration::from_secs(1)).build()
     };
     let tags = consumer("by-tag", "fruit || nuts".into()).await.expect("it starts");
@@ -224,7 +221,7 @@ pub(super) async fn filters_hold(stage: &Stage<'_>) {
         }
     };
     send("before").await;
-    stage.half_way().await;
+    env.half_way().await;
     send("after").await;
     for (consumer, expected) in [
         (tags, texts(&["before fruit", "before nuts", "after fruit", "after nuts"])),

@@ -1,4 +1,4 @@
-//! Ways to send.
+//! The producer's features.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -9,13 +9,13 @@ use raftmq_client::{
 use tests::cluster::DRAIN;
 use tests::eventually;
 
-use super::{Got, Stage, send, text, texts};
+use super::{Received, TestEnv, send, text, texts};
 
-/// One queue, one offset after the other.
-pub(super) async fn a_batch_is_stored_as_one(stage: &Stage<'_>) {
+/// In one queue, at consecutive offsets.
+pub(super) async fn batch_is_stored_contiguously(env: &TestEnv<'_>) {
     const SIZE: i64 = 10;
-    let topic = &stage.topic("batches").await;
-    let producer = stage.producer(topic).build().await.expect("it starts");
+    let topic = &env.topic("batches").await;
+    let producer = env.producer(topic).build().await.expect("it starts");
     let batch = async |name: &str| {
         let messages = (0..SIZE).map(|n| Message::new(topic, format!("{name} {n}"))).collect();
         let receipts = producer.send_batch(messages).await.expect("stored");
@@ -24,9 +24,9 @@ pub(super) async fn a_batch_is_stored_as_one(stage: &Stage<'_>) {
         assert_eq!(offsets, (first..first + SIZE).collect::<Vec<_>>());
     };
     batch("before").await;
-    stage.half_way().await;
+    env.half_way().await;
     batch("after").await;
-    let all = stage.drain("reader-of-batches", topic, 20).await;
+    let all = env.drain("reader-of-batches", topic, 20).await;
     for name in ["before", "after"] {
         let of = all.iter().filter(|message| text(message).starts_with(name));
         let queues: BTreeSet<_> = of.map(|message| message.queue().id()).collect();
@@ -35,10 +35,10 @@ pub(super) async fn a_batch_is_stored_as_one(stage: &Stage<'_>) {
     producer.close().await;
 }
 
-/// The queue of a key is the same whoever leads; the others are used, too.
-pub(super) async fn a_key_has_a_queue(stage: &Stage<'_>) {
-    let topic = &stage.topic("keys").await;
-    let producer = stage.producer(topic).build().await.expect("it starts");
+/// A key keeps its queue across a failover, and keys are spread over all queues.
+pub(super) async fn key_maps_to_one_queue(env: &TestEnv<'_>) {
+    let topic = &env.topic("keys").await;
+    let producer = env.producer(topic).build().await.expect("it starts");
     let of_each = async |when: &str| {
         for key in 0..8 {
             let message = Message::new(topic, format!("{when} {key}")).key(key.to_string());
@@ -47,9 +47,9 @@ pub(super) async fn a_key_has_a_queue(stage: &Stage<'_>) {
         }
     };
     of_each("before").await;
-    stage.half_way().await;
+    env.half_way().await;
     of_each("after").await;
-    let all = stage.drain("reader-of-keys", topic, 16).await;
+    let all = env.drain("reader-of-keys", topic, 16).await;
     let queues = |key: i32| -> BTreeSet<i32> {
         let key = key.to_string();
         let of = all.iter().filter(|message| message.keys()[0] == key);
@@ -61,139 +61,138 @@ pub(super) async fn a_key_has_a_queue(stage: &Stage<'_>) {
     producer.close().await;
 }
 
-/// A function for each message, and none for what is sent one way.
-pub(super) async fn callbacks_are_told(stage: &Stage<'_>) {
+/// Each submitted message gets a callback. One-way sends get none.
+pub(super) async fn callbacks_get_send_results(env: &TestEnv<'_>) {
     const EACH: usize = 50;
-    let topic = &stage.topic("callbacks").await;
-    let producer = stage.producer(topic).build().await.expect("it starts");
+    let topic = &env.topic("callbacks").await;
+    let producer = env.producer(topic).build().await.expect("it starts");
     let stored: Arc<Mutex<usize>> = Arc::default();
     let submit = async |when: &str| {
         for n in 0..EACH {
             let stored = Arc::clone(&stored);
             let message = Message::new(topic, format!("{when} {n}"));
-            let told = move |result: Result<_, _>| {
-                result.expect("stored in the end");
-                *stored.lock().expect("no holder panics") += 1;
+            let callback = move |result: Result<_, _>| {
+                result.expect("stored after retries");
+                *stored.lock().expect("not poisoned") += 1;
             };
-            producer.submit_with(message, told).await.expect("there is room");
+            producer.submit_with(message, callback).await.expect("submitted");
         }
-        producer.send_one_way(Message::new(topic, format!("{when} one way"))).await.expect("room");
+        producer.send_one_way(Message::new(topic, format!("{when} one way"))).await.expect("sent");
     };
     submit("before").await;
-    stage.half_way().await;
+    env.half_way().await;
     submit("after").await;
     producer.flush().await;
-    assert_eq!(*stored.lock().expect("no holder panics"), 2 * EACH);
-    assert_eq!(stage.drain("reader-of-callbacks", topic, 2 * EACH + 2).await.len(), 2 * EACH + 2);
+    assert_eq!(*stored.lock().expect("not poisoned"), 2 * EACH);
+    assert_eq!(env.drain("reader-of-callbacks", topic, 2 * EACH + 2).await.len(), 2 * EACH + 2);
     producer.close().await;
 }
 
-/// A producer with too much under way refuses at once or waits for room, as it was told; what it took
-/// is stored, and what it refused is not.
-pub(super) async fn a_full_producer_refuses_or_waits(stage: &Stage<'_>) {
-    const ROOM: usize = 4;
-    const MOST: usize = 100_000;
-    let topic = &stage.topic("full").await;
-    let small = || stage.producer(topic).max_in_flight(ROOM);
-    let hasty = small().fail_fast(true).build().await.expect("it starts");
-    let patient = small().build().await.expect("it starts");
+/// At its in-flight limit a producer fails or waits, as set. Only accepted messages are stored.
+pub(super) async fn a_full_producer_refuses_or_waits(env: &TestEnv<'_>) {
+    const CAPACITY: usize = 4;
+    const MAX_SENDS: usize = 100_000;
+    let topic = &env.topic("full").await;
+    let small = || env.producer(topic).max_in_flight(CAPACITY);
+    let failing = small().fail_fast(true).build().await.expect("it starts");
+    let waiting = small().build().await.expect("it starts");
     let fill = async |when: &str| {
-        let mut taken = Vec::new();
+        let mut accepted = Vec::new();
         let refused = loop {
-            assert!(taken.len() < MOST, "nothing is refused");
-            match hasty.submit(Message::new(topic, format!("{when} {}", taken.len()))).await {
-                Ok(sending) => taken.push(sending),
+            assert!(accepted.len() < MAX_SENDS, "nothing is refused");
+            match failing.submit(Message::new(topic, format!("{when} {}", accepted.len()))).await {
+                Ok(sending) => accepted.push(sending),
                 Err(error) => break error,
             }
         };
-        assert!(matches!(refused, Error::Overloaded { in_flight: ROOM }), "{refused}");
+        assert!(matches!(refused, Error::Overloaded { in_flight: CAPACITY }), "{refused}");
         assert_eq!(refused.outcome(), Outcome::NotDone);
-        assert!(taken.len() >= ROOM, "only {} had room", taken.len());
-        let mut stored = taken.len();
-        for n in 0..5 * ROOM {
+        assert!(accepted.len() >= CAPACITY, "only {} were accepted", accepted.len());
+        let mut stored = accepted.len();
+        for n in 0..5 * CAPACITY {
             let message = Message::new(topic, format!("{when}, patiently, {n}"));
-            taken.push(patient.submit(message).await.expect("there is room in the end"));
+            accepted.push(waiting.submit(message).await.expect("submitted after a wait"));
             stored += 1;
         }
-        for sending in taken {
-            sending.await.expect("stored in the end");
+        for sending in accepted {
+            sending.await.expect("stored after retries");
         }
         stored
     };
     let before = fill("before").await;
-    stage.half_way().await;
+    env.half_way().await;
     let after = fill("after").await;
-    let all = stage.drain("reader-of-full", topic, before + after).await;
-    assert_eq!(all.len(), before + after, "what was refused is not stored");
-    hasty.close().await;
-    patient.close().await;
+    let all = env.drain("reader-of-full", topic, before + after).await;
+    assert_eq!(all.len(), before + after, "refused messages are not stored");
+    failing.close().await;
+    waiting.close().await;
 }
 
-pub(super) async fn long_bodies_are_compressed(stage: &Stage<'_>) {
-    let topic = &stage.topic("long").await;
-    let builder = stage.producer(topic).compress_from(1000);
+pub(super) async fn long_bodies_are_compressed(env: &TestEnv<'_>) {
+    let topic = &env.topic("long").await;
+    let builder = env.producer(topic).compress_from(1000);
     let producer = builder.build().await.expect("it starts");
     let (before, after) = ("before ".repeat(1000), "after ".repeat(1000));
     send(&producer, topic, &before).await;
-    stage.half_way().await;
+    env.half_way().await;
     send(&producer, topic, &after).await;
-    let all = stage.drain("reader-of-long", topic, 2).await;
+    let all = env.drain("reader-of-long", topic, 2).await;
     assert_eq!(all.iter().map(text).collect::<BTreeSet<_>>(), [before, after].into());
     producer.close().await;
 }
 
-/// The listener continues the trace that the sender was in.
-pub(super) async fn traces_go_on(stage: &Stage<'_>) {
+/// The listener continues the sender's trace.
+pub(super) async fn trace_context_is_propagated(env: &TestEnv<'_>) {
     const TRACE: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
-    let topic = &stage.topic("traces").await;
+    let topic = &env.topic("traces").await;
     let sending = Propagation::new(|| Some(TRACE.to_owned()), |_, _| {});
-    let producer = stage.producer(topic).propagation(sending);
+    let producer = env.producer(topic).propagation(sending);
     let producer = producer.build().await.expect("it starts");
     let continued: Arc<Mutex<Vec<String>>> = Arc::default();
     let add = Arc::clone(&continued);
     let receiving = Propagation::new(
         || None,
-        move |_, trace| add.lock().expect("no holder panics").push(trace.to_owned()),
+        move |_, trace| add.lock().expect("not poisoned").push(trace.to_owned()),
     );
-    let got = Got::default();
-    let consumer = got.listen(stage.push(topic).propagation(receiving)).await;
+    let got = Received::default();
+    let consumer = got.listen(env.push(topic).propagation(receiving)).await;
     send(&producer, topic, "before").await;
-    stage.half_way().await;
+    env.half_way().await;
     send(&producer, topic, "after").await;
     got.has(2).await;
     assert!(consumer.close().await);
-    let continued = continued.lock().expect("no holder panics").clone();
+    let continued = continued.lock().expect("not poisoned").clone();
     assert!(continued.len() >= 2 && continued.iter().all(|trace| trace == TRACE), "{continued:?}");
     producer.close().await;
 }
 
 /// The address list that RaftMQ's NameServers serve.
-pub(super) async fn nameservers_are_found_by_http(stage: &Stage<'_>) {
-    let topic = &stage.topic("http").await;
-    let page = stage.cluster().nameservers[0].metrics;
+pub(super) async fn nameservers_are_found_by_http(env: &TestEnv<'_>) {
+    let topic = &env.topic("http").await;
+    let page = env.cluster().nameservers[0].metrics;
     let discovery = Discovery::http(&format!("http://{page}/rocketmq/nsaddr")).expect("a URL");
     let config = ClientConfig::discovered_by(discovery);
     let producer = Producer::builder(config).topic(topic).build().await.expect("it starts");
     send(&producer, topic, "before").await;
-    stage.half_way().await;
-    // One access point alone, which knows the next leader soon.
+    env.half_way().await;
+    // The client has a single access point, which needs a moment to learn the new leader.
     eventually("a send is stored", DRAIN, async || {
         let sent = producer.send(Message::new(topic, "after")).await;
         sent.map(drop).map_err(|error| error.to_string())
     })
     .await;
-    let all = stage.drain("reader-of-http", topic, 2).await;
+    let all = env.drain("reader-of-http", topic, 2).await;
     assert_eq!(all.iter().map(text).collect::<BTreeSet<_>>(), texts(&["before", "after"]));
     producer.close().await;
 }
 
 /// Apache's proxy would drop message groups and delays in a batch, and mix up the encodings.
-pub(super) async fn batches_keep_order_delays_and_encodings(stage: &Stage<'_>) {
+pub(super) async fn batches_keep_order_delays_and_encodings(env: &TestEnv<'_>) {
     use proto::v2::MessageType::{Delay, Fifo, Normal};
-    stage.half_way().await;
+    env.half_way().await;
     for kind in [Normal, Fifo, Delay] {
-        let topic = &stage.topic_of(kind.as_str_name(), kind).await;
-        let producer = stage.producer(topic).compress_from(1000).build().await.expect("it starts");
+        let topic = &env.topic_of(kind.as_str_name(), kind).await;
+        let producer = env.producer(topic).compress_from(1000).build().await.expect("it starts");
         let body = |n: usize| format!("{n} ").repeat(1 + n % 2 * 1000);
         let message = |n| match kind {
             Fifo => Message::new(topic, body(n)).message_group("account"),
@@ -204,10 +203,10 @@ pub(super) async fn batches_keep_order_delays_and_encodings(stage: &Stage<'_>) {
             producer.send_batch((0..5).map(message).collect()).await.expect("stored");
         let mut submitted = Vec::new();
         for n in 5..20 {
-            submitted.push(producer.submit(message(n)).await.expect("there is room"));
+            submitted.push(producer.submit(message(n)).await.expect("submitted"));
         }
         receipts.extend(futures::future::try_join_all(submitted).await.expect("stored"));
-        let all = stage.drain(topic, topic, 20).await;
+        let all = env.drain(topic, topic, 20).await;
         for (n, receipt) in receipts.iter().enumerate() {
             let found = all.iter().find(|one| one.message_id() == receipt.message_id());
             assert_eq!(found.map(text), Some(body(n)), "{kind:?}");

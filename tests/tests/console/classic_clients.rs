@@ -67,8 +67,8 @@ async fn work(client: &mut Connection, prefix: &str, letters: usize) {
 }
 
 async fn track(cluster: &Cluster, id: &str) -> Value {
-    let through = cluster.nameservers[0].address.to_string();
-    let found = mqadmin::json(cluster, &through, &format!("queryMsgById -t orders -i {id}")).await;
+    let endpoint = cluster.nameservers[0].address.to_string();
+    let found = mqadmin::json(cluster, &endpoint, &format!("queryMsgById -t orders -i {id}")).await;
     let tracks = found["messages"][0]["tracks"].as_array().expect("tracks");
     tracks.iter().find(|track| track["group"] == "billing").expect("its track").clone()
 }
@@ -111,12 +111,12 @@ async fn console_follows_classic_clients_and_their_dead_letters_across_a_leader_
         assert_eq!(track(&cluster, id).await["state"], state, "{id}");
     }
     assert_eq!(track(&cluster, "B4").await["attempt"], 3);
-    let through = cluster.nameservers[0].address.to_string();
+    let endpoint = cluster.nameservers[0].address.to_string();
     for command in ["consumerProgress -g nobody", "consumerProgress -g nobody -t orders"] {
-        let (code, output) = mqadmin::run(&cluster, &through, command, TIMEOUT).await;
+        let (code, output) = mqadmin::run(&cluster, &endpoint, command, TIMEOUT).await;
         assert!(code == 1 && output.contains("consumer group nobody does not exist"), "{output}");
     }
-    assert_eq!(mqadmin::json(&cluster, &through, "consumerProgress -g cache").await["lag"], 0);
+    assert_eq!(mqadmin::json(&cluster, &endpoint, "consumerProgress -g cache").await["lag"], 0);
     run("classic.js", cluster.scratch.path(), &console).await;
     assert_eq!(track(&cluster, "A1").await["state"], "RESENT");
 
@@ -131,7 +131,7 @@ async fn console_follows_classic_clients_and_their_dead_letters_across_a_leader_
     // Only broker-b knows that it has dead letters; a result without them would look complete.
     b.kill();
     let (code, output) =
-        mqadmin::run(&cluster, &through, "printMsg -t %DLQ%billing", TIMEOUT).await;
+        mqadmin::run(&cluster, &endpoint, "printMsg -t %DLQ%billing", TIMEOUT).await;
     assert!(code != 0 && output.contains("broker-b"), "{output}");
     b.start();
     cluster.finish().await;
@@ -172,10 +172,14 @@ async fn console_warns_of_disks_and_certificates_and_offers_no_change_that_needs
         certificate(&scratch, 5).map(|(key, value)| format!("--set={key}={value}").into());
     other.process().set_extra(settings.into());
     let variables = [start(&cluster).await, format!("NAMESERVER={}", other.address)];
-    let through = cluster.nameservers[0].address.to_string();
+    let endpoint = cluster.nameservers[0].address.to_string();
     for command in ["updateTopic -t orders", "updateSubGroup -g billing"] {
-        mqadmin::json(&cluster, &through, &format!("{command} --secret-file {}", secret.display()))
-            .await;
+        mqadmin::json(
+            &cluster,
+            &endpoint,
+            &format!("{command} --secret-file {}", secret.display()),
+        )
+        .await;
     }
     run("guarded.js", cluster.scratch.path(), &variables).await;
     cluster.finish().await;

@@ -13,15 +13,14 @@ use tonic::Request;
 use tonic::transport::Endpoint;
 
 const COUNT: usize = 24;
-/// An answer of so many of them cannot be written ahead of a client that does not read.
+/// Large enough that the response cannot be buffered for a client that does not read.
 const BODY: usize = 100_000;
 const POLL: Duration = Duration::from_secs(5);
 
-/// What an access point had in its hands when it was killed comes to another consumer within
-/// seconds, although the messages would be renewed for their client, which lives; what the client
-/// had received before stays its own.
+/// Messages in the unfinished response are redelivered to another consumer within seconds, although
+/// their client is alive and has auto-renewal. Messages that it received earlier stay in flight.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_answer_that_dies_with_its_access_point_is_taken_back() {
+async fn messages_of_an_interrupted_response_are_redelivered() {
     let cluster = Cluster::of(1).nameservers(2).start().await;
     cluster.topic("orders", 1).await;
     let producer = cluster.producer("orders").with_bodies_of(BODY);
@@ -31,16 +30,16 @@ async fn an_answer_that_dies_with_its_access_point_is_taken_back() {
     let first: Vec<_> = receive(&mut client).await.collect().await;
     assert_eq!(first.iter().filter(|part| is_message(part)).count(), 1);
     producer.send(COUNT, 4).await;
-    let mut answer = receive(&mut client).await;
+    let mut response = receive(&mut client).await;
     for _ in 0..2 {
-        answer.next().await.expect("a status, then a message").expect("no error");
+        response.next().await.expect("a status, then a message").expect("no error");
     }
     cluster.nameservers[0].kill();
     let start = Instant::now();
 
     let mut other = cluster.consumer("audit", "orders");
     let mut again = BTreeSet::new();
-    eventually("what was lost comes again", Duration::from_secs(30), async || {
+    eventually("the lost messages are redelivered", Duration::from_secs(30), async || {
         let got = other.receive(BATCH, INVISIBLE, POLL).await.map_err(|e| e.to_string())?;
         again.extend(got.iter().map(|delivery| delivery.id.clone()));
         drop(other.ack(&got).await);
@@ -48,11 +47,11 @@ async fn an_answer_that_dies_with_its_access_point_is_taken_back() {
     })
     .await;
     let took = start.elapsed();
-    eprintln!("taken back and delivered again within {took:?}");
-    // Two seconds to come back, and a machine that is busy; not the 60 s of a renewed delivery.
+    eprintln!("redelivered within {took:?}");
+    // Two seconds for the release, plus slack for a busy machine. A renewed delivery lasts 60 s.
     tests::assert_timing!(took < Duration::from_secs(10), "{took:?}");
-    let more = other.receive(BATCH, INVISIBLE, POLL).await.expect("an answer");
-    assert!(more.is_empty() && again.len() == COUNT, "the first message is still held");
+    let more = other.receive(BATCH, INVISIBLE, POLL).await.expect("a response");
+    assert!(more.is_empty() && again.len() == COUNT, "the first message stays in flight");
     cluster.nameservers[0].start();
     cluster.finish().await;
 }
@@ -91,5 +90,5 @@ async fn receive(
     });
     request.metadata_mut().insert("x-mq-client-id", "renewed".parse().expect("ASCII"));
     request.set_timeout(POLL + DEADLINE);
-    client.receive_message(request).await.expect("the headers come at once").into_inner()
+    client.receive_message(request).await.expect("response headers").into_inner()
 }

@@ -1,4 +1,4 @@
-//! One library on the cluster: its own topics and groups, and the steps that scenarios share.
+//! The test environment of one library: its topics and groups, and steps that scenarios share.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -10,28 +10,27 @@ use tests::library::{Subscription, Verdict};
 use tests::official::Language;
 use tests::{Cluster, eventually};
 
-/// As many as the reference gives to a new topic.
+/// RocketMQ's default for a new topic.
 const QUEUES: u32 = 8;
-/// How long messages may be on their way on a loaded machine.
-pub(super) const ARRIVAL: Duration = Duration::from_secs(60);
-/// Long enough that nothing comes again during a scenario.
+/// Delivery timeout on a busy machine.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
+/// Long enough that nothing is redelivered during a scenario.
 pub(super) const INVISIBLE: Duration = Duration::from_secs(120);
-/// What a receive asks for.
 pub(super) const BATCH: u32 = 32;
 
-pub(super) struct Stage<'a> {
+pub(super) struct TestEnv<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) library: Library,
 }
 
-impl<'a> Stage<'a> {
+impl<'a> TestEnv<'a> {
     pub(super) async fn new(cluster: &'a Cluster, language: Language) -> Self {
         let access_point = cluster.nameservers[0].address.to_string();
         let library = Library::open(language, &access_point, cluster.scratch.path()).await;
         Self { cluster, library }
     }
 
-    /// For a scenario whose refused clients go on using CPU time until their process ends.
+    /// For a scenario whose refused clients keep using CPU until their process exits.
     pub(super) async fn in_own_process(&self) -> Self {
         Self::new(self.cluster, self.language()).await
     }
@@ -44,21 +43,19 @@ impl<'a> Stage<'a> {
         self.language().name()
     }
 
-    /// A name that only this library uses.
-    pub(super) fn own(&self, name: &str) -> String {
+    /// A name that is unique to this library.
+    pub(super) fn scoped(&self, name: &str) -> String {
         format!("{}-{name}", self.name())
     }
 
-    /// A topic of this library.
     pub(super) async fn topic(&self, name: &str, accepts: MessageType) -> String {
-        let topic = self.own(name);
+        let topic = self.scoped(name);
         self.cluster.topic_of(&topic, QUEUES, accepts).await;
         topic
     }
 
-    /// A consumer group of this library that keeps order.
     pub(super) async fn fifo_group(&self, name: &str) -> String {
-        let group = self.own(name);
+        let group = self.scoped(name);
         let config = admin::GroupConfig {
             group: group.clone(),
             fifo: true,
@@ -74,8 +71,8 @@ impl<'a> Stage<'a> {
         self.library.producer(&[topic], None).await.expect("a producer starts")
     }
 
-    /// A producer of transactions.
-    pub(super) async fn decider(&self, topic: &str, verdict: Verdict) -> Producer<'_> {
+    /// A producer whose transaction checker returns `verdict`.
+    pub(super) async fn transaction_producer(&self, topic: &str, verdict: Verdict) -> Producer<'_> {
         self.library.producer(&[topic], Some(verdict)).await.expect("a producer starts")
     }
 
@@ -87,8 +84,7 @@ impl<'a> Stage<'a> {
         self.library.push(subscription).await.expect("a push consumer starts")
     }
 
-    /// Receives and acknowledges until nothing has been delivered to the group for one poll and
-    /// everything in the topic is consumed. Messages come in the order of their arrival.
+    /// Receives and acks until a poll is empty and the lag is 0. Keeps the delivery order.
     pub(super) async fn drain(&self, subscription: &Subscription) -> Vec<Incoming> {
         let consumer = self.simple(subscription).await;
         let messages = self.drain_with(&consumer, subscription).await;
@@ -113,31 +109,34 @@ impl<'a> Stage<'a> {
             if nothing && left == 0 {
                 return all;
             }
-            assert!(start.elapsed() < ARRIVAL, "{left} messages are left, and {} came", all.len());
+            assert!(
+                start.elapsed() < TIMEOUT,
+                "{left} messages are left, {} were received",
+                all.len()
+            );
         }
     }
 
     /// Waits until a push consumer's group has consumed everything in the topic.
-    pub(super) async fn consumed(&self, push: &Push<'_>, least: usize, group: &str, topic: &str) {
-        eventually("everything is consumed", ARRIVAL, async || {
+    pub(super) async fn wait_for(&self, push: &Push<'_>, least: usize, group: &str, topic: &str) {
+        eventually("everything is consumed", TIMEOUT, async || {
             let (left, received) = (self.lag(group, topic).await, push.received().len());
             if left == 0 && received >= least {
                 return Ok(());
             }
-            Err(format!("{left} are left, {received} of {least} came"))
+            Err(format!("{left} are left, {received} of {least} received"))
         })
         .await;
     }
 
-    /// Messages of the topic that the group has not consumed; all of them as long as there is no
-    /// such group.
+    /// The group's lag on the topic. If the group does not exist yet, all messages count.
     pub(super) async fn lag(&self, group: &str, topic: &str) -> u64 {
         let (leader, _) = self.cluster.leader().await;
         let describe = admin::DescribeTopicRequest { topic: topic.to_owned() };
-        let stored = leader.rpc().admin().describe_topic(describe).await.expect("an answer");
+        let stored = leader.rpc().admin().describe_topic(describe).await.expect("a response");
         let (group, topic) = (group.to_owned(), topic.to_owned());
         let request = admin::GroupProgressRequest { group, topic };
-        let progress = leader.rpc().admin().group_progress(request).await.expect("an answer");
+        let progress = leader.rpc().admin().group_progress(request).await.expect("a response");
         let progress = progress.into_inner().queues;
         let left = stored.into_inner().queues.into_iter().map(|queue| {
             match progress.iter().find(|p| p.queue_id == queue.queue_id) {
@@ -149,54 +148,52 @@ impl<'a> Stage<'a> {
     }
 }
 
-/// Sends a message that must be taken.
-pub(super) async fn sends(producer: &Producer<'_>, message: &Outgoing) -> Receipt {
+pub(super) async fn must_send(producer: &Producer<'_>, message: &Outgoing) -> Receipt {
     producer.send(message).await.unwrap_or_else(|why| panic!("{why:?} for {message:?}"))
 }
 
-/// Sends this many texts, one after the other, and returns them.
-pub(super) async fn sends_many(
+pub(super) async fn send_many(
     producer: &Producer<'_>,
     topic: &str,
     count: usize,
 ) -> BTreeSet<String> {
     let bodies: Vec<String> = (0..count).map(|n| format!("message {n}")).collect();
     for body in &bodies {
-        sends(producer, &Outgoing::to(topic, body)).await;
+        must_send(producer, &Outgoing::to(topic, body)).await;
     }
     bodies.into_iter().collect()
 }
 
-/// The bodies, each of which must be there once.
-pub(super) fn each_once(messages: &[Incoming]) -> BTreeSet<String> {
+/// The bodies of the messages. Panics on a duplicate.
+pub(super) fn unique_bodies(messages: &[Incoming]) -> BTreeSet<String> {
     let mut bodies = BTreeSet::new();
     for message in messages {
-        assert!(bodies.insert(message.text().to_owned()), "{} came twice", message.text());
+        assert!(bodies.insert(message.text().to_owned()), "{} was received twice", message.text());
     }
     bodies
 }
 
-/// The server refused with this code.
-pub(super) fn refused<T: std::fmt::Debug>(what: &str, result: Result<T, Refusal>, expected: Code) {
+/// Asserts that the server refused with this code.
+pub(super) fn refused<T: std::fmt::Debug>(case: &str, result: Result<T, Refusal>, expected: Code) {
     match result {
-        Err(Refusal::Server { code, .. }) => assert_eq!(code, expected, "{what}"),
-        other => panic!("{what}: {expected:?} was expected, not {other:?}"),
+        Err(Refusal::Server { code, .. }) => assert_eq!(code, expected, "{case}"),
+        other => panic!("{case}: {expected:?} was expected, not {other:?}"),
     }
 }
 
-/// Refused, by the library or with this code by the server; libraries differ in what they look at.
-pub(super) fn refused_by_either(what: &str, result: Result<(), Refusal>, expected: Code) {
+/// Asserts a refusal by the library, or by the server with this code: libraries differ.
+pub(super) fn refused_by_either(case: &str, result: Result<(), Refusal>, expected: Code) {
     match result {
         Err(Refusal::Library { .. }) => {}
-        server => refused(what, server, expected),
+        server => refused(case, server, expected),
     }
 }
 
-/// The library refused, and the server was not asked.
-pub(super) fn refused_by_library<T: std::fmt::Debug>(what: &str, result: Result<T, Refusal>) {
+/// Asserts that the library refused without contacting the server.
+pub(super) fn refused_by_library<T: std::fmt::Debug>(case: &str, result: Result<T, Refusal>) {
     match result {
         Err(Refusal::Library { .. }) => {}
-        other => panic!("{what}: the library refuses that itself, as we thought; not {other:?}"),
+        other => panic!("{case}: expected a refusal by the library, not {other:?}"),
     }
 }
 

@@ -1,5 +1,5 @@
-//! The leader is killed at the worst moment of each feature: not by luck, but while it is held
-//! there (`fault.hold`), or a random while later.
+//! Leader kills at the critical point of each feature. `fault.hold` pauses the leader there, and
+//! the kill follows after a random delay.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,12 +21,12 @@ use tests::{Cluster, body, eventually};
 
 const TOPIC: &str = "orders";
 const GROUP: &str = "audit";
-/// How long a leader is held, once each time that it runs.
+/// The duration of the hold, which occurs once per process.
 const HOLD: Duration = Duration::from_millis(800);
-/// The kill comes within this of the moment: mostly while it is held, sometimes after.
-const SPREAD: std::ops::Range<u64> = 0..1_000;
-/// What a leader that is held writes to its log.
-const MARK: &str = "held by fault.hold";
+/// Most kills fall within the hold, and some after it.
+const KILL_DELAY_MS: std::ops::Range<u64> = 0..1_000;
+/// The log message of a held leader.
+const HOLD_MESSAGE: &str = "held by fault.hold";
 const PAUSE: Duration = Duration::from_millis(20);
 const POLL: Duration = Duration::from_secs(5);
 const INVISIBLE: Duration = Duration::from_secs(10);
@@ -35,113 +35,112 @@ fn kills() -> usize {
     tests::scaled(2, 3)
 }
 
-/// A cluster whose processes hold still once each, when they lead.
+/// A cluster in which each process is held once, while it leads.
 struct HeldCluster {
     cluster: Cluster,
     random: StdRng,
-    moment: &'static str,
-    /// Marks that each node's log had when its process was started.
+    point: &'static str,
+    /// Each node's hold count when its current process started.
     before: BTreeMap<u64, usize>,
 }
 
 impl HeldCluster {
-    async fn of(moment: &'static str, settings: &[(&str, &str)]) -> Self {
-        let random = StdRng::seed_from_u64(tests::faults::seed(moment));
-        let hold = format!("{moment} {}ms", HOLD.as_millis());
+    async fn of(point: &'static str, settings: &[(&str, &str)]) -> Self {
+        let random = StdRng::seed_from_u64(tests::faults::seed(point));
+        let hold = format!("{point} {}ms", HOLD.as_millis());
         let plan = Cluster::of(3).set("fault.hold", &hold);
         let plan = settings.iter().fold(plan, |plan, (key, value)| plan.set(key, value));
-        Self { cluster: plan.start().await, random, moment, before: BTreeMap::new() }
+        Self { cluster: plan.start().await, random, point, before: BTreeMap::new() }
     }
 
     fn rpcs(&self) -> Vec<Rpc> {
         self.cluster.nodes.iter().map(|node| node.rpc()).collect()
     }
 
-    /// A node whose process has held.
+    /// A node whose current process has been held.
     fn held(&self) -> Option<Arc<Node>> {
         let has_held = |node: &&Arc<Node>| {
-            marks(node) > self.before.get(&node.id).copied().unwrap_or_default()
+            hold_count(node) > self.before.get(&node.id).copied().unwrap_or_default()
         };
         self.cluster.nodes.iter().find(has_held).cloned()
     }
 
-    /// Kills a node, and starts it again once there is a leader without it.
+    /// Kills a node, and restarts it once another one leads.
     async fn replace(&mut self, node: &Arc<Node>) {
         let (leader, status) = self.cluster.leader().await;
         node.kill();
-        self.before.insert(node.id, marks(node));
+        self.before.insert(node.id, hold_count(node));
         let after = if leader.id == node.id { status.term } else { 0 };
         self.cluster.leader_after(after).await;
         node.start();
-        eventually("it is back", ELECTION, async || {
+        eventually("the node responds", ELECTION, async || {
             node.status().await.map(drop).map_err(|error| format!("{error:#}"))
         })
         .await;
     }
 
-    /// Sees to it that the next such command is held, whoever leads: a leader that took over may
-    /// have held already.
+    /// Restarts the nodes that were already held, so that any leader holds the next command.
     async fn arm(&mut self) {
         while let Some(node) = self.held() {
             self.replace(&node).await;
         }
     }
 
-    /// Waits until the leader is held, and kills it there or a little later.
+    /// Waits until the leader is held, and kills it after a random delay.
     async fn kill(&mut self) {
-        let what = format!("a leader is held {}", self.moment);
+        let goal = format!("a leader is held {}", self.point);
         let victim =
-            eventually(&what, ELECTION, async || self.held().ok_or_else(|| "not yet".to_owned()))
+            eventually(&goal, ELECTION, async || self.held().ok_or_else(|| "not yet".to_owned()))
                 .await;
-        let later = Duration::from_millis(self.random.random_range(SPREAD));
+        let later = Duration::from_millis(self.random.random_range(KILL_DELAY_MS));
         tokio::time::sleep(later).await;
-        eprintln!("{}: {victim:?} dies {later:?} later", self.moment);
+        eprintln!("{}: {victim:?} dies {later:?} later", self.point);
         self.replace(&victim).await;
     }
 
-    /// Nothing but what was promised, and the same on all replicas.
+    /// Checks the history, and that the replicas are equal.
     async fn end(self) {
         self.cluster.finish().await;
     }
 }
 
-/// How often a node's processes have held, all together.
-fn marks(node: &Arc<Node>) -> usize {
-    node.process().log().matches(MARK).count()
+/// The number of holds in all of a node's processes.
+fn hold_count(node: &Arc<Node>) -> usize {
+    node.process().log().matches(HOLD_MESSAGE).count()
 }
 
-/// Asks every node in turn until the answer is known. Panics when it is a refusal.
-async fn known<T>(
+/// Retries round-robin over the nodes until the call succeeds or is rejected.
+async fn retry<T>(
     rpcs: &[Rpc],
-    mut ask: impl AsyncFnMut(&Rpc) -> Result<T, Failure>,
+    mut call: impl AsyncFnMut(&Rpc) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
     let start = Instant::now();
     for turn in 0.. {
-        match ask(&rpcs[turn % rpcs.len()]).await {
+        match call(&rpcs[turn % rpcs.len()]).await {
             Ok(done) => return Ok(done),
             Err(failure @ Failure::Rejected { .. }) => return Err(failure),
             Err(failure) => assert!(start.elapsed() < ELECTION, "{failure}"),
         }
         tokio::time::sleep(PAUSE).await;
     }
-    unreachable!("it asks for ever")
+    unreachable!("the loop is unbounded")
 }
 
 fn message(number: u32, kind: MessageType) -> v2::Message {
     let number = Message::new(1, number);
     let mut message = normal_message(TOPIC, number, body::of(number, 64));
-    message.system_properties.as_mut().expect("it has some").message_type = kind.into();
+    message.system_properties.as_mut().expect("system properties").message_type = kind.into();
     message
 }
 
 fn id_of(message: &v2::Message) -> String {
-    message.system_properties.as_ref().expect("it has some").message_id.clone()
+    message.system_properties.as_ref().expect("system properties").message_id.clone()
 }
 
-/// Sends until it is stored; one client, by whatever node.
+/// Retries a send through any node, with one client id, until it is stored.
 async fn send(rpcs: &[Rpc], message: &v2::Message) -> v2::SendResultEntry {
     let id = rpcs[0].client_id().to_owned();
-    let sent = known(rpcs, async |rpc| {
+    let sent = retry(rpcs, async |rpc| {
         let rpc = Rpc::with_id(rpc.address(), &id);
         rpc.send(std::slice::from_ref(message), DEADLINE).await
     });
@@ -160,22 +159,21 @@ async fn end_transaction(rpcs: &[Rpc], id: &str, verdict: TransactionResolution)
     }
 }
 
-/// Messages in all queues of a topic.
 async fn entries(cluster: &Cluster, topic: &str) -> u64 {
     let request = admin::DescribeTopicRequest { topic: topic.into() };
     eventually("the leader describes the topic", ELECTION, async || {
         let (leader, _) = cluster.leader().await;
-        let answer = leader.rpc().admin().describe_topic(request.clone()).await;
-        let answer = answer.map_err(|error| error.to_string())?.into_inner();
-        match answer.error {
-            None => Ok(answer.queues.iter().map(|q| q.max_offset - q.min_offset).sum()),
+        let response = leader.rpc().admin().describe_topic(request.clone()).await;
+        let response = response.map_err(|error| error.to_string())?.into_inner();
+        match response.error {
+            None => Ok(response.queues.iter().map(|q| q.max_offset - q.min_offset).sum()),
             Some(error) => Err(format!("{error:?}")),
         }
     })
     .await
 }
 
-/// What a group gets until a poll is empty and it has `expected`, each with its places.
+/// Receives until it has `expected` messages and a poll is empty. Returns their positions.
 async fn receive_all(
     consumer: &mut Consumer,
     expected: usize,
@@ -197,19 +195,19 @@ async fn receive_all(
     }
 }
 
-fn each_at_one_place(seen: &BTreeMap<String, BTreeSet<jepsen::Place>>) {
+fn assert_stored_once(seen: &BTreeMap<String, BTreeSet<jepsen::Place>>) {
     assert!(seen.values().all(|places| places.len() == 1), "stored twice: {seen:?}");
 }
 
-/// Commits and rollbacks of transactions, whose leaders die at a moment of them.
-async fn transactions_at(moment: &'static str) {
-    let mut scene = HeldCluster::of(moment, &[]).await;
-    scene.cluster.topic_of(TOPIC, 2, MessageType::Transaction).await;
-    let rpcs = scene.rpcs();
+/// Commits and rolls back transactions while leaders are killed at `point`.
+async fn transactions_at(point: &'static str) {
+    let mut setup = HeldCluster::of(point, &[]).await;
+    setup.cluster.topic_of(TOPIC, 2, MessageType::Transaction).await;
+    let rpcs = setup.rpcs();
     let mut committed = BTreeSet::new();
     for round in 0..kills() {
-        scene.arm().await;
-        let numbers = (0..4).map(|n| u32::try_from(round).expect("few") * 4 + n);
+        setup.arm().await;
+        let numbers = (0..4).map(|n| u32::try_from(round).expect("in range") * 4 + n);
         let halves: Vec<v2::Message> =
             numbers.map(|number| message(number, MessageType::Transaction)).collect();
         let transact = async |(n, half): (usize, &v2::Message)| {
@@ -220,36 +218,35 @@ async fn transactions_at(moment: &'static str) {
             let transaction = send(&rpcs, half).await.transaction_id;
             assert_eq!(send(&rpcs, half).await.transaction_id, transaction, "sent once");
             end_transaction(&rpcs, &transaction, verdict).await;
-            // Whoever did not get the answer asks again, also after it was told.
+            // A repeated request must succeed, as a client sends one after a lost response.
             end_transaction(&rpcs, &transaction, verdict).await;
         };
         let all = futures::future::join_all(halves.iter().enumerate().map(transact));
-        tokio::join!(all, scene.kill());
+        tokio::join!(all, setup.kill());
         committed.extend(halves.iter().step_by(2).map(id_of));
     }
-    assert_eq!(entries(&scene.cluster, TOPIC).await, committed.len() as u64);
-    let mut consumer = scene.cluster.consumer(GROUP, TOPIC);
+    assert_eq!(entries(&setup.cluster, TOPIC).await, committed.len() as u64);
+    let mut consumer = setup.cluster.consumer(GROUP, TOPIC);
     let seen = receive_all(&mut consumer, committed.len()).await;
-    each_at_one_place(&seen);
+    assert_stored_once(&seen);
     assert_eq!(seen.into_keys().collect::<BTreeSet<_>>(), committed);
-    scene.end().await;
+    setup.end().await;
 }
 
-/// The half message is stored, and the leader dies before its producer hears of it, let alone
-/// commits.
+/// The half message is stored, and the leader dies before it responds.
 #[tokio::test(flavor = "multi_thread")]
 async fn between_half_and_commit() {
     transactions_at("after AppendHalf").await;
 }
 
-/// The commit is in the log, and the leader dies before the producer hears of it.
+/// The commit is applied, and the leader dies before it responds.
 #[tokio::test(flavor = "multi_thread")]
-async fn between_commit_and_answer() {
+async fn between_commit_and_response() {
     transactions_at("after EndTransaction").await;
 }
 
-/// Introduces a producer at the NameServer, which outlives every broker.
-async fn listening(cluster: &Cluster) -> Telemetry {
+/// Connects a producer to the NameServer, which is never killed.
+async fn connect_producer(cluster: &Cluster) -> Telemetry {
     let publishing = v2::Publishing { topics: vec![resource(TOPIC)], ..Default::default() };
     let settings = v2::Settings {
         client_type: Some(v2::ClientType::Producer.into()),
@@ -257,25 +254,27 @@ async fn listening(cluster: &Cluster) -> Telemetry {
         ..Default::default()
     };
     let rpc = Rpc::new(cluster.nameservers[0].address);
-    rpc.telemetry(settings).await.expect("settings are answered").1
+    rpc.telemetry(settings).await.expect("a settings response").1
 }
 
-/// The question reached the producer, and the leader dies before it has recorded that: the
-/// transaction ends once, by the producer's word, whoever asked.
+/// The check reached the producer, and the leader dies before it records the check. The transaction
+/// ends once, as the producer decides, whichever leader sent the check.
 #[tokio::test(flavor = "multi_thread")]
-async fn between_check_and_answer() {
+async fn between_check_and_response() {
     let settings = [("transaction.timeout", "1s"), ("transaction.check_interval", "1s")];
-    let mut scene = HeldCluster::of("before CheckTransactions", &settings).await;
-    scene.cluster.topic_of(TOPIC, 2, MessageType::Transaction).await;
-    let rpcs = scene.rpcs();
-    let mut telemetry = listening(&scene.cluster).await;
-    let answering = {
+    let mut setup = HeldCluster::of("before CheckTransactions", &settings).await;
+    setup.cluster.topic_of(TOPIC, 2, MessageType::Transaction).await;
+    let rpcs = setup.rpcs();
+    let mut telemetry = connect_producer(&setup.cluster).await;
+    let responder = {
         let rpcs = rpcs.clone();
         tokio::spawn(async move {
-            while let Ok(Some(said)) = telemetry.down.message().await {
+            while let Ok(Some(command)) = telemetry.down.message().await {
                 use v2::telemetry_command::Command::RecoverOrphanedTransactionCommand;
-                let Some(RecoverOrphanedTransactionCommand(asked)) = said.command else { continue };
-                let number = body::message(&asked.message.expect("it is there").body);
+                let Some(RecoverOrphanedTransactionCommand(check)) = command.command else {
+                    continue;
+                };
+                let number = body::message(&check.message.expect("it is there").body);
                 let commits = number.expect("a body of this test").0.is_multiple_of(2);
                 let verdict = match commits {
                     true => TransactionResolution::Commit,
@@ -285,28 +284,28 @@ async fn between_check_and_answer() {
                 let rpcs = rpcs.clone();
                 tokio::spawn(async move {
                     tokio::time::sleep(Duration::from_millis(wait)).await;
-                    end_transaction(&rpcs, &asked.transaction_id, verdict).await;
+                    end_transaction(&rpcs, &check.transaction_id, verdict).await;
                 });
             }
         })
     };
     let mut committed = BTreeSet::new();
     for round in 0..kills() {
-        scene.arm().await;
+        setup.arm().await;
         for n in 0..4 {
-            let number = u32::try_from(round).expect("few") * 4 + n;
+            let number = u32::try_from(round).expect("in range") * 4 + n;
             let half = message(number, MessageType::Transaction);
             send(&rpcs, &half).await;
             if Message::new(1, number).0.is_multiple_of(2) {
                 committed.insert(id_of(&half));
             }
         }
-        scene.kill().await;
+        setup.kill().await;
     }
     let expected = committed.len() as u64;
     eventually("every transaction has ended", 2 * ELECTION, async || {
         let request = admin::ListTransactionsRequest::default();
-        let (leader, _) = scene.cluster.leader().await;
+        let (leader, _) = setup.cluster.leader().await;
         let open = leader.rpc().admin().list_transactions(request).await;
         let open = open.map_err(|error| error.to_string())?.into_inner();
         if open.error.is_none() && open.transactions.is_empty() {
@@ -316,13 +315,13 @@ async fn between_check_and_answer() {
         }
     })
     .await;
-    answering.abort();
-    assert_eq!(entries(&scene.cluster, TOPIC).await, expected);
-    let mut consumer = scene.cluster.consumer(GROUP, TOPIC);
+    responder.abort();
+    assert_eq!(entries(&setup.cluster, TOPIC).await, expected);
+    let mut consumer = setup.cluster.consumer(GROUP, TOPIC);
     let seen = receive_all(&mut consumer, committed.len()).await;
-    each_at_one_place(&seen);
+    assert_stored_once(&seen);
     assert_eq!(seen.into_keys().collect::<BTreeSet<_>>(), committed);
-    scene.end().await;
+    setup.end().await;
 }
 
 async fn all_fired(cluster: &Cluster, count: usize) {
@@ -333,51 +332,50 @@ async fn all_fired(cluster: &Cluster, count: usize) {
     .await;
 }
 
-/// Delayed messages are due, and the leader dies before it fires them, or before anybody hears of
-/// it: each comes once, none before its time, none long after.
-async fn delayed_at(moment: &'static str) {
-    let mut scene = HeldCluster::of(moment, &[]).await;
-    scene.cluster.topic_of(TOPIC, 2, MessageType::Delay).await;
-    let rpcs = scene.rpcs();
+/// The leader dies just before or after it fires due messages. Each is delivered once, never early,
+/// and soon after the failover.
+async fn delayed_at(point: &'static str) {
+    let mut setup = HeldCluster::of(point, &[]).await;
+    setup.cluster.topic_of(TOPIC, 2, MessageType::Delay).await;
+    let rpcs = setup.rpcs();
     let mut due = BTreeMap::new();
     for round in 0..kills() {
-        // While something is due, each leader that takes over is held at once: there would be no
-        // end of it.
-        all_fired(&scene.cluster, due.len()).await;
-        scene.arm().await;
+        // While messages are due, every new leader is held and `arm` would never finish.
+        all_fired(&setup.cluster, due.len()).await;
+        setup.arm().await;
         for n in 0..8 {
-            let number = u32::try_from(round).expect("few") * 8 + n;
+            let number = u32::try_from(round).expect("in range") * 8 + n;
             let mut delayed = message(number, MessageType::Delay);
             let at = wall_now().plus(Duration::from_millis(900 + u64::from(n) * 60));
-            let system = delayed.system_properties.as_mut().expect("it has some");
+            let system = delayed.system_properties.as_mut().expect("system properties");
             system.delivery_timestamp = Some(at.into());
             send(&rpcs, &delayed).await;
             due.insert(id_of(&delayed), at);
         }
-        scene.kill().await;
+        setup.kill().await;
     }
     let ready = Instant::now();
-    all_fired(&scene.cluster, due.len()).await;
-    eprintln!("{moment}: all there {:?} after the last leader", ready.elapsed());
-    let mut consumer = scene.cluster.consumer(GROUP, TOPIC);
+    all_fired(&setup.cluster, due.len()).await;
+    eprintln!("{point}: all there {:?} after the last leader", ready.elapsed());
+    let mut consumer = setup.cluster.consumer(GROUP, TOPIC);
     let start = Instant::now();
     let mut seen: BTreeMap<String, BTreeSet<jepsen::Place>> = BTreeMap::new();
     while seen.len() < due.len() {
         assert!(start.elapsed() < 2 * ELECTION, "{} of {}", seen.len(), due.len());
         let Ok(got) = consumer.receive(BATCH, INVISIBLE, POLL).await else { continue };
         for delivery in &got {
-            let system = delivery.raw.system_properties.as_ref().expect("it has some");
-            let stored = system.store_timestamp.expect("deliveries say when");
+            let system = delivery.raw.system_properties.as_ref().expect("system properties");
+            let stored = system.store_timestamp.expect("a store timestamp");
             let at: prost_types::Timestamp = due[&delivery.id].into();
             let key = |t: &prost_types::Timestamp| (t.seconds, t.nanos);
-            assert!(key(&stored) >= key(&at), "{} came before its time", delivery.id);
+            assert!(key(&stored) >= key(&at), "{} was delivered early", delivery.id);
             seen.entry(delivery.id.clone()).or_default().insert(delivery.place.clone());
         }
         let _ = consumer.ack(&got).await;
     }
-    each_at_one_place(&seen);
+    assert_stored_once(&seen);
     assert_eq!(seen.keys().collect::<Vec<_>>(), due.keys().collect::<Vec<_>>());
-    scene.end().await;
+    setup.end().await;
 }
 
 /// Before the firing is proposed.
@@ -392,7 +390,6 @@ async fn between_fired_and_seen() {
     delayed_at("after Fire").await;
 }
 
-/// One delivery, from whichever access point answers.
 async fn receive_one(consumer: &mut Consumer) -> Delivery {
     eventually("a message is received", ELECTION, async || {
         let got = consumer.receive(1, INVISIBLE, POLL).await.map_err(|e| e.to_string())?;
@@ -401,97 +398,94 @@ async fn receive_one(consumer: &mut Consumer) -> Delivery {
     .await
 }
 
-/// The ack is in the log, and the leader dies before the consumer hears of it: it asks again and is
-/// told so, and the message never comes again.
+/// The ack is applied, and the leader dies before it responds. The retry succeeds, and the message
+/// is never redelivered.
 #[tokio::test(flavor = "multi_thread")]
 async fn between_received_and_acked() {
-    let mut scene = HeldCluster::of("after Ack", &[]).await;
-    scene.cluster.topic(TOPIC, 1).await;
-    let rpcs = scene.rpcs();
-    let mut consumer = scene.cluster.consumer(GROUP, TOPIC);
+    let mut setup = HeldCluster::of("after Ack", &[]).await;
+    setup.cluster.topic(TOPIC, 1).await;
+    let rpcs = setup.rpcs();
+    let mut consumer = setup.cluster.consumer(GROUP, TOPIC);
     for round in 0..kills() {
-        scene.arm().await;
-        let number = u32::try_from(round).expect("few");
+        setup.arm().await;
+        let number = u32::try_from(round).expect("in range");
         send(&rpcs, &message(number, MessageType::Normal)).await;
         let delivery = receive_one(&mut consumer).await;
         assert_eq!(delivery.attempt, 1);
         let acked = async {
-            known(&rpcs, async |rpc| rpc.ack(GROUP, TOPIC, vec![delivery.entry()]).await).await
+            retry(&rpcs, async |rpc| rpc.ack(GROUP, TOPIC, vec![delivery.entry()]).await).await
         };
-        let (acked, ()) = tokio::join!(acked, scene.kill());
-        let code = acked.expect("an answer")[0].status.as_ref().map(|status| status.code);
+        let (acked, ()) = tokio::join!(acked, setup.kill());
+        let code = acked.expect("a response")[0].status.as_ref().map(|status| status.code);
         assert_eq!(code, Some(v2::Code::Ok.into()));
     }
-    // Longer than any of them would stay invisible.
+    // Wait beyond the invisible duration.
     let last = Instant::now();
     while last.elapsed() < INVISIBLE + Duration::from_secs(1) {
         if let Ok(got) = consumer.receive(BATCH, INVISIBLE, POLL).await {
-            assert!(got.is_empty(), "acknowledged, and here again: {got:?}");
+            assert!(got.is_empty(), "redelivered after its ack: {got:?}");
         }
     }
-    scene.end().await;
+    setup.end().await;
 }
 
-/// Settings of the consumer group.
 async fn put_group(cluster: &Cluster, fifo: bool, max_attempts: u32) {
     let config =
         admin::GroupConfig { group: GROUP.into(), fifo, max_attempts, ..Default::default() };
     cluster.consumer_group(config).await;
 }
 
-/// What is in the dead-letter queue, by id, with how often it is there.
-async fn dead_letters(scene: &HeldCluster, expected: usize) -> BTreeMap<String, usize> {
-    let mut undertaker = scene.cluster.consumer("undertaker", "%DLQ%audit");
-    let seen = receive_all(&mut undertaker, expected).await;
-    assert_eq!(entries(&scene.cluster, "%DLQ%audit").await, expected as u64);
+/// The number of copies of each message in the dead-letter queue, by id.
+async fn dead_letters(setup: &HeldCluster, expected: usize) -> BTreeMap<String, usize> {
+    let mut dlq_reader = setup.cluster.consumer("undertaker", "%DLQ%audit");
+    let seen = receive_all(&mut dlq_reader, expected).await;
+    assert_eq!(entries(&setup.cluster, "%DLQ%audit").await, expected as u64);
     seen.into_iter().map(|(id, places)| (id, places.len())).collect()
 }
 
-/// A consumer gives messages up, and the leader dies before it hears of it: each is a dead letter
-/// once.
+/// The leader dies before it responds to a dead-letter request. Each message is dead-lettered once.
 #[tokio::test(flavor = "multi_thread")]
-async fn between_given_up_and_answer() {
-    let mut scene = HeldCluster::of("after DeadLetter", &[]).await;
-    scene.cluster.topic(TOPIC, 1).await;
-    put_group(&scene.cluster, false, 16).await;
-    let rpcs = scene.rpcs();
-    let mut consumer = scene.cluster.consumer(GROUP, TOPIC);
+async fn between_dead_letter_and_response() {
+    let mut setup = HeldCluster::of("after DeadLetter", &[]).await;
+    setup.cluster.topic(TOPIC, 1).await;
+    put_group(&setup.cluster, false, 16).await;
+    let rpcs = setup.rpcs();
+    let mut consumer = setup.cluster.consumer(GROUP, TOPIC);
     let mut sent = BTreeMap::new();
     for round in 0..kills() {
-        scene.arm().await;
-        let letter = message(u32::try_from(round).expect("few"), MessageType::Normal);
+        setup.arm().await;
+        let letter = message(u32::try_from(round).expect("in range"), MessageType::Normal);
         send(&rpcs, &letter).await;
         sent.insert(id_of(&letter), 1);
         let delivery = receive_one(&mut consumer).await;
-        let given_up = async {
-            known(&rpcs, async |rpc| rpc.give_up(GROUP, TOPIC, delivery.entry()).await).await
+        let forwarded = async {
+            retry(&rpcs, async |rpc| rpc.give_up(GROUP, TOPIC, delivery.entry()).await).await
         };
-        let (given_up, ()) = tokio::join!(given_up, scene.kill());
-        assert_eq!(given_up.expect("an answer"), i32::from(v2::Code::Ok));
+        let (forwarded, ()) = tokio::join!(forwarded, setup.kill());
+        assert_eq!(forwarded.expect("a response"), i32::from(v2::Code::Ok));
     }
-    assert_eq!(dead_letters(&scene, sent.len()).await, sent);
-    scene.end().await;
+    assert_eq!(dead_letters(&setup, sent.len()).await, sent);
+    setup.end().await;
 }
 
-/// The last attempt of a message is lost with the leader that made it, and the next leader dies in
-/// the moment in which it moves the message to the dead letters: it is there once, and was handed
-/// to nobody again.
+/// A message's last attempt is lost with its leader, and the next leader dies while it dead-letters
+/// the message. The message is dead-lettered once and not delivered again.
 #[tokio::test(flavor = "multi_thread")]
 async fn between_retry_and_dead_letter() {
     const LETTERS: u32 = 5;
-    let mut scene = HeldCluster::of("after Pop", &[]).await;
-    scene.cluster.topic(TOPIC, 1).await;
-    put_group(&scene.cluster, false, 1).await;
-    let rpcs = scene.rpcs();
+    let mut setup = HeldCluster::of("after Pop", &[]).await;
+    setup.cluster.topic(TOPIC, 1).await;
+    put_group(&setup.cluster, false, 1).await;
+    let rpcs = setup.rpcs();
     let mut sent = BTreeMap::new();
     for number in 0..LETTERS {
         let letter = message(number, MessageType::Normal);
         send(&rpcs, &letter).await;
         sent.insert(id_of(&letter), 1);
     }
-    let mut consumer = scene.cluster.consumer(GROUP, TOPIC);
+    let mut consumer = setup.cluster.consumer(GROUP, TOPIC);
     let mut attempts: BTreeMap<String, usize> = BTreeMap::new();
-    // The first leader dies with the only attempt, the second one with the burial.
+    // The first leader dies during the only attempt, the second during the dead-lettering.
     for _ in 0..2 {
         let receiving = async {
             let start = Instant::now();
@@ -503,23 +497,23 @@ async fn between_retry_and_dead_letter() {
             }
         };
         tokio::select! {
-            () = receiving => panic!("nobody was held"),
-            () = scene.kill() => (),
+            () = receiving => panic!("no leader was held"),
+            () = setup.kill() => (),
         }
     }
-    // Whoever looks next finds nothing, or moves it there.
-    eventually("the letters are dead", 2 * ELECTION, async || {
+    // The next receive dead-letters any message that is left.
+    eventually("all messages are dead-lettered", 2 * ELECTION, async || {
         let got = consumer.receive(BATCH, INVISIBLE, POLL).await.map_err(|e| e.to_string())?;
         got.iter().for_each(|d| *attempts.entry(d.id.clone()).or_default() += 1);
         let request = admin::DescribeTopicRequest { topic: "%DLQ%audit".into() };
-        let (leader, _) = scene.cluster.leader().await;
-        let answer = leader.rpc().admin().describe_topic(request).await;
-        let queues = answer.map_err(|e| e.to_string())?.into_inner().queues;
+        let (leader, _) = setup.cluster.leader().await;
+        let response = leader.rpc().admin().describe_topic(request).await;
+        let queues = response.map_err(|e| e.to_string())?.into_inner().queues;
         let count: u64 = queues.iter().map(|q| q.max_offset).sum();
         if count == u64::from(LETTERS) { Ok(()) } else { Err(format!("{count} letters")) }
     })
     .await;
-    assert_eq!(dead_letters(&scene, sent.len()).await, sent);
+    assert_eq!(dead_letters(&setup, sent.len()).await, sent);
     assert!(attempts.values().all(|times| *times == 1), "more than the one attempt: {attempts:?}");
-    scene.end().await;
+    setup.end().await;
 }

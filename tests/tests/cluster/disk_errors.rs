@@ -1,4 +1,4 @@
-//! Disks that return EIO, below the log and below the state.
+//! EIO from the disk of the log and from the disk of the state.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,13 +9,12 @@ use tests::cluster::DRAIN;
 use tests::nameserver::NameServer;
 use tests::{Cluster, eventually, mqadmin};
 
-/// How long a process may take to find that it cannot go on.
-const END: Duration = Duration::from_secs(20);
+/// Time for a process to detect a fatal error and exit.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Where lines of the log go is nobody's business: a node whose stderr is a full disk serves, and when
-/// its own disk fails it ends, rather than to stand still.
+/// With stderr on a full disk the node must serve, and exit rather than hang on a disk error.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_cannot_write_its_lines_serves_and_ends() {
+async fn node_with_unwritable_stderr_serves_and_exits() {
     let cluster = Cluster::of(3).start().await;
     cluster.topic("orders", 4).await;
     let node = cluster.followers().await.remove(0);
@@ -25,10 +24,10 @@ async fn a_node_that_cannot_write_its_lines_serves_and_ends() {
     let mut faulty = plain.clone();
     faulty.extend(["--set".into(), "fault.disk=write 100".into()]);
     node.set_arguments(faulty);
-    let mute = ["sh", "-c", r#"exec "$@" 2>/dev/full"#, "sh"];
-    node.process().set_prefix(mute.map(str::to_owned).into());
+    let full_stderr = ["sh", "-c", r#"exec "$@" 2>/dev/full"#, "sh"];
+    node.process().set_prefix(full_stderr.map(str::to_owned).into());
     node.start();
-    eventually("it serves", END, async || {
+    eventually("the node is ready", EXIT_TIMEOUT, async || {
         if node.is_ready().await { Ok(()) } else { Err("not yet".to_owned()) }
     })
     .await;
@@ -39,7 +38,7 @@ async fn a_node_that_cannot_write_its_lines_serves_and_ends() {
         }
     };
     tokio::select! {
-        status = node.exit(END) => assert_eq!(status.expect("it ends by itself").code(), Some(1)),
+        status = node.exit(EXIT_TIMEOUT) => assert_eq!(status.expect("it exits").code(), Some(1)),
         () = load => {}
     }
     node.process().set_prefix(Vec::new());
@@ -48,10 +47,10 @@ async fn a_node_that_cannot_write_its_lines_serves_and_ends() {
     cluster.finish().await;
 }
 
-/// A disk that answers EIO: to a write or a sync the node ends and says so, and what was
-/// acknowledged is there; to a read it fetches the segment from a peer.
+/// EIO on a write or sync makes the node log the error and exit. EIO on a read makes it fetch the
+/// segment from a peer.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_answers_eio_costs_nothing_that_was_acknowledged() {
+async fn eio_loses_no_acknowledged_message() {
     let plan = Cluster::of(3).set("log.segment_size", "9MiB");
     let plan = plan.set("raft.scrub_rate", "512MiB").set("raft.scrub_interval", "1s");
     let cluster = plan.alone().start().await;
@@ -59,10 +58,10 @@ async fn a_disk_that_answers_eio_costs_nothing_that_was_acknowledged() {
     let producer = cluster.producer("orders").with_bodies_of(16 << 10);
     assert_eq!(producer.send(800, 16).await, 800);
     let group = &cluster.groups[0];
-    for (fault, said) in [
+    for (fault, log_line) in [
         ("sync 10", "log stops"),
         ("write 10", "log stops"),
-        // The first segment's header, at the start: where later reads fall depends on the load.
+        // Fails the read of the first segment's header at startup. Later reads depend on the load.
         ("read 1", "a corrupt segment was replaced by the peer's"),
     ] {
         let node = cluster.followers().await.remove(0);
@@ -73,25 +72,25 @@ async fn a_disk_that_answers_eio_costs_nothing_that_was_acknowledged() {
         faulty.extend(["--set".into(), format!("fault.disk={fault}").into()]);
         node.set_arguments(faulty);
         node.start();
-        let (sender, told) = (producer.clone(), Arc::new(AtomicBool::new(false)));
-        let enough = Arc::clone(&told);
+        let (sender, fault_logged) = (producer.clone(), Arc::new(AtomicBool::new(false)));
+        let stop = Arc::clone(&fault_logged);
         let load = tokio::spawn(async move {
             let (mut sent, mut done) = (0, 0);
-            while sent < 400 || !enough.load(Ordering::Relaxed) {
+            while sent < 400 || !stop.load(Ordering::Relaxed) {
                 done += sender.send(20, 4).await;
                 sent += 20;
             }
             (sent, done)
         });
-        node.says(before, said).await;
-        told.store(true, Ordering::Relaxed);
+        node.says(before, log_line).await;
+        fault_logged.store(true, Ordering::Relaxed);
         if !fault.starts_with("read") {
-            let status = node.exit(END).await.expect("it ends by itself");
+            let status = node.exit(EXIT_TIMEOUT).await.expect("it exits");
             assert_eq!(status.code(), Some(1), "it does not abort: {status}");
             node.says(before, "Input/output error").await;
         }
-        let (sent, done) = load.await.expect("it ends");
-        assert_eq!(done, sent, "{fault}: the group goes on");
+        let (sent, done) = load.await.expect("it finishes");
+        assert_eq!(done, sent, "{fault}: the group stays available");
         node.kill();
         node.set_arguments(plain);
         node.start();
@@ -100,11 +99,11 @@ async fn a_disk_that_answers_eio_costs_nothing_that_was_acknowledged() {
     cluster.finish_with_everything_received("orders", &["audit"]).await;
 }
 
-/// The disk of a follower's state dies altogether, and the log's does not: the node ends and says why,
-/// the others go on, and on a new disk it has the same state as they.
+/// A follower's state disk fails while its log disk works. The node logs the error and exits, the
+/// group stays available, and on a new disk the node rebuilds the same state.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root to mount file systems"]
-async fn a_disk_that_dies_under_the_state_costs_nothing_that_was_acknowledged() {
+async fn state_disk_failure_loses_no_acknowledged_message() {
     const DISK_MIB: u64 = 512;
     let cluster = Cluster::of(3).alone().lay_out().await;
     let node = &cluster.nodes[2];
@@ -122,15 +121,15 @@ async fn a_disk_that_dies_under_the_state_costs_nothing_that_was_acknowledged() 
     disk.cut_power().expect("the disk dies");
     let sender = producer.clone();
     let load = tokio::spawn(async move { sender.send(500, 4).await });
-    // What is applied is kept in memory until the state is written out, as for a snapshot.
-    let through = cluster.nameservers[0].address.to_string();
+    // Applied entries stay in memory until the state is flushed, which a snapshot forces.
+    let endpoint = cluster.nameservers[0].address.to_string();
     let snapshot = format!("snapshotNow -b broker-a -i {}", node.id);
-    let _ = mqadmin::run(&cluster, &through, &snapshot, mqadmin::SOON).await;
-    assert_eq!(node.exit(END).await.expect("it ends by itself").code(), Some(1));
+    let _ = mqadmin::run(&cluster, &endpoint, &snapshot, mqadmin::SOON).await;
+    assert_eq!(node.exit(EXIT_TIMEOUT).await.expect("it exits").code(), Some(1));
     node.says(before, "Input/output error").await;
-    assert_eq!(load.await.expect("it ends"), 500, "the group goes on");
+    assert_eq!(load.await.expect("it finishes"), 500, "the group stays available");
 
-    std::fs::remove_file(&state).expect("the link goes");
+    std::fs::remove_file(&state).expect("the link is removed");
     drop(disk);
     node.start();
     cluster.replicas_agree().await;
