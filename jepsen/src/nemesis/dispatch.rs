@@ -6,8 +6,7 @@ use anyhow::Result;
 use rand::rngs::StdRng;
 
 use super::{
-    Class, Effect, Indices, Step, Tools, Victims, backup, clock, damage, disk, errors, links,
-    membership,
+    Class, Effect, Step, Tools, Victims, backup, clock, damage, disk, errors, links, membership,
 };
 use super::{duplication, moments, packets, pressure, processes, shaping, transfer};
 

@@ -74,7 +74,7 @@ pub(super) async fn groups(cluster: &Cluster, groups: &[Group]) -> Result<()> {
         let config = admin::GroupConfig {
             group: group.name.clone(),
             fifo: group.fifo,
-            max_requests: group.max_requests.unwrap_or(1_000),
+            max_attempts: group.max_attempts.unwrap_or(1_000),
             ..Default::default()
         };
         let request = admin::PutGroupRequest { config: Some(config) };
