@@ -34,7 +34,7 @@ pub struct Memory {
 
 /// The hierarchy that has the memory controller.
 fn hierarchy() -> Result<(PathBuf, Version)> {
-    let groups = Path::v2(CGROUP_ROOT);
+    let groups = Path::new(CGROUP_ROOT);
     if groups.join("memory/memory.limit_in_bytes").exists() {
         return Ok((groups.join("memory"), Version::V1));
     }
