@@ -239,9 +239,7 @@ impl Filesystem for Server {
         reply: ReplyWrite,
     ) {
         match self.with(|volume| volume.write(file.0, offset, data)) {
-            Ok(written) => {
-                reply.written(u32::try_from(written).expect("at most the request's size"))
-            }
+            Ok(written) => reply.written(u32::try_from(written).expect("a bounded write")),
             Err(error) => reply.error(error),
         }
     }
