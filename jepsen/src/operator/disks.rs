@@ -11,8 +11,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::history::{Action, Event, History, Outcome};
-use crate::db::status::Role;
-use crate::db::{Cluster, Disk, Member};
+use crate::db::{Cluster, Disk, Member, status};
 
 /// Longer than the interval of retention, so that an eviction would happen.
 const FAULT: Duration = Duration::from_secs(8);
@@ -73,8 +72,8 @@ pub(super) async fn inject(
 
 /// The index of the leader, or of the first or second follower.
 fn pick(cluster: &Cluster, is_leader: bool, follower: usize) -> usize {
-    let leads = |node: &Member| node.status().is_ok_and(|status| status.role == Role::Leader);
-    let leader = cluster.nodes.iter().position(leads).unwrap_or_default();
+    let statuses: Vec<_> = cluster.nodes.iter().map(|node| node.status().ok()).collect();
+    let leader = status::leader(&statuses).map_or(0, |(index, _)| index);
     if is_leader { leader } else { (leader + 1 + follower) % cluster.nodes.len() }
 }
 

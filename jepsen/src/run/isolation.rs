@@ -7,12 +7,12 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use rustix::process::geteuid;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::scratch::{cgroup_prefix, identity, scratch};
 use crate::db::Memory;
 use crate::nemesis::tidy_clocks;
+use crate::net::unshare_arguments;
 
 /// The environment variable that passes the run's id to the isolated process.
 pub const RUN_ID: &str = "JEPSEN_RUN";
@@ -41,11 +41,8 @@ async fn run_isolated(run: &str, arguments: &[String]) -> Result<Option<u8>> {
     let (mut interrupt, mut terminate) =
         (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     let mut command = tokio::process::Command::new("setpriv");
-    command.args(["--pdeathsig", "KILL", "unshare"]);
-    command.args(["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);
-    if !geteuid().is_root() {
-        command.args(["--user", "--map-root-user"]);
-    }
+    command.args(["--pdeathsig", "KILL", "unshare"]).args(unshare_arguments());
+    command.args(["--pid", "--fork", "--kill-child", "--mount-proc"]);
     let mut child = command
         .arg(std::env::current_exe()?)
         .args(arguments)

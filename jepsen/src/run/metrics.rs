@@ -57,12 +57,8 @@ pub(super) fn measure(
 
 /// Parses Prometheus's text format, updates `known`, and returns the metrics that changed.
 fn changes(page: &str, known: &mut BTreeMap<String, f64>) -> BTreeMap<String, f64> {
-    let lines = page.lines().filter(|line| !line.starts_with('#'));
-    let metrics = lines.filter_map(|line| {
-        let (name, value) = line.rsplit_once(' ')?;
-        // JSON cannot represent NaN or infinity.
-        Some((name, value.parse().ok().filter(|value: &f64| value.is_finite())?))
-    });
+    // JSON cannot represent NaN or infinity.
+    let metrics = http::samples(page).filter(|(_, value)| value.is_finite());
     let mut changed = BTreeMap::new();
     for (name, value) in metrics {
         if known.get(name) != Some(&value) {

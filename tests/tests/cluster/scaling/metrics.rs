@@ -21,7 +21,7 @@ async fn send_and_consume(cluster: &Cluster) {
 /// The number of series that contain `text`.
 async fn series(node: &Node, text: &str) -> usize {
     let page = http::get_async(node.addresses.metrics, "/metrics").await.expect("a scrape");
-    page.lines().filter(|line| !line.starts_with('#') && line.contains(text)).count()
+    http::samples(&page).filter(|(series, _)| series.contains(text)).count()
 }
 
 #[tokio::test(flavor = "multi_thread")]
