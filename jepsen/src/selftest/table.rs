@@ -273,7 +273,7 @@ pub const SIMULATED: &[Simulated] = &[
         what: "the directory is not synced for a new segment",
         shows: &["lacks entries", "cannot be read", "never happened"],
     },
-    Simulated { name: "B04", what: "the hard state is not synced", shows: &["takes back"] },
+    Simulated { name: "B04", what: "the hard state is not synced", shows: &["revokes"] },
     Simulated {
         name: "B25",
         what: "writes buffered before a segment roll are dropped",
@@ -282,7 +282,7 @@ pub const SIMULATED: &[Simulated] = &[
     Simulated {
         name: "B35",
         what: "installing a snapshot keeps the old membership",
-        shows: &["goes by members"],
+        shows: &["uses members"],
     },
 ];
 

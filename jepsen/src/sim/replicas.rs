@@ -158,7 +158,7 @@ impl Replicas {
         };
         drop(seen);
         if let Some(before) = before.filter(|before| !vote.may_follow(*before)) {
-            self.journal.violated(format_args!("node {node} takes back {before:?} for {vote:?}"));
+            self.journal.violated(format_args!("node {node} revokes {before:?} for {vote:?}"));
         }
         if leader != vote.node {
             let (term, other) = (vote.term, vote.node);
@@ -248,7 +248,7 @@ impl Replicas {
         if diverged {
             let members = &status.members;
             let violation =
-                format_args!("node {node} goes by members that are not in its log: {members:?}");
+                format_args!("node {node} uses members that are not in its log: {members:?}");
             self.journal.violated(violation);
         }
         if decreased {

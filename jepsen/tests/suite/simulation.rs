@@ -24,7 +24,7 @@ fn an_unsynced_vote_is_found_and_its_seed_is_printed() {
     let output = simulate(&["--seeds", "1..9", "--jobs", "2", "--bug", "B04"]);
     let text = text(&output);
     assert_eq!(output.status.code(), Some(1), "{text}");
-    assert!(text.contains("takes back Vote"), "{text}");
+    assert!(text.contains("revokes Vote"), "{text}");
     assert!(text.contains("REPRODUCE: jepsen sim --seed "), "{text}");
 }
 
