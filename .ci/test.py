@@ -32,7 +32,7 @@ MIN_JOBS = 4
 SAMPLE_SECONDS = 0.3
 MIN_IDLE_SHARE = 0.15
 # This one needs a CPU to itself, or its clients miss their own deadlines. The job limit while it runs:
-HEAVY, HEAVY_JOBS = "conformance::every_library_finds_what_it_expects", 2
+HEAVY, HEAVY_JOBS = "conformance::every_library_passes_the_scenarios", 2
 # Further jobs also need this much disk: brokers preallocate their logs, and refuse sends on a full one.
 MIN_FREE_BYTES = 16 << 30
 POLL_SECONDS = 0.02

@@ -1,4 +1,4 @@
-//! The permissions that each request needs. docs/operations/security.md has the same table.
+//! The permissions that each request needs. docs/operations/security/users.md has the same table.
 
 use prost::Message;
 use proto::{

@@ -1,4 +1,4 @@
-// The cluster of working_day.rs: `billing` has two classic members and 11 dead letters, and `nightly` is offline.
+// The cluster of classic_clients.rs: `billing` has two classic members and 11 dead letters, and `nightly` is offline.
 'use strict';
 
 const assert = require('node:assert/strict');
