@@ -3,7 +3,7 @@
 //!
 //! Any client can record this history (the cluster tests, the demo, official clients in other
 //! languages), because it needs only a clock and one JSON line per operation. The histories of
-//! fault runs ([`crate::history`]) hold more, and are checked by [`crate::judge`].
+//! fault runs ([`crate::history`]) hold more, and are checked by [`crate::checker`].
 
 mod checker;
 #[cfg(test)]
@@ -12,5 +12,7 @@ mod history;
 mod verdict;
 
 pub use checker::check;
-pub use history::{Action, Error, Event, Fate, History, Message, Place, Queue};
+pub use history::{Action, Error, Event, History, Message, Outcome, Position, Queue};
 pub use verdict::{Anomaly, Verdict};
+
+pub use crate::compat::accounting::*;

@@ -14,7 +14,7 @@ mod settings;
 mod users;
 mod wire;
 
-pub use listener::{Question, listen};
+pub use listener::{TransactionCheck, listen};
 pub use outcome::Failure;
 #[cfg(feature = "suite")]
 pub(crate) use remoting::routed;
@@ -22,4 +22,6 @@ pub use remoting::{Remoting, RemotingState};
 pub use rpc::Rpc;
 pub use settings::puller;
 pub use users::PROBED_TOPIC;
-pub use wire::{Known, Wire, wire_resolution};
+pub use wire::{SharedState, Wire, wire_resolution};
+
+pub use crate::compat::client::*;

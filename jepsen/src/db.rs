@@ -11,8 +11,10 @@ pub mod process;
 pub mod status;
 mod torn;
 
-pub use cluster::{Cluster, Layout};
+pub use cluster::{Cluster, ClusterConfig};
 pub use disk::Disk;
 pub use member::Member;
 pub use memory::Memory;
 pub use torn::{COMMAND as TORN_DISK, Torn, serve as serve_torn_disk};
+
+pub use crate::compat::db::*;

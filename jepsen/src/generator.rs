@@ -1,20 +1,20 @@
 //! Generators: the seeded sequence of operations of each workload's clients, independent of the
 //! network.
 //!
-//! A [`Client`] yields its next request and receives the outcome. The same generators drive a real
-//! cluster and the model cluster that tests the checkers.
+//! A [`Generator`] yields its next request and receives the outcome. The same generators drive a
+//! real cluster and the model cluster that tests the checkers.
 
 mod administrator;
 mod committer;
 mod consumer;
 mod member;
 mod orderly;
+mod pop_member;
 mod presence;
 mod producer;
 mod reader;
-mod teller;
 mod tenant;
-mod visitor;
+mod transactions;
 
 use rand::rngs::StdRng;
 
@@ -23,20 +23,22 @@ pub use committer::Committer;
 pub use consumer::Consumer;
 pub use member::Member;
 pub use orderly::OrderlyConsumer;
+pub use pop_member::PopMember;
 pub use presence::Presence;
 pub(crate) use producer::DUE_WITHIN;
 pub use producer::{Delays, Producer};
 pub use reader::Reader;
-pub use teller::{Ledger, Questions, Teller};
 pub use tenant::Tenant;
-pub use visitor::Visitor;
+pub use transactions::{Ledger, TransactionChecks, TransactionProducer};
+
+pub use crate::compat::generator::*;
 
 use crate::history::{Call, Key, Message, Outcome, Resolution};
 
 const MS: u64 = 1_000_000;
 
 /// The generator of one client, which has at most one operation in flight.
-pub trait Client: Send {
+pub trait Generator: Send {
     /// The next operation, if any. `now` is in ns since the start. `draining` is set once faults
     /// and sends have ended, and the remaining messages are being read.
     fn call(&mut self, now: u64, draining: bool, random: &mut StdRng) -> Option<Call>;

@@ -16,7 +16,6 @@
 //! will, and `info` that it may have happened or may yet. A process is never reused after `info`.
 //! An invocation without a completion counts as `info`.
 
-mod answer;
 mod call;
 mod event;
 mod fault;
@@ -24,19 +23,21 @@ mod line;
 mod observation;
 mod ops;
 mod plan;
+mod response;
 mod writer;
 
-pub use answer::{Answer, Delivery, Entry};
 pub use call::{Call, Change, Key, Resolution, Revocation};
 pub use event::{Body, Event, Failure, Process};
 pub use fault::{Fault, Phase};
 pub use line::{Error, events, read};
 pub use observation::Observation;
-pub use ops::{Op, Outcome, Record, Seen, Unpaired};
-pub use plan::{Group, Limits, Plan, Queue, Wants, Workload};
+pub use ops::{Op, Outcome, Record, Timestamped, Unpaired};
+pub use plan::{Group, Limits, MinCoverage, Plan, Queue, Workload};
+pub use response::{Delivery, Entry, Response};
 pub use writer::Writer;
 
 pub use crate::accounting::Message;
+pub use crate::compat::history::*;
 
 /// The prefix of topics whose message groups are lite topics.
 pub(crate) const LITE: &str = "lite";

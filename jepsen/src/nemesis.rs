@@ -36,10 +36,10 @@ use std::sync::{Arc, Mutex};
 
 use anyhow::Result;
 
-use crate::client::Known;
+use crate::client::SharedState;
 use crate::db::{Cluster, Memory};
 use crate::net::{Hold, Rules};
-use crate::run::{Recorder, Watch};
+use crate::run::{Monitor, Recorder};
 
 pub use class::{Class, Target};
 pub use engine::run;
@@ -50,6 +50,8 @@ pub use preflight::missing;
 pub use proofs::proofs;
 pub use scenario::{PREFIX as SCENARIO, RETENTION, Scenario, play};
 pub use schedule::{Schedule, Step};
+
+pub use crate::compat::nemesis::*;
 pub(crate) use transfer::transfer_to;
 
 /// The resources with which faults are injected.
@@ -58,12 +60,12 @@ pub struct Tools {
     pub cluster: Arc<Cluster>,
     pub rules: Rules,
     pub recorder: Arc<Recorder>,
-    pub watch: Arc<Watch>,
+    pub watch: Arc<Monitor>,
     /// The nodes' wall clocks, in runs with clock faults.
     pub clocks: Option<ClockFiles>,
     /// The nodes' cgroups by node index, in runs with memory pressure.
     pub memory: Vec<Memory>,
-    pub holds: Holds,
+    pub holds: ActiveDelays,
     /// The directory of the binaries to upgrade to, if nodes start on an earlier release.
     pub upgrade: Option<PathBuf>,
     /// The run's seed, for choices that are fixed throughout the run.
@@ -71,12 +73,12 @@ pub struct Tools {
     /// Whether corruption may hit any node, instead of a fixed minority.
     pub beyond_model: bool,
     /// For the queries that scenarios issue.
-    pub asks: Asks,
+    pub asks: ScenarioQueries,
     /// The number of completed membership changes.
     pub changes: AtomicU64,
     /// The commands that this run's clients cause.
     pub commands: Vec<&'static str>,
-    pub proofs: Proofs,
+    pub proofs: EffectCounters,
 }
 
 /// The indices of some of the cluster's nodes or NameServers.
@@ -114,7 +116,7 @@ struct Victims {
 
 /// The active packet delays, by fault.
 #[derive(Debug, Default)]
-pub struct Holds(Mutex<BTreeMap<u64, Vec<ActiveDelay>>>);
+pub struct ActiveDelays(Mutex<BTreeMap<u64, Vec<ActiveDelay>>>);
 
 #[derive(Debug)]
 struct ActiveDelay {
@@ -126,11 +128,11 @@ struct ActiveDelay {
 
 /// Counters of the faults' effects, by their names in the history.
 #[derive(Debug, Default)]
-pub struct Proofs(Mutex<BTreeMap<String, u64>>);
+pub struct EffectCounters(Mutex<BTreeMap<String, u64>>);
 
 /// State for scenarios' queries. Each query is a separate process in the history.
 #[derive(Debug)]
-pub struct Asks {
-    pub known: Arc<Known>,
+pub struct ScenarioQueries {
+    pub known: Arc<SharedState>,
     pub process: AtomicU64,
 }

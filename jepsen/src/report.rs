@@ -11,44 +11,44 @@ mod order;
 mod rate;
 mod tables;
 
+use crate::checker::{CheckContext, Results, Slice, Validity};
 use crate::history::{Plan, Record};
-use crate::judge::{Case, Judgement, Slice, Validity};
 use chart::Canvas;
 use html::escape;
 
 const STYLE: &str = include_str!("report/style.css");
 
 #[must_use]
-pub fn page(plan: &Plan, record: &Record, judgement: &Judgement, slices: &[Slice]) -> String {
-    let case = Case::new(plan, record);
-    let canvas = Canvas::new(&case);
+pub fn page(plan: &Plan, record: &Record, results: &Results, slices: &[Slice]) -> String {
+    let ctx = CheckContext::new(plan, record);
+    let canvas = Canvas::new(&ctx);
     let sections = [
-        banner(plan, judgement),
-        cards::cards(&case, slices, judgement),
-        figure("Leaders", "the leader of each term", &leaders::ribbon(&case, &canvas)),
+        banner(plan, results),
+        cards::cards(&ctx, slices, results),
+        figure("Leaders", "the leader of each term", &leaders::ribbon(&ctx, &canvas)),
         figure(
             "Latency",
             "each operation; shape by kind, colour by outcome",
-            &latency::raw(&case, &canvas),
+            &latency::raw(&ctx, &canvas),
         ),
         figure(
             "Latency of writes",
             "successful sends, commits and settings, per hundredth of the run",
-            &latency::quantiles(&case, &canvas),
+            &latency::quantiles(&ctx, &canvas),
         ),
-        figure("Rate", "operations per second, by outcome", &rate::by_outcome(&case, &canvas)),
-        figure("Successes", "operations per second, by kind", &rate::by_kind(&case, &canvas)),
-        figure("Messages", "outcomes by send time", &lost::lost(&case, &canvas)),
+        figure("Rate", "operations per second, by outcome", &rate::by_outcome(&ctx, &canvas)),
+        figure("Successes", "operations per second, by kind", &rate::by_kind(&ctx, &canvas)),
+        figure("Messages", "outcomes by send time", &lost::lost(&ctx, &canvas)),
         figure(
             "Lag",
             "acknowledged messages that a group has not received yet",
-            &lag::lag(&case, &canvas),
+            &lag::lag(&ctx, &canvas),
         ),
-        tables::recoveries(judgement),
-        tables::findings(judgement),
-        tables::faults(&case),
+        tables::recoveries(results),
+        tables::findings(results),
+        tables::faults(&ctx),
     ];
-    html::document(&format!("{}: {}", plan.run, judgement.valid), STYLE, &sections.concat())
+    html::document(&format!("{}: {}", plan.run, results.valid), STYLE, &sections.concat())
 }
 
 fn figure(title: &str, subtitle: &str, svg: &str) -> String {
@@ -56,10 +56,10 @@ fn figure(title: &str, subtitle: &str, svg: &str) -> String {
     format!("<section><h2>{title} <small>{subtitle}</small></h2>{svg}</section>\n")
 }
 
-fn banner(plan: &Plan, judgement: &Judgement) -> String {
-    let class = judgement.valid;
-    let kinds = judgement.kinds();
-    let summary = match judgement.valid {
+fn banner(plan: &Plan, results: &Results) -> String {
+    let class = results.valid;
+    let kinds = results.kinds();
+    let summary = match results.valid {
         Validity::Valid => "no anomalies found".to_owned(),
         Validity::Unknown => "the history is inconclusive".to_owned(),
         Validity::Invalid => {
@@ -75,7 +75,7 @@ fn banner(plan: &Plan, judgement: &Judgement) -> String {
         "<header class=\"{class}\"><h1>{} <small>{}</small></h1><p>{}</p>\
          <p class=\"facts\">{} &middot; {} &middot; {} &middot; seed {} &middot; {}</p>\
          <p>reproduce: <code>{}</code></p></header>\n",
-        judgement.valid,
+        results.valid,
         escape(&plan.run),
         escape(&summary),
         escape(&workloads.join(" ")),
@@ -89,25 +89,25 @@ fn banner(plan: &Plan, judgement: &Judgement) -> String {
 
 /// The index page of several runs, each given with the path of its directory.
 #[must_use]
-pub fn index(runs: &[(String, Judgement)]) -> String {
+pub fn index(runs: &[(String, Results)]) -> String {
     let mut rows = String::new();
-    for (path, judgement) in runs {
+    for (path, results) in runs {
         let kinds: Vec<String> =
-            judgement.kinds().iter().map(|(kind, count)| format!("{count} {kind}")).collect();
-        let doubts: Vec<&str> = judgement.doubts().map(|(_, doubt)| doubt).collect();
+            results.kinds().iter().map(|(kind, count)| format!("{count} {kind}")).collect();
+        let doubts: Vec<&str> = results.doubts().map(|(_, doubt)| doubt).collect();
         let summary = if kinds.is_empty() { doubts.join("; ") } else { kinds.join(", ") };
-        let operations = judgement.coverage.counts.get("operations").copied().unwrap_or(0);
-        let gap = judgement.recoveries.iter().map(|r| r.gap_ms).max();
+        let operations = results.coverage.counts.get("operations").copied().unwrap_or(0);
+        let gap = results.recoveries.iter().map(|r| r.gap_ms).max();
         rows += &format!(
             "<tr class=\"{valid}\"><td>{valid}</td>\
              <td><a href=\"{path}/report.html\">{run}</a></td>\
              <td>{seed}</td><td>{operations}</td><td>{faults}</td><td>{gap}</td>\
              <td>{summary}</td></tr>\n",
-            valid = judgement.valid,
+            valid = results.valid,
             path = escape(path),
-            run = escape(&judgement.run),
-            seed = judgement.seed,
-            faults = judgement.recoveries.len(),
+            run = escape(&results.run),
+            seed = results.seed,
+            faults = results.recoveries.len(),
             gap = gap.map_or_else(String::new, |gap| format!("{gap} ms")),
             summary = escape(&summary),
         );

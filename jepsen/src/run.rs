@@ -6,6 +6,7 @@ mod disk_archive;
 mod drain;
 mod isolation;
 mod metrics;
+mod monitor;
 mod options;
 mod progress;
 mod protocol;
@@ -16,20 +17,21 @@ mod session;
 mod setup;
 mod store;
 mod transaction_checks;
-mod watch;
 mod worker;
 mod workloads;
 
-pub use child::{Ended, judged, run_apart};
+pub use child::{ChildRun, latest_results, run_in_child};
 pub use disk_archive::{Keep, keep_disks};
 pub use isolation::{RUN_ID, enter};
+pub use monitor::Monitor;
 pub use options::{Options, programs};
 pub use protocol::Protocol;
 pub use recorder::Recorder;
 pub use scratch::{scratch, stale};
 pub use session::run;
 pub use store::directory;
-pub use watch::Watch;
+
+pub use crate::compat::run::*;
 pub(crate) use worker::perform_once;
 
 /// Prints a progress message.

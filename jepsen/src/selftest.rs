@@ -13,5 +13,7 @@ mod table;
 pub use place::Place;
 pub use run::run;
 pub use simulated::Found;
-pub use summary::{Outcome, Report, Tried};
+pub use summary::{Outcome, Report, SeedResult};
 pub use table::{CASES, Case, FAST, SIMULATED, Setup, Simulated};
+
+pub use crate::compat::selftest::*;

@@ -13,6 +13,8 @@ use proto::{admin, v2};
 use tokio::sync::SemaphorePermit;
 
 use crate::address::Host;
+#[doc(hidden)]
+pub use crate::compat::Plan;
 use crate::consumer::Consumer;
 use crate::group::BrokerGroup;
 use crate::ledger::Ledger;
@@ -34,7 +36,7 @@ pub const BROKERS: &str = "brokers.raftmq.test";
 
 /// Builder of a [`Cluster`].
 #[derive(Debug, Clone)]
-pub struct Plan {
+pub struct ClusterBuilder {
     brokers: u64,
     groups: u8,
     nameservers: usize,
@@ -45,7 +47,7 @@ pub struct Plan {
     network: Option<Network>,
 }
 
-impl Plan {
+impl ClusterBuilder {
     #[must_use]
     pub fn nameservers(mut self, count: usize) -> Self {
         self.nameservers = count;
@@ -154,8 +156,8 @@ pub struct Cluster {
 impl Cluster {
     /// A plan for one group of this many brokers, and one NameServer.
     #[must_use]
-    pub fn of(brokers: u64) -> Plan {
-        Plan {
+    pub fn of(brokers: u64) -> ClusterBuilder {
+        ClusterBuilder {
             brokers,
             groups: 1,
             nameservers: 1,
@@ -167,7 +169,7 @@ impl Cluster {
         }
     }
 
-    fn new(plan: Plan, permit: SemaphorePermit<'static>) -> Self {
+    fn new(plan: ClusterBuilder, permit: SemaphorePermit<'static>) -> Self {
         let host =
             plan.network.as_ref().map_or_else(Host::reserve, |network| Host::at(network.test()));
         let scratch = Scratch::new();

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use jepsen::{Action, Fate, Message, Place, Queue};
+use jepsen::{Action, Message, Outcome, Position, Queue};
 use proto::v2;
 
 use crate::body;
@@ -30,7 +30,7 @@ pub struct Delivery {
     pub message: Option<Message>,
     pub id: String,
     pub handle: String,
-    pub place: Place,
+    pub place: Position,
     pub attempt: u32,
     pub raw: v2::Message,
 }
@@ -193,7 +193,7 @@ impl Consumer {
             id: u32::try_from(properties.queue_id).expect("a queue id is not negative"),
         };
         let offset = properties.queue_offset.and_then(|o| u64::try_from(o).ok());
-        let place = Place { queue, offset: offset.expect("a delivery names its offset") };
+        let place = Position { queue, offset: offset.expect("a delivery names its offset") };
         let attempt = properties.delivery_attempt.unwrap_or(0).try_into().unwrap_or(0);
         let message = (self.identify)(&raw);
         let group = self.group.clone();
@@ -221,11 +221,11 @@ impl Consumer {
         });
         for (at, delivery) in deliveries.iter().enumerate() {
             let fate = match &codes {
-                Ok(codes) if codes[at] == i32::from(v2::Code::Ok) => Fate::Done,
+                Ok(codes) if codes[at] == i32::from(v2::Code::Ok) => Outcome::Done,
                 Ok(codes) if codes[at] == i32::from(v2::Code::InvalidReceiptHandle) => {
-                    Fate::Refused
+                    Outcome::Refused
                 }
-                Ok(_) | Err(_) => Fate::Unknown,
+                Ok(_) | Err(_) => Outcome::Unknown,
             };
             if let Some(message) = delivery.message {
                 let group = self.group.clone();

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Instant;
 
-use jepsen::{Action, Event, Fate, History, Message, Verdict};
+use jepsen::{Action, Event, History, Message, Outcome, Verdict};
 
 /// The operations of all clients of a test.
 #[derive(Debug)]
@@ -41,7 +41,7 @@ impl Ledger {
     pub fn record(&self, began: u64, action: Action) {
         let mut records = self.records();
         match &action {
-            Action::Send { message, fate: Fate::Done, .. } => {
+            Action::Send { message, fate: Outcome::Done, .. } => {
                 records.acknowledged.insert(*message);
             }
             Action::Receive { group, message, .. } => {

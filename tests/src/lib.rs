@@ -15,6 +15,7 @@ pub mod binaries;
 pub mod browser;
 pub mod classic;
 pub mod cluster;
+mod compat;
 pub mod consumer;
 pub mod damage;
 pub mod eventually;

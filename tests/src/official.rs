@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use jepsen::{Action, Event, Fate, History, Message};
+use jepsen::{Action, Event, History, Message, Outcome};
 use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
@@ -351,7 +351,7 @@ impl Official {
         let sender = u32::try_from(sender.expect("a known sender")).expect("few senders");
         let count = u32::try_from(reported).expect("a test's messages fit");
         let message = Message::new(sender, count);
-        let action = Action::Send { message, fate: Fate::Unknown, offset: None };
+        let action = Action::Send { message, fate: Outcome::Unknown, offset: None };
         history.record(Event { began: 0, ended: 0, action });
     }
 
@@ -365,10 +365,10 @@ impl Official {
         for line in lines {
             let action = match (line.event.as_str(), message(line)) {
                 ("sent", Some(message)) => {
-                    Action::Send { message, fate: Fate::Done, offset: line.offset }
+                    Action::Send { message, fate: Outcome::Done, offset: line.offset }
                 }
                 ("failed", Some(message)) => {
-                    Action::Send { message, fate: Fate::Unknown, offset: None }
+                    Action::Send { message, fate: Outcome::Unknown, offset: None }
                 }
                 ("received", Some(message)) => Action::Receive {
                     group: group.to_owned(),

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 pub use jepsen::client::message::{id_of, message_of, normal_message};
-use jepsen::{Action, Fate, Message};
+use jepsen::{Action, Message, Outcome};
 use proto::v2;
 
 use crate::body;
@@ -102,18 +102,18 @@ impl Producer {
     }
 
     /// Sends one message, and retries until its outcome is known or [`TIMEOUT`] has passed.
-    pub async fn send_one(&self) -> Fate {
+    pub async fn send_one(&self) -> Outcome {
         let (number, message) = self.next_message();
         let start = Instant::now();
-        let mut fate = Fate::Refused;
+        let mut fate = Outcome::Refused;
         while start.elapsed() < TIMEOUT {
             match self.attempt(number, &message).await {
-                Ok(()) => return Fate::Done,
+                Ok(()) => return Outcome::Done,
                 Err(Failure::Rejected { code, message }) => {
                     panic!("{number} was rejected ({code}): {message}")
                 }
                 Err(Failure::NotDone { .. }) => {}
-                Err(Failure::Unknown { .. }) => fate = Fate::Unknown,
+                Err(Failure::Unknown { .. }) => fate = Outcome::Unknown,
             }
             self.at.fetch_add(1, Ordering::Relaxed);
             tokio::time::sleep(PAUSE).await;
@@ -126,9 +126,11 @@ impl Producer {
         let began = self.ledger.now();
         let result = self.rpc().send(std::slice::from_ref(message), DEADLINE).await;
         let (fate, offset) = match &result {
-            Ok(entries) => (Fate::Done, entries.first().and_then(|e| u64::try_from(e.offset).ok())),
-            Err(Failure::Unknown { .. }) => (Fate::Unknown, None),
-            Err(Failure::Rejected { .. } | Failure::NotDone { .. }) => (Fate::Refused, None),
+            Ok(entries) => {
+                (Outcome::Done, entries.first().and_then(|e| u64::try_from(e.offset).ok()))
+            }
+            Err(Failure::Unknown { .. }) => (Outcome::Unknown, None),
+            Err(Failure::Rejected { .. } | Failure::NotDone { .. }) => (Outcome::Refused, None),
         };
         self.ledger.record(began, Action::Send { message: number, fate, offset });
         result.map(|_| ())
@@ -147,7 +149,7 @@ impl Producer {
             senders.spawn(async move {
                 let mut done = 0;
                 while take_one(&left) {
-                    done += usize::from(producer.send_one().await == Fate::Done);
+                    done += usize::from(producer.send_one().await == Outcome::Done);
                 }
                 done
             });
@@ -181,7 +183,7 @@ impl Producer {
         let entries = self.rpc().send(&messages, 10 * DEADLINE).await.expect("a batch is stored");
         for (message, entry) in numbers.into_iter().zip(entries) {
             let offset = u64::try_from(entry.offset).ok();
-            self.ledger.record(began, Action::Send { message, fate: Fate::Done, offset });
+            self.ledger.record(began, Action::Send { message, fate: Outcome::Done, offset });
         }
     }
 

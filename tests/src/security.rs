@@ -10,7 +10,7 @@ use proto::users::{
 };
 use raftmq_client::Credentials;
 
-use crate::cluster::{ELECTION, Plan};
+use crate::cluster::{ClusterBuilder, ELECTION};
 use crate::process::run_to_end;
 use crate::rpc::Rpc;
 use crate::{BrokerGroup, Cluster, binaries, eventually, mqadmin};
@@ -40,7 +40,7 @@ impl Secured {
     ///
     /// # Panics
     /// When `initSecurity` fails.
-    pub async fn lay_out(plan: Plan) -> Self {
+    pub async fn lay_out(plan: ClusterBuilder) -> Self {
         let cluster = plan.lay_out().await;
         let (dir, host) = (cluster.scratch.path().join("keys"), cluster.access_points()[0].ip());
         let command = format!("initSecurity --dir {} --hosts {host}", dir.display());
@@ -55,7 +55,7 @@ impl Secured {
     }
 
     /// Starts every node in enforce mode with these further settings, and waits for the first user.
-    pub async fn start(plan: Plan, more: &[&str]) -> Self {
+    pub async fn start(plan: ClusterBuilder, more: &[&str]) -> Self {
         let secured = Self::lay_out(plan).await;
         let settings = secured.settings("enforce", more);
         for nameserver in &secured.cluster.nameservers {

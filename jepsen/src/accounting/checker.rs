@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::accounting::history::{Action, Event, Fate, History, Message, Place, Queue};
+use crate::accounting::history::{Action, Event, History, Message, Outcome, Position, Queue};
 use crate::accounting::verdict::{Anomaly, Verdict};
 
 /// Checks `history`. `complete` names the groups that read every queue to its end: for them, a
@@ -23,14 +23,14 @@ pub fn check(history: &History, complete: &[&str]) -> Verdict {
 }
 
 struct Send {
-    fate: Fate,
+    fate: Outcome,
     offset: Option<u64>,
 }
 
 struct Receive<'a> {
     group: &'a str,
     message: Message,
-    place: Option<&'a Place>,
+    place: Option<&'a Position>,
     began: u64,
     attempt: u32,
 }
@@ -73,23 +73,24 @@ impl<'a> Index<'a> {
                     attempt: *attempt,
                 });
             }
-            Action::Ack { group, message, fate: Fate::Done } => {
+            Action::Ack { group, message, fate: Outcome::Done } => {
                 let first = self.acked.entry((group, *message)).or_insert(event.ended);
                 *first = (*first).min(event.ended);
             }
-            Action::Ack { fate: Fate::Refused | Fate::Unknown, .. } | Action::Fault { .. } => {}
+            Action::Ack { fate: Outcome::Refused | Outcome::Unknown, .. }
+            | Action::Fault { .. } => {}
             Action::Garbage { group, what } => self.garbage.push((group, what)),
         }
     }
 
     /// An indeterminate send may be retried. An acknowledgement of any attempt wins, and a refused
     /// retry says nothing about an earlier indeterminate attempt.
-    fn add_send(&mut self, message: Message, fate: Fate, offset: Option<u64>) {
+    fn add_send(&mut self, message: Message, fate: Outcome, offset: Option<u64>) {
         let send = self.sends.entry(message).or_insert(Send { fate, offset });
         match (send.fate, fate) {
-            (Fate::Refused | Fate::Unknown, Fate::Done) => *send = Send { fate, offset },
-            (Fate::Refused, Fate::Unknown) => send.fate = Fate::Unknown,
-            (Fate::Done, _) | (Fate::Unknown, _) | (Fate::Refused, Fate::Refused) => {}
+            (Outcome::Refused | Outcome::Unknown, Outcome::Done) => *send = Send { fate, offset },
+            (Outcome::Refused, Outcome::Unknown) => send.fate = Outcome::Unknown,
+            (Outcome::Done, _) | (Outcome::Unknown, _) | (Outcome::Refused, Outcome::Refused) => {}
         }
     }
 
@@ -100,9 +101,9 @@ impl<'a> Index<'a> {
             complete.iter().filter_map(|g| self.seen.get(g)).map(BTreeSet::len).sum::<usize>();
         Verdict {
             sent: self.sends.len() as u64,
-            acknowledged: with(Fate::Done),
-            unknown: with(Fate::Unknown),
-            refused: with(Fate::Refused),
+            acknowledged: with(Outcome::Done),
+            unknown: with(Outcome::Unknown),
+            refused: with(Outcome::Refused),
             received: received as u64,
             duplicates: (self.receives.len() - distinct) as u64,
             anomalies: Vec::new(),
@@ -112,7 +113,7 @@ impl<'a> Index<'a> {
     fn phantoms(&self, verdict: &mut Verdict) {
         for (group, messages) in &self.seen {
             for message in messages {
-                let sent = self.sends.get(message).is_some_and(|s| s.fate != Fate::Refused);
+                let sent = self.sends.get(message).is_some_and(|s| s.fate != Outcome::Refused);
                 if !sent {
                     let group = (*group).to_owned();
                     verdict.anomalies.push(Anomaly::Phantom { group, message: *message });
@@ -131,8 +132,8 @@ impl<'a> Index<'a> {
 
     /// Messages and positions map one to one, and each position is the acknowledged one.
     fn places(&self, verdict: &mut Verdict) {
-        let mut place_of: BTreeMap<Message, &Place> = BTreeMap::new();
-        let mut holder_of: BTreeMap<&Place, Message> = BTreeMap::new();
+        let mut place_of: BTreeMap<Message, &Position> = BTreeMap::new();
+        let mut holder_of: BTreeMap<&Position, Message> = BTreeMap::new();
         for receive in &self.receives {
             let (message, Some(place)) = (receive.message, receive.place) else { continue };
             let first = *holder_of.entry(place).or_insert(message);
@@ -159,7 +160,7 @@ impl<'a> Index<'a> {
         let empty = BTreeSet::new();
         let seen = self.seen.get(group).unwrap_or(&empty);
         for (message, send) in &self.sends {
-            if send.fate == Fate::Done && !seen.contains(message) {
+            if send.fate == Outcome::Done && !seen.contains(message) {
                 let group = group.to_owned();
                 verdict.anomalies.push(Anomaly::Lost { group, message: *message });
             }
@@ -167,7 +168,7 @@ impl<'a> Index<'a> {
         let by_anyone: BTreeSet<Message> = self.seen.values().flatten().copied().collect();
         for message in by_anyone.difference(seen) {
             // An acknowledged one is already reported as lost.
-            if self.sends.get(message).is_none_or(|s| s.fate != Fate::Done) {
+            if self.sends.get(message).is_none_or(|s| s.fate != Outcome::Done) {
                 let group = group.to_owned();
                 verdict.anomalies.push(Anomaly::Vanished { group, message: *message });
             }

@@ -1,7 +1,7 @@
 //! Mutation tests of the checker: each mutation of a valid history must yield its anomaly and no
 //! other.
 
-use crate::{Action, Anomaly, Event, Fate, History, Message, Place, Queue, check};
+use crate::{Action, Anomaly, Event, History, Message, Outcome, Position, Queue, check};
 
 const GROUPS: [&str; 2] = ["audit", "billing"];
 
@@ -9,17 +9,17 @@ fn queue(id: u32) -> Queue {
     Queue { topic: "orders".into(), broker: "broker-a".into(), id }
 }
 
-fn place(message: Message) -> Place {
+fn place(message: Message) -> Position {
     let count = message.count();
-    Place { queue: queue(u32::try_from(count % 2).unwrap()), offset: count / 2 }
+    Position { queue: queue(u32::try_from(count % 2).unwrap()), offset: count / 2 }
 }
 
 fn at(time: u64, action: Action) -> Event {
     Event { began: time, ended: time + 1, action }
 }
 
-fn send(time: u64, message: Message, fate: Fate) -> Event {
-    let offset = (fate == Fate::Done).then(|| place(message).offset);
+fn send(time: u64, message: Message, fate: Outcome) -> Event {
+    let offset = (fate == Outcome::Done).then(|| place(message).offset);
     at(time, Action::Send { message, fate, offset })
 }
 
@@ -29,7 +29,7 @@ fn receive(time: u64, group: &str, message: Message) -> Event {
 }
 
 fn ack(time: u64, group: &str, message: Message) -> Event {
-    at(time, Action::Ack { group: group.into(), message, fate: Fate::Done })
+    at(time, Action::Ack { group: group.into(), message, fate: Outcome::Done })
 }
 
 /// Ten messages in two queues, received and acked by two groups. One of their sends is
@@ -39,13 +39,13 @@ fn clean() -> Vec<Event> {
     for count in 0..10 {
         let message = Message::new(1, count);
         let time = u64::from(count) * 10;
-        events.push(send(time, message, if count == 7 { Fate::Unknown } else { Fate::Done }));
+        events.push(send(time, message, if count == 7 { Outcome::Unknown } else { Outcome::Done }));
         for group in GROUPS {
             events.push(receive(1000 + time, group, message));
             events.push(ack(2000 + time, group, message));
         }
     }
-    events.push(send(500, Message::new(2, 0), Fate::Refused));
+    events.push(send(500, Message::new(2, 0), Outcome::Refused));
     events
 }
 
@@ -120,7 +120,7 @@ fn receiving_a_refused_or_unsent_message_is_a_phantom() {
     for message in [Message::new(2, 0), Message::new(9, 0)] {
         let mut events = clean();
         for group in GROUPS {
-            let place = Some(Place { queue: queue(0), offset: 5 });
+            let place = Some(Position { queue: queue(0), offset: 5 });
             let group = group.to_owned();
             events.push(at(3000, Action::Receive { group, message, place, attempt: 1 }));
         }
@@ -150,7 +150,7 @@ fn two_messages_at_one_offset_are_found() {
 #[test]
 fn one_send_at_two_positions_is_found() {
     let message = Message::new(1, 2);
-    let again = Place { queue: queue(0), offset: 5 };
+    let again = Position { queue: queue(0), offset: 5 };
     let mut events = clean();
     for group in GROUPS {
         let place = Some(again.clone());
@@ -202,7 +202,7 @@ fn a_redelivery_after_an_indeterminate_ack_is_legal() {
         if let Action::Ack { group, message: m, fate } = &mut event.action
             && (group.as_str(), *m) == ("audit", message)
         {
-            *fate = Fate::Unknown;
+            *fate = Outcome::Unknown;
         }
     }
     events.push(receive(9000, "audit", message));
@@ -230,14 +230,14 @@ fn garbage_and_attempt_zero_are_found() {
 fn a_retried_send_has_the_best_outcome_of_its_attempts() {
     let message = Message::new(1, 9);
     let mut events = clean();
-    events.insert(0, send(0, message, Fate::Unknown));
-    events.push(send(99, message, Fate::Refused));
+    events.insert(0, send(0, message, Outcome::Unknown));
+    events.push(send(99, message, Outcome::Refused));
     assert_eq!(anomalies(events), []);
 
     let mut refused_last = clean();
     refused_last.retain(|e| !matches!(&e.action, Action::Send { message: m, .. } if *m == message));
-    refused_last.push(send(1, message, Fate::Unknown));
-    refused_last.push(send(2, message, Fate::Refused));
+    refused_last.push(send(1, message, Outcome::Unknown));
+    refused_last.push(send(2, message, Outcome::Refused));
     assert_eq!(anomalies(refused_last), [], "the first attempt may have happened");
 }
 

@@ -69,12 +69,12 @@ impl fmt::Display for Queue {
 
 /// The position of a message.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Place {
+pub struct Position {
     pub queue: Queue,
     pub offset: u64,
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for Position {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.queue, self.offset)
     }
@@ -83,7 +83,7 @@ impl fmt::Display for Place {
 /// The outcome of an operation, as known to its client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Fate {
+pub enum Outcome {
     /// The operation happened.
     Done,
     /// The operation did not happen and never will.
@@ -97,11 +97,11 @@ pub enum Fate {
 #[serde(tag = "f", rename_all = "snake_case")]
 pub enum Action {
     /// A send. `offset` is the acknowledged offset, if the client library exposes it.
-    Send { message: Message, fate: Fate, offset: Option<u64> },
+    Send { message: Message, fate: Outcome, offset: Option<u64> },
     /// A delivery. `place` is absent if the client library does not expose it.
-    Receive { group: String, message: Message, place: Option<Place>, attempt: u32 },
+    Receive { group: String, message: Message, place: Option<Position>, attempt: u32 },
     /// An acknowledgement of a delivery.
-    Ack { group: String, message: Message, fate: Fate },
+    Ack { group: String, message: Message, fate: Outcome },
     /// A delivery of a message that this run did not send, or whose body is corrupt.
     Garbage { group: String, what: String },
     /// A fault, recorded only for readers of the file.

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::accounting::history::{Message, Place, Queue};
+use crate::accounting::history::{Message, Position, Queue};
 
 /// The number of anomalies that a verdict prints; the rest are counted.
 const SHOWN: usize = 20;
@@ -17,11 +17,11 @@ pub enum Anomaly {
     /// Received, although it was never sent or its send definitely failed.
     Phantom { group: String, message: Message },
     /// Received at an offset other than the acknowledged one.
-    Misplaced { message: Message, acknowledged: u64, place: Place },
+    Misplaced { message: Message, acknowledged: u64, place: Position },
     /// One send is stored at two positions.
-    StoredTwice { message: Message, first: Place, second: Place },
+    StoredTwice { message: Message, first: Position, second: Position },
     /// One offset held two messages.
-    OffsetReused { place: Place, first: Message, second: Message },
+    OffsetReused { place: Position, first: Message, second: Message },
     /// A queue has no message at an offset below its highest one.
     Gap { group: String, queue: Queue, offset: u64 },
     /// Delivered to a group again by a receive that began after its acknowledgement was confirmed.

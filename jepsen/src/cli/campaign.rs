@@ -15,10 +15,10 @@ use serde::{Deserialize, Serialize};
 use super::check::worst;
 use super::gaps::{Gaps, gaps, slower};
 use super::run::{TIMING, Timing};
+use crate::checker::{Kind, Recovery, Results, Validity};
 use crate::exit::{INVALID, UNKNOWN};
-use crate::judge::{Judgement, Kind, Recovery, Validity};
 use crate::nemesis::{Class, SCENARIO, missing};
-use crate::run::{Ended, judged, programs, run_apart};
+use crate::run::{ChildRun, latest_results, programs, run_in_child};
 
 /// The time that a run needs for startup, final reads and checking, in seconds.
 pub(super) const OVERHEAD_S: u64 = 45;
@@ -109,7 +109,7 @@ pub(super) struct RunResult {
     pub took: Duration,
     /// Stored in the run's own directory.
     #[serde(skip)]
-    pub judgement: Option<Judgement>,
+    pub judgement: Option<Results>,
     #[serde(flatten)]
     timing: Timing,
 }
@@ -211,7 +211,7 @@ pub(super) fn run(campaign: &Campaign, leg: RunSpec, until: Instant) -> Result<R
     options.extend(earlier.map(|bin| ("--prev-bin", bin.display().to_string())));
     let options = options.into_iter().flat_map(|(name, value)| [name.to_owned(), value]);
     let command = options.clone().collect::<Vec<_>>().join(" ");
-    let Ended { code, took, judgement } = run_apart(options, &store, &output)?;
+    let ChildRun { code, took, judgement } = run_in_child(options, &store, &output)?;
     let timing = fs::read_to_string(store.join("latest").join(TIMING)).ok();
     let timing: Timing =
         timing.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
@@ -235,7 +235,7 @@ impl RunSpec {
 impl RunResult {
     /// Loads the run's results from the campaign's store.
     pub(super) fn with_results(mut self, campaign: &Path) -> Self {
-        self.judgement = judged(&self.leg.store(campaign));
+        self.judgement = latest_results(&self.leg.store(campaign));
         self
     }
 
@@ -251,7 +251,7 @@ impl RunResult {
 
     /// Whether slow recovery is the only anomaly.
     pub(super) fn is_only_slow(&self) -> bool {
-        let kinds = self.judgement.as_ref().map(Judgement::kinds).unwrap_or_default();
+        let kinds = self.judgement.as_ref().map(Results::kinds).unwrap_or_default();
         self.code == INVALID
             && !kinds.is_empty()
             && kinds.keys().all(|kind| *kind == Kind::SlowRecovery)

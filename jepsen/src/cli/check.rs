@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 use super::RunDir;
+use crate::checker::{CHECKERS, Results, Slice, Validity, check_with, slice};
 use crate::exit::{HARNESS, INVALID, UNKNOWN, USAGE, VALID};
-use crate::judge::{CHECKERS, Judgement, Slice, Validity, judge_with, slice};
 use crate::report;
 
 pub(super) fn run(dirs: &[PathBuf], only: &[String], json: bool, dry_run: bool) -> Result<u8> {
@@ -18,13 +18,13 @@ pub(super) fn run(dirs: &[PathBuf], only: &[String], json: bool, dry_run: bool) 
     let mut codes = Vec::new();
     for dir in dirs {
         match check(dir, only, dry_run) {
-            Ok(judgement) if json => {
-                println!("{}", serde_json::to_string(&judgement)?);
-                codes.push(code(&judgement));
+            Ok(results) if json => {
+                println!("{}", serde_json::to_string(&results)?);
+                codes.push(code(&results));
             }
-            Ok(judgement) => {
-                println!("{judgement}");
-                codes.push(code(&judgement));
+            Ok(results) => {
+                println!("{results}");
+                codes.push(code(&results));
             }
             Err(error) => {
                 eprintln!("jepsen: {}: {error:#}", dir.display());
@@ -40,11 +40,11 @@ pub(super) fn run(dirs: &[PathBuf], only: &[String], json: bool, dry_run: bool) 
     Ok(worst(&codes))
 }
 
-pub(super) fn code(judgement: &Judgement) -> u8 {
-    match judgement.valid {
+pub(super) fn code(results: &Results) -> u8 {
+    match results.valid {
         Validity::Valid => VALID,
         Validity::Invalid => INVALID,
-        Validity::Unknown if judgement.harness.is_some() => HARNESS,
+        Validity::Unknown if results.harness.is_some() => HARNESS,
         Validity::Unknown => UNKNOWN,
     }
 }
@@ -57,21 +57,21 @@ pub(super) fn worst(codes: &[u8]) -> u8 {
     [INVALID, HARNESS, UNKNOWN].into_iter().find(|code| codes.contains(code)).unwrap_or(VALID)
 }
 
-pub(super) fn check(dir: &Path, only: &[String], dry_run: bool) -> Result<Judgement> {
+pub(super) fn check(dir: &Path, only: &[String], dry_run: bool) -> Result<Results> {
     let run = RunDir::open(dir)?;
-    let judgement = judge_with(&run.plan, &run.record, only);
+    let results = check_with(&run.plan, &run.record, only);
     // The results of a subset of the checkers are not a verdict on the run.
     if dry_run || !only.is_empty() {
-        return Ok(judgement);
+        return Ok(results);
     }
     let mut slices: Vec<Slice> = Vec::new();
-    if judgement.examples().next().is_some() {
+    if results.examples().next().is_some() {
         let events = run.events()?;
-        slices.extend(judgement.examples().map(|anomaly| slice(&events, anomaly)));
+        slices.extend(results.examples().map(|anomaly| slice(&events, anomaly)));
     }
-    let results = serde_json::to_string_pretty(&judgement)?;
-    write(&dir.join("results.json"), &results)?;
-    let page = report::page(&run.plan, &run.record, &judgement, &slices);
+    let text = serde_json::to_string_pretty(&results)?;
+    write(&dir.join("results.json"), &text)?;
+    let page = report::page(&run.plan, &run.record, &results, &slices);
     write(&dir.join("report.html"), &page)?;
     let anomalies = dir.join("anomalies");
     if anomalies.exists() {
@@ -85,7 +85,7 @@ pub(super) fn check(dir: &Path, only: &[String], dry_run: bool) -> Result<Judgem
         let name = anomalies.join(format!("{}-{nth}.json", slice.anomaly.kind));
         write(&name, &serde_json::to_string_pretty(slice)?)?;
     }
-    Ok(judgement)
+    Ok(results)
 }
 
 fn write(path: &Path, text: &str) -> Result<()> {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::judge::Recovery;
+use crate::checker::Recovery;
 
 /// The causes of losing a leader, each with its fault classes.
 const CAUSES: [(&str, &[&str]); 3] = [

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use crate::judge::Judgement;
+use crate::checker::Results;
 use crate::report;
 
 /// The maximum depth of run directories below the store.
@@ -19,15 +19,15 @@ pub(super) fn run(store: &Path) -> Result<u8> {
     for dir in dirs {
         let name = dir.join("results.json");
         let text = fs::read_to_string(&name).with_context(|| format!("read {}", name.display()))?;
-        let judgement: Judgement = match serde_json::from_str(&text) {
-            Ok(judgement) => judgement,
+        let results: Results = match serde_json::from_str(&text) {
+            Ok(results) => results,
             Err(error) => {
                 println!("skipping {}: {error}", name.display());
                 continue;
             }
         };
         let below = dir.strip_prefix(store).unwrap_or(&dir).display().to_string();
-        runs.push((below, judgement));
+        runs.push((below, results));
     }
     let page = report::index(&runs);
     let name = store.join("index.html");

@@ -4,8 +4,8 @@ use anyhow::Result;
 use rand::RngExt;
 
 use super::run::VERDICT_BASE;
+use crate::checker::Validity;
 use crate::exit::{HARNESS, INVALID, UNKNOWN, VALID};
-use crate::judge::Validity;
 use crate::nemesis::{Class, missing};
 use crate::operator::{self, Nemesis, Options};
 use crate::run::{RUN_ID, directory, enter, programs};

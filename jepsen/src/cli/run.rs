@@ -146,14 +146,14 @@ fn thaw(options: &Options, id: &str) {
 
 fn check_and_report(dir: &Path) -> Result<u8> {
     let since = Instant::now();
-    let judgement = check(dir, &[], false).with_context(|| dir.display().to_string())?;
+    let results = check(dir, &[], false).with_context(|| dir.display().to_string())?;
     let took = Timing {
         judged_ms: u64::try_from(since.elapsed().as_millis())?,
         memory_mib: peak_memory(std::process::id())? >> 20,
         history_bytes: fs::metadata(dir.join("history.jsonl"))?.len(),
     };
     fs::write(dir.join(TIMING), serde_json::to_string(&took)?)?;
-    println!("{judgement}");
+    println!("{results}");
     println!("{}", dir.join("report.html").display());
-    Ok(code(&judgement))
+    Ok(code(&results))
 }

@@ -9,10 +9,10 @@ use anyhow::{Context, Result};
 use clap::Args;
 
 use super::RunDir;
+use crate::checker::{Kind, Results};
 use crate::exit::USAGE;
-use crate::judge::{Judgement, Kind};
 use crate::nemesis::{Schedule, Step};
-use crate::run::run_apart;
+use crate::run::run_in_child;
 use crate::shrink::minimal;
 
 /// The file for the minimized schedule, in the run's directory.
@@ -43,7 +43,7 @@ pub(super) fn run(args: &Shrink) -> Result<u8> {
     let (plan, schedule) =
         (RunDir::open(&args.dir)?.plan, read::<Schedule>(&args.dir, "schedule.json")?);
     let kinds: BTreeSet<Kind> =
-        read::<Judgement>(&args.dir, "results.json")?.kinds().into_keys().collect();
+        read::<Results>(&args.dir, "results.json")?.kinds().into_keys().collect();
     let refused = if kinds.is_empty() {
         Some("it has no anomaly")
     } else if schedule.steps.is_empty() {
@@ -127,7 +127,7 @@ impl Attempt<'_> {
             let options = self.options.iter().cloned().chain(replaced);
             let options = options.chain([schedule.display().to_string()]);
             // An unfinished run reproduces nothing.
-            let found = run_apart(options, &store, &log)?.judgement;
+            let found = run_in_child(options, &store, &log)?.judgement;
             let kinds = found.map(|judgement| judgement.kinds()).unwrap_or_default();
             failures += u32::from(kinds.keys().any(|kind| self.kinds.contains(kind)));
         }

@@ -5,7 +5,7 @@ use proto::{admin, v2};
 use super::message::message_of;
 use super::outcome::Failure;
 use super::rpc::{DEADLINE, Rpc};
-use crate::history::Answer;
+use crate::history::Response;
 
 /// An element of the set is a topic named with this prefix and its number.
 const LISTED: &str = "listed-";
@@ -38,7 +38,7 @@ pub(super) fn check_error(error: Option<admin::Error>) -> Result<(), Failure> {
     })
 }
 
-pub(super) async fn parked(rpc: &Rpc) -> Result<Answer, Failure> {
+pub(super) async fn parked(rpc: &Rpc) -> Result<Response, Failure> {
     let (mut txs, mut after) = (Vec::new(), String::new());
     loop {
         let request =
@@ -49,7 +49,7 @@ pub(super) async fn parked(rpc: &Rpc) -> Result<Answer, Failure> {
         after = last.transaction_id.clone();
         txs.extend(response.transactions.iter().filter_map(|t| message_of(&t.message_id)));
     }
-    Ok(Answer::Parked { txs })
+    Ok(Response::Parked { txs })
 }
 
 /// The setting that backs a register, selected by the prefix of the register's name. Each is stored
@@ -74,7 +74,7 @@ impl Setting {
     }
 }
 
-pub(super) async fn write(rpc: &Rpc, register: &str, value: u64) -> Result<Answer, Failure> {
+pub(super) async fn write(rpc: &Rpc, register: &str, value: u64) -> Result<Response, Failure> {
     use admin::change_request::Change;
     // The number of queues and of attempts must be at least 1.
     let positive = u32::try_from(value + 1).unwrap_or(u32::MAX);
@@ -103,10 +103,10 @@ pub(super) async fn write(rpc: &Rpc, register: &str, value: u64) -> Result<Answe
         Setting::Queues => timed(admin.put_topic(topic(register, positive))).await?.error,
     };
     check_error(error)?;
-    Ok(Answer::Write {})
+    Ok(Response::Write {})
 }
 
-pub(super) async fn read(rpc: &Rpc, register: &str) -> Result<Answer, Failure> {
+pub(super) async fn read(rpc: &Rpc, register: &str) -> Result<Response, Failure> {
     let mut admin = rpc.signed_admin();
     let value = match Setting::of(register) {
         Setting::Quota => {
@@ -129,7 +129,7 @@ pub(super) async fn read(rpc: &Rpc, register: &str) -> Result<Answer, Failure> {
             config.map(|config| u64::from(config.queues).saturating_sub(1))
         }
     };
-    Ok(Answer::Read { value })
+    Ok(Response::Read { value })
 }
 
 /// A request that creates or updates a topic for normal messages.
@@ -143,29 +143,29 @@ fn topic(name: &str, queues: u32) -> admin::PutTopicRequest {
     admin::PutTopicRequest { config: Some(config), ..Default::default() }
 }
 
-pub(super) async fn extend(rpc: &Rpc, name: &str, queues: u32) -> Result<Answer, Failure> {
+pub(super) async fn extend(rpc: &Rpc, name: &str, queues: u32) -> Result<Response, Failure> {
     check_error(timed(rpc.signed_admin().put_topic(topic(name, queues))).await?.error)?;
-    Ok(Answer::Extend {})
+    Ok(Response::Extend {})
 }
 
-pub(super) async fn add(rpc: &Rpc, element: u64) -> Result<Answer, Failure> {
+pub(super) async fn add(rpc: &Rpc, element: u64) -> Result<Response, Failure> {
     let request =
         admin::PutTopicRequest { create_only: true, ..topic(&format!("{LISTED}{element}"), 1) };
     check_error(timed(rpc.signed_admin().put_topic(request)).await?.error)?;
-    Ok(Answer::Add {})
+    Ok(Response::Add {})
 }
 
-pub(super) async fn remove(rpc: &Rpc, element: u64) -> Result<Answer, Failure> {
+pub(super) async fn remove(rpc: &Rpc, element: u64) -> Result<Response, Failure> {
     use admin::change_request::Change;
     let change = Some(Change::DeleteTopic(format!("{LISTED}{element}")));
     check_error(timed(rpc.signed_admin().change(admin::ChangeRequest { change })).await?.error)?;
-    Ok(Answer::Remove {})
+    Ok(Response::Remove {})
 }
 
-pub(super) async fn list(rpc: &Rpc) -> Result<Answer, Failure> {
+pub(super) async fn list(rpc: &Rpc) -> Result<Response, Failure> {
     let response = timed(rpc.signed_admin().list_topics(admin::ListTopicsRequest {})).await?;
     check_error(response.error)?;
     let names = response.topics.iter().filter_map(|t| t.config.as_ref()).map(|c| c.topic.as_str());
     let elements = names.filter_map(|name| name.strip_prefix(LISTED)?.parse().ok()).collect();
-    Ok(Answer::List { elements })
+    Ok(Response::List { elements })
 }

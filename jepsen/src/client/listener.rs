@@ -21,7 +21,7 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A transaction check.
 #[derive(Debug, Clone)]
-pub struct Question {
+pub struct TransactionCheck {
     pub tx: Message,
     pub message_id: String,
     pub transaction: String,
@@ -29,7 +29,7 @@ pub struct Question {
 
 /// Stays registered as a producer of `topics`, trying the access points in turn, and forwards
 /// transaction checks. Returns when the receiver is dropped.
-pub async fn listen(points: Vec<Rpc>, topics: Vec<String>, checks: mpsc::Sender<Question>) {
+pub async fn listen(points: Vec<Rpc>, topics: Vec<String>, checks: mpsc::Sender<TransactionCheck>) {
     for rpc in points.iter().cycle() {
         if checks.is_closed() {
             return;
@@ -56,7 +56,7 @@ async fn send_heartbeats(rpc: &Rpc) {
 
 /// Reads checks as they arrive, and drops them if the channel is full; the broker repeats them. A
 /// queued check would be stale, and its response seconds late.
-async fn forward_checks(mut telemetry: Telemetry, checks: &mpsc::Sender<Question>) {
+async fn forward_checks(mut telemetry: Telemetry, checks: &mpsc::Sender<TransactionCheck>) {
     while let Ok(Some(command)) = telemetry.down.message().await {
         let Some(Command::RecoverOrphanedTransactionCommand(request)) = command.command else {
             continue;
@@ -65,7 +65,7 @@ async fn forward_checks(mut telemetry: Telemetry, checks: &mpsc::Sender<Question
         let message_id = message.system_properties.unwrap_or_default().message_id;
         let tx = body::message(&message.body).or_else(|| message_of(&message_id));
         let Some(tx) = tx else { continue };
-        let check = Question { tx, message_id, transaction: request.transaction_id };
+        let check = TransactionCheck { tx, message_id, transaction: request.transaction_id };
         if let Err(TrySendError::Closed(_)) = checks.try_send(check) {
             return;
         }

@@ -22,11 +22,11 @@ use tokio::sync::mpsc;
 
 use self::connections::{Connections, not_applied};
 use self::locks::Locks;
-use super::listener::Question;
+use super::listener::TransactionCheck;
 use super::message::id_of;
 use super::outcome::Failure;
 use super::parameters::{READERS, body_of};
-use crate::history::{Answer, Call, Entry, Key, Message, Plan, Queue, Resolution};
+use crate::history::{Call, Entry, Key, Message, Plan, Queue, Resolution, Response};
 
 const PULL: i32 = 11;
 const QUERY_MESSAGE: i32 = 12;
@@ -65,7 +65,7 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 pub struct RemotingState {
     keys: Vec<Queue>,
     /// Gets the transaction checks that arrive on any connection.
-    checks: mpsc::Sender<Question>,
+    checks: mpsc::Sender<TransactionCheck>,
     /// The queue and the ticket of each acknowledged half message.
     halves: Mutex<BTreeMap<Message, (Key, u64)>>,
     /// Numbers deliveries and clients.
@@ -76,7 +76,7 @@ pub struct RemotingState {
 
 impl RemotingState {
     #[must_use]
-    pub fn new(plan: &Plan, checks: mpsc::Sender<Question>) -> Arc<Self> {
+    pub fn new(plan: &Plan, checks: mpsc::Sender<TransactionCheck>) -> Arc<Self> {
         let (halves, handles) = Default::default();
         let sends = Connections::new(checks.clone());
         Arc::new(Self { keys: plan.keys.clone(), checks, halves, handles, sends })
@@ -116,7 +116,7 @@ impl Remoting {
         at: SocketAddr,
         call: &Call,
         batch: i32,
-    ) -> Result<Answer, Failure> {
+    ) -> Result<Response, Failure> {
         match call {
             Call::Send { key, ids, message_group, deliver_at: None } => {
                 self.send(at, *key, ids, message_group.as_deref()).await
@@ -133,22 +133,22 @@ impl Remoting {
                     (entries, corrupt) =
                         self.pull(at, (READERS, *key, next), batch, POLL_WAIT_MS).await?;
                 }
-                Ok(Answer::Poll { entries, corrupt })
+                Ok(Response::Poll { entries, corrupt })
             }
             Call::MaxOffset { key } => {
                 let response = self.connections.ok(at, self.on_queue(MAX_OFFSET, *key)).await?;
-                Ok(Answer::MaxOffset { offset: number(&response, "offset")? })
+                Ok(Response::MaxOffset { offset: number(&response, "offset")? })
             }
             Call::MinOffset { key } => {
                 let response = self.connections.ok(at, self.on_queue(MIN_OFFSET, *key)).await?;
-                Ok(Answer::MinOffset { offset: number(&response, "offset")? })
+                Ok(Response::MinOffset { offset: number(&response, "offset")? })
             }
             Call::Lookup { key, id } => self.lookup(at, *key, *id).await,
             Call::Commit { group, key, offset } => {
-                self.commit(at, group, *key, *offset).await.map(|()| Answer::Commit {})
+                self.commit(at, group, *key, *offset).await.map(|()| Response::Commit {})
             }
             Call::Query { group, key } => {
-                Ok(Answer::Query { offset: self.committed(at, group, *key).await? })
+                Ok(Response::Query { offset: self.committed(at, group, *key).await? })
             }
             Call::Receive { group, key, wait_ms, .. } => {
                 // A failed receive delivers no message, whichever of its requests were applied.
@@ -161,7 +161,7 @@ impl Remoting {
                 let (key, ticket) = half.expect("its half message was acknowledged");
                 let request = self.on_queue(END_TRANSACTION, key).with("commitLogOffset", ticket);
                 self.end(at, request.with("msgId", id_of(*tx)), *resolution).await?;
-                Ok(Answer::End {})
+                Ok(Response::End {})
             }
             other => Err(Failure::Rejected {
                 code: 0,
@@ -174,7 +174,7 @@ impl Remoting {
     pub async fn answer_check(
         &mut self,
         at: SocketAddr,
-        check: &Question,
+        check: &TransactionCheck,
         resolution: Resolution,
     ) -> Result<(), Failure> {
         let request = Frame::new(END_TRANSACTION)
@@ -221,14 +221,14 @@ impl Remoting {
         key: Key,
         ids: &[Message],
         message_group: Option<&str>,
-    ) -> Result<Answer, Failure> {
+    ) -> Result<Response, Failure> {
         let sharding = [(properties::SHARDING_KEY, message_group.unwrap_or_default())];
         let request = match ids {
             [id] => self.sending(SEND, key).with("i", text(*id, &sharding)).with_body(body_of(*id)),
             _ => self.sending(SEND_BATCH, key).with_body(batch(ids, &sharding)),
         };
         let first = number(&self.state.sends.ok(at, request).await?, "queueOffset")?;
-        Ok(Answer::Send { offsets: (first..).take(ids.len()).collect() })
+        Ok(Response::Send { offsets: (first..).take(ids.len()).collect() })
     }
 
     /// The messages from an offset on, and descriptions of those that are corrupt.
@@ -252,7 +252,7 @@ impl Remoting {
         Ok(records::read(&self.connections.call(at, request, &empty).await?.body))
     }
 
-    async fn lookup(&mut self, at: SocketAddr, key: Key, id: Message) -> Result<Answer, Failure> {
+    async fn lookup(&mut self, at: SocketAddr, key: Key, id: Message) -> Result<Response, Failure> {
         let by_id = !id.count().is_multiple_of(2);
         let request = self
             .on_queue(QUERY_MESSAGE, key)
@@ -263,7 +263,7 @@ impl Remoting {
             .with("endTimestamp", i64::MAX);
         let response = self.connections.call(at, request, &[QUERY_NOT_FOUND]).await?;
         let found = records::read(&response.body).0.into_iter().find(|entry| entry.id == id);
-        Ok(Answer::Lookup { offset: found.map(|entry| entry.offset) })
+        Ok(Response::Lookup { offset: found.map(|entry| entry.offset) })
     }
 
     /// Commits as a member of the group: an admin tool's commit would replace a reset.
@@ -292,7 +292,12 @@ impl Remoting {
         (response.code != QUERY_NOT_FOUND).then(|| number(&response, "offset")).transpose()
     }
 
-    async fn prepare(&mut self, at: SocketAddr, key: Key, tx: Message) -> Result<Answer, Failure> {
+    async fn prepare(
+        &mut self,
+        at: SocketAddr,
+        key: Key,
+        tx: Message,
+    ) -> Result<Response, Failure> {
         let half =
             [(properties::TRANSACTION, "true"), (properties::PRODUCER_GROUP, PRODUCER_GROUP)];
         let request = self.sending(SEND, key).with("f", PREPARED).with("i", text(tx, &half));
@@ -300,7 +305,7 @@ impl Remoting {
         let ticket = response.field("msgId").and_then(Ticket::bits_in);
         let ticket = ticket.ok_or_else(|| malformed("msgId"))?;
         self.state.halves.lock().expect("no holder panics").insert(tx, (key, ticket));
-        Ok(Answer::Prepare {})
+        Ok(Response::Prepare {})
     }
 
     /// Real clients send this one-way. A response gives the checkers more information.

@@ -12,7 +12,7 @@ use super::administration::{check_error, timed};
 use super::message::normal_message;
 use super::outcome::Failure;
 use super::rpc::{DEADLINE, Rpc};
-use crate::history::{Answer, Message, Revocation};
+use crate::history::{Message, Response, Revocation};
 
 /// The topic that users are granted access to. It has no consumers.
 pub const PROBED_TOPIC: &str = "acl-probed";
@@ -20,17 +20,17 @@ const SECRET_KEY: &str = "of-every-tenant";
 /// Producers are numbered from 1.
 const SENDER: u32 = 0;
 
-pub(super) async fn grant(rpc: &Rpc, user: &str) -> Result<Answer, Failure> {
+pub(super) async fn grant(rpc: &Rpc, user: &str) -> Result<Response, Failure> {
     let resource = format!("Topic:{PROBED_TOPIC}");
     let account = Account {
         secret: Some(Secret { key: SECRET_KEY.into() }),
         policies: vec![Policy { resource, actions: vec!["Pub".into()], ..Policy::default() }],
         ..Account::default()
     };
-    change(rpc, user, Change::Replace(account)).await.map(|()| Answer::Grant {})
+    change(rpc, user, Change::Replace(account)).await.map(|()| Response::Grant {})
 }
 
-pub(super) async fn revoke(rpc: &Rpc, user: &str, by: Revocation) -> Result<Answer, Failure> {
+pub(super) async fn revoke(rpc: &Rpc, user: &str, by: Revocation) -> Result<Response, Failure> {
     let unchanged = UserUpdate::default();
     let revocation = match by {
         Revocation::DeleteUser => Change::Delete(true),
@@ -41,7 +41,7 @@ pub(super) async fn revoke(rpc: &Rpc, user: &str, by: Revocation) -> Result<Answ
             Change::Update(UserUpdate { secret, ..unchanged })
         }
     };
-    change(rpc, user, revocation).await.map(|()| Answer::Revoke {})
+    change(rpc, user, revocation).await.map(|()| Response::Revoke {})
 }
 
 async fn change(rpc: &Rpc, user: &str, change: Change) -> Result<(), Failure> {
@@ -50,7 +50,7 @@ async fn change(rpc: &Rpc, user: &str, change: Change) -> Result<(), Failure> {
 }
 
 /// A route query is authorized by the receiving node; a send also by the leader.
-pub(super) async fn probe(rpc: Rpc, user: &str, route: bool) -> Result<Answer, Failure> {
+pub(super) async fn probe(rpc: Rpc, user: &str, route: bool) -> Result<Response, Failure> {
     static SENT: AtomicU32 = AtomicU32::new(0);
     let rpc = rpc.signing(Some(Credentials::new(user, SECRET_KEY)));
     if route {
@@ -59,5 +59,5 @@ pub(super) async fn probe(rpc: Rpc, user: &str, route: bool) -> Result<Answer, F
         let id = Message::new(SENDER, SENT.fetch_add(1, Ordering::Relaxed));
         rpc.send(&[normal_message(PROBED_TOPIC, id, "probe".into())], DEADLINE).await?;
     }
-    Ok(Answer::Probe {})
+    Ok(Response::Probe {})
 }

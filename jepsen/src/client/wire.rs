@@ -18,7 +18,7 @@ use super::settings::all_tags;
 use super::users::{grant, probe, revoke};
 use super::{body, lite};
 use crate::history::{
-    Answer, Call, Change, Delivery, Entry, Key, Message, Plan, Queue, Resolution,
+    Call, Change, Delivery, Entry, Key, Message, Plan, Queue, Resolution, Response,
 };
 
 /// Maximum messages per poll.
@@ -29,7 +29,7 @@ const CATCH_UP_BATCH: i32 = 1024;
 /// State shared by all clients of a run: the queues, and the handles and transaction ids from
 /// earlier responses.
 #[derive(Debug)]
-pub struct Known {
+pub struct SharedState {
     keys: Vec<Queue>,
     /// Groups that read by offset.
     pulling: Vec<String>,
@@ -53,7 +53,7 @@ struct Receipt {
     topic: String,
 }
 
-impl Known {
+impl SharedState {
     /// The initial state for gRPC clients.
     #[must_use]
     pub fn new(plan: &Plan) -> Arc<Self> {
@@ -105,7 +105,7 @@ impl Known {
 /// One client, which talks to one access point at a time.
 #[derive(Debug)]
 pub struct Wire {
-    known: Arc<Known>,
+    known: Arc<SharedState>,
     points: Vec<(String, Rpc)>,
     at: usize,
     members: Members,
@@ -118,7 +118,7 @@ pub struct Wire {
 impl Wire {
     /// A client that starts at the access point with index `at`.
     #[must_use]
-    pub fn new(known: &Arc<Known>, points: Vec<(String, Rpc)>, at: usize) -> Self {
+    pub fn new(known: &Arc<SharedState>, points: Vec<(String, Rpc)>, at: usize) -> Self {
         let known = Arc::clone(known);
         let id = points.first().map_or("", |(_, rpc)| rpc.client_id());
         let remoting = known.remoting.as_ref().map(|state| Remoting::new(state, id));
@@ -171,7 +171,7 @@ impl Wire {
 
     /// Performs an operation once, without retries. A producer's decision is local and sends no
     /// request.
-    pub async fn perform(&mut self, call: &Call) -> Result<Answer, Failure> {
+    pub async fn perform(&mut self, call: &Call) -> Result<Response, Failure> {
         let rpc = self.rpc();
         // A decision is local, and only the admin API lists parked transactions.
         if let Some(remoting) = &mut self.remoting
@@ -190,12 +190,12 @@ impl Wire {
             }
             Call::MaxOffset { key } => {
                 let offset = self.query_offset(&rpc, *key, v2::QueryOffsetPolicy::End).await?;
-                Ok(Answer::MaxOffset { offset })
+                Ok(Response::MaxOffset { offset })
             }
             Call::MinOffset { key } => {
                 let offset =
                     self.query_offset(&rpc, *key, v2::QueryOffsetPolicy::Beginning).await?;
-                Ok(Answer::MinOffset { offset })
+                Ok(Response::MinOffset { offset })
             }
             Call::Lookup { key, id } => self.lookup(&rpc, *key, *id).await,
             Call::Receive { group, key, invisible_ms, wait_ms, attempt_id } => {
@@ -215,17 +215,17 @@ impl Wire {
             Call::Commit { group, key, offset } => {
                 let queue = self.wire_queue(*key);
                 rpc.update_offset(group, &queue, signed(*offset)).await?;
-                Ok(Answer::Commit {})
+                Ok(Response::Commit {})
             }
             Call::Query { group, key } => {
-                Ok(Answer::Query { offset: self.committed(&rpc, group, *key).await? })
+                Ok(Response::Query { offset: self.committed(&rpc, group, *key).await? })
             }
             Call::Resume { group, key } => {
                 let offset = self.committed(&rpc, group, *key).await?.unwrap_or(0);
-                Ok(Answer::Resume { offset })
+                Ok(Response::Resume { offset })
             }
             Call::Prepare { tx, key, .. } => self.prepare(&rpc, *key, *tx).await,
-            Call::Decide { .. } => Ok(Answer::Decide {}),
+            Call::Decide { .. } => Ok(Response::Decide {}),
             Call::End { tx, resolution } => self.end(&rpc, *tx, *resolution).await,
             Call::Parked {} => parked(&rpc).await,
             Call::Member { group, member, change } => {
@@ -256,7 +256,7 @@ impl Wire {
         ids: &[Message],
         message_group: Option<&str>,
         deliver_at: Option<u64>,
-    ) -> Result<Answer, Failure> {
+    ) -> Result<Response, Failure> {
         let Queue { topic, id: queue, .. } = self.known.queue(key);
         let messages: Vec<v2::Message> = ids
             .iter()
@@ -283,18 +283,18 @@ impl Wire {
             for (id, entry) in ids.iter().zip(&entries) {
                 tokens.recalls.insert(*id, entry.recall_handle.clone());
             }
-            return Ok(Answer::Send { offsets: Vec::new() });
+            return Ok(Response::Send { offsets: Vec::new() });
         }
-        Ok(Answer::Send { offsets: entries.iter().map(|e| unsigned(e.offset)).collect() })
+        Ok(Response::Send { offsets: entries.iter().map(|e| unsigned(e.offset)).collect() })
     }
 
-    async fn recall(&self, rpc: &Rpc, id: Message) -> Result<Answer, Failure> {
+    async fn recall(&self, rpc: &Rpc, id: Message) -> Result<Response, Failure> {
         const TOO_LATE: i32 = v2::Code::PreconditionFailed as i32;
         let handle =
             self.known.tokens().recalls.get(&id).cloned().expect("the send was acknowledged");
         match rpc.recall(self.topic_of("delay"), &handle).await {
-            Ok(_) => Ok(Answer::Recall { done: true }),
-            Err(Failure::Rejected { code: TOO_LATE, .. }) => Ok(Answer::Recall { done: false }),
+            Ok(_) => Ok(Response::Recall { done: true }),
+            Err(Failure::Rejected { code: TOO_LATE, .. }) => Ok(Response::Recall { done: false }),
             Err(failure) => Err(failure),
         }
     }
@@ -305,7 +305,7 @@ impl Wire {
         topics.find(|topic| topic.starts_with(workload)).map_or("", String::as_str)
     }
 
-    async fn poll(&self, rpc: &Rpc, key: Key, from: u64, group: &str) -> Result<Answer, Failure> {
+    async fn poll(&self, rpc: &Rpc, key: Key, from: u64, group: &str) -> Result<Response, Failure> {
         let queue = self.wire_queue(key);
         let (messages, _) =
             rpc.pull_some(group, &queue, (signed(from), self.poll_batch), Duration::ZERO).await?;
@@ -318,7 +318,7 @@ impl Wire {
                 None => corrupt.push(format!("{} at {offset}", properties.message_id)),
             }
         }
-        Ok(Answer::Poll { entries, corrupt })
+        Ok(Response::Poll { entries, corrupt })
     }
 
     async fn query_offset(
@@ -330,7 +330,7 @@ impl Wire {
         Ok(unsigned(rpc.query_offset(&self.wire_queue(key), policy).await?))
     }
 
-    async fn lookup(&self, rpc: &Rpc, key: Key, id: Message) -> Result<Answer, Failure> {
+    async fn lookup(&self, rpc: &Rpc, key: Key, id: Message) -> Result<Response, Failure> {
         use admin::query_messages_request::By;
         let queue = self.known.queue(key);
         let request = admin::QueryMessagesRequest {
@@ -348,7 +348,7 @@ impl Wire {
         };
         let response = timed(rpc.signed_admin().query_messages(request)).await?;
         check_error(response.error)?;
-        Ok(Answer::Lookup { offset: response.messages.first().map(|m| m.offset) })
+        Ok(Response::Lookup { offset: response.messages.first().map(|m| m.offset) })
     }
 
     async fn receive(
@@ -358,7 +358,7 @@ impl Wire {
         key: Key,
         (invisible_ms, wait_ms): (u64, u64),
         attempt_id: Option<&String>,
-    ) -> Result<Answer, Failure> {
+    ) -> Result<Response, Failure> {
         let topic = self.known.queue(key).topic.clone();
         let request = v2::ReceiveMessageRequest {
             group: Some(resource(group)),
@@ -392,16 +392,16 @@ impl Wire {
                 attempt: properties.delivery_attempt.unwrap_or(0).try_into().unwrap_or(0),
             });
         }
-        Ok(Answer::Receive { deliveries, corrupt })
+        Ok(Response::Receive { deliveries, corrupt })
     }
 
-    async fn ack(&self, rpc: &Rpc, group: &str, handle: u64) -> Result<Answer, Failure> {
+    async fn ack(&self, rpc: &Rpc, group: &str, handle: u64) -> Result<Response, Failure> {
         let receipt = self.known.receipt(handle);
         let entry = entry(&receipt);
         let entries = rpc.ack(group, &receipt.topic, vec![entry]).await?;
         let status = entries.first().and_then(|e| e.status.as_ref());
         match status.map(|s| s.code) {
-            Some(code) if code == i32::from(v2::Code::Ok) => Ok(Answer::Ack {}),
+            Some(code) if code == i32::from(v2::Code::Ok) => Ok(Response::Ack {}),
             _ => Err(Failure::of_status(status)),
         }
     }
@@ -412,17 +412,17 @@ impl Wire {
         group: &str,
         handle: u64,
         invisible_ms: u64,
-    ) -> Result<Answer, Failure> {
+    ) -> Result<Response, Failure> {
         let receipt = self.known.receipt(handle);
         let invisible = Duration::from_millis(invisible_ms);
         let topic = receipt.topic.clone();
         let changed =
             rpc.change_invisible_duration(group, &topic, entry(&receipt), invisible).await?;
         let handle = self.known.handle_number(Receipt { handle: changed, ..receipt });
-        Ok(Answer::ChangeInvisible { handle })
+        Ok(Response::ChangeInvisible { handle })
     }
 
-    async fn dead_letters(&self, rpc: &Rpc, group: &str) -> Result<Answer, Failure> {
+    async fn dead_letters(&self, rpc: &Rpc, group: &str) -> Result<Response, Failure> {
         const NO_TOPIC: i32 = v2::Code::TopicNotFound as i32;
         let queue = v2::MessageQueue {
             topic: Some(resource(&format!("%DLQ%{group}"))),
@@ -445,7 +445,7 @@ impl Wire {
             ids.extend(messages.iter().filter_map(|m| body::message(&m.body)));
             next = after;
         }
-        Ok(Answer::DeadLetters { ids })
+        Ok(Response::DeadLetters { ids })
     }
 
     async fn committed(&self, rpc: &Rpc, group: &str, key: Key) -> Result<Option<u64>, Failure> {
@@ -457,7 +457,7 @@ impl Wire {
         }
     }
 
-    async fn prepare(&self, rpc: &Rpc, key: Key, tx: Message) -> Result<Answer, Failure> {
+    async fn prepare(&self, rpc: &Rpc, key: Key, tx: Message) -> Result<Response, Failure> {
         let topic = &self.known.queue(key).topic;
         let mut message = normal_message(topic, tx, body::of(tx, BODY));
         let properties = message.system_properties.as_mut().expect("set by normal_message");
@@ -465,15 +465,20 @@ impl Wire {
         let entries = rpc.send(&[message], DEADLINE).await?;
         let transaction = entries.first().map(|e| e.transaction_id.clone()).unwrap_or_default();
         self.known.tokens().transactions.insert(tx, transaction);
-        Ok(Answer::Prepare {})
+        Ok(Response::Prepare {})
     }
 
-    async fn end(&self, rpc: &Rpc, tx: Message, resolution: Resolution) -> Result<Answer, Failure> {
+    async fn end(
+        &self,
+        rpc: &Rpc,
+        tx: Message,
+        resolution: Resolution,
+    ) -> Result<Response, Failure> {
         let transaction = self.known.tokens().transactions.get(&tx).cloned();
         let transaction = transaction.expect("its half message was acknowledged");
         rpc.end_transaction(self.topic_of("txn"), &transaction, wire_resolution(resolution))
             .await?;
-        Ok(Answer::End {})
+        Ok(Response::End {})
     }
 
     fn topics_of(&self, group: &str) -> Vec<String> {
@@ -499,7 +504,7 @@ impl Wire {
         group: &str,
         member: &str,
         change: Change,
-    ) -> Result<Answer, Failure> {
+    ) -> Result<Response, Failure> {
         let topics = self.topics_of(group);
         match change {
             Change::Join => {
@@ -508,7 +513,7 @@ impl Wire {
             Change::Leave => self.members.leave(rpc, member, group).await?,
             Change::Crash => self.members.crash(member),
         }
-        Ok(Answer::Member {})
+        Ok(Response::Member {})
     }
 
     async fn assignment(
@@ -516,7 +521,7 @@ impl Wire {
         rpc: &Rpc,
         group: &str,
         member: &str,
-    ) -> Result<Answer, Failure> {
+    ) -> Result<Response, Failure> {
         let topics = self.topics_of(group);
         let own = self.members.register(rpc, self.kind(group), member, group, &topics).await?;
         let mut keys = Vec::new();
@@ -526,10 +531,10 @@ impl Wire {
                 keys.extend(self.known.key_of(topic, id));
             }
         }
-        Ok(Answer::Assignment { keys })
+        Ok(Response::Assignment { keys })
     }
 
-    async fn route(&self, rpc: &Rpc) -> Result<Answer, Failure> {
+    async fn route(&self, rpc: &Rpc) -> Result<Response, Failure> {
         let response =
             timed(rpc.signed_admin().cluster_status(admin::ClusterStatusRequest {})).await?;
         check_error(response.error)?;
@@ -539,7 +544,7 @@ impl Wire {
             let at = |(_, rpc): &&(String, Rpc)| rpc.address().to_string() == leader.client_address;
             self.points.iter().find(at).map(|(name, _)| name.clone())
         });
-        Ok(Answer::Route { leader })
+        Ok(Response::Route { leader })
     }
 }
 

@@ -29,7 +29,7 @@ const ADMIN: (&str, &str) = ("admin", "the-first-user");
 
 /// The configuration of a [`Cluster`].
 #[derive(Debug, Clone)]
-pub struct Layout {
+pub struct ClusterConfig {
     pub nodes: u8,
     pub nameservers: u8,
     /// The directory of the `broker` and `namesrv` binaries.
@@ -77,7 +77,7 @@ struct BrokerConfig {
 
 impl Cluster {
     /// Creates each process's network namespace and disk. Starts nothing.
-    pub fn build(layout: &Layout, switch: Switch) -> Result<Self> {
+    pub fn build(layout: &ClusterConfig, switch: Switch) -> Result<Self> {
         // Unmounting a disk must propagate to the brokers' mount namespaces. This affects only the
         // run's own namespace.
         crate::net::run("mount", "--make-rshared /")?;
@@ -127,7 +127,7 @@ impl Cluster {
     #[cfg(feature = "suite")]
     pub(crate) fn second_group(
         &self,
-        layout: &Layout,
+        layout: &ClusterConfig,
         broker_name: &'static str,
     ) -> Result<Member> {
         let id = layout.nodes + 1;
@@ -219,14 +219,14 @@ impl Cluster {
     }
 }
 
-fn program(layout: &Layout, name: &str) -> Result<PathBuf> {
+fn program(layout: &ClusterConfig, name: &str) -> Result<PathBuf> {
     let path = layout.programs.join(name);
     ensure!(path.exists(), "{} does not exist; pass its directory with --bin", path.display());
     Ok(path)
 }
 
 fn nameserver(
-    layout: &Layout,
+    layout: &ClusterConfig,
     switch: Switch,
     machine: u8,
     nth: u8,
@@ -249,7 +249,7 @@ fn peers(switch: Switch, ids: RangeInclusive<u8>) -> String {
     arguments::peers(ids.map(|id| (id.into(), (switch.address(id), RAFT_PORT).into())))
 }
 
-fn broker(layout: &Layout, switch: Switch, id: u8, config: &BrokerConfig) -> Result<Member> {
+fn broker(layout: &ClusterConfig, switch: Switch, id: u8, config: &BrokerConfig) -> Result<Member> {
     let client = SocketAddr::from((switch.address(id), CLIENT_PORT));
     let name = format!("n{id}");
     let disk = match layout.own_disks {

@@ -11,7 +11,7 @@ use std::io::{self, Write};
 use serde_json::Value;
 
 use super::appends::{appended, appends};
-use crate::history::{Answer, Body, Call, Event, Key, Process, Record};
+use crate::history::{Body, Call, Event, Key, Process, Record, Response};
 
 /// Fields whose values are written as keywords.
 const KEYWORDS: [&str; 2] = ["type", "f"];
@@ -78,7 +78,7 @@ fn seeks(process: u64, call: &Call, body: &Body, readers: &mut BTreeMap<(u64, Ke
             let Some(from) = *from else { return false };
             readers.insert((process, *key), from).is_some_and(|at| at != from)
         }
-        Body::Ok(Answer::Poll { entries, .. }) => {
+        Body::Ok(Response::Poll { entries, .. }) => {
             if let Some(last) = entries.last() {
                 readers.insert((process, *key), last.offset + 1);
             }
@@ -107,7 +107,7 @@ fn translate(call: &Call, body: &Body, append: Option<&'static str>) -> Option<T
                 kind = append;
             }
             let offsets: &[u64] = match answer {
-                Some(Answer::Send { offsets }) => offsets,
+                Some(Response::Send { offsets }) => offsets,
                 _ => &[],
             };
             let mut value = String::new();
@@ -120,7 +120,7 @@ fn translate(call: &Call, body: &Body, append: Option<&'static str>) -> Option<T
             }
             ("send", format!("[{value}]"))
         }
-        (Call::Poll { key, .. }, Some(Answer::Poll { entries, .. })) if !entries.is_empty() => {
+        (Call::Poll { key, .. }, Some(Response::Poll { entries, .. })) if !entries.is_empty() => {
             let entries: Vec<String> =
                 entries.iter().map(|e| format!("[{} {}]", e.offset, e.id.0)).collect();
             ("poll", format!("[[:poll {{{key} [{}]}}]]", entries.join(" ")))
@@ -129,19 +129,19 @@ fn translate(call: &Call, body: &Body, append: Option<&'static str>) -> Option<T
         (Call::Poll { .. }, None) => ("poll", "[[:poll]]".into()),
         (Call::Write { register, value }, _) => ("write", tuple(register, value)),
         (Call::Cas { register, expected, value }, answer) => {
-            if answer == Some(&Answer::Cas { done: false }) {
+            if answer == Some(&Response::Cas { done: false }) {
                 kind = "fail";
             }
             ("cas", tuple(register, format!("[{expected} {value}]")))
         }
-        (Call::Read { register }, Some(Answer::Read { value: Some(value) })) => {
+        (Call::Read { register }, Some(Response::Read { value: Some(value) })) => {
             ("read", tuple(register, value))
         }
         (Call::Read { register }, _) => ("read", tuple(register, "nil")),
         (Call::Commit { group, key, offset }, _) => {
             ("write", tuple(&format!("{group}/{key}"), offset))
         }
-        (Call::Query { group, key }, Some(Answer::Query { offset: Some(offset) })) => {
+        (Call::Query { group, key }, Some(Response::Query { offset: Some(offset) })) => {
             ("read", tuple(&format!("{group}/{key}"), offset))
         }
         (Call::Query { group, key }, _) => ("read", tuple(&format!("{group}/{key}"), "nil")),

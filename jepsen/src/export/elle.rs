@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use serde_json::{Value, json};
 
 use super::appends::{appended, appends};
-use crate::history::{Answer, Call, Key, Op, Outcome, Record};
+use crate::history::{Call, Key, Op, Outcome, Record, Response};
 
 /// A read is exported only if the list grew by more than `1 / GROWTH` since the reader's previous
 /// exported read, or if it is the reader's last. Each read holds the whole list, so the output
@@ -57,7 +57,7 @@ pub fn elle(record: &Record, mut to: impl Write) -> io::Result<Exported> {
             exported.appends += 1;
             pair(op, kind, &value, &value, &mut lines);
         }
-        let (Call::Poll { key, from, .. }, Outcome::Ok(Answer::Poll { entries, .. })) =
+        let (Call::Poll { key, from, .. }, Outcome::Ok(Response::Poll { entries, .. })) =
             (&op.call, &op.outcome)
         else {
             continue;
@@ -98,7 +98,7 @@ pub fn elle(record: &Record, mut to: impl Write) -> io::Result<Exported> {
 fn ends(record: &Record) -> BTreeMap<Key, u64> {
     let mut ends = BTreeMap::new();
     for op in &record.ops {
-        if let (Call::Poll { key, .. }, Some(Answer::Poll { entries, .. })) =
+        if let (Call::Poll { key, .. }, Some(Response::Poll { entries, .. })) =
             (&op.call, op.answer())
             && let Some(last) = entries.last()
         {

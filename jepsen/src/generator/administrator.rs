@@ -3,7 +3,7 @@
 use rand::RngExt;
 use rand::rngs::StdRng;
 
-use super::{Client, MS};
+use super::{Generator, MS};
 use crate::history::Call;
 
 /// How long a register is used before the next one.
@@ -31,7 +31,7 @@ impl Administrator {
     }
 }
 
-impl Client for Administrator {
+impl Generator for Administrator {
     fn call(&mut self, now: u64, draining: bool, random: &mut StdRng) -> Option<Call> {
         let number = now / REGISTER_LIFETIME;
         let kind = KINDS[usize::try_from(number % 3).expect("below three")];

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
-use super::{Client, Keys};
-use crate::history::{Answer, Call, Key, Outcome};
+use super::{Generator, Keys};
+use crate::history::{Call, Key, Outcome, Response};
 
 /// Commits increasing offsets, each once, and queries them.
 ///
@@ -33,7 +33,7 @@ impl Committer {
     }
 }
 
-impl Client for Committer {
+impl Generator for Committer {
     fn call(&mut self, _: u64, draining: bool, random: &mut StdRng) -> Option<Call> {
         let nth = random.random_range(0..self.keys.count);
         let (group, key) = (self.group.clone(), self.keys.nth(nth));
@@ -50,7 +50,7 @@ impl Client for Committer {
     }
 
     fn told(&mut self, call: &Call, outcome: &Outcome) {
-        if let (Call::MaxOffset { key }, Outcome::Ok(Answer::MaxOffset { offset })) =
+        if let (Call::MaxOffset { key }, Outcome::Ok(Response::MaxOffset { offset })) =
             (call, outcome)
         {
             self.ends.insert(*key, *offset);

@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
-use super::{Client, Keys};
-use crate::history::{Answer, Call, Message, Outcome};
+use super::{Generator, Keys};
+use crate::history::{Call, Message, Outcome, Response};
 
 /// The shortest long-poll timeout that official clients use, in ms.
 const LONG_POLL_MS: u64 = 5_000;
@@ -60,7 +60,7 @@ fn is_poison(id: Message) -> bool {
     id.count() % 97 == 41
 }
 
-impl Client for Consumer {
+impl Generator for Consumer {
     fn call(&mut self, now: u64, draining: bool, random: &mut StdRng) -> Option<Call> {
         let group = self.group.clone();
         if let Some((call, is_indeterminate)) = self.last.take()
@@ -97,7 +97,7 @@ impl Client for Consumer {
 
     fn told(&mut self, call: &Call, outcome: &Outcome) {
         match (call, outcome) {
-            (_, Outcome::Ok(Answer::Receive { deliveries, .. })) => {
+            (_, Outcome::Ok(Response::Receive { deliveries, .. })) => {
                 let poison = |id| self.poisoned && is_poison(id);
                 self.held.extend(deliveries.iter().map(|d| (d.id, d.handle, poison(d.id))));
                 let is_repeatable = self.names_attempts && !deliveries.is_empty();

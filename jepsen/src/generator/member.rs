@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
-use super::Client;
-use super::presence::{Presence, Turn};
-use crate::history::{Answer, Call, Key, Outcome};
+use super::Generator;
+use super::presence::{Action, Presence};
+use crate::history::{Call, Key, Outcome, Response};
 
 /// A member's position in an assigned queue.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -48,35 +48,35 @@ impl Member {
     }
 }
 
-impl Client for Member {
+impl Generator for Member {
     fn call(&mut self, now: u64, _: bool, random: &mut StdRng) -> Option<Call> {
         match self.presence.turn(now, random) {
-            Turn::Rests => None,
-            Turn::Changes(call) => {
+            Action::Idle => None,
+            Action::Change(call) => {
                 self.share.clear();
                 Some(call)
             }
-            Turn::Works if random.random_bool(0.2) => {
+            Action::Consume if random.random_bool(0.2) => {
                 let Presence { group, member, .. } = &self.presence;
                 Some(Call::Assignment { group: group.clone(), member: member.clone() })
             }
-            Turn::Works => self.read(random),
+            Action::Consume => self.read(random),
         }
     }
 
     fn told(&mut self, call: &Call, outcome: &Outcome) {
         let Outcome::Ok(answer) = outcome else { return };
         match (call, answer) {
-            (_, Answer::Assignment { keys }) => {
+            (_, Response::Assignment { keys }) => {
                 self.share.retain(|key, _| keys.contains(key));
                 for key in keys {
                     self.share.entry(*key).or_default();
                 }
             }
-            (Call::Resume { key, .. }, Answer::Resume { offset }) => {
+            (Call::Resume { key, .. }, Response::Resume { offset }) => {
                 self.share.insert(*key, Position { next: Some(*offset), committed: *offset });
             }
-            (Call::Poll { key, .. }, Answer::Poll { entries, .. }) => {
+            (Call::Poll { key, .. }, Response::Poll { entries, .. }) => {
                 if let (Some(position), Some(last)) = (self.share.get_mut(key), entries.last()) {
                     position.next = Some(last.offset.saturating_add(1));
                 }

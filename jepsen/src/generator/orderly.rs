@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 
 use rand::rngs::StdRng;
 
-use super::{Client, Keys};
-use crate::history::{Answer, Call, Message, Outcome};
+use super::{Generator, Keys};
+use crate::history::{Call, Message, Outcome, Response};
 
 /// How long classic clients trust a queue lock. No other consumer may get its messages meanwhile.
 const LOCK_MS: u64 = 30_000;
@@ -29,7 +29,7 @@ impl OrderlyConsumer {
     }
 }
 
-impl Client for OrderlyConsumer {
+impl Generator for OrderlyConsumer {
     fn call(&mut self, _: u64, _: bool, _: &mut StdRng) -> Option<Call> {
         let group = self.group.clone();
         if let Some(&(id, handle)) = self.held.front() {
@@ -42,10 +42,10 @@ impl Client for OrderlyConsumer {
 
     fn told(&mut self, _: &Call, outcome: &Outcome) {
         match outcome {
-            Outcome::Ok(Answer::Receive { deliveries, .. }) => {
+            Outcome::Ok(Response::Receive { deliveries, .. }) => {
                 self.held.extend(deliveries.iter().map(|delivery| (delivery.id, delivery.handle)));
             }
-            Outcome::Ok(Answer::Ack {}) => drop(self.held.pop_front()),
+            Outcome::Ok(Response::Ack {}) => drop(self.held.pop_front()),
             _ => {}
         }
     }

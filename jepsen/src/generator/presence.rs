@@ -42,13 +42,13 @@ pub struct Presence {
 
 /// A member's next action.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Turn {
+pub enum Action {
     /// None: it is stalled or absent.
-    Rests,
+    Idle,
     /// It joins, leaves or crashes, and loses its assignment.
-    Changes(Call),
+    Change(Call),
     /// It consumes.
-    Works,
+    Consume,
 }
 
 impl Presence {
@@ -68,9 +68,9 @@ impl Presence {
     }
 
     /// Advances the lifecycle to `now`.
-    pub fn turn(&mut self, now: u64, random: &mut StdRng) -> Turn {
+    pub fn turn(&mut self, now: u64, random: &mut StdRng) -> Action {
         if now < self.still_until || !self.inside && now < self.back_at {
-            return Turn::Rests;
+            return Action::Idle;
         }
         if !self.inside {
             self.works_until = now + random.random_range(ACTIVE);
@@ -81,21 +81,21 @@ impl Presence {
             return self.changes(Change::Crash);
         }
         if self.stays || self.settles_at <= now || now < self.works_until {
-            return Turn::Works;
+            return Action::Consume;
         }
         if random.random_bool(STALL_SHARE) {
             self.still_until = self.settles_at.min(now + random.random_range(STALL));
             self.works_until = self.still_until + random.random_range(ACTIVE);
-            return Turn::Rests;
+            return Action::Idle;
         }
         self.back_at = self.settles_at.min(now + random.random_range(AWAY));
         self.changes(Change::Leave)
     }
 
-    fn changes(&mut self, change: Change) -> Turn {
+    fn changes(&mut self, change: Change) -> Action {
         self.inside = change == Change::Join;
         let (group, member) = (self.group.clone(), self.member.clone());
-        Turn::Changes(Call::Member { group, member, change })
+        Action::Change(Call::Member { group, member, change })
     }
 }
 
@@ -112,8 +112,8 @@ mod tests {
         let (mut changes, mut rests) = (Vec::new(), 0);
         for now in (0..90_000 * MS).step_by(100 * usize::try_from(MS).expect("small")) {
             match member.turn(now, &mut random) {
-                Turn::Changes(Call::Member { change, .. }) => changes.push((now, change)),
-                Turn::Rests if member.inside => rests += 1,
+                Action::Change(Call::Member { change, .. }) => changes.push((now, change)),
+                Action::Idle if member.inside => rests += 1,
                 _ => {}
             }
         }
@@ -129,9 +129,9 @@ mod tests {
         let mut random = StdRng::seed_from_u64(1);
         let mut member =
             Presence { crashes_at: Some(5), ..Presence::new("billing", "member-1", u64::MAX) };
-        assert!(matches!(member.turn(0, &mut random), Turn::Changes(_)));
+        assert!(matches!(member.turn(0, &mut random), Action::Change(_)));
         let crash = member.turn(6, &mut random);
-        assert!(matches!(crash, Turn::Changes(Call::Member { change: Change::Crash, .. })));
-        assert_eq!(member.turn(u64::MAX - 1, &mut random), Turn::Rests);
+        assert!(matches!(crash, Action::Change(Call::Member { change: Change::Crash, .. })));
+        assert_eq!(member.turn(u64::MAX - 1, &mut random), Action::Idle);
     }
 }

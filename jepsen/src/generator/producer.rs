@@ -3,7 +3,7 @@
 use rand::RngExt;
 use rand::rngs::StdRng;
 
-use super::{Client, Keys, MS};
+use super::{Generator, Keys, MS};
 use crate::history::{Call, Message, Outcome};
 
 /// The shortest and the longest delay, in ms.
@@ -75,7 +75,7 @@ impl Producer {
     }
 }
 
-impl Client for Producer {
+impl Generator for Producer {
     fn call(&mut self, now: u64, draining: bool, random: &mut StdRng) -> Option<Call> {
         if let Some((_, to)) = self.grows.filter(|(at, _)| *at < now) {
             return Some(Call::Extend { key: self.keys.from, from: self.keys.count, to });

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
-use super::{Client, Keys};
-use crate::history::{Answer, Call, Key, Message, Outcome};
+use super::{Generator, Keys};
+use crate::history::{Call, Key, Message, Outcome, Response};
 
 const MAX_LOOKUPS: usize = 64;
 
@@ -26,7 +26,7 @@ impl Reader {
     }
 }
 
-impl Client for Reader {
+impl Generator for Reader {
     fn call(&mut self, _: u64, draining: bool, random: &mut StdRng) -> Option<Call> {
         let key = self.keys.nth(random.random_range(0..self.keys.count));
         let next = self.next.get(&key).copied().unwrap_or(0);
@@ -49,7 +49,8 @@ impl Client for Reader {
     }
 
     fn told(&mut self, call: &Call, outcome: &Outcome) {
-        if let (Call::Poll { key, .. }, Outcome::Ok(Answer::Poll { entries, .. })) = (call, outcome)
+        if let (Call::Poll { key, .. }, Outcome::Ok(Response::Poll { entries, .. })) =
+            (call, outcome)
             && let Some(last) = entries.last()
         {
             // After a seek it resumes at its furthest offset, since stale reads occur at the end.

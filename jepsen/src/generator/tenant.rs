@@ -5,7 +5,7 @@ use std::ops::Range;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
-use super::{Client, MS};
+use super::{Generator, MS};
 use crate::history::{Call, Outcome, Revocation};
 
 /// How long a permission stays granted, and how long revoked: well beyond the 5 s that a revocation
@@ -36,7 +36,7 @@ impl Tenant {
     }
 }
 
-impl Client for Tenant {
+impl Generator for Tenant {
     fn call(&mut self, now: u64, draining: bool, random: &mut StdRng) -> Option<Call> {
         let user = format!("tenant-{}-{}", self.number, self.generation);
         let lasts = if self.granted { GRANTED } else { REVOKED };

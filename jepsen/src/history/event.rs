@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::history::{Answer, Call, Fault, Observation};
+use crate::history::{Call, Fault, Observation, Response};
 
 /// The source of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,7 +42,7 @@ pub enum Body {
         node: Option<String>,
     },
     /// The operation happened; recorded after the last byte of the response.
-    Ok(Answer),
+    Ok(Response),
     /// The operation did not happen and never will.
     Fail {
         name: String,

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::history::{Answer, Body, Call, Event, Failure, Fault, Observation, Process};
+use crate::history::{Body, Call, Event, Failure, Fault, Observation, Process, Response};
 
 /// The outcome of an operation, as known to its client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
-    Ok(Answer),
+    Ok(Response),
     /// The operation did not happen and never will.
     Failed(Failure),
     /// Indeterminate: the operation may have happened, or may yet.
@@ -46,7 +46,7 @@ impl Op {
 
     /// The response of a successful operation.
     #[must_use]
-    pub fn answer(&self) -> Option<&Answer> {
+    pub fn answer(&self) -> Option<&Response> {
         match &self.outcome {
             Outcome::Ok(answer) => Some(answer),
             Outcome::Failed(_) | Outcome::Unknown(_) => None,
@@ -65,7 +65,7 @@ impl Op {
 
 /// A fault or observation, with the index and time of its event.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Seen<T> {
+pub struct Timestamped<T> {
     pub index: u64,
     pub time: u64,
     pub what: T,
@@ -76,8 +76,8 @@ pub struct Seen<T> {
 pub struct Record {
     /// In invocation order.
     pub ops: Vec<Op>,
-    pub faults: Vec<Seen<Fault>>,
-    pub observations: Vec<Seen<Observation>>,
+    pub faults: Vec<Timestamped<Fault>>,
+    pub observations: Vec<Timestamped<Observation>>,
     /// The time of the last event.
     pub end: u64,
 }
@@ -152,10 +152,14 @@ impl Record {
                     op.outcome = outcome;
                 }
                 (Process::Nemesis | Process::Observer, Body::Fault(what)) => {
-                    record.faults.push(Seen { index: event.index, time: event.time, what });
+                    record.faults.push(Timestamped { index: event.index, time: event.time, what });
                 }
                 (Process::Nemesis | Process::Observer, Body::Observed(what)) => {
-                    record.observations.push(Seen { index: event.index, time: event.time, what });
+                    record.observations.push(Timestamped {
+                        index: event.index,
+                        time: event.time,
+                        what,
+                    });
                 }
                 (Process::Nemesis | Process::Observer, _) => {
                     return unpaired("only clients have operations");

@@ -121,7 +121,7 @@ impl Default for Limits {
 /// The minimum coverage of a conclusive run.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Wants {
+pub struct MinCoverage {
     /// Successful operations of each of these kinds.
     pub ok: BTreeMap<String, u64>,
     /// Installed faults of each of these classes.
@@ -167,7 +167,7 @@ pub struct Plan {
     #[serde(default)]
     pub limits: Limits,
     #[serde(default)]
-    pub wants: Wants,
+    pub wants: MinCoverage,
 }
 
 impl Plan {

@@ -6,10 +6,10 @@ use std::fs;
 
 use anyhow::Result;
 
-use super::{Class, ClockFiles, Indices, Proofs, Tools};
+use super::{Class, ClockFiles, EffectCounters, Indices, Tools};
 use crate::db::{Member, Memory};
 
-impl Proofs {
+impl EffectCounters {
     /// Adds to the effect counter of a class.
     pub(super) fn add(&self, class: Class, count: u64) {
         if let Some(name) = class.proof() {

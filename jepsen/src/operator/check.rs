@@ -11,8 +11,8 @@ use std::fmt;
 use serde::Serialize;
 
 use super::history::{Action, Event, Line, Mode, Outcome, Protocol};
+use crate::checker::Validity;
 use crate::history::Message;
-use crate::judge::Validity;
 
 /// The minimum number of acknowledged sends per protocol for a conclusive run.
 const MIN_SENDS: usize = 50;

@@ -21,7 +21,7 @@ use super::options::{Nemesis, Options};
 use super::producer::Producer;
 use super::queues::{self, ARCHIVE, ORDERS, PAYMENTS, SECOND, TOPICS};
 use super::stage::{Stage, Stages};
-use crate::db::{Cluster, Layout};
+use crate::db::{Cluster, ClusterConfig};
 use crate::net::Switch;
 use crate::run::{programs, scratch};
 
@@ -60,7 +60,7 @@ const CONSUMERS: [(&str, &str, Mode, Presence); 9] = [
 
 /// Runs in the current namespaces, and writes the history, the logs and the verdict into `dir`.
 pub(crate) async fn run(options: &Options, id: &str, seed: u64, dir: &Path) -> Result<Verdict> {
-    let layout = Layout {
+    let layout = ClusterConfig {
         nodes: REPLICAS,
         nameservers: 1,
         programs: programs(options.bin.as_deref())?,

@@ -1,14 +1,14 @@
 //! One card per anomaly, with its history excerpt.
 
-use crate::judge::{Case, Judgement, Slice};
+use crate::checker::{CheckContext, Results, Slice};
 
 use super::chart::put;
 use super::html::escape;
 use super::order::order;
 
-pub(super) fn cards(case: &Case<'_>, slices: &[Slice], judgement: &Judgement) -> String {
+pub(super) fn cards(ctx: &CheckContext<'_>, slices: &[Slice], results: &Results) -> String {
     let mut html = String::new();
-    for (kind, count) in judgement.kinds() {
+    for (kind, count) in results.kinds() {
         let of_kind: Vec<&Slice> = slices.iter().filter(|s| s.anomaly.kind == kind).collect();
         put(
             &mut html,
@@ -22,14 +22,14 @@ pub(super) fn cards(case: &Case<'_>, slices: &[Slice], judgement: &Judgement) ->
             if !slice.lines.is_empty() {
                 lines(slice, &mut html);
             }
-            html += &order(case, &slice.anomaly);
+            html += &order(ctx, &slice.anomaly);
         }
         put(
             &mut html,
-            format_args!("<p>reproduce: <code>{}</code></p></div>\n", escape(&case.plan.command)),
+            format_args!("<p>reproduce: <code>{}</code></p></div>\n", escape(&ctx.plan.command)),
         );
     }
-    for (name, doubt) in judgement.doubts() {
+    for (name, doubt) in results.doubts() {
         put(
             &mut html,
             format_args!(

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use crate::judge::{Band, Case, MS};
+use crate::checker::{CheckContext, FaultInterval, MS};
 
 use super::html::escape;
 
@@ -28,15 +28,15 @@ pub(super) enum Scale {
 /// The time axis and fault lanes that all charts share.
 pub(super) struct Canvas {
     end: u64,
-    bands: Vec<(Band, usize)>,
+    bands: Vec<(FaultInterval, usize)>,
     lanes: Vec<String>,
 }
 
 impl Canvas {
-    pub(super) fn new(case: &Case<'_>) -> Self {
+    pub(super) fn new(ctx: &CheckContext<'_>) -> Self {
         let mut lanes: Vec<String> = Vec::new();
         let mut bands = Vec::new();
-        for band in &case.timeline.bands {
+        for band in &ctx.timeline.bands {
             let known = lanes.iter().position(|lane| *lane == band.class);
             let lane = known.unwrap_or_else(|| {
                 if lanes.len() < LANES {
@@ -46,7 +46,7 @@ impl Canvas {
             });
             bands.push((band.clone(), lane));
         }
-        Self { end: case.record.end.max(MS), bands, lanes }
+        Self { end: ctx.record.end.max(MS), bands, lanes }
     }
 
     /// The length of the time axis, in ns.

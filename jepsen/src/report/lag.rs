@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::{Answer, Call, Message};
-use crate::judge::{Case, Fate};
+use crate::checker::{CheckContext, SendOutcome};
+use crate::history::{Call, Message, Response};
 
 use super::chart::{Canvas, linear, put};
 use super::html::escape;
@@ -17,8 +17,8 @@ const POINTS: usize = 400;
 /// The lag after each change: times in ns, with message counts.
 type Steps = Vec<(u64, i64)>;
 
-pub(super) fn lag(case: &Case<'_>, canvas: &Canvas) -> String {
-    let lines: Vec<(&str, Steps)> = unseen(case).into_iter().take(GROUPS).collect();
+pub(super) fn lag(ctx: &CheckContext<'_>, canvas: &Canvas) -> String {
+    let lines: Vec<(&str, Steps)> = unseen(ctx).into_iter().take(GROUPS).collect();
     let most = lines.iter().flat_map(|(_, points)| points).map(|(_, n)| *n).max().unwrap_or(1);
     let (scale, ticks) = linear(canvas, most as f64, HEIGHT);
     let (mut body, mut legend) = (String::new(), String::new());
@@ -41,10 +41,10 @@ pub(super) fn lag(case: &Case<'_>, canvas: &Canvas) -> String {
 }
 
 /// Per group, how many acknowledged messages it has not received, after each change.
-fn unseen<'a>(case: &Case<'a>) -> BTreeMap<&'a str, Steps> {
+fn unseen<'a>(ctx: &CheckContext<'a>) -> BTreeMap<&'a str, Steps> {
     let mut first: BTreeMap<&str, BTreeMap<Message, u64>> = BTreeMap::new();
-    for op in &case.record.ops {
-        if let (Call::Receive { group, .. }, Some(Answer::Receive { deliveries, .. })) =
+    for op in &ctx.record.ops {
+        if let (Call::Receive { group, .. }, Some(Response::Receive { deliveries, .. })) =
             (&op.call, op.answer())
         {
             let seen = first.entry(group).or_default();
@@ -55,9 +55,9 @@ fn unseen<'a>(case: &Case<'a>) -> BTreeMap<&'a str, Steps> {
         }
     }
     let lines = first.into_iter().map(|(group, seen)| {
-        let keys = case.plan.group(group).map_or(&[][..], |group| &group.keys);
-        let acked = case.sends.by_id.iter().filter(|(_, sent)| {
-            let done = sent.fate == Fate::Done && !sent.half && sent.deliver_at.is_none();
+        let keys = ctx.plan.group(group).map_or(&[][..], |group| &group.keys);
+        let acked = ctx.sends.by_id.iter().filter(|(_, sent)| {
+            let done = sent.fate == SendOutcome::Done && !sent.half && sent.deliver_at.is_none();
             done && keys.contains(&sent.key)
         });
         let mut steps = Steps::new();

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::checker::CheckContext;
 use crate::history::{Call, Op, Outcome};
-use crate::judge::Case;
 
 use super::chart::{Canvas, Scale, pixel, put};
 use super::html::escape;
@@ -36,10 +36,10 @@ fn outcome(op: &Op) -> &'static str {
 }
 
 /// A scatter plot of all operations. Coinciding dots are drawn once.
-pub(super) fn raw(case: &Case<'_>, canvas: &Canvas) -> String {
+pub(super) fn raw(ctx: &CheckContext<'_>, canvas: &Canvas) -> String {
     let mut kinds: Vec<&str> = Vec::new();
     let mut dots: BTreeMap<(&str, usize), BTreeSet<(i64, i64)>> = BTreeMap::new();
-    for op in case.record.ops.iter().filter(|op| op.ended < u64::MAX) {
+    for op in ctx.record.ops.iter().filter(|op| op.ended < u64::MAX) {
         let name = op.call.name();
         let kind = kinds.iter().position(|k| *k == name).unwrap_or_else(|| {
             kinds.push(name);
@@ -85,9 +85,9 @@ fn glyph(shape: usize) -> &'static str {
 }
 
 /// Quantiles of write latency for each time window.
-pub(super) fn quantiles(case: &Case<'_>, canvas: &Canvas) -> String {
+pub(super) fn quantiles(ctx: &CheckContext<'_>, canvas: &Canvas) -> String {
     let mut windows: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
-    for op in case.record.ops.iter().filter(|op| op.is_ok() && is_write(op)) {
+    for op in ctx.record.ops.iter().filter(|op| op.is_ok() && is_write(op)) {
         let window = u128::from(op.ended) * u128::from(WINDOWS) / u128::from(canvas.end());
         let window = u64::try_from(window).unwrap_or(WINDOWS);
         windows.entry(window).or_default().push(op.ended - op.began);

@@ -1,7 +1,7 @@
 //! The chart of leaders over time.
 
+use crate::checker::CheckContext;
 use crate::history::Observation;
-use crate::judge::Case;
 
 use super::chart::{Canvas, put};
 use super::html::escape;
@@ -10,9 +10,9 @@ const ROW: f64 = 22.0;
 /// The number of colours in the style sheet.
 const COLOURS: u64 = 6;
 
-pub(super) fn ribbon(case: &Case<'_>, canvas: &Canvas) -> String {
+pub(super) fn ribbon(ctx: &CheckContext<'_>, canvas: &Canvas) -> String {
     let mut terms: Vec<(u64, &str, u64)> = Vec::new();
-    for seen in &case.record.observations {
+    for seen in &ctx.record.observations {
         if let Observation::Leader { node, term } = &seen.what {
             let same = terms.last().is_some_and(|(_, last, of)| last == node && of == term);
             if !same {
@@ -21,14 +21,14 @@ pub(super) fn ribbon(case: &Case<'_>, canvas: &Canvas) -> String {
         }
     }
     let top = canvas.top();
-    let height = top + ROW * case.plan.nodes.len() as f64 + 28.0;
+    let height = top + ROW * ctx.plan.nodes.len() as f64 + 28.0;
     let mut ticks = Vec::new();
-    for (row, node) in case.plan.nodes.iter().enumerate() {
+    for (row, node) in ctx.plan.nodes.iter().enumerate() {
         ticks.push((top + ROW * row as f64 + ROW / 2.0, node.clone()));
     }
     let mut body = String::new();
     for (nth, (from, node, term)) in terms.iter().enumerate() {
-        let Some(row) = case.plan.nodes.iter().position(|n| n == node) else { continue };
+        let Some(row) = ctx.plan.nodes.iter().position(|n| n == node) else { continue };
         let to = terms.get(nth + 1).map_or(canvas.end(), |(next, ..)| *next);
         let (x, width) = (canvas.x(*from), (canvas.x(to) - canvas.x(*from)).max(1.0));
         let (y, colour) = (top + ROW * row as f64 + 3.0, term % COLOURS);

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::history::{Answer, Call, Key, Message};
-use crate::judge::{Case, Fate};
+use crate::checker::{CheckContext, SendOutcome};
+use crate::history::{Call, Key, Message, Response};
 
 use super::chart::{Canvas, LEFT, pixel, put};
 use super::html::escape;
@@ -22,10 +22,10 @@ const OUTCOMES: [(&str, &str); 5] = [
     ("acknowledged and never seen", "bad"),
 ];
 
-pub(super) fn lost(case: &Case<'_>, canvas: &Canvas) -> String {
-    let (seen, read) = (seen(case), read(case));
+pub(super) fn lost(ctx: &CheckContext<'_>, canvas: &Canvas) -> String {
+    let (seen, read) = (seen(ctx), read(ctx));
     let mut unread = 0;
-    let by_key = case.sends.by_key();
+    let by_key = ctx.sends.by_key();
     let rows = by_key.len().min(ROWS);
     let top = canvas.top() + 14.0;
     let height = top + ROW * rows as f64 + 30.0;
@@ -40,7 +40,7 @@ pub(super) fn lost(case: &Case<'_>, canvas: &Canvas) -> String {
                 "<text x=\"{}\" y=\"{:.1}\">{}</text>\n",
                 LEFT + 4.0,
                 y,
-                escape(&case.plan.queue(*key))
+                escape(&ctx.plan.queue(*key))
             ),
         );
         if !read.contains(key) && !sent.iter().any(|(id, _)| seen.contains(id)) {
@@ -49,11 +49,11 @@ pub(super) fn lost(case: &Case<'_>, canvas: &Canvas) -> String {
         }
         for (id, sent) in sent {
             let fate = match (sent.fate, seen.contains(id)) {
-                (Fate::Done, true) => 0,
-                (Fate::Failed, _) => 1,
-                (Fate::Unknown, true) => 2,
-                (Fate::Unknown, false) => 3,
-                (Fate::Done, false) => 4,
+                (SendOutcome::Done, true) => 0,
+                (SendOutcome::Failed, _) => 1,
+                (SendOutcome::Unknown, true) => 2,
+                (SendOutcome::Unknown, false) => 3,
+                (SendOutcome::Done, false) => 4,
             };
             counts[fate] += 1;
             dots.entry((fate, row)).or_default().insert(pixel(canvas.x(sent.began)));
@@ -83,20 +83,20 @@ pub(super) fn lost(case: &Case<'_>, canvas: &Canvas) -> String {
 }
 
 /// The queues with at least one poll or receive.
-fn read(case: &Case<'_>) -> BTreeSet<Key> {
-    let reads = case.record.ops.iter().map(|op| &op.call);
+fn read(ctx: &CheckContext<'_>) -> BTreeSet<Key> {
+    let reads = ctx.record.ops.iter().map(|op| &op.call);
     let reads = reads.filter(|call| matches!(call, Call::Poll { .. } | Call::Receive { .. }));
     reads.filter_map(Call::key).collect()
 }
 
 /// All messages that were received or read.
-fn seen(case: &Case<'_>) -> BTreeSet<Message> {
+fn seen(ctx: &CheckContext<'_>) -> BTreeSet<Message> {
     let mut seen = BTreeSet::new();
-    for answer in case.record.ops.iter().filter_map(|op| op.answer()) {
+    for answer in ctx.record.ops.iter().filter_map(|op| op.answer()) {
         match answer {
-            Answer::Poll { entries, .. } => seen.extend(entries.iter().map(|e| e.id)),
-            Answer::Receive { deliveries, .. } => seen.extend(deliveries.iter().map(|d| d.id)),
-            Answer::DeadLetters { ids } => seen.extend(ids),
+            Response::Poll { entries, .. } => seen.extend(entries.iter().map(|e| e.id)),
+            Response::Receive { deliveries, .. } => seen.extend(deliveries.iter().map(|d| d.id)),
+            Response::DeadLetters { ids } => seen.extend(ids),
             _ => {}
         }
     }

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::checker::{Anomaly, CheckContext, seen_at};
 use crate::history::{Key, Message, Op};
-use crate::judge::{Anomaly, Case, seen_at};
 
 use super::chart::put;
 use super::html::escape;
@@ -27,19 +27,19 @@ enum Rank {
 }
 
 /// The table for one anomaly; empty if it involves no offsets.
-pub(super) fn order(case: &Case<'_>, anomaly: &Anomaly) -> String {
+pub(super) fn order(ctx: &CheckContext<'_>, anomaly: &Anomaly) -> String {
     let is_own = |op: &&Op| {
         let shows = |index: u64| anomaly.events.contains(&index);
         shows(op.index) || op.completion.is_some_and(shows)
     };
-    let own: Vec<&Op> = case.record.ops.iter().filter(is_own).collect();
+    let own: Vec<&Op> = ctx.record.ops.iter().filter(is_own).collect();
     let Some((key, offset)) = focus(&own) else { return String::new() };
     let columns = offset.saturating_sub(BEFORE)..offset + FROM;
     let began = own.iter().map(|op| op.began).min().unwrap_or(0);
     let ended = own.iter().map(|op| op.began).max().unwrap_or(0);
     let mut first: BTreeMap<u64, Message> = BTreeMap::new();
     let mut rows: Vec<(Rank, &Op, BTreeMap<u64, Message>)> = Vec::new();
-    for op in &case.record.ops {
+    for op in &ctx.record.ops {
         let seen = seen_at(op).into_iter();
         let seen = seen.filter_map(|seen| Some((seen.key, seen.offset?, seen.id)));
         let here = seen.filter(|(of, at, _)| *of == key && columns.contains(at));
@@ -59,7 +59,7 @@ pub(super) fn order(case: &Case<'_>, anomaly: &Anomaly) -> String {
     rows.sort_by_key(|(rank, op, _)| (*rank, op.index));
     rows.truncate(ROWS);
     rows.sort_by_key(|(_, op, _)| op.index);
-    draw(&case.plan.queue(key), columns, &rows)
+    draw(&ctx.plan.queue(key), columns, &rows)
 }
 
 /// The queue and offset at which an anomaly's operations disagree, or else the first that the last

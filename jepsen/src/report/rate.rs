@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::checker::CheckContext;
 use crate::history::Outcome;
-use crate::judge::Case;
 
 use super::chart::{COLOURS, Canvas, linear};
 use super::html::escape;
@@ -14,8 +14,8 @@ const SECOND: u64 = 1_000_000_000;
 /// Completions in each second.
 type Bins = BTreeMap<u64, u64>;
 
-pub(super) fn by_outcome(case: &Case<'_>, canvas: &Canvas) -> String {
-    let bins = bins(case, |outcome, _| {
+pub(super) fn by_outcome(ctx: &CheckContext<'_>, canvas: &Canvas) -> String {
+    let bins = bins(ctx, |outcome, _| {
         Some(match outcome {
             Outcome::Ok(_) => "ok",
             Outcome::Failed(_) => "fail",
@@ -28,9 +28,9 @@ pub(super) fn by_outcome(case: &Case<'_>, canvas: &Canvas) -> String {
 }
 
 /// Successful operations of the most frequent types, one for each colour.
-pub(super) fn by_kind(case: &Case<'_>, canvas: &Canvas) -> String {
+pub(super) fn by_kind(ctx: &CheckContext<'_>, canvas: &Canvas) -> String {
     const NAMES: [&str; COLOURS] = ["c0", "c1", "c2", "c3", "c4", "c5"];
-    let bins = bins(case, |outcome, kind| matches!(outcome, Outcome::Ok(_)).then_some(kind));
+    let bins = bins(ctx, |outcome, kind| matches!(outcome, Outcome::Ok(_)).then_some(kind));
     let mut kinds: Vec<(&str, Bins)> = bins.into_iter().collect();
     kinds.sort_by_key(|(_, bins)| std::cmp::Reverse(bins.values().sum::<u64>()));
     let lines = NAMES.into_iter().zip(kinds);
@@ -39,11 +39,11 @@ pub(super) fn by_kind(case: &Case<'_>, canvas: &Canvas) -> String {
 }
 
 fn bins<'a>(
-    case: &'a Case<'_>,
+    ctx: &'a CheckContext<'_>,
     group: impl Fn(&Outcome, &'static str) -> Option<&'a str>,
 ) -> BTreeMap<&'a str, Bins> {
     let mut all: BTreeMap<&str, Bins> = BTreeMap::new();
-    for op in case.record.ops.iter().filter(|op| op.ended < u64::MAX) {
+    for op in ctx.record.ops.iter().filter(|op| op.ended < u64::MAX) {
         if let Some(name) = group(&op.outcome, op.call.name()) {
             *all.entry(name).or_default().entry(op.ended / SECOND).or_default() += 1;
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::judge::{Case, Judgement, Recovery};
+use crate::checker::{CheckContext, Recovery, Results};
 
 use super::chart::put;
 use super::html::escape;
@@ -11,12 +11,12 @@ use super::html::escape;
 const LISTED: usize = 200;
 
 /// The longest time without a successful send, per fault and per class of faults.
-pub(super) fn recoveries(judgement: &Judgement) -> String {
-    if judgement.recoveries.is_empty() {
+pub(super) fn recoveries(results: &Results) -> String {
+    if results.recoveries.is_empty() {
         return String::new();
     }
     let mut classes: BTreeMap<(&str, bool), Vec<&Recovery>> = BTreeMap::new();
-    for recovery in &judgement.recoveries {
+    for recovery in &results.recoveries {
         classes.entry((&recovery.class, recovery.leader)).or_default().push(recovery);
     }
     let mut html = String::from(
@@ -51,7 +51,7 @@ pub(super) fn recoveries(judgement: &Judgement) -> String {
              <th>targets</th><th class=\"number\">gap</th>\
              <th class=\"number\">sends during fault</th>\
              <th class=\"number\">p99, in % of fault-free</th></tr>\n";
-    for recovery in judgement.recoveries.iter().take(LISTED) {
+    for recovery in results.recoveries.iter().take(LISTED) {
         put(
             &mut html,
             format_args!(
@@ -75,12 +75,12 @@ fn optional(value: Option<u64>) -> String {
 }
 
 /// Each checker's result and statistics.
-pub(super) fn findings(judgement: &Judgement) -> String {
+pub(super) fn findings(results: &Results) -> String {
     let mut html = String::from(
         "<section><h2>Checkers</h2><table><tr><th>verdict</th><th>checker</th>\
          <th>statistics</th></tr>\n",
     );
-    for (name, finding) in judgement.findings() {
+    for (name, finding) in results.findings() {
         let valid = finding.validity();
         let counts: Vec<String> =
             finding.counts.iter().map(|(what, count)| format!("{what}: {count}")).collect();
@@ -97,11 +97,11 @@ pub(super) fn findings(judgement: &Judgement) -> String {
 }
 
 /// The faults that the nemesis skipped.
-pub(super) fn faults(case: &Case<'_>) -> String {
-    if case.timeline.skipped.is_empty() {
+pub(super) fn faults(ctx: &CheckContext<'_>) -> String {
+    if ctx.timeline.skipped.is_empty() {
         return String::new();
     }
-    let skipped: Vec<String> = case
+    let skipped: Vec<String> = ctx
         .timeline
         .skipped
         .iter()

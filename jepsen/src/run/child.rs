@@ -8,25 +8,25 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 
 use super::store::{LATEST, unlink_latest};
+use crate::checker::Results;
 use crate::exit::HARNESS;
-use crate::judge::Judgement;
 
 /// The result of a run in a child process.
 #[derive(Debug)]
-pub struct Ended {
+pub struct ChildRun {
     /// The process's exit code.
     pub code: u8,
     pub took: Duration,
     /// `None` if the run ended before it was checked.
-    pub judgement: Option<Judgement>,
+    pub judgement: Option<Results>,
 }
 
 /// Executes `jepsen run` with these options. Results go below `store`, and its output to `log`.
-pub fn run_apart(
+pub fn run_in_child(
     options: impl IntoIterator<Item = String>,
     store: &Path,
     log: &File,
-) -> Result<Ended> {
+) -> Result<ChildRun> {
     // An earlier run's results must not be mistaken for this one's.
     unlink_latest(store)?;
     let began = Instant::now();
@@ -44,12 +44,12 @@ pub fn run_apart(
         .status()
         .context("failed to start jepsen run")?;
     let code = status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(HARNESS);
-    Ok(Ended { code, took: began.elapsed(), judgement: judged(store) })
+    Ok(ChildRun { code, took: began.elapsed(), judgement: latest_results(store) })
 }
 
 /// The results of the latest run below `store`, if it was checked.
 #[must_use]
-pub fn judged(store: &Path) -> Option<Judgement> {
+pub fn latest_results(store: &Path) -> Option<Results> {
     let results = fs::read_to_string(store.join(LATEST).join("results.json")).ok()?;
     serde_json::from_str(&results).ok()
 }

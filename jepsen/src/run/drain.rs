@@ -8,14 +8,14 @@ use proto::admin;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use super::monitor::Monitor;
 use super::progress::Progress;
 use super::recorder::Recorder;
-use super::watch::Watch;
 use super::worker::perform;
 use super::workloads::INVISIBLE_MS;
-use crate::client::{Known, Wire};
+use crate::client::{SharedState, Wire};
 use crate::db::{Cluster, Member};
-use crate::history::{Answer, Call, Group, Key, Message, Observation, Outcome, Process};
+use crate::history::{Call, Group, Key, Message, Observation, Outcome, Process, Response};
 use crate::nemesis::transfer_to;
 
 /// If messages may still enter the queues, a group is drained after no delivery for the longest
@@ -31,8 +31,8 @@ pub(super) struct FinalPhase {
     pub cluster: Arc<Cluster>,
     pub recorder: Arc<Recorder>,
     pub progress: Arc<Progress>,
-    pub watch: Arc<Watch>,
-    pub known: Arc<Known>,
+    pub watch: Arc<Monitor>,
+    pub known: Arc<SharedState>,
     /// The first unused process number, and the stride between a client's process numbers.
     pub process: u64,
     pub processes: u64,
@@ -47,7 +47,7 @@ impl FinalPhase {
     }
 
     /// Retries an operation until it succeeds, at the node `at` or at each access point in turn.
-    async fn retry(&self, nth: u64, at: Option<usize>, mut call: Call) -> Option<Answer> {
+    async fn retry(&self, nth: u64, at: Option<usize>, mut call: Call) -> Option<Response> {
         let mut wire = Wire::new(&self.known, self.cluster.points(&format!("end-{nth}")), 0);
         wire.catch_up();
         if let Some(at) = at {
@@ -91,7 +91,7 @@ impl FinalPhase {
         let mut ends: Vec<(Key, u64)> = Vec::new();
         for key in queues.iter().copied() {
             let call = Call::Send { key, ids: vec![], message_group: None, deliver_at: None };
-            if let Some(Answer::Send { offsets }) = self.retry(key.into(), None, call).await {
+            if let Some(Response::Send { offsets }) = self.retry(key.into(), None, call).await {
                 ends.extend(offsets.first().map(|offset| (key, *offset)));
             }
         }
@@ -130,14 +130,14 @@ impl FinalPhase {
         let nth = 1_000 + u64::from(key) * 100 + index as u64;
         let mut next = match self.expires {
             true => match self.retry(nth, Some(index), Call::MinOffset { key }).await {
-                Some(Answer::MinOffset { offset }) => offset,
+                Some(Response::MinOffset { offset }) => offset,
                 _ => return false,
             },
             false => 0,
         };
         while next <= end {
             let call = Call::Poll { key, from: Some(next), group: None };
-            let Some(Answer::Poll { entries, .. }) = self.retry(nth, Some(index), call).await
+            let Some(Response::Poll { entries, .. }) = self.retry(nth, Some(index), call).await
             else {
                 return false;
             };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
-use crate::history::{Answer, Call, Key, Outcome};
+use crate::history::{Call, Key, Outcome, Response};
 
 /// Counts writes in flight, and tracks each group's latest deliveries.
 #[derive(Debug, Default)]
@@ -41,9 +41,10 @@ impl Progress {
         let mut state = self.state();
         state.writes_in_flight -= u64::from(adds_messages(call));
         match (call, outcome) {
-            (Call::Receive { group, key, .. }, Outcome::Ok(Answer::Receive { deliveries, .. }))
-                if deliveries.is_empty() =>
-            {
+            (
+                Call::Receive { group, key, .. },
+                Outcome::Ok(Response::Receive { deliveries, .. }),
+            ) if deliveries.is_empty() => {
                 let last_empty = state.last_empty.entry((group.clone(), *key)).or_default();
                 *last_empty = (*last_empty).max(began);
             }

@@ -20,14 +20,14 @@ use super::progress::Progress;
 use super::transaction_checks::{CONCURRENT_CHECKS, respond_to_checks};
 use super::worker::{Stage, Worker};
 use super::workloads::{INVISIBLE_MS, Pace, RunParams, WorkloadSpec, crowds};
-use super::{Options, Protocol, Recorder, Watch, programs, scratch, setup, store};
-use crate::client::{Known, Remoting, RemotingState, Wire, listen};
-use crate::db::{Cluster, Layout, Memory};
+use super::{Monitor, Options, Protocol, Recorder, programs, scratch, setup, store};
+use crate::client::{Remoting, RemotingState, SharedState, Wire, listen};
+use crate::db::{Cluster, ClusterConfig, Memory};
 use crate::generator::DUE_WITHIN;
-use crate::history::{Call, Key, Limits, Observation, Plan, Wants, Workload};
+use crate::history::{Call, Key, Limits, MinCoverage, Observation, Plan, Workload};
 use crate::nemesis::{
-    self, Asks, Class, ClockFiles, Holds, Need, Proofs, RETENTION, Scenario, Schedule, Step,
-    Target, Tools,
+    self, ActiveDelays, Class, ClockFiles, EffectCounters, Need, RETENTION, Scenario,
+    ScenarioQueries, Schedule, Step, Target, Tools,
 };
 use crate::net::{Rules, Switch};
 
@@ -109,7 +109,7 @@ impl Session<'_> {
             self.plan(&workloads, &classes, &spec, &cluster, (params.wall_start_ms, wants))?;
         write(&self.dir.join("test.json"), &serde_json::to_string_pretty(&plan)?)?;
 
-        let watch = Watch::new(Arc::clone(&cluster), Arc::clone(&recorder));
+        let watch = Monitor::new(Arc::clone(&cluster), Arc::clone(&recorder));
         let bin = self.options.bin.as_deref();
         let tools = Tools {
             cluster: Arc::clone(&cluster),
@@ -118,17 +118,17 @@ impl Session<'_> {
             watch: Arc::clone(&watch),
             clocks,
             memory,
-            holds: Holds::default(),
+            holds: ActiveDelays::default(),
             upgrade: self.options.prev_bin.is_some().then(|| programs(bin)).transpose()?,
             seed: self.seed,
             beyond_model: self.options.beyond_model,
-            asks: Asks {
-                known: Known::new(&plan),
+            asks: ScenarioQueries {
+                known: SharedState::new(&plan),
                 process: AtomicU64::new(spec.clients.len() as u64 + SCENARIO_PROCESSES),
             },
             changes: AtomicU64::new(0),
             commands: workloads.iter().flat_map(|one| nemesis::commands(*one)).copied().collect(),
-            proofs: Proofs::default(),
+            proofs: EffectCounters::default(),
         };
         let tools = Arc::new(tools);
         let watching = tokio::spawn(Arc::clone(&watch).look());
@@ -205,7 +205,7 @@ impl Session<'_> {
             Some(bin) => bin.clone(),
             None => programs(self.options.bin.as_deref())?,
         };
-        let layout = Layout {
+        let layout = ClusterConfig {
             nodes: self.options.nodes,
             nameservers: NAMESERVERS,
             programs,
@@ -277,7 +277,7 @@ impl Session<'_> {
         classes: &[Class],
         spec: &WorkloadSpec,
         cluster: &Cluster,
-        (wall_start_ms, wants): (u64, Wants),
+        (wall_start_ms, wants): (u64, MinCoverage),
     ) -> Result<Plan> {
         Ok(Plan {
             run: format!("rj-{}", self.run),
@@ -312,8 +312,8 @@ impl Session<'_> {
         workloads: &[Workload],
         classes: &[Class],
         schedule: &Schedule,
-    ) -> Result<Wants> {
-        let mut wants = Wants::default();
+    ) -> Result<MinCoverage> {
+        let mut wants = MinCoverage::default();
         for workload in workloads {
             let (names, rare): (&[&str], &[&str]) = match workload {
                 // Remoting has no invisible duration.
@@ -377,7 +377,7 @@ impl Session<'_> {
         &self,
         spec: WorkloadSpec,
         plan: &Plan,
-        (cluster, route): (&Arc<Cluster>, &Arc<Watch>),
+        (cluster, route): (&Arc<Cluster>, &Arc<Monitor>),
         recorder: &Arc<Recorder>,
     ) -> Clients {
         let (to, stage) = watch::channel(Stage::Busy);
@@ -385,7 +385,7 @@ impl Session<'_> {
         let (checks, inbox) = mpsc::channel(256);
         let remoting = (self.options.protocol == Protocol::Remoting)
             .then(|| RemotingState::new(plan, checks.clone()));
-        let known = Known::with_remoting(plan, remoting.clone());
+        let known = SharedState::with_remoting(plan, remoting.clone());
         let count = spec.clients.len() as u64;
         let shares = spec.clients.iter().map(|part| match part.pace {
             Pace::Shared(fan_out) => fan_out,
@@ -457,7 +457,7 @@ impl Session<'_> {
         plan: &Plan,
         cluster: &Arc<Cluster>,
         recorder: &Arc<Recorder>,
-        watch: &Arc<Watch>,
+        watch: &Arc<Monitor>,
     ) -> Result<()> {
         let end = FinalPhase {
             cluster: Arc::clone(cluster),
@@ -502,7 +502,7 @@ struct Clients {
     working: JoinSet<()>,
     listening: JoinSet<()>,
     progress: Arc<Progress>,
-    known: Arc<Known>,
+    known: Arc<SharedState>,
     process: u64,
     processes: u64,
     extensions: Vec<Call>,

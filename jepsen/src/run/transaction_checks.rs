@@ -6,16 +6,16 @@ use tokio::sync::Mutex as AsyncMutex;
 use tokio::sync::mpsc::Receiver;
 
 use super::recorder::Recorder;
-use crate::client::{Failure, Question, Remoting, Rpc, wire_resolution};
+use crate::client::{Failure, Remoting, Rpc, TransactionCheck, wire_resolution};
 use crate::generator::Ledger;
-use crate::history::{Answer, Body, Call, Failure as RecordedFailure, Process, Resolution};
+use crate::history::{Body, Call, Failure as RecordedFailure, Process, Resolution, Response};
 
 /// Checks handled concurrently. One at a time, a busy machine would fall behind the broker.
 pub(super) const CONCURRENT_CHECKS: u64 = 8;
 
 /// Responds to checks until the channel closes. A lost response causes another check.
 pub(super) async fn respond_to_checks(
-    checks: Arc<AsyncMutex<Receiver<Question>>>,
+    checks: Arc<AsyncMutex<Receiver<TransactionCheck>>>,
     (points, mut remoting): (Vec<(String, Rpc)>, Option<Remoting>),
     topic: String,
     ledger: Arc<Mutex<Ledger>>,
@@ -46,7 +46,7 @@ pub(super) async fn respond_to_checks(
             text: failure.message().into(),
         };
         let body = match &result {
-            Ok(()) => Body::Ok(Answer::Check { resolution }),
+            Ok(()) => Body::Ok(Response::Check { resolution }),
             // The check was received, whether or not the response arrived.
             Err(failure @ Failure::Unknown { .. }) => {
                 process += processes;
@@ -62,6 +62,6 @@ pub(super) async fn respond_to_checks(
 }
 
 /// Takes the next check from the queue that all responders share.
-async fn next(checks: &AsyncMutex<Receiver<Question>>) -> Option<Question> {
+async fn next(checks: &AsyncMutex<Receiver<TransactionCheck>>) -> Option<TransactionCheck> {
     checks.lock().await.recv().await
 }

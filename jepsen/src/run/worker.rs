@@ -8,12 +8,12 @@ use rand::{RngExt, SeedableRng};
 use tokio::sync::watch;
 use tokio::time::{sleep, sleep_until, timeout};
 
-use super::Watch;
+use super::Monitor;
 use super::progress::Progress;
 use super::recorder::Recorder;
 use crate::client::{Failure, Wire};
-use crate::generator::Client;
-use crate::history::{self, Answer, Body, Call, Outcome, Process};
+use crate::generator::Generator;
+use crate::history::{self, Body, Call, Outcome, Process, Response};
 
 /// The pause when the generator yields no operation.
 const IDLE_PAUSE: Duration = Duration::from_millis(5);
@@ -38,7 +38,7 @@ pub(super) enum Stage {
 
 /// A generator and the connection on which its operations are performed.
 pub(super) struct Worker {
-    pub client: Box<dyn Client>,
+    pub client: Box<dyn Generator>,
     pub wire: Wire,
     /// The current process number. After an indeterminate operation the worker takes a new one.
     pub process: u64,
@@ -49,7 +49,7 @@ pub(super) struct Worker {
     /// The source of the current leader. With it, the client changes access point after failures
     /// and eventually moves to the leader, as official clients do. Without it, the client never
     /// moves.
-    pub route: Option<Arc<Watch>>,
+    pub route: Option<Arc<Monitor>>,
     pub seed: u64,
     pub recorder: Arc<Recorder>,
     pub progress: Arc<Progress>,
@@ -144,7 +144,7 @@ pub(super) async fn perform(
     outcome
 }
 
-fn outcome_of(call: &Call, result: Result<Answer, Failure>) -> Outcome {
+fn outcome_of(call: &Call, result: Result<Response, Failure>) -> Outcome {
     match result {
         Ok(answer) => Outcome::Ok(answer),
         Err(failure) => {

@@ -8,8 +8,8 @@ use proto::v2::MessageType;
 use super::Protocol;
 use crate::client::{PROBED_TOPIC, lite};
 use crate::generator::{
-    Administrator, Client, Committer, Consumer, Delays, Keys, Ledger, Member, OrderlyConsumer,
-    Presence, Producer, Reader, Teller, Tenant, Visitor,
+    Administrator, Committer, Consumer, Delays, Generator, Keys, Ledger, Member, OrderlyConsumer,
+    PopMember, Presence, Producer, Reader, Tenant, TransactionProducer,
 };
 use crate::history::{Call, Group, Key, Queue, Workload};
 
@@ -69,7 +69,7 @@ pub(super) enum Pace {
 }
 
 pub(super) struct PacedClient {
-    pub client: Box<dyn Client>,
+    pub client: Box<dyn Generator>,
     pub pace: Pace,
 }
 
@@ -170,8 +170,9 @@ impl WorkloadSpec {
                 let keys = self.topics_of("txn", 1, MessageType::Transaction, params);
                 self.group("txn-audit", keys, |_| {});
                 let ledger = Arc::new(Mutex::new(Ledger::default()));
-                let tellers: Vec<Teller> =
-                    (0..6 * crowds).map(|_| Teller::new(self.sender(), keys, &ledger)).collect();
+                let tellers: Vec<TransactionProducer> = (0..6 * crowds)
+                    .map(|_| TransactionProducer::new(self.sender(), keys, &ledger))
+                    .collect();
                 self.paced(tellers);
                 self.consumers_over(params.protocol, 3 * crowds, || consumer("txn-audit", keys));
                 self.ledger = Some(ledger);
@@ -294,7 +295,7 @@ impl WorkloadSpec {
         let members =
             (0..MEMBERS).map(|nth| Member::new(presence("rebalance-billing", nth, pulls_crash)));
         self.every(MEMBER_INTERVAL, members);
-        let visitors = (0..MEMBERS).map(|nth| Visitor {
+        let visitors = (0..MEMBERS).map(|nth| PopMember {
             presence: presence("rebalance-audit", nth, crashes_at),
             consumer: consumer("rebalance-audit", all),
         });
@@ -364,20 +365,24 @@ impl WorkloadSpec {
         }
     }
 
-    fn paced(&mut self, clients: impl IntoIterator<Item = impl Client + 'static>) {
+    fn paced(&mut self, clients: impl IntoIterator<Item = impl Generator + 'static>) {
         self.add_clients(Pace::Shared(1), clients);
     }
 
-    fn every(&mut self, pace: Duration, clients: impl IntoIterator<Item = impl Client + 'static>) {
+    fn every(
+        &mut self,
+        pace: Duration,
+        clients: impl IntoIterator<Item = impl Generator + 'static>,
+    ) {
         self.add_clients(Pace::Every(pace), clients);
     }
 
     fn add_clients(
         &mut self,
         pace: Pace,
-        clients: impl IntoIterator<Item = impl Client + 'static>,
+        clients: impl IntoIterator<Item = impl Generator + 'static>,
     ) {
-        let part = |client| PacedClient { client: Box::new(client) as Box<dyn Client>, pace };
+        let part = |client| PacedClient { client: Box::new(client) as Box<dyn Generator>, pace };
         self.clients.extend(clients.into_iter().map(part));
     }
 }

@@ -10,10 +10,10 @@ use anyhow::{Context, Result};
 
 use super::place::Place;
 use super::simulated;
-use super::summary::{Outcome, Report, Tried};
+use super::summary::{Outcome, Report, SeedResult};
 use super::table::{Case, Setup, Simulated};
 use crate::exit::{HARNESS, UNKNOWN};
-use crate::run::run_apart;
+use crate::run::run_in_child;
 
 /// A short nemesis interval, since runs are short.
 const INTERVAL: &str = "0.6";
@@ -102,7 +102,7 @@ fn run_case(config: &Place, case: &'static Case) -> Result<Outcome> {
     Ok(outcome)
 }
 
-fn run_once(config: &Place, setup: &Setup, bug: Option<&str>, seed: u64) -> Result<Tried> {
+fn run_once(config: &Place, setup: &Setup, bug: Option<&str>, seed: u64) -> Result<SeedResult> {
     let name = format!("{}-{}-{seed}", bug.unwrap_or("right"), setup.name());
     let store = config.store.join(name);
     fs::create_dir_all(&store).with_context(|| store.display().to_string())?;
@@ -131,11 +131,11 @@ fn run_once(config: &Place, setup: &Setup, bug: Option<&str>, seed: u64) -> Resu
     options.extend(setup.set.iter().map(|set| ("--set", (*set).to_owned())));
     options.extend(bug.map(|bug| ("--set", format!("fault.bug={bug}"))));
     let options = options.into_iter().flat_map(|(name, value)| [name.to_owned(), value]);
-    let ended = run_apart(options, &store, &log)?;
+    let ended = run_in_child(options, &store, &log)?;
     // A run that the overall deadline cut short is inconclusive, not a harness failure.
     let is_late = config.until.is_some_and(|until| until <= Instant::now());
     let code = if is_late && ended.code == HARNESS { UNKNOWN } else { ended.code };
-    Ok(Tried { seed, code, seconds: ended.took.as_secs(), judgement: ended.judgement, store })
+    Ok(SeedResult { seed, code, seconds: ended.took.as_secs(), judgement: ended.judgement, store })
 }
 
 fn path(path: &Path) -> String {

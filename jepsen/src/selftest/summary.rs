@@ -7,22 +7,22 @@ use serde_json::{Value, json};
 
 use super::simulated::Found;
 use super::table::{Case, Setup};
+use crate::checker::{Kind, Results};
 use crate::exit::{HARNESS, INVALID, UNKNOWN, VALID};
-use crate::judge::{Judgement, Kind};
 
 /// The result of one run.
 #[derive(Debug)]
-pub struct Tried {
+pub struct SeedResult {
     pub seed: u64,
     /// The process's exit code.
     pub code: u8,
     pub seconds: u64,
-    pub judgement: Option<Judgement>,
+    pub judgement: Option<Results>,
     /// The directory of its results.
     pub store: PathBuf,
 }
 
-impl Tried {
+impl SeedResult {
     /// The kinds of anomalies that it found.
     #[must_use]
     pub fn kinds(&self) -> Vec<Kind> {
@@ -49,7 +49,7 @@ impl Tried {
 pub struct Outcome {
     pub case: &'static Case,
     /// The runs in order. The last one decides.
-    pub tries: Vec<Tried>,
+    pub tries: Vec<SeedResult>,
 }
 
 impl Outcome {
@@ -76,12 +76,12 @@ impl Outcome {
 pub struct Report {
     pub outcomes: Vec<Outcome>,
     /// The control runs, without a bug.
-    pub controls: Vec<(Setup, Tried)>,
+    pub controls: Vec<(Setup, SeedResult)>,
     pub simulated: Vec<Found>,
 }
 
 impl Report {
-    fn control(&self, setup: &Setup) -> Option<&Tried> {
+    fn control(&self, setup: &Setup) -> Option<&SeedResult> {
         self.controls.iter().find(|(of, _)| of == setup).map(|(_, tried)| tried)
     }
 
@@ -175,7 +175,7 @@ impl Report {
     /// The content of `selftest.json`.
     #[must_use]
     pub fn json(&self) -> Value {
-        let tried = |tried: &Tried| {
+        let tried = |tried: &SeedResult| {
             json!({
                 "seed": tried.seed, "code": tried.code, "seconds": tried.seconds,
                 "anomalies": tried.names(), "store": tried.store,
@@ -217,16 +217,16 @@ impl Setup {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::judge::{Anomaly, Finding, Found, Validity};
+    use crate::checker::{Anomaly, AnomalyGroup, Finding, Validity};
     use crate::selftest::CASES;
 
-    fn tried(code: u8, kind: Option<Kind>) -> Tried {
+    fn tried(code: u8, kind: Option<Kind>) -> SeedResult {
         let mut property = Finding::default();
         if let Some(kind) = kind {
             let example = Anomaly { kind, what: "seen".into(), events: vec![] };
-            property.anomalies.insert(kind, Found { count: 1, examples: vec![example] });
+            property.anomalies.insert(kind, AnomalyGroup { count: 1, examples: vec![example] });
         }
-        let judgement = Judgement {
+        let judgement = Results {
             valid: Validity::Valid,
             property: [("messages".to_owned(), property)].into(),
             coverage: Finding::default(),
@@ -238,10 +238,10 @@ mod tests {
             seed: 1,
             version: "v".into(),
         };
-        Tried { seed: 1, code, seconds: 9, judgement: Some(judgement), store: "s".into() }
+        SeedResult { seed: 1, code, seconds: 9, judgement: Some(judgement), store: "s".into() }
     }
 
-    fn report(of: Tried, without: u8) -> Report {
+    fn report(of: SeedResult, without: u8) -> Report {
         let case = CASES.iter().find(|case| case.name == "B09").expect("B09 exists");
         Report {
             outcomes: vec![Outcome { case, tries: vec![of] }],

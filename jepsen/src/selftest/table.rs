@@ -1,6 +1,6 @@
 //! Maps each injected bug to the run that detects it.
 
-use crate::judge::Kind;
+use crate::checker::Kind;
 
 /// The configuration of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use broker::command::{Command, Expire, Outcome};
 use broker::registration::Registration;
 use broker::state::{QueueEntry, SharedState};
 use bytes::{BufMut as _, Bytes, BytesMut};
-use jepsen::history::{Answer, Call, Entry, Message};
+use jepsen::history::{Call, Entry, Message, Response};
 use proto::{QueueId, QueueOffset, Timestamp, Topic};
 use raft::{Change, ChangeError, Group, ProposeError};
 use tokio::sync::oneshot;
@@ -143,8 +143,8 @@ impl Clients {
                 continue;
             }
             let stored = self.offsets(queue);
-            recorder.ok(max, Answer::MaxOffset { offset: stored.end });
-            recorder.ok(min, Answer::MinOffset { offset: stored.start });
+            recorder.ok(max, Response::MaxOffset { offset: stored.end });
+            recorder.ok(min, Response::MinOffset { offset: stored.start });
             self.world.journal.count("reads");
             if stored.end < known {
                 let (node, end) = (self.node.id, stored.end);
@@ -188,7 +188,7 @@ impl Clients {
         if !read.is_empty() && read.len() == entries.len() {
             let entries =
                 read.iter().map(|(offset, serial)| Entry { offset: *offset, id: Message(*serial) });
-            let answer = Answer::Poll { entries: entries.collect(), corrupt: Vec::new() };
+            let answer = Response::Poll { entries: entries.collect(), corrupt: Vec::new() };
             recorder.ok(invocation, answer);
         }
         read
@@ -315,7 +315,7 @@ impl Clients {
         for queue in 0..self.world.plan.queues {
             let min = recorder.invoke(Call::MinOffset { key: queue });
             let (start, serials) = self.read_all(queue);
-            recorder.ok(min, Answer::MinOffset { offset: start });
+            recorder.ok(min, Response::MinOffset { offset: start });
             recorder.drained(queue);
             stored.insert(queue, (start, serials));
         }

@@ -4,7 +4,7 @@ use broker::command::{
     Ack, AckOutcome, ChangeInvisible, Command, CommitOffset, Granted, Handle, Outcome, Pick, Pop,
     Redelivery,
 };
-use jepsen::history::{Answer, Call, Delivery, Message};
+use jepsen::history::{Call, Delivery, Message, Response};
 use proto::{ConsumerGroup, QueueId, QueueOffset};
 use raft::ProposeError;
 
@@ -86,7 +86,7 @@ impl Clients {
                 let mut read = self.read_granted(granted);
                 read.iter().for_each(|(grant, id)| deliveries.delivered(grant, *id, acks_before));
                 let answer = read.iter().map(|(grant, id)| delivery(grant, *id)).collect();
-                recorder.ok(receive, Answer::Receive { deliveries: answer, corrupt: vec![] });
+                recorder.ok(receive, Response::Receive { deliveries: answer, corrupt: vec![] });
                 if self.world.plan.all_message_types
                     && rand::random_ratio(1, 8)
                     && let Some((grant, id)) = read.pop()
@@ -132,7 +132,7 @@ impl Clients {
         };
         match self.propose(&Command::ChangeInvisible(change)).await {
             Ok(Outcome::InvisibleChanged { due }) => {
-                recorder.ok(invocation, Answer::ChangeInvisible { handle: receipt });
+                recorder.ok(invocation, Response::ChangeInvisible { handle: receipt });
                 deliveries.leased(&Granted { due, ..*grant }, id);
             }
             // The lease has already ended at its original due time.
@@ -164,7 +164,7 @@ impl Clients {
             Ok(Outcome::Acked(outcomes)) => {
                 for (((grant, id), ack), outcome) in granted.iter().zip(acks).zip(outcomes) {
                     if outcome == AckOutcome::Acked {
-                        recorder.ok(ack, Answer::Ack {});
+                        recorder.ok(ack, Response::Ack {});
                         deliveries.acked(grant);
                     } else {
                         recorder.fail(ack);

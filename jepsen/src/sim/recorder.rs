@@ -4,11 +4,11 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use jepsen::checker::{check, slice};
 use jepsen::history::{
-    Answer, Body, Call, Event, Failure, Group, Key, Limits, Observation, Plan, Process, Queue,
-    Record, Wants, Workload,
+    Body, Call, Event, Failure, Group, Key, Limits, MinCoverage, Observation, Plan, Process, Queue,
+    Record, Response, Workload,
 };
-use jepsen::judge::{judge, slice};
 use raft::ProposeError;
 
 use crate::journal::Journal;
@@ -59,7 +59,7 @@ impl Recorder {
     }
 
     #[allow(clippy::needless_pass_by_value, reason = "an operation completes once")]
-    pub(crate) fn ok(&self, invocation: Invocation, answer: Answer) {
+    pub(crate) fn ok(&self, invocation: Invocation, answer: Response) {
         self.record(Some(invocation.process), Body::Ok(answer));
     }
 
@@ -91,8 +91,8 @@ impl Recorder {
             Ok(record) => record,
             Err(error) => return self.journal.violated(format_args!("malformed history: {error}")),
         };
-        let judgement = judge(&plan(seed, topic, queues, groups), &record);
-        let found = judgement.property.values().flat_map(|finding| finding.anomalies.values());
+        let results = check(&plan(seed, topic, queues, groups), &record);
+        let found = results.property.values().flat_map(|finding| finding.anomalies.values());
         let Some(anomaly) = found.flat_map(|found| &found.examples).next() else { return };
         for line in slice(&events, anomaly).lines {
             self.journal.note("history", line);
@@ -127,6 +127,6 @@ fn plan(seed: u64, topic: &str, queues: u32, groups: &[(&str, bool)]) -> Plan {
             redelivery_ms: ANY_TIME_MS,
             ..Limits::default()
         },
-        wants: Wants::default(),
+        wants: MinCoverage::default(),
     }
 }

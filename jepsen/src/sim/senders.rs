@@ -7,7 +7,7 @@ use broker::command::{
     NewMessage, Outcome, PutTopic, Recall, RecallOutcome, Resolver, ScheduleResult, TimerId,
     TopicConfig, Verdict,
 };
-use jepsen::history::{Answer, Call, Message, Resolution};
+use jepsen::history::{Call, Message, Resolution, Response};
 use proto::QueueId;
 use proto::v2::{MessageType, Permission};
 use raft::ProposeError;
@@ -57,7 +57,7 @@ impl Clients {
                 }
             },
             Ok(Outcome::HalfAppended { transaction, .. }) => {
-                recorder.ok(invocation, Answer::Prepare {});
+                recorder.ok(invocation, Response::Prepare {});
                 self.end_transaction(serial, transaction).await;
             }
             Ok(Outcome::Rejected(_)) => {
@@ -124,14 +124,14 @@ impl Clients {
             Verdict::Commit => Resolution::Commit,
             Verdict::Rollback => Resolution::Rollback,
         };
-        recorder.ok(recorder.invoke(Call::Decide { tx, resolution }), Answer::Decide {});
+        recorder.ok(recorder.invoke(Call::Decide { tx, resolution }), Response::Decide {});
         let end = EndTransaction { transaction, verdict, by: Resolver::Producer };
         let invocation = recorder.invoke(Call::End { tx, resolution });
         let ended = self.propose(&Command::EndTransaction(end)).await;
         let ledger = &self.world.ledger;
         match ended {
             Ok(Outcome::TransactionEnded { .. }) => {
-                recorder.ok(invocation, Answer::End {});
+                recorder.ok(invocation, Response::End {});
                 self.note(format_args!("transaction {transaction} with {serial}: {verdict:?}"));
                 self.world.journal.count("transactions");
                 if verdict == Verdict::Commit {
@@ -156,7 +156,7 @@ impl Clients {
         match self.propose(&Command::Recall(recall)).await {
             Ok(Outcome::Recalled(outcome @ (RecallOutcome::Done | RecallOutcome::Delivered))) => {
                 let done = outcome == RecallOutcome::Done;
-                recorder.ok(invocation, Answer::Recall { done });
+                recorder.ok(invocation, Response::Recall { done });
                 ledger.recalled(serial, done);
                 self.world.journal.count(if done { "recalled" } else { "recalled too late" });
             }
@@ -204,6 +204,6 @@ fn call(serial: Serial, command: &Command) -> Call {
     }
 }
 
-fn send_response(placed: &[AppendResult]) -> Answer {
-    Answer::Send { offsets: placed.iter().map(|one| one.offset.0).collect() }
+fn send_response(placed: &[AppendResult]) -> Response {
+    Response::Send { offsets: placed.iter().map(|one| one.offset.0).collect() }
 }

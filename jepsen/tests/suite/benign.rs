@@ -1,10 +1,10 @@
 //! Changes that violate no guarantee must not be reported as anomalies.
 
+use jepsen::checker::Validity;
 use jepsen::history::{
-    Answer, Body, Call, Change, Delivery, Failure, Message, Observation, Op, Outcome, Resolution,
+    Body, Call, Change, Delivery, Failure, Message, Observation, Op, Outcome, Resolution, Response,
     Workload,
 };
-use jepsen::judge::Validity;
 
 use crate::edit::{Edit, delivered, read, sends};
 use crate::mutations::deliveries::{acks, message_group};
@@ -51,14 +51,14 @@ fn slow_delivery(e: &mut Edit, (began, ended): (u64, u64), id: Message) {
     let (group, attempt_id) = ("billing".into(), None);
     let call = Call::Receive { group, key: 0, invisible_ms: 1_000, wait_ms: 0, attempt_id };
     let delivery = Delivery { id, offset: None, key: None, handle: 77, attempt: 1 };
-    let answer = Answer::Receive { deliveries: vec![delivery], corrupt: Vec::new() };
+    let answer = Response::Receive { deliveries: vec![delivery], corrupt: Vec::new() };
     e.insert(began, ended, call, Outcome::Ok(answer));
 }
 
 fn deliver_and_ack(e: &mut Edit, at: u64, key: u32, id: Message) {
     let handle = e.deliver(at, "billing", key, id, None);
     let call = Call::Ack { group: "billing".into(), id, handle };
-    e.insert(at + MS, at + 2 * MS, call, Outcome::Ok(Answer::Ack {}));
+    e.insert(at + MS, at + 2 * MS, call, Outcome::Ok(Response::Ack {}));
 }
 
 fn changes() -> Vec<Benign> {
@@ -68,7 +68,7 @@ fn changes() -> Vec<Benign> {
             let ends = e.all(|op| matches!(op.call, Call::End { .. }));
             let ended: Vec<Message> = ends.iter().map(tx_of).collect();
             let commit = |op: &Op| {
-                let committed = Answer::Check { resolution: Resolution::Commit };
+                let committed = Response::Check { resolution: Resolution::Commit };
                 op.answer() == Some(&committed) && !ended.contains(&tx_of(op))
             };
             let op = e.find(commit);
@@ -90,7 +90,7 @@ fn changes() -> Vec<Benign> {
             }
             let ids = vec![Message::sentinel(0, 1)];
             let call = Call::Send { key: 0, ids, message_group: None, deliver_at: None };
-            let sent = Outcome::Ok(Answer::Send { offsets: vec![9_999] });
+            let sent = Outcome::Ok(Response::Send { offsets: vec![9_999] });
             e.insert(31 * SECOND, 31 * SECOND + MS, call, sent);
         }),
         ("an indeterminate send that happened", Workload::Queue, |e| {
@@ -122,7 +122,7 @@ fn changes() -> Vec<Benign> {
             let at = op.ended + 1_200 * MS;
             let handle = e.deliver(at, &group, 0, id, delivered(&op)[0].offset);
             let call = Call::Ack { group, id, handle };
-            e.insert(at + MS, at + 2 * MS, call, Outcome::Ok(Answer::Ack {}));
+            e.insert(at + MS, at + 2 * MS, call, Outcome::Ok(Response::Ack {}));
         }),
         ("a delivery with a slow response", Workload::Queue, |e| {
             let (id, sent) = early_one(e);
@@ -138,7 +138,7 @@ fn changes() -> Vec<Benign> {
             let handle = e.deliver(at, "billing", 0, id, None);
             slow_delivery(e, (at + 500 * MS, at + 1_200 * MS), id);
             let call = Call::Ack { group: "billing".into(), id, handle };
-            e.insert(at + 900 * MS, at + 1_100 * MS, call, Outcome::Ok(Answer::Ack {}));
+            e.insert(at + 900 * MS, at + 1_100 * MS, call, Outcome::Ok(Response::Ack {}));
         }),
         ("a retried receive with the same messages", Workload::Fifo, |e| {
             let op = e.find(|op| {
@@ -159,7 +159,7 @@ fn changes() -> Vec<Benign> {
                 let (group, attempt_id) = ("billing".into(), Some("again".into()));
                 let (invisible_ms, wait_ms) = (1_000, 0);
                 let call = Call::Receive { group, key: 0, invisible_ms, wait_ms, attempt_id };
-                let answer = Answer::Receive { deliveries, corrupt: Vec::new() };
+                let answer = Response::Receive { deliveries, corrupt: Vec::new() };
                 e.insert(at, at + MS, call, Outcome::Ok(answer));
             }
             deliver_and_ack(e, at + 20 * MS, 0, id);
@@ -229,7 +229,7 @@ fn changes() -> Vec<Benign> {
             let call = Call::Commit { group: "billing".into(), key: 0, offset: 777_777 };
             e.insert(9 * SECOND, 12 * SECOND, call, unknown());
             let call = Call::Query { group: "billing".into(), key: 0 };
-            let answer = Answer::Query { offset: Some(777_777) };
+            let answer = Response::Query { offset: Some(777_777) };
             e.insert(45 * SECOND, 45 * SECOND + MS, call, Outcome::Ok(answer));
         }),
         ("one query less", Workload::Offset, |e| {
@@ -260,7 +260,7 @@ fn changes() -> Vec<Benign> {
                 op.is_ok() && matches!(op.call, Call::End { resolution: Resolution::Commit, .. })
             });
             let Call::End { tx, .. } = op.call else { unreachable!() };
-            let answer = Answer::Check { resolution: Resolution::Commit };
+            let answer = Response::Check { resolution: Resolution::Commit };
             e.insert(op.ended + MS, op.ended + 2 * MS, Call::Check { tx }, Outcome::Ok(answer));
         }),
         ("the same end twice", Workload::Txn, |e| {
@@ -279,7 +279,7 @@ fn changes() -> Vec<Benign> {
             *deliver_at = Some(at);
         }),
         ("one unsuccessful recall less", Workload::Delay, |e| {
-            let op = e.find(|op| op.answer() == Some(&Answer::Recall { done: false }));
+            let op = e.find(|op| op.answer() == Some(&Response::Recall { done: false }));
             e.remove(&op);
         }),
         ("a late commit of an old offset", Workload::Rebalance, |e| {
@@ -292,10 +292,10 @@ fn changes() -> Vec<Benign> {
             let crashed = |op: &Op| matches!(op.call, Call::Member { change: Change::Crash, .. });
             let at = e.find(crashed).ended;
             let meanwhile = |op: &Op| (at..at + 3 * SECOND).contains(&op.began);
-            for op in
-                e.all(|op| meanwhile(op) && matches!(op.answer(), Some(Answer::Assignment { .. })))
+            for op in e
+                .all(|op| meanwhile(op) && matches!(op.answer(), Some(Response::Assignment { .. })))
             {
-                *e.answer(&op) = Answer::Assignment { keys: Vec::new() };
+                *e.answer(&op) = Response::Assignment { keys: Vec::new() };
             }
         }),
         ("an indeterminate leave", Workload::Rebalance, |e| {
@@ -310,9 +310,9 @@ fn changes() -> Vec<Benign> {
             let extends = |op: &Op| op.is_ok() && matches!(op.call, Call::Extend { .. });
             let at = e.find(extends).ended;
             let before =
-                |op: &Op| op.began < at && matches!(op.answer(), Some(Answer::Assignment { .. }));
+                |op: &Op| op.began < at && matches!(op.answer(), Some(Response::Assignment { .. }));
             for op in e.all(before) {
-                let Answer::Assignment { keys } = e.answer(&op) else { unreachable!() };
+                let Response::Assignment { keys } = e.answer(&op) else { unreachable!() };
                 keys.retain(|key| *key != 2);
             }
         }),
@@ -339,7 +339,7 @@ fn changes() -> Vec<Benign> {
         }),
         ("a stale route soon after a leader change", Workload::Meta, |e| {
             let at = 23 * SECOND;
-            let answer = Answer::Route { leader: Some("n3".into()) };
+            let answer = Response::Route { leader: Some("n3".into()) };
             e.insert(at, at + MS, Call::Route { topic: "orders".into() }, Outcome::Ok(answer));
         }),
         ("sends that are refused for some seconds", Workload::Meta, |e| {
@@ -365,9 +365,9 @@ fn benign_changes_stay_valid() {
     for (name, workload, change) in changes {
         let mut edit = Edit::of(&recorded(workload));
         change(&mut edit);
-        let judgement = check(&edit.close());
-        if judgement.valid != Validity::Valid {
-            wrong.push(format!("{name}: {judgement}"));
+        let results = check(&edit.close());
+        if results.valid != Validity::Valid {
+            wrong.push(format!("{name}: {results}"));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
@@ -407,9 +407,9 @@ fn inconclusive_histories_are_unknown() {
     for (name, workload, change) in doubts {
         let mut edit = Edit::of(&recorded(workload));
         change(&mut edit);
-        let judgement = check(&edit.close());
-        assert_eq!(judgement.valid, Validity::Unknown, "{name}: {judgement}");
-        assert!(judgement.doubts().next().is_some(), "{name}");
+        let results = check(&edit.close());
+        assert_eq!(results.valid, Validity::Unknown, "{name}: {results}");
+        assert!(results.doubts().next().is_some(), "{name}");
     }
 }
 
@@ -424,6 +424,6 @@ fn a_busy_machine_makes_recovery_times_unknown() {
             *p99_us = 300_000;
         }
     }
-    let judgement = check(&edit.close());
-    assert_eq!(judgement.valid, Validity::Unknown, "{judgement}");
+    let results = check(&edit.close());
+    assert_eq!(results.valid, Validity::Unknown, "{results}");
 }

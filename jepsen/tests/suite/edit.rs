@@ -1,8 +1,8 @@
 //! Edits of a recorded history.
 
 use jepsen::history::{
-    Answer, Body, Call, Delivery, Entry, Event, Failure, Message, Observation, Op, Outcome,
-    Process, Record,
+    Body, Call, Delivery, Entry, Event, Failure, Message, Observation, Op, Outcome, Process,
+    Record, Response,
 };
 
 use crate::world::{History, MS};
@@ -59,7 +59,7 @@ impl Edit {
         }
     }
 
-    pub fn answer(&mut self, op: &Op) -> &mut Answer {
+    pub fn answer(&mut self, op: &Op) -> &mut Response {
         match &mut self.event(op.completion.expect("a completion")).body {
             Body::Ok(answer) => answer,
             other => panic!("{other:?} is not an ok completion"),
@@ -114,7 +114,7 @@ impl Edit {
         let call = Call::Receive { group, key, invisible_ms: 1_000, wait_ms: 0, attempt_id };
         let handle = 1_000_000 + self.added;
         let delivery = Delivery { id, offset, key: None, handle, attempt: 1 };
-        let answer = Answer::Receive { deliveries: vec![delivery], corrupt: Vec::new() };
+        let answer = Response::Receive { deliveries: vec![delivery], corrupt: Vec::new() };
         self.insert(at, at + MS / 100, call, Outcome::Ok(answer));
         handle
     }
@@ -144,14 +144,14 @@ impl Edit {
 
     pub fn deliveries(&mut self, op: &Op) -> &mut Vec<Delivery> {
         match self.answer(op) {
-            Answer::Receive { deliveries, .. } => deliveries,
+            Response::Receive { deliveries, .. } => deliveries,
             other => panic!("{other:?} is not a receive"),
         }
     }
 
     pub fn entries(&mut self, op: &Op) -> &mut Vec<Entry> {
         match self.answer(op) {
-            Answer::Poll { entries, .. } => entries,
+            Response::Poll { entries, .. } => entries,
             other => panic!("{other:?} is not a poll"),
         }
     }
@@ -170,10 +170,10 @@ impl Edit {
         let (at_one, at_two) = (self.offset(one), self.offset(two));
         for event in &mut self.history.events {
             match &mut event.body {
-                Body::Ok(Answer::Poll { entries, .. }) => {
+                Body::Ok(Response::Poll { entries, .. }) => {
                     entries.iter_mut().for_each(|e| swap(&mut e.id));
                 }
-                Body::Ok(Answer::Receive { deliveries, .. }) => {
+                Body::Ok(Response::Receive { deliveries, .. }) => {
                     deliveries.iter_mut().for_each(|d| swap(&mut d.id));
                 }
                 _ => {}
@@ -181,7 +181,7 @@ impl Edit {
         }
         for (id, offset) in [(one, at_two), (two, at_one)] {
             let op = self.sent(id);
-            *self.answer(&op) = Answer::Send { offsets: vec![offset] };
+            *self.answer(&op) = Response::Send { offsets: vec![offset] };
         }
         let lookups = self.all(|op| {
             matches!(&op.call, Call::Lookup { id, .. } if *id == one || *id == two) && op.is_ok()
@@ -196,7 +196,7 @@ impl Edit {
 
     pub fn offset(&self, id: Message) -> u64 {
         match self.sent(id).answer() {
-            Some(Answer::Send { offsets }) => offsets[0],
+            Some(Response::Send { offsets }) => offsets[0],
             other => panic!("{other:?} has no offset"),
         }
     }
@@ -213,7 +213,7 @@ pub fn sends(op: &Op) -> &[Message] {
 /// The deliveries of a receive.
 pub fn delivered(op: &Op) -> &[Delivery] {
     match op.answer() {
-        Some(Answer::Receive { deliveries, .. }) => deliveries,
+        Some(Response::Receive { deliveries, .. }) => deliveries,
         _ => &[],
     }
 }
@@ -221,7 +221,7 @@ pub fn delivered(op: &Op) -> &[Delivery] {
 /// The entries of a poll.
 pub fn read(op: &Op) -> &[Entry] {
     match op.answer() {
-        Some(Answer::Poll { entries, .. }) => entries,
+        Some(Response::Poll { entries, .. }) => entries,
         _ => &[],
     }
 }

@@ -1,8 +1,8 @@
 //! The file formats of a run: golden lines and round trips.
 
 use jepsen::history::{
-    Answer, Body, Call, Event, Failure, Fault, Message, Observation, Op, Outcome, Phase, Plan,
-    Process, Record, Resolution, Writer, read,
+    Body, Call, Event, Failure, Fault, Message, Observation, Op, Outcome, Phase, Plan, Process,
+    Record, Resolution, Response, Writer, read,
 };
 
 use serde_json::Value;
@@ -40,7 +40,7 @@ fn golden() -> Vec<(Event, &'static str)> {
             r#"{"index":0,"time":1000,"process":3,"type":"invoke","f":"send","value":{"deliver_at":9,"ids":[8589934599],"key":3},"ext":{"node":"n2"}}"#,
         ),
         (
-            event(1, Process::Client(3), Body::Ok(Answer::Send { offsets: vec![887] })),
+            event(1, Process::Client(3), Body::Ok(Response::Send { offsets: vec![887] })),
             r#"{"index":1,"time":1001,"process":3,"type":"ok","f":"send","value":{"offsets":[887]}}"#,
         ),
         (
@@ -59,7 +59,7 @@ fn golden() -> Vec<(Event, &'static str)> {
             event(
                 5,
                 Process::Client(8),
-                Body::Ok(Answer::Check { resolution: Resolution::Undecided }),
+                Body::Ok(Response::Check { resolution: Resolution::Undecided }),
             ),
             r#"{"index":5,"time":1005,"process":8,"type":"ok","f":"check","value":{"resolution":"undecided"}}"#,
         ),
@@ -114,12 +114,12 @@ fn a_malformed_line_is_an_error() {
 #[test]
 fn an_unpaired_history_is_an_error() {
     let invoke = |process| Body::Invoke { call: Call::MaxOffset { key: process }, node: None };
-    let ok = || Body::Ok(Answer::MaxOffset { offset: 1 });
+    let ok = || Body::Ok(Response::MaxOffset { offset: 1 });
     let client = Process::Client(1);
     let wrong = [
         vec![ok()],
         vec![invoke(1), invoke(1)],
-        vec![invoke(1), Body::Ok(Answer::MinOffset { offset: 0 })],
+        vec![invoke(1), Body::Ok(Response::MinOffset { offset: 0 })],
         vec![invoke(1), ok(), ok()],
         vec![
             invoke(1),

@@ -8,8 +8,8 @@ pub mod others;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, OnceLock};
 
+use jepsen::checker::{Kind, Validity};
 use jepsen::history::Workload;
-use jepsen::judge::{Kind, Validity};
 
 use crate::edit::Edit;
 use crate::sound::check;
@@ -41,8 +41,8 @@ fn all() -> Vec<Mutation> {
 #[test]
 fn the_unmutated_histories_are_valid() {
     for workload in crate::world::runs::ALL {
-        let judgement = check(&recorded(workload));
-        assert_eq!(judgement.valid, Validity::Valid, "{judgement}");
+        let results = check(&recorded(workload));
+        assert_eq!(results.valid, Validity::Valid, "{results}");
     }
 }
 
@@ -54,10 +54,10 @@ fn each_mutation_is_reported_as_its_anomaly() {
     for mutation in mutations {
         let mut edit = Edit::of(&recorded(mutation.workload));
         (mutation.change)(&mut edit);
-        let judgement = check(&edit.close());
-        let found = judgement.kinds();
-        if judgement.valid != Validity::Invalid || !found.contains_key(&mutation.kind) {
-            let (name, kind, valid) = (mutation.name, mutation.kind, judgement.valid);
+        let results = check(&edit.close());
+        let found = results.kinds();
+        if results.valid != Validity::Invalid || !found.contains_key(&mutation.kind) {
+            let (name, kind, valid) = (mutation.name, mutation.kind, results.valid);
             missed.push(format!("{name}: {kind} expected, {valid} with {found:?}"));
         }
     }

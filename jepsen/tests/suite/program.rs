@@ -5,8 +5,8 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
 
+use jepsen::checker::{Results, Slice, Validity};
 use jepsen::history::{Call, Message, Observation, Workload};
-use jepsen::judge::{Judgement, Slice, Validity};
 use serde_json::Value;
 
 use crate::edit::Edit;
@@ -64,10 +64,10 @@ fn a_valid_run_passes_and_gets_results_and_a_report() {
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     assert!(text(&output).ends_with("1 passed, 0 failed, 0 skipped\n"), "{}", text(&output));
     let results = fs::read_to_string(dir.path().join("results.json")).unwrap();
-    let judgement: Judgement = serde_json::from_str(&results).unwrap();
-    assert_eq!(judgement.valid, Validity::Valid);
-    assert_eq!(judgement.recoveries.len(), 3);
-    assert!(judgement.recoveries.iter().all(|r| 600 < r.gap_ms && r.allowed_ms == Some(1_500)));
+    let results: Results = serde_json::from_str(&results).unwrap();
+    assert_eq!(results.valid, Validity::Valid);
+    assert_eq!(results.recoveries.len(), 3);
+    assert!(results.recoveries.iter().all(|r| 600 < r.gap_ms && r.allowed_ms == Some(1_500)));
     let page = fs::read_to_string(dir.path().join("report.html")).unwrap();
     for part in ["Leaders", "Latency", "Rate", "Messages", "Lag", "Recovery", "Checkers"] {
         assert!(page.contains(&format!("<h2>{part} ")) || page.contains(&format!("<h2>{part}<")));
@@ -139,8 +139,8 @@ fn checkers_can_be_selected_and_wrong_usage_exits_with_64() {
     assert_eq!(jepsen(&["chekc"]).status.code(), Some(64));
     assert_eq!(jepsen(&["--help"]).status.code(), Some(0));
     let output = jepsen(&["check", path(dir.path()), "--dry-run", "--json"]);
-    let judgement: Judgement = serde_json::from_str(&text(&output)).unwrap();
-    assert_eq!(judgement.valid, Validity::Invalid);
+    let results: Results = serde_json::from_str(&text(&output)).unwrap();
+    assert_eq!(results.valid, Validity::Invalid);
 }
 
 #[test]
@@ -172,8 +172,8 @@ fn a_history_is_checked_despite_a_harness_failure() {
         assert_eq!(output.status.code(), Some(code), "{output:?}");
         assert!(text(&output).contains("n2 did not end"), "{}", text(&output));
         let results = fs::read_to_string(dir.path().join("results.json")).unwrap();
-        let judgement: Judgement = serde_json::from_str(&results).unwrap();
-        assert_eq!(judgement.harness.as_deref(), Some("n2 did not end"));
+        let results: Results = serde_json::from_str(&results).unwrap();
+        assert_eq!(results.harness.as_deref(), Some("n2 did not end"));
     }
 }
 

@@ -1,23 +1,23 @@
 //! Histories of a correct cluster are valid under any faults.
 
+use jepsen::checker::{self, Results, Validity};
 use jepsen::history::{Call, Message, Observation, Record, Workload};
-use jepsen::judge::{Judgement, Validity, judge};
 
 use crate::edit::{Edit, read};
 use crate::world::runs::{ALL, history};
 use crate::world::{History, SECOND};
 
-pub fn check(history: &History) -> Judgement {
+pub fn check(history: &History) -> Results {
     let record = Record::of(history.events.iter().cloned()).expect("a paired history");
-    judge(&history.plan, &record)
+    checker::check(&history.plan, &record)
 }
 
 #[test]
 fn the_model_cluster_is_valid_for_every_workload_and_seed() {
     for workload in ALL {
         for seed in 0..2 {
-            let judgement = check(&history(workload, seed));
-            assert_eq!(judgement.valid, Validity::Valid, "{workload:?} {seed}: {judgement}");
+            let results = check(&history(workload, seed));
+            assert_eq!(results.valid, Validity::Valid, "{workload:?} {seed}: {results}");
         }
     }
 }
@@ -26,14 +26,14 @@ fn the_model_cluster_is_valid_for_every_workload_and_seed() {
 fn the_histories_are_rich_enough_to_be_worth_mutating() {
     for workload in ALL {
         let history = history(workload, 1);
-        let judgement = check(&history);
+        let results = check(&history);
         assert!(1_500 < history.events.len(), "{workload:?}: {}", history.events.len());
         let unknown =
             history.events.iter().filter(|e| e.to_line().contains("\"info\",\"f\"")).count();
         assert!(3 < unknown, "{workload:?} has {unknown} indeterminate operations");
-        assert_eq!(judgement.coverage.counts["leader changes"], 3);
+        assert_eq!(results.coverage.counts["leader changes"], 3);
         if workload == Workload::Queue {
-            let counts = &judgement.property["queue"].counts;
+            let counts = &results.property["queue"].counts;
             assert!(0 < counts["dead letters"] && 10 < counts["deliveries beyond the first"]);
             assert!(0 < counts["empty receives that count"], "{counts:?}");
         }

@@ -10,9 +10,9 @@ pub mod runs;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use jepsen::generator::Client;
+use jepsen::generator::Generator;
 use jepsen::history::{
-    Answer, Body, Call, Event, Failure, Fault, Observation, Outcome, Phase, Plan, Process,
+    Body, Call, Event, Failure, Fault, Observation, Outcome, Phase, Plan, Process, Response,
 };
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -137,7 +137,7 @@ struct Step {
 }
 
 /// Runs `clients` against the model cluster.
-pub fn run(plan: Plan, mut clients: Vec<Box<dyn Client>>, seed: u64) -> History {
+pub fn run(plan: Plan, mut clients: Vec<Box<dyn Generator>>, seed: u64) -> History {
     let mut world = World {
         broker: Broker::new(&plan),
         random: StdRng::seed_from_u64(seed),
@@ -173,7 +173,7 @@ pub fn run(plan: Plan, mut clients: Vec<Box<dyn Client>>, seed: u64) -> History 
         let outcome = if let Call::Check { tx } = step.call {
             let resolution = clients[client].resolution(tx);
             world.broker.answer_check(tx, resolution);
-            Outcome::Ok(Answer::Check { resolution })
+            Outcome::Ok(Response::Check { resolution })
         } else {
             world.outcome(&step.call, time)
         };

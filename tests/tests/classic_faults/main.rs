@@ -16,7 +16,7 @@ use proto::remoting::Frame;
 use serde_json::Value;
 use tests::address::Host;
 use tests::classic::Connection;
-use tests::cluster::{CATCH_UP, ELECTION, Plan};
+use tests::cluster::{CATCH_UP, ClusterBuilder, ELECTION};
 use tests::node::Node;
 use tests::process::Process;
 use tests::{Cluster, binaries, eventually, mqadmin};
@@ -30,7 +30,7 @@ const ROUNDS: usize = 5;
 const ROUTE_REFRESH: Duration = Duration::from_secs(31);
 
 /// One NameServer for the probe and one for the clients.
-fn three_replicas() -> Plan {
+fn three_replicas() -> ClusterBuilder {
     Cluster::of(3).nameservers(2)
 }
 

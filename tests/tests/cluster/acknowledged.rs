@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use jepsen::Fate;
+use jepsen::Outcome;
 use proto::v2;
 use tests::cluster::{CATCH_UP, DRAIN, ELECTION};
 use tests::consumer::{BATCH, INVISIBLE};
@@ -90,7 +90,7 @@ async fn old_leader_truncates_its_conflicting_tail() {
             let began = ledger.now();
             let result = rpc.send(&[message], DEADLINE).await;
             assert!(result.is_err(), "{number} was acknowledged by one replica out of three");
-            let fate = Fate::Unknown;
+            let fate = Outcome::Unknown;
             let action = jepsen::Action::Send { message: number, fate, offset: None };
             ledger.record(began, action);
         });

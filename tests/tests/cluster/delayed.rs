@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use futures::{StreamExt, future, stream};
-use jepsen::{Message, Place};
+use jepsen::{Message, Position};
 use proto::clock::{millis, wall_now};
 use proto::{Timestamp, admin, v2};
 use rand::rngs::StdRng;
@@ -96,7 +96,7 @@ struct Arrivals(BTreeMap<String, Arrival>);
 
 #[derive(Debug)]
 struct Arrival {
-    places: BTreeSet<Place>,
+    places: BTreeSet<Position>,
     /// When it entered its queue. The delivery time guarantee applies to this.
     visible: Timestamp,
     /// When it was first received.

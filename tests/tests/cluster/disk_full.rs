@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jepsen::Fate;
-use tests::cluster::{CATCH_UP, Plan};
+use jepsen::Outcome;
+use tests::cluster::{CATCH_UP, ClusterBuilder};
 use tests::file_system::Mount;
 use tests::node::Node;
 use tests::{Cluster, Failure, Producer, eventually, mqadmin, throughout};
@@ -50,7 +50,7 @@ async fn assert_fills_up(producer: &Producer) {
 
 async fn wait_for_sends(producer: &Producer) {
     eventually("sends succeed again", CATCH_UP, async || match producer.send_one().await {
-        Fate::Done => Ok(()),
+        Outcome::Done => Ok(()),
         other => Err(format!("{other:?}")),
     })
     .await;
@@ -61,7 +61,7 @@ fn log_of(node: &Node) -> PathBuf {
 }
 
 /// Segments of 32 MiB, with the disk watermarks disabled.
-fn without_watermarks() -> Plan {
+fn without_watermarks() -> ClusterBuilder {
     let plan = Cluster::of(3).set("log.segment_size", "32MiB");
     plan.set("log.disk_high", "100").set("log.disk_full", "100")
 }
@@ -169,7 +169,7 @@ async fn a_full_follower_stays_behind_and_catches_up() {
     let producer = cluster.producer("orders").with_bodies_of(BODY);
     // 200 MiB: a follower with 100 MiB cannot keep up.
     for _ in 0..800 {
-        assert_eq!(producer.send_one().await, Fate::Done);
+        assert_eq!(producer.send_one().await, Outcome::Done);
     }
     let (_, leader) = cluster.leader().await;
     let behind = follower.status().await.expect("a status");
@@ -197,7 +197,7 @@ async fn full_follower_behind_the_purged_log_recovers_by_snapshot() {
     follower.start();
     let producer = cluster.producer("orders").with_bodies_of(BODY);
     for _ in 0..800 {
-        assert_eq!(producer.send_one().await, Fate::Done);
+        assert_eq!(producer.send_one().await, Outcome::Done);
     }
     let full = follower.status().await.expect("a status");
     let endpoint = cluster.nameservers[0].address.to_string();
@@ -227,7 +227,11 @@ async fn full_follower_behind_the_purged_log_recovers_by_snapshot() {
 
 /// Moves `count` followers to file systems of `mib` MiB, of which the watermarks count half. The
 /// other disks are far from any watermark.
-async fn with_small_followers(plan: Plan, count: usize, mib: u64) -> (Cluster, Vec<Mount>) {
+async fn with_small_followers(
+    plan: ClusterBuilder,
+    count: usize,
+    mib: u64,
+) -> (Cluster, Vec<Mount>) {
     let plan = plan.set("log.segment_size", "9MiB").set("log.disk_reserve", "1GiB");
     let cluster = plan.start().await;
     let mut mounts = Vec::new();

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use proto::v2::Code;
 use tests::classic::Connection;
-use tests::cluster::{CATCH_UP, Plan};
+use tests::cluster::{CATCH_UP, ClusterBuilder};
 use tests::file_system::Mount;
 use tests::{Cluster, Producer, eventually};
 
@@ -76,7 +76,7 @@ async fn fill(cluster: &Cluster) -> Outcomes {
     outcomes.take()
 }
 
-async fn on_small_disks(plan: Plan, directory: &str, mib: u64) -> (Cluster, Vec<Mount>) {
+async fn on_small_disks(plan: ClusterBuilder, directory: &str, mib: u64) -> (Cluster, Vec<Mount>) {
     let cluster = plan.set("log.segment_size", "9MiB").alone().lay_out().await;
     let mounts: Vec<Mount> = cluster.nodes.iter().map(|_| Mount::new(mib * MIB)).collect();
     for (mount, node) in mounts.iter().zip(&cluster.nodes) {

@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use tests::cluster::{CATCH_UP, DRAIN, Plan};
+use tests::cluster::{CATCH_UP, ClusterBuilder, DRAIN};
 use tests::damage::{flip, rewind_hard_state};
 use tests::file_system::Mount;
 use tests::node::Node;
@@ -18,11 +18,11 @@ const HEADERS: u64 = 4096 + 64;
 /// Time for a process to detect a fatal error and exit.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(20);
 
-fn plan() -> Plan {
+fn plan() -> ClusterBuilder {
     Cluster::of(3).set("log.segment_size", "9MiB")
 }
 
-fn scrubbing() -> Plan {
+fn scrubbing() -> ClusterBuilder {
     plan().set("raft.scrub_rate", "512MiB").set("raft.scrub_interval", "1s")
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use jepsen::Fate;
+use jepsen::Outcome;
 use proto::admin::query_messages_request::{By, Reading};
 use proto::admin::{QueryMessagesRequest, QueueChoice, QueuePlace, StoredMessage};
 use proto::v2;
@@ -82,7 +82,7 @@ async fn follower_serves_pulls_and_forwards_offsets_beyond_its_end() {
     // A long poll on the follower is woken by a new message.
     let (waiting, polled_queue) = (follower.rpc(), queue.clone());
     let waits = tokio::spawn(async move { waiting.pull("audit", &polled_queue, 300, WAIT).await });
-    assert_eq!(producer.send_one().await, Fate::Done);
+    assert_eq!(producer.send_one().await, Outcome::Done);
     let (messages, next) = waits.await.expect("it finishes").expect("a response");
     assert_eq!((messages.len(), next), (1, 301));
     assert_eq!(pulls(&leader).await, 0);

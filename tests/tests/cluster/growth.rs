@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jepsen::Fate;
+use jepsen::Outcome;
 use proto::admin::change_request::Change;
 use proto::admin::error::Fate as Ended;
 use proto::admin::query_messages_request::By;
@@ -133,7 +133,7 @@ async fn broker_groups_are_added_and_retired_under_load() {
         let (producer, stopped) = (producer.clone(), stopped.clone());
         senders.spawn(async move {
             while !*stopped.borrow() {
-                assert_eq!(producer.send_one().await, Fate::Done);
+                assert_eq!(producer.send_one().await, Outcome::Done);
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         });

@@ -177,8 +177,8 @@ async fn entries(cluster: &Cluster, topic: &str) -> u64 {
 async fn receive_all(
     consumer: &mut Consumer,
     expected: usize,
-) -> BTreeMap<String, BTreeSet<jepsen::Place>> {
-    let mut seen: BTreeMap<String, BTreeSet<jepsen::Place>> = BTreeMap::new();
+) -> BTreeMap<String, BTreeSet<jepsen::Position>> {
+    let mut seen: BTreeMap<String, BTreeSet<jepsen::Position>> = BTreeMap::new();
     let start = Instant::now();
     loop {
         assert!(start.elapsed() < 2 * ELECTION, "{} of {expected}", seen.len());
@@ -195,7 +195,7 @@ async fn receive_all(
     }
 }
 
-fn assert_stored_once(seen: &BTreeMap<String, BTreeSet<jepsen::Place>>) {
+fn assert_stored_once(seen: &BTreeMap<String, BTreeSet<jepsen::Position>>) {
     assert!(seen.values().all(|places| places.len() == 1), "stored twice: {seen:?}");
 }
 
@@ -359,7 +359,7 @@ async fn delayed_at(point: &'static str) {
     eprintln!("{point}: all there {:?} after the last leader", ready.elapsed());
     let mut consumer = setup.cluster.consumer(GROUP, TOPIC);
     let start = Instant::now();
-    let mut seen: BTreeMap<String, BTreeSet<jepsen::Place>> = BTreeMap::new();
+    let mut seen: BTreeMap<String, BTreeSet<jepsen::Position>> = BTreeMap::new();
     while seen.len() < due.len() {
         assert!(start.elapsed() < 2 * ELECTION, "{} of {}", seen.len(), due.len());
         let Ok(got) = consumer.receive(BATCH, INVISIBLE, POLL).await else { continue };

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use jepsen::Fate;
+use jepsen::Outcome;
 use tests::cluster::{CATCH_UP, ELECTION};
 use tests::network::{Network, in_own_network};
 use tests::status::{Role, Status};
@@ -20,7 +20,7 @@ const MAX_GAP_WITH_ELECTION: Duration = Duration::from_millis(3_500);
 async fn longest_gap(producer: &Producer, until: Instant) -> Duration {
     let (mut longest, mut last) = (Duration::ZERO, Instant::now());
     while last < until {
-        assert_eq!(producer.send_one().await, Fate::Done);
+        assert_eq!(producer.send_one().await, Outcome::Done);
         longest = longest.max(last.elapsed());
         last = Instant::now();
     }
@@ -94,7 +94,7 @@ fn isolated_leader_is_replaced_and_rejoins_as_follower() {
             let followers = cluster.followers().await;
             let others: Vec<_> = followers.iter().map(|node| node.addresses.client).collect();
             let producer = Producer::new(&others, "orders", &cluster.ledger);
-            assert_eq!(producer.send_one().await, Fate::Done);
+            assert_eq!(producer.send_one().await, Outcome::Done);
             for follower in &followers {
                 network.cut(before.node_id, follower.id);
             }
@@ -116,7 +116,7 @@ fn isolated_leader_is_replaced_and_rejoins_as_follower() {
                 if follows { Ok(()) } else { Err(status.to_string()) }
             })
             .await;
-            assert_eq!(producer.send_one().await, Fate::Done);
+            assert_eq!(producer.send_one().await, Outcome::Done);
             tokio::time::timeout(CATCH_UP, cluster.replicas_agree()).await.expect("they agree");
             cluster.finish_with_everything_received("orders", &["billing"]).await;
         },

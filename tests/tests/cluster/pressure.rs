@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use jepsen::{Action, Fate};
+use jepsen::{Action, Outcome};
 use tests::cluster::DRAIN;
 use tests::node::Node;
 use tests::rpc::Rpc;
@@ -22,7 +22,7 @@ async fn latencies(producer: &Producer, count: usize, concurrency: usize) -> Vec
             let mut samples = Vec::new();
             for _ in 0..count / concurrency {
                 let start = Instant::now();
-                assert_eq!(producer.send_one().await, Fate::Done);
+                assert_eq!(producer.send_one().await, Outcome::Done);
                 samples.push(start.elapsed());
             }
             samples
@@ -69,7 +69,7 @@ async fn backlog_does_not_slow_producers_and_drains_under_load() {
     let sends = tokio::spawn(async move {
         let mut done = 0_u64;
         while !stopped.load(Ordering::Relaxed) {
-            done += u64::from(sender.send_one().await == Fate::Done);
+            done += u64::from(sender.send_one().await == Outcome::Done);
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
         done
@@ -127,11 +127,11 @@ async fn overload_is_refused_early_with_bounded_memory() {
                 let began = ledger.now();
                 let result = rpc.send(&[message], Duration::from_secs(30)).await;
                 let (fate, offset) = match &result {
-                    Ok(entries) => (Fate::Done, u64::try_from(entries[0].offset).ok()),
+                    Ok(entries) => (Outcome::Done, u64::try_from(entries[0].offset).ok()),
                     Err(Failure::NotDone { code, .. }) => {
                         assert_eq!(*code, 42_900, "{result:?}");
                         refused += 1;
-                        (Fate::Refused, None)
+                        (Outcome::Refused, None)
                     }
                     Err(Failure::Rejected { .. } | Failure::Unknown { .. }) => {
                         panic!("an overload is refused, not {result:?}")

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use jepsen::{Anomaly, Fate, Message};
+use jepsen::{Anomaly, Message, Outcome};
 use proto::{admin, v2};
 use tests::cluster::{DRAIN, ELECTION};
 use tests::producer::normal_message;
@@ -368,7 +368,7 @@ async fn unordered_traffic_continues_while_a_broker_group_is_down() {
             senders.spawn(async move {
                 while !*stopped.borrow() {
                     let fate = producer.send_one().await;
-                    assert_eq!(fate, Fate::Done, "every send succeeds after retries");
+                    assert_eq!(fate, Outcome::Done, "every send succeeds after retries");
                     gap.lock().expect("the lock is not poisoned").sent();
                     tokio::time::sleep(Duration::from_millis(2)).await;
                 }

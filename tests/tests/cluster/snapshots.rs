@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use tests::cluster::{CATCH_UP, DRAIN, ELECTION, Plan};
+use tests::cluster::{CATCH_UP, ClusterBuilder, DRAIN, ELECTION};
 use tests::damage::flip;
 use tests::file_system::Mount;
 use tests::nameserver::NameServer;
@@ -16,7 +16,7 @@ const BODY: usize = 64 << 10;
 /// Enough messages to exceed the retention limit.
 const OVER_RETENTION: usize = 800;
 
-fn short_retention() -> Plan {
+fn short_retention() -> ClusterBuilder {
     Cluster::of(3).set("log.segment_size", "9MiB").set("log.retention_bytes", "27MiB")
 }
 

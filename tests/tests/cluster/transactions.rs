@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use jepsen::{Action, Fate, Message};
+use jepsen::{Action, Message, Outcome};
 use proto::admin::{self, ListTransactionsRequest, ResolveTransactionRequest, Transaction};
 use proto::v2::{self, MessageType, TransactionResolution};
 use rand::RngExt;
@@ -214,7 +214,7 @@ impl Applications {
             }
         }
         if verdict == COMMIT {
-            let action = Action::Send { message, fate: Fate::Done, offset: None };
+            let action = Action::Send { message, fate: Outcome::Done, offset: None };
             self.cluster.ledger.record(began, action);
         }
         self.ended.lock().expect("not poisoned").insert(message);
@@ -376,7 +376,7 @@ async fn unresolved_transaction_is_parked_after_its_last_check() {
         let response = rpc.admin().resolve_transaction(request).await.expect("a response");
         assert_eq!(response.into_inner().error, None);
     }
-    let action = Action::Send { message: begun[0], fate: Fate::Done, offset: None };
+    let action = Action::Send { message: begun[0], fate: Outcome::Done, offset: None };
     cluster.ledger.record(cluster.ledger.now(), action);
     let verdict = cluster.finish_with_everything_received(TOPIC, &["audit"]).await;
     assert_eq!((verdict.acknowledged, verdict.received), (1, 1), "{verdict}");

@@ -5,7 +5,7 @@ use std::{ffi::OsString, time::Duration};
 use serde_json::Value;
 use tests::{
     Cluster,
-    cluster::Plan,
+    cluster::ClusterBuilder,
     eventually, mqadmin,
     security::{Secured, secret_key},
 };
@@ -26,7 +26,7 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    pub(crate) async fn join(apache: &Apache, layout: Layout, plan: Plan) -> Self {
+    pub(crate) async fn join(apache: &Apache, layout: Layout, plan: ClusterBuilder) -> Self {
         let plan = plan.set("rocketmq.namesrv", &NAME_SERVERS.join(";"));
         if layout != Layout::MasterSlave {
             let site =

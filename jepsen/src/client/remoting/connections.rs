@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use crate::client::message::message_of;
 use crate::client::rpc::DEADLINE;
-use crate::client::{Failure, Question};
+use crate::client::{Failure, TransactionCheck};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// As in the Java client.
@@ -34,7 +34,7 @@ const REFUSED: [i32; 6] = [3, 13, 16, 17, 26, 29];
 #[derive(Debug)]
 pub(super) struct Connections {
     open: Mutex<BTreeMap<SocketAddr, Arc<Connection>>>,
-    checks: mpsc::Sender<Question>,
+    checks: mpsc::Sender<TransactionCheck>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -42,7 +42,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Connections {
-    pub(super) fn new(checks: mpsc::Sender<Question>) -> Self {
+    pub(super) fn new(checks: mpsc::Sender<TransactionCheck>) -> Self {
         Self { open: Mutex::default(), checks }
     }
 
@@ -115,7 +115,7 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    async fn open(at: SocketAddr, checks: mpsc::Sender<Question>) -> io::Result<Arc<Self>> {
+    async fn open(at: SocketAddr, checks: mpsc::Sender<TransactionCheck>) -> io::Result<Arc<Self>> {
         let stream = TcpStream::connect(at).await?;
         stream.set_nodelay(true)?;
         let ((input, output), (requests, queued)) =
@@ -168,7 +168,7 @@ async fn write(
 async fn read(
     mut input: OwnedReadHalf,
     awaited: &Awaited,
-    checks: &mpsc::Sender<Question>,
+    checks: &mpsc::Sender<TransactionCheck>,
 ) -> Option<()> {
     let mut buffer = BytesMut::new();
     while input.read_buf(&mut buffer).await.ok()? > 0 {
@@ -185,10 +185,10 @@ async fn read(
     None
 }
 
-fn transaction_check(request: &Frame) -> Option<Question> {
+fn transaction_check(request: &Frame) -> Option<TransactionCheck> {
     let id = request.field("msgId").filter(|_| request.code == CHECK_TRANSACTION_STATE)?;
     let transaction = request.field("commitLogOffset")?.to_owned();
-    Some(Question { tx: message_of(id)?, message_id: id.to_owned(), transaction })
+    Some(TransactionCheck { tx: message_of(id)?, message_id: id.to_owned(), transaction })
 }
 
 /// For a failure of a step that comes before the call has any effect.

@@ -13,7 +13,7 @@ use super::locks::Lock;
 use super::{Remoting, malformed};
 use crate::client::Failure;
 use crate::client::parameters::RECEIVE_BATCH;
-use crate::history::{Answer, Delivery, Key};
+use crate::history::{Delivery, Key, Response};
 
 const LOCK: i32 = 41;
 const UNLOCK: i32 = 42;
@@ -27,7 +27,7 @@ impl Remoting {
         group: &str,
         key: Key,
         wait_ms: u64,
-    ) -> Result<Answer, Failure> {
+    ) -> Result<Response, Failure> {
         self.locks.delivered.clear();
         if let Some(lock) = self.locks.held.take() {
             self.change_lock(at, UNLOCK, group, &lock).await?;
@@ -40,7 +40,7 @@ impl Remoting {
             self.locks.delivered.insert(handle, (key, entry.offset));
             Delivery { id: entry.id, offset: Some(entry.offset), key: None, handle, attempt: 1 }
         });
-        Ok(Answer::Receive { deliveries: deliveries.collect(), corrupt })
+        Ok(Response::Receive { deliveries: deliveries.collect(), corrupt })
     }
 
     pub(super) async fn ack(
@@ -48,9 +48,9 @@ impl Remoting {
         at: SocketAddr,
         group: &str,
         handle: u64,
-    ) -> Result<Answer, Failure> {
+    ) -> Result<Response, Failure> {
         let (key, offset) = self.locks.delivered[&handle];
-        self.commit(at, group, key, offset + 1).await.map(|()| Answer::Ack {})
+        self.commit(at, group, key, offset + 1).await.map(|()| Response::Ack {})
     }
 
     async fn lock(&mut self, at: SocketAddr, group: &str, key: Key) -> Result<(), Failure> {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use jepsen::history::{Answer, Body, Call, Message, Op, Outcome, Resolution, Workload};
-use jepsen::judge::Kind;
+use jepsen::checker::Kind;
+use jepsen::history::{Body, Call, Message, Op, Outcome, Resolution, Response, Workload};
 
 use super::Mutation;
 use crate::edit::{Edit, delivered, sends};
@@ -69,7 +69,7 @@ pub fn mutations() -> Vec<Mutation> {
         }),
         queue("a changed body", Kind::CorruptPayload, |e| {
             let op = e.find(|op| !delivered(op).is_empty());
-            let Answer::Receive { corrupt, .. } = e.answer(&op) else { unreachable!() };
+            let Response::Receive { corrupt, .. } = e.answer(&op) else { unreachable!() };
             corrupt.push("512 bytes, one of them wrong".into());
         }),
         queue("delivered after its ack", Kind::RedeliveryAfterAck, |e| {
@@ -135,8 +135,8 @@ pub fn mutations() -> Vec<Mutation> {
             e.plan().groups[0].max_attempts = Some(2);
         }),
         queue("delivered after it was dead-lettered", Kind::RedeliveryAfterDeadLetter, |e| {
-            let read = e.find(|op| matches!(op.answer(), Some(Answer::DeadLetters { .. })));
-            let Some(Answer::DeadLetters { ids }) = read.answer() else { unreachable!() };
+            let read = e.find(|op| matches!(op.answer(), Some(Response::DeadLetters { .. })));
+            let Some(Response::DeadLetters { ids }) = read.answer() else { unreachable!() };
             e.deliver(read.ended + 1, "audit", 0, ids[0], None);
         }),
         fifo("past an unacked message", Kind::HolViolation, |e| {
@@ -240,7 +240,7 @@ pub fn mutations() -> Vec<Mutation> {
             let op = e.find(|op| op.is_ok() && ends(op) == Some(Resolution::Commit));
             let Call::End { tx, .. } = op.call else { unreachable!() };
             let call = Call::End { tx, resolution: Resolution::Rollback };
-            e.insert(op.began, op.ended + MS, call, Outcome::Ok(Answer::End {}));
+            e.insert(op.began, op.ended + MS, call, Outcome::Ok(Response::End {}));
         }),
         txn("a transaction was stored twice", Kind::DoubleCommit, |e| {
             let prepare = committed(e);
@@ -250,13 +250,13 @@ pub fn mutations() -> Vec<Mutation> {
         txn("a check long after the end", Kind::CheckAfterResolve, |e| {
             let op = e.all(|op| op.is_ok() && ends(op) == Some(Resolution::Commit)).pop().unwrap();
             let Call::End { tx, .. } = op.call else { unreachable!() };
-            let answer = Answer::Check { resolution: Resolution::Commit };
+            let answer = Response::Check { resolution: Resolution::Commit };
             let at = op.ended + 9 * SECOND;
             e.insert(at, at + MS, Call::Check { tx }, Outcome::Ok(answer));
         }),
         txn("an unresolved transaction was never checked", Kind::CheckMissing, |e| {
             let check = e.find(|op| {
-                let answer = Answer::Check { resolution: Resolution::Rollback };
+                let answer = Response::Check { resolution: Resolution::Rollback };
                 op.answer() == Some(&answer)
                     && matches!(op.call, Call::Check { tx } if prepared(e, tx).is_ok()
                         && e.all(|op| matches!(op.call, Call::End { tx: t, .. } if t == tx))
@@ -282,8 +282,8 @@ pub fn mutations() -> Vec<Mutation> {
             e.deliver(42 * SECOND, "audit", key, id, None);
         }),
         delay("recalled and delivered", Kind::RecalledButDelivered, |e| {
-            let recall = e.find(|op| op.answer() == Some(&Answer::Recall { done: false }));
-            *e.answer(&recall) = Answer::Recall { done: true };
+            let recall = e.find(|op| op.answer() == Some(&Response::Recall { done: false }));
+            *e.answer(&recall) = Response::Recall { done: true };
         }),
         delay("fired twice", Kind::Duplicate, |e| {
             let send = acked_delay(e);

@@ -1,7 +1,7 @@
 //! Mutations of logs, their reads and their bounds.
 
-use jepsen::history::{Answer, Call, Entry, Message, Op, Outcome, Workload};
-use jepsen::judge::Kind;
+use jepsen::checker::Kind;
+use jepsen::history::{Call, Entry, Message, Op, Outcome, Response, Workload};
 
 use super::Mutation;
 use crate::edit::{Edit, read, sends};
@@ -70,7 +70,7 @@ pub fn mutations() -> Vec<Mutation> {
         }),
         log("an acknowledgement names another offset", Kind::OffsetMismatch, |e| {
             let op = e.find(|op| op.is_ok() && sends(op).len() == 1);
-            let Answer::Send { offsets } = e.answer(&op) else { unreachable!() };
+            let Response::Send { offsets } = e.answer(&op) else { unreachable!() };
             offsets[0] += 5;
         }),
         log("one message at two offsets", Kind::Duplicate, |e| {
@@ -102,38 +102,38 @@ pub fn mutations() -> Vec<Mutation> {
         }),
         log("a max offset that is too low", Kind::StaleMaxOffset, |e| {
             let op = e.find(
-                |op| matches!(op.answer(), Some(Answer::MaxOffset { offset }) if 90 < *offset),
+                |op| matches!(op.answer(), Some(Response::MaxOffset { offset }) if 90 < *offset),
             );
-            let Answer::MaxOffset { offset } = e.answer(&op) else { unreachable!() };
+            let Response::MaxOffset { offset } = e.answer(&op) else { unreachable!() };
             *offset -= 40;
         }),
         log("a max offset that decreases", Kind::StaleMaxOffset, |e| {
             let op = e.find(
-                |op| matches!(op.answer(), Some(Answer::MaxOffset { offset }) if 90 < *offset),
+                |op| matches!(op.answer(), Some(Response::MaxOffset { offset }) if 90 < *offset),
             );
-            let Some(Answer::MaxOffset { offset }) = op.answer().cloned() else { unreachable!() };
-            let answer = Answer::MaxOffset { offset: offset - 1 };
+            let Some(Response::MaxOffset { offset }) = op.answer().cloned() else { unreachable!() };
+            let answer = Response::MaxOffset { offset: offset - 1 };
             let call = op.call.clone();
             e.insert(op.ended + 1, op.ended + 2, call, Outcome::Ok(answer));
         }),
         log("a max offset that is too high", Kind::PhantomMaxOffset, |e| {
-            let op = e.find(|op| matches!(op.answer(), Some(Answer::MaxOffset { .. })));
-            let Answer::MaxOffset { offset } = e.answer(&op) else { unreachable!() };
+            let op = e.find(|op| matches!(op.answer(), Some(Response::MaxOffset { .. })));
+            let Response::MaxOffset { offset } = e.answer(&op) else { unreachable!() };
             *offset += 10_000;
         }),
         log("a min offset above the max offset", Kind::MinOffset, |e| {
-            let op = e.find(|op| matches!(op.answer(), Some(Answer::MinOffset { .. })));
-            *e.answer(&op) = Answer::MinOffset { offset: 10_000 };
+            let op = e.find(|op| matches!(op.answer(), Some(Response::MinOffset { .. })));
+            *e.answer(&op) = Response::MinOffset { offset: 10_000 };
         }),
         log("a min offset that decreases", Kind::MinOffset, |e| {
             let op = e.find(|op| {
-                matches!(op.answer(), Some(Answer::MinOffset { .. })) && 9 * SECOND < op.began
+                matches!(op.answer(), Some(Response::MinOffset { .. })) && 9 * SECOND < op.began
             });
-            *e.answer(&op) = Answer::MinOffset { offset: 5 };
+            *e.answer(&op) = Response::MinOffset { offset: 5 };
         }),
         log("a min offset that advances without expiry", Kind::MinOffset, |e| {
-            let last = e.all(|op| matches!(op.answer(), Some(Answer::MinOffset { .. }))).pop();
-            *e.answer(&last.unwrap()) = Answer::MinOffset { offset: 1 };
+            let last = e.all(|op| matches!(op.answer(), Some(Response::MinOffset { .. }))).pop();
+            *e.answer(&last.unwrap()) = Response::MinOffset { offset: 1 };
         }),
         log("a look-up that finds nothing", Kind::IndexLost, |e| {
             let op = e.find(|op| {
@@ -141,11 +141,11 @@ pub fn mutations() -> Vec<Mutation> {
                 let acked = |send: &&Op| send.is_ok() && sends(send).contains(&id);
                 op.is_ok() && e.record.ops.iter().any(|send| acked(&send))
             });
-            *e.answer(&op) = Answer::Lookup { offset: None };
+            *e.answer(&op) = Response::Lookup { offset: None };
         }),
         log("a look-up that returns another offset", Kind::OffsetMismatch, |e| {
-            let op = e.find(|op| matches!(op.answer(), Some(Answer::Lookup { offset: Some(_) })));
-            *e.answer(&op) = Answer::Lookup { offset: Some(90_000) };
+            let op = e.find(|op| matches!(op.answer(), Some(Response::Lookup { offset: Some(_) })));
+            *e.answer(&op) = Response::Lookup { offset: Some(90_000) };
         }),
         log("offsets that contradict real-time order", Kind::RealtimeOrder, |e| {
             let (one, two) = apart(e, false);
@@ -157,7 +157,7 @@ pub fn mutations() -> Vec<Mutation> {
         }),
         log("a changed body", Kind::CorruptPayload, |e| {
             let op = e.find(|op| !read(op).is_empty());
-            let Answer::Poll { corrupt, .. } = e.answer(&op) else { unreachable!() };
+            let Response::Poll { corrupt, .. } = e.answer(&op) else { unreachable!() };
             corrupt.push("a flipped bit".into());
         }),
     ];
@@ -182,7 +182,7 @@ pub fn mutations() -> Vec<Mutation> {
         idem("a retry got another offset", Kind::OffsetMismatch, |e| {
             let op = e.find(|op| op.is_ok() && !sends(op).is_empty());
             let call = op.call.clone();
-            let answer = Answer::Send { offsets: vec![90_000] };
+            let answer = Response::Send { offsets: vec![90_000] };
             e.insert(op.ended + MS, op.ended + 2 * MS, call, Outcome::Ok(answer));
         }),
         idem("a retry was stored again", Kind::Duplicate, |e| {

@@ -1,9 +1,9 @@
 //! Mutations of registers, members, metadata and cluster-wide observations.
 
+use jepsen::checker::Kind;
 use jepsen::history::{
-    Answer, Body, Call, Change, Failure, Message, Observation, Op, Outcome, Workload,
+    Body, Call, Change, Failure, Message, Observation, Op, Outcome, Response, Workload,
 };
-use jepsen::judge::Kind;
 
 use super::Mutation;
 use crate::edit::{Edit, sends};
@@ -26,7 +26,7 @@ pub fn mutations() -> Vec<Mutation> {
         offset("a stale value", Kind::NonLinearizable, |e| {
             let first = e.all(|op| op.is_ok() && commit(op).is_some()).remove(0);
             let late = e.find(|op| op.is_ok() && is_query(op) && op.call.key() == first.call.key());
-            *e.answer(&late) = Answer::Query { offset: commit(&first) };
+            *e.answer(&late) = Response::Query { offset: commit(&first) };
         }),
         offset("a value that is committed later", Kind::NonLinearizable, |e| {
             let last = e.all(|op| op.is_ok() && commit(op).is_some()).pop().unwrap();
@@ -34,32 +34,32 @@ pub fn mutations() -> Vec<Mutation> {
             let early = e.find(|op| {
                 op.is_ok() && is_query(op) && op.call.key() == key && op.ended < 9 * SECOND
             });
-            *e.answer(&early) = Answer::Query { offset: commit(&last) };
+            *e.answer(&early) = Response::Query { offset: commit(&last) };
         }),
         offset("no offset after a commit", Kind::NonLinearizable, |e| {
             let query = e.find(|op| op.is_ok() && is_query(op));
-            *e.answer(&query) = Answer::Query { offset: None };
+            *e.answer(&query) = Response::Query { offset: None };
         }),
         offset("a confirmed commit is gone", Kind::NonLinearizable, |e| {
             let mut commits =
                 e.all(|op| op.is_ok() && commit(op).is_some() && op.call.key() == Some(0));
             let (last, before) = (commits.pop().unwrap(), commits.pop().unwrap());
             let reads = e.all(|op| {
-                matches!(op.answer(), Some(Answer::Query { offset }) if *offset == commit(&last))
+                matches!(op.answer(), Some(Response::Query { offset }) if *offset == commit(&last))
             });
             for query in reads {
-                *e.answer(&query) = Answer::Query { offset: commit(&before) };
+                *e.answer(&query) = Response::Query { offset: commit(&before) };
             }
         }),
         offset("a value that was never committed", Kind::PhantomValue, |e| {
             let query = e.find(|op| op.is_ok() && is_query(op));
-            *e.answer(&query) = Answer::Query { offset: Some(999_999) };
+            *e.answer(&query) = Response::Query { offset: Some(999_999) };
         }),
         offset("a value that was refused", Kind::AbortedRead, |e| {
             let refused = e.find(|op| op.is_failed() && commit(op).is_some());
             let query =
                 e.find(|op| op.is_ok() && is_query(op) && op.call.key() == refused.call.key());
-            *e.answer(&query) = Answer::Query { offset: commit(&refused) };
+            *e.answer(&query) = Response::Query { offset: commit(&refused) };
         }),
         offset("a long write downtime", Kind::SlowRecovery, |e| {
             let sent =
@@ -68,83 +68,85 @@ pub fn mutations() -> Vec<Mutation> {
         }),
         rebalance("a queue without a reader", Kind::Unowned, |e| {
             for op in assignments(e) {
-                let Answer::Assignment { keys } = e.answer(&op) else { unreachable!() };
+                let Response::Assignment { keys } = e.answer(&op) else { unreachable!() };
                 keys.retain(|key| *key != 1);
             }
         }),
         rebalance("an added queue has no reader", Kind::Unowned, |e| {
             for op in assignments(e) {
-                let Answer::Assignment { keys } = e.answer(&op) else { unreachable!() };
+                let Response::Assignment { keys } = e.answer(&op) else { unreachable!() };
                 keys.retain(|key| *key != 2);
             }
         }),
         rebalance("a queue with two readers", Kind::DualOwner, |e| {
             for op in assignments(e) {
-                *e.answer(&op) = Answer::Assignment { keys: vec![0, 1] };
+                *e.answer(&op) = Response::Assignment { keys: vec![0, 1] };
             }
         }),
         rebalance("a crashed member's queue is not reassigned", Kind::Unowned, |e| {
             let crashed = |op: &Op| matches!(op.call, Call::Member { change: Change::Crash, .. });
             let from = e.find(crashed).ended + 3 * SECOND;
-            let later =
-                |op: &Op| from < op.began && matches!(op.answer(), Some(Answer::Assignment { .. }));
+            let later = |op: &Op| {
+                from < op.began && matches!(op.answer(), Some(Response::Assignment { .. }))
+            };
             for op in e.all(later) {
-                let Answer::Assignment { keys } = e.answer(&op) else { unreachable!() };
+                let Response::Assignment { keys } = e.answer(&op) else { unreachable!() };
                 keys.retain(|key| *key != 0);
             }
         }),
         rebalance("a consumer resumes below the committed offset", Kind::Regress, |e| {
-            let resume =
-                e.find(|op| matches!(op.answer(), Some(Answer::Resume { offset }) if 90 < *offset));
+            let resume = e.find(
+                |op| matches!(op.answer(), Some(Response::Resume { offset }) if 90 < *offset),
+            );
             let key = resume.call.key();
             let first = e.find(|op| {
                 commit(op).is_some_and(|at| at < 60) && op.call.key() == key && op.is_ok()
             });
-            *e.answer(&resume) = Answer::Resume { offset: commit(&first).unwrap() };
+            *e.answer(&resume) = Response::Resume { offset: commit(&first).unwrap() };
         }),
         rebalance("the group skips an offset", Kind::LostWrite, |e| {
-            let polls = e.all(|op| matches!(op.answer(), Some(Answer::Poll { .. })));
+            let polls = e.all(|op| matches!(op.answer(), Some(Response::Poll { .. })));
             for op in polls.iter().filter(|op| op.call.key() == Some(0)) {
                 e.entries(op).retain(|entry| entry.offset != 40);
             }
         }),
         meta("a value that was never written", Kind::NonLinearizable, |e| {
-            let read = e.find(|op| matches!(op.answer(), Some(Answer::Read { value: Some(_) })));
-            *e.answer(&read) = Answer::Read { value: Some(77) };
+            let read = e.find(|op| matches!(op.answer(), Some(Response::Read { value: Some(_) })));
+            *e.answer(&read) = Response::Read { value: Some(77) };
         }),
         meta("an impossible compare-and-set", Kind::NonLinearizable, |e| {
-            let cas = e.find(|op| op.answer() == Some(&Answer::Cas { done: false }));
+            let cas = e.find(|op| op.answer() == Some(&Response::Cas { done: false }));
             let Call::Cas { expected, .. } = e.call(&cas) else { unreachable!() };
             *expected = 88;
-            *e.answer(&cas) = Answer::Cas { done: true };
+            *e.answer(&cas) = Response::Cas { done: true };
         }),
         meta("a listing omits an element", Kind::SetStale, |e| {
             let last = listings(e).pop().unwrap();
-            let Answer::List { elements } = e.answer(&last) else { unreachable!() };
+            let Response::List { elements } = e.answer(&last) else { unreachable!() };
             elements.remove(0);
         }),
         meta("a listing has an element that was never added", Kind::SetPhantom, |e| {
             let listing = listings(e).remove(5);
-            let Answer::List { elements } = e.answer(&listing) else { unreachable!() };
+            let Response::List { elements } = e.answer(&listing) else { unreachable!() };
             elements.push(123_456);
         }),
         meta("a listing has a refused element", Kind::AbortedRead, |e| {
             let add = e.find(|op| op.is_failed() && matches!(op.call, Call::Add { .. }));
             let Call::Add { element, .. } = add.call else { unreachable!() };
             let last = listings(e).pop().unwrap();
-            let Answer::List { elements } = e.answer(&last) else { unreachable!() };
+            let Response::List { elements } = e.answer(&last) else { unreachable!() };
             elements.push(element);
         }),
         meta("a listing has a removed element", Kind::SetResurrected, |e| {
             let gone = e.find(|op| op.is_ok() && matches!(op.call, Call::Remove { .. }));
             let Call::Remove { element, .. } = gone.call else { unreachable!() };
             let last = listings(e).pop().unwrap();
-            let Answer::List { elements } = e.answer(&last) else { unreachable!() };
+            let Response::List { elements } = e.answer(&last) else { unreachable!() };
             elements.push(element);
         }),
         meta("a route to a former leader", Kind::StaleRoute, |e| {
             let at = 40 * SECOND;
-            let answer = Answer::Route { leader: Some("n3".into()) };
+            let answer = Response::Route { leader: Some("n3".into()) };
             let call = Call::Route { topic: "orders".into() };
             e.insert(at, at + MS, call, Outcome::Ok(answer));
         }),
@@ -160,7 +162,7 @@ pub fn mutations() -> Vec<Mutation> {
                     at,
                     at + MS,
                     Call::Probe { user, route: false },
-                    Outcome::Ok(Answer::Probe {}),
+                    Outcome::Ok(Response::Probe {}),
                 );
             },
         },
@@ -281,7 +283,7 @@ fn assignments(e: &Edit) -> Vec<Op> {
 }
 
 fn listings(e: &Edit) -> Vec<Op> {
-    e.all(|op| matches!(op.answer(), Some(Answer::List { elements }) if 2 < elements.len()))
+    e.all(|op| matches!(op.answer(), Some(Response::List { elements }) if 2 < elements.len()))
 }
 
 fn each_observation(e: &mut Edit, change: impl Fn(&mut Observation)) {

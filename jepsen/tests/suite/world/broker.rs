@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use jepsen::history::{Answer, Call, Change, Delivery, Entry, Key, Message, Plan, Resolution};
+use jepsen::history::{Call, Change, Delivery, Entry, Key, Message, Plan, Resolution, Response};
 
 use super::MS;
 
@@ -100,7 +100,7 @@ impl Broker {
         })
     }
 
-    pub fn apply(&mut self, call: &Call, now: u64) -> Result<Answer, &'static str> {
+    pub fn apply(&mut self, call: &Call, now: u64) -> Result<Response, &'static str> {
         self.fire(now);
         Ok(match call {
             Call::Send { key, ids, message_group, deliver_at } => {
@@ -115,7 +115,7 @@ impl Broker {
                         Vec::new()
                     }
                 };
-                Answer::Send { offsets }
+                Response::Send { offsets }
             }
             Call::Recall { id } => {
                 let timer = self.timers.keys().find(|(_, timer)| timer == id).copied();
@@ -125,20 +125,20 @@ impl Broker {
                 } else if !self.fired.contains(id) && !self.recalled.contains(id) {
                     return Err("no such message");
                 }
-                Answer::Recall { done: self.recalled.contains(id) }
+                Response::Recall { done: self.recalled.contains(id) }
             }
             Call::Poll { key, from, .. } => {
                 let log = &self.logs[*key as usize];
                 let from = usize::try_from(from.expect("polls have an offset")).expect("small");
                 let entries = log.iter().enumerate().skip(from).take(BATCH);
                 let entry = |(at, id): (usize, &Message)| Entry { offset: at as u64, id: *id };
-                Answer::Poll { entries: entries.map(entry).collect(), corrupt: Vec::new() }
+                Response::Poll { entries: entries.map(entry).collect(), corrupt: Vec::new() }
             }
             Call::MaxOffset { key } => {
-                Answer::MaxOffset { offset: self.logs[*key as usize].len() as u64 }
+                Response::MaxOffset { offset: self.logs[*key as usize].len() as u64 }
             }
-            Call::MinOffset { .. } => Answer::MinOffset { offset: 0 },
-            Call::Lookup { id, .. } => Answer::Lookup { offset: self.stored.get(id).copied() },
+            Call::MinOffset { .. } => Response::MinOffset { offset: 0 },
+            Call::Lookup { id, .. } => Response::Lookup { offset: self.stored.get(id).copied() },
             Call::Receive { group, key, invisible_ms, .. } => {
                 self.receive(group, *key, now + invisible_ms * MS, now)
             }
@@ -148,7 +148,7 @@ impl Broker {
                 lease.ok_or("the handle has expired")?;
                 group.leases.remove(id);
                 group.settled.insert(*id);
-                Answer::Ack {}
+                Response::Ack {}
             }
             Call::ChangeInvisible { group, id, handle, invisible_ms } => {
                 self.handles += 1;
@@ -157,42 +157,42 @@ impl Broker {
                 let lease = lease.filter(|l| l.handle == *handle && now < l.until);
                 let lease = lease.ok_or("the handle has expired")?;
                 *lease = Lease { until: now + invisible_ms * MS, handle: self.handles };
-                Answer::ChangeInvisible { handle: self.handles }
+                Response::ChangeInvisible { handle: self.handles }
             }
             Call::DeadLetters { group } => {
-                Answer::DeadLetters { ids: self.groups[group].dead.clone() }
+                Response::DeadLetters { ids: self.groups[group].dead.clone() }
             }
             Call::Commit { group, key, offset } => {
                 let known = self.group(group).offsets.entry(*key).or_default();
                 *known = (*offset).max(*known);
-                Answer::Commit {}
+                Response::Commit {}
             }
             Call::Query { group, key } => {
-                Answer::Query { offset: self.groups[group].offsets.get(key).copied() }
+                Response::Query { offset: self.groups[group].offsets.get(key).copied() }
             }
             Call::Resume { group, key } => {
                 let offset = self.groups[group].offsets.get(key).copied().unwrap_or(0);
-                Answer::Resume { offset }
+                Response::Resume { offset }
             }
             Call::Prepare { tx, key, .. } => {
                 self.halves.insert(*tx, Half { key: *key, ended: None });
-                Answer::Prepare {}
+                Response::Prepare {}
             }
-            Call::Decide { .. } => Answer::Decide {},
+            Call::Decide { .. } => Response::Decide {},
             Call::End { tx, resolution } => {
                 self.end(*tx, *resolution)?;
-                Answer::End {}
+                Response::End {}
             }
             // The response comes from the producer's ledger; see `world::run`.
             Call::Check { .. } => return Err("the client answers"),
-            Call::Parked {} => Answer::Parked { txs: Vec::new() },
+            Call::Parked {} => Response::Parked { txs: Vec::new() },
             Call::Member { group, member, change } => {
                 let members = &mut self.group(group).members;
                 match change {
                     Change::Join => members.insert(member.clone()),
                     Change::Leave | Change::Crash => members.remove(member),
                 };
-                Answer::Member {}
+                Response::Member {}
             }
             Call::Assignment { group, member } => {
                 let group = &self.groups[group];
@@ -200,46 +200,46 @@ impl Broker {
                     (group.members.iter().position(|m| m == member), group.members.len());
                 let position = position.ok_or("no member")?;
                 let mine = group.keys.iter().skip(position).step_by(count);
-                Answer::Assignment { keys: mine.copied().collect() }
+                Response::Assignment { keys: mine.copied().collect() }
             }
             // All queues exist from the start here, which the checkers must not rely on.
-            Call::Extend { .. } => Answer::Extend {},
+            Call::Extend { .. } => Response::Extend {},
             Call::Write { register, value } => {
                 self.registers.insert(register.clone(), *value);
-                Answer::Write {}
+                Response::Write {}
             }
             Call::Cas { register, expected, value } => {
                 let done = self.registers.get(register) == Some(expected);
                 if done {
                     self.registers.insert(register.clone(), *value);
                 }
-                Answer::Cas { done }
+                Response::Cas { done }
             }
             Call::Read { register } => {
-                Answer::Read { value: self.registers.get(register).copied() }
+                Response::Read { value: self.registers.get(register).copied() }
             }
             Call::Add { set, element } => {
                 self.sets.entry(set.clone()).or_default().insert(*element);
-                Answer::Add {}
+                Response::Add {}
             }
             Call::Remove { set, element } => {
                 self.sets.entry(set.clone()).or_default().remove(element);
-                Answer::Remove {}
+                Response::Remove {}
             }
             Call::List { set } => {
                 let elements = self.sets.get(set).into_iter().flatten().copied().collect();
-                Answer::List { elements }
+                Response::List { elements }
             }
-            Call::Route { .. } => Answer::Route { leader: None },
+            Call::Route { .. } => Response::Route { leader: None },
             Call::Grant { user } => {
                 self.granted.insert(user.clone());
-                Answer::Grant {}
+                Response::Grant {}
             }
             Call::Revoke { user, .. } => {
                 self.granted.remove(user);
-                Answer::Revoke {}
+                Response::Revoke {}
             }
-            Call::Probe { user, .. } if self.granted.contains(user) => Answer::Probe {},
+            Call::Probe { user, .. } if self.granted.contains(user) => Response::Probe {},
             Call::Probe { .. } => return Err(UNAUTHORIZED),
         })
     }
@@ -303,7 +303,7 @@ impl Broker {
         ready
     }
 
-    fn receive(&mut self, name: &str, key: Key, until: u64, now: u64) -> Answer {
+    fn receive(&mut self, name: &str, key: Key, until: u64, now: u64) -> Response {
         let mut deliveries = Vec::new();
         for id in self.ready(name, key, now) {
             self.handles += 1;
@@ -321,6 +321,6 @@ impl Broker {
             group.leases.insert(id, Lease { until, handle });
             deliveries.push(Delivery { id, offset, key: None, handle, attempt });
         }
-        Answer::Receive { deliveries, corrupt: Vec::new() }
+        Response::Receive { deliveries, corrupt: Vec::new() }
     }
 }

@@ -3,10 +3,10 @@
 use std::sync::{Arc, Mutex};
 
 use jepsen::generator::{
-    Administrator, Client, Committer, Consumer, Delays, Keys, Ledger, Member, Presence, Producer,
-    Questions, Reader, Teller, Tenant,
+    Administrator, Committer, Consumer, Delays, Generator, Keys, Ledger, Member, Presence,
+    Producer, Reader, Tenant, TransactionChecks, TransactionProducer,
 };
-use jepsen::history::{Group, Limits, Plan, Queue, Wants, Workload};
+use jepsen::history::{Group, Limits, MinCoverage, Plan, Queue, Workload};
 
 use super::{History, SECOND, run};
 
@@ -69,16 +69,16 @@ fn plan(workload: Workload, keys: u32, seed: u64) -> Plan {
             silence_ms: 3_000,
             ..Limits::default()
         },
-        wants: Wants {
+        wants: MinCoverage {
             faults: [("kill".to_owned(), 3)].into(),
             leader_changes: 3,
-            ..Wants::default()
+            ..MinCoverage::default()
         },
     }
 }
 
-fn boxed(clients: impl IntoIterator<Item = impl Client + 'static>) -> Vec<Box<dyn Client>> {
-    clients.into_iter().map(|c| Box::new(c) as Box<dyn Client>).collect()
+fn boxed(clients: impl IntoIterator<Item = impl Generator + 'static>) -> Vec<Box<dyn Generator>> {
+    clients.into_iter().map(|c| Box::new(c) as Box<dyn Generator>).collect()
 }
 
 /// A history of `workload` on the model cluster.
@@ -104,7 +104,7 @@ pub fn history(workload: Workload, seed: u64) -> History {
         boxed(of("audit").chain(of("billing")))
     };
     let readers = |count: u32| boxed((0..count).map(move |_| Reader::new(keys)));
-    let mut clients: Vec<Box<dyn Client>> = Vec::new();
+    let mut clients: Vec<Box<dyn Generator>> = Vec::new();
     match workload {
         Workload::Queue => {
             clients.extend(producers(|p| p));
@@ -124,8 +124,10 @@ pub fn history(workload: Workload, seed: u64) -> History {
         }
         Workload::Txn => {
             let ledger = Arc::new(Mutex::new(Ledger::default()));
-            clients.extend(boxed((1..=3).map(|sender| Teller::new(sender, keys, &ledger))));
-            clients.extend(boxed([Questions { ledger, after: super::broker::TIMEOUT }]));
+            clients.extend(boxed(
+                (1..=3).map(|sender| TransactionProducer::new(sender, keys, &ledger)),
+            ));
+            clients.extend(boxed([TransactionChecks { ledger, after: super::broker::TIMEOUT }]));
             clients.extend(consumers());
         }
         Workload::Delay => {

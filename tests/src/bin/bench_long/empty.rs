@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use jepsen::Fate;
+use jepsen::Outcome;
 use tests::Cluster;
 use tests::nameserver::NameServer;
 
@@ -60,7 +60,7 @@ async fn three() -> Result<Duration> {
         ensure!(started.elapsed() < LONGEST, "no route after {LONGEST:?}: {error:?}");
         tokio::time::sleep(LOOK_EVERY).await;
     }
-    ensure!(cluster.producer("first").send_one().await == Fate::Done, "a send is acknowledged");
+    ensure!(cluster.producer("first").send_one().await == Outcome::Done, "a send is acknowledged");
     let took = started.elapsed();
     cluster.finish().await;
     Ok(took)

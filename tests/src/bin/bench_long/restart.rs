@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use jepsen::Fate;
+use jepsen::Outcome;
 use tests::Cluster;
 use tests::node::Node;
 
@@ -52,7 +52,7 @@ async fn measure(cluster: &Cluster, bytes: u64, over: &str, table: &mut Table) -
     cluster.groups[0].kill();
     let started = Instant::now();
     cluster.groups[0].start();
-    while producer.send_one().await != Fate::Done {
+    while producer.send_one().await != Outcome::Done {
         ensure!(started.elapsed() < LONGEST, "no send is acknowledged after {LONGEST:?}");
         tokio::time::sleep(LOOK_EVERY).await;
     }

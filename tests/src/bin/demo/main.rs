@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use clap::Parser;
-use jepsen::{Action, Fate};
+use jepsen::{Action, Outcome};
 use proto::v2;
 use tests::consumer::{BATCH, INVISIBLE};
 use tests::producer::message_of;
@@ -184,7 +184,7 @@ async fn kill_the_leader(cluster: &Cluster, show: &Show) -> Killed {
 fn write_gap(cluster: &Cluster, killed: Killed) -> u64 {
     let history = cluster.ledger.history();
     let acknowledged = history.events().iter().filter_map(|event| match event.action {
-        Action::Send { fate: Fate::Done, .. } => Some(event.ended),
+        Action::Send { fate: Outcome::Done, .. } => Some(event.ended),
         _ => None,
     });
     let times: Vec<u64> = acknowledged.collect();

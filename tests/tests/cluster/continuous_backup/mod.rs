@@ -15,14 +15,14 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 use site::Site;
-use tests::cluster::Plan;
+use tests::cluster::ClusterBuilder;
 use tests::node::Node;
 use tests::scratch::Scratch;
 
 const BODY: usize = 64 << 10;
 
 /// A site, and the directory of broker-a's backup.
-async fn start(plan: Plan, store: &Scratch) -> (Site, PathBuf) {
+async fn start(plan: ClusterBuilder, store: &Scratch) -> (Site, PathBuf) {
     let url = format!("file://{}/mq", store.path().display());
     let site = Site::start(plan.alone().set("backup.interval", "1s"), &url, &[]).await;
     let backup = site.backed_up().await;

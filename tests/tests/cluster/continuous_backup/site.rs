@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use proto::clock::wall_now;
 use serde_json::Value;
-use tests::cluster::Plan;
+use tests::cluster::ClusterBuilder;
 use tests::node::Node;
 use tests::object_store::WITH_KEYS;
 use tests::process::run_to_end;
@@ -24,7 +24,7 @@ pub(crate) struct Site {
 
 impl Site {
     /// Starts with the topics `orders` and `traffic`.
-    pub(crate) async fn start(plan: Plan, url: &str, variables: &[&str]) -> Self {
+    pub(crate) async fn start(plan: ClusterBuilder, url: &str, variables: &[&str]) -> Self {
         let cluster = plan.set("log.segment_size", "16MiB").set("backup.url", url).lay_out().await;
         let mut site = Site { cluster, url: url.to_owned(), environment: Vec::new() };
         site.set_environment(variables);

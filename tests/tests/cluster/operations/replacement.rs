@@ -4,14 +4,14 @@ use std::ffi::OsString;
 use std::fs;
 use std::sync::Arc;
 
-use tests::cluster::{CATCH_UP, Plan};
+use tests::cluster::{CATCH_UP, ClusterBuilder};
 use tests::node::Node;
 use tests::official_load::Load;
 use tests::{Cluster, eventually, http, mqadmin};
 
 const TOPIC: &str = "orders";
 
-pub(super) fn self_healing(replicas: u64) -> Plan {
+pub(super) fn self_healing(replicas: u64) -> ClusterBuilder {
     Cluster::of(replicas).set("raft.auto_replace", "true")
 }
 

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use jepsen::checker::{Validity, check};
 use jepsen::cli::RunDir;
 use jepsen::history::Observation;
-use jepsen::judge::{Validity, judge};
 use jepsen::nemesis::{Class, Schedule, missing};
 use tests::binaries::program;
 use tests::cluster::alone;
@@ -38,7 +38,7 @@ async fn run_injects_faults_records_a_history_and_checks_it() {
     let flags = arguments(&["--workload", "log+offset", "--nemesis", "kill", "--seed", "11"], &at);
     let (status, output) = run_to_end(&program("jepsen"), &flags, scratch.path(), TIMEOUT).await;
     let run = RunDir::open(&store.join("latest")).expect("a record");
-    let results = judge(&run.plan, &run.record);
+    let results = check(&run.plan, &run.record);
     assert!(results.kinds().is_empty(), "{results}\n{output}");
     let unknown = results.valid == Validity::Unknown;
     // Timings on a busy machine are inconclusive, but no other checker may be unknown.
@@ -76,7 +76,7 @@ async fn scenario_runs_and_reports_its_coverage() {
     let flags = arguments(&flags, &at);
     let (status, output) = run_to_end(&program("jepsen"), &flags, scratch.path(), TIMEOUT).await;
     let run = RunDir::open(&store.join("latest")).expect("a record");
-    let results = judge(&run.plan, &run.record);
+    let results = check(&run.plan, &run.record);
     assert!(results.kinds().is_empty(), "{results}\n{output}");
     assert_ne!(status.code(), Some(3), "{output}");
     let counts = &results.coverage.counts;
@@ -97,7 +97,7 @@ async fn torn_writes_lose_no_acknowledged_message() {
     let flags = arguments(&["--workload", "log+offset", "--nemesis", "torn", "--seed", "3"], &at);
     let (status, output) = run_to_end(&program("jepsen"), &flags, scratch.path(), TIMEOUT).await;
     let run = RunDir::open(&store.join("latest")).expect("a record");
-    let results = judge(&run.plan, &run.record);
+    let results = check(&run.plan, &run.record);
     assert!(results.kinds().is_empty(), "{results}\n{output}");
     assert_ne!(status.code(), Some(3), "{output}");
     let counts = &results.coverage.counts;
@@ -120,7 +120,7 @@ async fn rolling_upgrade_loses_no_acknowledged_message() {
     let (status, output) =
         run_to_end(&program("jepsen"), &arguments(&flags, &at), scratch.path(), TIMEOUT).await;
     let run = RunDir::open(&store.join("latest")).expect("a record");
-    let results = judge(&run.plan, &run.record);
+    let results = check(&run.plan, &run.record);
     assert!(results.kinds().is_empty(), "{results}\n{output}");
     assert_ne!(status.code(), Some(3), "{output}");
     let upgrades = results.recoveries.iter().filter(|recovery| recovery.class == "upgrade");

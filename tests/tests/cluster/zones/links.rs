@@ -3,11 +3,11 @@
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use jepsen::Fate;
+use jepsen::Outcome;
 use jepsen::db::arguments;
 use proto::{clock::wall_now, v2::MessageType};
 use serde_json::Value;
-use tests::cluster::{CATCH_UP, Plan};
+use tests::cluster::{CATCH_UP, ClusterBuilder};
 use tests::node::Node;
 use tests::port_mapping::PortMapping;
 use tests::{Cluster, assert_timing, eventually, scaled};
@@ -19,7 +19,7 @@ use crate::delayed::delayed;
 const MB: usize = 1_000_000;
 
 /// A plan with timeouts that a busy machine does not reach.
-pub(super) fn long_timeouts() -> Plan {
+pub(super) fn long_timeouts() -> ClusterBuilder {
     Cluster::of(3)
         .set("raft.heartbeat_interval", "500ms")
         .set("raft.election_timeout_min", "3s")
@@ -66,7 +66,7 @@ async fn entries_are_pipelined_over_a_long_link() {
     let (leader, producer) = start_with_topic(&cluster).await;
     cluster.topic_of("later", 1, MessageType::Delay).await;
     let rpc = leader.rpc();
-    let normal = async || assert_eq!(producer.send_one().await, Fate::Done);
+    let normal = async || assert_eq!(producer.send_one().await, Outcome::Done);
     let later = async || {
         let message = delayed("later", rand::random(), wall_now().plus(3 * round_trip), 64);
         rpc.send(&[message], CATCH_UP).await.unwrap();
@@ -116,7 +116,7 @@ async fn a_large_message_crosses_a_slow_link_once() {
         if is_down {
             cluster.nodes[2].kill();
         }
-        assert_eq!(producer.send_one().await, Fate::Done);
+        assert_eq!(producer.send_one().await, Outcome::Done);
         if is_down {
             admin(&cluster, "transferLeader -b broker-a -i 2").await;
             cluster.nodes[2].start();
@@ -159,7 +159,7 @@ async fn no_connection_between_replicas_is_idle_long_enough_to_be_forgotten() {
     relays.iter().for_each(|relay| relay.forget_idle_connections(IDLE_LIMIT));
     sleep(2 * IDLE_LIMIT).await;
     read().await;
-    assert_eq!(producer.send_one().await, Fate::Done);
+    assert_eq!(producer.send_one().await, Outcome::Done);
     assert_eq!(relays.iter().map(PortMapping::forgotten).sum::<u64>(), 0);
     cluster.finish_with_everything_received(TOPIC, &["billing"]).await;
 }

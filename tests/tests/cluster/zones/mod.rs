@@ -9,7 +9,7 @@ use std::ffi::OsString;
 use std::sync::Arc;
 
 use jepsen::db::arguments;
-use tests::cluster::{CATCH_UP, ELECTION, Plan};
+use tests::cluster::{CATCH_UP, ClusterBuilder, ELECTION};
 use tests::node::Node;
 use tests::port_mapping::PortMapping;
 use tests::{Cluster, Producer, eventually, mqadmin};
@@ -17,7 +17,7 @@ use tests::{Cluster, Producer, eventually, mqadmin};
 const TOPIC: &str = "orders";
 
 /// A cluster that is not started yet, and the relay in front of each node's Raft port.
-pub(crate) async fn behind_relays(plan: Plan) -> (Cluster, Vec<PortMapping>) {
+pub(crate) async fn behind_relays(plan: ClusterBuilder) -> (Cluster, Vec<PortMapping>) {
     let (cluster, mut relays) = (plan.lay_out().await, Vec::new());
     for node in &cluster.nodes {
         relays.push(PortMapping::new(cluster.host.free_port(), node.addresses.raft).await);
