@@ -1,36 +1,25 @@
 //! `raftmq.classic.v1`: requests that access points send to the leader for classic clients.
 
-use std::{
-    collections::BTreeSet,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use gateway::{
-    Caller, LeaderError,
-    capacity::PollKind,
-    local::pull::ClassicPull,
-    status::{Refusal, refusal},
-};
-use proto::{
-    ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic, TransactionId,
-    classic::{
-        self, Request, Response, operations_server::Operations, query::By, request::Operation,
-    },
-    hop::CARRIED_COMMIT,
-};
+use gateway::capacity::PollKind;
+use gateway::local::pull::ClassicPull;
+use gateway::status::{Refusal, refusal};
+use gateway::{Caller, LeaderError};
+use proto::classic::operations_server::Operations;
+use proto::classic::query::By;
+use proto::classic::request::Operation;
+use proto::classic::{self, Request, Response};
+use proto::hop::CARRIED_COMMIT;
+use proto::{ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic, TransactionId};
 
 use super::{grpc::adapter::GrpcAdapter, status};
-use crate::{
-    Error,
-    clients::commands::QueueLocks,
-    delivery::ops::pull::pulling_time,
-    engine::{Broker, error::Failure},
-    node::metrics::label::{REMOTING, Rpc},
-    offsets::commands::CommitOffset,
-    queries::ops::query::{MessageQuery, Query},
-    transactions::commands::Verdict,
-};
+use crate::machine::{CommitOffset, QueueLocks, Verdict};
+use crate::monitoring::{REMOTING, Rpc};
+use crate::operations::{Broker, MessageQuery, Query, pulling_time};
+use crate::replica::Error;
 
 #[tonic::async_trait]
 impl Operations for GrpcAdapter {
@@ -39,7 +28,8 @@ impl Operations for GrpcAdapter {
         request: tonic::Request<Request>,
     ) -> Result<tonic::Response<Response>, tonic::Status> {
         let caller = Caller::of(&request);
-        let admit = |kind| self.broker.capacity.poll_shares().admit(kind, caller.access.as_ref());
+        let admit =
+            |kind| self.broker.replica.capacity.poll_shares().admit(kind, caller.access.as_ref());
         let share = match request.get_ref().operation {
             Some(Operation::Pull(_)) => admit(PollKind::Pull),
             Some(Operation::Pop(_)) => admit(PollKind::Receive),
@@ -87,26 +77,22 @@ impl GrpcAdapter {
         };
         let response = match result {
             Ok(response) => Ok(Response { status: Some(status::ok()), ..response }),
-            Err(failure) => status::of_failure(&failure)
+            Err(failure) => status::for_client(&failure)
                 .map(|status| Response { status: Some(status), ..Response::default() }),
         };
         if let Some(rpc) = rpc {
             let status = response.as_ref().ok().and_then(|it| it.status.as_ref());
             let code = status.map_or(0, |status| status.code);
-            self.broker.metrics.call_completed(REMOTING, rpc, code, start.elapsed());
+            self.broker.replica.metrics.call_completed(REMOTING, rpc, code, start.elapsed());
         }
         response
     }
 }
 
-async fn run(
-    broker: &Arc<Broker>,
-    request: Request,
-    deadline: Instant,
-) -> Result<Response, Failure> {
-    broker.serves_classic().await?;
+async fn run(broker: &Arc<Broker>, request: Request, deadline: Instant) -> Result<Response, Error> {
+    broker.replica.serves_classic().await?;
     let mut response = Response::default();
-    let physical = |wire: Option<&classic::Queue>| broker.physical_queue(queue(wire)?);
+    let physical = |wire: Option<&classic::Queue>| broker.catalog.physical_queue(queue(wire)?);
     match request.operation.ok_or(Error::Unsupported("this operation of classic clients"))? {
         Operation::Send(sends) => {
             let (named, target) =
@@ -120,99 +106,124 @@ async fn run(
         Operation::Pull(pull) => {
             let left = deadline.saturating_duration_since(Instant::now());
             let wait = pulling_time(Some(Duration::from_millis(pull.wait_ms)), left);
-            return broker.classic_pull(&ClassicPull::from_wire(pull, wait, deadline)?).await;
+            return broker.pull.classic_pull(&ClassicPull::from_wire(pull, wait, deadline)?).await;
         }
-        Operation::Pop(pop) => response.messages = broker.classic_pop(pop, deadline).await?,
+        Operation::Pop(pop) => {
+            response.messages = broker.delivery.classic_pop(pop, deadline).await?;
+        }
         Operation::Ack(it) => {
             let (group, topic) = (it.group.parse()?, it.topic.parse()?);
-            let results = broker.ack(group, topic, &[&it.receipt_handle], deadline).await?;
+            let results =
+                broker.delivery.ack(group, topic, &[&it.receipt_handle], deadline).await?;
             results.into_iter().collect::<Result<(), _>>()?;
         }
         Operation::ChangeInvisible(change) => {
             let (it, invisible) =
                 (change.delivery.unwrap_or_default(), Duration::from_millis(change.invisible_ms));
             let (group, topic) = (it.group.parse()?, it.topic.parse()?);
-            broker.change_invisible(group, topic, &it.receipt_handle, invisible, deadline).await?;
+            broker
+                .delivery
+                .change_invisible(group, topic, &it.receipt_handle, invisible, deadline)
+                .await?;
         }
         Operation::QueryOffset(query) => {
             let (group, queue) = (query.group.parse()?, physical(query.queue.as_ref())?);
-            match Box::pin(broker.move_to_retry_topic(&group, &queue, deadline)).await {
+            match Box::pin(broker.dead_letters.move_to_retry_topic(&group, &queue, deadline)).await
+            {
                 // At a limit, the consumer starts at the first unacknowledged message instead.
                 Ok(()) | Err(Error::Rejected(_)) => {}
-                Err(error) => return Err(error.into()),
+                Err(error) => return Err(error),
             }
-            let offset =
-                broker.classic_offset(&group, &queue, query.zero_if_young, deadline).await?;
+            let offset = broker
+                .offsets
+                .classic_offset(&group, &queue, query.zero_if_young, deadline)
+                .await?;
             response.offset = offset.map(|offset| offset.0);
         }
         Operation::Commit(request) => {
             let named = queue(request.queue.as_ref())?;
             let (group, offset) = (request.group.parse()?, QueueOffset(request.offset));
-            if request.rewind == CARRIED_COMMIT && broker.defer_commit(&group, &named, offset) {
+            if request.rewind == CARRIED_COMMIT
+                && broker.offsets.defer_commit(&group, &named, offset)
+            {
                 return Ok(response);
             }
-            let Queue { topic, id } = broker.physical_queue(named)?;
+            let Queue { topic, id } = broker.catalog.physical_queue(named)?;
             let commit = CommitOffset { group, topic, queue: id, offset };
-            return Ok(broker.classic_commit(commit, request.rewind(), deadline).await?);
+            return broker.offsets.classic_commit(commit, request.rewind(), deadline).await;
         }
         Operation::Bounds(bounds) => {
             let (queue, time) = (physical(bounds.queue.as_ref())?, bounds.time_ms.map(Timestamp));
-            return Ok(broker.bounds(&queue, time, deadline).await?);
+            return broker.offsets.bounds(&queue, time, deadline).await;
         }
         Operation::Locate(classic::Locate { ticket, topic, message_id }) => {
             let topic = (!topic.is_empty()).then(|| topic.parse::<Topic>()).transpose()?;
-            let found = broker.locate(ticket, topic.as_ref(), &message_id, deadline).await?;
+            let found =
+                broker.queries.locate(ticket, topic.as_ref(), &message_id, deadline).await?;
             if let Some((queue, offset)) = found {
                 (response.queues, response.offset) = (vec![wire(&queue)], offset.map(|at| at.0));
             }
         }
         Operation::Query(request) => {
-            response.messages = broker.classic_query(query(request)?, deadline).await?;
+            response.messages = broker.queries.classic_query(query(request)?, deadline).await?;
         }
         Operation::SendBack(back) => {
             let (group, queue): (ConsumerGroup, _) =
                 (back.group.parse()?, queue(back.queue.as_ref())?);
             let offset = QueueOffset(back.offset);
-            if !broker.has_option(&group, |options| options.retries_disabled) {
-                broker.send_back(group.clone(), &queue, back, deadline).await?;
-                broker.count_send_back(group, &queue, offset);
+            if !broker.catalog.has_option(&group, |options| options.retries_disabled) {
+                broker.dead_letters.send_back(group.clone(), &queue, back, deadline).await?;
+                broker.traffic.count_send_back(group, &queue, offset);
             }
         }
         Operation::EndTransaction(end) => {
             let id =
                 TransactionId { broker: broker.name().clone(), number: end.number }.to_string();
             let verdict = if end.commit { Verdict::Commit } else { Verdict::Rollback };
-            broker.end_transaction(&end.topic.parse()?, &id, Some(verdict), deadline).await?;
+            broker
+                .transactions
+                .end_transaction(&end.topic.parse()?, &id, Some(verdict), deadline)
+                .await?;
         }
         Operation::Recall(recall) => {
-            broker.classic_recall(&recall.topic.parse()?, &recall.recall_handle, deadline).await?;
+            broker
+                .timers
+                .classic_recall(&recall.topic.parse()?, &recall.recall_handle, deadline)
+                .await?;
         }
         Operation::Lock(request) => {
-            let held = broker.lock_queues(locks(broker, &request)?, deadline).await?;
+            let held = broker.clients.lock_queues(locks(broker, &request)?, deadline).await?;
             let held = BTreeSet::from_iter(held);
             let is_held =
                 |it: &classic::Queue| physical(Some(it)).is_ok_and(|it| held.contains(&it));
             response.queues = request.queues.into_iter().filter(is_held).collect();
         }
         Operation::Unlock(request) => {
-            broker.unlock_queues(locks(broker, &request)?, deadline).await?;
+            broker.clients.unlock_queues(locks(broker, &request)?, deadline).await?;
         }
         Operation::Announce(announce) => {
-            response.unknown_access_point = !broker.announce_classic(announce);
+            response.unknown_access_point = !broker.clients.announce_classic(announce);
         }
-        Operation::Watch(boot_id) => match broker.classic_pushes(boot_id, deadline).await? {
-            Some(pushes) => response.pushes = broker.without_disabled_notifications(pushes),
-            None => response.unknown_access_point = true,
-        },
-        Operation::Consumers(group) => response.clients = broker.member_list(&group).await?,
+        Operation::Watch(boot_id) => {
+            match broker.clients.classic_pushes(boot_id, deadline).await? {
+                Some(pushes) => {
+                    response.pushes = broker.catalog.without_disabled_notifications(pushes);
+                }
+                None => response.unknown_access_point = true,
+            }
+        }
+        Operation::Consumers(group) => {
+            response.clients = broker.clients.member_list(&group).await?;
+        }
         Operation::Producers(group) => {
-            let found = broker.classic.find(|client| client.producer_groups.contains(&group));
+            let found =
+                broker.clients.classic.find(|client| client.producer_groups.contains(&group));
             response.clients = found.into_iter().map(|(_, it)| Arc::unwrap_or_clone(it)).collect();
         }
-        Operation::Relay(relay) => response.frame = broker.relay(relay, deadline).await?,
-        Operation::Relayed(relayed) => broker.classic.relayed(relayed),
+        Operation::Relay(relay) => response.frame = broker.clients.relay(relay, deadline).await?,
+        Operation::Relayed(relayed) => broker.clients.classic.relayed(relayed),
         Operation::Describe(topic) => {
-            response.auto_create_queues = broker.auto_create_queues();
+            response.auto_create_queues = broker.catalog.auto_create_queues();
             let readable = |topic| {
                 broker.view().read(|state| Some(state.topic(&topic)?.queue_config().counts.read))
             };
@@ -229,10 +240,12 @@ fn groups_of(broker: &Broker, topic: &Topic) -> Vec<String> {
     let mut groups: BTreeSet<_> = known.into_iter().map(|(group, _)| group.to_string()).collect();
     let subscribes =
         |it: &&classic::Consumer| it.subscriptions.iter().any(|to| to.topic == topic.as_str());
-    for (_, client) in broker.classic.find(|_| true) {
+    for (_, client) in broker.clients.classic.find(|_| true) {
         groups.extend(client.consumers.iter().filter(subscribes).map(|it| it.group.clone()));
     }
-    for (_, client) in broker.clients().iter().filter(|(_, it)| it.topics.contains_key(topic)) {
+    for (_, client) in
+        broker.clients.registry().iter().filter(|(_, it)| it.topics.contains_key(topic))
+    {
         groups.extend(client.group.as_ref().map(ToString::to_string));
     }
     groups.into_iter().collect()
@@ -245,7 +258,7 @@ async fn send(
     sends: classic::Sends,
     deadline: Instant,
 ) -> Result<(Vec<classic::SendResult>, Vec<classic::Queue>), Error> {
-    let results = broker.classic_sends(queue, sends, deadline).await?;
+    let results = broker.send.classic_sends(queue, sends, deadline).await?;
     let alone = results.len() == 1;
     let result = |result: Result<(classic::SendResult, QueueId), Error>| match result {
         Ok((stored, id)) => Ok((stored, classic::Queue { id: id.0, ..Default::default() })),
@@ -270,15 +283,15 @@ fn wire(queue: &Queue) -> classic::Queue {
     classic::Queue { topic: queue.topic.to_string(), id: queue.id.0 }
 }
 
-fn locks(broker: &Broker, wire: &classic::Locks) -> Result<QueueLocks, Failure> {
+fn locks(broker: &Broker, wire: &classic::Locks) -> Result<QueueLocks, Error> {
     let (found, max) = (wire.queues.len(), QueueLocks::MAX_QUEUES);
     if found > max {
-        return Err(Error::TooManyEntries { found, max }.into());
+        return Err(Error::TooManyEntries { found, max });
     }
     let queues = wire
         .queues
         .iter()
-        .map(|one| broker.physical_queue(queue(Some(one))?))
+        .map(|one| broker.catalog.physical_queue(queue(Some(one))?))
         .collect::<Result<_, _>>()?;
     Ok(QueueLocks { group: wire.group.parse()?, client: wire.client_id.parse()?, queues })
 }

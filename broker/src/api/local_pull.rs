@@ -6,19 +6,10 @@ use gateway::local::pull::{ClassicPull, LocalPull, PullStep};
 use proto::classic::Response;
 
 use super::status;
-use crate::{
-    Error,
-    delivery::{
-        ops::{
-            classic_pull::{ClassicPullState, without_records},
-            pull::Step,
-            pull_output::Format,
-        },
-        polls::pull_waiters::PullWaiter,
-    },
-    engine::{Broker, error::Failure},
-    node::metrics::label::{REMOTING, Rpc},
-};
+use crate::monitoring::{REMOTING, Rpc};
+use crate::operations::pull::{ClassicPullState, Step, without_records};
+use crate::operations::{Broker, Format};
+use crate::replica::{Error, PullWaiter};
 
 pub(super) struct BrokerPull {
     broker: Arc<Broker>,
@@ -42,16 +33,16 @@ impl LocalPull for BrokerPull {
         self.waiter = None;
         let format = Format::Records { store_host };
         let (mut pulled, status) =
-            match self.broker.advance_classic_pull(request, &mut self.state, format).await {
+            match self.broker.pull.advance_classic_pull(request, &mut self.state, format).await {
                 Ok(Step::Wait(waiter)) => {
                     self.waiter = Some(waiter);
                     return PullStep::Waiting;
                 }
                 Ok(Step::Done(pulled)) => (pulled, status::ok()),
-                Err(_) if self.state.began_at_leader() != self.broker.is_leader() => {
+                Err(_) if self.state.began_at_leader() != self.broker.replica.is_leader() => {
                     return PullStep::Restart;
                 }
-                Err(failure) => match status::of_failure(&failure) {
+                Err(failure) => match status::for_client(&failure) {
                     // The leader may have an intact copy of what a follower cannot read.
                     Ok(status) if self.state.began_at_leader() || is_overload(&failure) => {
                         (without_records(Response::default()), status)
@@ -59,7 +50,7 @@ impl LocalPull for BrokerPull {
                     Ok(_) | Err(_) => return PullStep::Forward,
                 },
             };
-        let (metrics, took) = (&self.broker.metrics, self.start.elapsed());
+        let (metrics, took) = (&self.broker.replica.metrics, self.start.elapsed());
         match self.state.began_at_leader() {
             true => metrics.call_completed(REMOTING, Rpc::Pull, status.code, took),
             false => metrics.count_call(REMOTING, Rpc::Pull, status.code, took),
@@ -75,6 +66,6 @@ impl LocalPull for BrokerPull {
     }
 }
 
-fn is_overload(failure: &Failure) -> bool {
-    matches!(failure, Failure::Released(Error::Overloaded(_)))
+fn is_overload(failure: &Error) -> bool {
+    matches!(failure, Error::Overloaded(_))
 }

@@ -1,7 +1,8 @@
 //! `raftmq.hop.v1.ReplicaReads`: the leader's part of a follower's round.
 
 use gateway::{Caller, LeaderError, status::refusal};
-use proto::hop_rpc::{ReadIndexRequest, ReadIndexResponse, replica_reads_server::ReplicaReads};
+use proto::hop_rpc::replica_reads_server::ReplicaReads;
+use proto::hop_rpc::{ReadIndexRequest, ReadIndexResponse};
 use tonic::{Request, Response, Status};
 
 use super::grpc::adapter::{GrpcAdapter, leader_error};
@@ -14,17 +15,17 @@ impl ReplicaReads for GrpcAdapter {
     ) -> Result<Response<ReadIndexResponse>, Status> {
         let (broker, deadline) = (&self.broker, Caller::of(&request).deadline);
         let request = request.into_inner();
-        let term = broker.role.borrow().term;
+        let term = broker.replica.role.borrow().term;
         if request.broker_name != broker.name().as_str() {
             return Err(refusal(&LeaderError::NotDone));
         }
-        broker.catch_up(deadline).await.map_err(|error| refusal(&leader_error(&error)))?;
-        let status = broker.group.status();
+        broker.replica.catch_up(deadline).await.map_err(|error| refusal(&leader_error(&error)))?;
+        let status = broker.replica.group.status();
         let mut response = ReadIndexResponse::default();
         (response.leader, response.term) = (status.node_id.0, term.0);
         response.index = status.applied.map_or(0, |index| index.0);
-        response.conflicts = broker.classic.conflicts_since(request.conflicts_version);
-        broker.add_served(request.served);
+        response.conflicts = broker.clients.classic.conflicts_since(request.conflicts_version);
+        broker.pull.add_served(request.served);
         Ok(Response::new(response))
     }
 }

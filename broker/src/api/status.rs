@@ -2,20 +2,16 @@
 #![deny(clippy::wildcard_enum_match_arm)]
 
 use gateway::LeaderError;
-use proto::{
-    InvalidMessage, NameKind,
-    v2::{self, Code},
-};
+use proto::v2::{self, Code};
+use proto::{InvalidMessage, NameKind};
 
-use crate::{
-    Error,
-    engine::{Rejection, error::LiteError},
-    lite::commands::LiteRejection,
-};
+use crate::machine::{LiteRejection, Rejection};
+use crate::operations::pull::scan;
+use crate::replica::{Error, LiteError};
 
 /// The status for the client. Returns `Err` for errors that the gateway handles, by trying another
 /// node or reporting an unknown outcome.
-pub fn for_client(error: &Error) -> Result<v2::Status, LeaderError> {
+pub(crate) fn for_client(error: &Error) -> Result<v2::Status, LeaderError> {
     if let Error::NotLeader { leader } = error {
         return Err(LeaderError::NotLeader { leader: leader.clone() });
     }
@@ -28,15 +24,8 @@ pub fn for_client(error: &Error) -> Result<v2::Status, LeaderError> {
     Ok(of(error))
 }
 
-/// Like [`for_client`], with the text of the failure.
-pub(super) fn of_failure(
-    failure: &crate::engine::error::Failure,
-) -> Result<v2::Status, LeaderError> {
-    Ok(v2::Status { message: failure.to_string(), ..for_client(&failure.to_released())? })
-}
-
 /// Like [`for_client`], but with a status for every error.
-pub fn of(error: &Error) -> v2::Status {
+pub(crate) fn of(error: &Error) -> v2::Status {
     v2::Status { code: code(error).into(), message: error.to_string() }
 }
 
@@ -51,7 +40,7 @@ pub fn no_new_message() -> v2::Status {
 }
 
 /// The status of a pull from an illegal offset.
-pub fn misplaced(why: crate::delivery::ops::pull::InvalidPullOffset) -> v2::Status {
+pub fn misplaced(why: scan::InvalidPullOffset) -> v2::Status {
     v2::Status { code: Code::IllegalOffset.into(), message: why.to_string() }
 }
 
@@ -81,7 +70,11 @@ fn code(error: &Error) -> Code {
         Error::NoClientId => Code::ClientIdRequired,
         Error::TopicNotFound(_) => Code::TopicNotFound,
         Error::MixedMessageGroups => Code::IllegalMessageGroup,
-        Error::NotWritable(_) | Error::NotReadable(_) => Code::Forbidden,
+        Error::NotWritable(_)
+        | Error::NotReadable(_)
+        | Error::BroadcastDisabled(_)
+        | Error::LogicalQueueElsewhere(_) => Code::Forbidden,
+        Error::NotDrained(_) => Code::BadRequest,
         Error::Unsupported(_) => Code::NotImplemented,
         Error::InvisibleTooSmall { .. } | Error::InvisibleTooLarge { .. } => {
             Code::IllegalInvisibleTime
@@ -199,7 +192,7 @@ mod tests {
     use proto::InvalidRecallHandle;
 
     use super::*;
-    use crate::engine::error::{Bound, ErrorOutcome};
+    use crate::replica::{Bound, ErrorOutcome};
 
     fn make_status(error: &Error) -> i32 {
         for_client(error).expect("an answer").code

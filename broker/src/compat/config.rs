@@ -3,29 +3,27 @@
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use commitlog::Bug;
-use gateway::{
-    LogLevel,
-    auth::AuthConfig,
-    otlp::Endpoint,
-    remoting::RemotingConfig,
-    server_config::{ServerConfig, SettingValues, Table},
-    transport::TlsMode,
-};
-#[doc(hidden)]
-pub use proto::address::check_address;
+use gateway::LogLevel;
+use gateway::auth::AuthConfig;
+use gateway::otlp::Endpoint;
+use gateway::remoting::RemotingConfig;
+use gateway::server_config::{ServerConfig, SettingValues, Table};
+use gateway::transport::TlsMode;
 use raft::DiskFault;
 use serde::{Deserialize, Serialize};
 
-pub use crate::node::config::{
+use crate::node::server::Server;
+use crate::node::server::error::ServerError;
+use crate::replica::Settings;
+use crate::settings::fault::Hold;
+use crate::settings::{Reads, config as current};
+
+#[doc(hidden)]
+pub use proto::address::check_address;
+
+pub use crate::settings::{
     Addresses, Args, Command, ConfigError, Convert, EffectiveConfig, Entry, Flush, Peers,
     PerListener, RouteMode, Size, TracingFormat,
-};
-use crate::{
-    engine::{broker::Settings, fault::Hold},
-    node::{
-        config::{Reads, settings as current},
-        server::{Server, error::ServerError},
-    },
 };
 
 #[doc(hidden)]

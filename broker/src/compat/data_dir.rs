@@ -1,3 +1,3 @@
 //! The data directory and its lock.
 
-pub use crate::node::data_dir::{DataDir, DataDirError};
+pub use crate::store::data_dir::{DataDir, DataDirError};

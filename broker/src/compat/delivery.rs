@@ -2,16 +2,12 @@
 
 pub use gateway::capacity::{Budget, Lease};
 
-pub use crate::delivery::{
-    ops::reservations::{
-        QueueReservation, Reservation, ReservationTable, Reservations, ReservedOffsets,
-    },
-    polls::{
-        long_poll::{LongPolls, SubscriptionKey, TooManyWaiters, WaitId},
-        pull_waiters::{PullWaiter, PullWaiters},
-        receive_waiters::{ReceiveWaiter, ReceiveWaiters},
-    },
+pub use crate::operations::delivery::pop::reservations::{
+    QueueReservation, Reservation, ReservationTable, Reservations, ReservedOffsets,
 };
+pub use crate::replica::signals::long_poll::{LongPolls, SubscriptionKey, TooManyWaiters, WaitId};
+pub use crate::replica::signals::pull_waiters::{PullWaiter, PullWaiters};
+pub use crate::replica::signals::receive_waiters::{ReceiveWaiter, ReceiveWaiters};
 
 #[doc(hidden)]
 pub use self::{

@@ -1,6 +1,136 @@
 //! The errors of operations.
 
-pub use crate::engine::error::{Bound, Error, ErrorOutcome, LiteError};
+use std::{fmt, time::Duration};
+
+use proto::admin::Pending;
+use proto::admin::pending::Kind;
+use proto::{
+    BrokerName, InvalidFilter, InvalidMessage, InvalidName, InvalidRecallHandle,
+    InvalidReceiptHandle, InvalidTransactionId, Topic, v2,
+};
+use raft::ProposeError;
+
+use crate::machine::base::outcome::Rejection;
+use crate::machine::catalog::commands::quotas::QuotaTarget;
+use crate::replica::error::Error as Current;
+
+pub use crate::replica::error::{Bound, ErrorOutcome, LiteError};
 
 #[doc(hidden)]
 pub use self::ErrorOutcome as Fate;
+
+macro_rules! errors {
+    ($($name:ident $(($value:ident: $type:ty))? $({ $($field:ident: $of:ty),* })?,)*) => {
+        /// An operation's failure.
+        #[derive(Debug, Clone, PartialEq, Eq)]
+        pub enum Error {
+            $($name $(($type))? $({ $($field: $of),* })?,)*
+        }
+
+        impl Error {
+            pub(super) fn to_current(&self) -> Current {
+                match self.clone() {
+                    $(Self::$name $(($value))? $({ $($field),* })? =>
+                        Current::$name $(($value))? $({ $($field),* })?,)*
+                }
+            }
+        }
+
+        impl From<Current> for Error {
+            fn from(error: Current) -> Self {
+                match error {
+                    $(Current::$name $(($value))? $({ $($field),* })? =>
+                        Self::$name $(($value))? $({ $($field),* })?,)*
+                    Current::BroadcastDisabled(_) => Self::Rejected(Rejection::GroupDisabled),
+                    Current::LogicalQueueElsewhere(queue) => Self::NotWritable(queue.topic),
+                    Current::NotDrained(pending) => Self::Rejected(not_drained(&pending)),
+                }
+            }
+        }
+    };
+}
+
+errors! {
+    Name(value: InvalidName), Message(value: InvalidMessage), Filter(value: InvalidFilter),
+    Handle(value: InvalidReceiptHandle), ForeignHandle(value: &'static str), StaleHandle,
+    TransactionId(value: InvalidTransactionId), ForeignTransaction(value: &'static str),
+    RecallHandle(value: InvalidRecallHandle), ForeignRecallHandle(value: &'static str),
+    AlreadyDelivered, NothingToRecall, NoClientId, TopicNotFound(value: Topic),
+    NotWritable(value: Topic), NotReadable(value: Topic), MixedMessageGroups,
+    PlacedElsewhere(value: BrokerName), ClosedHere, Level { needed: u32, level: u32 },
+    Unsupported(value: &'static str), InvisibleTooSmall { asked: Duration, min: Duration },
+    InvisibleTooLarge { asked: Duration, max: Duration },
+    NoTimeToPoll { left: Duration, min: Duration }, TooManyEntries { found: usize, max: usize },
+    TooLarge { bytes: usize, max: usize }, Lite(value: LiteError), Rejected(value: Rejection),
+    BadSetting { field: &'static str, why: &'static str }, LiveSetting { why: String },
+    IllegalOffset(value: i64), NoOffset, Overloaded(value: Bound),
+    QuotaExceeded(value: QuotaTarget), NotLeader { leader: Option<String> }, Stopped, Unknown,
+    Store { reason: String }, Unreadable { position: u64, len: u32, reason: String },
+}
+
+macro_rules! from {
+    ($($type:ty),*) => {$(
+        impl From<$type> for Error {
+            fn from(error: $type) -> Self {
+                Current::from(error).into()
+            }
+        }
+    )*};
+}
+
+from! {
+    InvalidName, InvalidMessage, InvalidFilter, InvalidReceiptHandle, InvalidTransactionId,
+    InvalidRecallHandle, LiteError, Rejection, ProposeError
+}
+
+fn not_drained(pending: &[Pending]) -> Rejection {
+    let most = |kinds: &[Kind]| {
+        let of_kind = pending.iter().filter(|it| kinds.contains(&it.kind()));
+        of_kind.map(|it| it.count).max().unwrap_or(0)
+    };
+    Rejection::TopicNotDrained {
+        messages: most(&[Kind::Unconsumed, Kind::Unpulled]),
+        delayed: most(&[Kind::Delayed]),
+        half: most(&[Kind::Half]),
+    }
+}
+
+impl Error {
+    /// The outcome that this error implies.
+    pub fn outcome(&self) -> ErrorOutcome {
+        self.to_current().outcome()
+    }
+
+    #[doc(hidden)]
+    pub fn fate(&self) -> ErrorOutcome {
+        self.outcome()
+    }
+
+    /// The error for an unsupported message type.
+    pub fn unsupported_type(kind: v2::MessageType) -> Error {
+        Error::Unsupported(match kind {
+            v2::MessageType::Fifo => "sending FIFO messages",
+            v2::MessageType::Delay => "sending delayed messages",
+            v2::MessageType::Transaction => "sending transactional messages",
+            v2::MessageType::Lite => "sending to lite topics",
+            v2::MessageType::Priority => "sending messages with a priority",
+            v2::MessageType::Normal | v2::MessageType::Unspecified => "this type of message",
+        })
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.to_current().fmt(f)
+    }
+}
+
+impl std::error::Error for Error {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            Self::Handle(source) => Some(source),
+            Self::RecallHandle(source) => Some(source),
+            _ => None,
+        }
+    }
+}

@@ -1,3 +1,3 @@
 //! Fault hooks for tests.
 
-pub use crate::engine::fault::{Fault, Hold};
+pub use crate::settings::fault::{Fault, Hold};

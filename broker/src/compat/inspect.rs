@@ -1,3 +1,3 @@
 //! `broker inspect`: checks a data directory offline.
 
-pub use crate::node::inspect::Inspect;
+pub use crate::settings::subcommands::Inspect;

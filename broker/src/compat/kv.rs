@@ -1,130 +1,137 @@
 //! The key-value store and its records.
 
-pub use crate::engine::{
-    keys::frontier::Frontier,
-    store::{
-        ids::{ConsumerGroupId, TopicId},
-        kv::{Batch, CheckpointVisitor, Durable, Error, Family, Hex, Kv, ScanVisitor},
-        memory::Memory,
-        prefix::kind,
-        rocks::{Rocks, RocksConfig},
-    },
+pub use crate::machine::base::keys::frontier::Frontier;
+pub use crate::store::ids::{ConsumerGroupId, TopicId};
+pub use crate::store::kv::{
+    Batch, CheckpointVisitor, Durable, Error, Family, Hex, Kv, ScanVisitor,
 };
+pub use crate::store::memory::Memory;
+pub use crate::store::prefix::kind;
+pub use crate::store::rocks::{Rocks, RocksConfig};
 
 #[doc(hidden)]
 pub use self::{CheckpointVisitor as Look, ScanVisitor as Visit};
 
 pub mod consume_queue {
-    pub use crate::topics::keys::consume_queue::{Entry, RUN_MAX, Run, put, relocate, scan};
+    pub use crate::machine::queues::keys::consume_queue::{
+        Entry, RUN_MAX, Run, put, relocate, scan,
+    };
 
     #[doc(hidden)]
     pub use self::relocate as carry;
 }
 
 pub mod consumer_group {
-    pub use crate::groups::keys::group::{load, put};
+    pub use crate::machine::catalog::keys::group::{load, put};
 }
 
 pub mod dead_letter {
-    pub use crate::dead_letters::keys::dead_letter::{EntryKey, Origin, get, put};
+    pub use crate::machine::dead_letters::keys::dead_letter::{Origin, get, put};
+    pub use crate::machine::queues::keys::consume_queue::EntryKey;
 
     #[doc(hidden)]
     pub use self::EntryKey as Place;
 }
 
 pub mod dedupe {
-    pub use crate::send::keys::{DedupEntry, load, put, trim};
+    pub use crate::machine::queues::keys::dedupe::{DedupEntry, load, put, trim};
 
     #[doc(hidden)]
     pub use self::DedupEntry as Seen;
 }
 
 pub mod forget {
-    pub use crate::engine::keys::purge::{entries, group, origins, subscription, topic};
+    pub use crate::machine::base::keys::purge::{group, subscription, topic};
+    pub use crate::machine::dead_letters::keys::dead_letter::origins;
+    pub use crate::machine::queues::keys::consume_queue::entries;
 }
 
 pub mod frontier {
-    pub use crate::engine::keys::frontier::Frontier;
+    pub use crate::machine::base::keys::frontier::Frontier;
 }
 
 pub mod group_standing {
-    pub use crate::groups::keys::metadata::{GroupMetadata, load, put};
+    pub use crate::machine::catalog::keys::group_metadata::{GroupMetadata, load, put};
 
     #[doc(hidden)]
     pub use self::GroupMetadata as GroupStanding;
 }
 
 pub mod half {
-    pub use crate::transactions::keys::half::{Half, delete, load, put};
+    pub use crate::machine::transactions::keys::half::{Half, delete, load, put};
 }
 
 pub mod in_flight {
-    pub use crate::delivery::keys::in_flight::{Delivery, InFlightKey, Order, delete, load, put};
+    pub use crate::machine::subscriptions::keys::in_flight::{
+        Delivery, InFlightKey, Order, delete, load, put,
+    };
 
     #[doc(hidden)]
     pub use self::InFlightKey as Place;
 }
 
 pub mod key_log {
-    pub use crate::queries::keys::key_log::{KeyIndexEntry, load, put, trim};
+    pub use crate::machine::queues::keys::key_log::{KeyIndexEntry, load, put, trim};
 
     #[doc(hidden)]
     pub use self::KeyIndexEntry as Keyed;
 }
 
 pub mod level {
-    pub use crate::engine::keys::level::{load, put};
+    pub use crate::machine::base::keys::level::{load, put};
 }
 
 pub mod live_setting {
-    pub use crate::settings::keys::live_setting::{LiveSetting, load, put};
+    pub use crate::machine::catalog::keys::live_setting::{LiveSetting, load, put};
 }
 
 pub mod membership {
-    pub use crate::engine::keys::membership::{load, put};
+    pub use crate::machine::base::keys::membership::{load, put};
 }
 
 pub mod message_key {
-    pub use crate::queries::keys::message_key::{CHUNK_MAX, blocks, delete, find, load, put};
+    pub use crate::machine::queues::keys::message_key::{
+        CHUNK_MAX, blocks, delete, find, load, put,
+    };
 }
 
 pub mod next_ids {
-    pub use crate::engine::keys::next_ids::{NextIds, load, put};
+    pub use crate::machine::base::keys::next_ids::{NextIds, load, put};
 }
 
 pub mod progress {
-    pub use crate::delivery::keys::progress::{ProgressKey, load, put};
+    pub use crate::machine::subscriptions::keys::progress::{ProgressKey, load, put};
 
     #[doc(hidden)]
     pub use self::ProgressKey as Place;
 }
 
 pub mod queue_head {
-    pub use crate::topics::keys::queue_head::{QueueHead, load, put};
+    pub use crate::machine::catalog::keys::queue_head::{QueueHead, load, put};
 }
 
 pub mod quota {
-    pub use crate::quotas::keys::{delete, load, put};
+    pub use crate::machine::catalog::keys::quota::{delete, load, put};
 }
 
 pub mod recalled {
-    pub use crate::timers::keys::recalled::{delete, due_before, get, put};
+    pub use crate::machine::timers::keys::recalled::{delete, due_before, get, put};
 }
 
 pub mod redrive {
-    pub use crate::dead_letters::keys::redrive::{load, put};
+    pub use crate::machine::dead_letters::keys::redrive::{load, put};
 }
 
 pub mod reset {
-    pub use crate::offsets::keys::reset::{Reset, load, put};
+    pub use crate::machine::subscriptions::keys::reset::{Reset, load, put};
 }
 
 pub mod resolution {
-    pub use crate::transactions::keys::resolution::{Resolution, delete, load, put};
+    pub use crate::machine::transactions::keys::resolution::{Resolution, delete, load, put};
 }
 
 pub mod retained {
-    pub use crate::retention::keys::{
+    pub use crate::machine::queues::keys::retained::{
         LiveRefs, RetentionCounters, delete_start, load, load_counters, load_starts, put,
         put_counters, put_start,
     };
@@ -137,23 +144,25 @@ pub mod retained {
 }
 
 pub mod setting {
-    pub use crate::settings::keys::setting::{delete, load, put};
+    pub use crate::machine::catalog::keys::setting::{delete, load, put};
 }
 
 pub mod timer {
-    pub use crate::timers::keys::timer::{Timer, delete, get, put, scan};
+    pub use crate::machine::timers::keys::timer::{Timer, delete, get, put, scan};
 }
 
 pub mod timer_counts {
-    pub use crate::timers::keys::timer_counts::{Counters, load, load_pending, put, put_pending};
+    pub use crate::machine::timers::keys::timer_counts::{
+        Counters, load, load_pending, put, put_pending,
+    };
 }
 
 pub mod topic {
-    pub use crate::topics::keys::topic::{load, put};
+    pub use crate::machine::catalog::keys::topic::{load, put};
 }
 
 pub mod topic_standing {
-    pub use crate::topics::keys::metadata::{TopicMetadata, load, put};
+    pub use crate::machine::catalog::keys::topic_metadata::{TopicMetadata, load, put};
 
     #[doc(hidden)]
     pub use self::TopicMetadata as TopicStanding;

@@ -1,15 +1,13 @@
 //! Metrics.
 
-pub use crate::node::metrics::{
-    gauges::{BrokerGroupStats, ClientLibrary, Lag},
-    label::{NodeLabels, Rpc},
-    rates::{Flow, Rates, Tally, Windows},
-    registry::{Metrics, Sample},
-};
+pub use crate::monitoring::gauges::{BrokerGroupStats, ClientLibrary, Lag};
+pub use crate::monitoring::label::{NodeLabels, Rpc};
+pub use crate::monitoring::rates::{Flow, Rates, Tally, Windows};
+pub use crate::monitoring::registry::{Metrics, Sample};
 
 #[doc(hidden)]
 pub use self::{BrokerGroupStats as Standing, ClientLibrary as Program, NodeLabels as Base};
 
 pub mod rates {
-    pub use crate::node::metrics::rates::{Flow, Rates, TICK, Tally, Windows};
+    pub use crate::monitoring::rates::{Flow, Rates, TICK, Tally, Windows};
 }

@@ -1,10 +1,40 @@
-//! The released module paths and names. Only re-exports and forwarders are here, and the crate
-//! does not import them.
+//! The released module paths and names. Only re-exports, conversions and forwarders are here,
+//! and the rest of the crate does not use them.
 
+/// Defines public methods that call others: `name(arguments) -> Result = path.to.method;`. With
+/// `try`, the result is wrapped in a `Result` with the public `Error`.
+macro_rules! forward {
+    (try async $type:ty {
+        $($name:ident($($arg:ident: $of:ty),*) -> $ok:ty = $($to:ident).+;)*
+    }) => {
+        impl $type {$(
+            pub async fn $name(&self, $($arg: $of),*) -> Result<$ok, Error> {
+                Ok(self.$($to).+($($arg),*).await?)
+            }
+        )*}
+    };
+    (try $type:ty { $($name:ident($($arg:ident: $of:ty),*) -> $ok:ty = $($to:ident).+;)* }) => {
+        impl $type {$(
+            pub fn $name(&self, $($arg: $of),*) -> Result<$ok, Error> {
+                Ok(self.$($to).+($($arg),*)?)
+            }
+        )*}
+    };
+    ($type:ty { $($name:ident($($arg:ident: $of:ty),*) $(-> $out:ty)? = $($to:ident).+;)* }) => {
+        impl $type {$(
+            #[doc(hidden)]
+            pub fn $name(&self, $($arg: $of),*) $(-> $out)? {
+                self.$($to).+($($arg),*)
+            }
+        )*}
+    };
+}
+
+mod broker;
 pub mod command;
 pub mod config;
 pub mod data_dir;
-pub(crate) mod delivery;
+pub mod delivery;
 pub mod directory;
 pub mod error;
 pub mod fault;

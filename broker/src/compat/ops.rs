@@ -1,33 +1,29 @@
 //! The operations of a broker, with their requests and results.
 
-pub use crate::{
-    delivery::ops::{
-        ack::Acknowledged,
-        assemble::Packed,
-        pull::{InvalidPullOffset, Pulled, pulling_time},
-        receive::{Delivered, Delivery, PendingPop, invisible_duration, polling_time},
-        request::{Pull, ReceiveRequest},
-    },
-    engine::{
-        alarm::Alarm,
-        broker::{Broker, LOOKUP_TIMEOUT, ReadConsistency, Settings},
-        signals::Signals,
-        view::View,
-    },
-    groups::ops::GroupSpec,
-    node::disk::{Disk, DiskSettings, ReplicaDisk, Space},
-    offsets::ops::commit::OffsetSpec,
-    queries::ops::query::{Found, MessageQuery, Query, QueryResult, Track},
-    retention::ops::Head,
-    send::ops::append::Sent,
-    settings::ops::tunables::{RetentionSettings, TransactionSettings, Tunables},
-    timers::ops::list::{ListedTimer, ListedTimers, TimerSpan},
-    topics::ops::admin::{QueueRange, TopicSpec},
-    transactions::ops::{
-        check::{CheckFailure, CheckResult},
-        end::ListedTransaction,
-    },
-};
+use std::time::Duration;
+
+use crate::{compat::error::Error, operations::delivery::pop::receive};
+
+pub use crate::operations::broker::Broker;
+pub use crate::operations::catalog::groups::GroupSpec;
+pub use crate::operations::catalog::topics::{QueueRange, TopicSpec};
+pub use crate::operations::delivery::pop::receive::{Delivered, Delivery, PendingPop};
+pub use crate::operations::messages::assemble::Packed;
+pub use crate::operations::messages::request::{Pull, ReceiveRequest, Sent};
+pub use crate::operations::offsets::commit::OffsetSpec;
+pub use crate::operations::pull::request::{Pulled, pulling_time};
+pub use crate::operations::pull::scan::InvalidPullOffset;
+pub use crate::operations::queries::query::{Found, MessageQuery, Query, QueryResult, Track};
+pub use crate::operations::timers::list::{ListedTimer, ListedTimers, TimerSpan};
+pub use crate::operations::transactions::check::{CheckFailure, CheckResult};
+pub use crate::operations::transactions::end::ListedTransaction;
+pub use crate::replica::disk::{Disk, DiskSettings, ReplicaDisk, Space};
+pub use crate::replica::signals::alarm::Alarm;
+pub use crate::replica::signals::dispatch::Signals;
+pub use crate::replica::tunables::{RetentionSettings, TransactionSettings, Tunables};
+pub use crate::replica::view::log::View;
+pub use crate::replica::view::retention::Head;
+pub use crate::replica::{LOOKUP_TIMEOUT, ReadConsistency, Settings};
 
 #[doc(hidden)]
 pub use self::{
@@ -36,3 +32,20 @@ pub use self::{
     PendingPop as Taking, QueryResult as Answer, ReadConsistency as Reading,
     ReceiveRequest as Poll,
 };
+
+/// One result for each receipt handle of an ack.
+pub type Acknowledged = Vec<Result<(), Error>>;
+
+/// The invisible duration of a call's deliveries.
+pub fn invisible_duration(
+    auto_renew: bool,
+    asked: Option<Duration>,
+    min: Duration,
+) -> Result<Duration, Error> {
+    Ok(receive::invisible_duration(auto_renew, asked, min)?)
+}
+
+/// The time that a receive call may wait, when `left` remains until its deadline.
+pub fn polling_time(asked: Option<Duration>, left: Duration) -> Result<Duration, Error> {
+    Ok(receive::polling_time(asked, left)?)
+}

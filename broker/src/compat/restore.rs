@@ -1,3 +1,3 @@
 //! `broker restore`: creates a replica from a backup.
 
-pub use crate::node::backup::command::Restore;
+pub use crate::settings::subcommands::Restore;

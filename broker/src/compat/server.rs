@@ -1,3 +1,3 @@
 //! Starts and stops a broker.
 
-pub use crate::node::server::{Server, error::ServerError};
+pub use crate::{node::server::Server, node::server::error::ServerError};

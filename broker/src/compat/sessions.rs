@@ -1,11 +1,11 @@
 //! The registry of connected clients.
 
-pub use crate::{
-    clients::ops::{
-        channels::{ClientChannels, DownSender, SessionId},
-        registry::{CLIENT_TIMEOUT, Client, Clients, Conflict, Departed},
-    },
-    delivery::ops::unconfirmed::{DeliveryBatch, Outgoing, ResponseOutcome, UnconfirmedDeliveries},
+pub use crate::operations::clients::channels::{ClientChannels, DownSender, SessionId};
+pub use crate::operations::clients::registry::{
+    CLIENT_TIMEOUT, Client, Clients, Conflict, Departed,
+};
+pub use crate::operations::delivery::in_flight::unconfirmed::{
+    DeliveryBatch, Outgoing, ResponseOutcome, UnconfirmedDeliveries,
 };
 
 #[doc(hidden)]

@@ -1,24 +1,17 @@
 //! The deterministic state machine.
 
-pub use crate::{
-    delivery::state::{
-        in_flight_view::InFlightAt,
-        view::{DueDelivery, QueueProgress, RenewalCandidate},
-    },
-    engine::{
-        machine::{Machine, SharedState},
-        state::{
-            apply::{Applied, Error},
-            hasher::Digest,
-            replicated::State,
-        },
-    },
-    offsets::state::view::{Backlog, Consumption},
-    retention::state::view::{MessageLocation, ReferenceCursor, RetentionStats},
-    timers::state::view::{PendingTimer, TimerPage},
-    topics::state::{entries::QueueEntry, topics::TopicState},
-    transactions::state::view::{Transaction, Unresolved},
-};
+pub use crate::machine::apply::adapter::{Machine, SharedState};
+pub use crate::machine::apply::entries::{Applied, Error};
+pub use crate::machine::base::hasher::Digest;
+pub use crate::machine::catalog::topics::TopicState;
+pub use crate::machine::queues::entries::QueueEntry;
+pub use crate::machine::state::replicated::State;
+pub use crate::machine::views::delivery::{DueDelivery, QueueProgress, RenewalCandidate};
+pub use crate::machine::views::in_flight::InFlightAt;
+pub use crate::machine::views::offsets::{Backlog, Consumption};
+pub use crate::machine::views::retention::{MessageLocation, ReferenceCursor, RetentionStats};
+pub use crate::machine::views::timers::{PendingTimer, TimerPage};
+pub use crate::machine::views::transactions::{Transaction, Unresolved};
 
 #[doc(hidden)]
 pub use self::{
@@ -27,7 +20,7 @@ pub use self::{
 };
 
 pub mod limits {
-    pub use crate::engine::state::limits::{
+    pub use crate::machine::base::limits::{
         CONSUMER_GROUPS, DEDUPE_SENDS, DEDUPE_WINDOW, IN_FLIGHT, IN_FLIGHT_PER_GROUP,
         IN_FLIGHT_PER_QUEUE, IN_FLIGHT_RESERVE, LITE_SUBSCRIPTIONS, LITE_SUBSCRIPTIONS_PER_GROUP,
         LITE_TOPICS, LIVE_SETTINGS, QUEUE_LOCK, QUEUE_LOCKS, QUEUES, QUOTAS, RECALL_WINDOW,

@@ -14,8 +14,7 @@ use tokio::time::{Instant, sleep};
 use tonic::Request;
 use tracing::{info, warn};
 
-use super::runtime::MACHINE_ID;
-use crate::engine::Broker;
+use crate::{operations::Broker, operations::broker::MACHINE_ID};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the leaders must be unchanged before the first turn.
@@ -61,9 +60,9 @@ pub(super) async fn run(
         }
         turn_at += REPEAT_INTERVAL;
         let Some(to) = successor(&broker, &nodes, &seen).await else { continue };
-        broker.record_traffic().await;
+        broker.traffic.record_traffic().await;
         if leaders(&broker, &directory).await == seen {
-            match broker.group.transfer_leader(Some(to)).await {
+            match broker.replica.group.transfer_leader(Some(to)).await {
                 Ok(leader) => info!(%leader, "leadership transferred by raft.balance_leaders"),
                 Err(error) => info!(%to, %error, "failed to balance leaders; retrying later"),
             }
@@ -80,11 +79,11 @@ async fn leaders(broker: &Broker, directory: &RemoteDirectory) -> Leaders {
     if others.is_empty() {
         return Leaders::default();
     }
-    Leaders { others, alternatives: broker.group.alternative_leaders().await }
+    Leaders { others, alternatives: broker.replica.group.alternative_leaders().await }
 }
 
 async fn successor(broker: &Broker, nodes: &NodeAdmin, leaders: &Leaders) -> Option<NodeId> {
-    let status = broker.group.status();
+    let status = broker.replica.group.status();
     let replica = |id: NodeId| {
         let member = status.members.iter().find(|member| member.node_id == id);
         async move { Some((id, locate(nodes, &member?.client_addr).await)) }

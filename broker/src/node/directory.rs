@@ -2,12 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use gateway::{GroupView, MemberView, RemoteDirectory, TopicRoute};
-use proto::Topic;
+use gateway::{GroupView, MemberView, RemoteDirectory};
 use raft::Status;
 
 use super::route_feed::RouteFeed;
-use crate::{engine::Broker, topics::commands::TopicConfig};
+use crate::{operations::Broker, operations::catalog::member};
 
 /// Poll interval, because members announce their client addresses asynchronously.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -18,7 +17,7 @@ pub async fn publish_group(broker: Arc<Broker>, cluster: String, directory: Arc<
     let mut topics = broker.view().topics_changed();
     let mut feed = RouteFeed::default();
     loop {
-        let status = broker.group.status();
+        let status = broker.replica.group.status();
         // A node that is not a member yet knows less about the group than any other source.
         if !status.waits_to_be_added {
             directory.observe_group(group_view(&broker, &cluster, &status));
@@ -29,24 +28,6 @@ pub async fn publish_group(broker: Arc<Broker>, cluster: String, directory: Arc<
             Ok(()) = topics.changed() => (),
             () = tokio::time::sleep(POLL_INTERVAL) => (),
         }
-    }
-}
-
-/// Converts a topic's settings to a route.
-pub fn route(topic: Topic, config: TopicConfig) -> TopicRoute {
-    let TopicConfig { permission, accepts, placement, version, .. } = config;
-    TopicRoute { topic, permission, accepts, placement, version }
-}
-
-/// Converts a Raft member to the access point's view of it.
-pub fn member(member: &raft::Member) -> MemberView {
-    MemberView {
-        node_id: member.node_id.0,
-        raft_address: member.raft_addr.clone(),
-        client_address: member.client_addr.clone(),
-        client_addresses: member.client_addrs.clone(),
-        voter: member.voter,
-        alive: true,
     }
 }
 

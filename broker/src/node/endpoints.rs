@@ -1,20 +1,15 @@
 //! This node's HTTP endpoints for metrics, readiness and status.
 
-use std::{
-    ops::Range,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-};
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use gateway::{Hops, http_endpoints::HttpEndpoints};
 use proto::clock::millis;
 use raft::{Health, LogIndex, NodeId, Status};
 use serde_json::json;
 
-use super::metrics::registry::Sample;
-use crate::engine::{Broker, commands::level};
+use crate::{machine::base::level, monitoring::Sample, operations::Broker};
 
 /// This node's HTTP endpoints.
 #[derive(Debug)]
@@ -32,7 +27,7 @@ impl NodeEndpoints {
 
     /// Start and end offset of the log on this node; empty before there is a log.
     fn span(&self) -> Range<u64> {
-        let span = self.broker.group.log_span();
+        let span = self.broker.replica.group.log_span();
         span.map_or(0..0, |span| span.start.0..span.end.0)
     }
 
@@ -85,7 +80,7 @@ fn predecessor(status: &Status) -> Option<NodeId> {
 
 impl HttpEndpoints for NodeEndpoints {
     fn metrics(&self) -> String {
-        let status = self.broker.group.status();
+        let status = self.broker.replica.group.status();
         let (kept, now) = (self.broker.view.retention_stats(), self.broker.view.clock().wall());
         let oldest_ms = kept.since.map_or(0, |since| millis(now.since(since)));
         self.broker.remove_deleted_series();
@@ -100,39 +95,44 @@ impl HttpEndpoints for NodeEndpoints {
             applied: index(status.applied),
             committed: index(status.committed),
             last: index(status.last),
-            long_polls: self.broker.waiting.len() + self.broker.readers.len(),
-            clients: self.broker.clients().len() + self.broker.classic.len(),
-            send_bytes: self.broker.send_budget.used(),
+            long_polls: self.broker.replica.waiting.len() + self.broker.replica.readers.len(),
+            clients: self.broker.clients.registry().len() + self.broker.clients.classic.len(),
+            send_bytes: self.broker.send.send_budget.used(),
             transactions: self.broker.view.unresolved(),
             timers: self.broker.view.timers_pending(),
             kept,
             log: self.span(),
-            syncs: self.broker.group.log_syncs(),
+            syncs: self.broker.replica.group.log_syncs(),
             oldest_ms,
             clock_skew_ms: millis(self.broker.view.clock().skew()),
             log_time_ahead_ms: millis(self.broker.view.log_time().since(now)),
-            disk_percent: self.broker.disk.space().used_percent(),
+            disk_percent: self.broker.replica.disk.space().used_percent(),
             forwarded: self.hops.count(),
-            upkeep: self.broker.group.maintenance_stats(),
-            fullest_disk_percent: self.broker.disk.fullest_percent(),
-            short_replicas: self.broker.disk.short_replicas(),
+            upkeep: self.broker.replica.group.maintenance_stats(),
+            fullest_disk_percent: self.broker.replica.disk.fullest_percent(),
+            short_replicas: self.broker.replica.disk.short_replicas(),
             feature_level: self.broker.view.level().into(),
         };
         let (group_stats, by_type) = stats.unzip();
-        self.broker.metrics.peers.update(&self.broker.group);
-        self.broker.metrics.text_with(&sample, group_stats.as_ref(), &by_type.unwrap_or_default())
+        self.broker.replica.metrics.peers.update(&self.broker.replica.group);
+        self.broker.replica.metrics.text_with(
+            &sample,
+            group_stats.as_ref(),
+            &by_type.unwrap_or_default(),
+        )
     }
 
     fn not_ready(&self) -> Option<String> {
         if self.stopping.load(Ordering::Relaxed) {
             return Some("stopping".to_owned());
         }
-        let status = self.broker.group.status();
-        let caught_up = self.broker.group.has_caught_up();
-        let diverged = self.broker.group.diverged_peers();
+        let status = self.broker.replica.group.status();
+        let caught_up = self.broker.replica.group.has_caught_up();
+        let diverged = self.broker.replica.group.diverged_peers();
         let refuses_leader = status.leader.is_some_and(|leader| diverged.contains(&leader));
-        let mut why = not_ready_reason(&status, &self.broker.group.health().borrow(), caught_up)
-            .or_else(|| refuses_leader.then(|| "no leader".to_owned()))?;
+        let mut why =
+            not_ready_reason(&status, &self.broker.replica.group.health().borrow(), caught_up)
+                .or_else(|| refuses_leader.then(|| "no leader".to_owned()))?;
         for (node, mismatch) in &status.mismatches {
             why.push_str(&format!(
                 "; node {node} has an incompatible protocol version: {mismatch}"
@@ -145,8 +145,8 @@ impl HttpEndpoints for NodeEndpoints {
     }
 
     fn status(&self) -> String {
-        let status = self.broker.group.status();
-        let health = self.broker.group.health().borrow().clone();
+        let status = self.broker.replica.group.status();
+        let health = self.broker.replica.group.health().borrow().clone();
         let members: Vec<_> = status
             .members
             .iter()

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use tracing::{debug, info};
 
-use crate::engine::Broker;
+use crate::operations::Broker;
 
 /// Interval between checks.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -16,13 +16,13 @@ const CONFIRMATIONS: u32 = 4;
 
 /// Runs until dropped.
 pub(super) async fn run(broker: Arc<Broker>) {
-    let own = broker.group.status().node_id;
+    let own = broker.replica.group.status().node_id;
     let mut checks: u32 = 0;
     loop {
-        let successors = broker.disk().successors_of(own);
+        let successors = broker.replica.disk().successors_of(own);
         checks = if successors.is_empty() { 0 } else { checks.saturating_add(1) };
         for successor in successors.into_iter().filter(|_| checks > CONFIRMATIONS) {
-            match broker.group.transfer_leader(Some(successor)).await {
+            match broker.replica.group.transfer_leader(Some(successor)).await {
                 Ok(leader) => {
                     info!(%leader, "the disk is full: leadership transferred");
                     break;

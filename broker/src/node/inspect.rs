@@ -1,53 +1,26 @@
 //! `broker inspect DIR`: prints and verifies a data directory offline, with the same code that a
 //! broker reads it with.
 
-use std::{
-    collections::BTreeMap,
-    fmt::Write as _,
-    fs::{File, OpenOptions},
-    io::ErrorKind,
-    path::{Path, PathBuf},
-    process::ExitCode,
-};
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::fs::{File, OpenOptions};
+use std::io::ErrorKind;
+use std::path::Path;
+use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail};
-use clap::Args;
 use raft::{LogIndex, inspect::Part};
 use serde_json::{Value, json};
 
-use super::data_dir::{LOCK_FILE, RAFT_DIR, STATE_DIR};
-use crate::engine::{
-    keys::frontier::Frontier,
-    store::{self, Family, Kv, Rocks, RocksConfig},
-};
+use crate::machine::Frontier;
+use crate::settings::subcommands::Inspect;
+use crate::store::data_dir::{LOCK_FILE, RAFT_DIR, STATE_DIR};
+use crate::store::{self, Family, Kv, Rocks, RocksConfig};
 
 /// Exit code when corruption was found.
 const EXIT_CORRUPT: u8 = 3;
 /// Bytes of the state read per step.
 const CHUNK_BYTES: u64 = 4 << 20;
-
-/// Prints the contents of a data directory. Exit code: 0 intact, 3 corruption found, 1 the
-/// directory cannot be read.
-#[derive(Debug, Clone, Args)]
-pub struct Inspect {
-    /// Data directory of a stopped broker.
-    pub dir: PathBuf,
-    /// Print JSON instead of text.
-    #[arg(long)]
-    pub json: bool,
-    /// Verify all checksums.
-    #[arg(long)]
-    pub check: bool,
-    /// List log entries starting at this index.
-    #[arg(long, value_name = "INDEX")]
-    pub from: Option<u64>,
-    /// Maximum number of entries to list.
-    #[arg(long, value_name = "N", default_value_t = 20)]
-    pub limit: usize,
-    /// Inspect even if a broker is using the directory. Concurrent writes may appear as corruption.
-    #[arg(long)]
-    pub force_read_only: bool,
-}
 
 impl Inspect {
     /// Prints to standard output.

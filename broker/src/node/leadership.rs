@@ -9,7 +9,7 @@ use raft::Role;
 use tokio::{sync::watch, task::JoinSet};
 use tracing::info;
 
-use crate::{engine::Broker, node};
+use crate::{node, operations::Broker};
 
 /// Follows role changes until consensus stops.
 pub async fn follow(broker: Arc<Broker>, mut role: watch::Receiver<Role>) {
@@ -23,8 +23,8 @@ pub async fn follow(broker: Arc<Broker>, mut role: watch::Receiver<Role>) {
             if let Some(term) = term {
                 info!(%term, broker = %broker.name(), "leading");
                 // The previous leader's last responses may have been lost with it.
-                broker.mark_all_unconfirmed();
-                broker.start_announce_period(term);
+                broker.delivery.mark_all_unconfirmed();
+                broker.clients.start_announce_period(term);
                 node::tasks::start(&broker, &mut leader_tasks);
             } else {
                 info!(term = %now.term, leader = now.leader.map(|node| node.0), "following");
@@ -38,16 +38,7 @@ pub async fn follow(broker: Arc<Broker>, mut role: watch::Receiver<Role>) {
     stop(&broker, &mut leader_tasks).await;
 }
 
-/// Stops the tasks, wakes long polls so that they move to the new leader, and clears reservations.
 async fn stop(broker: &Broker, leader_tasks: &mut JoinSet<()>) {
     leader_tasks.shutdown().await;
-    broker.waiting.wake_all();
-    broker.readers.wake_all();
-    broker.reservations.clear();
-    broker.view().subscribers().clear();
-    broker.classic.clear();
-    broker.pulled.clear();
-    broker.activity.clear();
-    broker.deferred_commits.clear();
-    broker.clear_unconfirmed();
+    broker.step_down();
 }

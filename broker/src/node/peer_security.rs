@@ -5,15 +5,11 @@ use std::{ffi::OsString, io, path::Path, sync::Arc};
 use commitlog::{CommitLog, Disk, Identity, Recovered};
 use futures::{FutureExt, StreamExt, future::BoxFuture};
 use gateway::{Io, Security};
-use raft::{
-    Platform, Port,
-    connections::{Connection, FrameAcceptor, Identified, Peer},
-};
+use raft::connections::{Connection, FrameAcceptor, Identified, Peer};
+use raft::{Platform, Port};
 use tokio::net::TcpListener;
-use tonic::transport::{
-    Channel, Endpoint, Error as TransportError,
-    server::{Connected, Router},
-};
+use tonic::transport::server::{Connected, Router};
+use tonic::transport::{Channel, Endpoint, Error as TransportError};
 
 /// The operating system, with this server's security on the network.
 #[derive(Debug)]

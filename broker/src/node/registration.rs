@@ -5,33 +5,23 @@
 //! every change if it is of an older release. An unreachable one blocks nothing: it has its own
 //! task, which retries.
 
-use std::{
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use commitlog::Bug;
-use proto::{
-    header,
-    registry::{
-        self, RegisterRequest, RegisterResponse, UnregisterRequest, registry_client::RegistryClient,
-    },
-    wire,
-};
+use proto::registry::registry_client::RegistryClient;
+use proto::registry::{self, RegisterRequest, RegisterResponse, UnregisterRequest};
+use proto::{header, wire};
 use raft::{Platform, Role, RoleKind};
-use tokio::{
-    sync::watch,
-    task::JoinSet,
-    time::{Instant, sleep_until, timeout},
-};
-use tonic::{
-    Request,
-    transport::{Channel, Endpoint},
-};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until, timeout};
+use tonic::Request;
+use tonic::transport::{Channel, Endpoint};
 use tracing::{debug, info, warn};
 
 use super::route_feed::RouteFeed;
-use crate::engine::{Broker, State};
+use crate::{machine::State, operations::Broker};
 
 /// Interval between registrations without a change.
 const HEARTBEAT: Duration = Duration::from_secs(5);
@@ -128,21 +118,21 @@ impl Registration {
 
     /// The report without its topics.
     fn report(&self) -> RegisterRequest {
-        let status = self.broker.group.status();
+        let status = self.broker.replica.group.status();
         let status = if Bug::B32.is_injected() && status.leader.is_some() {
             FIRST.get_or_init(|| status).clone()
         } else {
             status
         };
-        let has_quorum = !self.broker.group.health().borrow().quorum_lost;
+        let has_quorum = !self.broker.replica.group.health().borrow().quorum_lost;
         RegisterRequest {
             cluster: self.cluster.clone(),
             broker_name: self.broker.name().to_string(),
             group_id: status.group_id.map(|id| id.to_string()).unwrap_or_default(),
             node_id: self.node_id,
-            client_address: self.broker.settings.advertised.clone(),
+            client_address: self.broker.replica.settings.advertised.clone(),
             client_addresses: self.client_addresses.clone(),
-            remoting_address: self.broker.settings.book.remoting_address().to_owned(),
+            remoting_address: self.broker.replica.settings.book.remoting_address().to_owned(),
             role: wire_role(&status.role, has_quorum).into(),
             term: status.term.0,
             leader_id: status.leader.filter(|_| has_quorum).map_or(0, |node| node.0),
@@ -211,7 +201,7 @@ struct Reporter {
 impl Reporter {
     async fn run(mut self, mut reached: watch::Receiver<u64>) {
         let mut role = self.registration.broker.role();
-        let mut health = self.registration.broker.group.health();
+        let mut health = self.registration.broker.replica.group.health();
         let mut topics = self.registration.broker.view().topics_changed();
         self.registration.platform.resolve(&self.address).await;
         let mut client = match self.registration.connect(&self.address) {
@@ -259,7 +249,7 @@ impl Reporter {
     /// Sends one registration, and returns the time until the next. A node whose group has not
     /// formed, or that is not a member yet, has nothing to register.
     async fn register_once(&mut self, client: &mut RegistryClient<Channel>) -> Duration {
-        let status = self.registration.broker.group.status();
+        let status = self.registration.broker.replica.group.status();
         if status.group_id.is_none() || status.waits_to_be_added {
             return RETRY_PAUSE;
         }
@@ -275,7 +265,7 @@ impl Reporter {
                 let expiry = expiry.and_then(|it| it.to_str().ok()?.parse().ok());
                 self.accepts_changes = response.metadata().contains_key(header::TOPIC_CHANGES);
                 let response = response.into_inner();
-                let states = &self.registration.broker.metrics.name_servers;
+                let states = &self.registration.broker.replica.metrics.name_servers;
                 states.responded(&self.address, response.refused.is_empty(), expiry);
                 self.note_reachable();
                 self.note_refusal(&response);
@@ -305,7 +295,7 @@ impl Reporter {
 
     fn note_unreachable(&mut self, reason: &str) -> Duration {
         self.feed = RouteFeed::default();
-        self.registration.broker.metrics.name_servers.failed(&self.address);
+        self.registration.broker.replica.metrics.name_servers.failed(&self.address);
         if !self.unreachable {
             warn!(name_server = %self.address, %reason, "failed to register with a NameServer");
             self.unreachable = true;

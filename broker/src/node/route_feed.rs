@@ -1,19 +1,14 @@
 //! Reads the routes of this broker group's topics as a sequence of changes.
 
-use std::{
-    collections::HashMap,
-    hash::{DefaultHasher, Hash, Hasher},
-    sync::Arc,
-};
+use std::collections::HashMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
 
-use gateway::{
-    TopicRoute,
-    directory::{TopicChanges, TopicUpdate},
-};
+use gateway::TopicRoute;
+use gateway::directory::{TopicChanges, TopicUpdate};
 use proto::Topic;
 
-use super::directory::route;
-use crate::engine::View;
+use crate::{operations::route, replica::View};
 
 /// One reader's position. A new feed begins with all topics.
 #[derive(Debug, Default)]
@@ -35,7 +30,7 @@ impl RouteFeed {
                 (name.clone(), config.map(|config| Arc::new(route(name.clone(), config))))
             };
             let last = self.position.replace(state.topics_version());
-            match last.and_then(|last| state.topics_changed_since(last)) {
+            match last.and_then(|last| state.catalog.topics_changed_since(last)) {
                 Some(changed) => (changed.map(entry).collect(), false),
                 None => (state.topics().map(|it| entry(it.name())).collect(), true),
             }

@@ -1,9 +1,7 @@
 //! HTTP endpoints served during startup, which may have to wait for other replicas.
 
-use std::sync::{
-    Arc, OnceLock,
-    atomic::{AtomicU64, Ordering},
-};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use gateway::http_endpoints::HttpEndpoints;
 use raft::Startup;

@@ -1,4 +1,6 @@
-//! What must stay true of the shape of the code, whatever it does.
+//! Rules for the structure of the code.
+
+mod layers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -6,9 +8,9 @@ use std::path::{Path, PathBuf};
 
 use tests::binaries::repository;
 
-/// Which of our crates each crate may use. `jepsen` judges from outside: it drives the programs and
-/// uses nothing of them but the wire, save for the simulation, which is the product in one process.
-const ARROWS: [(&str, &[&str]); 12] = [
+/// The workspace crates that each crate may use. `jepsen` is a black-box test: only its simulation
+/// links the servers.
+const DEPENDENCIES: [(&str, &[&str]); 12] = [
     ("proto", &[]),
     ("commitlog", &[]),
     ("raft", &["commitlog", "proto"]),
@@ -27,7 +29,7 @@ const ARROWS: [(&str, &[&str]); 12] = [
 ];
 
 /// The names that the top level of the repository must have.
-const TOP: [&str; 9] = [
+const TOP_LEVEL: [&str; 9] = [
     "Cargo.toml",
     "raft",
     "commitlog",
@@ -39,8 +41,8 @@ const TOP: [&str; 9] = [
     "README.md",
 ];
 
-/// Who uses the packages that this project is built on.
-const AT_WORK: [(&str, &[&str]); 9] = [
+/// The main third-party packages, and the crates that must use them.
+const PACKAGE_USERS: [(&str, &[&str]); 9] = [
     ("openraft", &["raft"]),
     ("tokio", &["raft", "gateway", "broker", "namesrv"]),
     ("tonic", &["proto", "gateway", "broker", "namesrv"]),
@@ -52,11 +54,11 @@ const AT_WORK: [(&str, &[&str]); 9] = [
     ("tracing", &["commitlog", "raft", "gateway", "broker", "namesrv"]),
 ];
 
-/// A file that is longer is about more than one thing.
-const LONGEST: usize = 700;
+/// A longer file has more than one job.
+const MAX_LINES: usize = 700;
 
-/// What a crate calls itself to others. The client's name says what it is a client of, because it is
-/// meant for other people's manifests; `console` is the name of a dependency.
+/// A crate's package name. The client's is meant for users' manifests, and `console` is taken by a
+/// dependency.
 fn package(krate: &str) -> &str {
     match krate {
         "backup" => "raftmq-backup",
@@ -109,7 +111,7 @@ fn collect(path: &Path, found: &mut Vec<PathBuf>) {
 }
 
 fn all_sources() -> Vec<PathBuf> {
-    ARROWS.iter().flat_map(|(krate, _)| sources(krate)).collect()
+    DEPENDENCIES.iter().flat_map(|(krate, _)| sources(krate)).collect()
 }
 
 fn relative(path: &Path) -> String {
@@ -144,14 +146,14 @@ fn the_workspace_has_exactly_these_crates() {
     let manifest = fs::read_to_string(repository().join("Cargo.toml")).expect("Cargo.toml");
     let members = manifest.lines().find(|l| l.starts_with("members")).expect("members");
     let members: BTreeSet<&str> = members.split('"').skip(1).step_by(2).collect();
-    assert_eq!(members, ARROWS.iter().map(|(krate, _)| *krate).collect());
+    assert_eq!(members, DEPENDENCIES.iter().map(|(krate, _)| *krate).collect());
 }
 
 #[test]
-fn crates_depend_on_each_other_only_along_the_arrows() {
-    for (krate, allowed) in ARROWS {
+fn crates_have_only_the_allowed_dependencies() {
+    for (krate, allowed) in DEPENDENCIES {
         let used = dependencies(krate);
-        let ours = ARROWS.iter().map(|(other, _)| *other);
+        let ours = DEPENDENCIES.iter().map(|(other, _)| *other);
         let used: BTreeSet<&str> = ours.filter(|other| used.contains(package(other))).collect();
         let wrong: Vec<_> = used.iter().filter(|d| !allowed.contains(d)).collect();
         assert!(wrong.is_empty(), "{krate} must not depend on {wrong:?}");
@@ -169,14 +171,14 @@ fn in_jepsen_only_the_simulation_links_the_product() {
 
 #[test]
 fn the_top_level_has_the_required_names() {
-    for name in TOP {
+    for name in TOP_LEVEL {
         assert!(repository().join(name).exists(), "{name} is missing");
     }
 }
 
 #[test]
-fn the_packages_that_this_is_built_on_are_at_work_where_they_should_be() {
-    for (package, crates) in AT_WORK {
+fn the_main_packages_are_used() {
+    for (package, crates) in PACKAGE_USERS {
         for krate in crates {
             assert!(dependencies(krate).contains(package), "{krate} does not depend on {package}");
             let used = sources(krate).iter().any(|path| {
@@ -190,7 +192,7 @@ fn the_packages_that_this_is_built_on_are_at_work_where_they_should_be() {
 
 #[test]
 fn dependencies_are_pinned_once_at_the_root() {
-    for (krate, _) in ARROWS {
+    for (krate, _) in DEPENDENCIES {
         let manifest = fs::read_to_string(repository().join(krate).join("Cargo.toml"));
         for line in manifest.expect("a manifest").lines() {
             let pinned = line.contains("version = \"") || {
@@ -207,14 +209,14 @@ fn dependencies_are_pinned_once_at_the_root() {
 #[test]
 fn only_raft_knows_openraft() {
     assert_eq!(outside(code_with("openraft::"), &["raft/"]), []);
-    for (krate, _) in ARROWS.iter().filter(|(krate, _)| *krate != "raft") {
+    for (krate, _) in DEPENDENCIES.iter().filter(|(krate, _)| *krate != "raft") {
         assert!(!dependencies(krate).contains("openraft"), "{krate} depends on openraft");
     }
 }
 
 #[test]
 fn only_the_key_value_store_knows_rocksdb() {
-    assert_eq!(outside(code_with("rocksdb::"), &["broker/src/engine/store/", "broker/tests/"]), []);
+    assert_eq!(outside(code_with("rocksdb::"), &["broker/src/store/", "broker/tests/"]), []);
 }
 
 #[test]
@@ -225,8 +227,8 @@ fn only_the_commit_log_maps_files() {
 #[test]
 fn the_commit_log_knows_neither_raft_nor_messages_nor_async() {
     let used = dependencies("commitlog");
-    for stranger in ["tokio", "openraft", "prost", "tonic", "serde", "proto", "futures"] {
-        assert!(!used.contains(stranger), "commitlog depends on {stranger}");
+    for forbidden in ["tokio", "openraft", "prost", "tonic", "serde", "proto", "futures"] {
+        assert!(!used.contains(forbidden), "commitlog depends on {forbidden}");
     }
 }
 
@@ -236,13 +238,10 @@ fn only_one_place_reads_the_wall_clock() {
     assert_eq!(outside(code_with("SystemTime::now"), &allowed), []);
 }
 
-/// The code of a broker file that runs on every replica, without comments and tests.
-fn deterministic_code(path: &Path) -> Option<String> {
+/// The code of a file without comments and tests; `None` for a file of tests.
+fn product_code(path: &Path) -> Option<String> {
     let name = relative(path);
-    let mut parts = name.strip_prefix("broker/src/")?.trim_end_matches(".rs").split('/');
-    let (folder, part) = (parts.next()?, parts.next()?);
-    let is_test = parts.any(|file| file.contains("test") || file == "script");
-    if folder == "compat" || is_test || !["commands", "keys", "state"].contains(&part) {
+    if name.contains("_test") || name.ends_with("/script.rs") {
         return None;
     }
     let source = fs::read_to_string(path).expect("a source file");
@@ -256,9 +255,8 @@ fn deterministic_code(path: &Path) -> Option<String> {
 }
 
 #[test]
-fn commands_keys_and_state_use_no_clock_and_no_io() {
-    const FORBIDDEN: [&str; 22] = [
-        // Time, randomness and I/O.
+fn the_state_machine_uses_no_clock_and_no_io() {
+    const FORBIDDEN: [&str; 15] = [
         "Instant",
         "SystemTime",
         "wall_now",
@@ -273,33 +271,24 @@ fn commands_keys_and_state_use_no_clock_and_no_io() {
         "rocksdb",
         "Rocks",
         "tracing",
-        // The leader's side, through which they could come in.
-        "Broker",
-        "View",
-        "api",
-        "task",
-        "tasks",
-        "polls",
-        "metrics",
         "gateway",
     ];
     // Injected bugs, which release builds do not contain.
-    let injected = ["broker/src/engine/state/apply.rs", "broker/src/timers/state/fire.rs"];
+    let injected = ["broker/src/machine/apply/entries.rs", "broker/src/machine/timers/fire.rs"];
     let (mut checked, mut found) = (BTreeSet::new(), Vec::new());
     for path in sources("broker") {
-        let Some(code) = deterministic_code(&path) else { continue };
         let name = relative(&path);
+        // The adapter to Raft times each apply for a warning.
+        let is_applied = name.starts_with("broker/src/machine/") && !name.ends_with("/adapter.rs");
+        let Some(code) = product_code(&path).filter(|_| is_applied) else { continue };
         let words = code.split(|c: char| !c.is_alphanumeric() && c != '_');
         found.extend(words.filter(|word| FORBIDDEN.contains(word)).map(|w| format!("{name}: {w}")));
-        let imports = code.split(';').filter(|it| it.trim_start().starts_with("use crate::"));
-        let leader_side = imports.filter(|it| it.contains("ops::") || it.contains("node::"));
-        found.extend(leader_side.map(|import| format!("{name}: {}", import.trim())));
         checked.insert(name);
     }
     found.sort();
     assert_eq!(found, injected.map(|file| format!("{file}: wall_now")));
-    for file in ["timers/commands.rs", "send/keys.rs", "delivery/state/pop.rs"] {
-        assert!(checked.contains(&format!("broker/src/{file}")), "{file} was not checked");
+    for file in ["timers/commands.rs", "queues/keys/dedupe.rs", "pop/unordered.rs"] {
+        assert!(checked.contains(&format!("broker/src/machine/{file}")), "{file} was not checked");
     }
 }
 
@@ -314,7 +303,7 @@ fn codes_of_rocketmq_are_chosen_in_the_status_files() {
     let allowed = [
         "broker/src/api/status",
         "gateway/src/status",
-        // Those who read answers have to name codes too.
+        // Clients and tests compare codes too.
         "client/",
         "cli/",
         "jepsen/",
@@ -330,30 +319,30 @@ fn codes_of_rocketmq_are_chosen_in_the_status_files() {
 }
 
 #[test]
-fn files_stay_short_enough_to_be_about_one_thing() {
+fn files_are_short() {
     let mut long = BTreeMap::new();
     for path in all_sources() {
         let lines = fs::read_to_string(&path).expect("a source file").lines().count();
-        if lines > LONGEST {
+        if lines > MAX_LINES {
             long.insert(relative(&path), lines);
         }
     }
-    assert!(long.is_empty(), "longer than {LONGEST} lines: {long:#?}");
+    assert!(long.is_empty(), "longer than {MAX_LINES} lines: {long:#?}");
 }
 
 #[test]
-fn files_are_named_after_what_they_hold() {
+fn file_names_are_specific() {
     let empty = ["util", "utils", "helper", "helpers", "common", "manager", "misc", "impl"];
     for path in all_sources() {
         let stem = path.file_stem().expect("a name").to_string_lossy().into_owned();
         let vague = stem.split('_').any(|word| empty.contains(&word));
-        assert!(!vague, "{} says nothing about what is in it", relative(&path));
+        assert!(!vague, "{} has a vague name", relative(&path));
     }
 }
 
 #[test]
 fn every_library_warns_of_unwrap() {
-    for (krate, _) in ARROWS.iter().filter(|(krate, _)| *krate != "tests") {
+    for (krate, _) in DEPENDENCIES.iter().filter(|(krate, _)| *krate != "tests") {
         let lib = fs::read_to_string(repository().join(krate).join("src/lib.rs"));
         let lib = lib.unwrap_or_else(|e| panic!("{krate}/src/lib.rs: {e}"));
         assert!(lib.contains("clippy::unwrap_used"), "{krate}/src/lib.rs");
@@ -363,7 +352,7 @@ fn every_library_warns_of_unwrap() {
 #[test]
 fn the_architecture_page_lists_every_crate() {
     let page = fs::read_to_string(repository().join("docs/architecture.md")).expect("the page");
-    for (krate, _) in ARROWS {
+    for (krate, _) in DEPENDENCIES {
         assert!(
             page.contains(&format!("`{krate}`")),
             "docs/architecture.md does not list `{krate}`"

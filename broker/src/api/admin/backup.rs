@@ -1,29 +1,23 @@
 //! The backup service, which streams this replica's data to a backup client.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use proto::backup_rpc::backup_server::Backup;
+use proto::backup_rpc::take_response::Step;
 use proto::backup_rpc::{
     Begin, Busy, Chunk, Done, End, File, Manifest, MarkRequest, MarkResponse, Part, Segment,
-    TakeRequest, TakeResponse, backup_server::Backup, take_request, take_response::Step,
+    TakeRequest, TakeResponse, take_request,
 };
 use raft::{BackupError, BackupOptions, BackupTarget, LogIndex};
-use tokio::{
-    sync::mpsc,
-    time::{interval, timeout},
-};
+use tokio::sync::mpsc;
+use tokio::time::{interval, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::info;
 
-use crate::{
-    Error,
-    api::grpc::adapter::leader_error,
-    engine::{Broker, store::Rocks},
-};
+use crate::{api::grpc::adapter::leader_error, operations::Broker, replica::Error, store::Rocks};
 
 /// Minimum and maximum bytes per chunk.
 const CHUNK: std::ops::RangeInclusive<u64> = 4 << 10..=1 << 20;
@@ -94,7 +88,7 @@ impl BackupService {
         self.check_name(&begin.broker_name)?;
         let started = Instant::now();
         let rate = Some(begin.rate).filter(|rate| *rate > 0);
-        let backup = self.broker.group.backup(backup_options(&begin, rate)).await;
+        let backup = self.broker.replica.group.backup(backup_options(&begin, rate)).await;
         let backup = backup.map_err(|error| refusal(&error))?;
         let offer = self.manifest(&backup);
         info!(last = offer.index, segments = offer.segments.len(), "backup offered");
@@ -125,7 +119,7 @@ impl BackupService {
             cluster: self.cluster.clone(),
             broker_name: self.broker.name().to_string(),
             group_id: Bytes::copy_from_slice(&contents.group.0.to_be_bytes()),
-            node_id: self.broker.group.status().node_id.0,
+            node_id: self.broker.replica.group.status().node_id.0,
             term: contents.last.term.0,
             index: contents.last.index.0,
             membership: contents.membership.clone(),
@@ -243,9 +237,9 @@ impl Backup for BackupService {
     async fn mark(&self, request: Request<MarkRequest>) -> Result<Response<MarkResponse>, Status> {
         gateway::admin::audit_backup(&request, "Backup/Mark", self.broker.name().as_str());
         self.check_name(&request.into_inner().broker_name)?;
-        let confirmed = self.broker.group.read_barrier(Instant::now() + MARK_TIMEOUT).await;
+        let confirmed = self.broker.replica.group.read_barrier(Instant::now() + MARK_TIMEOUT).await;
         confirmed.map_err(|error| gateway::status::refusal(&leader_error(&Error::from(error))))?;
-        let applied = self.broker.group.status().applied;
+        let applied = self.broker.replica.group.status().applied;
         Ok(Response::new(MarkResponse { index: applied.map_or(0, |index| index.0) }))
     }
 

@@ -2,15 +2,12 @@
 
 use std::time::Instant;
 
-use proto::admin::{self, ChangeRequest, LimitedKind, change_request::Change};
+use proto::admin::change_request::Change;
+use proto::admin::{self, ChangeRequest, LimitedKind};
 
-use crate::{
-    Error,
-    engine::{Broker, Rejection, error::Failure},
-    quotas::commands::{Quota, QuotaTarget},
-    retention::commands::Retention,
-    settings::commands::PutLiveSetting,
-};
+use crate::machine::{PutLiveSetting, Quota, QuotaTarget, Rejection, Retention};
+use crate::operations::Broker;
+use crate::replica::Error;
 
 /// Performs one change. Returns false if there was nothing to delete. That is not an error, because
 /// a deletion retried after a lost response must still succeed.
@@ -18,40 +15,39 @@ pub(super) async fn change(
     broker: &Broker,
     request: ChangeRequest,
     deadline: Instant,
-) -> Result<bool, Failure> {
+) -> Result<bool, Error> {
     let deletes = matches!(request.change, Some(Change::DeleteTopic(_) | Change::DeleteGroup(_)));
     match perform(broker, request, deadline).await {
         Ok(()) => Ok(true),
-        Err(Failure::Released(Error::Rejected(
-            Rejection::TopicNotFound | Rejection::GroupNotFound,
-        ))) if deletes => Ok(false),
+        Err(Error::Rejected(Rejection::TopicNotFound | Rejection::GroupNotFound)) if deletes => {
+            Ok(false)
+        }
         Err(error) => Err(error),
     }
 }
 
-async fn perform(
-    broker: &Broker,
-    request: ChangeRequest,
-    deadline: Instant,
-) -> Result<(), Failure> {
+async fn perform(broker: &Broker, request: ChangeRequest, deadline: Instant) -> Result<(), Error> {
     let missing = Error::BadSetting { field: "change", why: "is missing" };
-    Ok(match request.change.ok_or(missing)? {
-        Change::DeleteTopic(topic) => broker.delete_topic(topic.parse()?, deadline).await,
-        Change::DeleteGroup(group) => broker.delete_group(group.parse()?, deadline).await,
+    match request.change.ok_or(missing)? {
+        Change::DeleteTopic(topic) => broker.catalog.delete_topic(topic.parse()?, deadline).await,
+        Change::DeleteGroup(group) => broker.catalog.delete_group(group.parse()?, deadline).await,
         Change::SwitchGroup(switch) => {
             let admin::SwitchGroup { group, enabled, version } = switch;
-            broker.switch_group(group.parse()?, enabled, version, deadline).await
+            broker.catalog.switch_group(group.parse()?, enabled, version, deadline).await
         }
         Change::PutQuota(wire) => {
             let quota = Quota {
                 messages_per_second: wire.messages_per_second,
                 bytes_per_second: wire.bytes_per_second,
             };
-            broker.put_quota(quota_target(&wire)?, quota, wire.version, deadline).await
+            broker.quotas.put_quota(quota_target(&wire)?, quota, wire.version, deadline).await
         }
         Change::PutRetention(wire) => {
             let retention = Retention { ms: wire.ms, bytes: wire.bytes };
-            broker.put_retention(wire.topic.parse()?, retention, wire.version, deadline).await
+            broker
+                .catalog
+                .put_retention(wire.topic.parse()?, retention, wire.version, deadline)
+                .await
         }
         Change::RetireTopic(retire) => {
             return broker.remove_drained_topic(retire.topic.parse()?, deadline).await;
@@ -61,11 +57,11 @@ async fn perform(
             let long = |text: &str| text.len() > PutLiveSetting::MAX_BYTES;
             if long(&key) || value.as_deref().is_some_and(long) {
                 let why = "is longer than 1024 bytes";
-                return Err(Error::BadSetting { field: "the setting", why }.into());
+                return Err(Error::BadSetting { field: "the setting", why });
             }
-            broker.put_live_setting(key, value, version, deadline).await
+            broker.replica.put_live_setting(key, value, version, deadline).await
         }
-    }?)
+    }
 }
 
 fn quota_target(wire: &admin::Quota) -> Result<QuotaTarget, Error> {

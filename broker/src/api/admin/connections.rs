@@ -2,22 +2,17 @@
 
 use std::{collections::BTreeMap, time::Instant};
 
-use proto::{
-    ClientId, ConsumerGroup, Filter, Topic,
-    admin::{Connection, ListConnectionsResponse},
-    classic, remoting,
-    v2::ClientType,
-};
+use proto::admin::{Connection, ListConnectionsResponse};
+use proto::v2::ClientType;
+use proto::{ClientId, ConsumerGroup, Filter, Topic, classic, remoting};
 
-use crate::{
-    clients::ops::registry::{Client, Conflict, Subscriptions},
-    engine::Broker,
-    node::metrics::classic_clients::INNER_PRODUCER,
-};
+use crate::monitoring::classic_clients::INNER_PRODUCER;
+use crate::operations::Broker;
+use crate::operations::clients::{Client, Conflict, Subscriptions};
 
 pub(super) fn list(broker: &Broker) -> ListConnectionsResponse {
     let (mut connections, classic) = (classic_connections(broker), classic_members(broker));
-    let (clients, now) = (broker.clients(), Instant::now());
+    let (clients, now) = (broker.clients.registry(), Instant::now());
     connections.extend(clients.iter().map(|(id, client)| connection(id, client, now)));
     connections.sort_by(|a, b| a.client_id.cmp(&b.client_id));
     let grpc = clients.iter().filter_map(|(id, it)| Some((it.group.as_ref()?, id, &it.topics)));
@@ -38,7 +33,7 @@ fn classic_members(broker: &Broker) -> Vec<(ConsumerGroup, ClientId, Subscriptio
         remoting::retrying_group(&topic).is_none().then_some((topic, filter))
     };
     let mut members = Vec::new();
-    for (_, client) in broker.classic.find(|client| !client.consumers.is_empty()) {
+    for (_, client) in broker.clients.classic.find(|client| !client.consumers.is_empty()) {
         members.extend(client.consumers.iter().filter_map(|it| {
             let topics: Subscriptions = it.subscriptions.iter().filter_map(subscription).collect();
             let (group, id) = (it.group.parse().ok()?, client.client_id.parse().ok()?);
@@ -68,7 +63,7 @@ fn connection(id: &ClientId, client: &Client, now: Instant) -> Connection {
 /// Classic clients as `ListConnections` shows them: once for each group that they belong to.
 fn classic_connections(broker: &Broker) -> Vec<Connection> {
     let mut all = Vec::new();
-    for (_, client) in broker.classic.find(|_| true) {
+    for (_, client) in broker.clients.classic.find(|_| true) {
         let member = |kind: ClientType, group: &str| Connection {
             client_id: client.client_id.clone(),
             client_type: kind.into(),

@@ -4,10 +4,8 @@
 //! The layer wraps all services, so no call bypasses it, including calls that come from another
 //! node or claim to.
 
-use std::{
-    sync::Arc,
-    task::{Context, Poll},
-};
+use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use futures::future::{Either, Ready, ready};
 use proto::operator::{OperatorSecret, TOKEN_HEADER};

@@ -1,21 +1,17 @@
 //! The admin RPCs for attributes and lite topics.
 
-use proto::{
-    ClientId, ConsumerGroup, Topic,
-    admin::{
-        self, LimitedKind, ListAttributesRequest, ListLiteTopicsRequest, ListLiteTopicsResponse,
-        LiteTopicInfo,
-    },
-    limits::LITE_TOPICS_LISTED,
-    lite::{GroupAttributes, LiteTopic, TopicAttributes},
+use proto::admin::{
+    self, LimitedKind, ListAttributesRequest, ListLiteTopicsRequest, ListLiteTopicsResponse,
+    LiteTopicInfo,
 };
+use proto::limits::LITE_TOPICS_LISTED;
+use proto::lite::{GroupAttributes, LiteTopic, TopicAttributes};
+use proto::{ClientId, ConsumerGroup, Topic};
 
 use super::local::deadline;
-use crate::{
-    Error,
-    engine::{Broker, error::LiteError},
-    lite::{commands::Attributes, state::view::LiteTopicStats},
-};
+use crate::machine::{Attributes, LiteTopicStats};
+use crate::operations::Broker;
+use crate::replica::{Error, LiteError};
 
 pub(super) async fn put_attributes(broker: &Broker, wire: admin::Attributes) -> Result<(), Error> {
     let (name, values) = (&wire.name, &wire.values);
@@ -35,14 +31,14 @@ pub(super) async fn put_attributes(broker: &Broker, wire: admin::Attributes) -> 
             });
         }
     };
-    broker.put_attributes(attributes, wire.version, deadline()).await
+    broker.lite.put_attributes(attributes, wire.version, deadline()).await
 }
 
 pub(super) async fn list_attributes(
     broker: &Broker,
     request: ListAttributesRequest,
 ) -> Result<Vec<admin::Attributes>, Error> {
-    broker.catch_up(deadline()).await?;
+    broker.replica.catch_up(deadline()).await?;
     let all: Vec<_> = broker.view().read(|state| state.attributes().collect());
     let all = all.into_iter().map(|(version, attributes)| {
         let (kind, name, values) = match attributes {
@@ -68,7 +64,7 @@ pub(super) async fn list_lite_topics(
     let topic: Topic = request.topic.parse()?;
     let group =
         (!request.group.is_empty()).then(|| request.group.parse::<ConsumerGroup>()).transpose()?;
-    broker.catch_up(deadline()).await?;
+    broker.replica.catch_up(deadline()).await?;
     broker.view().topic(&topic).ok_or_else(|| Error::TopicNotFound(topic.clone()))?;
     let most = match request.max as usize {
         0 => LITE_TOPICS_LISTED,

@@ -1,23 +1,16 @@
 //! This node's admin service: its fields, deadlines and errors.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use proto::{
-    Topic,
-    admin::{Error as WireError, error::Fate as WireFate},
-};
+use proto::{Topic, admin::Error as WireError, admin::error::Fate as WireFate};
 use tonic::Status;
 
-use crate::{
-    Error,
-    api::{grpc::adapter::leader_error, status},
-    engine::{Broker, error::ErrorOutcome},
-    retention,
-    settings::commands::{SettingKey, SettingKind},
-};
+use crate::api::grpc::adapter::leader_error;
+use crate::api::status;
+use crate::machine::{self, SettingKey, SettingKind};
+use crate::operations::Broker;
+use crate::replica::{Error, ErrorOutcome};
 
 /// Timeout of an admin call, longer than a producer's.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -42,7 +35,7 @@ impl LocalAdmin {
     }
 
     /// A topic's retention setting and its version.
-    pub(super) fn retention(&self, topic: &Topic) -> (retention::commands::Retention, u64) {
+    pub(super) fn retention(&self, topic: &Topic) -> (machine::Retention, u64) {
         let version = self.version(SettingKind::Retention, topic.as_str());
         (self.broker.view().retention(topic), version)
     }
@@ -61,7 +54,10 @@ impl LocalAdmin {
 
     /// Fails unless this node is the leader, with a status that the calling node understands.
     pub(super) fn leading(&self) -> Result<(), Status> {
-        self.broker.leading().map_err(|error| gateway::status::refusal(&leader_error(&error)))
+        self.broker
+            .replica
+            .leading()
+            .map_err(|error| gateway::status::refusal(&leader_error(&error)))
     }
 }
 

@@ -2,18 +2,17 @@
 
 use std::time::Duration;
 
-use proto::{
-    admin::{
-        ChangeMembershipRequest, ChangeMembershipResponse, DrainRequest, DrainResponse,
-        Error as WireError, NodeStatus, PeerStatus, RaftStatusResponse, SnapshotProgress,
-        WaitingNode, change_membership_request::Change as Wire, error::Fate,
-    },
-    clock::millis,
+use proto::admin::change_membership_request::Change as Wire;
+use proto::admin::error::Fate;
+use proto::admin::{
+    ChangeMembershipRequest, ChangeMembershipResponse, DrainRequest, DrainResponse,
+    Error as WireError, NodeStatus, PeerStatus, RaftStatusResponse, SnapshotProgress, WaitingNode,
 };
+use proto::clock::millis;
 use raft::{Change, ChangeError, ChangeRefusal, Member, MemberProgress, NodeId, Replication};
 
 use super::local::deadline;
-use crate::engine::Broker;
+use crate::operations::Broker;
 
 /// This node is not the leader; another may be able to serve the call.
 pub(super) struct NotLeaderError;
@@ -30,7 +29,7 @@ pub(super) async fn change(
         Ok(change) => change,
         Err(message) => return refused(Fate::Rejected, message),
     };
-    let made = match broker.group.change(change, deadline()).await {
+    let made = match broker.replica.group.change(change, deadline()).await {
         Ok(changed) => {
             return Ok(ChangeMembershipResponse {
                 error: None,
@@ -93,11 +92,11 @@ fn id(node: u64) -> Result<NodeId, String> {
 
 /// The Raft address of a node that is waiting to join or is already a member.
 fn raft_address_of(broker: &Broker, node: NodeId) -> Result<String, String> {
-    let replication = broker.group.replication();
+    let replication = broker.replica.group.replication();
     let waiting = replication.map(|replication| replication.waiting).unwrap_or_default();
     let waits = waiting.iter().find(|one| one.node_id == node).map(|one| one.raft_addr.clone());
     let member = || {
-        let members = broker.group.status().members;
+        let members = broker.replica.group.status().members;
         members.into_iter().find(|member| member.node_id == node).map(|member| member.raft_addr)
     };
     waits.or_else(member).ok_or_else(|| {
@@ -113,7 +112,7 @@ fn raft_address_of(broker: &Broker, node: NodeId) -> Result<String, String> {
 /// `None` unless this node is the leader.
 pub(super) fn status(broker: &Broker) -> Option<RaftStatusResponse> {
     let Replication { term, leader, last, members, waiting, change, survives } =
-        broker.group.replication()?;
+        broker.replica.group.replication()?;
     let waiting = waiting.into_iter().map(|one| WaitingNode {
         node_id: one.node_id.0,
         raft_address: one.raft_addr,
@@ -163,13 +162,13 @@ fn node(member: &Member) -> NodeStatus {
 }
 
 pub(super) async fn drain(broker: &Broker, request: DrainRequest) -> DrainResponse {
-    let own = broker.group.status().node_id;
+    let own = broker.replica.group.status().node_id;
     if request.broker_name != broker.name().as_str() || request.node_id != own.0 {
         let text = format!("this is node {own} of broker {}", broker.name());
         return DrainResponse { error: Some(error(Fate::Rejected, text)) };
     }
-    broker.record_traffic().await;
-    let drained = broker.group.drain(request.on).await;
+    broker.traffic.record_traffic().await;
+    let drained = broker.replica.group.drain(request.on).await;
     let error = drained.err().map(|problem| {
         let source = std::error::Error::source(&problem).map(|source| format!(": {source}"));
         error(Fate::NotDone, format!("{problem}{}", source.unwrap_or_default()))

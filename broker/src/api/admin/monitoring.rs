@@ -2,24 +2,18 @@
 
 use std::time::Duration;
 
-use proto::{
-    ConsumerGroup, Filter,
-    admin::{
-        ClientInfo, DescribeClientsRequest, DescribeClientsResponse, GetTrafficRequest,
-        GetTrafficResponse, PullOffset, TrafficWindow, get_traffic_request::Kind,
-    },
-    v2::{self, ClientType, FilterType},
+use proto::admin::get_traffic_request::Kind;
+use proto::admin::{
+    ClientInfo, DescribeClientsRequest, DescribeClientsResponse, GetTrafficRequest,
+    GetTrafficResponse, PullOffset, TrafficWindow,
 };
+use proto::v2::{self, ClientType, FilterType};
+use proto::{ConsumerGroup, Filter};
 
 use super::node;
-use crate::{
-    Error,
-    engine::Broker,
-    traffic::{
-        commands::{Count, Series},
-        keys::Span,
-    },
-};
+use crate::machine::{Count, Series, Span};
+use crate::operations::Broker;
+use crate::replica::Error;
 
 /// The shortest time that a rate by hour or day is averaged over.
 const SHORTEST_WINDOW: Duration = Duration::from_mins(1);
@@ -44,9 +38,9 @@ pub(super) fn traffic(
         Kind::SentBack => Series::SentBack(group?, topic?),
         _ => return Err(Error::Unsupported("this kind of traffic")),
     };
-    response.minute = Some(window(broker.rates().last_minute(&series)));
+    response.minute = Some(window(broker.replica.metrics.rates().last_minute(&series)));
     if request.kind() != Kind::SendRate {
-        let traffic = broker.traffic(Some(&series));
+        let traffic = broker.traffic.traffic(Some(&series));
         [response.hour, response.day] = [Span::TenMinutes, Span::Hour].map(|span| {
             let (count, length) = traffic.window(span, &series);
             Some(window((count, length.max(SHORTEST_WINDOW))))
@@ -66,7 +60,7 @@ pub(super) async fn clients(
     broker: &Broker,
     request: &DescribeClientsRequest,
 ) -> Result<DescribeClientsResponse, Error> {
-    broker.await_announcements().await?;
+    broker.clients.await_announcements().await?;
     let mut response = DescribeClientsResponse::default();
     response.is_supported = true;
     if request.group.is_empty() {
@@ -77,9 +71,9 @@ pub(super) async fn clients(
     let group: ConsumerGroup = request.group.parse()?;
     response.clients = grpc_clients(broker, Some(&group));
     response.is_absent = broker.view().consumer_group(&group).is_none();
-    let rates = broker.rates().delivery_rates(&group).into_iter();
+    let rates = broker.replica.metrics.rates().delivery_rates(&group).into_iter();
     response.deliveries_per_second = rates.map(|(topic, rate)| (topic.to_string(), rate)).collect();
-    for (queue, offset) in broker.pull_offsets(&group) {
+    for (queue, offset) in broker.offsets.pull_offsets(&group) {
         let mut it = PullOffset::default();
         (it.topic, it.queue_id, it.offset) = (queue.topic.to_string(), queue.id.0, offset.0);
         response.pull_offsets.push(it);
@@ -89,7 +83,7 @@ pub(super) async fn clients(
 
 /// The members of a consumer group, or the producers.
 fn grpc_clients(broker: &Broker, group: Option<&ConsumerGroup>) -> Vec<ClientInfo> {
-    let (clients, mut found) = (broker.clients(), Vec::new());
+    let (clients, mut found) = (broker.clients.registry(), Vec::new());
     for (id, client) in clients.iter().filter(|(_, client)| client.group.as_ref() == group) {
         let mut info = ClientInfo::default();
         (info.client_id, info.address) = (id.to_string(), client.address.clone());
@@ -109,7 +103,7 @@ fn grpc_clients(broker: &Broker, group: Option<&ConsumerGroup>) -> Vec<ClientInf
 }
 
 fn classic_producers(broker: &Broker) -> impl Iterator<Item = ClientInfo> {
-    let producers = broker.classic.find(|client| !client.producer_groups.is_empty());
+    let producers = broker.clients.classic.find(|client| !client.producer_groups.is_empty());
     producers.into_iter().map(|(_, client)| {
         let mut info = ClientInfo::default();
         (info.client_id, info.address) = (client.client_id.clone(), client.address.clone());

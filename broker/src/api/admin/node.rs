@@ -2,27 +2,24 @@
 
 use std::time::Instant;
 
-use proto::{
-    ConsumerGroup, Topic,
-    admin::{
-        self, BrokerStatsResponse, ConfigEntry, Error as WireError, GetConfigResponse, GroupFlow,
-        InFlight, ListInFlightRequest, ListInFlightResponse, MakeSnapshotRequest,
-        MakeSnapshotResponse, RuntimeEntry, TopicFlow, error::Fate,
-    },
-    clock::millis,
+use proto::admin::error::Fate;
+use proto::admin::{
+    self, BrokerStatsResponse, ConfigEntry, Error as WireError, GetConfigResponse, GroupFlow,
+    InFlight, ListInFlightRequest, ListInFlightResponse, MakeSnapshotRequest, MakeSnapshotResponse,
+    RuntimeEntry, TopicFlow,
 };
+use proto::clock::millis;
+use proto::{ConsumerGroup, Topic};
 
 use super::local::{LocalAdmin, deadline};
-use crate::{
-    Error,
-    delivery::state::in_flight_view::InFlightAt,
-    engine::Broker,
-    node::{config::Entry, metrics::rates::Flow},
-    traffic::commands::Series,
-};
+use crate::machine::{InFlightAt, Series};
+use crate::monitoring::rates::Flow;
+use crate::operations::Broker;
+use crate::replica::Error;
+use crate::settings::Entry;
 
 pub(super) fn stats(broker: &Broker) -> BrokerStatsResponse {
-    let status = broker.group.status();
+    let status = broker.replica.group.status();
     let mut response = BrokerStatsResponse {
         broker_name: broker.name().to_string(),
         node_id: status.node_id.0,
@@ -30,9 +27,9 @@ pub(super) fn stats(broker: &Broker) -> BrokerStatsResponse {
         runtime: runtime(broker),
         ..BrokerStatsResponse::default()
     };
-    let mut flows = broker.rates().flows();
+    let mut flows = broker.replica.metrics.rates().flows();
     flows.values_mut().for_each(|flow| flow.messages_in_a_day = 0);
-    for (series, messages) in broker.traffic(None).last_day() {
+    for (series, messages) in broker.traffic.traffic(None).last_day() {
         flows.entry(series.clone()).or_default().messages_in_a_day = messages;
     }
     for (series, of) in flows {
@@ -73,8 +70,8 @@ pub(super) fn config(broker: &Broker) -> GetConfigResponse {
     GetConfigResponse {
         error: None,
         broker_name: broker.name().to_string(),
-        node_id: broker.group.status().node_id.0,
-        entries: broker.config_entries().into_iter().map(entry).collect(),
+        node_id: broker.replica.group.status().node_id.0,
+        entries: broker.replica.config_entries().into_iter().map(entry).collect(),
     }
 }
 
@@ -86,13 +83,13 @@ pub(super) async fn make_snapshot(
         let error = Some(WireError { fate: fate.into(), message });
         MakeSnapshotResponse { error, ..Default::default() }
     };
-    let (name, node) = (broker.name().as_str(), broker.group.status().node_id.0);
+    let (name, node) = (broker.name().as_str(), broker.replica.group.status().node_id.0);
     if (request.broker_name.as_str(), request.node_id) != (name, node) {
         let message = format!("this is node {node} of {name}");
         return refused(Fate::Rejected, message);
     }
     let started = Instant::now();
-    match broker.group.make_snapshot().await {
+    match broker.replica.group.make_snapshot().await {
         Ok(last) => {
             let took_ms = millis(started.elapsed());
             MakeSnapshotResponse { error: None, last_index: last.0, took_ms }
@@ -113,7 +110,8 @@ impl LocalAdmin {
         let ListInFlightRequest { group, topic, max } = request;
         let group: ConsumerGroup = group.parse()?;
         let topic = (!topic.is_empty()).then(|| topic.parse::<Topic>()).transpose()?;
-        let found = self.broker().in_flight(&group, topic.as_ref(), max as usize, deadline());
+        let found =
+            self.broker().delivery.in_flight(&group, topic.as_ref(), max as usize, deadline());
         let (found, truncated) = found.await?;
         let name = self.broker().name();
         let held = |at: InFlightAt| InFlight {

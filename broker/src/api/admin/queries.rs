@@ -1,37 +1,23 @@
 //! Wire conversions of the admin RPCs for offsets, messages, timers and transactions.
 
-use proto::{
-    BrokerName, ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic,
-    admin::{
-        BrowseMessagesRequest, BrowseMessagesResponse, BrowsedMessage, ListTimersRequest,
-        ListTimersResponse, MessageTrack, QueryMessagesRequest, QueryMessagesResponse,
-        QueueProgress, QueueReset, ResendDeadLettersRequest, ResendDeadLettersResponse,
-        ResetOffsetsRequest, ResetOffsetsResponse, StoredMessage, Timer, TimerPlace, TimerStretch,
-        TrackMessageRequest, TrackMessageResponse, TrackRetriesRequest, TrackRetriesResponse,
-        Transaction, message_track,
-        query_messages_request::{By, Reading as WireReading},
-        reset_offsets_request::To,
-    },
+use proto::admin::query_messages_request::{By, Reading as WireReading};
+use proto::admin::reset_offsets_request::To;
+use proto::admin::{
+    BrowseMessagesRequest, BrowseMessagesResponse, BrowsedMessage, ListTimersRequest,
+    ListTimersResponse, MessageTrack, QueryMessagesRequest, QueryMessagesResponse, QueueProgress,
+    QueueReset, ResendDeadLettersRequest, ResendDeadLettersResponse, ResetOffsetsRequest,
+    ResetOffsetsResponse, StoredMessage, Timer, TimerPlace, TimerStretch, TrackMessageRequest,
+    TrackMessageResponse, TrackRetriesRequest, TrackRetriesResponse, Transaction, message_track,
 };
+use proto::{BrokerName, ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic};
 
 use super::local::{LocalAdmin, deadline};
-use crate::{
-    Error,
-    engine::{ReadConsistency, commands::outcome},
-    offsets::{
-        ops::commit::OffsetSpec,
-        state::view::{Backlog, Consumption},
-    },
-    queries::ops::{
-        browse::Browse,
-        query::{Found, MessageQuery, Query, Track},
-    },
-    timers::{
-        commands::TimerId,
-        ops::list::{ListedTimer, TimerSpan},
-    },
-    transactions::ops::end::ListedTransaction,
-};
+use crate::machine::{self, Backlog, Consumption, TimerId};
+use crate::operations::queries::{Browse, Found, Track};
+use crate::operations::timers::{ListedTimer, TimerSpan};
+use crate::operations::transactions::ListedTransaction;
+use crate::operations::{MessageQuery, OffsetSpec, Query};
+use crate::replica::{Error, ReadConsistency};
 
 impl LocalAdmin {
     pub(super) async fn reset(
@@ -51,9 +37,10 @@ impl LocalAdmin {
         let queue = request.queue_id.map(QueueId);
         let reset = self
             .broker()
+            .offsets
             .reset_offsets(group.clone(), topic.clone(), queue, spot, deadline())
             .await?;
-        self.broker().reset_lock_holders(group, topic, &reset);
+        self.broker().offsets.reset_lock_holders(group, topic, &reset);
         let name = self.broker().name();
         let queues = reset.iter().map(|reset| queue_reset(name, reset)).collect();
         Ok(ResetOffsetsResponse { error: None, queues })
@@ -82,7 +69,7 @@ impl LocalAdmin {
             most: most(request.max),
             reading,
         };
-        let result = self.broker().query(&query, deadline()).await?;
+        let result = self.broker().queries.query(&query, deadline()).await?;
         let name = self.broker().name();
         let messages = result.found.into_iter().map(|found| stored(name, found)).collect();
         Ok(QueryMessagesResponse { error: None, messages, truncated: result.truncated })
@@ -105,13 +92,14 @@ impl LocalAdmin {
             before: request.before,
             max: most(request.max),
         };
-        let page = broker.browse(browse, deadline()).await?;
+        let page = broker.queries.browse(browse, deadline()).await?;
         let mut response = BrowseMessagesResponse::default();
         response.next = page.next;
         for found in page.found {
             let queue = Queue { topic: topic.clone(), id: found.queue };
             let mut message = BrowsedMessage::default();
-            message.dead_letter = broker.dead_letter_info(&queue, found.entry.offset)?;
+            message.dead_letter =
+                broker.dead_letters.dead_letter_info(&queue, found.entry.offset)?;
             message.stored = Some(stored(broker.name(), found));
             response.messages.push(message);
         }
@@ -124,7 +112,7 @@ impl LocalAdmin {
     ) -> Result<TrackRetriesResponse, Error> {
         let queue = Queue { topic: request.topic.parse()?, id: QueueId(request.queue_id) };
         let (mut response, offset) = (TrackRetriesResponse::default(), QueueOffset(request.offset));
-        response.tracks = self.broker().track_retries(queue, offset, deadline()).await?;
+        response.tracks = self.broker().queries.track_retries(queue, offset, deadline()).await?;
         Ok(response)
     }
 
@@ -133,8 +121,11 @@ impl LocalAdmin {
         request: ResendDeadLettersRequest,
     ) -> Result<ResendDeadLettersResponse, Error> {
         let (mut response, group) = (ResendDeadLettersResponse::default(), request.group.parse()?);
-        response.count =
-            self.broker().resend_dead_letters(group, &request.offsets, deadline()).await?;
+        response.count = self
+            .broker()
+            .dead_letters
+            .resend_dead_letters(group, &request.offsets, deadline())
+            .await?;
         Ok(response)
     }
 
@@ -148,7 +139,7 @@ impl LocalAdmin {
             most: most(request.max),
         };
         let topic: Topic = request.topic.parse()?;
-        let found = self.broker().list_timers(&topic, &span, deadline()).await?;
+        let found = self.broker().timers.list_timers(&topic, &span, deadline()).await?;
         let stretch = TimerStretch {
             broker_name: self.broker().name().to_string(),
             waiting: found.waiting,
@@ -164,7 +155,7 @@ impl LocalAdmin {
     ) -> Result<TrackMessageResponse, Error> {
         let topic: Topic = request.topic.parse()?;
         let (queue, offset) = (QueueId(request.queue_id), QueueOffset(request.offset));
-        let tracks = self.broker().track(&topic, queue, offset, deadline()).await?;
+        let tracks = self.broker().queries.track(&topic, queue, offset, deadline()).await?;
         Ok(TrackMessageResponse { error: None, tracks: tracks.iter().map(track).collect() })
     }
 }
@@ -233,7 +224,7 @@ fn timer(listed: &ListedTimer) -> Timer {
     }
 }
 
-fn queue_reset(name: &BrokerName, reset: &outcome::QueueReset) -> QueueReset {
+fn queue_reset(name: &BrokerName, reset: &machine::QueueReset) -> QueueReset {
     QueueReset {
         broker_name: name.to_string(),
         queue_id: reset.queue.0,
@@ -257,6 +248,7 @@ fn stored(name: &BrokerName, found: Found) -> StoredMessage {
 
 fn track(track: &Track) -> MessageTrack {
     use message_track::State;
+
     let group = track.group.to_string();
     let (state, since_ms, due_ms, attempt) = match track.consumption {
         Consumption::Consumed if track.unwanted => (State::Filtered, 0, 0, 0),

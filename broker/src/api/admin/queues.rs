@@ -2,23 +2,16 @@
 
 use std::{collections::HashMap, time::Instant};
 
-use proto::{
-    Timestamp, Topic,
-    admin::{
-        AddSubscriptionsRequest, ListQueueConfigsRequest, ListQueueConfigsResponse, QueueConfig,
-        Subscription, UpdateTopicRequest,
-    },
-    v2::Permission,
+use proto::admin::{
+    AddSubscriptionsRequest, ListQueueConfigsRequest, ListQueueConfigsResponse, QueueConfig,
+    Subscription, UpdateTopicRequest,
 };
+use proto::v2::Permission;
+use proto::{Timestamp, Topic};
 
-use crate::{
-    Error,
-    engine::Broker,
-    topics::{
-        commands::{QueueCounts, Subscribe},
-        state::topics::TopicState,
-    },
-};
+use crate::machine::{QueueCounts, Subscribe, TopicState};
+use crate::operations::Broker;
+use crate::replica::Error;
 
 /// The counts of a request that an access point has completed.
 pub(super) fn counts(request: &UpdateTopicRequest) -> Result<QueueCounts, Error> {
@@ -37,7 +30,7 @@ pub(crate) async fn list(
     deadline: Instant,
 ) -> Result<ListQueueConfigsResponse, Error> {
     let only = (!request.topic.is_empty()).then(|| request.topic.parse::<Topic>()).transpose()?;
-    broker.catch_up(deadline).await?;
+    broker.replica.catch_up(deadline).await?;
     let mut response = ListQueueConfigsResponse::default();
     broker.view().read(|state| {
         let mut subscriptions = HashMap::<&Topic, Vec<Subscription>>::new();
@@ -57,7 +50,7 @@ pub(crate) async fn list(
             (wire.read_queues, wire.write_queues) = (config.counts.read, config.counts.write);
             wire.permission = config.counts.permission.into();
             (wire.last_write_queues, wire.version) = (config.last_write, topic.config().version);
-            wire.options = state.options_of_topic(topic.name()).cloned();
+            wire.options = state.catalog.options_of_topic(topic.name()).cloned();
             wire.subscriptions = subscriptions.remove(topic.name()).unwrap_or_default();
             wire
         };
@@ -80,5 +73,5 @@ pub(super) async fn add_subscriptions(
         Ok(Subscribe { group, topic, since: Timestamp(wire.since_ms) })
     };
     let subscriptions = request.subscriptions.iter().map(parse).collect::<Result<_, Error>>()?;
-    broker.add_subscriptions(subscriptions, deadline).await
+    broker.catalog.add_subscriptions(subscriptions, deadline).await
 }

@@ -1,24 +1,22 @@
 //! The service that returns this replica's digest and segment checksums, for comparison with other
 //! replicas.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use futures::Stream;
-use proto::replicas::{
-    Digest, MarkRequest, MarkResponse, ReadRequest, ReadResponse, Segment,
-    read_response::Part,
-    replicas_server::{Replicas, ReplicasServer},
-};
+use proto::replicas::read_response::Part;
+use proto::replicas::replicas_server::{Replicas, ReplicasServer};
+use proto::replicas::{Digest, MarkRequest, MarkResponse, ReadRequest, ReadResponse, Segment};
 use raft::LogIndex;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::local::deadline;
-use crate::engine::{Broker, Command, Outcome, commands::mark::Mark, unexpected};
+use crate::machine::{Command, Mark, Outcome};
+use crate::operations::Broker;
+use crate::replica::unexpected;
 
 /// Timeout for a replica to apply the log up to the mark.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -44,7 +42,7 @@ impl ReplicaService {
         let wait_until = Instant::now() + CATCH_UP_TIMEOUT;
         loop {
             // Read first: the mark may be applied right after the digest was not found.
-            let applied = self.broker.group.status().applied;
+            let applied = self.broker.replica.group.status().applied;
             if let Some(digest) = self.broker.view().digest_at(index) {
                 return Ok(digest);
             }
@@ -62,8 +60,8 @@ impl ReplicaService {
     }
 
     async fn read_segments(&self, parts: &Parts) {
-        for base in self.broker.group.sealed_segments() {
-            let read = self.broker.group.read_segment(base).await;
+        for base in self.broker.replica.group.sealed_segments() {
+            let read = self.broker.replica.group.read_segment(base).await;
             let segment = match read {
                 Ok(None) => continue,
                 Ok(Some(sum)) => Segment {
@@ -87,7 +85,7 @@ impl ReplicaService {
 #[tonic::async_trait]
 impl Replicas for ReplicaService {
     async fn mark(&self, _: Request<MarkRequest>) -> Result<Response<MarkResponse>, Status> {
-        let marked = self.broker.propose(&Command::Mark(Mark), deadline()).await;
+        let marked = self.broker.replica.propose(&Command::Mark(Mark), deadline()).await;
         match marked.map_err(|error| Status::unavailable(error.to_string()))? {
             Outcome::Marked { index } => Ok(Response::new(MarkResponse { index: index.0 })),
             other => unexpected(&other),
@@ -102,7 +100,7 @@ impl Replicas for ReplicaService {
     ) -> Result<Response<Self::ReadStream>, Status> {
         let ReadRequest { index, digest_only } = request.into_inner();
         let digest = self.digest_at(LogIndex(index)).await?;
-        let node_id = self.broker.group.status().node_id.0;
+        let node_id = self.broker.replica.group.status().node_id.0;
         let (sender, parts) = mpsc::channel(CHANNEL_CAPACITY);
         let first = ReadResponse { part: Some(Part::Digest(Digest { node_id, digest })) };
         // The channel is new, so it has capacity.

@@ -3,54 +3,44 @@
 use std::time::Instant;
 
 use gateway::Caller;
-use proto::{
-    ConsumerGroup, Topic, TransactionId,
-    admin::{
-        AddSubscriptionsRequest, AddSubscriptionsResponse, BrokerStatsRequest, BrokerStatsResponse,
-        BrowseMessagesRequest, BrowseMessagesResponse, ChangeMembershipRequest,
-        ChangeMembershipResponse, ChangeRequest, ChangeResponse, ClusterStatusRequest,
-        ClusterStatusResponse, DescribeClientsRequest, DescribeClientsResponse,
-        DescribeTopicRequest, DescribeTopicResponse, DigestRequest, DigestResponse, DrainRequest,
-        DrainResponse, Error as WireError, ExponentialBackoff, GetConfigRequest, GetConfigResponse,
-        GetTrafficRequest, GetTrafficResponse, GroupConfig, GroupProgressRequest,
-        GroupProgressResponse, GroupStatus, ListAttributesRequest, ListAttributesResponse,
-        ListConnectionsRequest, ListConnectionsResponse, ListGroupOptionsRequest,
-        ListGroupOptionsResponse, ListGroupsRequest, ListGroupsResponse, ListInFlightRequest,
-        ListInFlightResponse, ListLiteTopicsRequest, ListLiteTopicsResponse, ListPendingRequest,
-        ListPendingResponse, ListQueueConfigsRequest, ListQueueConfigsResponse, ListQuotasRequest,
-        ListQuotasResponse, ListStatsRequest, ListStatsResponse, ListTimersRequest,
-        ListTimersResponse, ListTopicsRequest, ListTopicsResponse, ListTransactionsRequest,
-        ListTransactionsResponse, MakeSnapshotRequest, MakeSnapshotResponse, NodeStatus,
-        PreviewRetentionRequest, PreviewRetentionResponse, PutAttributesRequest,
-        PutAttributesResponse, PutGroupOptionsRequest, PutGroupOptionsResponse, PutGroupRequest,
-        PutGroupResponse, PutTopicRequest, PutTopicResponse, QueryMessagesRequest,
-        QueryMessagesResponse, QueueInfo, RaftStatusRequest, RaftStatusResponse,
-        RedriveDeadLettersRequest, RedriveDeadLettersResponse, ResendDeadLettersRequest,
-        ResendDeadLettersResponse, ResetOffsetsRequest, ResetOffsetsResponse,
-        ResolveTransactionRequest, ResolveTransactionResponse, TrackMessageRequest,
-        TrackMessageResponse, TrackRetriesRequest, TrackRetriesResponse, TransferLeaderRequest,
-        TransferLeaderResponse, UpdateTopicRequest, UpdateTopicResponse, admin_server::Admin,
-        error::Fate as WireFate,
-    },
-    v2::Code,
+use proto::admin::admin_server::Admin;
+use proto::admin::error::Fate as WireFate;
+use proto::admin::{
+    AddSubscriptionsRequest, AddSubscriptionsResponse, BrokerStatsRequest, BrokerStatsResponse,
+    BrowseMessagesRequest, BrowseMessagesResponse, ChangeMembershipRequest,
+    ChangeMembershipResponse, ChangeRequest, ChangeResponse, ClusterStatusRequest,
+    ClusterStatusResponse, DescribeClientsRequest, DescribeClientsResponse, DescribeTopicRequest,
+    DescribeTopicResponse, DigestRequest, DigestResponse, DrainRequest, DrainResponse,
+    Error as WireError, ExponentialBackoff, GetConfigRequest, GetConfigResponse, GetTrafficRequest,
+    GetTrafficResponse, GroupConfig, GroupProgressRequest, GroupProgressResponse, GroupStatus,
+    ListAttributesRequest, ListAttributesResponse, ListConnectionsRequest, ListConnectionsResponse,
+    ListGroupOptionsRequest, ListGroupOptionsResponse, ListGroupsRequest, ListGroupsResponse,
+    ListInFlightRequest, ListInFlightResponse, ListLiteTopicsRequest, ListLiteTopicsResponse,
+    ListPendingRequest, ListPendingResponse, ListQueueConfigsRequest, ListQueueConfigsResponse,
+    ListQuotasRequest, ListQuotasResponse, ListStatsRequest, ListStatsResponse, ListTimersRequest,
+    ListTimersResponse, ListTopicsRequest, ListTopicsResponse, ListTransactionsRequest,
+    ListTransactionsResponse, MakeSnapshotRequest, MakeSnapshotResponse, NodeStatus,
+    PreviewRetentionRequest, PreviewRetentionResponse, PutAttributesRequest, PutAttributesResponse,
+    PutGroupOptionsRequest, PutGroupOptionsResponse, PutGroupRequest, PutGroupResponse,
+    PutTopicRequest, PutTopicResponse, QueryMessagesRequest, QueryMessagesResponse, QueueInfo,
+    RaftStatusRequest, RaftStatusResponse, RedriveDeadLettersRequest, RedriveDeadLettersResponse,
+    ResendDeadLettersRequest, ResendDeadLettersResponse, ResetOffsetsRequest, ResetOffsetsResponse,
+    ResolveTransactionRequest, ResolveTransactionResponse, TrackMessageRequest,
+    TrackMessageResponse, TrackRetriesRequest, TrackRetriesResponse, TransferLeaderRequest,
+    TransferLeaderResponse, UpdateTopicRequest, UpdateTopicResponse,
 };
+use proto::v2::Code;
+use proto::{ConsumerGroup, Topic, TransactionId};
 use raft::NodeId;
 use tonic::{Request, Response, Status};
 
-use super::{
-    changes, connections, lite,
-    local::{LocalAdmin, deadline, to_wire_error},
-    membership, monitoring, node,
-    queries::transaction_to,
-    queues, stats,
-    topics::{placement_to, spec_of, topic_info},
-};
-use crate::{
-    groups::{self, ops::GroupSpec},
-    node::{directory, metrics::label::Rpc},
-    settings::commands::{SettingKey, SettingKind},
-    transactions,
-};
+use super::local::{LocalAdmin, deadline, to_wire_error};
+use super::queries::{self, transaction_to};
+use super::topics::{placement_to, spec_of, topic_info};
+use super::{changes, connections, lite, membership, monitoring, node, queues, stats};
+use crate::machine::{self, SettingKey, SettingKind};
+use crate::monitoring::Rpc;
+use crate::operations::catalog::{self, GroupSpec, topics};
 
 /// Puts an error into the `error` field of the response.
 macro_rules! respond {
@@ -73,7 +63,7 @@ impl Admin for LocalAdmin {
         self.leading()?;
         let outcome = async {
             let spec = spec_of(request.into_inner())?;
-            self.broker.put_topic(spec, deadline()).await
+            self.broker.catalog.put_topic(spec, deadline()).await
         };
         Ok(Response::new(match outcome.await {
             Ok(config) => PutTopicResponse {
@@ -97,7 +87,7 @@ impl Admin for LocalAdmin {
             let counts = queues::counts(&request)?;
             let spec = spec_of(request.route.unwrap_or_default())?;
             let options = request.options.unwrap_or_default();
-            self.broker.put_queues(spec, Some(counts), options, deadline()).await
+            self.broker.catalog.put_queues(spec, Some(counts), options, deadline()).await
         };
         let mut response = UpdateTopicResponse::default();
         response.error = outcome.await.err().as_ref().map(to_wire_error).transpose()?;
@@ -145,7 +135,7 @@ impl Admin for LocalAdmin {
     ) -> Result<Response<ListTopicsResponse>, Status> {
         self.leading()?;
         let only = Caller::of(&request).scope.topic;
-        Ok(Response::new(match self.broker.select_topics(only, deadline()).await {
+        Ok(Response::new(match self.broker.catalog.select_topics(only, deadline()).await {
             Ok(topics) => ListTopicsResponse {
                 error: None,
                 topics: topics
@@ -166,8 +156,8 @@ impl Admin for LocalAdmin {
         self.leading()?;
         let outcome = async {
             let topic: Topic = request.into_inner().topic.parse()?;
-            let (config, queues) = self.broker.describe_topic(&topic, deadline()).await?;
-            let queue = |range: crate::topics::ops::admin::QueueRange| QueueInfo {
+            let (config, queues) = self.broker.catalog.describe_topic(&topic, deadline()).await?;
+            let queue = |range: topics::QueueRange| QueueInfo {
                 broker_name: self.broker.name().to_string(),
                 queue_id: range.queue.0,
                 min_offset: range.min.0,
@@ -201,7 +191,7 @@ impl Admin for LocalAdmin {
                 backoff: backoff(config.backoff_ms, config.exponential_backoff),
                 version: config.version,
             };
-            self.broker.put_group(spec, deadline()).await
+            self.broker.catalog.put_group(spec, deadline()).await
         };
         let error = match outcome.await {
             Ok(()) => None,
@@ -215,10 +205,10 @@ impl Admin for LocalAdmin {
         request: Request<ListGroupsRequest>,
     ) -> Result<Response<ListGroupsResponse>, Status> {
         self.leading()?;
-        let group = |(group, config): (ConsumerGroup, groups::commands::GroupConfig)| {
+        let group = |(group, config): (ConsumerGroup, machine::GroupConfig)| {
             let (backoff_ms, exponential_backoff) = match config.backoff {
-                groups::commands::Backoff::Customized { steps_ms } => (steps_ms, None),
-                groups::commands::Backoff::Exponential { initial_ms, max_ms, multiplier } => {
+                machine::Backoff::Customized { steps_ms } => (steps_ms, None),
+                machine::Backoff::Exponential { initial_ms, max_ms, multiplier } => {
                     (vec![], Some(ExponentialBackoff { initial_ms, max_ms, multiplier }))
                 }
             };
@@ -234,8 +224,10 @@ impl Admin for LocalAdmin {
             }
         };
         let groups = match Caller::of(&request).scope.group {
-            Some(only) => self.broker.find_group(only, deadline()).await.map(Vec::from_iter),
-            None => self.broker.list_groups(deadline()).await,
+            Some(only) => {
+                self.broker.catalog.find_group(only, deadline()).await.map(Vec::from_iter)
+            }
+            None => self.broker.catalog.list_groups(deadline()).await,
         };
         Ok(Response::new(match groups {
             Ok(groups) => {
@@ -253,7 +245,7 @@ impl Admin for LocalAdmin {
     ) -> Result<Response<PutGroupOptionsResponse>, Status> {
         self.leading()?;
         let options = request.into_inner().options.unwrap_or_default();
-        let put = self.broker.put_group_options(&options, deadline()).await;
+        let put = self.broker.catalog.put_group_options(&options, deadline()).await;
         let mut response = PutGroupOptionsResponse::default();
         response.error = put.err().as_ref().map(to_wire_error).transpose()?;
         Ok(Response::new(response))
@@ -265,7 +257,7 @@ impl Admin for LocalAdmin {
     ) -> Result<Response<ListGroupOptionsResponse>, Status> {
         self.leading()?;
         let mut response = ListGroupOptionsResponse::default();
-        match self.broker.list_group_options(&request.get_ref().group, deadline()).await {
+        match self.broker.catalog.list_group_options(&request.get_ref().group, deadline()).await {
             Ok(listed) => response = listed,
             Err(error) => response.error = Some(to_wire_error(&error)?),
         }
@@ -281,12 +273,11 @@ impl Admin for LocalAdmin {
             let GroupProgressRequest { group, topic } = request.into_inner();
             let group: ConsumerGroup = group.parse()?;
             let topic = (!topic.is_empty()).then(|| topic.parse::<Topic>()).transpose()?;
-            self.broker.backlog(&group, topic.as_ref(), deadline()).await
+            self.broker.queries.backlog(&group, topic.as_ref(), deadline()).await
         };
         let name = self.broker.name();
-        let queue = |(topic, backlog): (Topic, crate::offsets::state::view::Backlog)| {
-            super::queries::progress(name, &topic, &backlog)
-        };
+        let queue =
+            |(topic, backlog): (Topic, machine::Backlog)| queries::progress(name, &topic, &backlog);
         Ok(Response::new(match outcome.await {
             Ok(queues) => GroupProgressResponse {
                 error: None,
@@ -307,7 +298,7 @@ impl Admin for LocalAdmin {
             let RedriveDeadLettersRequest { group, max, only_group } = request.into_inner();
             let group_only = !only_group.is_empty();
             let group = if group_only { only_group } else { group };
-            self.broker.redrive_to(&group.parse()?, group_only, max, deadline()).await
+            self.broker.dead_letters.redrive_to(&group.parse()?, group_only, max, deadline()).await
         };
         Ok(Response::new(match outcome.await {
             Ok((count, others)) => {
@@ -329,13 +320,7 @@ impl Admin for LocalAdmin {
         let changed = changes::change(&self.broker, request.into_inner(), deadline());
         Ok(Response::new(match changed.await {
             Ok(changed) => ChangeResponse { error: None, absent: !changed },
-            Err(failure) => {
-                let error = WireError {
-                    message: failure.to_string(),
-                    ..to_wire_error(&failure.to_released())?
-                };
-                ChangeResponse { error: Some(error), absent: false }
-            }
+            Err(error) => ChangeResponse { error: Some(to_wire_error(&error)?), absent: false },
         }))
     }
 
@@ -347,7 +332,7 @@ impl Admin for LocalAdmin {
             let version = self.broker.view().setting_version(&SettingKey::quota(&of));
             changes::quota((of, quota), version)
         };
-        Ok(Response::new(match self.broker.list_quotas(deadline()).await {
+        Ok(Response::new(match self.broker.quotas.list_quotas(deadline()).await {
             Ok(quotas) => ListQuotasResponse {
                 error: None,
                 quotas: quotas.into_iter().map(versioned).collect(),
@@ -378,7 +363,10 @@ impl Admin for LocalAdmin {
                 "" => 0,
                 id => id.parse::<TransactionId>()?.number,
             };
-            self.broker.list_transactions(topic.as_ref(), parked_only, after, deadline()).await
+            self.broker
+                .transactions
+                .list_transactions(topic.as_ref(), parked_only, after, deadline())
+                .await
         };
         Ok(Response::new(match outcome.await {
             Ok(found) => ListTransactionsResponse {
@@ -398,12 +386,12 @@ impl Admin for LocalAdmin {
     ) -> Result<Response<ResolveTransactionResponse>, Status> {
         self.leading()?;
         let ResolveTransactionRequest { transaction_id, commit } = request.into_inner();
-        let verdict = if commit {
-            transactions::commands::Verdict::Commit
-        } else {
-            transactions::commands::Verdict::Rollback
-        };
-        let outcome = self.broker.resolve_transaction(&transaction_id, verdict, deadline()).await;
+        let verdict = if commit { machine::Verdict::Commit } else { machine::Verdict::Rollback };
+        let outcome = self
+            .broker
+            .transactions
+            .resolve_transaction(&transaction_id, verdict, deadline())
+            .await;
         let error = match outcome {
             Ok(()) => None,
             Err(error) => Some(to_wire_error(&error)?),
@@ -416,14 +404,14 @@ impl Admin for LocalAdmin {
         request: Request<ClusterStatusRequest>,
     ) -> Result<Response<ClusterStatusResponse>, Status> {
         let listener = Caller::of(&request).listener;
-        let status = self.broker.group.status();
+        let status = self.broker.replica.group.status();
         let member = |member: &raft::Member| NodeStatus {
             node_id: member.node_id.0,
             raft_address: member.raft_addr.clone(),
-            client_address: directory::member(member).address_at(listener).to_owned(),
+            client_address: catalog::member(member).address_at(listener).to_owned(),
             voter: member.voter,
         };
-        let health = self.broker.group.health().borrow().clone();
+        let health = self.broker.replica.group.health().borrow().clone();
         let group = GroupStatus {
             down_node_ids: health.down.iter().map(|node| node.0).collect(),
             cluster: self.cluster.clone(),
@@ -441,7 +429,7 @@ impl Admin for LocalAdmin {
         let (applied_index, digest) = self.broker.view().digest();
         Ok(Response::new(DigestResponse {
             broker_name: self.broker.name().to_string(),
-            node_id: self.broker.group.status().node_id.0,
+            node_id: self.broker.replica.group.status().node_id.0,
             applied_index,
             digest,
         }))
@@ -472,7 +460,7 @@ impl Admin for LocalAdmin {
                 (QueryMessagesResponse { error, ..Default::default() }, Code::BadRequest)
             }
         };
-        self.broker.metrics.rpc_completed(Rpc::Query, code.into(), start.elapsed());
+        self.broker.replica.metrics.rpc_completed(Rpc::Query, code.into(), start.elapsed());
         Ok(Response::new(response))
     }
 
@@ -567,7 +555,7 @@ impl Admin for LocalAdmin {
         request: Request<PreviewRetentionRequest>,
     ) -> Result<Response<PreviewRetentionResponse>, Status> {
         self.leading()?;
-        let preview = self.broker.preview_retention(request.into_inner(), deadline());
+        let preview = self.broker.retention.preview_retention(request.into_inner(), deadline());
         respond!(PreviewRetentionResponse, preview.await)
     }
 
@@ -668,8 +656,8 @@ impl Admin for LocalAdmin {
         self.leading()?;
         let wanted = request.into_inner().node_id;
         let to = (wanted > 0).then_some(NodeId(wanted));
-        self.broker.record_traffic().await;
-        Ok(Response::new(match self.broker.group.pin_leader(to).await {
+        self.broker.traffic.record_traffic().await;
+        Ok(Response::new(match self.broker.replica.group.pin_leader(to).await {
             Ok(leader) => TransferLeaderResponse { error: None, leader_id: leader.0 },
             Err(error) => {
                 let fate = WireFate::NotDone.into();
@@ -684,12 +672,12 @@ impl Admin for LocalAdmin {
 fn backoff(
     steps_ms: Vec<u64>,
     exponential: Option<ExponentialBackoff>,
-) -> Option<groups::commands::Backoff> {
+) -> Option<machine::Backoff> {
     match exponential {
         Some(ExponentialBackoff { initial_ms, max_ms, multiplier }) => {
-            Some(groups::commands::Backoff::Exponential { initial_ms, max_ms, multiplier })
+            Some(machine::Backoff::Exponential { initial_ms, max_ms, multiplier })
         }
         None if steps_ms.is_empty() => None,
-        None => Some(groups::commands::Backoff::Customized { steps_ms }),
+        None => Some(machine::Backoff::Customized { steps_ms }),
     }
 }

@@ -3,22 +3,18 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use gateway::run_blocking;
-use proto::{
-    ConsumerGroup, Queue, QueueOffset, Topic,
-    admin::{GroupStats, ListStatsRequest, ListStatsResponse, QueueHolder, TopicLag, TopicStats},
-    lite::is_lite,
-    remoting,
+use proto::admin::{
+    GroupStats, ListStatsRequest, ListStatsResponse, QueueHolder, TopicLag, TopicStats,
 };
+use proto::lite::is_lite;
+use proto::{ConsumerGroup, Queue, QueueOffset, Topic, remoting};
 use tokio::sync::Semaphore;
 
 use super::local::deadline;
-use crate::{
-    Error,
-    dead_letters::commands::{DEAD_LETTER_QUEUE, dead_letter_topic},
-    engine::Broker,
-    retention::task::rules::retention_time,
-    traffic::{commands::Series, samples::Subject},
-};
+use crate::machine::{DEAD_LETTER_QUEUE, Series, dead_letter_topic};
+use crate::operations::traffic::Subject;
+use crate::operations::{Broker, retention_time};
+use crate::replica::Error;
 
 /// Any user can start a walk over all consumer groups, so those take turns. The access point's
 /// timeout bounds the wait.
@@ -28,7 +24,7 @@ pub(super) async fn list(
     broker: &Arc<Broker>,
     request: ListStatsRequest,
 ) -> Result<ListStatsResponse, Error> {
-    broker.catch_up(deadline()).await?;
+    broker.replica.catch_up(deadline()).await?;
     let broker = Arc::clone(broker);
     let walks = request.with_groups && request.group.is_empty();
     let turn = if walks { Some(WALKS.acquire().await) } else { None };
@@ -43,7 +39,7 @@ fn collect(broker: &Broker, request: &ListStatsRequest) -> Result<ListStatsRespo
     let topic = (!request.topic.is_empty()).then(|| request.topic.parse::<Topic>()).transpose()?;
     let group = (!request.group.is_empty()).then(|| request.group.parse()).transpose()?;
     let mut response = ListStatsResponse::default();
-    response.requires_operator_secret = broker.settings.book.has_admin_secret();
+    response.requires_operator_secret = broker.replica.settings.book.has_admin_secret();
     if request.with_topics {
         let mut topics = broker.view.topic_retentions();
         topics.retain(|(name, ..)| topic.as_ref().is_none_or(|only| only == name));
@@ -60,7 +56,7 @@ fn collect(broker: &Broker, request: &ListStatsRequest) -> Result<ListStatsRespo
     }
     if request.with_history {
         let subject = group.map(Subject::Group).or(topic.map(Subject::Topic));
-        response.history = broker.samples.of(&subject.unwrap_or(Subject::All));
+        response.history = broker.traffic.samples.of(&subject.unwrap_or(Subject::All));
     }
     Ok(response)
 }
@@ -81,10 +77,10 @@ fn all_groups(broker: &Broker) -> Vec<ConsumerGroup> {
 
 fn topic_stats(broker: &Broker, topic: &Topic, retention_ms: u64) -> TopicStats {
     let (mut stats, retained) = (TopicStats::default(), broker.view.retained_of(topic));
-    let (sent, time) = broker.rates().last_minute(&Series::Sent(topic.clone()));
+    let (sent, time) = broker.replica.metrics.rates().last_minute(&Series::Sent(topic.clone()));
     (stats.topic, stats.broker_name) = (topic.to_string(), broker.name().to_string());
     (stats.bytes, stats.messages) = (retained.bytes, retained.references);
-    stats.retention_ms = retention_time(&broker.tunables().retention, topic, retention_ms);
+    stats.retention_ms = retention_time(&broker.replica.tunables().retention, topic, retention_ms);
     stats.messages_per_second = sent.messages as f64 / time.as_secs_f64();
     stats
 }
@@ -98,7 +94,7 @@ fn group_stats(
     let (view, mut stats) = (&broker.view, GroupStats::default());
     (stats.group, stats.broker_name) = (group.to_string(), broker.name().to_string());
     let (now, mut lags) = (view.now(), BTreeMap::<Topic, TopicLag>::new());
-    let mut backlogs = view.backlog(group, None)?;
+    let mut backlogs = view.backlogs(group, None)?;
     backlogs.retain(|(topic, _)| only.is_none_or(|only| only == topic));
     for (topic, backlog) in backlogs {
         let (sum, at) = (lags.entry(topic.clone()).or_default(), backlog.progress);
@@ -115,14 +111,16 @@ fn group_stats(
         stats.topics.push(lag);
     }
     let letters = dead_letter_topic(group);
-    if let Some(held) = view.queue(&letters, DEAD_LETTER_QUEUE).ok().filter(|it| !it.is_empty()) {
-        let last = view.visible_at(&letters, DEAD_LETTER_QUEUE, QueueOffset(held.end.0 - 1))?;
+    if let Some(held) =
+        view.queue_range(&letters, DEAD_LETTER_QUEUE).ok().filter(|it| !it.is_empty())
+    {
+        let last = view.entry_time(&letters, DEAD_LETTER_QUEUE, QueueOffset(held.end.0 - 1))?;
         stats.last_dead_letter_ms = last.map_or(0, |time| time.0);
         stats.dead_letters = held.end.0 - held.start.0;
         stats.pending_dead_letters = view.read(|state| state.pending_dead_letters(&letters));
     }
     stats.has_retry_topic = view.topic(&remoting::retry_topic(group)).is_some();
-    stats.classic_max_attempts = broker.activity.max_attempts(group);
+    stats.classic_max_attempts = broker.clients.activity.max_attempts(group);
     Ok(stats)
 }
 
@@ -131,6 +129,7 @@ fn holder(broker: &Broker, group: &ConsumerGroup, queue: &Queue) -> Option<Queue
     let mut holder = QueueHolder::default();
     (holder.topic, holder.queue_id) = (queue.topic.to_string(), queue.id.0);
     holder.locked = locker.is_some();
-    holder.client_id = locker.or_else(|| broker.activity.last_puller(group, queue))?.to_string();
+    holder.client_id =
+        locker.or_else(|| broker.clients.activity.last_puller(group, queue))?.to_string();
     Some(holder)
 }

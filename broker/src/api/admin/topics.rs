@@ -1,15 +1,10 @@
 //! Wire conversions of topics for the admin service.
 
-use proto::{
-    BrokerName, Topic,
-    admin::{Placement, PutTopicRequest, TopicConfig, TopicInfo},
-    v2::{MessageType, Permission},
-};
+use proto::admin::{Placement, PutTopicRequest, TopicConfig, TopicInfo};
+use proto::v2::{MessageType, Permission};
+use proto::{BrokerName, Topic};
 
-use crate::{
-    Error, retention,
-    topics::{self, ops::admin::TopicSpec},
-};
+use crate::{machine, operations::TopicSpec, replica::Error};
 
 fn placement_of(wire: &[Placement]) -> Result<Vec<(BrokerName, u32)>, Error> {
     wire.iter().map(|part| Ok((part.broker_name.parse()?, part.queues))).collect()
@@ -43,8 +38,8 @@ pub(super) fn spec_of(request: PutTopicRequest) -> Result<TopicSpec, Error> {
 
 pub(super) fn topic_info(
     topic: &Topic,
-    config: &topics::commands::TopicConfig,
-    (retention, retention_version): (retention::commands::Retention, u64),
+    config: &machine::TopicConfig,
+    (retention, retention_version): (machine::Retention, u64),
 ) -> TopicInfo {
     TopicInfo {
         config: Some(TopicConfig {

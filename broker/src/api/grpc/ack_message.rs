@@ -1,13 +1,13 @@
 //! AckMessage: one result for each entry, in order.
 
 use gateway::{Caller, LeaderError};
-use proto::{
-    ConsumerGroup, Topic,
-    v2::{AckMessageEntry, AckMessageRequest, AckMessageResponse, AckMessageResultEntry, Status},
+use proto::v2::{
+    AckMessageEntry, AckMessageRequest, AckMessageResponse, AckMessageResultEntry, Status,
 };
+use proto::{ConsumerGroup, Topic};
 
 use super::adapter::GrpcAdapter;
-use crate::{Error, api::status};
+use crate::{api::status, replica::Error};
 
 impl GrpcAdapter {
     pub(crate) async fn ack(
@@ -20,7 +20,7 @@ impl GrpcAdapter {
         let outcome = async {
             let group = ConsumerGroup::from_resource(request.group.as_ref())?;
             let topic = Topic::from_resource(request.topic.as_ref())?;
-            self.broker.ack(group, topic, &handles, caller.deadline).await
+            self.broker.delivery.ack(group, topic, &handles, caller.deadline).await
         };
         let statuses: Vec<Status> = match outcome.await {
             Ok(acknowledged) => acknowledged.iter().map(status_of).collect(),

@@ -1,48 +1,37 @@
 //! The broker's implementation of [`Local`], which the gateway in this process calls.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use gateway::{
-    Caller, LeaderError, Local, PullStream, ReceiveStream, TopicRoute,
-    capacity::Capacity,
-    local::{
-        PlainAppend,
-        pull::{ClassicPull, LocalPull},
-    },
+use gateway::capacity::Capacity;
+use gateway::local::PlainAppend;
+use gateway::local::pull::{ClassicPull, LocalPull};
+use gateway::{Caller, LeaderError, Local, PullStream, ReceiveStream, TopicRoute};
+use proto::admin::{
+    ListGroupOptionsRequest, ListGroupOptionsResponse, ListQueueConfigsRequest,
+    ListQueueConfigsResponse,
+};
+use proto::session::GroupSettings;
+use proto::v2::{
+    AckMessageRequest, AckMessageResponse, ChangeInvisibleDurationRequest,
+    ChangeInvisibleDurationResponse, EndTransactionRequest, EndTransactionResponse,
+    FilterExpression, ForwardMessageToDeadLetterQueueRequest,
+    ForwardMessageToDeadLetterQueueResponse, GetOffsetRequest, GetOffsetResponse,
+    PullMessageRequest, QueryOffsetRequest, QueryOffsetResponse, RecallMessageRequest,
+    RecallMessageResponse, ReceiveMessageRequest, SendMessageResponse, SyncLiteSubscriptionRequest,
+    SyncLiteSubscriptionResponse, UpdateOffsetRequest, UpdateOffsetResponse,
 };
 use proto::{
-    BrokerName, ClientId, ConsumerGroup, Queue, QueueOffset, SendMessageRequest, Topic,
-    admin::{
-        ListGroupOptionsRequest, ListGroupOptionsResponse, ListQueueConfigsRequest,
-        ListQueueConfigsResponse,
-    },
-    classic,
-    session::GroupSettings,
-    v2::{
-        AckMessageRequest, AckMessageResponse, ChangeInvisibleDurationRequest,
-        ChangeInvisibleDurationResponse, EndTransactionRequest, EndTransactionResponse,
-        FilterExpression, ForwardMessageToDeadLetterQueueRequest,
-        ForwardMessageToDeadLetterQueueResponse, GetOffsetRequest, GetOffsetResponse,
-        PullMessageRequest, QueryOffsetRequest, QueryOffsetResponse, RecallMessageRequest,
-        RecallMessageResponse, ReceiveMessageRequest, SendMessageResponse,
-        SyncLiteSubscriptionRequest, SyncLiteSubscriptionResponse, UpdateOffsetRequest,
-        UpdateOffsetResponse,
-    },
+    BrokerName, ClientId, ConsumerGroup, Queue, QueueOffset, SendMessageRequest, Topic, classic,
 };
 use tracing::error;
 
-use crate::{
-    Error,
-    api::{admin::queues, local_pull::BrokerPull, status},
-    engine::{Broker, broker::LOOKUP_TIMEOUT, error::ErrorOutcome},
-    node::{
-        directory::route,
-        metrics::label::{REMOTING, Rpc},
-    },
-};
+use crate::api::admin::queues;
+use crate::api::local_pull::BrokerPull;
+use crate::api::status;
+use crate::monitoring::{REMOTING, Rpc};
+use crate::operations::{Broker, route};
+use crate::replica::{Error, ErrorOutcome, LOOKUP_TIMEOUT};
 
 /// Adapts the broker to the gateway.
 #[derive(Debug, Clone)]
@@ -65,7 +54,7 @@ impl GrpcAdapter {
         status: impl Fn(&T) -> Option<i32>,
     ) {
         let code = response.as_ref().ok().and_then(status).unwrap_or_default();
-        self.broker.metrics.rpc_completed(rpc, code, start.elapsed());
+        self.broker.replica.metrics.rpc_completed(rpc, code, start.elapsed());
     }
 }
 
@@ -90,7 +79,7 @@ impl Local for GrpcAdapter {
     }
 
     fn capacity(&self) -> Option<Arc<Capacity>> {
-        Some(Arc::clone(&self.broker.capacity))
+        Some(Arc::clone(&self.broker.replica.capacity))
     }
 
     async fn send_message(
@@ -174,7 +163,7 @@ impl Local for GrpcAdapter {
         group: &ConsumerGroup,
         topic: &Topic,
     ) -> Result<Vec<ClientId>, LeaderError> {
-        self.broker.pull_members(group, topic).await.map_err(|error| leader_error(&error))
+        self.broker.clients.pull_members(group, topic).await.map_err(|error| leader_error(&error))
     }
 
     async fn recall_message(
@@ -211,12 +200,12 @@ impl Local for GrpcAdapter {
         topic: &Topic,
         create: bool,
     ) -> Result<Option<TopicRoute>, LeaderError> {
-        self.broker.leading().map_err(|error| leader_error(&error))?;
+        self.broker.replica.leading().map_err(|error| leader_error(&error))?;
         let deadline = Instant::now() + LOOKUP_TIMEOUT;
         let found = if create {
-            self.broker.find_topic(topic, deadline).await
+            self.broker.catalog.find_topic(topic, deadline).await
         } else {
-            self.broker.look_up_topic(topic, deadline).await
+            self.broker.catalog.look_up_topic(topic, deadline).await
         };
         match found {
             Ok(config) => Ok(config.map(|config| route(topic.clone(), config))),
@@ -246,11 +235,11 @@ impl Local for GrpcAdapter {
         client_id: &dyn Fn() -> String,
         largest_body: usize,
     ) -> bool {
-        self.broker.accepts_plain(queue, client_id, largest_body)
+        self.broker.send.accepts_plain(queue, client_id, largest_body)
     }
 
     fn append_pipeline(&self) -> Option<(usize, Duration)> {
-        self.broker.group.pipeline()
+        self.broker.replica.group.pipeline()
     }
 
     async fn append_plain(
@@ -259,10 +248,10 @@ impl Local for GrpcAdapter {
         deadline: Instant,
     ) -> Vec<Result<Vec<(QueueOffset, u64)>, LeaderError>> {
         let start = Instant::now();
-        let results = self.broker.append_plain(appends, deadline).await;
+        let results = self.broker.send.append_plain(appends, deadline).await;
         let (ok, took) = (status::ok().code, start.elapsed());
         for _ in results.iter().flatten() {
-            self.broker.metrics.call_completed(REMOTING, Rpc::Send, ok, took);
+            self.broker.replica.metrics.call_completed(REMOTING, Rpc::Send, ok, took);
         }
         let outcome = |error: Error| match error.outcome() {
             ErrorOutcome::Unknown => LeaderError::Unknown,
@@ -276,33 +265,33 @@ impl Local for GrpcAdapter {
         request: &ClassicPull,
         subscription: &dyn Fn() -> Option<FilterExpression>,
     ) -> Option<Box<dyn LocalPull>> {
-        let state = self.broker.begin_classic_pull(request, subscription)?;
+        let state = self.broker.pull.begin_classic_pull(request, subscription)?;
         Some(Box::new(BrokerPull::new(Arc::clone(&self.broker), state)))
     }
 
     fn defer_commit(&self, request: &ClassicPull, offset: QueueOffset) -> bool {
-        self.broker.defer_commit(&request.group, &request.queue, offset)
+        self.broker.offsets.defer_commit(&request.group, &request.queue, offset)
     }
 
     async fn report_pulls(&self, deadline: Instant) {
-        let reads = &self.broker.replica_reads;
-        if !self.broker.is_leader() && reads.is_fresh() {
+        let reads = &self.broker.replica.replica_reads;
+        if !self.broker.replica.is_leader() && reads.is_fresh() {
             reads.confirm(reads.next_round(), deadline).await;
         }
     }
 
     fn is_committed(&self, group: &ConsumerGroup, queue: &Queue, offset: QueueOffset) -> bool {
-        self.broker.replica_reads.note_use();
-        self.broker.recent_offset(group, queue) == Some(offset)
+        self.broker.replica.replica_reads.note_use();
+        self.broker.offsets.recent_offset(group, queue) == Some(offset)
     }
 
     async fn group_options(
         &self,
         request: ListGroupOptionsRequest,
     ) -> Result<ListGroupOptionsResponse, LeaderError> {
-        self.broker.leading().map_err(|error| leader_error(&error))?;
+        self.broker.replica.leading().map_err(|error| leader_error(&error))?;
         let listed =
-            self.broker.list_group_options(&request.group, Instant::now() + LOOKUP_TIMEOUT);
+            self.broker.catalog.list_group_options(&request.group, Instant::now() + LOOKUP_TIMEOUT);
         listed.await.map_err(|error| leader_error(&error))
     }
 
@@ -310,13 +299,13 @@ impl Local for GrpcAdapter {
         &self,
         request: ListQueueConfigsRequest,
     ) -> Result<ListQueueConfigsResponse, LeaderError> {
-        self.broker.leading().map_err(|error| leader_error(&error))?;
+        self.broker.replica.leading().map_err(|error| leader_error(&error))?;
         let deadline = Instant::now() + LOOKUP_TIMEOUT;
         queues::list(&self.broker, &request, deadline).await.map_err(|error| leader_error(&error))
     }
 
     async fn group_settings(&self, group: &ConsumerGroup) -> Result<GroupSettings, LeaderError> {
-        self.broker.leading().map_err(|error| leader_error(&error))?;
-        Ok(self.broker.group_settings(group))
+        self.broker.replica.leading().map_err(|error| leader_error(&error))?;
+        Ok(self.broker.catalog.group_settings(group))
     }
 }

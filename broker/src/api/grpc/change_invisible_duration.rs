@@ -3,13 +3,11 @@
 use std::time::Duration;
 
 use gateway::{Caller, LeaderError};
-use proto::{
-    ConsumerGroup, Topic, clock,
-    v2::{ChangeInvisibleDurationRequest, ChangeInvisibleDurationResponse},
-};
+use proto::v2::{ChangeInvisibleDurationRequest, ChangeInvisibleDurationResponse};
+use proto::{ConsumerGroup, Topic, clock};
 
 use super::adapter::GrpcAdapter;
-use crate::{Error, api::status};
+use crate::{api::status, replica::Error};
 
 impl GrpcAdapter {
     pub(crate) async fn change_invisible(
@@ -27,6 +25,7 @@ impl GrpcAdapter {
             let wait = wait.unwrap_or(Some(Duration::ZERO)).ok_or(negative)?;
             let delivery = (group, topic, receipt_handle.as_str());
             self.broker
+                .delivery
                 .change_invisible_or_suspend(delivery, wait, request.suspend(), caller.deadline)
                 .await
         };

@@ -3,13 +3,11 @@
 use std::time::Instant;
 
 use gateway::{Caller, LeaderError};
-use proto::{
-    Topic,
-    v2::{EndTransactionRequest, EndTransactionResponse, TransactionResolution},
-};
+use proto::Topic;
+use proto::v2::{EndTransactionRequest, EndTransactionResponse, TransactionResolution};
 
 use super::adapter::GrpcAdapter;
-use crate::{Error, api::status, node::metrics::label::Rpc, transactions::commands::Verdict};
+use crate::{api::status, machine::Verdict, monitoring::Rpc, replica::Error};
 
 impl GrpcAdapter {
     pub(crate) async fn end(
@@ -22,7 +20,7 @@ impl GrpcAdapter {
             let topic = Topic::from_resource(request.topic.as_ref())?;
             let verdict = verdict_of(request.resolution)?;
             let (id, deadline) = (&request.transaction_id, caller.deadline);
-            self.broker.end_transaction(&topic, id, verdict, deadline).await
+            self.broker.transactions.end_transaction(&topic, id, verdict, deadline).await
         };
         let response = match outcome.await {
             Ok(()) => Ok(status::ok()),

@@ -1,16 +1,12 @@
 //! ForwardMessageToDeadLetterQueue: a FIFO consumer moves a message to the dead-letter queue.
 
 use gateway::{Caller, LeaderError};
-use proto::{
-    ConsumerGroup, Topic,
-    v2::{ForwardMessageToDeadLetterQueueRequest, ForwardMessageToDeadLetterQueueResponse},
-};
+use proto::v2::{ForwardMessageToDeadLetterQueueRequest, ForwardMessageToDeadLetterQueueResponse};
+use proto::{ConsumerGroup, Topic};
 
 use super::adapter::GrpcAdapter;
-use crate::{
-    api::status,
-    traffic::commands::{Count, Series},
-};
+use crate::api::status;
+use crate::machine::{Count, Series};
 
 impl GrpcAdapter {
     pub(super) async fn forward_to_dead_letter_queue(
@@ -22,8 +18,11 @@ impl GrpcAdapter {
             let group = ConsumerGroup::from_resource(request.group.as_ref())?;
             let topic = Topic::from_resource(request.topic.as_ref())?;
             let series = Series::SentBack(group.clone(), topic.clone());
-            self.broker.dead_letter(group, topic, &request.receipt_handle, caller.deadline).await?;
-            self.broker.rates().add([series], Count::ONE);
+            self.broker
+                .dead_letters
+                .dead_letter(group, topic, &request.receipt_handle, caller.deadline)
+                .await?;
+            self.broker.replica.metrics.rates().add([series], Count::ONE);
             Ok(())
         };
         let status = match outcome.await {

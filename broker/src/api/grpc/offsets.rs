@@ -1,20 +1,14 @@
 //! UpdateOffset, GetOffset and QueryOffset.
 
 use gateway::{Caller, LeaderError};
-use proto::{
-    ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic,
-    v2::{
-        GetOffsetRequest, GetOffsetResponse, MessageQueue, QueryOffsetPolicy, QueryOffsetRequest,
-        QueryOffsetResponse, UpdateOffsetRequest, UpdateOffsetResponse,
-    },
+use proto::v2::{
+    GetOffsetRequest, GetOffsetResponse, MessageQueue, QueryOffsetPolicy, QueryOffsetRequest,
+    QueryOffsetResponse, UpdateOffsetRequest, UpdateOffsetResponse,
 };
+use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
 use super::adapter::GrpcAdapter;
-use crate::{
-    Error,
-    api::status,
-    offsets::{commands::CommitOffset, ops::commit::OffsetSpec},
-};
+use crate::{api::status, machine::CommitOffset, operations::OffsetSpec, replica::Error};
 
 impl GrpcAdapter {
     pub(super) async fn update(
@@ -26,7 +20,7 @@ impl GrpcAdapter {
             let group = ConsumerGroup::from_resource(request.group.as_ref())?;
             let (topic, queue) = queue(request.message_queue.as_ref())?;
             let commit = CommitOffset { group, topic, queue, offset: offset(request.offset)? };
-            self.broker.commit_offset(commit, caller.deadline).await
+            self.broker.offsets.commit_offset(commit, caller.deadline).await
         };
         let status = match outcome.await {
             Ok(_committed) => status::ok(),
@@ -43,7 +37,7 @@ impl GrpcAdapter {
         let outcome = async {
             let group = ConsumerGroup::from_resource(request.group.as_ref())?;
             let (topic, queue) = queue(request.message_queue.as_ref())?;
-            self.broker.committed_offset(&group, &topic, queue, caller.deadline).await
+            self.broker.offsets.committed_offset(&group, &topic, queue, caller.deadline).await
         };
         let (status, offset) = status_and_offset(outcome.await)?;
         Ok(GetOffsetResponse { status: Some(status), offset })
@@ -57,7 +51,7 @@ impl GrpcAdapter {
         let outcome = async {
             let (topic, queue) = queue(request.message_queue.as_ref())?;
             let spot = spot(&request)?;
-            self.broker.find_offset(&topic, queue, spot, caller.deadline).await
+            self.broker.offsets.find_offset(&topic, queue, spot, caller.deadline).await
         };
         let (status, offset) = status_and_offset(outcome.await)?;
         Ok(QueryOffsetResponse { status: Some(status), offset })

@@ -5,27 +5,20 @@ use std::{future::ready, sync::Arc, time::Instant};
 
 use futures::{Stream, StreamExt, stream};
 use gateway::{Caller, LeaderError, PullStream, status::refusal};
-use proto::{
-    ConsumerGroup, clock, limits,
-    v2::{self, PullMessageRequest, PullMessageResponse, pull_message_response::Content},
-};
+use proto::v2::pull_message_response::Content;
+use proto::v2::{self, PullMessageRequest, PullMessageResponse};
+use proto::{ConsumerGroup, clock, limits};
 use tonic::Status;
 
-use super::adapter::GrpcAdapter;
-use crate::{
-    Error,
-    api::status,
-    delivery::{
-        filter::cache::FilterCache,
-        ops::{
-            pull::{Pulled, pulling_time},
-            pull_output::Format,
-            request::Pull,
-        },
-    },
-    engine::Broker,
-    node::metrics::label::Rpc,
-};
+use super::adapter::{self, GrpcAdapter};
+use super::offsets;
+use crate::api::status;
+use crate::monitoring::Rpc;
+use crate::operations::clients::FilterCache;
+use crate::operations::messages::Pull;
+use crate::operations::pull::Pulled;
+use crate::operations::{Broker, Format, pulling_time};
+use crate::replica::Error;
 
 impl GrpcAdapter {
     pub(super) fn pull(
@@ -33,14 +26,14 @@ impl GrpcAdapter {
         caller: &Caller,
         request: &PullMessageRequest,
     ) -> Result<PullStream, LeaderError> {
-        self.broker.reading().map_err(|error| super::adapter::leader_error(&error))?;
+        self.broker.replica.reading().map_err(|error| adapter::leader_error(&error))?;
         let start = Instant::now();
         let broker = Arc::clone(&self.broker);
-        let pull = parse(&broker.filters, caller, request, start);
+        let pull = parse(&broker.clients.filters, caller, request, start);
         let format = if caller.bulk_receive { Format::Batches } else { Format::Messages };
         let response = stream::once(async move {
             let pulled = match pull {
-                Ok(pull) => broker.pull_as(pull, format).await,
+                Ok(pull) => broker.pull.pull_as(pull, format).await,
                 Err(error) => Err(error),
             };
             response(&broker, pulled, start)
@@ -56,7 +49,7 @@ fn parse(
     now: Instant,
 ) -> Result<Pull, Error> {
     let group = ConsumerGroup::from_resource(request.group.as_ref())?;
-    let (topic, queue) = super::offsets::queue(request.message_queue.as_ref())?;
+    let (topic, queue) = offsets::queue(request.message_queue.as_ref())?;
     let asked =
         request.long_polling_timeout.as_ref().map(|d| clock::duration(d).unwrap_or_default());
     Ok(Pull {
@@ -64,7 +57,7 @@ fn parse(
         group,
         topic,
         queue,
-        offset: super::offsets::offset(request.offset)?,
+        offset: offsets::offset(request.offset)?,
         filter: filters.filter(request.filter_expression.as_ref())?,
         batch: usize::try_from(request.batch_size).unwrap_or(0).clamp(1, limits::PULL_BATCH),
         wait_until: now + pulling_time(asked, caller.remaining(now)),
@@ -84,7 +77,7 @@ fn response(broker: &Broker, pulled: Result<Pulled, Error>, start: Instant) -> P
             Err(leader_error) => return Box::pin(stream::iter([Err(refusal(&leader_error))])),
         },
     };
-    broker.metrics.rpc_completed(Rpc::Pull, status.code, start.elapsed());
+    broker.replica.metrics.rpc_completed(Rpc::Pull, status.code, start.elapsed());
     let first = stream::iter([Ok(part(Content::Status(status)))]);
     let Ok(mut pulled) = pulled else { return Box::pin(first) };
     let messages = std::mem::take(&mut pulled.messages);

@@ -3,13 +3,11 @@
 use std::time::Instant;
 
 use gateway::{Caller, LeaderError};
-use proto::{
-    Topic,
-    v2::{RecallMessageRequest, RecallMessageResponse},
-};
+use proto::Topic;
+use proto::v2::{RecallMessageRequest, RecallMessageResponse};
 
 use super::adapter::GrpcAdapter;
-use crate::{api::status, node::metrics::label::Rpc};
+use crate::{api::status, monitoring::Rpc};
 
 impl GrpcAdapter {
     pub(super) async fn recall(
@@ -20,7 +18,7 @@ impl GrpcAdapter {
         let start = Instant::now();
         let outcome = async {
             let topic = Topic::from_resource(request.topic.as_ref())?;
-            self.broker.recall(&topic, &request.recall_handle, caller.deadline).await
+            self.broker.timers.recall(&topic, &request.recall_handle, caller.deadline).await
         };
         let response = match outcome.await {
             Ok(message_id) => Ok(RecallMessageResponse { status: Some(status::ok()), message_id }),

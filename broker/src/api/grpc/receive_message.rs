@@ -1,38 +1,31 @@
 //! ReceiveMessage: returns a stream at once, long-polls inside it, and releases the messages that
 //! the client does not read.
 
-use std::{
-    collections::VecDeque,
-    future::Future,
-    pin::Pin,
-    sync::Arc,
-    task::{Context, Poll},
-    time::Instant,
-};
+use std::collections::VecDeque;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Instant;
 
 use futures::Stream;
 use gateway::{Caller, LeaderError, ReceiveStream, status::refusal};
-use proto::{
-    ConsumerGroup, QueueId, Topic,
-    clock::{self, wall_now},
-    limits, tag_hash,
-    v2::{self, ReceiveMessageRequest, ReceiveMessageResponse, receive_message_response::Content},
-};
+use proto::clock::{self, wall_now};
+use proto::v2::receive_message_response::Content;
+use proto::v2::{self, ReceiveMessageRequest, ReceiveMessageResponse};
+use proto::{ConsumerGroup, QueueId, Topic, limits, tag_hash};
 use tokio::sync::oneshot;
 use tonic::Status;
 
-use super::adapter::GrpcAdapter;
-use crate::{
-    Error,
-    api::status,
-    delivery::ops::{
-        receive::{Delivery, invisible_duration, polling_time},
-        request::ReceiveRequest,
-        unconfirmed::{DeliveryBatch, Outgoing, ResponseOutcome},
-    },
-    engine::Broker,
-    node::metrics::label::Rpc,
+use super::adapter::{self, GrpcAdapter};
+use crate::api::status;
+use crate::monitoring::Rpc;
+use crate::operations::Broker;
+use crate::operations::delivery::{
+    Delivery, DeliveryBatch, Outgoing, ResponseOutcome, invisible_duration, polling_time,
 };
+use crate::operations::messages::ReceiveRequest;
+use crate::replica::Error;
 
 impl GrpcAdapter {
     pub(super) fn receive(
@@ -40,15 +33,19 @@ impl GrpcAdapter {
         caller: &Caller,
         request: ReceiveMessageRequest,
     ) -> Result<ReceiveStream, LeaderError> {
-        if let Err(error) = self.broker.leading() {
-            return Err(super::adapter::leader_error(&error));
+        if let Err(error) = self.broker.replica.leading() {
+            return Err(adapter::leader_error(&error));
         }
         let start = Instant::now();
         let poll = match parse(&self.broker, caller, request, start) {
             Ok(poll) => poll,
             Err(error) => {
                 let status = status::of(&error);
-                self.broker.metrics.rpc_completed(Rpc::Receive, status.code, start.elapsed());
+                self.broker.replica.metrics.rpc_completed(
+                    Rpc::Receive,
+                    status.code,
+                    start.elapsed(),
+                );
                 return Ok(Box::pin(ResponseStream::status_only(status)));
             }
         };
@@ -68,9 +65,10 @@ fn parse(
     let group = ConsumerGroup::from_resource(request.group.as_ref())?;
     let queue = request.message_queue.unwrap_or_default();
     let topic = Topic::from_resource(queue.topic.as_ref())?;
-    let filter = broker.filters.filter(request.filter_expression.as_ref())?;
+    let filter = broker.clients.filters.filter(request.filter_expression.as_ref())?;
     let asked = request.invisible_duration.as_ref().map(|d| clock::duration(d).unwrap_or_default());
-    let invisible = invisible_duration(request.auto_renew, asked, broker.tunables().invisible_min)?;
+    let invisible =
+        invisible_duration(request.auto_renew, asked, broker.replica.tunables().invisible_min)?;
     let asked =
         request.long_polling_timeout.as_ref().map(|d| clock::duration(d).unwrap_or_default());
     let wait = polling_time(asked, caller.remaining(now))?;
@@ -107,11 +105,12 @@ async fn serve(
     mut result: oneshot::Sender<Outcome>,
 ) {
     let start = Instant::now();
-    let registration = broker.current_filters.register(poll.subscriber(), poll.filter.clone());
+    let registration =
+        broker.clients.current_filters.register(poll.subscriber(), poll.filter.clone());
     let outcome = loop {
         let found = tokio::select! {
             () = result.closed() => return,
-            found = broker.find(&poll) => found,
+            found = broker.delivery.find(&poll) => found,
         };
         match found {
             Ok(None) => break Ok(Delivery::default()),
@@ -119,8 +118,8 @@ async fn serve(
             Ok(Some(pending_pop)) => {
                 let is_last = pending_pop.is_final_skip() && Instant::now() >= poll.wait_until;
                 let taken = match crc32 {
-                    true => broker.take_with_crc32(&poll, pending_pop).await,
-                    false => broker.take(&poll, pending_pop).await,
+                    true => broker.delivery.take_with_crc32(&poll, pending_pop).await,
+                    false => broker.delivery.take(&poll, pending_pop).await,
                 };
                 match taken {
                     // Other calls or the previous leader won these messages, but others may be
@@ -138,7 +137,7 @@ async fn serve(
         Ok(_) => status::ok(),
         Err(error) => status::of(error),
     };
-    broker.metrics.rpc_completed(Rpc::Receive, status.code, start.elapsed());
+    broker.replica.metrics.rpc_completed(Rpc::Receive, status.code, start.elapsed());
     let outcome = outcome.map(|delivery| Batch::new(broker, poll, delivery));
     // If the receiver is gone, dropping the batch releases its messages.
     let _ = result.send(outcome);
@@ -168,7 +167,7 @@ impl Batch {
             let ReceiveRequest { group, topic, client, call, .. } = poll;
             let delivery_batch = DeliveryBatch { group, topic, client, deliveries };
             match call {
-                Some(call) => broker.track_response(call, delivery_batch),
+                Some(call) => broker.delivery.track_response(call, delivery_batch),
                 None => unnamed = Some(delivery_batch),
             }
         }
@@ -188,7 +187,7 @@ impl Batch {
 impl Drop for Batch {
     fn drop(&mut self) {
         if let Some(delivery_batch) = self.unnamed.take() {
-            self.broker.release_batch(
+            self.broker.delivery.release_batch(
                 delivery_batch,
                 ResponseOutcome { passed: self.written, read: false },
             );

@@ -1,13 +1,11 @@
 //! SendMessage: stores all messages or none, and returns one result per message, in order.
 
 use gateway::{Caller, LeaderError};
-use proto::{
-    SendMessageRequest,
-    v2::{Code, SendMessageResponse, SendResultEntry, Status},
-};
+use proto::SendMessageRequest;
+use proto::v2::{Code, SendMessageResponse, SendResultEntry, Status};
 
 use super::adapter::GrpcAdapter;
-use crate::{api::status, engine::Broker, send::ops::append::Sent};
+use crate::{api::status, operations::Broker, operations::messages::Sent};
 
 impl GrpcAdapter {
     pub(crate) async fn send(
@@ -17,6 +15,7 @@ impl GrpcAdapter {
     ) -> Result<SendMessageResponse, LeaderError> {
         let sent = self
             .broker
+            .send
             .send_from(caller.client_id.as_ref(), caller.language, request, caller.deadline)
             .await;
         match sent {
@@ -33,7 +32,10 @@ fn stored(broker: &Broker, sent: Vec<Sent>) -> SendMessageResponse {
         message_id: sent.message_id,
         offset: sent.offset.map_or(0, |offset| i64::try_from(offset.0).unwrap_or(i64::MAX)),
         transaction_id: sent.transaction.map(|id| id.to_string()).unwrap_or_default(),
-        recall_handle: sent.recall.map(|handle| broker.recall_text(&handle)).unwrap_or_default(),
+        recall_handle: sent
+            .recall
+            .map(|handle| broker.timers.recall_text(&handle))
+            .unwrap_or_default(),
     };
     SendMessageResponse {
         status: Some(status::ok()),

@@ -4,26 +4,21 @@
 use std::{collections::HashSet, pin::Pin, sync::Arc, time::Instant};
 
 use futures::Stream;
-use proto::{
-    ClientId, ConsumerGroup, Topic, hop,
-    session::{
-        DescribeGroupRequest, DescribeTopicRequest, DescribeTopicResponse, Down, Gone,
-        GroupSettings, ListMembersRequest, ListMembersResponse, Placement, Up, down,
-        sessions_server::Sessions, up,
-    },
-    wire,
+use proto::session::sessions_server::Sessions;
+use proto::session::{
+    DescribeGroupRequest, DescribeTopicRequest, DescribeTopicResponse, Down, Gone, GroupSettings,
+    ListMembersRequest, ListMembersResponse, Placement, Up, down, up,
 };
-use tokio::sync::{broadcast::error::RecvError, mpsc};
+use proto::{ClientId, ConsumerGroup, Topic, hop, wire};
+use tokio::{sync::broadcast::error::RecvError, sync::mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::{debug, warn};
 
 use super::adapter::leader_error;
-use crate::{
-    Error,
-    clients::ops::channels::SessionId,
-    engine::{Broker, broker::LOOKUP_TIMEOUT},
-};
+use crate::operations::Broker;
+use crate::operations::clients::SessionId;
+use crate::replica::{Error, LOOKUP_TIMEOUT};
 
 /// Maximum messages queued for an access point that is not reading.
 const DOWN_MAX: usize = 64;
@@ -59,8 +54,8 @@ impl Sessions for SessionService {
         &self,
         request: Request<Streaming<Up>>,
     ) -> Result<Response<Self::OpenStream>, Status> {
-        self.broker.leading().map_err(|error| refuse(&error))?;
-        if *self.broker.stopping().borrow() {
+        self.broker.replica.leading().map_err(|error| refuse(&error))?;
+        if *self.broker.replica.stopping().borrow() {
             return Err(refuse(&Error::Stopped));
         }
         let (down, outgoing) = mpsc::channel(DOWN_MAX);
@@ -72,9 +67,9 @@ impl Sessions for SessionService {
         &self,
         request: Request<DescribeGroupRequest>,
     ) -> Result<Response<GroupSettings>, Status> {
-        self.broker.leading().map_err(|error| refuse(&error))?;
+        self.broker.replica.leading().map_err(|error| refuse(&error))?;
         let group: ConsumerGroup = request.into_inner().group.parse().map_err(|e| bad_name(&e))?;
-        Ok(Response::new(self.broker.group_settings(&group)))
+        Ok(Response::new(self.broker.catalog.group_settings(&group)))
     }
 
     async fn list_members(
@@ -84,8 +79,12 @@ impl Sessions for SessionService {
         let ListMembersRequest { group, topic } = request.into_inner();
         let group: ConsumerGroup = group.parse().map_err(|error| bad_name(&error))?;
         let topic: Topic = topic.parse().map_err(|error| bad_name(&error))?;
-        let members =
-            self.broker.pull_members(&group, &topic).await.map_err(|error| refuse(&error))?;
+        let members = self
+            .broker
+            .clients
+            .pull_members(&group, &topic)
+            .await
+            .map_err(|error| refuse(&error))?;
         let client_ids = members.iter().map(ToString::to_string).collect();
         Ok(Response::new(ListMembersResponse { client_ids }))
     }
@@ -94,14 +93,14 @@ impl Sessions for SessionService {
         &self,
         request: Request<DescribeTopicRequest>,
     ) -> Result<Response<DescribeTopicResponse>, Status> {
-        self.broker.leading().map_err(|error| refuse(&error))?;
+        self.broker.replica.leading().map_err(|error| refuse(&error))?;
         let DescribeTopicRequest { topic, create } = request.into_inner();
         let topic: Topic = topic.parse().map_err(|error| bad_name(&error))?;
         let deadline = Instant::now() + LOOKUP_TIMEOUT;
         let found = if create {
-            self.broker.find_topic(&topic, deadline).await
+            self.broker.catalog.find_topic(&topic, deadline).await
         } else {
-            self.broker.look_up_topic(&topic, deadline).await
+            self.broker.catalog.look_up_topic(&topic, deadline).await
         };
         let config = match found {
             Ok(Some(config)) => config,
@@ -136,17 +135,20 @@ async fn serve_session(
     incoming: Streaming<Up>,
     down: mpsc::Sender<Result<Down, Status>>,
 ) {
-    let id = broker.client_channels.open(down.clone());
+    let id = broker.clients.client_channels.open(down.clone());
     let mut session = Session { id, access_point: None, clients: HashSet::new() };
     follow(&broker, &mut session, incoming, &down).await;
-    broker.client_channels.close(id);
+    broker.clients.client_channels.close(id);
     if let Some(access_point) = session.access_point {
-        broker.access_point_closed(access_point, id);
+        broker.delivery.access_point_closed(access_point, id);
     }
-    if !session.clients.is_empty() && broker.leading().is_ok() && !*broker.stopping().borrow() {
+    if !session.clients.is_empty()
+        && broker.replica.leading().is_ok()
+        && !*broker.replica.stopping().borrow()
+    {
         // If it crashed, its client connections broke too, possibly losing responses reported as
         // read.
-        broker.mark_unconfirmed(session.clients);
+        broker.delivery.mark_unconfirmed(session.clients);
     }
 }
 
@@ -157,8 +159,8 @@ async fn follow(
     down: &mpsc::Sender<Result<Down, Status>>,
 ) {
     let mut role = broker.role();
-    let mut stopping = broker.stopping();
-    let mut changes = broker.group_changes();
+    let mut stopping = broker.replica.stopping();
+    let mut changes = broker.catalog.group_changes();
     loop {
         tokio::select! {
             said = incoming.message() => match said {
@@ -180,7 +182,7 @@ async fn follow(
             },
             changed = changes.recv() => match changed {
                 Ok(group) => {
-                    let settings = broker.group_settings(&group);
+                    let settings = broker.catalog.group_settings(&group);
                     let event = Down { event: Some(down::Event::Settings(settings)) };
                     // An access point that is this far behind is better served by a new session.
                     if down.try_send(Ok(event)).is_err() {
@@ -192,7 +194,7 @@ async fn follow(
             },
             Ok(now) = role.wait_for(|role| !role.is_leader()) => {
                 drop(now);
-                let leader = match broker.leading() {
+                let leader = match broker.replica.leading() {
                     Err(Error::NotLeader { leader }) => leader,
                     _ => None,
                 };
@@ -221,22 +223,22 @@ fn handle_event(broker: &Arc<Broker>, session: &mut Session, up: Up) {
         Some(up::Event::Hello(hello)) => {
             debug!(access_point = %hello.access_point, "session opened");
             session.access_point = Some(hello.boot_id);
-            broker.access_point_opened(hello.boot_id, session.id);
+            broker.delivery.access_point_opened(hello.boot_id, session.id);
         }
         Some(up::Event::Client(client)) => {
             if let Ok(id) = client.client_id.parse::<ClientId>() {
                 session.clients.insert(id.clone());
-                broker.client_channels.add_client(session.id, id);
+                broker.clients.client_channels.add_client(session.id, id);
             }
             announce(broker, &client, now);
             // A new producer may be able to take transaction checks.
             broker.view().check_alarm().ring();
         }
         Some(up::Event::Receipt(receipt)) => {
-            broker.client_channels.receipt(receipt.nonce, receipt.handed);
+            broker.clients.client_channels.receipt(receipt.nonce, receipt.handed);
         }
         Some(up::Event::Alive(alive)) => {
-            let mut clients = broker.clients();
+            let mut clients = broker.clients.registry();
             for id in alive.client_ids.iter().filter_map(|id| id.parse::<ClientId>().ok()) {
                 clients.seen(&id, now);
             }
@@ -244,21 +246,25 @@ fn handle_event(broker: &Arc<Broker>, session: &mut Session, up: Up) {
         Some(up::Event::Gone(gone)) => {
             session.clients.remove(gone.client_id.as_str());
             if let Ok(id) = gone.client_id.parse() {
-                broker.client_channels.remove_client(session.id, &id);
+                broker.clients.client_channels.remove_client(session.id, &id);
             }
             depart(broker, &gone, now);
         }
         Some(up::Event::Answered(answered)) => match session.access_point {
-            Some(access_point) => broker.confirm_responses(access_point, &answered.answers),
+            Some(access_point) => {
+                broker.delivery.confirm_responses(access_point, &answered.answers);
+            }
             None => debug!("confirmations from an unidentified access point ignored"),
         },
-        Some(up::Event::Lost(lost)) => broker.mark_unconfirmed(lost.client_id.parse::<ClientId>()),
+        Some(up::Event::Lost(lost)) => {
+            broker.delivery.mark_unconfirmed(lost.client_id.parse::<ClientId>());
+        }
         None => (),
     }
 }
 
 fn announce(broker: &Broker, wire: &proto::session::Client, now: Instant) {
-    let mut clients = broker.clients();
+    let mut clients = broker.clients.registry();
     let before = clients.get(&wire.client_id).map(|client| client.topics.clone());
     for conflict in clients.announce(wire, now) {
         warn!(%conflict, "conflicting subscriptions");
@@ -272,7 +278,7 @@ fn announce(broker: &Broker, wire: &proto::session::Client, now: Instant) {
     for (topic, filter) in client.topics.iter().filter(|(topic, it)| before.get(*topic) != Some(it))
     {
         let subscriber = (id.clone(), group.clone(), topic.clone());
-        broker.current_filters.update(&subscriber, || filter.clone());
+        broker.clients.current_filters.update(&subscriber, || filter.clone());
     }
 }
 
@@ -280,13 +286,13 @@ fn depart(broker: &Arc<Broker>, gone: &Gone, now: Instant) {
     let Ok(id) = gone.client_id.parse::<ClientId>() else { return };
     if !gone.terminated {
         // Its connection broke, possibly losing a response reported as read.
-        broker.mark_unconfirmed([id.clone()]);
+        broker.delivery.mark_unconfirmed([id.clone()]);
     }
-    let departed = broker.clients().gone(&id, gone.terminated, now);
+    let departed = broker.clients.registry().gone(&id, gone.terminated, now);
     let known = departed.and_then(|departed| departed.group);
     let said = gone.terminated.then(|| gone.group.parse().ok()).flatten();
     if let Some(group) = known.or(said) {
-        broker.release(id, group);
+        broker.clients.release(id, group);
     }
 }
 

@@ -1,21 +1,16 @@
 //! SyncLiteSubscription: changes the lite topics that a client receives.
 
 use gateway::{Caller, LeaderError};
-use proto::{
-    ConsumerGroup, InvalidMessage, Timestamp, Topic,
-    v2::{
-        LiteSubscriptionAction as Action, SyncLiteSubscriptionRequest,
-        SyncLiteSubscriptionResponse,
-        offset_option::{OffsetType, Policy},
-    },
+use proto::v2::offset_option::{OffsetType, Policy};
+use proto::v2::{
+    LiteSubscriptionAction as Action, SyncLiteSubscriptionRequest, SyncLiteSubscriptionResponse,
 };
+use proto::{ConsumerGroup, InvalidMessage, Timestamp, Topic};
 
 use super::adapter::GrpcAdapter;
-use crate::{
-    Error,
-    api::status,
-    lite::commands::{LiteAction, LiteStart, SyncLite},
-};
+use crate::api::status;
+use crate::machine::{LiteAction, LiteStart, SyncLite};
+use crate::replica::Error;
 
 impl GrpcAdapter {
     pub(super) async fn sync_lite(
@@ -24,7 +19,7 @@ impl GrpcAdapter {
         request: SyncLiteSubscriptionRequest,
     ) -> Result<SyncLiteSubscriptionResponse, LeaderError> {
         let outcome =
-            async { self.broker.sync_lite(parse(caller, &request)?, caller.deadline).await };
+            async { self.broker.lite.sync_lite(parse(caller, &request)?, caller.deadline).await };
         let status = match outcome.await {
             Ok(()) => status::ok(),
             Err(error) => status::for_client(&error)?,

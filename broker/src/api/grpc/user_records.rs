@@ -2,27 +2,20 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use futures::{
-    StreamExt,
-    stream::{self, BoxStream},
-};
+use futures::StreamExt;
+use futures::stream::{self, BoxStream};
 use gateway::listener::ConnectionInfo;
-use proto::{
-    limits::GRPC_BYTES,
-    users::{
-        ReadRequest, Record, Records, WatchRequest, WriteRequest, WriteResponse,
-        user_records_server::{UserRecords, UserRecordsServer},
-    },
-};
+use proto::limits::GRPC_BYTES;
+use proto::users::user_records_server::{UserRecords, UserRecordsServer};
+use proto::users::{ReadRequest, Record, Records, WatchRequest, WriteRequest, WriteResponse};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
 use super::sessions::refuse;
-use crate::{
-    Error,
-    api::admin::local::{deadline, to_wire_error},
-    engine::{Broker, Rejection},
-};
+use crate::api::admin::local::{deadline, to_wire_error};
+use crate::machine::Rejection;
+use crate::operations::Broker;
+use crate::replica::Error;
 
 #[derive(Debug)]
 pub(crate) struct UserRecordService(Arc<Broker>);
@@ -47,7 +40,7 @@ fn from_node<T>(request: Request<T>) -> Result<T, Status> {
 impl UserRecords for UserRecordService {
     async fn read(&self, request: Request<ReadRequest>) -> Result<Response<Records>, Status> {
         let ReadRequest { name } = from_node(request)?;
-        let all = self.0.read_users(deadline()).await.map_err(|error| refuse(&error))?;
+        let all = self.0.users.read_users(deadline()).await.map_err(|error| refuse(&error))?;
         let wanted = all.into_iter().filter(|record| name.is_empty() || record.name == name);
         Ok(Response::new(Records { records: wanted.map(Arc::unwrap_or_clone).collect() }))
     }
@@ -57,7 +50,8 @@ impl UserRecords for UserRecordService {
         request: Request<WriteRequest>,
     ) -> Result<Response<WriteResponse>, Status> {
         let WriteRequest { record, base_version } = from_node(request)?;
-        let written = self.0.put_user(record.unwrap_or_default(), base_version, deadline()).await;
+        let written =
+            self.0.users.put_user(record.unwrap_or_default(), base_version, deadline()).await;
         Ok(Response::new(match written {
             Ok(()) => WriteResponse::default(),
             Err(Error::Rejected(Rejection::StaleVersion { .. })) => {
@@ -76,7 +70,7 @@ impl UserRecords for UserRecordService {
         from_node(request)?;
         let (broker, changed) = (Arc::clone(&self.0), self.0.view().users_changed());
         // A leader that was deposed must not replace newer records with its own.
-        let all = broker.read_users(deadline()).await.map_err(|error| refuse(&error))?;
+        let all = broker.users.read_users(deadline()).await.map_err(|error| refuse(&error))?;
         let mut watcher = Watcher { broker, changed, sent: HashMap::new() };
         let first = stream::iter([Ok(watcher.unsent(&all))]);
         Ok(Response::new(first.chain(stream::unfold(watcher, Watcher::next)).boxed()))
@@ -92,7 +86,7 @@ struct Watcher {
 
 impl Watcher {
     async fn next(mut self) -> Option<(Result<Records, Status>, Self)> {
-        let (mut role, mut stopping) = (self.broker.role(), self.broker.stopping());
+        let (mut role, mut stopping) = (self.broker.role(), self.broker.replica.stopping());
         tokio::select! {
             biased;
             Ok(()) = self.changed.changed() => {}

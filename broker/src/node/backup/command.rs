@@ -1,56 +1,17 @@
 //! `broker restore`: creates a replica of a new group from a backup, offline.
 
-use std::{
-    io::{self, Write as _},
-    path::PathBuf,
-    time::Instant,
-};
+use std::io::{self, Write as _};
+use std::time::Instant;
 
 use anyhow::Context as _;
-use clap::Args;
-use proto::BrokerName;
 use raft::{NodeId, StagedRestore};
 
-use super::restore::{Note, RestoreJob, Selection};
-use crate::engine::{
-    keys::frontier::Frontier,
-    store::{Rocks, RocksConfig},
-};
-use crate::node::{
-    config::{self, EffectiveConfig, Peers, Size},
-    data_dir::{DataDir, LOST_FOUND},
-};
-
-/// Restores a backup into the data directory of one replica of a new group. Run it for each node of
-/// --raft-peers, with the same backup and peer list; then start them.
-#[derive(Debug, Clone, Args)]
-pub struct Restore {
-    /// The value of backup.url, or a directory that `mqadmin backup` wrote [default: restore.from,
-    /// else backup.url].
-    #[arg(long, value_name = "URL|DIR")]
-    from: Option<PathBuf>,
-    /// Directory for the replica's log and state; must be missing, empty, or that of an
-    /// interrupted restore.
-    #[arg(long, value_name = "DIR")]
-    data_dir: Option<PathBuf>,
-    /// Name of the broker group; must match the backup.
-    #[arg(long, value_name = "NAME")]
-    broker_name: Option<BrokerName>,
-    /// Node id of this replica within the new group [default: that of its address].
-    #[arg(long, value_name = "N")]
-    node_id: Option<u64>,
-    /// The voters of the new group, this node included: 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT
-    #[arg(long, value_name = "LIST")]
-    raft_peers: Option<Peers>,
-    /// The broker's settings, which supply the flags that are left out [env: RAFTMQ_CONFIG].
-    #[arg(long, short = 'c', alias = "configFile", value_name = "FILE")]
-    config: Option<PathBuf>,
-    /// Any setting by its key, as for the broker.
-    #[arg(long, value_name = "KEY=VALUE")]
-    set: Vec<String>,
-    #[command(flatten)]
-    selection: Selection,
-}
+use super::restore::{Note, RestoreJob};
+use crate::machine::Frontier;
+use crate::settings::subcommands::Restore;
+use crate::settings::{self, EffectiveConfig, Size};
+use crate::store::data_dir::{DataDir, LOST_FOUND};
+use crate::store::{Rocks, RocksConfig};
 
 impl Restore {
     /// Restores the backup, and prints the next steps to standard output.
@@ -80,14 +41,14 @@ impl Restore {
     fn settings(&self) -> anyhow::Result<EffectiveConfig> {
         let data_dir =
             self.data_dir.as_ref().map(|it| it.to_str().context("--data-dir is not UTF-8"));
-        let mut args = config::Args {
+        let mut args = settings::Args {
             data_dir: data_dir.transpose()?.map(str::to_owned),
             broker_name: self.broker_name.as_ref().map(ToString::to_string),
             node_id: self.node_id.map(|id| id.to_string()),
             raft_peers: self.raft_peers.clone().map(Into::into),
             config: self.config.clone(),
             set: self.set.clone(),
-            ..config::Args::default()
+            ..settings::Args::default()
         };
         // A command line that says everything may run beside a broker with other settings.
         let flags = [&args.data_dir, &args.broker_name, &args.node_id, &args.raft_peers];

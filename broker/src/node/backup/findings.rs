@@ -1,22 +1,18 @@
 //! Warnings about a restored state: the messages that it lacks, and those about to expire.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Range,
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::time::Duration;
 
 use proto::{QueueId, Timestamp};
 use raft::LogOffset;
 use raftmq_backup::format_time;
 
-use crate::{
-    engine::{State, store},
-    node::config::EffectiveConfig,
-    retention::{commands::Reference, state::view::ReferenceCursor, task::rules::retention_time},
-    settings::ops::tunables::tunables,
-    timers::keys::timer,
-};
+use crate::machine::{Reference, ReferenceCursor, State, timers};
+use crate::operations::retention_time;
+use crate::replica::tunables::tunables;
+use crate::settings::EffectiveConfig;
+use crate::store;
 
 /// Consumers are assumed to catch up within this time after a restore.
 const CATCH_UP_TIME: Duration = Duration::from_hours(1);
@@ -52,9 +48,9 @@ pub(super) fn lost_messages(
                         }));
                     }
                     Reference::Timer(id) => {
-                        lines.extend(timer::get(&*state.kv, id)?.map(|timer| {
+                        lines.extend(timers::keys::timer::get(&*state.store(), id)?.map(|timer| {
                             let (topic, due) =
-                                (state.topics.get(timer.topic).name(), format_time(id.due));
+                                (state.catalog.topics.get(timer.topic).name(), format_time(id.due));
                             format!("lost: topic {topic}, a delayed message due at {due}")
                         }));
                     }

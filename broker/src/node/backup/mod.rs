@@ -1,8 +1,9 @@
 //! Continuous backup and restore. The `raftmq-backup` crate has the format and the uploader.
 
 pub(crate) mod command;
-mod findings;
-mod restore;
-mod space;
-pub(super) mod startup;
-pub(super) mod task;
+pub(crate) mod findings;
+pub(crate) mod history;
+pub(crate) mod restore;
+pub(crate) mod space;
+pub(crate) mod startup;
+pub(crate) mod task;

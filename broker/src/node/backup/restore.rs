@@ -1,58 +1,31 @@
 //! Restores a continuous backup or a backup directory as one replica of a new group.
 
-use std::{
-    fs,
-    ops::Range,
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::fs;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use bytes::Bytes;
-use proto::{
-    Timestamp, backup as layout,
-    backup_rpc::{File, Manifest},
-    clock::wall_now,
-};
+use proto::backup as layout;
+use proto::backup_rpc::{File, Manifest};
+use proto::clock::wall_now;
 use raft::{LogOffset, RestoreStep, RestoreSummary, StagedRestore};
 use raftmq_backup::{
     DownloadOptions, DownloadSize, DownloadTarget, Downloaded, Error, Store, StoreUrl, format_time,
-    parse_time,
 };
 
 use super::{findings, space};
-use crate::{
-    engine::{
-        Added, Command,
-        commands::level::{self, RaiseLevel},
-        machine::Machine,
-        store::{Rocks, RocksConfig},
-    },
-    history::commands::EndHistory,
-    node::{
-        config::EffectiveConfig,
-        data_dir::{self, DataDir},
-    },
-};
+use crate::machine::base::level::{self, RaiseLevel};
+use crate::machine::{Command, EndHistory, Machine};
+use crate::settings::EffectiveConfig;
+use crate::settings::subcommands::Selection;
+use crate::store::data_dir::{self, DataDir};
+use crate::store::{Rocks, RocksConfig};
 
 /// Interval between progress lines of one phase.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
-
-// A restore point of a continuous backup. A doc comment would replace the command's help.
-#[derive(Debug, Clone, Default, PartialEq, clap::Args)]
-pub(super) struct Selection {
-    /// Leave out everything after this time, such as 2026-01-02T10:00:00Z [default: the latest].
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
-    pub(super) until: Option<Timestamp>,
-    /// The backup, if `mqadmin listBackups` shows several for this broker name.
-    #[arg(long, value_name = "ID")]
-    pub(super) backup_id: Option<String>,
-    /// If objects are missing or corrupt, restore as much as the others allow, and list the lost
-    /// messages.
-    #[arg(long)]
-    pub(super) allow_partial: bool,
-}
 
 impl Selection {
     /// Completes the flags with the settings.
@@ -196,7 +169,7 @@ impl RestoreJob {
 fn commands(lost: &[Range<LogOffset>]) -> Vec<Vec<Bytes>> {
     let raise = Command::RaiseLevel(RaiseLevel { level: level::HISTORIES });
     let parts = lost.chunks(EndHistory::MAX_RANGES).chain(lost.is_empty().then_some(lost));
-    let ends = parts.map(|part| Added::EndHistory(EndHistory { lost: part.to_vec() }).encode());
+    let ends = parts.map(|part| Command::EndHistory(EndHistory { lost: part.to_vec() }).encode());
     std::iter::once(raise.encode()).chain(ends).collect()
 }
 

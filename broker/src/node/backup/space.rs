@@ -4,11 +4,9 @@ use std::{collections::BTreeMap, os::unix::fs::MetadataExt, path::Path};
 
 use proto::backup_rpc::Manifest;
 
-use crate::node::{
-    config::Config,
-    data_dir::DataDir,
-    disk::{Disk, DiskSettings, space_at},
-};
+use crate::replica::{Disk, DiskSettings, space_at};
+use crate::settings::Config;
+use crate::store::data_dir::DataDir;
 
 /// `state` and `log` are the bytes still to come. The error says which disk lacks how much.
 pub(super) fn check(

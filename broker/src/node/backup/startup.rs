@@ -7,11 +7,11 @@ use raft::{EmptyNode, NodeId, StagedRestore};
 use raftmq_backup::{Store, StoreUrl};
 use tokio::sync::oneshot;
 
-use super::{
-    restore::{Note, RestoreJob, Selection},
-    task::BackupTask,
+use super::restore::{Note, RestoreJob};
+use super::task::BackupTask;
+use crate::{
+    settings::EffectiveConfig, settings::subcommands::Selection, store::data_dir::DataDir,
 };
-use crate::node::{config::EffectiveConfig, data_dir::DataDir};
 
 /// Returns the uploader, if `backup.url` is set. A node with data starts without contacting the store.
 pub(crate) async fn prepare(

@@ -1,12 +1,10 @@
 //! Runs the uploader while this node leads.
 
-use std::{
-    io,
-    ops::Range,
-    path::PathBuf,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::io;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use commitlog::EntryInfo;
@@ -16,10 +14,7 @@ use raft::{GroupId, LogIndex, LogOffset, ReadError, SnapshotFiles, Term};
 use raftmq_backup::{Replica, ReplicaError, Schedule, Snapshot, Store};
 use tokio::{runtime::Runtime, time::timeout};
 
-use crate::{
-    engine::{Broker, State},
-    node::metrics::backup::BackupMetrics,
-};
+use crate::{machine::State, monitoring::backup::BackupMetrics, operations::Broker};
 
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a leader that stops waits for its last upload.
@@ -41,7 +36,8 @@ impl BackupTask {
 
     /// Starts the upload, which runs until the returned future is dropped.
     pub(crate) fn start(self, broker: &Arc<Broker>) -> impl Future<Output = ()> + use<> {
-        let metrics = broker.metrics.add_backup(BackupMetrics::new(broker.group.clock()));
+        let metrics =
+            broker.replica.metrics.add_backup(BackupMetrics::new(broker.replica.group.clock()));
         if let Some(runtime) = &self.runtime {
             runtime.spawn(follow_role(Arc::clone(broker), self.store.clone(), metrics));
         }
@@ -62,7 +58,8 @@ impl Drop for BackupTask {
 
 /// Uploads the last entries before a leader stops, since there may be no successor.
 pub(crate) async fn flush(broker: &Broker) {
-    if let Some(backup) = broker.metrics.backup.get().filter(|_| broker.leading().is_ok())
+    if let Some(backup) =
+        broker.replica.metrics.backup.get().filter(|_| broker.replica.leading().is_ok())
         && timeout(FLUSH_TIMEOUT, backup.status.flush()).await.is_err()
     {
         tracing::warn!(waited = ?FLUSH_TIMEOUT, "the last entries may not be backed up; the next leader uploads them");
@@ -70,7 +67,7 @@ pub(crate) async fn flush(broker: &Broker) {
 }
 
 async fn follow_role(broker: Arc<Broker>, store: Store, metrics: Arc<BackupMetrics>) {
-    let config = &broker.settings.book.config;
+    let config = &broker.replica.settings.book.config;
     let schedule = Schedule::new(
         config.backup.interval,
         config.backup.snapshot_interval,
@@ -80,7 +77,9 @@ async fn follow_role(broker: Arc<Broker>, store: Store, metrics: Arc<BackupMetri
     let mut role = broker.role();
     loop {
         let elected = role.wait_for(raft::Role::is_leader).await.map(|role| role.term);
-        let (Ok(term), Some(group)) = (elected, broker.group.status().group_id) else { return };
+        let (Ok(term), Some(group)) = (elected, broker.replica.group.status().group_id) else {
+            return;
+        };
         let leader = Arc::new(Leader { broker: Arc::clone(&broker), group, term });
         let upload = raftmq_backup::upload(&store, leader, schedule, &metrics.status);
         metrics.set_leading(true);
@@ -106,7 +105,7 @@ impl Leader {
         &self,
         read: impl Fn(&commitlog::Reader) -> Result<T, commitlog::Error>,
     ) -> Result<T, commitlog::Error> {
-        self.broker.group.reader().read_or_repair(read).map_err(|error| match error {
+        self.broker.replica.group.reader().read_or_repair(read).map_err(|error| match error {
             ReadError::Log(error) => error,
             ReadError::NotFormed | ReadError::Malformed(_) => commitlog::Error::Closed,
         })
@@ -127,15 +126,15 @@ impl Replica for Leader {
     }
 
     fn segment_size(&self) -> u64 {
-        self.broker.settings.book.config.log.segment_size.0
+        self.broker.replica.settings.book.config.log.segment_size.0
     }
 
     fn log_span(&self) -> Range<LogOffset> {
-        self.broker.group.log_span().unwrap_or_default()
+        self.broker.replica.group.log_span().unwrap_or_default()
     }
 
     fn applied(&self) -> LogIndex {
-        self.broker.group.status().applied.unwrap_or_default()
+        self.broker.replica.group.status().applied.unwrap_or_default()
     }
 
     fn now(&self) -> Timestamp {
@@ -159,21 +158,29 @@ impl Replica for Leader {
     }
 
     fn members(&self) -> Vec<String> {
-        self.broker.group.status().members.into_iter().map(|member| member.raft_addr).collect()
+        self.broker
+            .replica
+            .group
+            .status()
+            .members
+            .into_iter()
+            .map(|member| member.raft_addr)
+            .collect()
     }
 
     fn restored_at(&self) -> Option<Timestamp> {
-        let began = self.broker.view.read(|state| state.history().map(|history| history.began))?;
+        let began =
+            self.broker.view.read(|state| state.queues.history().map(|history| history.began))?;
         began.or_else(|| Some(self.now()))
     }
 
     fn is_unused(&self) -> bool {
-        self.broker.view.read(State::is_unused_since_restore)
+        self.broker.view.read(|state| state.queues.is_unused_since_restore())
     }
 
     fn confirm_leadership(&self) -> BoxFuture<'_, Result<(), ReplicaError>> {
         Box::pin(async {
-            self.broker.group.read_barrier(Instant::now() + CONFIRM_TIMEOUT).await?;
+            self.broker.replica.group.read_barrier(Instant::now() + CONFIRM_TIMEOUT).await?;
             let is_current = self.broker.role().borrow().term == self.term;
             is_current.then_some(()).ok_or_else(|| "the term has ended".into())
         })
@@ -181,13 +188,13 @@ impl Replica for Leader {
 
     fn snapshot(&self) -> BoxFuture<'_, Result<Box<dyn Snapshot>, ReplicaError>> {
         Box::pin(async {
-            let files = self.broker.group.snapshot_files().await?;
+            let files = self.broker.replica.group.snapshot_files().await?;
             let (store, dir) = (self.broker.view.read(State::store), files.dir());
             tokio::task::spawn_blocking(move || store.verify_checkpoint(&dir)).await??;
             let manifest = Manifest {
-                cluster: self.broker.settings.book.config.cluster.clone(),
+                cluster: self.broker.replica.settings.book.config.cluster.clone(),
                 broker_name: self.broker_name().to_owned(),
-                node_id: self.broker.group.status().node_id.0,
+                node_id: self.broker.replica.group.status().node_id.0,
                 segment_size: self.segment_size(),
                 taken_at_ms: self.now().0,
                 program: env!("CARGO_PKG_VERSION").to_owned(),

@@ -1,32 +1,22 @@
 //! Releases the reads that a move of an ordered topic holds, once no command renews the hold.
 
-use std::{
-    collections::BTreeMap,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use futures::{StreamExt, future::join_all, stream};
-use proto::{
-    Credentials, Topic,
-    admin::{MoveSource, TopicMove, TopicOptions, topic_move::Stage},
-    remoting::{
-        Frame,
-        client::{Connection, Error},
-        routes::{ClusterInfo, READ, TEMPLATE_TOPIC},
-    },
-};
+use proto::admin::topic_move::Stage;
+use proto::admin::{MoveSource, TopicMove, TopicOptions};
+use proto::remoting::Frame;
+use proto::remoting::client::{Connection, Error};
+use proto::remoting::routes::{ClusterInfo, READ, TEMPLATE_TOPIC};
+use proto::{Credentials, Topic};
 use serde_json::Value;
 use tracing::warn;
 
-use crate::{
-    engine::{Broker, State},
-    topics::{
-        commands::{QueueCounts, TopicConfig},
-        ops::admin::TopicSpec,
-    },
-};
+use crate::machine::{QueueCounts, State, TopicConfig};
+use crate::operations::{Broker, TopicSpec};
 
 const UPDATE_AND_CREATE_TOPIC: i32 = 17;
 const GET_ALL_TOPIC_CONFIG: i32 = 21;
@@ -43,7 +33,7 @@ struct Hold {
 
 fn holds(state: &State) -> BTreeMap<Topic, Hold> {
     let held = state.topics().filter_map(|topic| {
-        let record = state.options_of_topic(topic.name())?.migration.as_ref()?;
+        let record = state.catalog.options_of_topic(topic.name())?.migration.as_ref()?;
         (record.is_in_hold_stage() && record.hold_timeout_seconds > 0 && !record.hold_expired).then(
             || {
                 let (config, counts) = (topic.config().clone(), topic.queue_config().counts);
@@ -67,7 +57,7 @@ pub(super) async fn run(broker: Arc<Broker>) {
                 .entry(topic.clone())
                 .or_insert_with(|| (hold.record.clone(), Instant::now()));
             let timeout = Duration::from_secs(record.hold_timeout_seconds.into());
-            if since.elapsed() >= timeout && broker.leading().is_ok() {
+            if since.elapsed() >= timeout && broker.replica.leading().is_ok() {
                 releases.push(Box::pin(expire(Arc::clone(&broker), topic, hold)));
             }
         }
@@ -84,7 +74,7 @@ async fn expire(broker: Arc<Broker>, topic: Topic, hold: Hold) {
 
 async fn release(broker: &Broker, topic: &Topic, hold: Hold) -> Result<()> {
     // A deposed leader may have missed a renewal.
-    broker.catch_up(Instant::now() + QUORUM_TIMEOUT).await?;
+    broker.replica.catch_up(Instant::now() + QUORUM_TIMEOUT).await?;
     if broker.view().read(holds).get(topic) != Some(&hold) {
         return Ok(());
     }
@@ -119,7 +109,7 @@ async fn release(broker: &Broker, topic: &Topic, hold: Hold) -> Result<()> {
         version,
         placement,
     };
-    broker.put_queues(spec, Some(counts), options, Instant::now() + QUORUM_TIMEOUT).await?;
+    broker.catalog.put_queues(spec, Some(counts), options, Instant::now() + QUORUM_TIMEOUT).await?;
     warn!(%topic, "no moveTopic renewed its hold; reads are released, and a lagging consumer may get messages out of order");
     Ok(())
 }
@@ -151,7 +141,7 @@ async fn allow_reads(broker: &Broker, topic: &Topic, source: &MoveSource) -> Res
 }
 
 async fn master(broker: &Broker, name: &str) -> Option<String> {
-    let name_servers = &broker.settings.book.config.rocketmq.namesrv;
+    let name_servers = &broker.replica.settings.book.config.rocketmq.namesrv;
     for name_server in name_servers {
         if let Ok(mut connection) = Connection::open(name_server).await
             && let Ok(info) = connection.query::<ClusterInfo>(ClusterInfo::request()).await
@@ -164,7 +154,7 @@ async fn master(broker: &Broker, name: &str) -> Option<String> {
 }
 
 fn credentials(broker: &Broker) -> Result<Option<Credentials>> {
-    let user = &broker.settings.book.config.rocketmq.user;
+    let user = &broker.replica.settings.book.config.rocketmq.user;
     if user.is_empty() {
         return Ok(None);
     }

@@ -1,15 +1,11 @@
 //! RocketMQ's own brokers, as one of its NameServers lists them over time.
 
-use std::{
-    collections::BTreeSet,
-    time::{Duration, Instant},
-};
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
-use proto::remoting::{
-    Frame,
-    client::{Connection, Error},
-    routes::ClusterInfo,
-};
+use proto::remoting::Frame;
+use proto::remoting::client::{Connection, Error};
+use proto::remoting::routes::ClusterInfo;
 use serde::Deserialize;
 
 const GET_TOPICS_BY_CLUSTER: i32 = 224;

@@ -3,37 +3,25 @@
 //! The NameServer drops an address when the connection that last registered it closes, and a
 //! broker's topics with its last address. So followers register too, under their node ids.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use proto::{
-    clock::wall_now,
-    remoting::{
-        Frame,
-        client::{Connection, Error},
-        routes::{CLUSTER_SUFFIX, ClusterInfo},
-    },
-};
+use proto::clock::wall_now;
+use proto::remoting::Frame;
+use proto::remoting::client::{Connection, Error};
+use proto::remoting::routes::{CLUSTER_SUFFIX, ClusterInfo};
 use serde_json::{Value, json};
-use tokio::{
-    task::JoinSet,
-    time::{sleep, sleep_until, timeout},
-};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, sleep_until, timeout};
 use tracing::{error, info, warn};
 
-use super::{
-    holds,
-    old_brokers::{OldBrokers, Presence},
-    seen_brokers::Recorder,
-    topics::{Table, Topics},
-};
-use crate::{
-    engine::Broker,
-    node::config::{Config, EffectiveConfig},
-};
+use super::holds;
+use super::old_brokers::{OldBrokers, Presence};
+use super::topics::{Table, Topics};
+use crate::operations::Broker;
+use crate::operations::broker::Recorder;
+use crate::settings::{Config, EffectiveConfig};
 
 const REGISTER_BROKER: i32 = 103;
 const MASTER_ID: u64 = 0;
@@ -92,10 +80,10 @@ pub(crate) async fn check_broker_name(effective: &EffectiveConfig) -> Result<(),
 
 /// `client_addresses` has the advertised address of each listener.
 pub(crate) fn register(broker: &Arc<Broker>, client_addresses: &[String], tasks: &mut JoinSet<()>) {
-    let remoting = &broker.settings.book.config.remoting;
+    let remoting = &broker.replica.settings.book.config.remoting;
     let listener = remoting.listener_index(0);
     let own = client_addresses.get(listener).unwrap_or(&client_addresses[0]);
-    let name_servers = broker.settings.book.config.rocketmq.namesrv.clone();
+    let name_servers = broker.replica.settings.book.config.rocketmq.namesrv.clone();
     if !name_servers.is_empty() {
         tasks.spawn(holds::run(Arc::clone(broker)));
     }
@@ -171,7 +159,7 @@ impl Registrar {
             }
             let before = self.old.presence;
             self.old.observe(&info, Instant::now());
-            self.seen.record(&self.broker.settings.book, &self.old.names).await;
+            self.seen.record(&self.broker.replica.settings.book, &self.old.names).await;
             if self.old.presence != before {
                 self.due = Instant::now();
             }
@@ -189,7 +177,7 @@ impl Registrar {
     }
 
     fn poll_interval(&self, is_restarting: bool) -> Duration {
-        if is_restarting && self.broker.leading().is_ok() {
+        if is_restarting && self.broker.replica.leading().is_ok() {
             RESTART_POLL_INTERVAL
         } else {
             POLL_INTERVAL
@@ -197,7 +185,7 @@ impl Registrar {
     }
 
     fn config(&self) -> &Config {
-        &self.broker.settings.book.config
+        &self.broker.replica.settings.book.config
     }
 
     /// Registers if that is due, or if the NameServer has lost this node.
@@ -206,8 +194,8 @@ impl Registrar {
         connection: &mut Connection,
         info: &ClusterInfo,
     ) -> Result<(), Error> {
-        let (status, now) = (self.broker.group.status(), Instant::now());
-        let leads = self.broker.leading().is_ok();
+        let (status, now) = (self.broker.replica.group.status(), Instant::now());
+        let leads = self.broker.replica.leading().is_ok();
         if leads {
             self.led = Some(now);
         } else if self.led.is_some_and(|led| now < led + SUCCESSOR_TIMEOUT) {
@@ -223,7 +211,7 @@ impl Registrar {
             return Ok(());
         }
         // RocketMQ 4 ignores the term, so a deposed leader must fence itself.
-        if leads && self.broker.catch_up(now + QUORUM_TIMEOUT).await.is_err() {
+        if leads && self.broker.replica.catch_up(now + QUORUM_TIMEOUT).await.is_err() {
             return Ok(());
         }
         self.old.read_topics(connection, info).await?;

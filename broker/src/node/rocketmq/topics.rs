@@ -1,23 +1,18 @@
 //! The topics that this broker group registers with a RocketMQ NameServer.
 
-use std::{
-    collections::BTreeMap,
-    time::{Duration, Instant},
-};
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
-use proto::{
-    admin::{TopicMove, topic_move::Stage},
-    queues::is_internal,
-    remoting::{
-        self,
-        routes::{
-            CLUSTER_SUFFIX, ClusterInfo, INHERIT, READ, REPLY_SUFFIX, TEMPLATE_TOPIC, WRITE, perm,
-        },
-    },
+use proto::admin::TopicMove;
+use proto::admin::topic_move::Stage;
+use proto::queues::is_internal;
+use proto::remoting;
+use proto::remoting::routes::{
+    CLUSTER_SUFFIX, ClusterInfo, INHERIT, READ, REPLY_SUFFIX, TEMPLATE_TOPIC, WRITE, perm,
 };
 
 use super::old_brokers::{OldBrokers, Presence};
-use crate::engine::Broker;
+use crate::operations::Broker;
 
 /// A NameServer keeps a topic that a registration omits. So a deleted one is registered without
 /// queues for this long, which outlasts an election.
@@ -42,7 +37,7 @@ impl Topics {
         let mut withheld = Vec::new();
         broker.view().read(|state| {
             for topic in state.topics() {
-                let options = state.options_of_topic(topic.name());
+                let options = state.catalog.options_of_topic(topic.name());
                 if options.is_some_and(|options| options.static_queues.is_some()) {
                     continue;
                 }
@@ -87,7 +82,7 @@ fn routed(queues: Queues, stage: Option<Stage>, old: Presence) -> Option<Queues>
 /// The topics that clients look up although they are not stored.
 fn implicit_topics(broker: &Broker, old: &OldBrokers, info: &ClusterInfo) -> Table {
     let queues = |count, perm| Queues { read: count, write: count, perm };
-    let cluster = &broker.settings.book.config.cluster;
+    let cluster = &broker.replica.settings.book.config.cluster;
     let (registered_cluster, name) = (format!("{cluster}{CLUSTER_SUFFIX}"), broker.name().as_str());
     // At least two, since a NameServer refuses a first registration with exactly one topic.
     let mut table = Table::from([
@@ -98,7 +93,7 @@ fn implicit_topics(broker: &Broker, old: &OldBrokers, info: &ClusterInfo) -> Tab
 
     let mut groups: Vec<_> =
         broker.view().read(|state| state.groups().map(|(group, _)| group.clone()).collect());
-    for (_, client) in broker.classic.find(|_| true) {
+    for (_, client) in broker.clients.classic.find(|_| true) {
         groups.extend(client.consumers.iter().filter_map(|member| member.group.parse().ok()));
     }
     let retry_topics = groups.iter().map(|group| remoting::retry_topic(group).to_string());
@@ -106,7 +101,7 @@ fn implicit_topics(broker: &Broker, old: &OldBrokers, info: &ClusterInfo) -> Tab
 
     // As in our own routes, only the first broker group creates topics on use.
     let is_first = !info.brokers().any(|(of, other)| of == registered_cluster && other < name);
-    let created = broker.auto_create_queues();
+    let created = broker.catalog.auto_create_queues();
     if old.presence == Presence::Stopped && is_first && created > 0 {
         table.insert(TEMPLATE_TOPIC.to_owned(), queues(created, READ | WRITE | INHERIT));
     }

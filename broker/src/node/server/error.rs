@@ -1,15 +1,13 @@
 //! Errors that prevent a broker from starting, or stop it.
 
-use std::{
-    io,
-    path::{Path, PathBuf},
-    sync::Arc,
-};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use gateway::{SecurityError, listener, transport::TransportError};
 use proto::operator::SecretError;
 
-use crate::{engine::store, node::data_dir::DataDirError};
+use crate::{store, store::data_dir::DataDirError};
 
 /// The broker could not start, or had to stop.
 #[derive(Debug, thiserror::Error)]

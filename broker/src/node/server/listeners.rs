@@ -4,7 +4,7 @@ use raftmq_console::{Console, DEV_ADDRESS};
 use tokio::net::TcpListener;
 
 use super::error::ServerError;
-use crate::node::config::Config;
+use crate::settings::Config;
 
 pub(super) async fn bind(key: &'static str, address: &str) -> Result<TcpListener, ServerError> {
     let failed = |source| ServerError::Listen { key, address: address.to_owned(), source };

@@ -13,68 +13,59 @@ mod listeners;
 mod raft_config;
 mod rejoin;
 
-use std::{
-    path::Path,
-    sync::{Arc, Weak},
-    time::{Duration, Instant},
-};
+use std::path::Path;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
 
-use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::{FutureExt, future::BoxFuture};
+use gateway::directory::RemoteDirectoryConfig;
+use gateway::http_endpoints::{self, HttpEndpoints};
+use gateway::remoting::Remoting;
+use gateway::server::Services;
 use gateway::{
     AdminFanout, AdminSwitch, Gateway, LogLevel, Protected, RemoteDirectory, Security,
-    SecurityError,
-    directory::RemoteDirectoryConfig,
-    http_endpoints::{self, HttpEndpoints},
-    otlp,
-    remoting::Remoting,
-    server::Services,
+    SecurityError, otlp,
 };
-use proto::{
-    backup_rpc::backup_server::BackupServer, classic::operations_server::OperationsServer,
-    hop_rpc::replica_reads_server::ReplicaReadsServer, limits::GRPC_BYTES,
-    operator::OperatorSecret, session::sessions_server::SessionsServer, wire,
-};
+use proto::backup_rpc::backup_server::BackupServer;
+use proto::classic::operations_server::OperationsServer;
+use proto::hop_rpc::replica_reads_server::ReplicaReadsServer;
+use proto::limits::GRPC_BYTES;
+use proto::operator::OperatorSecret;
+use proto::session::sessions_server::SessionsServer;
+use proto::wire;
 use raft::{Group, Runtimes, Startup};
 use raftmq_console::Console;
-use tokio::{
-    net::TcpListener,
-    sync::{oneshot, watch},
-    task::{JoinHandle, JoinSet},
-    time::timeout,
-};
+use tokio::net::TcpListener;
+use tokio::sync::{oneshot, watch};
+use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::timeout;
 use tracing::{info, warn};
 
-use super::{
-    backup,
-    data_dir::{self, DataDir},
-    directory,
-    disk::{ReplicaDisk, Space},
-    endpoints::NodeEndpoints,
-    leadership,
-    metrics::{cleanup, label::NodeLabels, rates, registry::Metrics},
-    peer_security::SecuredPlatform,
-    registration::{Registration, Reporters},
-    rocketmq,
-    startup_endpoints::StartupEndpoints,
-};
-use crate::{
-    api::{
-        admin::{backup::BackupService, guard::Guard, local::LocalAdmin, replicas::ReplicaService},
-        grpc::{adapter::GrpcAdapter, sessions::SessionService, user_records::UserRecordService},
-    },
-    delivery::{
-        polls::{pull_waiters::PullWaiters, receive_waiters::ReceiveWaiters},
-        replica_reads,
-    },
-    engine::{
-        Broker, View, broker::Settings, commands::level, machine::Machine, signals::Signals, store,
-    },
-    history,
-    node::config::{Config, EffectiveConfig, Flush, RouteMode},
-    topics,
-    users::{ops::publish, task::UserSync},
-};
+use super::backup::{self, history, startup};
+use super::endpoints::NodeEndpoints;
+use super::peer_security::SecuredPlatform;
+use super::registration::{Registration, Reporters};
+use super::startup_endpoints::StartupEndpoints;
+use super::{balance, directory, leadership, rocketmq};
+use crate::api::admin::backup::BackupService;
+use crate::api::admin::guard::Guard;
+use crate::api::admin::local::LocalAdmin;
+use crate::api::admin::replicas::ReplicaService;
+use crate::api::grpc::adapter::GrpcAdapter;
+use crate::api::grpc::sessions::SessionService;
+use crate::api::grpc::user_records::UserRecordService;
+use crate::machine::Machine;
+use crate::machine::base::level;
+use crate::monitoring::label::NodeLabels;
+use crate::monitoring::{Metrics, rates};
+use crate::operations::broker::metrics_cleanup;
+use crate::operations::traffic::samples;
+use crate::operations::users::{UserSync, publish};
+use crate::operations::{Broker, catalog, pull};
+use crate::replica::{PullWaiters, ReceiveWaiters, ReplicaDisk, Settings, Signals, Space, View};
+use crate::settings::{Config, EffectiveConfig, Flush, RouteMode};
+use crate::store::data_dir::{self, DataDir};
+use crate::store::{self};
 use error::ServerError;
 use listeners::{Listeners, bind, bind_console, local_addr};
 use raft_config::{raft_config, warn_of_byte_order_mark};
@@ -208,7 +199,7 @@ impl Server {
         raft_config.startup = startup;
         let (system, secured) = (raft_config.platform, security.clone());
         raft_config.platform = Arc::new(SecuredPlatform { system, security: secured });
-        let uploader = backup::startup::prepare(&effective, &raft_config, &data_dir).await;
+        let uploader = startup::prepare(&effective, &raft_config, &data_dir).await;
         let uploader = uploader.map_err(|error| ServerError::backup(&config.data_dir, error))?;
 
         let waiting = Arc::new(ReceiveWaiters::new(config.limits.long_polls));
@@ -235,7 +226,7 @@ impl Server {
         publish::publish_users(&view, &security, &config);
         let settings = Settings::of(effective.clone(), advertised.clone());
         let broker = Broker::new(settings, group, view, waiting, metrics);
-        broker.metrics.add_capacity(&broker.capacity);
+        broker.replica.metrics.add_capacity(&broker.replica.capacity);
 
         let directory = Arc::new(RemoteDirectory::start_with_transport(
             transport.clone(),
@@ -251,9 +242,7 @@ impl Server {
             GrpcAdapter::new(Arc::clone(&broker)),
             Arc::clone(&directory),
         );
-        tasks.spawn(
-            replica_reads::task::run(Arc::clone(&broker), gateway.read_index_client()).boxed(),
-        );
+        tasks.spawn(pull::task::run(Arc::clone(&broker.pull), gateway.read_index_client()).boxed());
         let registration = Registration {
             broker: Arc::clone(&broker),
             cluster: config.cluster.clone(),
@@ -271,30 +260,30 @@ impl Server {
             tasks.spawn(uploader.start(&broker).boxed());
         }
         tasks.spawn(watch_disk(Arc::clone(&broker), &data_dir).boxed());
-        tasks.spawn(Arc::clone(&broker).follow_live_settings().boxed());
-        tasks.spawn(crate::traffic::samples::run(Arc::clone(&broker)).boxed());
-        tasks.spawn(cleanup::run(Arc::clone(&broker)).boxed());
+        tasks.spawn(Arc::clone(&broker.replica).follow_live_settings().boxed());
+        tasks.spawn(samples::run(Arc::clone(&broker.traffic)).boxed());
+        tasks.spawn(metrics_cleanup::run(Arc::clone(&broker)).boxed());
         tasks.spawn(sample_rates(Arc::clone(&broker)).boxed());
         tasks.spawn(flush_after_replay(Arc::clone(&broker), replayed_from).boxed());
         if let Some(authorizer) = security.authorizer().cloned() {
-            broker.authorizer.get_or_init(|| Arc::clone(&authorizer));
-            let (broker, directory) = (Arc::clone(&broker), Arc::clone(&directory));
+            broker.clients.authorizer.get_or_init(|| Arc::clone(&authorizer));
+            let (ops, directory) = (Arc::clone(&broker.users), Arc::clone(&directory));
             let cluster = config.cluster.clone();
             tasks.spawn(
-                UserSync { broker, authorizer, directory, cluster, initial_user }.run().boxed(),
+                UserSync { ops, authorizer, directory, cluster, initial_user }.run().boxed(),
             );
         }
         if effective.balances_leaders() {
             let (broker, directory) = (Arc::clone(&broker), Arc::clone(&directory));
-            tasks.spawn(super::balance::run(broker, directory, transport.clone()).boxed());
+            tasks.spawn(balance::run(broker, directory, transport.clone()).boxed());
         }
         let admin = || AdminFanout::with_transport(transport.clone(), Arc::clone(&directory));
-        let operator = history::task::Operator { admin: admin(), secret };
+        let operator = history::Operator { admin: admin(), secret };
+        tasks.spawn(history::run(Arc::clone(&broker), Arc::clone(&directory), operator).boxed());
         tasks.spawn(
-            history::task::run(Arc::clone(&broker), Arc::clone(&directory), operator).boxed(),
+            catalog::task::run(Arc::clone(&broker.catalog), Arc::clone(&directory), admin())
+                .boxed(),
         );
-        tasks
-            .spawn(topics::task::run(Arc::clone(&broker), Arc::clone(&directory), admin()).boxed());
         tasks.spawn(
             directory::publish_group(Arc::clone(&broker), config.cluster.clone(), directory)
                 .boxed(),
@@ -359,7 +348,7 @@ impl Server {
     /// Waits until the broker fails. After [`ServerError::StateDamaged`] a restart can recover.
     pub async fn failed(&mut self) -> ServerError {
         let error = tokio::select! {
-            error = self.broker.group.failed() => ServerError::Failed(error),
+            error = self.broker.replica.group.failed() => ServerError::Failed(error),
             // The sender lives in the store, which outlives this call.
             _ = self.damaged.wait_for(|damaged| *damaged) => {
                 ServerError::StateDamaged { path: self.data_dir.state() }
@@ -392,7 +381,7 @@ impl Server {
         info!("stopping");
         endpoints.stop();
         reporters.flush(&broker).await;
-        broker.record_traffic().await;
+        broker.traffic.record_traffic().await;
         backup::task::flush(&broker).await;
         let transferred = transfer_leadership(&broker).await;
         drop(reporters);
@@ -400,7 +389,7 @@ impl Server {
         if transferred || !broker.role().borrow().is_leader() {
             tokio::time::sleep(self.forward_for).await;
         }
-        broker.end_waits();
+        broker.replica.end_waits();
         gateway.close();
         // The server may already have ended.
         let _ = self.stop_serving.send(());
@@ -408,7 +397,7 @@ impl Server {
             info!(waited = ?self.finish_within, "closing connections with calls in progress");
             serving.abort();
         }
-        if timeout(LOG_CLOSE_TIMEOUT, broker.group.shutdown()).await.is_err() {
+        if timeout(LOG_CLOSE_TIMEOUT, broker.replica.group.shutdown()).await.is_err() {
             warn!(waited = ?LOG_CLOSE_TIMEOUT, "the log did not close in time; the next start checks it");
         }
         leadership.abort();
@@ -435,10 +424,10 @@ async fn closed(store: &Weak<store::Rocks>) {
 
 /// Transfers leadership. Returns true if another node is the leader now.
 async fn transfer_leadership(broker: &Broker) -> bool {
-    if !broker.role().borrow().is_leader() || broker.group.status().members.len() < 2 {
+    if !broker.role().borrow().is_leader() || broker.replica.group.status().members.len() < 2 {
         return false;
     }
-    match timeout(TRANSFER_TIMEOUT, broker.group.transfer_leader(None)).await {
+    match timeout(TRANSFER_TIMEOUT, broker.replica.group.transfer_leader(None)).await {
         Ok(Ok(leader)) => {
             info!(%leader, "leadership transferred");
             true
@@ -509,8 +498,8 @@ fn operator_secret(path: &Path) -> Result<Option<OperatorSecret>, ServerError> {
 /// Flushes the state after the replay at startup, which another crash would otherwise have to
 /// repeat.
 async fn flush_after_replay(broker: Arc<Broker>, from: u64) {
-    let Some(end) = broker.group.status().last.filter(|end| end.0 > from) else { return };
-    while broker.group.status().applied < Some(end) {
+    let Some(end) = broker.replica.group.status().last.filter(|end| end.0 > from) else { return };
+    while broker.replica.group.status().applied < Some(end) {
         tokio::time::sleep(REPLAY_POLL_INTERVAL).await;
     }
     if let Err(error) = broker.view().flush_soon() {
@@ -522,11 +511,11 @@ async fn sample_rates(broker: Arc<Broker>) {
     let mut ticks = tokio::time::interval(rates::TICK);
     loop {
         ticks.tick().await;
-        broker.metrics.rates().sample();
-        broker.metrics.latency.sample();
-        if broker.leading().is_err() {
+        broker.replica.metrics.rates().sample();
+        broker.replica.metrics.latency.sample();
+        if broker.replica.leading().is_err() {
             // Recorded in a later term, they would count for the wrong hour.
-            broker.rates().take_unrecorded();
+            broker.replica.metrics.rates().take_unrecorded();
         }
     }
 }
@@ -534,12 +523,12 @@ async fn sample_rates(broker: Arc<Broker>) {
 /// The log and the state may be on separate file systems.
 fn watch_disk(broker: Arc<Broker>, data_dir: &DataDir) -> impl Future<Output = ()> + use<> {
     let paths = vec![data_dir.log(), data_dir.state()];
-    broker.group.set_snapshot_reserve(SNAPSHOT_RESERVE);
+    broker.replica.group.set_snapshot_reserve(SNAPSHOT_RESERVE);
     async move {
         let replicas = |own: Space| {
-            broker.group.set_disk(raft::DiskSpace { total: own.total, free: own.free });
-            broker.group.set_fit_to_lead(!broker.disk().is_full_at(own));
-            let reported = broker.group.disks().into_iter();
+            broker.replica.group.set_disk(raft::DiskSpace { total: own.total, free: own.free });
+            broker.replica.group.set_fit_to_lead(!broker.replica.disk().is_full_at(own));
+            let reported = broker.replica.group.disks().into_iter();
             reported
                 .map(|(member, space)| ReplicaDisk {
                     node: member.node_id,
@@ -548,7 +537,7 @@ fn watch_disk(broker: Arc<Broker>, data_dir: &DataDir) -> impl Future<Output = (
                 })
                 .collect()
         };
-        broker.disk.watch(paths, replicas).await;
+        broker.replica.disk.watch(paths, replicas).await;
     }
 }
 
@@ -622,7 +611,7 @@ fn report_start(
     replayed_from: u64,
     started: Instant,
 ) {
-    let status = broker.group.status();
+    let status = broker.replica.group.status();
     let last = status.last.map_or(0, |index| index.0);
     info!(
         broker = %broker.name(),

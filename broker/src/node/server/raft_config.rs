@@ -1,20 +1,15 @@
 //! Builds the configuration of the Raft replica from the broker's settings.
 
-use std::{
-    collections::BTreeMap,
-    path::{Path, PathBuf},
-};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 use raft::{NodeId, Secret};
 
 use super::error::ServerError;
-use crate::{
-    engine::commands::level,
-    node::{
-        config::{Config, Flush},
-        data_dir::DataDir,
-    },
-};
+use crate::machine::base::level;
+use crate::replica::classic_settings;
+use crate::settings::{Config, Flush};
+use crate::store::data_dir::DataDir;
 
 pub(super) fn raft_config(
     config: &Config,
@@ -41,7 +36,7 @@ pub(super) fn raft_config(
     };
     raft.secret = secret(&config.raft_secret_file)?;
     raft.segment_size = config.log.segment_size.0;
-    raft.limits.command_bytes = crate::settings::ops::classic::command_bytes(config);
+    raft.limits.command_bytes = classic_settings::command_bytes(config);
     raft.snapshot_rate = config.raft.snapshot_rate.0;
     raft.scrub_rate = config.raft.scrub_rate.0;
     raft.scrub_interval = config.raft.scrub_interval;

@@ -4,16 +4,15 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use futures::future::join_all;
-use proto::{
-    limits::GRPC_BYTES,
-    registry::{GroupRoute, SnapshotRequest, registry_client::RegistryClient},
-};
+use proto::limits::GRPC_BYTES;
+use proto::registry::registry_client::RegistryClient;
+use proto::registry::{GroupRoute, SnapshotRequest};
 use raft::NodeId;
 use tokio::time::timeout;
 use tonic::transport::Endpoint;
 use tracing::warn;
 
-use crate::node::config::Config;
+use crate::settings::Config;
 
 const NAME_SERVER_TIMEOUT: Duration = Duration::from_secs(3);
 

@@ -1,4 +1,0 @@
-//! The replicated queue locks.
-
-mod apply;
-pub(crate) mod locks;

@@ -1,6 +1,0 @@
-//! The replicated consumer groups.
-
-mod delete;
-pub(crate) mod groups;
-mod put;
-mod view;

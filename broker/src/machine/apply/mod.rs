@@ -1,0 +1,23 @@
+//! The table of commands, the apply loop and the digest.
+
+pub(crate) mod adapter;
+#[cfg(test)]
+mod classic_test;
+#[cfg(test)]
+mod codec_test;
+#[cfg(test)]
+mod deferred_test;
+mod digest;
+pub(crate) mod entries;
+#[cfg(test)]
+mod fifo_test;
+#[cfg(test)]
+mod keys_test;
+#[cfg(test)]
+mod limits_test;
+mod lite;
+pub(crate) mod mark;
+mod raise_level;
+#[cfg(test)]
+pub(crate) mod script;
+pub(crate) mod table;

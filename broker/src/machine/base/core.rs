@@ -1,0 +1,98 @@
+//! The part of the state that every command uses.
+
+use std::sync::Arc;
+
+use commitlog::position::{LogIndex, LogOffset};
+use proto::Timestamp;
+
+use super::{limits::Limits, outcome::Effect};
+use crate::store::{Batch, Kv};
+
+/// Thresholds at which the store is flushed. They bound the replay after a crash, which must take
+/// well under 0.6 s even if the last flush did not complete.
+mod flush_after {
+    /// Messages appended, delivered or acknowledged.
+    pub(crate) const WORK: usize = 65_536;
+    /// Bytes of commands that a replay has to read.
+    pub(crate) const LOG_BYTES: usize = 64 << 20;
+    /// Bytes written to the store, which stay in memory until the flush.
+    pub(crate) const STORE_BYTES: usize = 12 << 20;
+    /// The limit on unflushed store bytes while the disk has no space for a flush. Including the
+    /// store's per-record overhead, it stays below the size at which the store flushes on its own.
+    pub(crate) const MAX_STORE_BYTES: usize = 2 * STORE_BYTES;
+}
+
+/// The store, log time, and the changes that the store does not have yet.
+#[derive(Debug)]
+pub(crate) struct Core {
+    pub(crate) kv: Arc<dyn Kv>,
+    pub(crate) limits: Limits,
+    /// Log time.
+    pub(crate) stamp: Timestamp,
+    /// The feature level.
+    pub(crate) level: u32,
+    pub(crate) batch: Batch,
+    /// Messages appended, delivered or acknowledged since the last write.
+    pub(crate) work: usize,
+    /// Some change must be in the store when `apply` returns.
+    pub(crate) write_now: bool,
+    /// The log time of the last write.
+    pub(crate) since: Timestamp,
+    /// The effects of the current call of `apply`.
+    pub(crate) effects: Vec<Effect>,
+    /// The id of the command that is being applied.
+    pub(crate) command: u64,
+    pub(crate) unflushed: Unflushed,
+}
+
+impl Core {
+    pub(crate) fn new(kv: Arc<dyn Kv>, limits: Limits, stamp: Timestamp, level: u32) -> Self {
+        let (batch, work, write_now, since, effects, command, unflushed) = Default::default();
+        Self {
+            kv,
+            limits,
+            stamp,
+            level,
+            batch,
+            work,
+            write_now,
+            since,
+            effects,
+            command,
+            unflushed,
+        }
+    }
+}
+
+/// The amount written since the last flush.
+#[derive(Debug, Default, Clone, Copy)]
+pub(crate) struct Unflushed {
+    pub(crate) work: usize,
+    pub(crate) log_bytes: usize,
+    pub(crate) store_bytes: usize,
+}
+
+impl Unflushed {
+    pub(crate) fn needs_flush(self) -> bool {
+        self.work >= flush_after::WORK
+            || self.log_bytes >= flush_after::LOG_BYTES
+            || self.store_bytes >= flush_after::STORE_BYTES
+    }
+
+    pub(crate) fn exceeds_limit(self) -> bool {
+        self.store_bytes >= flush_after::MAX_STORE_BYTES
+    }
+}
+
+/// The log index, time and id of the command that is being applied.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ApplyContext {
+    /// The entry that contains the command.
+    pub(crate) index: LogIndex,
+    /// Log time.
+    pub(crate) stamp: Timestamp,
+    /// Unique to the command, and the id of the deliveries that it makes.
+    pub(crate) delivery: u64,
+    /// Where its bytes end in the log. Its messages come last.
+    pub(crate) end: LogOffset,
+}

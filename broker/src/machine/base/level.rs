@@ -1,0 +1,107 @@
+//! Feature levels: the commands that may be proposed while replicas of two releases share a group.
+//!
+//! A replica stops at a command that it does not know, because skipping it would make its state
+//! diverge. So each command has a *feature level*, and the group's level is part of the replicated
+//! state. The leader raises it with [`RaiseLevel`] once every member reports support, and proposes
+//! no command of a higher level before. The level never falls: a release that does not support it
+//! refuses to start.
+//!
+//! The first new command after a release raises [`LEVEL`] by one.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use bytes::{BufMut, BytesMut};
+
+use super::codec::{DecodeError, Encoding, Input};
+
+/// The highest feature level that this release supports. `docs/protocol/commands.md` lists the
+/// commands of each level.
+pub const LEVEL: u32 = 7;
+
+/// From this level on, messages share in-flight records, and each consumer group has its own budget.
+pub(crate) const SHARED_RECORDS: u32 = 2;
+
+/// From this level on, classic clients are served.
+pub(crate) const CLASSIC: u32 = 4;
+
+/// From this level on, a classic message may need a command of over 8 MiB, and a retry records its
+/// delay level.
+pub(crate) const CLASSIC_SETTINGS: u32 = 6;
+
+/// From this level on, consume queue entries have the checksum of their message.
+pub(crate) const MESSAGE_CHECKSUMS: u32 = 6;
+
+/// From this level on, a summary of the key index is written in steps, so the store may hold a part.
+pub(crate) const PARTIAL_SUMMARIES: u32 = 6;
+
+/// From this level on, only `ConfirmDeliveries` renews a delivery for the first time.
+pub(crate) const CONFIRMED_DELIVERIES: u32 = 7;
+
+/// From this level on, classic retries move to the consumers of gRPC.
+pub(crate) const MOVED_RETRIES: u32 = 7;
+
+/// From this level on, an append indexes any number of keys.
+pub(crate) const MANY_KEYS: u32 = 7;
+
+/// From this level on, every replica reads both forms of a recall handle.
+pub(crate) const COMMON_RECALL_HANDLES: u32 = 7;
+
+/// From this level on, every leader knows the request modes of consumer groups.
+pub(crate) const REQUEST_MODES: u32 = 7;
+
+/// From this level on, a restored broker group reuses no id.
+pub(crate) const HISTORIES: u32 = 7;
+
+/// Raises the group's feature level, unless it is already that high. Returns `Done`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RaiseLevel {
+    pub level: u32,
+}
+
+impl Encoding for RaiseLevel {
+    fn encode(&self, out: &mut BytesMut) {
+        out.put_u32(self.level);
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        let (found, supported) = (input.u32()?, supported_level());
+        match found <= supported {
+            true => Ok(Self { level: found }),
+            false => Err(DecodeError::NewerLevel { found, supported }),
+        }
+    }
+}
+
+/// The supported level. Global because it is a property of the build; tests override it to simulate
+/// another release.
+static SUPPORTED_LEVEL: AtomicU32 = AtomicU32::new(LEVEL);
+
+/// The highest feature level that this process supports.
+pub fn supported_level() -> u32 {
+    SUPPORTED_LEVEL.load(Ordering::Relaxed)
+}
+
+/// Makes this process behave like a release that supports `level`. For tests; call it before
+/// anything starts.
+pub fn override_supported_level(level: u32) {
+    SUPPORTED_LEVEL.store(level, Ordering::Relaxed);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::machine::apply::table::Command;
+
+    #[test]
+    fn a_level_that_this_release_does_not_understand_stops_it() {
+        let level = LEVEL + 1;
+        let bytes = Command::RaiseLevel(RaiseLevel { level }).encode().remove(0);
+        let error = Command::decode(bytes).unwrap_err();
+        assert_eq!(error, DecodeError::NewerLevel { found: level, supported: LEVEL });
+        let text = error.to_string();
+        assert!(
+            text.contains(&format!("level {level}")) && text.contains(&format!("up to {LEVEL}")),
+            "{text}"
+        );
+    }
+}

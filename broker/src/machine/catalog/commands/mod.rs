@@ -1,0 +1,9 @@
+//! The commands that change the catalog.
+
+pub(crate) mod attributes;
+pub(crate) mod groups;
+pub(crate) mod options;
+pub(crate) mod quotas;
+pub(crate) mod retention;
+pub(crate) mod settings;
+pub(crate) mod topics;

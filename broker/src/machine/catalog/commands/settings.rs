@@ -1,0 +1,177 @@
+//! Commands for versioned settings that several broker groups share.
+
+use bytes::{BufMut, BytesMut};
+
+use super::groups::{PutGroup, SwitchGroup};
+use super::quotas::{PutQuota, QuotaTarget};
+use super::retention::PutRetention;
+use crate::machine::base::codec::text;
+use crate::machine::base::{DecodeError, Encoding, Input};
+
+/// Changes a versioned setting. Returns `Outcome::Done`.
+///
+/// The admin client sends the same value and version to every broker group. The higher version
+/// wins, so a delayed call cannot undo a newer one. Repeating a call changes nothing.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PutSetting {
+    pub version: u64,
+    pub setting: Setting,
+}
+
+/// Changes a broker setting at run time, on all replicas. Returns `Outcome::Done`.
+///
+/// Keys and values are opaque to the state: each replica overlays them on its own configuration.
+/// Versions work as for [`PutSetting`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PutLiveSetting {
+    pub version: u64,
+    /// As in the configuration file. At most [`PutLiveSetting::MAX_BYTES`], like the value.
+    pub key: String,
+    /// `None` removes the override, so each node uses its own configuration.
+    pub value: Option<String>,
+}
+
+impl PutLiveSetting {
+    /// Maximum size of a key or a value.
+    pub const MAX_BYTES: usize = 1024;
+}
+
+/// A versioned setting with its value.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Setting {
+    Group(PutGroup),
+    Switch(SwitchGroup),
+    Quota(PutQuota),
+    Retention(PutRetention),
+}
+
+impl Setting {
+    /// The key under which the setting's version is stored.
+    #[must_use]
+    pub fn of(&self) -> SettingKey {
+        match self {
+            Self::Group(c) => SettingKey { kind: SettingKind::Group, name: c.group.to_string() },
+            Self::Switch(c) => SettingKey { kind: SettingKind::Switch, name: c.group.to_string() },
+            Self::Quota(c) => SettingKey::quota(&c.of),
+            Self::Retention(c) => {
+                SettingKey { kind: SettingKind::Retention, name: c.topic.to_string() }
+            }
+        }
+    }
+}
+
+/// Identifies a versioned setting.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct SettingKey {
+    pub kind: SettingKind,
+    /// The name of the topic, consumer group or client.
+    pub name: String,
+}
+
+impl SettingKey {
+    /// The quota of a topic, a consumer group or a client.
+    #[must_use]
+    pub fn quota(of: &QuotaTarget) -> Self {
+        match of {
+            QuotaTarget::Topic(topic) => {
+                Self { kind: SettingKind::TopicQuota, name: topic.to_string() }
+            }
+            QuotaTarget::Group(group) => {
+                Self { kind: SettingKind::GroupQuota, name: group.to_string() }
+            }
+            QuotaTarget::Client(client) => {
+                Self { kind: SettingKind::ClientQuota, name: client.to_string() }
+            }
+        }
+    }
+}
+
+/// Kinds of settings that have a version. The numbers are persisted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum SettingKind {
+    Group = 0,
+    Switch = 1,
+    TopicQuota = 2,
+    GroupQuota = 3,
+    ClientQuota = 4,
+    Retention = 5,
+}
+
+impl SettingKind {
+    /// Every kind, by number.
+    pub const ALL: [Self; 6] = [
+        Self::Group,
+        Self::Switch,
+        Self::TopicQuota,
+        Self::GroupQuota,
+        Self::ClientQuota,
+        Self::Retention,
+    ];
+
+    /// The kind with this number.
+    #[must_use]
+    pub fn from_number(number: u8) -> Option<Self> {
+        Self::ALL.get(usize::from(number)).copied()
+    }
+}
+
+/// First byte of a [`Setting`]: the tag that it has as a command of its own. Persisted.
+mod setting {
+    pub(crate) const GROUP: u8 = 2;
+    pub(crate) const SWITCH: u8 = 62;
+    pub(crate) const QUOTA: u8 = 63;
+    pub(crate) const RETENTION: u8 = 64;
+}
+
+impl Encoding for PutSetting {
+    fn encode(&self, out: &mut BytesMut) {
+        out.put_u64(self.version);
+        match &self.setting {
+            Setting::Group(command) => {
+                out.put_u8(setting::GROUP);
+                command.encode(out);
+            }
+            Setting::Switch(command) => {
+                out.put_u8(setting::SWITCH);
+                command.encode(out);
+            }
+            Setting::Quota(command) => {
+                out.put_u8(setting::QUOTA);
+                command.encode(out);
+            }
+            Setting::Retention(command) => {
+                out.put_u8(setting::RETENTION);
+                command.encode(out);
+            }
+        }
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        let version = input.u64()?;
+        let setting = match input.u8()? {
+            setting::GROUP => Setting::Group(PutGroup::decode(input)?),
+            setting::SWITCH => Setting::Switch(SwitchGroup::decode(input)?),
+            setting::QUOTA => Setting::Quota(PutQuota::decode(input)?),
+            setting::RETENTION => Setting::Retention(PutRetention::decode(input)?),
+            value => return Err(DecodeError::UnknownValue { field: "setting", value }),
+        };
+        Ok(Self { version, setting })
+    }
+}
+
+impl Encoding for PutLiveSetting {
+    fn encode(&self, out: &mut BytesMut) {
+        out.put_u64(self.version);
+        text(out, &self.key);
+        out.put_u8(self.value.is_some().into());
+        if let Some(value) = &self.value {
+            text(out, value);
+        }
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        let (version, key) = (input.u64()?, input.text("key")?);
+        let value = input.flag("value")?.then(|| input.text("value")).transpose()?;
+        Ok(Self { version, key, value })
+    }
+}

@@ -1,0 +1,79 @@
+//! The catalog: topics, consumer groups, and their settings. A change of a topic's queues alters
+//! routes and never removes a message: only retention and the deletion of the topic do.
+
+mod attributes;
+mod changes;
+pub(crate) mod commands;
+pub(crate) mod groups;
+pub(crate) mod keys;
+mod lite_queues;
+pub(crate) mod lite_registry;
+mod live_settings;
+mod option_table;
+mod options;
+#[cfg(test)]
+mod options_test;
+mod put_group;
+mod put_queues;
+mod put_topic;
+#[cfg(test)]
+mod queues_test;
+mod quotas;
+mod settings;
+pub(crate) mod topics;
+
+pub(crate) use commands::attributes::Attributes;
+pub(crate) use commands::groups::{DeleteGroup, GroupConfig, PutGroup, SwitchGroup};
+pub(crate) use commands::options::{PutGroupOptions, PutTopicOptions};
+pub(crate) use commands::quotas::{PutQuota, Quota, QuotaTarget};
+pub(crate) use commands::retention::PutRetention;
+pub(crate) use commands::settings::{PutLiveSetting, PutSetting, SettingKind};
+pub(crate) use commands::topics::{
+    AddSubscriptions, CloseQueues, DeleteTopic, PutQueues, PutTopic, RemoveDrainedTopic,
+    RetireTopic, Subscribe, TopicConfig,
+};
+pub(crate) use topics::{TopicState, Topics};
+
+use crate::machine::base::Frontier;
+use crate::machine::base::keys::next_ids;
+use crate::store::{self, Kv};
+use changes::ChangedTopics;
+use groups::ConsumerGroups;
+use lite_registry::Registry;
+use live_settings::LiveSettings;
+use option_table::{GroupTable, TopicTable};
+use quotas::Quotas;
+use settings::SettingVersions;
+
+#[derive(Debug)]
+pub(crate) struct Catalog {
+    pub(crate) topics: Topics,
+    /// Grows with every change of a topic.
+    pub(crate) topics_version: u64,
+    changed_topics: ChangedTopics,
+    pub(crate) groups: ConsumerGroups,
+    pub(crate) topic_options: TopicTable,
+    pub(crate) group_options: GroupTable,
+    pub(crate) lite: Registry,
+    pub(crate) quotas: Quotas,
+    pub(crate) settings: SettingVersions,
+    pub(crate) live_settings: LiveSettings,
+}
+
+impl Catalog {
+    pub(crate) fn load(kv: &dyn Kv, frontier: &Frontier) -> Result<Self, store::Error> {
+        let next = next_ids::load(kv)?;
+        Ok(Self {
+            topics: Topics::load(kv, next.topic)?,
+            topics_version: frontier.topics_version,
+            changed_topics: ChangedTopics::default(),
+            groups: ConsumerGroups::load(kv, next.group)?,
+            topic_options: TopicTable::load(kv)?,
+            group_options: GroupTable::load(kv)?,
+            lite: Registry::load(kv)?,
+            quotas: Quotas::load(kv)?,
+            settings: SettingVersions::load(kv)?,
+            live_settings: LiveSettings::load(kv)?,
+        })
+    }
+}

@@ -1,0 +1,42 @@
+//! Sets and reads options.
+
+use proto::admin::{GroupOptions, TopicOptions};
+use proto::{ConsumerGroup, Topic};
+
+use super::{Catalog, commands::options::PutTopicOptions};
+use crate::machine::base::{Core, Outcome, Rejection};
+use crate::store::ConsumerGroupId;
+
+impl Catalog {
+    pub(crate) fn put_topic_options(
+        &mut self,
+        core: &mut Core,
+        c: PutTopicOptions,
+    ) -> Result<Outcome, Rejection> {
+        let topic = c.queues.topic.clone();
+        let outcome = self.put_queues(core, c.queues)?;
+        let id = self.topics.id(&topic).ok_or(Rejection::TopicNotFound)?;
+        self.topic_options.put(&mut core.batch, id.0, &c.options);
+        Ok(outcome)
+    }
+
+    /// Lists a group again that was deleted without its offsets.
+    pub(super) fn undelete_group(&mut self, core: &mut Core, id: ConsumerGroupId) {
+        if self.group_options.get(id.0).is_some_and(|options| options.deleted) {
+            self.group_options.remove(&mut core.batch, id.0);
+        }
+    }
+
+    /// Whether only the offsets of a consumer group are left.
+    pub(crate) fn is_deleted_group(&self, group: &ConsumerGroup) -> bool {
+        self.options_of_group(group).is_some_and(|options| options.deleted)
+    }
+
+    pub(crate) fn options_of_topic(&self, topic: &Topic) -> Option<&TopicOptions> {
+        self.topic_options.get(self.topics.id(topic)?.0)
+    }
+
+    pub(crate) fn options_of_group(&self, group: &ConsumerGroup) -> Option<&GroupOptions> {
+        self.group_options.get(self.groups.id(group)?.0)
+    }
+}

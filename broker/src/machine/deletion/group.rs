@@ -1,0 +1,115 @@
+//! Applies `DeleteGroup` and `SwitchGroup`.
+
+use prost::Message as _;
+use proto::{ConsumerGroup, admin::GroupOptions};
+
+use crate::machine::base::keys::purge;
+use crate::machine::base::{Effect, Outcome, Rejection};
+use crate::machine::catalog::{
+    DeleteGroup, GroupConfig, PutGroup, PutGroupOptions, QuotaTarget, SettingKind, SwitchGroup,
+};
+use crate::machine::state::State;
+use crate::store::ConsumerGroupId;
+
+impl State {
+    pub(crate) fn delete_group(&mut self, c: DeleteGroup) -> Outcome {
+        let Some(id) = self.catalog.groups.id(&c.group) else {
+            return Outcome::Rejected(Rejection::GroupNotFound);
+        };
+        let topics: Vec<_> = self.subscriptions.of_group(id).map(|(topic, _)| topic).collect();
+        for topic in topics {
+            self.subscriptions.end(id, topic);
+        }
+        self.catalog.remove_quota(&mut self.core, &QuotaTarget::Group(c.group.clone()));
+        for kind in [SettingKind::Group, SettingKind::Switch] {
+            self.catalog.remove_setting_version(&mut self.core, kind, c.group.to_string());
+        }
+        self.catalog.lite.remove_group(id);
+        self.catalog.group_options.remove(&mut self.core.batch, id.0);
+        self.catalog.groups.remove(id);
+        purge::group(&mut self.core.batch, id);
+        self.core.effects.push(Effect::GroupChanged { group: c.group });
+        Outcome::Done
+    }
+
+    pub(crate) fn put_group_options(&mut self, c: PutGroupOptions) -> Result<Outcome, Rejection> {
+        let PutGroupOptions { group, options: bytes } = c;
+        let options = GroupOptions::decode(&bytes[..]).unwrap_or_default();
+        let current = self.catalog.options_of_group(&group).map_or(0, |known| known.version);
+        if options.version < current {
+            return Err(Rejection::StaleVersion { current });
+        }
+        let id = match (options.deleted, self.catalog.groups.id(&group)) {
+            (false, _) => self.catalog.ensure_group(&mut self.core, &group)?,
+            (true, None) => return Ok(Outcome::Done),
+            // As in RocketMQ, the offsets of a lite consumer group are always deleted with it.
+            (true, Some(_)) if self.catalog.bound_topic(&group).is_some() => {
+                return Ok(self.delete_group(DeleteGroup { group }));
+            }
+            (true, Some(id)) => {
+                self.reset_group_settings(id, group);
+                id
+            }
+        };
+        self.catalog.group_options.put(&mut self.core.batch, id.0, &bytes);
+        Ok(Outcome::Done)
+    }
+
+    fn reset_group_settings(&mut self, id: ConsumerGroupId, group: ConsumerGroup) {
+        for kind in [SettingKind::Group, SettingKind::Switch] {
+            self.catalog.remove_setting_version(&mut self.core, kind, group.to_string());
+        }
+        self.catalog.remove_group_attributes(&mut self.core, id);
+        self.catalog
+            .switch_group(&mut self.core, SwitchGroup { group: group.clone(), enabled: true });
+        self.catalog.put_group(&mut self.core, PutGroup { group, config: GroupConfig::default() });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::machine::apply::script::{Script, ack, group, handle, pick, pop};
+    use crate::machine::apply::table::Command;
+    use crate::machine::base::AckOutcome;
+
+    #[test]
+    fn a_group_goes_with_its_progress_and_begins_anew() {
+        let mut script = Script::with_messages(3);
+        let old: Vec<_> = script.pops_range(0..3).iter().map(handle).collect();
+        script.acks(&old[..2]);
+        let delete = || Command::DeleteGroup(DeleteGroup { group: group() });
+        assert_eq!(script.execute(delete()), Outcome::Done);
+        assert_eq!(script.effects, [Effect::GroupChanged { group: group() }]);
+        assert_eq!(script.state.group(&group()), None);
+        assert_eq!(script.state.earliest_due(), None);
+        let rejected = Outcome::Rejected(Rejection::GroupNotFound);
+        assert_eq!(script.execute(delete()), rejected);
+        let mut script = script.restarted();
+        assert_eq!(script.execute(ack(&old)), rejected);
+
+        let new: Vec<_> = script.pops_range(0..2).iter().map(handle).collect();
+        assert_eq!(script.acks(&old), [AckOutcome::InvalidHandle; 3]);
+        assert_eq!(script.acks(&new), [AckOutcome::Acked; 2]);
+        let mut script = script.restarted();
+        assert_eq!(script.acks(&old), [AckOutcome::InvalidHandle; 3]);
+        assert_eq!(script.progress(), (2, 2, 0));
+    }
+
+    #[test]
+    fn a_group_that_is_switched_off_is_handed_nothing() {
+        let mut script = Script::with_messages(3);
+        let held = script.pops_range(0..1);
+        let switch = |enabled| Command::SwitchGroup(SwitchGroup { group: group(), enabled });
+        assert_eq!(script.execute(switch(false)), Outcome::Done);
+        assert_eq!(script.effects.len(), 1);
+        assert_eq!(script.execute(switch(false)), Outcome::Done);
+        assert!(script.effects.is_empty());
+        let mut script = script.restarted();
+        let outcome = script.execute(Command::Pop(pop("worker", vec![pick(0, 1..3, &[1, 2])])));
+        assert_eq!(outcome, Outcome::Rejected(Rejection::GroupDisabled));
+        assert_eq!(script.acks(&[handle(&held[0])]), [AckOutcome::Acked]);
+        assert_eq!(script.execute(switch(true)), Outcome::Done);
+        assert_eq!(script.pops_range(1..3).len(), 2);
+    }
+}

@@ -1,0 +1,7 @@
+//! Commands that delete a topic, a queue or a consumer group from all features.
+
+mod close_queues;
+mod group;
+pub(crate) mod remove;
+mod retire;
+mod topic;

@@ -1,0 +1,79 @@
+//! Applies `RemoveDrainedTopic`: removes a topic from this broker group once it has no pending
+//! data.
+
+use proto::{ConsumerGroup, QueueId, Topic, queues::is_internal};
+
+use crate::machine::base::{Outcome, Rejection};
+use crate::machine::catalog::{DeleteTopic, RemoveDrainedTopic};
+use crate::machine::state::State;
+use crate::store::{ConsumerGroupId, TopicId};
+
+/// The pending data that removing a topic would lose.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Undrained {
+    /// Number of writable queues. Those of an internal topic do not count.
+    pub(crate) writable: u32,
+    /// Unconsumed messages by consumer group. If the topic has no group, all its messages count,
+    /// under `None`.
+    pub(crate) unconsumed: Vec<(Option<ConsumerGroup>, u64)>,
+    pub(crate) delayed: u64,
+    pub(crate) half: u64,
+}
+
+impl State {
+    pub(crate) fn remove_drained_topic(
+        &mut self,
+        c: RemoveDrainedTopic,
+    ) -> Result<Outcome, Rejection> {
+        let left = self.undrained_of(&c.topic).ok_or(Rejection::TopicNotFound)?;
+        if left.writable > 0 {
+            return Err(Rejection::TopicOpen);
+        }
+        if left != Undrained::default() {
+            let messages = left.unconsumed.iter().map(|(_, count)| *count).max().unwrap_or(0);
+            let Undrained { delayed, half, .. } = left;
+            return Err(Rejection::TopicNotDrained { messages, delayed, half });
+        }
+        Ok(self.delete_topic(DeleteTopic { topic: c.topic }))
+    }
+
+    /// Whether this broker group had topics and has none left, as after its retirement.
+    pub(crate) fn has_lost_all_topics(&self) -> bool {
+        self.catalog.topics.len() == 0 && self.catalog.topics.next_id() > TopicId(0)
+    }
+
+    /// `None` if there is no such topic.
+    pub(crate) fn undrained_of(&self, name: &Topic) -> Option<Undrained> {
+        let (id, topic) = self.catalog.topics.find(name)?;
+        let mut groups: Vec<_> = self.subscriptions.groups_of(id).into_iter().map(Some).collect();
+        if groups.is_empty() {
+            groups.push(None);
+        }
+        let counts = groups.into_iter().map(|group| (group, self.unconsumed(id, group)));
+        let named = |(group, count): (Option<_>, u64)| {
+            (count > 0).then(|| (group.map(|group| self.catalog.groups.name(group).clone()), count))
+        };
+        Some(Undrained {
+            writable: if is_internal(name) { 0 } else { topic.config().queues },
+            unconsumed: counts.filter_map(named).collect(),
+            delayed: self.timers.pending(id),
+            half: self.transactions.of_topic(id).len() as u64,
+        })
+    }
+
+    /// Dead letters that were resent or redriven count as consumed.
+    fn unconsumed(&self, id: TopicId, group: Option<ConsumerGroupId>) -> u64 {
+        let topic = self.catalog.topics.get(id);
+        let subscription = group.and_then(|group| self.subscriptions.get(group, id));
+        let in_queue = |queue| {
+            let head = topic.any_head(queue);
+            let progress = subscription.map(|it| it.of(queue)).unwrap_or_default();
+            let redriven =
+                self.dead_letters.redriven.get(&(id, queue)).copied().unwrap_or_default();
+            let next = progress.next.max(head.min).max(redriven);
+            let resent = self.dead_letters.resent_from(id, queue, next);
+            head.max.0.saturating_sub(next.0 + resent) + u64::from(progress.in_flight)
+        };
+        topic.queues_from(QueueId(0)).map(in_queue).sum()
+    }
+}

@@ -1,0 +1,4 @@
+//! Records in the store.
+
+pub(crate) mod half;
+pub(crate) mod resolution;

@@ -1,0 +1,25 @@
+//! Transactions: half messages, their checks and their outcomes.
+
+mod append;
+pub(crate) mod check;
+pub(crate) mod commands;
+pub(crate) mod end;
+mod expire;
+pub(crate) mod keys;
+pub(crate) mod state;
+
+pub(crate) use commands::{
+    AppendHalf, CheckTransactions, EndTransaction, ExpireTransactions, ParkTransactions, Resolver,
+    Verdict,
+};
+
+use crate::{machine::base::Core, machine::catalog::Catalog, machine::queues::Queues};
+use state::Transactions;
+
+/// The parts of the state that these commands use.
+pub(crate) struct TransactionApplier<'a> {
+    pub(super) core: &'a mut Core,
+    pub(super) catalog: &'a mut Catalog,
+    pub(super) queues: &'a mut Queues,
+    pub(super) transactions: &'a mut Transactions,
+}

@@ -1,0 +1,14 @@
+//! Queries of the state, which may span features.
+
+mod catalog;
+mod dead_letters;
+pub(crate) mod delivery;
+pub(crate) mod in_flight;
+pub(crate) mod lite;
+mod messages;
+pub(crate) mod offsets;
+mod repeated_timers;
+pub(crate) mod retention;
+pub(crate) mod timers;
+pub(crate) mod transactions;
+mod unread;

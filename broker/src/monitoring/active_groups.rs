@@ -1,0 +1,22 @@
+//! The consumer groups that have received messages lately.
+
+use std::collections::HashMap;
+use std::sync::{Mutex, MutexGuard};
+use std::time::Instant;
+
+use proto::ConsumerGroup;
+
+/// The last delivery to each consumer group. One that pulls and never commits, as in broadcasting,
+/// may be missing from the state without having been deleted.
+#[derive(Debug, Default)]
+pub(crate) struct ActiveGroups(Mutex<HashMap<ConsumerGroup, Instant>>);
+
+impl ActiveGroups {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, HashMap<ConsumerGroup, Instant>> {
+        self.0.lock().expect("no holder panics")
+    }
+
+    pub(crate) fn delivered(&self, group: &ConsumerGroup) {
+        self.lock().insert(group.clone(), Instant::now());
+    }
+}

@@ -1,0 +1,108 @@
+//! Topic and consumer group names as metric labels.
+
+use std::fmt::{self, Write as _};
+
+use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue, LabelValueEncoder};
+use prometheus_client::registry::Registry;
+use proto::{ConsumerGroup, Topic};
+
+use super::named_family::Named;
+
+/// A name as a label's value.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) struct Name<T>(pub(crate) T);
+
+impl<T: AsRef<str>> EncodeLabelValue for Name<T> {
+    fn encode(&self, encoder: &mut LabelValueEncoder<'_>) -> fmt::Result {
+        encoder.write_str(self.0.as_ref())
+    }
+}
+
+/// RPCs that are timed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Rpc {
+    /// SendMessage.
+    Send,
+    /// ReceiveMessage, including the long-polling wait.
+    Receive,
+    /// AckMessage.
+    Ack,
+    /// ChangeInvisibleDuration.
+    ChangeInvisible,
+    /// ForwardMessageToDeadLetterQueue.
+    ForwardToDeadLetterQueue,
+    /// PullMessage, including the long-polling wait.
+    Pull,
+    /// UpdateOffset.
+    UpdateOffset,
+    /// EndTransaction.
+    EndTransaction,
+    /// RecallMessage.
+    Recall,
+    /// RaftMQ's QueryMessages, when this node serves it.
+    Query,
+}
+
+impl Rpc {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Rpc::Send => "send",
+            Rpc::Receive => "receive",
+            Rpc::Ack => "ack",
+            Rpc::ChangeInvisible => "change_invisible",
+            Rpc::ForwardToDeadLetterQueue => "forward_to_dead_letter_queue",
+            Rpc::Pull => "pull",
+            Rpc::UpdateOffset => "update_offset",
+            Rpc::EndTransaction => "end_transaction",
+            Rpc::Recall => "recall",
+            Rpc::Query => "query",
+        }
+    }
+}
+
+pub(crate) fn count(value: usize) -> u64 {
+    u64::try_from(value).unwrap_or(u64::MAX)
+}
+
+/// Value of every `is_system` label: RaftMQ has no system topics or groups.
+pub(super) const NOT_SYSTEM: &str = "false";
+pub(super) const GRPC: &str = "grpc";
+pub(crate) const REMOTING: &str = "remoting";
+
+/// The labels that distinguish this node's metrics from those of other nodes.
+#[derive(Debug, Clone, Default)]
+pub struct NodeLabels {
+    /// The cluster's name.
+    pub cluster: String,
+    /// The broker group's name, as in RocketMQ.
+    pub node_id: String,
+}
+
+impl NodeLabels {
+    /// An empty registry for RocketMQ's names.
+    pub(crate) fn registry(&self) -> Registry {
+        self.prefixed("rocketmq")
+    }
+
+    /// An empty registry whose metrics carry these labels.
+    pub(super) fn prefixed(&self, prefix: &str) -> Registry {
+        let labels = [
+            ("cluster", self.cluster.clone()),
+            ("node_type", "broker".to_owned()),
+            ("node_id", self.node_id.clone()),
+        ];
+        let labels = labels.map(|(name, value)| (name.into(), value.into()));
+        Registry::with_prefix_and_labels(prefix, labels.into_iter())
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+pub(crate) struct OfTopic {
+    pub(crate) topic: Name<Topic>,
+}
+
+impl Named for OfTopic {
+    fn names(&self) -> (&Topic, Option<&ConsumerGroup>) {
+        (&self.topic.0, None)
+    }
+}

@@ -1,0 +1,21 @@
+//! Metrics and message rates.
+
+mod active_groups;
+pub(crate) mod backup;
+pub(crate) mod classic_clients;
+pub(crate) mod detail;
+mod evictions;
+pub(crate) mod gauges;
+pub(crate) mod label;
+mod latency;
+mod name_servers;
+mod named_family;
+mod peers;
+pub(crate) mod rates;
+pub(crate) mod registry;
+mod rocketmq;
+
+pub(crate) use evictions::EvictionCause;
+pub(crate) use label::{REMOTING, Rpc};
+pub(crate) use rates::Tally;
+pub(crate) use registry::{Metrics, Sample};

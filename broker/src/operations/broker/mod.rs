@@ -1,0 +1,178 @@
+//! Assembles the features, and holds the operations that span them.
+
+pub(crate) mod metrics_cleanup;
+mod remove_topic;
+mod runtime;
+mod seen_brokers;
+mod stats;
+
+pub(crate) use runtime::MACHINE_ID;
+pub(crate) use seen_brokers::Recorder;
+
+use std::sync::Arc;
+
+use proto::BrokerName;
+use raft::{Group, Role};
+use tokio::sync::watch;
+
+use crate::machine::Outcome;
+use crate::monitoring::Metrics;
+use crate::operations::catalog::CatalogOps;
+use crate::operations::clients::ClientOps;
+use crate::operations::dead_letters::DeadLetterOps;
+use crate::operations::delivery::DeliveryOps;
+use crate::operations::lite::LiteOps;
+use crate::operations::messages::MessageOps;
+use crate::operations::offsets::OffsetOps;
+use crate::operations::pull::PullOps;
+use crate::operations::queries::QueryOps;
+use crate::operations::quotas::QuotaOps;
+use crate::operations::retention::RetentionOps;
+use crate::operations::send::SendOps;
+use crate::operations::timers::TimerOps;
+use crate::operations::traffic::TrafficOps;
+use crate::operations::transactions::TransactionOps;
+use crate::operations::users::UserOps;
+use crate::replica::{ReceiveWaiters, Replica, Settings, View};
+
+/// One replica of a broker group: the entry point for all operations.
+#[derive(Debug)]
+pub struct Broker {
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) view: View,
+    pub(crate) catalog: Arc<CatalogOps>,
+    pub(crate) quotas: Arc<QuotaOps>,
+    pub(crate) users: Arc<UserOps>,
+    pub(crate) clients: Arc<ClientOps>,
+    pub(crate) timers: Arc<TimerOps>,
+    pub(crate) transactions: Arc<TransactionOps>,
+    pub(crate) offsets: Arc<OffsetOps>,
+    pub(crate) pull: Arc<PullOps>,
+    pub(crate) delivery: Arc<DeliveryOps>,
+    pub(crate) dead_letters: Arc<DeadLetterOps>,
+    pub(crate) lite: Arc<LiteOps>,
+    pub(crate) send: Arc<SendOps>,
+    pub(crate) retention: Arc<RetentionOps>,
+    pub(crate) queries: Arc<QueryOps>,
+    pub(crate) traffic: Arc<TrafficOps>,
+}
+
+impl Broker {
+    /// Creates a broker from its dependencies.
+    pub fn new(
+        settings: Settings,
+        group: Group<Outcome>,
+        view: View,
+        waiting: Arc<ReceiveWaiters>,
+        metrics: Arc<Metrics>,
+    ) -> Arc<Self> {
+        let replica = Arc::new(Replica::new(settings, group, view.clone(), waiting, metrics));
+        let messages = Arc::new(MessageOps { replica: replica.clone(), view: view.clone() });
+        let catalog = Arc::new(CatalogOps { replica: replica.clone(), view: view.clone() });
+        let quotas = Arc::new(QuotaOps::new(replica.clone(), catalog.clone()));
+        let users = Arc::new(UserOps { replica: replica.clone(), view: view.clone() });
+        let clients = Arc::new(ClientOps::new(replica.clone(), messages.clone(), catalog.clone()));
+        let timers = Arc::new(TimerOps {
+            replica: replica.clone(),
+            view: view.clone(),
+            catalog: catalog.clone(),
+        });
+        let transactions = Arc::new(TransactionOps {
+            replica: replica.clone(),
+            view: view.clone(),
+            messages: messages.clone(),
+            clients: clients.clone(),
+        });
+        let offsets = Arc::new(OffsetOps::new(replica.clone(), catalog.clone(), clients.clone()));
+        let pull = Arc::new(PullOps::new(
+            replica.clone(),
+            messages.clone(),
+            catalog.clone(),
+            quotas.clone(),
+            clients.clone(),
+            offsets.clone(),
+        ));
+        let delivery = Arc::new(DeliveryOps::new(
+            replica.clone(),
+            messages.clone(),
+            catalog.clone(),
+            quotas.clone(),
+            clients.clone(),
+            offsets.clone(),
+        ));
+        let dead_letters = Arc::new(DeadLetterOps {
+            replica: replica.clone(),
+            view: view.clone(),
+            messages: messages.clone(),
+            catalog: catalog.clone(),
+            clients: clients.clone(),
+            delivery: delivery.clone(),
+        });
+        let lite = Arc::new(LiteOps {
+            replica: replica.clone(),
+            view: view.clone(),
+            clients: clients.clone(),
+        });
+        let send = Arc::new(SendOps::new(
+            replica.clone(),
+            catalog.clone(),
+            quotas.clone(),
+            clients.clone(),
+            timers.clone(),
+            transactions.clone(),
+            dead_letters.clone(),
+        ));
+        let retention = Arc::new(RetentionOps { replica: replica.clone(), view: view.clone() });
+        let queries = Arc::new(QueryOps {
+            replica: replica.clone(),
+            view: view.clone(),
+            messages: messages.clone(),
+            clients: clients.clone(),
+        });
+        let traffic = Arc::new(TrafficOps::new(replica.clone(), messages.clone()));
+        Arc::new(Self {
+            replica,
+            view,
+            catalog,
+            quotas,
+            users,
+            clients,
+            timers,
+            transactions,
+            offsets,
+            pull,
+            delivery,
+            dead_letters,
+            lite,
+            send,
+            retention,
+            queries,
+            traffic,
+        })
+    }
+
+    /// The group's name.
+    pub fn name(&self) -> &BrokerName {
+        self.replica.name()
+    }
+
+    /// Watches this node's role.
+    pub fn role(&self) -> watch::Receiver<Role> {
+        self.replica.role()
+    }
+
+    /// The replicated state, as far as this node has applied it.
+    pub fn view(&self) -> &View {
+        &self.view
+    }
+
+    /// Wakes long polls so that they move to the new leader, and forgets the leader's state.
+    pub(crate) fn step_down(&self) {
+        self.replica.waiting.wake_all();
+        self.replica.readers.wake_all();
+        self.view.subscribers().clear();
+        self.clients.clear();
+        self.offsets.clear();
+        self.delivery.clear();
+    }
+}

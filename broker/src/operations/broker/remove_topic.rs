@@ -1,0 +1,117 @@
+//! Removes a topic from this broker group, or lists the pending work that a removal would lose.
+
+use std::{collections::BTreeMap, sync::Arc, time::Instant};
+
+use proto::admin::Pending;
+use proto::admin::pending::Kind;
+use proto::classic::Client;
+use proto::queues::{self, STALE_ROUTE};
+use proto::{Queue, Timestamp, Topic};
+
+use super::Broker;
+use crate::machine::{Command, Rejection, RemoveDrainedTopic, RetireTopic, Undrained};
+use crate::operations::clients::broadcasts;
+use crate::replica::Error;
+
+impl Broker {
+    /// The topic must be closed here, unless it is internal, and must have no pending work.
+    pub(crate) async fn remove_drained_topic(
+        &self,
+        topic: Topic,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let clients = self.all_classic_clients(deadline).await?;
+        let pending = self.pending_of(&topic, &clients);
+        if pending.iter().any(|it| it.kind() == Kind::WritableQueues) {
+            return Err(Error::Rejected(Rejection::TopicOpen));
+        }
+        if !pending.is_empty() {
+            return Err(Error::NotDrained(pending));
+        }
+        // Both commands check again, since a send or a new consumer group may come first.
+        let command = match self.view.level() >= queues::LEVEL || queues::is_internal(&topic) {
+            true => {
+                Command::RemoveDrainedTopic(RemoveDrainedTopic { topic: topic.clone() }).encode()
+            }
+            false => Command::RetireTopic(RetireTopic { topic: topic.clone() }).encode(),
+        };
+        self.replica.submit(command, deadline).await?;
+        tracing::info!(%topic, "topic retired from this broker group");
+        Ok(())
+    }
+
+    /// The pending work that removing every topic would lose.
+    pub(crate) async fn list_pending(&self, deadline: Instant) -> Result<Vec<Pending>, Error> {
+        let clients = self.all_classic_clients(deadline).await?;
+        let mut pending = Vec::new();
+        for (topic, _) in self.view.topics() {
+            pending.extend(self.pending_of(&topic, &clients));
+            tokio::task::coop::consume_budget().await;
+        }
+        Ok(pending)
+    }
+
+    async fn all_classic_clients(&self, deadline: Instant) -> Result<Vec<Arc<Client>>, Error> {
+        self.clients.await_announcements().await?;
+        self.replica.catch_up(deadline).await?;
+        Ok(self.clients.classic.find(|_| true).into_iter().map(|(_, client)| client).collect())
+    }
+
+    fn pending_of(&self, topic: &Topic, clients: &[Arc<Client>]) -> Vec<Pending> {
+        let found = self.view.read(|state| {
+            Some((state.undrained_of(topic)?, state.topic(topic)?.queue_config().closed))
+        });
+        let Some((Undrained { writable, unconsumed, delayed, half }, closed)) = found else {
+            return Vec::new();
+        };
+        let mut counts = vec![(Kind::WritableQueues, String::new(), writable.into())];
+        counts.extend(unconsumed.into_iter().map(|(group, count)| {
+            (Kind::Unconsumed, group.map(|group| group.to_string()).unwrap_or_default(), count)
+        }));
+        counts.extend([(Kind::Delayed, String::new(), delayed), (Kind::Half, String::new(), half)]);
+        if writable == 0 && !queues::is_internal(topic) {
+            let unpulled = self.unpulled(topic, closed, clients).into_iter();
+            counts.extend(unpulled.map(|(group, count)| (Kind::Unpulled, group, count)));
+            // Access points choose the broker group for gRPC sends, so only classic routes go stale.
+            let has_producers = clients.iter().any(|client| !client.producer_groups.is_empty());
+            if has_producers || self.clients.classic_traffic.has_recent_sends() {
+                let left = closed.plus(STALE_ROUTE).since(self.view.now());
+                let seconds = proto::clock::millis(left).div_ceil(1000);
+                counts.push((Kind::StaleRoutes, String::new(), seconds));
+            }
+        }
+        let to_wire = |(kind, group, count): (Kind, String, u64)| {
+            let mut pending = Pending::default();
+            (pending.topic, pending.kind) = (topic.to_string(), kind.into());
+            (pending.group, pending.count) = (group, count);
+            pending
+        };
+        counts.into_iter().filter(|(.., count)| *count > 0).map(to_wire).collect()
+    }
+
+    /// For each broadcasting group, the messages that its slowest connected member has not pulled.
+    fn unpulled(
+        &self,
+        topic: &Topic,
+        closed: Timestamp,
+        clients: &[Arc<Client>],
+    ) -> BTreeMap<String, u64> {
+        let (queues, mut most) = (self.view.queue_ends(topic), BTreeMap::<_, u64>::new());
+        for client in clients {
+            for member in client.consumers.iter().filter(|member| broadcasts(member)) {
+                if member.subscriptions.iter().all(|to| to.topic != topic.as_str()) {
+                    continue;
+                }
+                let left = queues.iter().map(|&(id, start, end)| {
+                    let queue = Queue { topic: topic.clone(), id };
+                    let reader = (member.group.clone(), client.reply_address.clone(), queue);
+                    let position = self.clients.classic_traffic.position(&reader, closed);
+                    end.0.saturating_sub(position.unwrap_or(start).max(start).0)
+                });
+                let most = most.entry(member.group.clone()).or_default();
+                *most = left.sum::<u64>().max(*most);
+            }
+        }
+        most
+    }
+}

@@ -1,0 +1,23 @@
+//! Finds and changes topics, consumer groups and their settings.
+
+mod find_topic;
+pub(crate) mod groups;
+mod options;
+mod put_queues;
+pub(crate) mod routes;
+mod settings;
+pub(crate) mod task;
+pub(crate) mod topics;
+
+pub(crate) use groups::GroupSpec;
+pub(crate) use routes::{member, route};
+
+use std::sync::Arc;
+
+use crate::replica::{Replica, View};
+
+#[derive(Debug)]
+pub(crate) struct CatalogOps {
+    pub(super) replica: Arc<Replica>,
+    pub(super) view: View,
+}

@@ -1,0 +1,112 @@
+//! Changes options, and applies them to the requests of classic clients.
+
+use std::time::Instant;
+
+use bytes::Bytes;
+use proto::admin::{GroupOptions, ListGroupOptionsResponse, TopicOptions};
+use proto::classic::Push;
+use proto::classic::push::Content;
+use proto::{ConsumerGroup, Queue, QueueId, Topic, queues, remoting};
+
+use super::CatalogOps;
+use crate::machine::base::level;
+use crate::machine::{Command, OPTIONS_BYTES, PutGroupOptions};
+use crate::replica::Error;
+use crate::settings::RequestMode;
+
+impl CatalogOps {
+    /// The topic's encoded options with these changes; `None` if they change nothing.
+    pub(super) fn changed_topic_options(
+        &self,
+        topic: &Topic,
+        changes: TopicOptions,
+    ) -> Result<Option<Bytes>, Error> {
+        let old =
+            self.view.read(|it| it.catalog.options_of_topic(topic).cloned()).unwrap_or_default();
+        let new = old.clone().changed(changes);
+        (new != old).then(|| encode(&new)).transpose()
+    }
+
+    pub(crate) async fn put_group_options(
+        &self,
+        options: &GroupOptions,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let has_modes = !options.pop_topics.is_empty() || !options.pull_topics.is_empty();
+        self.replica
+            .await_level(if has_modes { level::REQUEST_MODES } else { queues::LEVEL })
+            .await?;
+        let put = PutGroupOptions { group: options.group.parse()?, options: encode(options)? };
+        self.replica.propose(&Command::PutGroupOptions(put), deadline).await?;
+        tracing::info!(?options, "consumer group options set");
+        Ok(())
+    }
+
+    /// The options of one consumer group, or of all if `group` is empty.
+    pub(crate) async fn list_group_options(
+        &self,
+        group: &str,
+        deadline: Instant,
+    ) -> Result<ListGroupOptionsResponse, Error> {
+        self.replica.catch_up(deadline).await?;
+        let is_wanted = |it: &&GroupOptions| !it.deleted && (group.is_empty() || it.group == group);
+        let mut response = ListGroupOptionsResponse::default();
+        response.options = self
+            .view
+            .read(|it| it.catalog.group_options.values().filter(is_wanted).cloned().collect());
+        response.pulls_by_default = !self.pops_by_default();
+        Ok(response)
+    }
+
+    /// Earlier releases always pop, so the mode does not change with each leader of an upgrade.
+    fn pops_by_default(&self) -> bool {
+        self.view.level() < level::REQUEST_MODES
+            || self.replica.settings.book.config.classic.default_request_mode == RequestMode::Pop
+    }
+
+    /// See [`remoting::is_pop_mode`].
+    pub(crate) fn is_pop_mode(&self, group: &ConsumerGroup, topic: &Topic) -> bool {
+        let by_default = self.pops_by_default();
+        self.view.read(|state| {
+            remoting::is_pop_mode(state.catalog.options_of_group(group), topic, by_default)
+        })
+    }
+
+    /// Whether a consumer group has an option.
+    pub(crate) fn has_option(
+        &self,
+        group: &ConsumerGroup,
+        option: fn(&GroupOptions) -> bool,
+    ) -> bool {
+        self.view.read(|state| state.catalog.options_of_group(group).is_some_and(option))
+    }
+
+    pub(crate) fn without_disabled_notifications(&self, mut pushes: Vec<Push>) -> Vec<Push> {
+        pushes.retain(|push| {
+            let Some(Content::GroupChanged(group)) = &push.content else { return true };
+            !group.parse().is_ok_and(|group| self.has_option(&group, |it| it.notify_disabled))
+        });
+        pushes
+    }
+
+    /// The queue that a classic client means: it addresses a static topic by logical ids.
+    pub(crate) fn physical_queue(&self, queue: Queue) -> Result<Queue, Error> {
+        let found = self.view.read(|state| {
+            let ids =
+                &state.catalog.options_of_topic(&queue.topic)?.static_queues.as_ref()?.logical_ids;
+            Some((0..).zip(ids).find(|(_, id)| **id == queue.id.0).map(|(id, _)| QueueId(id)))
+        });
+        match found {
+            None => Ok(queue),
+            Some(Some(id)) => Ok(Queue { id, ..queue }),
+            Some(None) => Err(Error::LogicalQueueElsewhere(queue)),
+        }
+    }
+}
+
+fn encode(options: &impl prost::Message) -> Result<Bytes, Error> {
+    if options.encoded_len() > OPTIONS_BYTES {
+        return Err(Error::BadSetting { field: "options", why: "must be at most 16 KiB" });
+    }
+    Ok(options.encode_to_vec().into())
+}

@@ -1,0 +1,110 @@
+//! Creates and changes topics, and adds the consumer groups that read them.
+
+use std::time::Instant;
+
+use proto::{Topic, admin::TopicOptions, queues};
+
+use super::{CatalogOps, topics::TopicSpec};
+use crate::machine::{
+    AddSubscriptions, Command, Outcome, PutQueues, PutTopic, PutTopicOptions, QueueCounts,
+    Subscribe, TopicConfig,
+};
+use crate::replica::{Error, unexpected};
+
+impl CatalogOps {
+    /// Without `counts`, those of `spec` apply, and surplus queues stay readable.
+    pub(crate) async fn put_queues(
+        &self,
+        spec: TopicSpec,
+        counts: Option<QueueCounts>,
+        options: TopicOptions,
+        deadline: Instant,
+    ) -> Result<TopicConfig, Error> {
+        self.replica.leading()?;
+        let config = self.topic_config(&spec)?;
+        let TopicSpec { topic, create_only, .. } = spec;
+        let (write, permission) = (config.queues, config.permission);
+        let plain = QueueCounts { read: write.max(1), write, permission };
+        let options = self.changed_topic_options(&topic, options)?;
+        let is_plain = options.is_none() && counts.is_none_or(|counts| counts == plain);
+
+        let mut created = false;
+        if is_plain && self.view.topic(&topic).is_none() {
+            created = self.put_as_released(&topic, &config, true, deadline).await?;
+        }
+        let known = self.view.read(|state| {
+            state.topic(&topic).map(|known| (known.queue_config().counts, known.readable()))
+        });
+        if !created && !create_only {
+            // `PutTopic` erases the drained queues beyond its count, so there must be none.
+            let erases_nothing = known.is_none_or(|(_, queues)| queues <= plain.read);
+            if is_plain && erases_nothing && self.view.level() < queues::LEVEL {
+                created = self.put_as_released(&topic, &config, false, deadline).await?;
+            } else {
+                self.replica.await_level(queues::LEVEL).await?;
+                let read = known.map_or(plain.read, |(before, _)| {
+                    queues::read_count_after(before.read, before.write, write)
+                });
+                let counts = counts.unwrap_or(QueueCounts { read, ..plain });
+                let put = PutQueues { topic: topic.clone(), config: config.clone(), counts };
+                let put = match options {
+                    Some(options) => {
+                        Command::PutTopicOptions(PutTopicOptions { queues: put, options })
+                    }
+                    None => Command::PutQueues(put),
+                };
+                created = is_new(&self.replica.submit(put.encode(), deadline).await?);
+            }
+        }
+        tracing::info!(%topic, version = config.version, created, "topic set");
+        self.view.topic(&topic).ok_or(Error::TopicNotFound(topic))
+    }
+
+    /// Returns whether the topic is new.
+    pub(super) async fn put_as_released(
+        &self,
+        topic: &Topic,
+        config: &TopicConfig,
+        create_only: bool,
+        deadline: Instant,
+    ) -> Result<bool, Error> {
+        // Checked here too: beyond the limit, the command stops replicas of older releases.
+        let check = || self.view.read(|state| state.check_queue_limit(topic, config.queues));
+        if check().is_err() {
+            self.replica.catch_up(deadline).await?;
+            check()?;
+        }
+        let put = PutTopic { topic: topic.clone(), config: config.clone(), create_only };
+        Ok(is_new(&self.replica.propose(&Command::PutTopic(put), deadline).await?))
+    }
+
+    /// Proposes those of the subscriptions that are missing here.
+    pub(crate) async fn add_subscriptions(
+        &self,
+        mut subscriptions: Vec<Subscribe>,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let (found, max) = (subscriptions.len(), queues::SUBSCRIPTIONS_PER_REQUEST);
+        if found > max {
+            return Err(Error::TooManyEntries { found, max });
+        }
+        self.replica.catch_up(deadline).await?;
+        self.view.read(|state| {
+            subscriptions.retain(|Subscribe { group, topic, .. }| {
+                state.topic(topic).is_some() && state.subscribed_since(group, topic).is_none()
+            });
+        });
+        if subscriptions.is_empty() {
+            return Ok(());
+        }
+        let add = Command::AddSubscriptions(AddSubscriptions(subscriptions));
+        self.replica.submit(add.encode(), deadline).await.map(drop)
+    }
+}
+
+fn is_new(outcome: &Outcome) -> bool {
+    match outcome {
+        Outcome::TopicPut { created, .. } => *created,
+        other => unexpected(other),
+    }
+}

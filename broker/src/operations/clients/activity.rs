@@ -1,0 +1,52 @@
+//! Facts about consumers that the leader learns from their requests, and keeps only for display.
+
+use std::collections::HashMap;
+use std::sync::{Mutex, MutexGuard};
+
+use proto::{ClientId, ConsumerGroup, Queue};
+
+/// Entries of each table. Beyond it all are forgotten, and learned again.
+const MAX_ENTRIES: usize = 262_144;
+
+#[derive(Debug, Default)]
+pub(crate) struct ConsumerActivity(Mutex<Tables>);
+
+#[derive(Debug, Default)]
+struct Tables {
+    last_pullers: HashMap<(ConsumerGroup, Queue), ClientId>,
+    max_attempts: HashMap<ConsumerGroup, u32>,
+}
+
+impl ConsumerActivity {
+    fn lock(&self) -> MutexGuard<'_, Tables> {
+        self.0.lock().expect("no holder panics")
+    }
+
+    pub(crate) fn note_pull(&self, group: ConsumerGroup, queue: Queue, client: ClientId) {
+        with_room(&mut self.lock().last_pullers).insert((group, queue), client);
+    }
+
+    pub(crate) fn last_puller(&self, group: &ConsumerGroup, queue: &Queue) -> Option<ClientId> {
+        self.lock().last_pullers.get(&(group.clone(), queue.clone())).cloned()
+    }
+
+    /// A classic consumer names its limit only when it sends a message back.
+    pub(crate) fn note_max_attempts(&self, group: ConsumerGroup, attempts: u32) {
+        with_room(&mut self.lock().max_attempts).insert(group, attempts);
+    }
+
+    pub(crate) fn max_attempts(&self, group: &ConsumerGroup) -> Option<u32> {
+        self.lock().max_attempts.get(group).copied()
+    }
+
+    pub(crate) fn clear(&self) {
+        *self.lock() = Tables::default();
+    }
+}
+
+fn with_room<K, V>(table: &mut HashMap<K, V>) -> &mut HashMap<K, V> {
+    if table.len() >= MAX_ENTRIES {
+        table.clear();
+    }
+    table
+}

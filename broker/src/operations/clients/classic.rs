@@ -1,0 +1,153 @@
+//! Lists the members of classic consumer groups, and relays requests to classic clients.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use proto::acl::Actions;
+use proto::classic::push::Content;
+use proto::classic::{Announce, Client, Frame, Push, Relay, Stored};
+use proto::remoting::Ticket;
+use proto::users::Permission;
+use proto::{ConsumerGroup, Topic};
+use rand::seq::SliceRandom as _;
+
+use super::ClientOps;
+use super::classic_groups::{ConnectionId, Member};
+use super::classic_registry::{broadcasts, consumer};
+use crate::machine::Transaction;
+use crate::replica::{CLIENT_RESERVE, Error, RESPONSE_RESERVE};
+
+/// How long an access point may take to write a transaction check to its client.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+/// Connections that one transaction check is tried at.
+const CHECK_ATTEMPTS: usize = 3;
+const CONSUME_MESSAGE_DIRECTLY: i32 = 309;
+
+impl ClientOps {
+    /// Applies an access point's announcement. False if it is partial, and the access point unknown.
+    pub(crate) fn announce_classic(&self, announce: Announce) -> bool {
+        for client in &announce.clients {
+            for member in &client.consumers {
+                for to in &member.subscriptions {
+                    if let (Ok(id), Ok(group), Ok(topic)) =
+                        (client.reply_address.parse(), member.group.parse(), to.topic.parse())
+                    {
+                        let filter = || self.filters.filter(to.filter.as_ref()).ok();
+                        self.current_filters.update(&(id, group, topic), filter);
+                    }
+                }
+            }
+        }
+        self.classic.announce(announce, self.replica.settings.clients, Instant::now())
+    }
+
+    /// The connections of a group's members. A new leader first waits for clients to be announced.
+    pub(crate) async fn classic_consumers(&self, group: &str) -> Result<Vec<Arc<Client>>, Error> {
+        self.await_announcements().await?;
+        Ok(self.classic.consumers(group))
+    }
+
+    /// The same for another node or a tool, which must not learn the clients' other groups.
+    pub(crate) async fn member_list(&self, group: &str) -> Result<Vec<Client>, Error> {
+        self.await_announcements().await?;
+        Ok(self.classic.members(group).iter().map(Member::to_wire).collect())
+    }
+
+    /// Waits for pushes to an access point's clients; `None` if the access point is unknown.
+    pub(crate) async fn classic_pushes(
+        &self,
+        boot_id: u64,
+        deadline: Instant,
+    ) -> Result<Option<Vec<Push>>, Error> {
+        let until = deadline.checked_sub(CLIENT_RESERVE).unwrap_or(deadline);
+        let mut stopping = self.replica.stopping();
+        let pushes = tokio::select! {
+            pushes = self.classic.pushes(boot_id, until) => pushes,
+            _ = async { stopping.wait_for(|stopping| *stopping).await.is_ok() } => {
+                return Err(Error::Stopped);
+            }
+        };
+        self.replica.leading().map(|()| pushes)
+    }
+
+    /// Sends a request to a client and returns its response; `None` if it is not connected.
+    pub(crate) async fn relay(
+        &self,
+        relay: Relay,
+        deadline: Instant,
+    ) -> Result<Option<Frame>, Error> {
+        let consumes = relay.request.as_ref().is_some_and(|it| it.code == CONSUME_MESSAGE_DIRECTLY);
+        if consumes && self.replica.settings.book.has_admin_secret() {
+            return Err(Error::BadSetting {
+                field: "admin.secret_file",
+                why: "is set, so a message cannot be consumed directly over remoting",
+            });
+        }
+        self.await_announcements().await?;
+        let connections = self.classic.find(|client| match relay.group.as_str() {
+            "" => client.reply_address == relay.client_id,
+            group => client.client_id == relay.client_id && consumer(client, group).is_some(),
+        });
+        let until = deadline.checked_sub(2 * RESPONSE_RESERVE).unwrap_or(deadline);
+        for (connection, _) in connections {
+            let request = Content::Request(relay.request.clone().unwrap_or_default());
+            let response = self.classic.request_client(connection, request, until).await;
+            if response.is_some() || Instant::now() >= until {
+                return Ok(response);
+            }
+        }
+        Ok(None)
+    }
+
+    /// The members of a producer group that may publish to a topic, in random order. Any client can
+    /// claim a producer group. Those whose user is not known here come last; their access point
+    /// decides.
+    fn classic_producers(&self, group: &str, topic: &Topic) -> Vec<ConnectionId> {
+        let permission = Permission::topic(topic.as_str(), Actions::PUB);
+        let may_publish = |client: &Client| {
+            let source = client.address.parse::<SocketAddr>().ok()?.ip();
+            self.authorizer.get()?.permits(&client.reply_address, source, &permission)
+        };
+        let members =
+            self.classic.find(|client| client.producer_groups.iter().any(|it| it == group));
+        let mut members: Vec<_> = members.iter().map(|(id, it)| (*id, may_publish(it))).collect();
+        members.retain(|(_, may)| *may != Some(false));
+        members.shuffle(&mut rand::rng());
+        members.sort_by_key(|(_, may)| may.is_none());
+        members.into_iter().map(|(id, _)| id).collect()
+    }
+
+    /// Sends a transaction check to a member of the message's producer group. False if none took it.
+    pub(crate) async fn check_classic(&self, orphan: &Transaction, group: &str) -> bool {
+        let producers = self.classic_producers(group, &orphan.topic);
+        if producers.is_empty() {
+            return false;
+        }
+        let Ok(message) = self.messages.half_as_sent(orphan).inspect_err(|error| {
+            tracing::error!(%error, transaction = orphan.number, "half message cannot be read");
+        }) else {
+            return false;
+        };
+        let stored = Stored { message, ticket: Ticket::Half(orphan.number).to_bits() };
+        for connection in producers.into_iter().take(CHECK_ATTEMPTS) {
+            let (check, until) = (Content::Check(stored.clone()), Instant::now() + CHECK_TIMEOUT);
+            if self.classic.request_client(connection, check, until).await.is_some() {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Refuses the pull of a push consumer if its group broadcasts, and may not.
+    pub(crate) fn check_broadcasting(&self, group: &ConsumerGroup) -> Result<(), Error> {
+        let broadcasting = || {
+            let members = self.classic.consumers(group.as_str());
+            members.iter().filter_map(|it| consumer(it, group.as_str())).any(broadcasts)
+        };
+        if self.catalog.has_option(group, |options| options.broadcast_disabled) && broadcasting() {
+            return Err(Error::BroadcastDisabled(group.clone()));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,316 @@
+//! The classic clients that access points have announced to this leader, and requests in flight to
+//! them. In memory only: access points announce everything again to a new leader.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use proto::classic::push::Content;
+use proto::classic::{Announce, Client, Consumer, Frame, Push, Relayed, Subscription};
+use proto::hop_rpc::Conflicts;
+use tokio::sync::{Notify, oneshot, watch};
+use tokio::time::timeout_at;
+
+use super::classic_groups::{ConnectionId, Groups, Member};
+
+/// The clients of an access point that has not called for this long are gone. Above the classic
+/// heartbeat's 30 s, within which they appear at another one.
+const ACCESS_POINT_TIMEOUT: Duration = Duration::from_secs(35);
+/// Pushes that wait for one access point, and bytes of their messages. More are dropped.
+const OUTBOX_PUSHES: usize = 32_768;
+const OUTBOX_BYTES: usize = 16 << 20;
+
+#[derive(Debug, Default)]
+pub(crate) struct ClassicClients {
+    table: Mutex<Table>,
+    changes: watch::Sender<u64>,
+}
+
+#[derive(Debug, Default)]
+struct Table {
+    access_points: HashMap<u64, AccessPoint>,
+    clients: BTreeMap<ConnectionId, Arc<Client>>,
+    groups: Groups,
+    /// By the id of their push.
+    awaited: HashMap<u64, oneshot::Sender<Option<Frame>>>,
+}
+
+#[derive(Debug)]
+struct AccessPoint {
+    last_seen: Instant,
+    sequence: u64,
+    outbox: Vec<Push>,
+    outbox_bytes: usize,
+    wake: Arc<Notify>,
+}
+
+impl ClassicClients {
+    fn lock(&self) -> MutexGuard<'_, Table> {
+        self.table.lock().expect("no holder panics")
+    }
+
+    /// Counts the announcements.
+    pub(crate) fn version(&self) -> u64 {
+        *self.changes.borrow()
+    }
+
+    /// Changes with every announcement.
+    pub(crate) fn changes(&self) -> watch::Receiver<u64> {
+        self.changes.subscribe()
+    }
+
+    /// Applies an announcement, up to `max` connections in all. False if it is partial and the
+    /// access point is unknown.
+    pub(crate) fn announce(&self, announce: Announce, max: usize, now: Instant) -> bool {
+        let Announce { boot_id, sequence, complete, clients, mut closed_connections } = announce;
+        let mut table = self.lock();
+        if !complete && !table.access_points.contains_key(&boot_id) {
+            return false;
+        }
+        let access_point = table.access_points.entry(boot_id).or_insert_with(|| AccessPoint {
+            last_seen: now,
+            sequence,
+            outbox: Vec::new(),
+            outbox_bytes: 0,
+            wake: Arc::default(),
+        });
+        if sequence < access_point.sequence {
+            return true;
+        }
+        (access_point.last_seen, access_point.sequence) = (now, sequence);
+        if complete {
+            let open: BTreeSet<u64> = clients.iter().map(|client| client.connection).collect();
+            closed_connections = table.connections_of(boot_id);
+            closed_connections.retain(|connection| !open.contains(connection));
+        }
+        let mut changed = BTreeSet::new();
+        for connection in closed_connections {
+            table.replace((boot_id, connection), None, &mut changed);
+        }
+        for client in clients {
+            let id = (boot_id, client.connection);
+            if table.clients.len() < max || table.clients.contains_key(&id) {
+                table.replace(id, Some(client), &mut changed);
+            }
+        }
+        table.notify(changed);
+        self.changes.send_modify(|version| *version += 1);
+        true
+    }
+
+    /// Forgets the clients of access points that have timed out.
+    pub(crate) fn expire(&self, now: Instant) {
+        let mut table = self.lock();
+        let dead = table.access_points.extract_if(|_, access_point| {
+            now.saturating_duration_since(access_point.last_seen) >= ACCESS_POINT_TIMEOUT
+        });
+        let dead: Vec<u64> = dead.map(|(boot_id, _)| boot_id).collect();
+        let mut changed = BTreeSet::new();
+        for boot_id in dead {
+            for connection in table.connections_of(boot_id) {
+                table.replace((boot_id, connection), None, &mut changed);
+            }
+        }
+        table.notify(changed);
+    }
+
+    /// Forgets everything, and wakes the access points that wait.
+    pub(crate) fn clear(&self) {
+        for access_point in std::mem::take(&mut *self.lock()).access_points.into_values() {
+            access_point.wake.notify_one();
+        }
+    }
+
+    /// The pushes for an access point, once there are any, or none at `until`. `None` if it is
+    /// unknown.
+    pub(crate) async fn pushes(&self, boot_id: u64, until: Instant) -> Option<Vec<Push>> {
+        loop {
+            let wake = {
+                let mut table = self.lock();
+                let access_point = table.access_points.get_mut(&boot_id)?;
+                access_point.last_seen = Instant::now();
+                if !access_point.outbox.is_empty() || access_point.last_seen >= until {
+                    access_point.outbox_bytes = 0;
+                    return Some(std::mem::take(&mut access_point.outbox));
+                }
+                Arc::clone(&access_point.wake)
+            };
+            // The next iteration notices a timeout.
+            let _ = timeout_at(until.into(), wake.notified()).await;
+        }
+    }
+
+    /// Sends a push to a client and waits for the outcome. `None` if it did not arrive in time.
+    pub(super) async fn request_client(
+        &self,
+        to: ConnectionId,
+        content: Content,
+        until: Instant,
+    ) -> Option<Frame> {
+        // Random, so that a response to an earlier leader matches nothing.
+        let id = rand::random::<u64>().max(1);
+        let (sender, response) = oneshot::channel();
+        {
+            let mut table = self.lock();
+            table.push(to, id, content)?;
+            table.awaited.retain(|_, waiting| !waiting.is_closed());
+            table.awaited.insert(id, sender);
+        }
+        timeout_at(until.into(), response).await.ok()?.ok()?
+    }
+
+    /// Sends each member of a consumer group its push, if any, once and without waiting.
+    pub(crate) fn push_to_members(&self, group: &str, push: impl Fn(&Client) -> Option<Content>) {
+        let mut table = self.lock();
+        let by_client: HashMap<String, ConnectionId> = table
+            .groups
+            .members(group)
+            .map(|(id, it)| (it.client.client_id.clone(), *id))
+            .collect();
+        for (client, connection) in by_client {
+            let Some(content) = push(&table.clients[&connection]) else { continue };
+            if table.push(connection, 0, content).is_none() {
+                tracing::warn!(client, "request to a classic client dropped: its outbox is full");
+            }
+        }
+    }
+
+    /// Registered connections, which count against `limits.clients`.
+    pub(crate) fn len(&self) -> usize {
+        self.lock().clients.len()
+    }
+
+    /// An access point reports the outcome of a push.
+    pub(crate) fn relayed(&self, relayed: Relayed) {
+        if let Some(waiting) = self.lock().awaited.remove(&relayed.id) {
+            // The caller may have given up.
+            let _ = waiting.send(relayed.response);
+        }
+    }
+
+    /// The connections of a consumer group's members. A client may have several.
+    pub(crate) fn consumers(&self, group: &str) -> Vec<Arc<Client>> {
+        self.lock().groups.members(group).map(|(_, it)| Arc::clone(&it.client)).collect()
+    }
+
+    /// The same, each with its registration in that group.
+    pub(crate) fn members(&self, group: &str) -> Vec<Member> {
+        self.lock().groups.members(group).map(|(_, member)| member.clone()).collect()
+    }
+
+    /// See [`Groups::conflicts_since`].
+    pub(crate) fn conflicts_since(&self, version: u64) -> Option<Conflicts> {
+        self.lock().groups.conflicts_since(version)
+    }
+
+    /// The connections whose clients match. Scans all of them.
+    pub(crate) fn find(
+        &self,
+        wanted: impl Fn(&Client) -> bool,
+    ) -> Vec<(ConnectionId, Arc<Client>)> {
+        let table = self.lock();
+        let found = table.clients.iter().filter(|(_, client)| wanted(client));
+        found.map(|(id, client)| (*id, Arc::clone(client))).collect()
+    }
+
+    /// The newest subscription of a group's members to a topic.
+    pub(crate) fn subscription(&self, group: &str, topic: &str) -> Option<Subscription> {
+        self.lock().groups.newest(group, topic).cloned()
+    }
+}
+
+/// A client's registration as a member of a group.
+pub(crate) fn consumer<'a>(client: &'a Client, group: &str) -> Option<&'a Consumer> {
+    client.consumers.iter().find(|consumer| consumer.group == group)
+}
+
+/// Whether a member keeps its own offsets, and gets every message.
+pub(crate) fn broadcasts(member: &Consumer) -> bool {
+    member.message_model.eq_ignore_ascii_case("BROADCASTING")
+}
+
+impl Table {
+    fn connections_of(&self, boot_id: u64) -> Vec<u64> {
+        self.clients.range((boot_id, 0)..=(boot_id, u64::MAX)).map(|(id, _)| id.1).collect()
+    }
+
+    /// Adds to `changed` the groups that the connection joined or left, or in which its topics
+    /// changed. Not those with only a new subscription version: a rebalance raises that.
+    fn replace(&mut self, id: ConnectionId, new: Option<Client>, changed: &mut BTreeSet<String>) {
+        let shape = |client: Option<&Client>| -> BTreeSet<(String, BTreeSet<String>)> {
+            let topics =
+                |of: &Consumer| of.subscriptions.iter().map(|to| to.topic.clone()).collect();
+            let consumers = client.into_iter().flat_map(|client| &client.consumers);
+            consumers.map(|consumer| (consumer.group.clone(), topics(consumer))).collect()
+        };
+        let (old, new) = (self.clients.remove(&id), new.map(Arc::new));
+        let (before, after) = (shape(old.as_deref()), shape(new.as_deref()));
+        self.groups.replace(id, old.as_deref(), new.as_ref());
+        self.clients.extend(new.map(|client| (id, client)));
+        changed.extend(before.symmetric_difference(&after).map(|(group, _)| group.clone()));
+    }
+
+    /// Completes a series of [`Self::replace`].
+    fn notify(&mut self, groups: BTreeSet<String>) {
+        self.groups.refresh();
+        for group in groups {
+            for member in Vec::from_iter(self.groups.members(&group).map(|(id, _)| *id)) {
+                // Without it the client rebalances within 20 s anyway.
+                self.push(member, 0, Content::GroupChanged(group.clone()));
+            }
+        }
+    }
+
+    /// `None` if the outbox is full or the access point is unknown.
+    fn push(
+        &mut self,
+        (boot_id, connection): ConnectionId,
+        id: u64,
+        content: Content,
+    ) -> Option<()> {
+        let access_point = self.access_points.get_mut(&boot_id)?;
+        if access_point.outbox.len() >= OUTBOX_PUSHES || access_point.outbox_bytes >= OUTBOX_BYTES {
+            return None;
+        }
+        access_point.outbox_bytes += content.encoded_len();
+        access_point.outbox.push(Push { connection, id, content: Some(content) });
+        access_point.wake.notify_one();
+        Some(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn member(connection: u64, version: i64) -> Client {
+        let subscriptions = vec![Subscription { topic: "t".into(), filter: None, version }];
+        let consumers = vec![Consumer { group: "g".into(), subscriptions, ..Consumer::default() }];
+        Client { connection, consumers, ..Client::default() }
+    }
+
+    fn announce(boot_id: u64, sequence: u64, complete: bool, clients: &[Client]) -> Announce {
+        Announce { boot_id, sequence, complete, clients: clients.to_vec(), ..Announce::default() }
+    }
+
+    #[tokio::test]
+    async fn members_hear_of_joins_and_departures_but_not_of_new_versions() {
+        let (all, now) = (ClassicClients::default(), Instant::now());
+        let notified = async |boot_id| all.pushes(boot_id, now).await.map(|pushes| pushes.len());
+        assert!(!all.announce(announce(1, 1, false, &[member(1, 5)]), 9, now));
+        assert_eq!(notified(1).await, None);
+        assert!(all.announce(announce(1, 2, true, &[member(1, 5)]), 9, now));
+        assert!(all.announce(announce(2, 1, true, &[member(1, 6)]), 9, now));
+        assert_eq!((notified(1).await, notified(2).await), (Some(2), Some(1)));
+
+        all.announce(announce(1, 4, false, &[member(1, 7)]), 9, now);
+        all.announce(announce(1, 3, true, &[]), 9, now);
+        assert_eq!(all.subscription("g", "t").map(|to| to.version), Some(7));
+        assert_eq!(notified(2).await, Some(0));
+
+        let later = Instant::now() + ACCESS_POINT_TIMEOUT;
+        all.announce(announce(2, 2, false, &[]), 9, later);
+        all.expire(later);
+        assert_eq!((all.consumers("g").len(), notified(2).await), (1, Some(1)));
+    }
+}

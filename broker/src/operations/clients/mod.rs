@@ -1,0 +1,84 @@
+//! Connected producers and consumers, as access points report them, and the queue locks of orderly
+//! consumers.
+
+mod activity;
+mod announce_period;
+mod assignment;
+pub(crate) mod channels;
+mod classic;
+mod classic_groups;
+mod classic_registry;
+mod classic_traffic;
+mod current_filters;
+pub(crate) mod filter_cache;
+mod locks;
+pub(crate) mod registry;
+pub(crate) mod release;
+
+pub(crate) use channels::SessionId;
+pub(crate) use classic_registry::{broadcasts, consumer};
+pub(crate) use filter_cache::FilterCache;
+pub(crate) use registry::{CLIENT_TIMEOUT, Client, Conflict, Subscriptions};
+
+use std::sync::{Arc, Mutex, OnceLock};
+
+use gateway::auth::Authorizer;
+
+use crate::operations::catalog::CatalogOps;
+use crate::operations::messages::MessageOps;
+use crate::replica::{Replica, View};
+use activity::ConsumerActivity;
+use announce_period::AnnouncePeriod;
+use channels::ClientChannels;
+use classic_registry::ClassicClients;
+use classic_traffic::ClassicTraffic;
+use current_filters::CurrentFilters;
+use registry::Clients;
+
+#[derive(Debug)]
+pub(crate) struct ClientOps {
+    replica: Arc<Replica>,
+    view: View,
+    messages: Arc<MessageOps>,
+    catalog: Arc<CatalogOps>,
+    registry: Mutex<Clients>,
+    pub(crate) classic: ClassicClients,
+    pub(crate) client_channels: ClientChannels,
+    pub(crate) activity: ConsumerActivity,
+    pub(crate) classic_traffic: ClassicTraffic,
+    pub(crate) filters: FilterCache,
+    pub(crate) current_filters: CurrentFilters,
+    announce_period: Mutex<AnnouncePeriod>,
+    /// Set at start-up, unless `auth.mode` is off.
+    pub(crate) authorizer: OnceLock<Arc<Authorizer>>,
+}
+
+impl ClientOps {
+    pub(super) fn new(
+        replica: Arc<Replica>,
+        messages: Arc<MessageOps>,
+        catalog: Arc<CatalogOps>,
+    ) -> Self {
+        Self {
+            registry: Mutex::new(Clients::new(replica.settings.clients)),
+            classic: ClassicClients::default(),
+            client_channels: ClientChannels::default(),
+            activity: ConsumerActivity::default(),
+            classic_traffic: ClassicTraffic::default(),
+            filters: FilterCache::default(),
+            current_filters: CurrentFilters::default(),
+            announce_period: Mutex::default(),
+            authorizer: OnceLock::new(),
+            view: replica.view.clone(),
+            replica,
+            messages,
+            catalog,
+        }
+    }
+
+    /// Forgets the state that only a leader keeps.
+    pub(super) fn clear(&self) {
+        self.classic.clear();
+        self.activity.clear();
+    }
+}

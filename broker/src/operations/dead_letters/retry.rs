@@ -1,0 +1,127 @@
+//! Retries of classic consumers. A message that is sent back is not stored again: its entry in
+//! `%RETRY%group` or among the dead letters points to it, and delivery adds what has changed.
+
+use std::time::Instant;
+
+use proto::{ConsumerGroup, Queue, QueueOffset, Topic, classic, clock::millis, remoting};
+
+use super::DeadLetterOps;
+use crate::machine::base::level::CLASSIC_SETTINGS;
+use crate::machine::{
+    AppendDeadLetter, Command, NewMessage, Outcome, Retry, SendBack, dead_letter_topic,
+};
+use crate::operations::messages::{key_index, signed};
+use crate::replica::{Error, unexpected};
+
+/// The delay level of the first retry; each further one has the next.
+const FIRST_LEVEL: i64 = 3;
+
+impl DeadLetterOps {
+    pub(crate) async fn ensure_retry_topic(
+        &self,
+        topic: &Topic,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        match self.view.topic(topic) {
+            Some(_) => Ok(()),
+            None => self.catalog.create_on_use(topic, 1, deadline).await,
+        }
+    }
+
+    /// Schedules a redelivery of a message to one consumer group, or dead-letters the message.
+    pub(crate) async fn send_back(
+        &self,
+        group: ConsumerGroup,
+        queue: &Queue,
+        request: classic::SendBack,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let offset = QueueOffset(request.offset);
+        let retries = remoting::retry_topic(&group);
+        self.ensure_retry_topic(&retries, deadline).await?;
+        let message = self.messages.classic_message(queue, offset)?;
+        let key_hashes = index_keys(&message);
+        let (times, mut origin_id) =
+            match self.messages.retry_of(&queue.topic, queue.id, offset)?? {
+                Some(earlier) => {
+                    (signed(earlier.reconsume_times), earlier.origin_and_level().0.to_owned())
+                }
+                None => {
+                    let times = message.classic.map_or(0, |classic| classic.reconsume_times.max(0));
+                    (times, request.origin_message_id)
+                }
+            };
+        let subscription = (&group, &queue.topic, queue.id);
+        let attempts = self.view.read(|it| it.attempts_so_far(subscription, [offset].into_iter()));
+        let times = attempts.into_iter().map(signed).fold(times, i32::max);
+        let level = match request.delay_level {
+            0 => FIRST_LEVEL + i64::from(times),
+            level => level.into(),
+        };
+        let exhausted = times >= self.max_reconsume_times(&group, request.max_reconsume_times);
+        let delay = self.replica.classic_settings.delay_levels.get(level).filter(|_| !exhausted);
+        let delay_ms = delay.map(|(_, delay)| millis(delay));
+        // An older replica would deliver the level as part of the id.
+        if self.view.level() >= CLASSIC_SETTINGS {
+            origin_id = format!("{origin_id} {}", delay.map_or(0, |(level, _)| level));
+        }
+
+        let dedupe = request.nonce[..].try_into().ok().map(u128::from_be_bytes);
+        let retry =
+            Retry { reconsume_times: times.unsigned_abs() + 1, origin_id: origin_id.parse()? };
+        let (topic, queue) = (queue.topic.clone(), queue.id);
+        let back = SendBack { group, topic, queue, offset, delay_ms, retry, dedupe, key_hashes };
+        self.replica.propose(&Command::SendBack(back), deadline).await.map(drop)
+    }
+
+    /// Whether a message that a consumer sends to its retry topic is a dead letter. An orderly
+    /// consumer, which holds the lock of that topic's queue, sends only dead letters there.
+    pub(crate) fn is_dead_letter(
+        &self,
+        group: &ConsumerGroup,
+        retry_queue: &Queue,
+        times: i32,
+        max: Option<i32>,
+    ) -> bool {
+        times > self.max_reconsume_times(group, max)
+            || self.view.read(|state| state.lock_holder(group, retry_queue).is_some())
+    }
+
+    /// The client's limit, else the group's.
+    fn max_reconsume_times(&self, group: &ConsumerGroup, requested: Option<i32>) -> i32 {
+        let times = requested.filter(|max| *max >= 0).unwrap_or_else(|| {
+            let attempts = self.view.consumer_group(group).unwrap_or_default().max_attempts;
+            i32::try_from(attempts.saturating_sub(1)).unwrap_or(i32::MAX)
+        });
+        self.clients.activity.note_max_attempts(group.clone(), times.unsigned_abs() + 1);
+        times
+    }
+
+    /// Returns the dead letter's ticket. A redrive puts it into the retry topic, which must exist.
+    pub(crate) async fn append_dead_letter(
+        &self,
+        group: ConsumerGroup,
+        attempts: i32,
+        mut message: NewMessage,
+        deadline: Instant,
+    ) -> Result<u64, Error> {
+        let (topic, letters) = (remoting::retry_topic(&group), dead_letter_topic(&group));
+        let attempts = attempts.try_into().unwrap_or_default();
+        key_index::shorten(&mut message.key_hashes);
+        let letter = AppendDeadLetter { group, topic, queue: SendBack::QUEUE, attempts, message };
+        match self.replica.propose(&Command::AppendDeadLetter(letter), deadline).await? {
+            Outcome::Appended { messages, .. } => {
+                let tickets = self.view.read(|state| state.tickets(&letters, messages[0].queue));
+                Ok(tickets(messages[0].offset))
+            }
+            other => unexpected(&other),
+        }
+    }
+}
+
+/// The hashes that index a retry of this message.
+pub(super) fn index_keys(message: &classic::Message) -> Vec<u64> {
+    let mut hashes = key_index::hashes(message.system_properties.as_ref());
+    key_index::shorten(&mut hashes);
+    hashes
+}

@@ -1,0 +1,58 @@
+//! Moves messages whose last attempt has ended to the dead-letter queue, and the retries that no
+//! consumer reads to their topics.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::{StreamExt, stream};
+use tracing::debug;
+
+use super::DeadLetterOps;
+use crate::machine::Command;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+const MESSAGES_PER_COMMAND: usize = 512;
+const CONCURRENT_PROPOSALS: usize = 16;
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Runs until dropped.
+pub(crate) async fn run(ops: Arc<DeadLetterOps>) {
+    loop {
+        // First, so that a new leader has renewed the deliveries of live push consumers.
+        tokio::time::sleep(INTERVAL).await;
+        while round(&ops).await {}
+    }
+}
+
+/// Returns whether messages may be left.
+async fn round(ops: &DeadLetterOps) -> bool {
+    let now = ops.view.now();
+    let commands = ops.view.read(|state| state.expired_deliveries(now, MESSAGES_PER_COMMAND));
+    let proposals = stream::iter(commands).map(|command| async move {
+        let full = command.handles.len() == MESSAGES_PER_COMMAND;
+        let command = Command::DeadLetterExpired(command);
+        let result = ops.replica.propose(&command, Instant::now() + PROPOSAL_TIMEOUT).await;
+        result
+            .inspect_err(|error| debug!(%error, "failed to move dead letters; will retry"))
+            .is_ok()
+            && full
+    });
+    proposals.buffer_unordered(CONCURRENT_PROPOSALS).collect::<Vec<_>>().await.contains(&true)
+}
+
+/// Runs until dropped. Consumer groups take turns, a batch each.
+pub(crate) async fn move_retries(ops: Arc<DeadLetterOps>) {
+    let mut has_more = false;
+    loop {
+        // First, so that a new leader knows the classic members.
+        if !std::mem::take(&mut has_more) {
+            tokio::time::sleep(INTERVAL).await;
+        }
+        for group in ops.groups_without_retry_reader() {
+            match ops.move_from_retry_topic(group, Instant::now() + PROPOSAL_TIMEOUT).await {
+                Ok(more) => has_more |= more,
+                Err(error) => debug!(%error, "failed to move retries; will retry"),
+            }
+        }
+    }
+}

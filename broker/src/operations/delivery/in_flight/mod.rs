@@ -1,0 +1,11 @@
+//! Acknowledges, extends and releases deliveries.
+
+mod ack;
+pub(crate) mod ack_merger;
+pub(crate) mod cutoffs;
+mod invisible;
+mod list;
+pub(crate) mod receipts;
+mod requeue;
+pub(crate) mod unconfirmed;
+pub(crate) mod unsent;

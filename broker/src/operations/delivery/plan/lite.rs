@@ -1,0 +1,115 @@
+//! Selects the messages to propose for a lite consumer: per pending lite topic, the unacknowledged
+//! ones whose deliveries have expired, or else the next new ones.
+
+use std::time::Duration;
+
+use proto::{ClientId, QueueId, QueueOffset, Timestamp};
+
+use super::fifo::OrderedQueues;
+use super::queue_view::QueueView;
+use super::unordered::{PickRequest, Plan, Queues};
+use crate::machine::{BLOCK, FifoFresh, FifoPick, FifoRedelivery, LiteAvailability};
+use crate::operations::delivery::pop::reservations::ReservedOffsets;
+use crate::replica::{Error, Pending};
+
+/// Delay before rechecking a lite topic for which another poll has a proposal in flight.
+const AFTER_PROPOSAL: Duration = Duration::from_millis(10);
+/// Delay before rechecking when the consumer group has reached its in-flight limit.
+const AT_LIMIT: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Default)]
+pub(crate) struct LitePlan {
+    pub(crate) plan: Plan,
+    pub(crate) picks: Vec<FifoPick>,
+    /// When to check again if no wake-up comes first.
+    pub(crate) due: Option<Timestamp>,
+}
+
+/// Plans one receive, and removes from `pending` the lite topics that have nothing for the client.
+pub(crate) fn plan_lite(
+    queues: &QueueView<'_>,
+    (client, pending): (&ClientId, &mut Pending),
+    reserved: &ReservedOffsets,
+    pick_request: &PickRequest<'_>,
+) -> Result<LitePlan, Error> {
+    let QueueView { state, group, topic, .. } = *queues;
+    if !std::mem::replace(&mut pending.complete, true) {
+        let names = state.lite_subscriptions(group, client).into_iter().flatten();
+        pending.queues.extend(names.filter_map(|name| state.lite_queue(topic, name)));
+    }
+    let (mut plan, mut consumed) = (LitePlan::default(), Vec::new());
+    let cursor = pending.cursor;
+    for &queue in pending.queues.range(cursor..).chain(pending.queues.range(..cursor)) {
+        if plan.plan.full {
+            pending.cursor = queue;
+            break;
+        }
+        match state.next_of_lite((group, topic, client), queue) {
+            LiteAvailability::Nothing => consumed.push(queue),
+            _ if reserved.is_pending(queue) => {
+                plan.recheck_at(pick_request.now.plus(AFTER_PROPOSAL));
+            }
+            LiteAvailability::Redelivery(due) if pick_request.now < due => plan.recheck_at(due),
+            LiteAvailability::Redelivery(_) => plan.take_again(queues, queue, pick_request)?,
+            LiteAvailability::Fresh(_) if state.is_at_limit(group, topic, queue) => {
+                plan.recheck_at(pick_request.now.plus(AT_LIMIT));
+            }
+            LiteAvailability::Fresh(from) => plan.take_fresh(queues, queue, from, pick_request)?,
+        }
+    }
+    for queue in &consumed {
+        pending.queues.remove(queue);
+    }
+    Ok(plan)
+}
+
+impl LitePlan {
+    fn recheck_at(&mut self, at: Timestamp) {
+        self.due = Some(self.due.map_or(at, |due| due.min(at)));
+    }
+
+    fn take_again(
+        &mut self,
+        queues: &QueueView<'_>,
+        queue: QueueId,
+        pick_request: &PickRequest<'_>,
+    ) -> Result<(), Error> {
+        let heads = queues.state.block_of(queues.group, queues.topic, queue, BLOCK, 1);
+        let Some(head) = heads.first() else { return Ok(()) };
+        let ready = queues.messages(head, pick_request.messages - self.plan.messages)?;
+        let taken = ready
+            .messages
+            .iter()
+            .take_while(|held| self.plan.add(queue, &held.entry, pick_request));
+        let again: Vec<_> = taken
+            .map(|held| FifoRedelivery {
+                offset: held.entry.offset,
+                delivery: held.delivery,
+                block: BLOCK,
+            })
+            .collect();
+        if !again.is_empty() {
+            let next = queues.next(queue);
+            self.picks.push(FifoPick { queue, from: next, to: next, again, fresh: Vec::new() });
+        }
+        Ok(())
+    }
+
+    fn take_fresh(
+        &mut self,
+        queues: &QueueView<'_>,
+        queue: QueueId,
+        from: QueueOffset,
+        pick_request: &PickRequest<'_>,
+    ) -> Result<(), Error> {
+        let entries = queues.entries(queue, from, pick_request.messages - self.plan.messages)?;
+        let taken = entries.iter().take_while(|entry| self.plan.add(queue, entry, pick_request));
+        let fresh: Vec<_> = taken
+            .map(|entry| FifoFresh { offset: entry.offset, block: BLOCK, deliver: true })
+            .collect();
+        if let Some(to) = fresh.last().map(|last| last.offset.next()) {
+            self.picks.push(FifoPick { queue, from, to, again: Vec::new(), fresh });
+        }
+        Ok(())
+    }
+}

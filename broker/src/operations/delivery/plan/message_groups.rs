@@ -1,0 +1,26 @@
+//! A cache of the message groups of messages, by log position.
+
+use std::{collections::HashMap, sync::Mutex};
+
+use commitlog::position::LogOffset;
+
+/// Maximum cached entries, each 16 bytes plus as much overhead. The cache is cleared when full.
+const CAPACITY: usize = 65_536;
+
+/// Message group hashes of the messages that have been read.
+#[derive(Debug, Default)]
+pub(crate) struct MessageGroupCache(Mutex<HashMap<LogOffset, u64>>);
+
+impl MessageGroupCache {
+    pub(crate) fn get(&self, message: LogOffset) -> Option<u64> {
+        self.0.lock().expect("no holder panics").get(&message).copied()
+    }
+
+    pub(crate) fn insert(&self, message: LogOffset, block: u64) {
+        let mut cache = self.0.lock().expect("no holder panics");
+        if cache.len() >= CAPACITY {
+            cache.clear();
+        }
+        cache.insert(message, block);
+    }
+}

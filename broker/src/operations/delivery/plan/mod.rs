@@ -1,0 +1,12 @@
+//! Chooses the messages of a pop.
+
+pub(crate) mod fifo;
+pub(crate) mod lite;
+#[cfg(test)]
+mod many_queues_test;
+pub(crate) mod message_groups;
+#[cfg(test)]
+mod priority_test;
+mod queue_view;
+pub(crate) mod skipped;
+pub(crate) mod unordered;

@@ -1,0 +1,133 @@
+//! The view of the replicated state that the delivery planners read.
+
+use std::time::Duration;
+
+use commitlog::Bug;
+use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
+
+use super::fifo::{BlockMessage, DueBlock, OrderedQueues};
+use super::skipped::Skipped;
+use super::unordered::{Entry, HIGHEST_FIRST, Overdue, Queues};
+use crate::machine::base::level;
+use crate::machine::{DueDelivery, State, TopicState};
+use crate::operations::delivery::DeliveryOps;
+use crate::replica::Error;
+use crate::replica::error::store;
+
+/// The queues of one topic for one receive call. No command is applied while it lives.
+pub(crate) struct QueueView<'a> {
+    pub(crate) state: &'a State,
+    pub(crate) group: &'a ConsumerGroup,
+    pub(crate) topic: &'a Topic,
+    pub(crate) skipped: &'a Skipped,
+}
+
+impl Queues for QueueView<'_> {
+    fn backlogged(&self, first: QueueId) -> Box<dyn Iterator<Item = QueueId> + '_> {
+        let queues = self.state.topic(self.topic).map_or(1, TopicState::served);
+        if first == HIGHEST_FIRST {
+            let ascending: Vec<_> =
+                self.state.backlogged(self.group, self.topic, QueueId(0)).collect();
+            return Box::new(ascending.into_iter().rev());
+        }
+        let first = QueueId(first.0 % queues.max(1));
+        Box::new(self.state.backlogged(self.group, self.topic, first))
+    }
+
+    fn next(&self, queue: QueueId) -> QueueOffset {
+        self.state.next_offset(self.group, self.topic, queue)
+    }
+
+    fn skipped_to(&self, queue: QueueId, from: QueueOffset) -> QueueOffset {
+        self.skipped.end(queue, from)
+    }
+
+    fn entries(&self, queue: QueueId, from: QueueOffset, most: usize) -> Result<Vec<Entry>, Error> {
+        let found =
+            self.state.scan(self.topic, queue, from, most).map_err(|error| store(&error))?;
+        Ok(found.iter().map(Entry::of).collect())
+    }
+
+    fn overdue(
+        &self,
+        now: Timestamp,
+        most: usize,
+        by_priority: bool,
+    ) -> Result<Vec<Overdue>, Error> {
+        let mut overdue = Vec::new();
+        let early = Duration::from_millis(if Bug::B16.is_injected() { 500 } else { 0 });
+        for due in self.ready(now.plus(early), most, by_priority) {
+            let entry = self
+                .state
+                .entry(self.topic, due.queue, due.offset)
+                .map_err(|error| store(&error))?;
+            if let Some(entry) = entry {
+                let (queue, delivery) = (due.queue, due.delivery);
+                overdue.push(Overdue { queue, entry: Entry::of(&entry), delivery });
+            }
+        }
+        Ok(overdue)
+    }
+}
+
+impl OrderedQueues for QueueView<'_> {
+    fn ready(&self, now: Timestamp, most: usize, by_priority: bool) -> Vec<DueDelivery> {
+        match by_priority {
+            true => self.state.due_by_priority(self.group, self.topic, now, most),
+            false => self.state.due_in_served(self.group, self.topic, now, most),
+        }
+    }
+
+    fn messages(&self, head: &DueDelivery, most: usize) -> Result<DueBlock, Error> {
+        let all = match head.block {
+            // Fetch one extra to detect whether there are more.
+            Some(block) => self.state.block_of(self.group, self.topic, head.queue, block, most + 1),
+            None => vec![*head],
+        };
+        let messages = all.iter().take(most).map(|due| self.held(due));
+        let messages = messages.collect::<Result<Vec<_>, Error>>()?;
+        Ok(DueBlock { complete: messages.len() == all.len(), messages })
+    }
+
+    fn shares_records(&self) -> bool {
+        self.state.level() >= level::SHARED_RECORDS
+    }
+
+    fn is_held(&self, queue: QueueId, block: u64) -> bool {
+        !Bug::B17.is_injected() && self.state.is_held(self.group, self.topic, queue, block)
+    }
+}
+
+impl QueueView<'_> {
+    fn held(&self, due: &DueDelivery) -> Result<BlockMessage, Error> {
+        let entry = self.state.entry(self.topic, due.queue, due.offset);
+        let entry =
+            entry.map_err(|error| store(&error))?.expect("the queue holds what is in flight");
+        let config = self.state.group(self.group);
+        Ok(BlockMessage {
+            entry: Entry::of(&entry),
+            delivery: due.delivery,
+            exhausted: config.is_some_and(|config| config.is_exhausted(due.attempt)),
+        })
+    }
+}
+
+impl DeliveryOps {
+    /// Runs a planner on a group's view of a topic's queues; `None` if the topic does not exist. It
+    /// blocks applying, so it must be short.
+    pub(crate) fn plan<T>(
+        &self,
+        group: &ConsumerGroup,
+        topic: &Topic,
+        skipped: &mut Skipped,
+        planner: impl FnOnce(&QueueView<'_>) -> Result<T, Error>,
+    ) -> Result<Option<T>, Error> {
+        self.view.read(|state| {
+            if state.topic(topic).is_none() {
+                return Ok(None);
+            }
+            skipped.validate(state.topics_version());
+            planner(&QueueView { state, group, topic, skipped }).map(Some)
+        })
+    }
+}

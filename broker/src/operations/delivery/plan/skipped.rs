@@ -1,0 +1,56 @@
+//! Messages that a long poll's filter rejected, and that are not yet recorded as consumed.
+//!
+//! Recording each of them at once would cost a command per send for every waiting consumer group. The
+//! poll remembers them instead, and proposes them with its next delivery, in bulk, or when it ends.
+
+use std::{collections::BTreeMap, ops::Range};
+
+use proto::{QueueId, QueueOffset};
+
+use super::unordered::MAX_QUEUES_PER_COMMAND;
+
+/// Thresholds for proposing skips: skipped messages per queue, and queues with skipped messages.
+/// A plan that stopped at its limit of queues must not wait, or the others would not be scanned.
+const MAX_MESSAGES: u64 = 1024;
+const MAX_QUEUES: usize = MAX_QUEUES_PER_COMMAND;
+
+#[derive(Debug, Default)]
+pub(crate) struct Skipped {
+    ranges: BTreeMap<QueueId, Range<QueueOffset>>,
+    /// Version of the topics when the ranges were found.
+    topics_version: u64,
+    /// The poll is about to end, so nothing is deferred.
+    pub(crate) flush: bool,
+}
+
+impl Skipped {
+    /// Forgets the ranges if a topic has changed: it may have been deleted and created again.
+    pub(crate) fn validate(&mut self, topics_version: u64) {
+        if std::mem::replace(&mut self.topics_version, topics_version) != topics_version {
+            self.ranges.clear();
+        }
+    }
+
+    /// The first offset from `from` on that is not known to be filtered out.
+    pub(crate) fn end(&self, queue: QueueId, from: QueueOffset) -> QueueOffset {
+        self.ranges
+            .get(&queue)
+            .filter(|range| range.contains(&from))
+            .map_or(from, |range| range.end)
+    }
+
+    /// Takes the ranges of a plan that only skips. Returns whether its proposal can wait.
+    pub(crate) fn defer(&mut self, ranges: Option<Vec<(QueueId, Range<QueueOffset>)>>) -> bool {
+        let Some(ranges) = ranges else { return false };
+        let is_short = |range: &Range<QueueOffset>| range.end.0 - range.start.0 < MAX_MESSAGES;
+        let defer = !self.flush
+            && ranges.len() < MAX_QUEUES
+            && ranges.iter().all(|(_, range)| is_short(range));
+        self.ranges.extend(ranges);
+        defer
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.ranges.is_empty()
+    }
+}

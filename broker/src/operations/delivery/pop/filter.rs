@@ -1,0 +1,95 @@
+//! Evaluates an SQL filter on the next messages of the queues. It needs their properties, which are
+//! only in the log.
+//!
+//! Messages are read without holding a lock, and the results are used when the call plans its
+//! batch. A message that has not been evaluated by then is left to the next round.
+
+use gateway::run_blocking;
+use proto::{QueueId, Topic};
+
+use super::{filter_state::Verdicts, reservations::ReservedOffsets};
+use crate::machine::MessageRef;
+use crate::operations::delivery::DeliveryOps;
+use crate::operations::delivery::plan::skipped::Skipped;
+use crate::operations::delivery::plan::unordered::Queues;
+use crate::operations::messages::{Prefilter, ReceiveRequest};
+use crate::replica::{Error, SubscriptionKey, View};
+
+/// Maximum messages read per round.
+const MAX_MESSAGES_EVALUATED: usize = 512;
+/// A round reads no further message once it has this many bytes.
+const MAX_BYTES_EVALUATED: u64 = 8 << 20;
+/// Larger reads run off the request threads.
+const INLINE_BYTES: u64 = 1 << 20;
+
+impl DeliveryOps {
+    /// Evaluates the expression on the group's next messages, starting at queue `first`. Stops when
+    /// enough match for one response, or at the limit of a round.
+    pub(super) async fn evaluate_filter(
+        &self,
+        poll: &ReceiveRequest,
+        subscription: &SubscriptionKey,
+        first: QueueId,
+        expression: &Prefilter,
+        skipped: &mut Skipped,
+    ) -> Result<Verdicts, Error> {
+        let (candidates, bytes) = {
+            let table = self.reservations.at(subscription);
+            let reserved = table.lock();
+            let found =
+                self.plan(&poll.group, &poll.topic, skipped, |q| candidates(q, &reserved, first))?;
+            found.unwrap_or_default()
+        };
+        if bytes <= INLINE_BYTES {
+            return read(&self.view, &poll.topic, &candidates, expression, poll.batch);
+        }
+        let (view, expression, enough) = (self.view.clone(), expression.clone(), poll.batch);
+        let topic = poll.topic.clone();
+        run_blocking(move || read(&view, &topic, &candidates, &expression, enough)).await
+    }
+}
+
+/// The next messages that are not reserved, and their total size.
+fn candidates(
+    queues: &impl Queues,
+    reserved: &ReservedOffsets,
+    first: QueueId,
+) -> Result<(Vec<MessageRef>, u64), Error> {
+    let (mut found, mut bytes) = (Vec::new(), 0);
+    for queue in queues.backlogged(first) {
+        let room = MAX_MESSAGES_EVALUATED - found.len();
+        if room == 0 {
+            break;
+        }
+        let from = reserved.fresh_from(queue, queues.next(queue));
+        for entry in queues.entries(queue, queues.skipped_to(queue, from), room)? {
+            found.push(entry.message(queue));
+            bytes += u64::from(entry.len);
+            if bytes >= MAX_BYTES_EVALUATED {
+                return Ok((found, bytes));
+            }
+        }
+    }
+    Ok((found, bytes))
+}
+
+fn read(
+    view: &View,
+    topic: &Topic,
+    candidates: &[MessageRef],
+    expression: &Prefilter,
+    enough: usize,
+) -> Result<Verdicts, Error> {
+    let mut verdicts = Verdicts::default();
+    let mut wanted = 0;
+    for decoded in view.decode_retained(topic, candidates)? {
+        let (position, message) = decoded?;
+        let matches = expression.matches(&message);
+        verdicts.add(position, matches);
+        wanted += usize::from(matches);
+        if wanted == enough {
+            break;
+        }
+    }
+    Ok(verdicts)
+}

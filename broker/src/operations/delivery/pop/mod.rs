@@ -1,0 +1,9 @@
+//! Receive calls: finds messages, proposes the pop, and reads the response.
+
+mod classic_pop;
+mod filter;
+pub(crate) mod filter_state;
+pub(crate) mod receive;
+mod receive_fifo;
+pub(crate) mod receive_lite;
+pub(crate) mod reservations;

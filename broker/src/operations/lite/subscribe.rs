@@ -1,0 +1,83 @@
+//! Changes lite subscriptions, and notifies clients of revoked ones.
+
+use std::{collections::BTreeSet, sync::Arc, time::Instant};
+
+use proto::lite::{LiteTopic, MAX_CLIENT_QUOTA};
+use proto::v2::{NotifyUnsubscribeLiteCommand, TelemetryCommand, telemetry_command};
+use proto::{ClientId, Topic};
+use tracing::debug;
+
+use super::LiteOps;
+use crate::machine::{
+    Command, LiteAction, LiteCommand, LiteRejection, Outcome, Rejection, SyncLite,
+};
+use crate::operations::catalog::route;
+use crate::operations::delivery::pop::receive_lite;
+use crate::replica::{Error, unexpected};
+
+impl LiteOps {
+    pub(crate) async fn sync_lite(
+        self: &Arc<Self>,
+        sync: SyncLite,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        self.replica.leading()?;
+        self.clients.registry().seen(&sync.client, Instant::now());
+        if sync.lite_topics.len() > MAX_CLIENT_QUOTA as usize {
+            let max =
+                self.view.read(|state| state.catalog.group_attributes(&sync.group).client_quota);
+            return Err(Rejection::Lite(LiteRejection::ClientQuota { max }).into());
+        }
+        // Clients repeat their whole set every 30 s.
+        if sync.action == LiteAction::Replace && self.is_subscribed_to_exactly(&sync) {
+            self.replica.catch_up(deadline).await?;
+            if self.is_subscribed_to_exactly(&sync) {
+                return Ok(());
+            }
+        }
+        let topic = sync.topic.clone();
+        match self.replica.propose(&Command::Lite(LiteCommand::Sync(sync)), deadline).await? {
+            Outcome::LiteSynced { revoked } => self.notify_revoked(topic, revoked),
+            other => unexpected(&other),
+        }
+        Ok(())
+    }
+
+    fn is_subscribed_to_exactly(&self, sync: &SyncLite) -> bool {
+        let named: BTreeSet<_> = sync.lite_topics.iter().collect();
+        self.view.read(|state| {
+            let current = state.lite_subscriptions(&sync.group, &sync.client).into_iter().flatten();
+            state.bound_topic(&sync.group) == Some(&sync.topic) && current.eq(named)
+        })
+    }
+
+    /// A client that misses this is notified again when it next sends its whole set.
+    fn notify_revoked(self: &Arc<Self>, topic: Topic, mut revoked: Vec<(ClientId, LiteTopic)>) {
+        let Some(config) = self.view.topic(&topic).filter(|_| !revoked.is_empty()) else { return };
+        // Only the broker group that stores a lite topic sees its takeovers in their order.
+        let route = route(topic, config);
+        revoked.retain(|(_, name)| {
+            gateway::fifo_queue(&route, name.as_str()).0 == self.replica.name()
+        });
+        let ops = Arc::clone(self);
+        tokio::spawn(async move {
+            for (client, name) in revoked {
+                let notify = NotifyUnsubscribeLiteCommand { lite_topic: name.to_string() };
+                let command =
+                    Some(telemetry_command::Command::NotifyUnsubscribeLiteCommand(notify));
+                // Go's other consumers panic on this command.
+                let is_lite =
+                    ops.clients.registry().kind(&client).is_some_and(receive_lite::is_lite_client);
+                if is_lite
+                    && !ops
+                        .clients
+                        .client_channels
+                        .deliver(&client, &TelemetryCommand { status: None, command })
+                        .await
+                {
+                    debug!(%client, %name, "failed to tell a client that it lost a lite topic");
+                }
+            }
+        });
+    }
+}

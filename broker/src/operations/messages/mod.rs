@@ -1,0 +1,24 @@
+//! Builds the messages that clients receive from the stored ones; the requests and results that
+//! several features share.
+
+pub(crate) mod assemble;
+mod filter;
+pub(crate) mod key_index;
+pub(crate) mod request;
+mod retries;
+
+pub(crate) use assemble::{Body, Packed};
+pub(crate) use filter::Prefilter;
+pub(crate) use key_index::{MORE_KEYS, id_hash};
+pub(crate) use request::{PROPOSAL_RESERVE, Pull, ReceiveRequest, Sent, id_of};
+pub(crate) use retries::signed;
+
+use std::sync::Arc;
+
+use crate::replica::{Replica, View};
+
+#[derive(Debug)]
+pub(crate) struct MessageOps {
+    pub(super) replica: Arc<Replica>,
+    pub(super) view: View,
+}

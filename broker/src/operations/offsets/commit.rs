@@ -1,0 +1,159 @@
+//! Queries, commits and resets the offsets of queues and consumer groups.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use commitlog::Bug;
+use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
+
+use super::{OffsetOps, restore_fence::Protocol};
+use crate::machine::{
+    Command, CommitOffset, Outcome, QueueReset, Rejection, ResetOffsets, ResetTo,
+};
+use crate::replica::{Error, unexpected};
+
+/// Specifies an offset in a queue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OffsetSpec {
+    /// The first retained message.
+    Begin,
+    /// The offset of the next message.
+    End,
+    /// The first message that entered the queue at or after this time, or the end if there is none.
+    Time(Timestamp),
+    /// An explicit offset.
+    Offset(QueueOffset),
+}
+
+impl OffsetOps {
+    /// Commits that the group has consumed the queue below the offset. Returns the committed
+    /// offset, which is higher if the group was already ahead.
+    pub(crate) async fn commit_offset(
+        &self,
+        commit: CommitOffset,
+        deadline: Instant,
+    ) -> Result<QueueOffset, Error> {
+        self.replica.leading()?;
+        if let Some(to) = self.stale_since_restore(&commit, Protocol::Grpc)? {
+            return Err(Rejection::OffsetReset { to }.into());
+        }
+        match self.replica.propose(&Command::CommitOffset(commit), deadline).await? {
+            Outcome::OffsetCommitted { offset } => Ok(offset),
+            other => unexpected(&other),
+        }
+    }
+
+    /// The group's committed offset. Linearizable.
+    pub(crate) async fn committed_offset(
+        &self,
+        group: &ConsumerGroup,
+        topic: &Topic,
+        queue: QueueId,
+        deadline: Instant,
+    ) -> Result<QueueOffset, Error> {
+        self.replica.leading()?;
+        self.replica.catch_up(deadline).await?;
+        self.view.queue_range(topic, queue)?;
+        let committed = self.view.committed_offset(group, topic, queue).ok_or(Error::NoOffset)?;
+        Ok(if Bug::B08.is_injected() { stale_offset(topic, queue, committed) } else { committed })
+    }
+
+    /// Resolves a [`OffsetSpec`] to an offset of the queue. Linearizable.
+    pub(crate) async fn find_offset(
+        &self,
+        topic: &Topic,
+        queue: QueueId,
+        spot: OffsetSpec,
+        deadline: Instant,
+    ) -> Result<QueueOffset, Error> {
+        self.replica.leading()?;
+        self.replica.catch_up(deadline).await?;
+        let range = self.view.queue_range(topic, queue)?;
+        match spot {
+            OffsetSpec::Begin => Ok(range.start),
+            OffsetSpec::End => Ok(range.end),
+            OffsetSpec::Offset(offset) => Ok(offset),
+            OffsetSpec::Time(time) => self.view.offset_at_time(topic, queue, time),
+        }
+    }
+
+    /// Atomically resets the group's offsets in one queue, or in all queues of the topic.
+    pub(crate) async fn reset_offsets(
+        &self,
+        group: ConsumerGroup,
+        topic: Topic,
+        queue: Option<QueueId>,
+        spot: OffsetSpec,
+        deadline: Instant,
+    ) -> Result<Vec<QueueReset>, Error> {
+        self.replica.leading()?;
+        self.replica.catch_up(deadline).await?;
+        if self.view.topic(&topic).is_none() {
+            return Err(Error::TopicNotFound(topic.clone()));
+        }
+        let queues: Vec<QueueId> = match queue {
+            Some(queue) => vec![queue],
+            None if self.view.read(|state| state.bound_topic(&group) == Some(&topic)) => {
+                self.view.read(|state| state.lite_queues(&topic).collect())
+            }
+            None => self.view.queue_ends(&topic).into_iter().map(|(id, ..)| id).collect(),
+        };
+        let (found, max) = (queues.len(), ResetOffsets::MAX_QUEUES);
+        if found > max {
+            return Err(Error::TooManyEntries { found, max });
+        }
+        let mut targets = Vec::with_capacity(found);
+        for queue in queues {
+            targets.push((queue, self.reset_target(&topic, queue, spot)?));
+        }
+        if let Some(queues) = self.reset_broadcasting(&group, &topic, &targets).await? {
+            tracing::info!(%group, %topic, ?spot, "offsets of broadcasting consumers reset");
+            return Ok(queues);
+        }
+        let reset = ResetOffsets { group: group.clone(), topic: topic.clone(), queues: targets };
+        match self.replica.propose(&Command::ResetOffsets(reset), deadline).await? {
+            Outcome::OffsetsReset { queues } => {
+                tracing::info!(%group, %topic, queues = queues.len(), ?spot, "offsets reset");
+                Ok(queues)
+            }
+            other => unexpected(&other),
+        }
+    }
+
+    /// Messages that arrive between this lookup and the reset are stamped later than any past time,
+    /// so the offset found for a time stays correct. A future time resolves to the end.
+    fn reset_target(
+        &self,
+        topic: &Topic,
+        queue: QueueId,
+        spot: OffsetSpec,
+    ) -> Result<ResetTo, Error> {
+        Ok(match spot {
+            OffsetSpec::Begin => ResetTo::Begin,
+            OffsetSpec::End => ResetTo::End,
+            OffsetSpec::Offset(offset) => ResetTo::Offset(offset),
+            OffsetSpec::Time(time) if time > self.view.log_time() => ResetTo::End,
+            OffsetSpec::Time(time) => {
+                self.view.queue_range(topic, queue)?;
+                ResetTo::Offset(self.view.offset_at_time(topic, queue, time)?)
+            }
+        })
+    }
+}
+
+/// How long a stale committed offset is cached.
+const STALE_FOR: Duration = Duration::from_secs(1);
+
+static STALE_OFFSETS: Mutex<BTreeMap<(Topic, QueueId), (QueueOffset, Instant)>> =
+    Mutex::new(BTreeMap::new());
+
+/// B08: returns a recently cached committed offset instead of the current one.
+fn stale_offset(topic: &Topic, queue: QueueId, committed: QueueOffset) -> QueueOffset {
+    let mut cached = STALE_OFFSETS.lock().expect("no holder panics");
+    let stale_offset = cached.entry((topic.clone(), queue)).or_insert((committed, Instant::now()));
+    if stale_offset.1.elapsed() > STALE_FOR {
+        *stale_offset = (committed, Instant::now());
+    }
+    stale_offset.0
+}

@@ -1,0 +1,180 @@
+//! Finds what this replica's state holds for a pull.
+
+use proto::{Filter, Queue, QueueOffset, lite::is_lite, v2::Permission};
+
+use super::{PullOps, source::Source};
+use crate::machine::{QueueEntry, Rejection, TopicState};
+use crate::operations::messages::Pull;
+use crate::operations::offsets::Protocol;
+use crate::replica::Error;
+
+/// Maximum entries scanned per step with a tag filter.
+const MAX_ENTRIES_SCANNED: usize = 1024;
+/// Maximum messages read per step when the filter needs the message itself.
+const MAX_MESSAGES_READ: usize = 256;
+
+/// Why an offset cannot be pulled from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidPullOffset {
+    /// The messages at that offset are no longer retained.
+    #[error("offset {asked} is below the first one of the queue, {min}")]
+    BeforeBegin {
+        /// The requested offset.
+        asked: QueueOffset,
+        /// The queue's first offset.
+        min: QueueOffset,
+    },
+    /// The offset is beyond the end of the queue.
+    #[error("offset {asked} is beyond the end of the queue, {max}")]
+    BeyondEnd {
+        /// The requested offset.
+        asked: QueueOffset,
+        /// The queue's end offset.
+        max: QueueOffset,
+    },
+    /// The group's offset was reset.
+    #[error("the consumer group was reset to offset {to}")]
+    Reset {
+        /// The offset to continue at.
+        to: QueueOffset,
+    },
+}
+
+/// Which of the topics that have had a name a pull's offset belongs to.
+#[derive(Debug, Default)]
+pub(crate) struct TopicOrigin {
+    pub(crate) id: Option<u32>,
+    pub(super) is_checked: bool,
+    /// Kept across attempts: a follower may apply the new topic before its messages.
+    pub(super) is_replaced: bool,
+}
+
+impl TopicOrigin {
+    /// Records the topic that has the name now. True if the offset belongs to a deleted one.
+    pub(super) fn is_replaced_by(&mut self, now: Option<u32>) -> bool {
+        self.is_replaced |=
+            now.is_some_and(|now| self.id.replace(now).is_some_and(|before| before != now));
+        self.is_replaced && self.is_checked
+    }
+}
+
+/// The result of scanning part of a queue on this replica.
+pub(crate) struct ScanResult {
+    /// Entries whose tags may match.
+    pub(crate) entries: Vec<QueueEntry>,
+    /// The offset after the last scanned entry.
+    pub(crate) next: QueueOffset,
+    /// Messages that are appended later would not change it.
+    pub(crate) is_full: bool,
+}
+
+/// What this replica's state holds for a pull.
+pub(crate) enum Found {
+    /// At least one entry was scanned.
+    Entries(ScanResult),
+    Nothing,
+    PendingReset,
+    Misplaced(InvalidPullOffset),
+}
+
+impl PullOps {
+    pub(super) fn find_entries(
+        &self,
+        pull: &Pull,
+        source: Source,
+        protocol: Protocol,
+        max_bytes: u64,
+    ) -> Result<Found, Error> {
+        // Admitted afterwards, so that no entry is newer than the state that admits it.
+        let found = self.scan_from(pull, max_bytes);
+        // A retry topic that does not exist yet counts as empty.
+        if found.is_err()
+            && protocol == Protocol::Classic
+            && pull.offset == QueueOffset(0)
+            && self
+                .catalog
+                .is_future_retry_queue(&Queue { topic: pull.topic.clone(), id: pull.queue })
+        {
+            return Ok(Found::Nothing);
+        }
+        match self.admit_pull(pull, source, protocol)? {
+            Some(instead) => Ok(instead),
+            // The topic may have been created meanwhile.
+            None => found.or_else(|_| self.scan_from(pull, max_bytes)),
+        }
+    }
+
+    /// `None` if the group may read the queue from the pull's offset.
+    pub(super) fn admit_pull(
+        &self,
+        pull: &Pull,
+        source: Source,
+        protocol: Protocol,
+    ) -> Result<Option<Found>, Error> {
+        let Pull { group, topic, queue, .. } = pull;
+        self.view.read(|state| {
+            let known = state.topic(topic).ok_or_else(|| Error::TopicNotFound(topic.clone()))?;
+            if !matches!(known.config().permission, Permission::Read | Permission::ReadWrite) {
+                return Err(Error::NotReadable(topic.clone()));
+            }
+            state.may_consume(group).then_some(()).ok_or(Error::Rejected(Rejection::GroupDisabled))
+        })?;
+        if self.view.pending_reset(group, topic, *queue).is_some() {
+            return Ok(Some(Found::PendingReset));
+        }
+        let resume_at =
+            self.offsets.resume_after_restore(pull, protocol, source == Source::Leader)?;
+        Ok(resume_at.map(|to| Found::Misplaced(InvalidPullOffset::Reset { to })))
+    }
+
+    fn scan_from(&self, pull: &Pull, max_bytes: u64) -> Result<Found, Error> {
+        let (hashes, most) = match &pull.filter {
+            Filter::Tags(tags) => (tags.hashes(), pull.batch),
+            Filter::Sql(_) => (None, MAX_MESSAGES_READ),
+        };
+        let at = if hashes.is_none() { most } else { MAX_ENTRIES_SCANNED };
+        let (range, mut entries) =
+            self.view.queue_entries(&pull.topic, pull.queue, pull.offset, at)?;
+        let asked = pull.offset;
+        if asked < range.start {
+            return Ok(Found::Misplaced(InvalidPullOffset::BeforeBegin {
+                asked,
+                min: range.start,
+            }));
+        }
+        if asked > range.end {
+            return Ok(Found::Misplaced(InvalidPullOffset::BeyondEnd { asked, max: range.end }));
+        }
+        let served = self.view.read(|state| state.topic(&pull.topic).map(TopicState::served));
+        if !is_lite(pull.queue) && served.is_some_and(|served| pull.queue.0 >= served) {
+            // Beyond the read count, a queue looks as if it had nothing new.
+            entries.clear();
+        }
+        let Some(next) = entries.last().map(|entry| entry.offset.next()) else {
+            return Ok(Found::Nothing);
+        };
+        self.view.read(|state| {
+            entries
+                .retain(|entry| state.is_for(&pull.group, &pull.topic, pull.queue, entry.offset));
+        });
+        let mut scan = ScanResult {
+            entries: Vec::with_capacity(entries.len().min(most)),
+            next,
+            is_full: false,
+        };
+        let mut bytes = 0;
+        for entry in entries {
+            if hashes.as_ref().is_none_or(|hashes| hashes.contains(&entry.tag_hash)) {
+                bytes += u64::from(entry.len);
+                let full = scan.entries.len() == most || bytes > max_bytes;
+                if full && !scan.entries.is_empty() {
+                    scan.next = entry.offset;
+                    break;
+                }
+                scan.entries.push(entry);
+            }
+        }
+        scan.is_full = scan.next < range.end || scan.entries.len() == most;
+        Ok(Found::Entries(scan))
+    }
+}

@@ -1,0 +1,183 @@
+//! Pages through the messages of a topic, the latest first, with filters that have no index.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use gateway::{remoting::gunzip, run_blocking};
+use proto::admin::MessageCursor;
+use proto::v2::{self, Encoding};
+use proto::{QueueId, QueueOffset, TagFilter, Timestamp, Topic};
+use tokio::{sync::Semaphore, time::timeout_at};
+
+use super::QueryOps;
+use super::query::{Found, MAX_RESULTS, MessageQuery, RESPONSE_BYTES};
+use crate::machine::QueueEntry;
+use crate::replica::{Error, ResponseSize, View};
+
+/// A scan stops after this long, and returns where to continue.
+const SCAN_TIME: Duration = Duration::from_secs(2);
+/// Queues and lite topics that one scan merges.
+const MAX_QUEUES: usize = 4096;
+/// Entries that are read from a queue at a time.
+const STEP: u64 = 64;
+
+/// Scans with a filter compete with sends for disk and CPU, so they take turns.
+static FILTERED_SCANS: Semaphore = Semaphore::const_new(1);
+
+pub(crate) struct Browse {
+    pub(crate) topic: Topic,
+    pub(crate) queue: Option<QueueId>,
+    pub(crate) stored: Range<Timestamp>,
+    pub(crate) tags: TagFilter,
+    /// Text that the body contains.
+    pub(crate) body: String,
+    /// The id and the key that a message has.
+    pub(crate) identifiers: Vec<MessageQuery>,
+    pub(crate) before: Option<MessageCursor>,
+    pub(crate) max: usize,
+}
+
+#[derive(Default)]
+pub(crate) struct Page {
+    pub(crate) found: Vec<Found>,
+    pub(crate) next: Option<MessageCursor>,
+}
+
+impl Browse {
+    fn is_filtered(&self) -> bool {
+        !(self.tags.is_all() && self.body.is_empty() && self.identifiers.is_empty())
+    }
+
+    fn matches(&self, message: &v2::Message) -> bool {
+        let system = message.system_properties.as_ref();
+        let has_text = || {
+            let is_gzip = system.is_some_and(|it| it.body_encoding() == Encoding::Gzip);
+            let plain = is_gzip.then(|| gunzip(&message.body)).flatten();
+            String::from_utf8_lossy(plain.as_deref().unwrap_or(&message.body)).contains(&self.body)
+        };
+        self.tags.matches(system.and_then(|it| it.tag.as_deref()))
+            && self.identifiers.iter().all(|it| it.wants(message))
+            && (self.body.is_empty() || has_text())
+    }
+}
+
+/// Reads a range of a queue from its end.
+struct ReverseReader {
+    queue: QueueId,
+    unread: Range<QueueOffset>,
+    buffer: Vec<QueueEntry>,
+}
+
+impl ReverseReader {
+    fn next(&mut self, view: &View, topic: &Topic) -> Result<Option<QueueEntry>, Error> {
+        while self.buffer.is_empty() && !self.unread.is_empty() {
+            let Range { start, end } = self.unread;
+            let from = QueueOffset(end.0.saturating_sub(STEP)).max(start);
+            let count = usize::try_from(end.0 - from.0).expect("at most STEP");
+            let (held, entries) = view.queue_entries(topic, self.queue, from, count)?;
+            // Messages may have expired meanwhile.
+            self.unread = if from < held.start { held.start..end } else { start..from };
+            self.buffer = entries;
+        }
+        Ok(self.buffer.pop())
+    }
+}
+
+impl QueryOps {
+    /// Linearizable. Empty if this broker group lacks the topic, as it does a dead-letter queue until
+    /// its first dead letter.
+    pub(crate) async fn browse(
+        self: &Arc<Self>,
+        request: Browse,
+        deadline: Instant,
+    ) -> Result<Page, Error> {
+        self.replica.catch_up(deadline).await?;
+        let mut turn = None;
+        if request.is_filtered() {
+            let until = Instant::now() + 2 * SCAN_TIME;
+            turn = timeout_at(until.into(), FILTERED_SCANS.acquire()).await.ok();
+        }
+        // Without a turn it examines one message, so that the caller gets a cursor.
+        let time = if request.is_filtered() && turn.is_none() { Duration::ZERO } else { SCAN_TIME };
+        let ops = Arc::clone(self);
+        run_blocking(move || {
+            let _turn = turn;
+            ops.scan_page(&request, time)
+        })
+        .await
+    }
+
+    fn scan_page(&self, request: &Browse, time: Duration) -> Result<Page, Error> {
+        let (view, topic, hashes) = (&self.view, &request.topic, request.tags.hashes());
+        // The latest unexamined entry of each queue.
+        let mut heads = BTreeMap::new();
+        let advance = |mut reader: ReverseReader| {
+            let entry = reader.next(view, topic)?;
+            Ok::<_, Error>(entry.map(|entry| ((entry.visible, reader.queue), (entry, reader))))
+        };
+        for queue in self.queues_to_browse(request)? {
+            let unread = self.range_to_browse(request, queue)?;
+            heads.extend(advance(ReverseReader { queue, unread, buffer: Vec::new() })?);
+        }
+        let (mut page, mut bytes, until) = (Page::default(), 0, Instant::now() + time);
+        while let Some(((_, queue), (entry, reader))) = heads.pop_last() {
+            heads.extend(advance(reader)?);
+            let mut size = ResponseSize::unlimited();
+            if hashes.as_ref().is_none_or(|hashes| hashes.contains(&entry.tag_hash))
+                && let Some(message) =
+                    self.messages.decoded_message(topic, queue, &entry, &mut size)?
+                && request.matches(&message)
+            {
+                bytes += size.bytes();
+                page.found.push(Found { queue, entry, message });
+            }
+            let is_full =
+                page.found.len() >= request.max.min(MAX_RESULTS) || bytes >= RESPONSE_BYTES;
+            if !heads.is_empty() && (is_full || Instant::now() >= until) {
+                let next = page.next.insert(MessageCursor::default());
+                (next.stored_ms, next.broker_name) =
+                    (entry.visible.0, self.replica.name().to_string());
+                (next.queue_id, next.offset) = (queue.0, entry.offset.0);
+                break;
+            }
+        }
+        Ok(page)
+    }
+
+    fn queues_to_browse(&self, request: &Browse) -> Result<Vec<QueueId>, Error> {
+        let queues: Vec<_> = self.view.read(|state| {
+            let Some(topic) = state.topic(&request.topic) else { return Vec::new() };
+            let exists = |queue: &QueueId| topic.offsets(*queue).is_some();
+            match request.queue {
+                Some(queue) => Vec::from_iter(Some(queue).filter(exists)),
+                None => topic.queues_from(QueueId(0)).filter(exists).take(MAX_QUEUES + 1).collect(),
+            }
+        });
+        let why = "is required for a topic with more than 4,096 queues or lite topics";
+        (queues.len() <= MAX_QUEUES)
+            .then_some(queues)
+            .ok_or(Error::BadSetting { field: "queue", why })
+    }
+
+    fn range_to_browse(
+        &self,
+        request: &Browse,
+        queue: QueueId,
+    ) -> Result<Range<QueueOffset>, Error> {
+        let at = |time| self.view.offset_at_time(&request.topic, queue, time);
+        let mut end = at(request.stored.end)?;
+        if let Some(cursor) = &request.before {
+            let order = (self.replica.name().as_str(), queue.0)
+                .cmp(&(&cursor.broker_name, cursor.queue_id));
+            end = end.min(match order {
+                Ordering::Less => at(Timestamp(cursor.stored_ms.saturating_add(1)))?,
+                Ordering::Equal => QueueOffset(cursor.offset),
+                Ordering::Greater => at(Timestamp(cursor.stored_ms))?,
+            });
+        }
+        Ok(at(request.stored.start)?..end)
+    }
+}

@@ -1,0 +1,25 @@
+//! Finds messages by offset, id, key and time, and tracks their consumption.
+
+mod browse;
+mod classic;
+mod consumed_at;
+pub(crate) mod query;
+mod retries;
+mod search;
+
+pub(crate) use browse::Browse;
+pub(crate) use query::{Found, Track};
+
+use std::sync::Arc;
+
+use crate::operations::clients::ClientOps;
+use crate::operations::messages::MessageOps;
+use crate::replica::{Replica, View};
+
+#[derive(Debug)]
+pub(crate) struct QueryOps {
+    pub(super) replica: Arc<Replica>,
+    pub(super) view: View,
+    pub(super) messages: Arc<MessageOps>,
+    pub(super) clients: Arc<ClientOps>,
+}

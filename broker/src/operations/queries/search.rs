@@ -1,0 +1,117 @@
+//! The searches of classic tools: by key or by tag, a page at a time.
+
+use std::{cmp::Reverse, time::Instant};
+
+use gateway::run_blocking;
+use proto::remoting::{Search, Ticket};
+use proto::{QueueId, Timestamp, tag_hash};
+
+use super::QueryOps;
+use super::query::{Found, MAX_RESULTS, MessageQuery, Query, may_match, scan};
+use crate::machine::QueueEntry;
+use crate::operations::messages::Body;
+use crate::replica::{Error, ResponseSize};
+
+/// A page takes no further message once it has this many bytes, as a classic client gets them.
+const PAGE_BYTES: u64 = 8 << 20;
+
+impl QueryOps {
+    /// A page of the matching messages, newest first. With `search.previous`, it is the page of
+    /// older messages that follows the one which began with that message; a broker group that does
+    /// not hold the message has none. Linearizable.
+    pub(super) async fn search(
+        &self,
+        query: &Query,
+        search: Search,
+        deadline: Instant,
+    ) -> Result<Vec<Found>, Error> {
+        self.replica.leading()?;
+        self.replica.catch_up(deadline).await?;
+        let most = query.most.clamp(1, MAX_RESULTS);
+        let mut query = Query { question: MessageQuery::Key(search.text.clone()), ..query.clone() };
+        let mut start = None;
+        if let Some(ticket) = search.previous {
+            let Some(entry) = self.entry_of(&query, ticket)? else { return Ok(Vec::new()) };
+            query.until = query.until.min(Timestamp(entry.visible.0 + 1));
+            start = Some(entry);
+        }
+        let is_left = move |entry: &QueueEntry| start.is_none_or(|start| age(entry) >= age(&start));
+        let (hash, by_tag) = (tag_hash(&search.text), search.by_tag);
+        let (mut candidates, _) = if !by_tag && !query.topic.is_dead_letters() {
+            self.candidates(&query, hash).await?
+        } else {
+            let (view, query) = (self.view.clone(), query.clone());
+            let scan = move || {
+                let matches = |entry: &QueueEntry| match by_tag {
+                    true => entry.tag_hash == hash,
+                    false => may_match(&view, &query, entry),
+                };
+                // The previous page is among them.
+                scan(&view, &query, 2 * most, |entry| is_left(entry) && matches(entry))
+            };
+            run_blocking(scan).await?
+        };
+        candidates.retain(|(_, entry)| is_left(entry));
+        candidates.sort_by_key(|(_, entry)| age(entry));
+        let mut candidates = candidates.into_iter();
+        let page = self.page(&query, &search, &mut candidates, most)?;
+        match start {
+            None => Ok(page),
+            Some(start) if page.first().is_some_and(|first| first.entry == start) => {
+                self.page(&query, &search, &mut candidates, most)
+            }
+            Some(_) => Ok(Vec::new()),
+        }
+    }
+
+    /// The entry of the query's topic that a ticket names.
+    fn entry_of(&self, query: &Query, ticket: u64) -> Result<Option<QueueEntry>, Error> {
+        let Some(Ticket::Entry(ticket)) = Ticket::from_bits(ticket) else { return Ok(None) };
+        let mut places = self.view.read(|state| state.entries_of(ticket)).into_iter();
+        match places.find(|(queue, _)| queue.topic == query.topic) {
+            Some((queue, offset)) => self.view.queue_entry(&queue.topic, queue.id, offset),
+            None => Ok(None),
+        }
+    }
+
+    /// Takes candidates until a page is full, comparing the texts and not only their hashes.
+    fn page(
+        &self,
+        query: &Query,
+        search: &Search,
+        candidates: &mut impl Iterator<Item = (QueueId, QueueEntry)>,
+        most: usize,
+    ) -> Result<Vec<Found>, Error> {
+        let (mut page, mut size) = (Vec::new(), ResponseSize::unlimited());
+        while page.len() < most
+            && size.bytes() < PAGE_BYTES
+            && let Some((queue, entry)) = candidates.next()
+        {
+            let Some(message) = self.messages.decoded_message_as(
+                &query.topic,
+                queue,
+                &entry,
+                Body::AsSent,
+                &mut size,
+            )?
+            else {
+                continue;
+            };
+            let tag = message.system_properties.as_ref().and_then(|it| it.tag.as_ref());
+            let matches = if search.by_tag {
+                tag == Some(&search.text)
+            } else {
+                query.question.wants(&message)
+            };
+            if matches {
+                page.push(Found { queue, entry, message });
+            }
+        }
+        Ok(page)
+    }
+}
+
+/// Sorts the newest entry first.
+fn age(entry: &QueueEntry) -> impl Ord + use<> {
+    Reverse((entry.visible, entry.position, entry.offset))
+}

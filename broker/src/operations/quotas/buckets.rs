@@ -1,0 +1,205 @@
+//! Token buckets that enforce per-second quotas. They exist only on the leader; a new leader starts
+//! with full ones.
+//!
+//! A request of any size is admitted while its buckets are not in debt. Any excess becomes a debt
+//! that the refill pays off, so a request larger than one second's quota is admitted too.
+
+use std::collections::HashMap;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use proto::{ClientId, ConsumerGroup};
+
+use crate::machine::{Quota, QuotaTarget};
+
+/// Maximum number of buckets. At the limit all are dropped, which is equivalent to refilling them.
+const BUCKETS: usize = 100_000;
+/// Caps a bucket's debt at this much refill time.
+const MAX_DEBT: Duration = Duration::from_secs(3600);
+const NANOS: i128 = 1_000_000_000;
+
+/// The token buckets of all quota targets.
+#[derive(Debug, Default)]
+pub(crate) struct Buckets(Mutex<HashMap<QuotaTarget, Pair>>);
+
+#[derive(Debug)]
+struct Pair {
+    messages: Bucket,
+    bytes: Bucket,
+}
+
+/// The messages and bytes to charge.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Load {
+    pub(crate) messages: u64,
+    pub(crate) bytes: u64,
+}
+
+/// The quota targets that are charged for a delivery.
+pub(crate) fn quota_targets(
+    group: &ConsumerGroup,
+    client: Option<&ClientId>,
+) -> impl IntoIterator<Item = QuotaTarget> {
+    let client = client.map(|client| QuotaTarget::Client(client.clone()));
+    std::iter::once(QuotaTarget::Group(group.clone())).chain(client)
+}
+
+impl Buckets {
+    /// Charges `load` to all buckets. If one is in debt, charges none and returns its target.
+    pub(crate) fn take(
+        &self,
+        quotas: &[(QuotaTarget, Quota)],
+        load: Load,
+        now: Instant,
+    ) -> Result<(), QuotaTarget> {
+        self.with(quotas, now, |pairs, quotas| {
+            for (of, _) in quotas {
+                let pair = &pairs[of];
+                if pair.messages.is_in_debt() || pair.bytes.is_in_debt() {
+                    return Err(of.clone());
+                }
+            }
+            charge(pairs, quotas, load);
+            Ok(())
+        })
+    }
+
+    /// Charges for work already done, even to buckets in debt.
+    pub(crate) fn charge(&self, quotas: &[(QuotaTarget, Quota)], load: Load, now: Instant) {
+        self.with(quotas, now, |pairs, quotas| charge(pairs, quotas, load));
+    }
+
+    fn with<T>(
+        &self,
+        quotas: &[(QuotaTarget, Quota)],
+        now: Instant,
+        act: impl FnOnce(&mut HashMap<QuotaTarget, Pair>, &[(QuotaTarget, Quota)]) -> T,
+    ) -> T {
+        let mut pairs = self.0.lock().expect("no holder panics");
+        if pairs.len() >= BUCKETS {
+            pairs.clear();
+        }
+        for (of, quota) in quotas {
+            let pair = pairs.entry(of.clone()).or_insert_with(|| Pair {
+                messages: Bucket::full(quota.messages_per_second, now),
+                bytes: Bucket::full(quota.bytes_per_second, now),
+            });
+            pair.messages.fill(quota.messages_per_second, now);
+            pair.bytes.fill(quota.bytes_per_second, now);
+        }
+        act(&mut pairs, quotas)
+    }
+}
+
+fn charge(pairs: &mut HashMap<QuotaTarget, Pair>, quotas: &[(QuotaTarget, Quota)], load: Load) {
+    for (of, _) in quotas {
+        let pair = pairs.get_mut(of).expect("it was filled");
+        pair.messages.drain(load.messages);
+        pair.bytes.drain(load.bytes);
+    }
+}
+
+/// Holds up to one second of tokens. A rate of 0 is unlimited.
+#[derive(Debug)]
+struct Bucket {
+    rate: u64,
+    /// In billionths of a token. Negative means debt.
+    level: i128,
+    filled: Instant,
+}
+
+impl Bucket {
+    fn full(rate: u64, now: Instant) -> Self {
+        Self { rate, level: i128::from(rate) * NANOS, filled: now }
+    }
+
+    fn fill(&mut self, rate: u64, now: Instant) {
+        if rate != self.rate {
+            *self = Self::full(rate, now);
+            return;
+        }
+        let passed = now.saturating_duration_since(self.filled).min(MAX_DEBT);
+        let more = i128::from(rate) * i128::try_from(passed.as_nanos()).expect("an hour at most");
+        self.level = (self.level + more).min(i128::from(rate) * NANOS);
+        self.filled = now.max(self.filled);
+    }
+
+    fn drain(&mut self, amount: u64) {
+        let floor = -i128::from(self.rate) * NANOS * i128::from(MAX_DEBT.as_secs());
+        self.level = (self.level - i128::from(amount) * NANOS).max(floor);
+    }
+
+    fn is_in_debt(&self) -> bool {
+        self.rate > 0 && self.level <= 0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn topic(messages_per_second: u64, bytes_per_second: u64) -> (QuotaTarget, Quota) {
+        let of = QuotaTarget::Topic("t".parse().expect("ok"));
+        (of, Quota { messages_per_second, bytes_per_second })
+    }
+
+    fn client(messages_per_second: u64) -> (QuotaTarget, Quota) {
+        let of = QuotaTarget::Client("c".parse().expect("ok"));
+        (of, Quota { messages_per_second, bytes_per_second: 0 })
+    }
+
+    const ONE: Load = Load { messages: 1, bytes: 100 };
+
+    /// Number of the `tries` that are admitted.
+    fn passed(buckets: &Buckets, of: &[(QuotaTarget, Quota)], tries: usize, now: Instant) -> usize {
+        (0..tries).filter(|_| buckets.take(of, ONE, now).is_ok()).count()
+    }
+
+    #[test]
+    fn a_second_lets_a_seconds_worth_pass() {
+        let (buckets, now) = (Buckets::default(), Instant::now());
+        let of = [topic(10, 0)];
+        assert_eq!(passed(&buckets, &of, 50, now), 10);
+        assert_eq!(passed(&buckets, &of, 50, now + Duration::from_millis(500)), 5);
+        assert_eq!(passed(&buckets, &of, 50, now + Duration::from_secs(60)), 10, "no more saved");
+        assert_eq!(passed(&buckets, &of, 50, now), 0, "time does not go back");
+    }
+
+    #[test]
+    fn what_is_too_large_passes_once_and_is_owed() {
+        let (buckets, now) = (Buckets::default(), Instant::now());
+        let of = [topic(0, 1000)];
+        let large = Load { messages: 1, bytes: 5000 };
+        assert_eq!(buckets.take(&of, large, now), Ok(()));
+        let after = |ms| now + Duration::from_millis(ms);
+        assert_eq!(buckets.take(&of, ONE, after(3900)), Err(of[0].0.clone()));
+        assert_eq!(buckets.take(&of, ONE, after(4100)), Ok(()));
+    }
+
+    #[test]
+    fn who_owes_stops_all_and_takes_from_nobody() {
+        let (buckets, now) = (Buckets::default(), Instant::now());
+        let both = [topic(10, 0), client(1)];
+        assert_eq!(buckets.take(&both, ONE, now), Ok(()));
+        assert_eq!(buckets.take(&both, ONE, now), Err(both[1].0.clone()));
+        assert_eq!(passed(&buckets, &both[..1], 50, now), 9);
+    }
+
+    #[test]
+    fn what_was_delivered_counts_whoever_owes() {
+        let (buckets, now) = (Buckets::default(), Instant::now());
+        let of = [client(2)];
+        (0..4).for_each(|_| buckets.charge(&of, ONE, now));
+        assert!(buckets.take(&of, ONE, now + Duration::from_millis(900)).is_err());
+        assert!(buckets.take(&of, ONE, now + Duration::from_millis(1100)).is_ok());
+    }
+
+    #[test]
+    fn a_new_rate_counts_at_once_and_none_is_no_bound() {
+        let (buckets, now) = (Buckets::default(), Instant::now());
+        assert_eq!(passed(&buckets, &[topic(1, 0)], 5, now), 1);
+        assert_eq!(passed(&buckets, &[topic(3, 0)], 5, now), 3);
+        assert_eq!(passed(&buckets, &[topic(0, 0)], 5, now), 5);
+        assert_eq!(passed(&buckets, &[], 5, now), 5);
+    }
+}

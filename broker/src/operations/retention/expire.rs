@@ -1,0 +1,51 @@
+//! Proposes `Expire` for many queues, in bounded steps.
+
+use std::time::{Duration, Instant};
+
+use futures::{StreamExt as _, stream};
+use proto::{QueueId, QueueOffset, Topic};
+use tracing::debug;
+
+use super::{RetentionOps, evictions::Eviction};
+use crate::machine::{Command, Expire};
+use crate::monitoring::EvictionCause;
+use crate::replica::Error;
+
+/// Maximum messages expired per command, which takes about a millisecond to apply.
+pub(super) const MAX_MESSAGES_PER_COMMAND: u64 = 16_384;
+/// Queues scanned per lock of the state, which blocks applying.
+pub(super) const QUEUES_AT_A_TIME: u32 = 256;
+/// Proposals in flight.
+const MAX_CONCURRENT: usize = 32;
+
+pub(crate) const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// With a `cause`, the messages are counted as evicted.
+pub(crate) async fn expire(
+    ops: &RetentionOps,
+    topic: &Topic,
+    ended: Vec<(QueueId, QueueOffset)>,
+    cause: Option<EvictionCause>,
+) -> Result<(), Error> {
+    let mut evicted = Eviction::default();
+    let proposals = stream::iter(ended.into_iter().map(|(queue, to)| async move {
+        let eviction = cause.map(|_| Eviction::of(ops, topic, &[(queue, to)]));
+        let expire = Command::Expire(Expire { topic: topic.clone(), queue, to });
+        ops.replica.propose(&expire, Instant::now() + PROPOSAL_TIMEOUT).await.map(|_| eviction)
+    }));
+    let (mut proposals, mut result) = (proposals.buffer_unordered(MAX_CONCURRENT), Ok(()));
+    while result.is_ok()
+        && let Some(outcome) = proposals.next().await
+    {
+        match outcome {
+            Ok(eviction) => evicted.add(eviction.unwrap_or_default()),
+            // The topic or the queue was deleted meanwhile.
+            Err(error @ Error::Rejected(_)) => debug!(%topic, %error, "nothing to expire"),
+            Err(error) => result = Err(error),
+        }
+    }
+    if let Some(cause) = cause {
+        evicted.report(ops, topic, cause);
+    }
+    result
+}

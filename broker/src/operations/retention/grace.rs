@@ -1,0 +1,95 @@
+//! Delays lowered retention limits by `log.retention_grace`, so that a mistake can be undone.
+//!
+//! The delay runs on the leader's monotonic clock, and starts again under a new leader.
+
+use std::time::{Duration, Instant};
+
+use proto::Timestamp;
+
+/// A new leader treats a limit that was set this recently as just lowered. It is far longer than the
+/// grace period, to cover downtime and the clock error of the access point that chose the version.
+const RECENT: Duration = Duration::from_hours(24);
+const UNLIMITED: u64 = u64::MAX;
+
+/// A limit of time or size.
+#[derive(Debug, Default)]
+pub(crate) struct Limit {
+    /// `None` until this leader has seen the limit.
+    in_force: Option<u64>,
+    /// A lower value, and when it was first seen.
+    pending: Option<(u64, Instant)>,
+}
+
+/// The grace period as of one round.
+#[derive(Debug)]
+pub(crate) struct Grace {
+    pub(super) period: Duration,
+    pub(crate) now: Instant,
+    pub(super) group_time: Timestamp,
+}
+
+impl Grace {
+    /// The value to enforce for a limit that is set to `wanted`; `None` is unlimited. `version` gives
+    /// the time of its last change in Unix milliseconds, or 0.
+    pub(super) fn in_force(
+        &self,
+        limit: &mut Limit,
+        wanted: Option<u64>,
+        version: impl FnOnce() -> u64,
+    ) -> Option<u64> {
+        let wanted = wanted.unwrap_or(UNLIMITED);
+        let in_force = limit
+            .in_force
+            .get_or_insert_with(|| if self.is_recent(version()) { UNLIMITED } else { wanted });
+        let pending = limit.pending.take().filter(|(value, _)| *value == wanted);
+        let since = pending.map_or(self.now, |(_, since)| since);
+        if wanted < *in_force && self.now.duration_since(since) < self.period {
+            limit.pending = Some((wanted, since));
+        } else {
+            *in_force = wanted;
+        }
+        (*in_force != UNLIMITED).then_some(*in_force)
+    }
+
+    fn is_recent(&self, version: u64) -> bool {
+        let age = Duration::from_millis(self.group_time.0.saturating_sub(version));
+        version > 0 && age < RECENT.saturating_add(self.period)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: u64 = 1_800_000_000_000;
+
+    /// The values in force for settings at these seconds of a leader's term.
+    fn enforced<const N: usize>(version: u64, steps: [(u64, u64); N]) -> [Option<u64>; N] {
+        let (start, mut limit) = (Instant::now(), Limit::default());
+        steps.map(|(second, wanted)| {
+            let now = start + Duration::from_secs(second);
+            let grace = Grace { period: Duration::from_mins(1), now, group_time: Timestamp(NOW) };
+            grace.in_force(&mut limit, Some(wanted), || version)
+        })
+    }
+
+    #[test]
+    fn a_lower_limit_waits_and_a_higher_one_does_not() {
+        let steps = [(0, 9), (1, 5), (60, 5), (61, 5), (62, 7)];
+        assert_eq!(enforced(0, steps), [9, 9, 9, 5, 7].map(Some));
+    }
+
+    #[test]
+    fn each_change_gets_a_whole_period() {
+        let steps = [(0, 9), (1, 5), (50, 9), (55, 5), (100, 6), (159, 6), (160, 6)];
+        assert_eq!(enforced(0, steps), [9, 9, 9, 9, 9, 9, 6].map(Some));
+    }
+
+    #[test]
+    fn a_new_leader_waits_only_for_recent_changes() {
+        for version in [NOW - 3_600_000, u64::MAX] {
+            assert_eq!(enforced(version, [(0, 5), (60, 5)]), [None, Some(5)]);
+        }
+        assert_eq!(enforced(NOW / 2, [(0, 5)]), [Some(5)]);
+    }
+}

@@ -1,0 +1,21 @@
+//! Expires messages, and relocates the rest of old segments so that their files can be deleted.
+
+mod evictions;
+mod expire;
+mod grace;
+mod limits;
+mod lite;
+mod preview;
+mod relocate;
+pub(crate) mod rules;
+pub(crate) mod task;
+
+use std::sync::Arc;
+
+use crate::replica::{Replica, View};
+
+#[derive(Debug)]
+pub(crate) struct RetentionOps {
+    pub(super) replica: Arc<Replica>,
+    pub(super) view: View,
+}

@@ -1,0 +1,168 @@
+//! Counts the unread messages that new retention limits would delete.
+
+use std::{collections::BTreeMap, sync::Arc, time::Instant};
+
+use gateway::run_blocking;
+use proto::admin::error::Fate;
+use proto::admin::{self, LiveSetting, PreviewRetentionRequest, PreviewRetentionResponse};
+use proto::clock::millis;
+use proto::lite::is_lite;
+use proto::{QueueId, QueueOffset, Timestamp, Topic};
+use tokio::sync::Semaphore;
+
+use super::RetentionOps;
+use super::limits::{LOG_BYTES_KEY, default_time_key};
+use super::rules::{self, Rules};
+use crate::machine::State;
+use crate::replica::tunables::tunables;
+use crate::replica::{Error, error};
+use crate::store;
+
+/// A size limit is counted exactly for a topic with at most this many messages and queues: that
+/// count reads every entry while it blocks applying.
+const EXACT_MESSAGES: u16 = 16_384;
+const EXACT_QUEUES: usize = 1024;
+
+/// Previews take turns. The access point's timeout bounds the wait.
+static PREVIEWS: Semaphore = Semaphore::const_new(1);
+
+/// The messages of a topic that would be deleted.
+#[derive(Default)]
+struct Cutoffs {
+    /// As in [`Rules::bounds`].
+    age: Option<(Timestamp, Timestamp)>,
+    /// Lite topics whose last message is older.
+    idle_before: Option<Timestamp>,
+    /// The size limit; 0 is unlimited.
+    bytes: u64,
+}
+
+impl RetentionOps {
+    pub(crate) async fn preview_retention(
+        self: &Arc<Self>,
+        request: PreviewRetentionRequest,
+        deadline: Instant,
+    ) -> Result<PreviewRetentionResponse, Error> {
+        self.replica.catch_up(deadline).await?;
+        let (ops, turn) = (Arc::clone(self), PREVIEWS.acquire().await);
+        run_blocking(move || {
+            let _turn = turn;
+            let topics = match &request.setting {
+                Some(setting) if request.topic.is_empty() => of_setting(&ops, setting),
+                _ => vec![of_topic(&ops, &request)?],
+            };
+            count(&ops, topics, deadline).map_err(|failure| error::store(&failure))
+        })
+        .await
+    }
+}
+
+fn of_topic(
+    ops: &RetentionOps,
+    request: &PreviewRetentionRequest,
+) -> Result<(Topic, Cutoffs), Error> {
+    let topic: Topic = request.topic.parse()?;
+    let rules = Rules { settings: ops.replica.tunables().retention, now: ops.view.now() };
+    let idle_ms = request.lite_expiration_s.filter(|it| *it > 0).map(|it| u64::from(it) * 1000);
+    let cutoffs = Cutoffs {
+        age: request.ms.and_then(|ms| rules.bounds(&topic, ms)),
+        idle_before: idle_ms.map(|ms| Timestamp(rules.now.0.saturating_sub(ms))),
+        bytes: request.bytes.unwrap_or(0),
+    };
+    Ok((topic, cutoffs))
+}
+
+fn of_setting(ops: &RetentionOps, setting: &LiveSetting) -> Vec<(Topic, Cutoffs)> {
+    let (view, config) = (&ops.view, &ops.replica.settings.book);
+    let mut live = view.live_settings();
+    // The change itself will be refused.
+    if config.check(&live, &setting.key, setting.value.as_deref()).is_err() {
+        return Vec::new();
+    }
+    live.remove(&setting.key);
+    live.extend(setting.value.clone().map(|value| (setting.key.clone(), value)));
+    let settings = tunables(&config.overridden(&live).config).retention;
+    let cut = rules::cut(&settings, &view.retention_stats(), None, 0);
+    let evicted_before = cut.and_then(|base| view.segment_started(base));
+    let rules = Rules { settings, now: view.now() };
+    let affected = view.topic_retentions().into_iter().filter_map(|(topic, own, _)| {
+        let age = match setting.key.as_str() {
+            LOG_BYTES_KEY => evicted_before.map(|time| (time, time)),
+            key if own.ms == 0 && key == default_time_key(&topic) => rules.bounds(&topic, 0),
+            _ => None,
+        };
+        age.is_some().then(|| (topic, Cutoffs { age, ..Cutoffs::default() }))
+    });
+    affected.collect()
+}
+
+/// Locks the state for one queue at a time.
+fn count(
+    ops: &RetentionOps,
+    topics: Vec<(Topic, Cutoffs)>,
+    deadline: Instant,
+) -> Result<PreviewRetentionResponse, store::Error> {
+    let (view, mut response) = (&ops.view, PreviewRetentionResponse::default());
+    response.grace_ms = millis(ops.retention_grace());
+    for (topic, cutoffs) in topics {
+        let queues: Vec<QueueId> = view.read(|state| {
+            state.topic(&topic).into_iter().flat_map(|it| it.queues_from(QueueId(0))).collect()
+        });
+        let retained = view.retained_of(&topic);
+        let (mut by_size, mut share) = (BTreeMap::new(), (0, 1));
+        match rules::excess(retained.bytes, cutoffs.bytes).filter(|_| cutoffs.bytes > 0) {
+            Some(excess)
+                if retained.references <= u64::from(EXACT_MESSAGES)
+                    && queues.len() <= EXACT_QUEUES =>
+            {
+                by_size
+                    .extend(view.read(|it| it.oldest_of(&topic, excess, EXACT_MESSAGES.into()))?);
+            }
+            Some(excess) => (share, response.is_estimate) = ((excess, retained.bytes), true),
+            None => {}
+        }
+        for queue in queues {
+            if Instant::now() >= deadline {
+                let message = "counting timed out".to_owned();
+                response.error = Some(admin::Error { fate: Fate::NotDone.into(), message });
+                return Ok(response);
+            }
+            let unread = view.read(|state| {
+                let end = deleted_below(state, &topic, queue, &cutoffs, share)?;
+                let end = end.max(by_size.get(&queue).copied());
+                Ok::<_, store::Error>(
+                    end.map_or(0, |end| state.most_unread(&topic, &[(queue, end)])),
+                )
+            })?;
+            if unread > 0 {
+                *response.unread.entry(topic.to_string()).or_default() += unread;
+            }
+        }
+    }
+    Ok(response)
+}
+
+/// The end of a queue's messages that are too old, or among its oldest `part / whole`.
+fn deleted_below(
+    state: &State,
+    topic: &Topic,
+    queue: QueueId,
+    cutoffs: &Cutoffs,
+    (part, whole): (u64, u64),
+) -> Result<Option<QueueOffset>, store::Error> {
+    let Some(held) = state.topic(topic).and_then(|it| it.offsets(queue)) else { return Ok(None) };
+    if let Some(before) = cutoffs.idle_before.filter(|_| is_lite(queue))
+        && state.older_than(topic, queue, before, u64::MAX)? == Some(held.end)
+    {
+        return Ok(Some(held.end));
+    }
+    let messages = held.end.0 - held.start.0;
+    let oldest = (u128::from(messages) * u128::from(part)).div_ceil(whole.into());
+    let mut end = Some(QueueOffset(held.start.0 + u64::try_from(oldest).unwrap_or(messages)));
+    if let Some((since, before)) = cutoffs.age
+        && state.older_than(topic, queue, before, 1)?.is_some()
+    {
+        end = end.max(state.older_than(topic, queue, since, u64::MAX)?);
+    }
+    Ok(end)
+}

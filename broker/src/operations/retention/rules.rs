@@ -1,0 +1,198 @@
+//! Computes retention cut-offs from the settings, the clock and the available space.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use proto::{Timestamp, Topic, clock::millis};
+use raft::LogOffset;
+
+use crate::machine::{Retention, RetentionStats, is_dead_letter_topic};
+use crate::replica::RetentionSettings;
+
+/// Messages expire in steps of `1 / STEP` of their retention time, at most `MAX_STEP`, so that
+/// a retention of days does not cost a command every few seconds.
+const STEP: u64 = 100;
+const MAX_STEP: Duration = Duration::from_secs(5 * 60);
+/// A topic over its size limit is trimmed to `1 / SLACK` below it.
+const SLACK: u64 = 100;
+/// How long it takes until freed segments show in the replicas' disk reports.
+const REPORT_DELAY: Duration = Duration::from_secs(3);
+
+/// The settings and the time of one round.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Rules {
+    pub(crate) settings: RetentionSettings,
+    pub(crate) now: Timestamp,
+}
+
+impl Rules {
+    /// Returns `(since, before)`: messages that entered before `since` expire, in queues whose
+    /// first message entered before `before`.
+    pub(crate) fn bounds(&self, topic: &Topic, ms: u64) -> Option<(Timestamp, Timestamp)> {
+        retention_time(&self.settings, topic, ms).map(|ms| {
+            let since = self.now.0.saturating_sub(ms);
+            let step = (ms / STEP).min(millis(MAX_STEP));
+            (Timestamp(since), Timestamp(since.saturating_sub(step)))
+        })
+    }
+
+    /// Transactions that were parked before this time expire.
+    pub(super) fn parked_until(&self, topic: &Topic, ms: u64) -> Option<Timestamp> {
+        retention_time(&self.settings, topic, ms).map(|ms| Timestamp(self.now.0.saturating_sub(ms)))
+    }
+}
+
+/// A topic's retention time in ms; `None` is unlimited.
+pub(crate) fn retention_time(settings: &RetentionSettings, topic: &Topic, ms: u64) -> Option<u64> {
+    let default = match is_dead_letter_topic(topic) {
+        true => settings.dead_letter_time,
+        false => settings.time,
+    };
+    match ms {
+        0 => default.map(millis),
+        Retention::FOREVER => None,
+        ms => Some(ms),
+    }
+}
+
+/// Bytes to evict from a topic that exceeds its size limit.
+pub(crate) fn excess(kept: u64, bound: u64) -> Option<u64> {
+    (kept > bound).then(|| kept - bound + bound / SLACK)
+}
+
+/// The log's extent in the last rounds.
+#[derive(Debug, Default)]
+pub(crate) struct RecentSpans(VecDeque<(Instant, Range<LogOffset>)>);
+
+impl RecentSpans {
+    /// The log as the disk reports may still count it: as long as it was [`REPORT_DELAY`] ago, if it
+    /// has shrunk since. Otherwise one shortage would be evicted for twice.
+    pub(super) fn as_reported(&mut self, span: Range<LogOffset>, now: Instant) -> Range<LogOffset> {
+        self.0.push_back((now, span.clone()));
+        while self.0.get(1).is_some_and(|(at, _)| *at + REPORT_DELAY <= now) {
+            self.0.pop_front();
+        }
+        let (_, then) = &self.0[0];
+        let start = span.end.0.saturating_sub(then.end.0 - then.start.0);
+        span.start.min(LogOffset(start))..span.end
+    }
+}
+
+/// The first segment to keep; `None` if all fit. The active segment and the one before it are
+/// always kept. `span` is the log's extent on the disks, and `disk` the bytes by which they exceed
+/// their limit.
+pub(crate) fn cut(
+    settings: &RetentionSettings,
+    kept: &RetentionStats,
+    span: Option<Range<LogOffset>>,
+    disk: u64,
+) -> Option<LogOffset> {
+    let bytes = (kept.end.0 + kept.segment).saturating_sub(kept.floor.0);
+    let over = match settings.bytes {
+        0 => 0,
+        bound => bytes.saturating_sub(bound),
+    };
+    // Files below the floor are about to be deleted.
+    let going = span.map_or(0, |span| kept.floor.0.saturating_sub(span.start.0));
+    let over = over.max(disk.saturating_sub(going));
+    let cut = kept.floor.0 + over.next_multiple_of(kept.segment);
+    let last = kept.end.0.saturating_sub(kept.segment);
+    let cut = LogOffset(cut.min(last));
+    (over > 0 && cut > kept.floor).then_some(cut)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: u64 = 60 * 60 * 1000;
+
+    fn settings() -> RetentionSettings {
+        RetentionSettings {
+            time: Some(Duration::from_hours(72)),
+            dead_letter_time: Some(Duration::from_hours(168)),
+            bytes: 0,
+        }
+    }
+
+    fn rules() -> Rules {
+        Rules { settings: settings(), now: Timestamp(1000 * HOUR) }
+    }
+
+    fn topic(name: &str) -> Topic {
+        name.parse().unwrap()
+    }
+
+    #[test]
+    fn a_topic_keeps_what_it_says_or_what_the_broker_says() {
+        let rules = rules();
+        let since = |name, ms| rules.bounds(&topic(name), ms).map(|(since, _)| since.0);
+        assert_eq!(since("t", 0), Some((1000 - 72) * HOUR));
+        assert_eq!(since("%DLQ%g", 0), Some((1000 - 168) * HOUR));
+        assert_eq!(since("t", HOUR), Some(999 * HOUR));
+        assert_eq!(since("%DLQ%g", HOUR), Some(999 * HOUR));
+        assert_eq!(since("t", Retention::FOREVER), None);
+        let for_ever = RetentionSettings { time: None, ..settings() };
+        assert_eq!(Rules { settings: for_ever, ..rules }.bounds(&topic("t"), 0), None);
+    }
+
+    #[test]
+    fn what_is_kept_long_goes_in_steps() {
+        let step = |ms| rules().bounds(&topic("t"), ms).map(|(since, before)| since.0 - before.0);
+        assert_eq!(step(100), Some(1));
+        assert_eq!(step(HOUR), Some(36_000));
+        assert_eq!(step(0), Some(300_000));
+    }
+
+    #[test]
+    fn removed_segments_count_until_the_disk_reports_show_them() {
+        let (mut spans, began) = (RecentSpans::default(), Instant::now());
+        let mut start = |second, start, end| {
+            let now = began + Duration::from_secs(second);
+            spans.as_reported(LogOffset(start)..LogOffset(end), now).start.0
+        };
+        let starts =
+            [(0, 200), (1, 400), (3, 400), (4, 400)].map(|(at, from)| start(at, from, 950));
+        assert_eq!(starts, [200, 200, 200, 400]);
+        assert_eq!(start(9, 600, 1100), 550, "what was written since has taken the freed space");
+        assert_eq!(start(20, 600, 1500), 600);
+    }
+
+    fn kept(floor: u64, end: u64) -> RetentionStats {
+        let (floor, end) = (LogOffset(floor), LogOffset(end));
+        RetentionStats { floor, end, segment: 100, ..RetentionStats::default() }
+    }
+
+    #[test]
+    fn a_log_is_cut_where_its_bytes_begin() {
+        let by_bytes = |bytes, kept: RetentionStats| {
+            cut(&RetentionSettings { bytes, ..settings() }, &kept, None, 0).map(|at| at.0)
+        };
+        assert_eq!(by_bytes(0, kept(200, 900)), None);
+        assert_eq!(by_bytes(800, kept(200, 900)), None);
+        assert_eq!(by_bytes(799, kept(200, 900)), Some(300));
+        assert_eq!(by_bytes(500, kept(200, 900)), Some(500));
+        assert_eq!(by_bytes(1, kept(200, 900)), Some(800), "two segments stay");
+        assert_eq!(by_bytes(1, kept(800, 900)), None);
+        assert_eq!(by_bytes(1, kept(0, 0)), None);
+    }
+
+    #[test]
+    fn a_full_disk_cuts_what_is_not_about_to_go_already() {
+        let by_disk = |disk, start: u64| {
+            let span = LogOffset(start)..LogOffset(950);
+            cut(&settings(), &kept(400, 900), Some(span), disk).map(|at| at.0)
+        };
+        assert_eq!(by_disk(0, 400), None);
+        assert_eq!(by_disk(150, 400), Some(600));
+        assert_eq!(by_disk(150, 200), None, "200 are about to be freed");
+        assert_eq!(by_disk(250, 200), Some(500));
+    }
+
+    #[test]
+    fn a_topic_over_its_bytes_goes_a_little_below() {
+        assert_eq!(excess(1000, 1000), None);
+        assert_eq!(excess(1001, 1000), Some(11));
+    }
+}

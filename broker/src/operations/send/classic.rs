@@ -1,0 +1,226 @@
+//! Stores the messages of classic producers, in the queue that they chose.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures::future::join_all;
+use prost::Message as _;
+use proto::message::{self, Rules};
+use proto::remoting::{self, Ticket, properties};
+use proto::v2::{self, MessageType};
+use proto::{ClientId, InvalidMessage, Queue, QueueId, Topic, classic};
+
+use super::SendOps;
+use super::append::{check_writable, new_message, priority_queue};
+use super::classic_properties::{drop_excluded_priority, refuse_unsupported};
+use crate::machine::base::level;
+use crate::machine::{Append, NewMessage, State, TimerId, TopicConfig};
+use crate::operations::messages::Sent;
+use crate::replica::{ClassicSettings, Error, LiteError};
+
+/// The prefix of RocketMQ's light message queues.
+pub(super) const LMQ_PREFIX: &str = "%LMQ%";
+
+impl SendOps {
+    /// Proposes independent sends in order. Each is stored atomically, in the queue that is returned
+    /// with its result.
+    pub(crate) async fn classic_sends(
+        &self,
+        queue: &Queue,
+        sends: classic::Sends,
+        deadline: Instant,
+    ) -> Result<Vec<Result<(classic::SendResult, QueueId), Error>>, Error> {
+        let topic = &queue.topic;
+        if topic.as_str().starts_with(LMQ_PREFIX) {
+            return Err(Error::Unsupported("LMQ (a topic that starts with %LMQ%)"));
+        }
+        // As in RocketMQ, tools probe a broker through the topic that has its name.
+        let is_probe = topic.as_str() == self.replica.name().as_str();
+        let create =
+            if is_probe { 1 } else { sends.create_queues.min(self.catalog.auto_create_queues()) };
+        self.clients.classic_traffic.sent();
+        if remoting::retrying_group(topic).is_some() {
+            // Routes list a retry queue on every broker group, also on one that was just retired.
+            if self.view.read(State::has_lost_all_topics) {
+                return Err(Error::NotWritable(topic.clone()));
+            }
+            self.dead_letters.ensure_retry_topic(topic, deadline).await?;
+        } else if create > 0
+            && !topic.is_dead_letters()
+            && self.catalog.look_up_topic(topic, deadline).await?.is_none()
+        {
+            self.catalog.create_on_use(topic, create, deadline).await?;
+        }
+        let mut config = self.catalog.existing_topic(topic, deadline).await?;
+        check_writable(topic, &config)?;
+        if config.accepts == [MessageType::Lite] {
+            return Err(LiteError::LiteTopic(topic.clone()).into());
+        }
+        let queue = &match queue.id.0 < config.queues {
+            true => queue.clone(),
+            false => self.queue_for_stale_route(queue, &mut config)?,
+        };
+        let client = sends.client_id.parse().ok();
+        // Nothing in `classic_send` waits before it proposes, and they are first polled in order.
+        let each = |send| self.classic_send(client.as_ref(), (queue, &config), send, deadline);
+        Ok(self.replica.group.together(join_all(sends.sends.into_iter().map(each))).await)
+    }
+
+    /// Redirects a send to a closed queue: it stays there while the queue is still read, and
+    /// otherwise goes to one that is. For a topic that is closed here, `config` gets the last write
+    /// count, which priorities need.
+    fn queue_for_stale_route(
+        &self,
+        queue: &Queue,
+        config: &mut TopicConfig,
+    ) -> Result<Queue, Error> {
+        let (topic, now) = (queue.topic.clone(), self.view.now());
+        let found = self.view.read(|state| {
+            state.topic(&topic).map(|known| (known.accepting(now), known.queue_config()))
+        });
+        let (accepting, queues) = found.ok_or_else(|| Error::TopicNotFound(topic.clone()))?;
+        if queue.id.0 >= accepting {
+            // Producers try another broker after this error.
+            let was_closed = queue.id.0 < queues.counts.read.max(queues.last_write);
+            return if was_closed { Err(Error::NotWritable(topic)) } else { Ok(queue.clone()) };
+        }
+        if config.queues == 0 {
+            config.queues = queues.last_write.min(accepting);
+        }
+        Ok(Queue { topic, id: QueueId(queue.id.0 % queues.counts.read.max(1)) })
+    }
+
+    async fn classic_send(
+        &self,
+        client: Option<&ClientId>,
+        (queue, config): (&Queue, &TopicConfig),
+        send: classic::Send,
+        deadline: Instant,
+    ) -> Result<(classic::SendResult, QueueId), Error> {
+        let topic = &queue.topic;
+        let _lease = self.admit(&send.messages)?;
+        let (mut encoded, now) = (send.messages, self.view.now());
+        let mut decoded = decode(&encoded)?;
+        let classic = decoded[0].classic.get_or_insert_default();
+        let times = classic.reconsume_times;
+        let producer_group = classic.properties.get(properties::PRODUCER_GROUP).cloned();
+        let dead_for = remoting::retrying_group(topic).filter(|group| {
+            encoded.len() == 1
+                && self.dead_letters.is_dead_letter(group, queue, times, send.max_reconsume_times)
+        });
+        if dead_for.is_some() {
+            classic.properties.insert(properties::DELAY.to_owned(), "0".to_owned());
+        }
+        for (message, bytes) in decoded.iter_mut().zip(&mut encoded) {
+            refuse_unsupported(message, queue)?;
+            let lost_priority = drop_excluded_priority(message);
+            let is_request = self.keep_reply_here(message);
+            if self.schedule(message, queue, now)? || lost_priority || is_request {
+                *bytes = message.encode_to_vec().into();
+            }
+            self.check_stored_size(bytes.len())?;
+        }
+        let mut messages: Vec<_> = decoded.into_iter().map(without_classic_part).collect();
+        // `schedule` has checked the delays.
+        let rules = Rules {
+            max_body: self.replica.classic_settings.max_message_size,
+            max_delay: Duration::MAX,
+        };
+        message::check_classic(&messages, topic, &rules, now)?;
+        let id = queue_of_priority(config, &messages)?.unwrap_or(queue.id);
+        let queue = &Queue { topic: topic.clone(), id };
+        self.quotas.charge_send(client, topic, &messages)?;
+        let mut new = new_messages(topic, &messages, encoded, &send.nonce);
+
+        let mut sender = None;
+        if message::message_type(&messages[0]) == MessageType::Transaction {
+            sender = Some(remoting::half_sender(&producer_group.ok_or(Error::NoClientId)?)?);
+            self.extend_immunity(&mut messages[0]);
+        } else if let Some(group) = dead_for {
+            let ticket =
+                self.dead_letters.append_dead_letter(group, times, new.remove(0), deadline).await?;
+            return Ok((classic::SendResult { tickets: vec![ticket], ..Default::default() }, id));
+        }
+        let (place, dedupe) = ((topic.clone(), id), new[0].dedupe);
+        let mut sent = self.append(sender.as_ref(), place, messages, new, deadline).await?;
+        if let (Some(handle), Some(dedupe)) = (&mut sent[0].recall, dedupe) {
+            let timer = TimerId { due: handle.due, number: handle.number };
+            let due = self.view.read(|state| state.first_due(dedupe, timer, timer.due.since(now)));
+            // The message is stored, so a failure here must not read as a refusal.
+            handle.due = due.map_err(|_| Error::Unknown)?;
+        }
+        Ok((self.send_result(queue, &sent), id))
+    }
+
+    /// Refuses a message that some leader of the group could not relocate.
+    fn check_stored_size(&self, bytes: usize) -> Result<(), Error> {
+        let (max, needed) = (self.replica.classic_settings.max_stored, level::CLASSIC_SETTINGS);
+        if bytes > max {
+            return Err(Error::TooLarge { bytes, max });
+        }
+        if bytes > ClassicSettings::MAX_STORED_BEFORE_6 && self.view.level() < needed {
+            return Err(Error::Level { needed, level: self.view.level() });
+        }
+        Ok(())
+    }
+
+    fn send_result(&self, queue: &Queue, sent: &[Sent]) -> classic::SendResult {
+        let entry = self.view.read(|state| state.tickets(&queue.topic, queue.id));
+        let ticket = |sent: &Sent| match (&sent.transaction, &sent.recall) {
+            (Some(transaction), _) => Ticket::Half(transaction.number).to_bits(),
+            (None, Some(timer)) => Ticket::Timer(timer.number).to_bits(),
+            (None, None) => entry(sent.offset.unwrap_or_default()),
+        };
+        classic::SendResult {
+            status: None,
+            offset: sent[0].offset.unwrap_or_default().0,
+            tickets: sent.iter().map(ticket).collect(),
+            recall_handle: sent[0].recall.as_ref().map(ToString::to_string).unwrap_or_default(),
+        }
+    }
+}
+
+/// At least one message, and no more than a command holds.
+fn decode(encoded: &[Bytes]) -> Result<Vec<classic::Message>, InvalidMessage> {
+    let decode = |(at, bytes): (usize, &Bytes)| {
+        classic::Message::decode(bytes.clone()).map_err(|_| InvalidMessage::Undecodable { at })
+    };
+    match (encoded.len(), Append::MAX_MESSAGES) {
+        (0, _) => Err(InvalidMessage::NoMessage),
+        (found, max) if found > max => Err(InvalidMessage::TooManyMessages { found, max }),
+        _ => encoded.iter().enumerate().map(decode).collect(),
+    }
+}
+
+fn without_classic_part(message: classic::Message) -> v2::Message {
+    let classic::Message { topic, user_properties, system_properties, body, .. } = message;
+    v2::Message { topic, user_properties, system_properties: system_properties.map(Box::new), body }
+}
+
+/// As in RocketMQ, the priority of a single message chooses its queue in a topic of any type.
+fn queue_of_priority(
+    config: &TopicConfig,
+    messages: &[v2::Message],
+) -> Result<Option<QueueId>, Error> {
+    let [only] = messages else { return priority_queue(config, messages) };
+    let priority = only.system_properties.as_ref().and_then(|system| system.priority);
+    let priority = priority.and_then(|priority| u32::try_from(priority).ok());
+    Ok(priority.map(|priority| QueueId(priority.min(config.queues.saturating_sub(1)))))
+}
+
+/// Deduplicated by the nonce of their request, never by id: a client that sends one message
+/// object twice uses one id, and means two messages.
+fn new_messages(
+    topic: &Topic,
+    messages: &[v2::Message],
+    encoded: Vec<Bytes>,
+    nonce: &[u8],
+) -> Vec<NewMessage> {
+    let nonce = nonce.try_into().map(u128::from_be_bytes).ok();
+    let new = |((message, bytes), nth): ((&v2::Message, Bytes), u128)| {
+        let mut new = new_message(None, topic, message, bytes);
+        new.dedupe = nonce.map(|nonce| nonce.wrapping_add(nth));
+        new
+    };
+    messages.iter().zip(encoded).zip(0..).map(new).collect()
+}

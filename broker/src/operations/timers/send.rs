@@ -1,0 +1,144 @@
+//! Stores and recalls delayed messages.
+
+use std::time::Instant;
+
+use proto::remoting::recall;
+use proto::v2::{self, MessageType};
+use proto::{QueueId, RecallHandle, Topic, message};
+
+use super::TimerOps;
+use crate::machine::base::level;
+use crate::machine::{
+    AppendDelayed, Command, DelayedMessage, NewMessage, Outcome, Recall, RecallOutcome,
+    ScheduleResult, TimerId,
+};
+use crate::operations::messages::{Sent, id_of};
+use crate::replica::{Error, unexpected};
+
+impl TimerOps {
+    /// Atomically stores messages of which at least one is delayed. Returns one result each, in
+    /// order.
+    pub(crate) async fn send_delayed(
+        &self,
+        (topic, queue): (Topic, QueueId),
+        messages: Vec<v2::Message>,
+        new: Vec<NewMessage>,
+        deadline: Instant,
+    ) -> Result<Vec<Sent>, Error> {
+        let delayed = |(wire, message): (&v2::Message, NewMessage)| DelayedMessage {
+            due: message::delivery_time(wire).unwrap_or_default(),
+            message,
+        };
+        let bytes = new.iter().map(|new| new.bytes.len()).sum();
+        let new = messages.iter().zip(new).map(delayed).collect();
+        let command =
+            Command::AppendDelayed(AppendDelayed { topic: topic.clone(), queue, messages: new });
+        let parts = command.encode();
+        drop(command);
+        let accepted = match self.replica.submit(parts, deadline).await? {
+            Outcome::Delayed { messages, .. } => messages,
+            other => unexpected(&other),
+        };
+        assert_eq!(accepted.len(), messages.len(), "one answer for each message");
+        let bodies = messages.iter().map(|message| message.body.len());
+        self.replica.metrics.sent((&topic, MessageType::Delay), bytes, bodies);
+        let now = self.view.clock().wall();
+        for message in &messages {
+            let due = message::delivery_time(message).unwrap_or_default();
+            self.replica.metrics.delayed(&topic, due.since(now));
+        }
+        messages
+            .into_iter()
+            .zip(accepted)
+            .map(|(message, accepted)| self.delayed_result(&topic, id_of(message), accepted))
+            .collect()
+    }
+
+    fn delayed_result(
+        &self,
+        topic: &Topic,
+        message_id: String,
+        accepted: ScheduleResult,
+    ) -> Result<Sent, Error> {
+        let (offset, recall) = match accepted {
+            ScheduleResult::Queued(placed) => (Some(placed.offset), None),
+            ScheduleResult::Waits { timer: TimerId { due, number }, .. } => {
+                let (broker, topic) = (self.replica.name().clone(), topic.clone());
+                let message_id = message_id.parse()?;
+                (None, Some(RecallHandle { broker, topic, due, number, message_id }))
+            }
+        };
+        Ok(Sent { message_id, offset, transaction: None, recall })
+    }
+
+    /// Cancels a delayed message before it is delivered, and returns its message id. Idempotent.
+    pub(crate) async fn recall(
+        &self,
+        topic: &Topic,
+        handle: &str,
+        deadline: Instant,
+    ) -> Result<String, Error> {
+        self.replica.leading()?;
+        let handle = self.own_recall_handle(topic, handle)?;
+        let config = self.catalog.topic(topic, deadline).await?;
+        match self.recall_timer(&handle, deadline).await {
+            // Classic producers set timers in a topic of any type.
+            Err(Error::NothingToRecall) if !config.accepts.contains(&MessageType::Delay) => {
+                Err(proto::InvalidMessage::Type { found: MessageType::Delay }.into())
+            }
+            result => result,
+        }
+    }
+
+    /// The text of a handle for a client. Classic clients parse it, so it has their form.
+    pub(crate) fn recall_text(&self, handle: &RecallHandle) -> String {
+        match self.view.level() >= level::COMMON_RECALL_HANDLES {
+            true => recall::encode(handle),
+            false => handle.to_string(),
+        }
+    }
+
+    fn own_recall_handle(&self, topic: &Topic, handle: &str) -> Result<RecallHandle, Error> {
+        let handle: RecallHandle = handle.parse()?;
+        if handle.broker != self.replica.settings.name {
+            return Err(Error::ForeignRecallHandle("broker"));
+        }
+        if handle.topic != *topic {
+            return Err(Error::ForeignRecallHandle("topic"));
+        }
+        Ok(handle)
+    }
+
+    pub(super) async fn recall_timer(
+        &self,
+        handle: &RecallHandle,
+        deadline: Instant,
+    ) -> Result<String, Error> {
+        let timer = TimerId { due: handle.due, number: handle.number };
+        let command = Command::Recall(Recall { topic: handle.topic.clone(), timer });
+        let outcome = match self.replica.propose(&command, deadline).await? {
+            Outcome::Recalled(outcome) => outcome,
+            other => unexpected(&other),
+        };
+        self.replica.metrics.recalled(outcome);
+        match outcome {
+            RecallOutcome::Done => Ok(handle.message_id.to_string()),
+            RecallOutcome::Delivered => Err(Error::AlreadyDelivered),
+            RecallOutcome::Unknown => Err(Error::NothingToRecall),
+        }
+    }
+
+    /// Recalls a delayed message, whatever types its topic accepts from gRPC clients.
+    pub(crate) async fn classic_recall(
+        &self,
+        topic: &Topic,
+        handle: &str,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let handle: RecallHandle = self.own_recall_handle(topic, handle)?;
+        if handle.number == recall::BY_MESSAGE_ID {
+            return self.cancel_timers(&handle, deadline).await;
+        }
+        self.recall_timer(&handle, deadline).await.map(drop)
+    }
+}

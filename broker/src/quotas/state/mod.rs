@@ -1,4 +1,0 @@
-//! The replicated quotas.
-
-mod apply;
-pub(crate) mod quotas;

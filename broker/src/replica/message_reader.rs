@@ -1,0 +1,136 @@
+//! Reads the stored messages of a response from the log, several at a time.
+
+use bytes::Bytes;
+use commitlog::{CheckedRange, ReadMode, position::LogOffset};
+use prost::Message as _;
+use proto::{QueueId, QueueOffset, Topic, classic::Message};
+
+use super::error::{Error, store};
+use super::response_size::ResponseSize;
+use super::view::log::View;
+use crate::machine::{Checksum, MessageRef};
+
+/// Maximum messages read at a time. A response that ends early wastes fewer than these.
+const BATCH_MESSAGES: usize = 32;
+/// Maximum bytes read at a time, unless one message is larger.
+const BATCH_BYTES: u64 = 256 << 10;
+
+/// A cursor over messages of one topic.
+#[derive(Debug)]
+pub(crate) struct MessageReader<'a> {
+    view: &'a View,
+    topic: &'a Topic,
+    messages: Vec<MessageRef>,
+    checksums: Vec<Checksum>,
+    /// The index of the next message.
+    next: usize,
+    /// The bytes of the next messages, as far as they have been read.
+    ready: std::vec::IntoIter<Bytes>,
+}
+
+impl<'a> MessageReader<'a> {
+    pub(crate) fn new(
+        view: &'a View,
+        topic: &'a Topic,
+        messages: impl IntoIterator<Item = MessageRef>,
+    ) -> Result<Self, Error> {
+        let messages: Vec<_> = messages.into_iter().collect();
+        let checksums = view.read(|state| state.checksums(topic, &messages));
+        let checksums = checksums.map_err(|error| store(&error))?;
+        Ok(Self { view, topic, messages, checksums, next: 0, ready: Default::default() })
+    }
+
+    /// The next message, verified; call it once for each. `None` if it is no longer retained, or
+    /// the response has reached a limit. That includes needing the disk on a request thread.
+    pub(crate) fn read_next(&mut self, size: &mut ResponseSize) -> Result<Option<Bytes>, Error> {
+        let index = self.next;
+        self.next += 1;
+        if size.reached().is_some() {
+            return Ok(None);
+        }
+        if let Some(bytes) = self.ready.next() {
+            return Ok(Some(bytes));
+        }
+        let MessageRef { position, len, .. } = self.messages[index];
+        if self.checksums[index].is_some() {
+            let ranges = self.ranges_from(index);
+            let batch = &self.messages[index..index + ranges.len()];
+            match self.view.log.ranges(&ranges, size.read_mode()) {
+                Ok(Some(found)) => {
+                    self.ready = found.into_iter();
+                    return Ok(self.ready.next());
+                }
+                Ok(None) => {}
+                // One of them has expired or was relocated: `read_by_entry` looks it up again.
+                Err(_) if batch.iter().any(|message| self.view.is_gone(message.position)) => {}
+                Err(error) => return Err(Error::unreadable(position, len, &error)),
+            }
+        }
+        if size.read_mode() == ReadMode::CachedOnly {
+            size.needs_disk();
+            return Ok(None);
+        }
+        self.view.read_by_entry(self.topic, self.messages[index])
+    }
+
+    /// The next batch, which ends before a message without a checksum.
+    fn ranges_from(&self, index: usize) -> Vec<CheckedRange> {
+        let rest = self.messages[index..].iter().zip(&self.checksums[index..]).take(BATCH_MESSAGES);
+        let (mut ranges, mut bytes) = (Vec::with_capacity(rest.len()), 0);
+        for (message, checksum) in rest {
+            bytes += u64::from(message.len);
+            let fits = ranges.is_empty() || bytes <= BATCH_BYTES;
+            let Some(checksum) = checksum.filter(|_| fits) else { break };
+            ranges.push(CheckedRange::new(message.position, message.len, checksum.get()));
+        }
+        ranges
+    }
+}
+
+impl View {
+    /// Reads the encoded message of an entry last seen at `position`, following it if it was
+    /// relocated since. `None` if it is no longer retained.
+    pub(crate) fn read_message(
+        &self,
+        (topic, queue, offset): (&Topic, QueueId, QueueOffset),
+        (position, len): (LogOffset, u32),
+    ) -> Result<Option<Bytes>, Error> {
+        let message = MessageRef { queue, offset, position, len };
+        MessageReader::new(self, topic, [message])?.read_next(&mut ResponseSize::unlimited())
+    }
+
+    /// Like [`Self::read_message`], verified by the checksums of the surrounding log entries.
+    fn read_by_entry(&self, topic: &Topic, message: MessageRef) -> Result<Option<Bytes>, Error> {
+        let MessageRef { queue, offset, position, len } = message;
+        let failed = match self.read_bytes(position, len) {
+            Ok(message) => return Ok(Some(message)),
+            Err(error) => error,
+        };
+        match self.queue_entry(topic, queue, offset)? {
+            None => Ok(None),
+            Some(now) if self.is_lost(now.position) => Ok(None),
+            Some(now) if now.position != position => {
+                self.read_bytes(now.position, now.len).map(Some)
+            }
+            Some(_) => Err(failed),
+        }
+    }
+
+    /// Decodes messages with their classic parts, omitting those that have expired. Each comes with
+    /// the position where it was seen. A lost message is empty.
+    pub(crate) fn decode_retained<'a>(
+        &'a self,
+        topic: &'a Topic,
+        messages: &[MessageRef],
+    ) -> Result<impl Iterator<Item = Result<(LogOffset, Message), Error>>, Error> {
+        let mut reader = MessageReader::new(self, topic, messages.iter().copied())?;
+        Ok(messages.iter().filter_map(move |&MessageRef { position, len, .. }| {
+            let decode = |bytes| {
+                Message::decode(bytes).map_err(|error| Error::unreadable(position, len, &error))
+            };
+            let stored = reader.read_next(&mut ResponseSize::unlimited()).transpose();
+            let stored = stored.or_else(|| self.is_lost(position).then_some(Ok(Bytes::new())))?;
+            Some(stored.and_then(decode).map(|message| (position, message)))
+        }))
+    }
+}

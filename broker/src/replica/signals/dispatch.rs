@@ -1,0 +1,118 @@
+//! Wakes the tasks and requests that wait for a change of the state.
+
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+use proto::{ConsumerGroup, lite::is_lite};
+use tokio::sync::{broadcast, watch};
+
+use super::alarm::Alarm;
+use super::long_poll::SubscriptionKey;
+use super::pull_waiters::PullWaiters;
+use super::receive_waiters::ReceiveWaiters;
+use super::subscribers::Subscribers;
+use crate::machine::Effect;
+
+/// Maximum consumer group changes by which an access point may lag.
+const GROUP_CHANGES_CAPACITY: usize = 256;
+
+/// Notifies waiters of state changes. `apply` calls it on its own thread.
+#[derive(Debug)]
+pub struct Signals {
+    waiting: Arc<ReceiveWaiters>,
+    pub(crate) readers: Arc<PullWaiters>,
+    pub(crate) subscribers: Subscribers,
+    pub(crate) topics: watch::Sender<u64>,
+    pub(crate) groups: broadcast::Sender<ConsumerGroup>,
+    pub(crate) live_settings: watch::Sender<u64>,
+    pub(crate) users: watch::Sender<u64>,
+    pub(crate) on_users: OnceLock<UsersHook>,
+    pub(crate) checks: Alarm,
+    pub(crate) timers: Alarm,
+}
+
+impl Signals {
+    /// Creates signals that wake the consumers in `waiting` and `readers`.
+    pub fn new(waiting: Arc<ReceiveWaiters>, readers: Arc<PullWaiters>) -> Arc<Self> {
+        let topics = watch::Sender::new(0);
+        let groups = broadcast::Sender::new(GROUP_CHANGES_CAPACITY);
+        let live_settings = watch::Sender::new(0);
+        let (checks, timers) = (Alarm::default(), Alarm::default());
+        let (users, on_users) = (watch::Sender::new(0), OnceLock::new());
+        Arc::new(Signals {
+            waiting,
+            readers,
+            subscribers: Subscribers::default(),
+            topics,
+            groups,
+            live_settings,
+            users,
+            on_users,
+            checks,
+            timers,
+        })
+    }
+
+    /// Dispatches the effects of an apply.
+    pub fn notify(&self, effects: &[Effect]) {
+        let mut users_changed = false;
+        for effect in effects {
+            match effect {
+                Effect::LiteChanged { group, client, queue } => {
+                    self.subscribers.changed(group, client, *queue);
+                }
+                // Only their subscribers are woken, by the effect above.
+                Effect::Appended { queue, .. } | Effect::Visible { queue, .. }
+                    if is_lite(*queue) => {}
+                Effect::Appended { topic, queue } => {
+                    self.waiting.appended(topic);
+                    self.readers.wake(topic, *queue);
+                }
+                Effect::Visible { group, topic, at, .. } => {
+                    let subscription =
+                        SubscriptionKey { group: group.clone(), topic: topic.clone() };
+                    self.waiting.due_at(&subscription, *at);
+                }
+                Effect::Reset { group, topic, queue, at } => {
+                    let subscription =
+                        SubscriptionKey { group: group.clone(), topic: topic.clone() };
+                    self.waiting.due_at(&subscription, *at);
+                    self.readers.wake(topic, *queue);
+                }
+                Effect::Orphaned { at } => self.checks.due(*at),
+                Effect::Scheduled { due } => self.timers.due(*due),
+                Effect::TopicChanged { topic } => {
+                    self.topics.send_modify(|count| *count += 1);
+                    // The topic may be deleted or no longer readable.
+                    self.waiting.appended(topic);
+                    self.readers.wake_topic(topic);
+                }
+                // There may be no receivers.
+                Effect::GroupChanged { group } => drop(self.groups.send(group.clone())),
+                Effect::LiveSettingChanged => {
+                    self.live_settings.send_modify(|count| *count += 1);
+                }
+                Effect::UsersChanged => users_changed = true,
+            }
+        }
+        if users_changed {
+            self.on_users.get().inspect(|hook| hook.run());
+            self.users.send_modify(|count| *count += 1);
+        }
+    }
+}
+
+/// See `View::on_users`.
+pub(crate) struct UsersHook(pub(crate) Box<dyn Fn() + Send + Sync>);
+
+impl UsersHook {
+    pub(crate) fn run(&self) {
+        self.0();
+    }
+}
+
+impl fmt::Debug for UsersHook {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("UsersHook")
+    }
+}

@@ -1,0 +1,10 @@
+//! Read access to this node's state and log.
+
+mod catalog;
+mod delivery;
+pub(crate) mod log;
+mod offsets;
+pub(crate) mod retention;
+mod timers;
+mod topics;
+mod transactions;

@@ -1,0 +1,112 @@
+//! Reads retention statistics and expired messages from this node's state.
+
+use std::ops::Range;
+
+use proto::{QueueId, QueueOffset, Timestamp, Topic};
+use raft::LogOffset;
+
+use super::log::View;
+use crate::machine::{
+    LiveRefs, MessageLocation, ReferenceCursor, Retention, RetentionStats, TopicState,
+};
+use crate::replica::error::{Error, store};
+
+/// The cached first message of a queue: its offset, and when it entered the queue.
+pub type Head = Option<(QueueOffset, Timestamp)>;
+
+impl View {
+    /// A topic's retention setting.
+    pub fn retention(&self, topic: &Topic) -> Retention {
+        self.state.read().topic(topic).map(TopicState::retention).unwrap_or_default()
+    }
+
+    /// Every topic with its retention setting and number of queues.
+    pub fn topic_retentions(&self) -> Vec<(Topic, Retention, u32)> {
+        let state = self.state.read();
+        let kept = |t: &TopicState| (t.name().clone(), t.retention(), t.readable());
+        state.topics().map(kept).collect()
+    }
+
+    /// Retention statistics of the log.
+    pub fn retention_stats(&self) -> RetentionStats {
+        self.state.read().retention_stats()
+    }
+
+    /// The retained data of a topic.
+    pub fn retained_of(&self, topic: &Topic) -> LiveRefs {
+        self.state.read().retained_of(topic)
+    }
+
+    /// When the segment at `base` began, or the first one after it.
+    pub fn segment_started(&self, base: LogOffset) -> Option<Timestamp> {
+        self.state.read().segment_started(base)
+    }
+
+    /// For each queue whose first message entered before `before`, the offset below which all
+    /// messages entered before `since`, covering at most `most` messages. `heads` caches each
+    /// queue's first message, which is read again only when it has changed.
+    pub(crate) fn find_expired(
+        &self,
+        topic: &Topic,
+        queues: Range<u32>,
+        (since, before): (Timestamp, Timestamp),
+        most: u64,
+        heads: &mut Vec<Head>,
+    ) -> Result<Vec<(QueueId, QueueOffset)>, Error> {
+        let state = self.state.read();
+        let Some(known) = state.topic(topic) else { return Ok(vec![]) };
+        heads.resize(heads.len().max(queues.end as usize), None);
+        let mut found = Vec::new();
+        for queue in queues.map(QueueId) {
+            let Some(held) = known.offsets(queue).filter(|held| !held.is_empty()) else { continue };
+            let head = &mut heads[queue.0 as usize];
+            if head.is_none_or(|(offset, _)| offset != held.start) {
+                let entry = state.entry(topic, queue, held.start).map_err(|error| store(&error))?;
+                *head = entry.map(|entry| (entry.offset, entry.visible));
+            }
+            if head.is_some_and(|(_, visible)| visible < before) {
+                let to = state.older_than(topic, queue, since, most);
+                found.extend(to.map_err(|error| store(&error))?.map(|to| (queue, to)));
+            }
+        }
+        Ok(found)
+    }
+
+    /// See [`crate::machine::State::oldest_of`].
+    pub(crate) fn oldest_entries(
+        &self,
+        topic: &Topic,
+        excess: u64,
+        most: usize,
+    ) -> Result<Vec<(QueueId, QueueOffset)>, Error> {
+        self.state.read().oldest_of(topic, excess, most).map_err(|error| store(&error))
+    }
+
+    /// See [`crate::machine::State::parked_before`].
+    pub fn parked_before(
+        &self,
+        most: usize,
+        until: impl Fn(&Topic) -> Option<Timestamp>,
+    ) -> Vec<u64> {
+        self.state.read().parked_before(most, until)
+    }
+
+    /// See [`crate::machine::State::relocation_candidate`].
+    pub fn relocation_candidate(
+        &self,
+        share: u64,
+        over_limit: bool,
+    ) -> Option<(LogOffset, LiveRefs)> {
+        self.state.read().relocation_candidate(share, over_limit)
+    }
+
+    /// See [`crate::machine::State::references_in`].
+    pub(crate) fn segment_references(
+        &self,
+        base: LogOffset,
+        from: ReferenceCursor,
+        most: usize,
+    ) -> Result<(Vec<MessageLocation>, ReferenceCursor), Error> {
+        self.state.read().references_in(base, from, most).map_err(|error| store(&error))
+    }
+}

@@ -1,0 +1,120 @@
+//! Reads topics and consume queues from this node's state.
+
+use std::ops::Range;
+
+use proto::{QueueId, QueueOffset, Timestamp, Topic};
+use tokio::sync::watch;
+
+use super::log::View;
+use crate::machine::{QueueEntry, Rejection, State, TopicConfig};
+use crate::replica::error::{Error, store};
+
+impl View {
+    /// The topic's settings, if it exists as far as this node knows.
+    pub fn topic(&self, topic: &Topic) -> Option<TopicConfig> {
+        self.state.read().topic(topic).map(|topic| topic.config().clone())
+    }
+
+    /// All topics, in creation order.
+    pub fn topics(&self) -> Vec<(Topic, TopicConfig)> {
+        let state = self.state.read();
+        state.topics().map(|topic| (topic.name().clone(), topic.config().clone())).collect()
+    }
+
+    pub(crate) fn topic_count(&self) -> usize {
+        self.state.read().catalog.topics.len()
+    }
+
+    /// The first and next offset of each queue of the topic.
+    pub fn queue_ends(&self, topic: &Topic) -> Vec<(QueueId, QueueOffset, QueueOffset)> {
+        let state = self.state.read();
+        let Some(topic) = state.topic(topic) else { return Vec::new() };
+        (0..topic.readable())
+            .filter_map(|id| {
+                let offsets = topic.offsets(QueueId(id))?;
+                Some((QueueId(id), offsets.start, offsets.end))
+            })
+            .collect()
+    }
+
+    /// Changes whenever a topic does.
+    pub fn topics_changed(&self) -> watch::Receiver<u64> {
+        self.signals.topics.subscribe()
+    }
+
+    /// Topics whose last queue can be closed.
+    pub fn closable(&self) -> Vec<Topic> {
+        self.state.read().closable().cloned().collect()
+    }
+
+    /// Whether any topic has queues that are to be removed.
+    pub fn is_shrinking(&self) -> bool {
+        self.state.read().is_shrinking()
+    }
+
+    /// When a message entered its queue, in log time.
+    pub(crate) fn entry_time(
+        &self,
+        topic: &Topic,
+        queue: QueueId,
+        offset: QueueOffset,
+    ) -> Result<Option<Timestamp>, Error> {
+        let entry = self.state.read().entry(topic, queue, offset).map_err(|error| store(&error))?;
+        Ok(entry.map(|entry| entry.visible))
+    }
+
+    /// The range of offsets that a queue holds.
+    pub(crate) fn queue_range(
+        &self,
+        topic: &Topic,
+        queue: QueueId,
+    ) -> Result<Range<QueueOffset>, Error> {
+        queue_in(&self.state.read(), topic, queue)
+    }
+
+    /// The range of offsets that a queue holds, and up to `most` entries starting at `from`.
+    pub(crate) fn queue_entries(
+        &self,
+        topic: &Topic,
+        queue: QueueId,
+        from: QueueOffset,
+        most: usize,
+    ) -> Result<(Range<QueueOffset>, Vec<QueueEntry>), Error> {
+        let state = self.state.read();
+        let range = queue_in(&state, topic, queue)?;
+        if !range.contains(&from) {
+            return Ok((range, vec![]));
+        }
+        let entries = state.scan(topic, queue, from, most).map_err(|error| store(&error))?;
+        Ok((range, entries))
+    }
+
+    /// The entry at an offset, if the queue holds it.
+    pub(crate) fn queue_entry(
+        &self,
+        topic: &Topic,
+        queue: QueueId,
+        offset: QueueOffset,
+    ) -> Result<Option<QueueEntry>, Error> {
+        self.state.read().entry(topic, queue, offset).map_err(|error| store(&error))
+    }
+
+    /// The first offset that entered the queue at or after `time`, or the end if there is none.
+    pub(crate) fn offset_at_time(
+        &self,
+        topic: &Topic,
+        queue: QueueId,
+        time: Timestamp,
+    ) -> Result<QueueOffset, Error> {
+        let state = self.state.read();
+        let range = queue_in(&state, topic, queue)?;
+        let found = state.offset_at(topic, queue, time).map_err(|error| store(&error))?;
+        Ok(found.unwrap_or(range.end))
+    }
+}
+
+fn queue_in(state: &State, topic: &Topic, queue: QueueId) -> Result<Range<QueueOffset>, Error> {
+    let known = state.topic(topic).ok_or_else(|| Error::TopicNotFound(topic.clone()))?;
+    let queues = known.readable();
+    known.offsets(queue).ok_or(Error::Rejected(Rejection::QueueNotFound { queues }))
+}

@@ -1,5 +1,0 @@
-//! Applies `Append`, once for each send.
-
-mod append;
-pub(crate) mod dedupe;
-mod fingerprints;

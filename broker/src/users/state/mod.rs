@@ -1,4 +1,0 @@
-//! The replicated user records.
-
-mod apply;
-pub(crate) mod records;
