@@ -15,6 +15,8 @@ use tests::producer::normal_message;
 use tests::rpc::{DEADLINE, Rpc};
 use tests::{Cluster, Failure, Written, body, eventually};
 
+use crate::calls::id_of;
+
 const POLL: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(20);
 /// The p50 limit on lateness without faults. `make bench` measures the other percentiles.
@@ -56,10 +58,6 @@ pub(crate) fn delayed(topic: &str, number: u32, due: Timestamp, bytes: usize) ->
     properties.message_type = v2::MessageType::Delay.into();
     properties.delivery_timestamp = Some(due.into());
     message
-}
-
-fn id_of(message: &v2::Message) -> String {
-    message.system_properties.as_ref().expect("system properties").message_id.clone()
 }
 
 /// Resends `message` with the same id until the outcome is known. Returns its recall handle.

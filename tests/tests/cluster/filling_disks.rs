@@ -6,13 +6,12 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use proto::v2::Code;
-use tests::classic::Connection;
 use tests::cluster::{CATCH_UP, ClusterBuilder};
 use tests::file_system::Mount;
 use tests::{Cluster, Producer, eventually};
 
 use crate::delivery::stored;
-use crate::remoting::{send, until_served};
+use crate::remoting::{open_served, send};
 
 const MIB: u64 = 1 << 20;
 const BODY: usize = 16 << 10;
@@ -62,8 +61,7 @@ async fn fill(cluster: &Cluster) -> Outcomes {
         }
     };
     let classic = async |sender: usize| {
-        let mut connection = Connection::open(addresses[sender % addresses.len()]).await;
-        until_served(&mut connection).await;
+        let mut connection = open_served(addresses[sender % addresses.len()]).await;
         while !outcomes.borrow().is_complete() {
             let id = format!("UNIQ_KEY\u{1}{:032X}", rand::random::<u128>());
             let sent = connection.call(send("orders", &"x".repeat(BODY)).with("i", id)).await;

@@ -12,7 +12,12 @@ use tests::file_system::Mount;
 use tests::node::Node;
 use tests::{Cluster, Producer, eventually};
 
+use crate::calls::send_and_receive;
+use crate::delivery::admin;
+
 const BODY: usize = 64 << 10;
+/// Messages that are sent before the consumer catches up.
+const CHUNK: usize = 100;
 /// The size of a segment header plus a frame header.
 const HEADERS: u64 = 4096 + 64;
 /// Time for a process to detect a fatal error and exit.
@@ -127,22 +132,9 @@ fn snapshot(node: &Node) -> PathBuf {
     found.pop().unwrap_or_else(|| panic!("{node:?} has no snapshot"))
 }
 
-/// Sends in chunks, and consumes each chunk before retention can evict it.
-async fn send_and_receive(cluster: &Cluster, producer: &Producer, count: usize) {
-    let mut consumer = cluster.consumer("audit", "orders");
-    let mut left = count;
-    while left > 0 {
-        let now = left.min(100);
-        assert_eq!(producer.send(now, 16).await, now);
-        consumer.catches_up(DRAIN).await;
-        left -= now;
-    }
-    consumer.receives_everything(DRAIN).await;
-}
-
 /// Writes more than a retention of 27 MiB keeps, and waits until every log is purged down to it.
 async fn exceed_retention(cluster: &Cluster, producer: &Producer) {
-    send_and_receive(cluster, producer, 700).await;
+    send_and_receive(cluster, producer, 700, CHUNK).await;
     cluster.groups[0].logs_shrink_to(27 << 20).await;
 }
 
@@ -172,7 +164,7 @@ async fn bit_flip_on_a_stopped_node_is_repaired_at_startup() {
         assert_eq!(load.await.expect("it finishes"), 30, "{target:?}: the group stays available");
         node.says(before, target.log_message()).await;
         cluster.replicas_agree().await;
-        send_and_receive(&cluster, &producer, 20).await;
+        send_and_receive(&cluster, &producer, 20, CHUNK).await;
     }
     cluster.ledger.must_hold(&["audit"]);
     cluster.finish().await;
@@ -219,7 +211,7 @@ async fn scrub_repairs_a_bit_flip_on_a_running_node() {
     let cluster = scrubbing().alone().start().await;
     cluster.topic("orders", 4).await;
     let producer = cluster.producer("orders").with_bodies_of(BODY);
-    send_and_receive(&cluster, &producer, 300).await;
+    send_and_receive(&cluster, &producer, 300, CHUNK).await;
     let (leader, _) = cluster.leader().await;
     let follower = cluster.followers().await.remove(0);
     let intact = cluster.followers().await.remove(1);
@@ -321,8 +313,7 @@ async fn lost_state_is_fetched_from_a_peer_without_resending_the_log() {
     let producer = cluster.producer("orders").with_bodies_of(BODY);
     exceed_retention(&cluster, &producer).await;
     // The snapshot of the last purge may end in the oldest segment, and then holds no sealed one.
-    let endpoint = cluster.nameservers[0].address.to_string();
-    tests::mqadmin::json(&cluster, &endpoint, "snapshotNow -b broker-a").await;
+    admin(&cluster, "snapshotNow -b broker-a").await;
     let node = cluster.followers().await.remove(0);
     node.kill();
     fs::remove_dir_all(node.directory().join("state")).expect("a state");
@@ -484,7 +475,7 @@ async fn two_replicas_with_different_corruption_are_repaired() {
             node.says(before, target.log_message()).await;
         }
         cluster.replicas_agree().await;
-        send_and_receive(&cluster, &producer, 20).await;
+        send_and_receive(&cluster, &producer, 20, CHUNK).await;
     }
     let address = cluster.nameservers[0].address.to_string();
     let verify =
@@ -570,7 +561,7 @@ async fn node_awaiting_repair_reports_the_reason() {
         })
         .await;
     }
-    send_and_receive(&cluster, &producer, 20).await;
+    send_and_receive(&cluster, &producer, 20, CHUNK).await;
     cluster.ledger.must_hold(&["audit"]);
     cluster.finish().await;
 }

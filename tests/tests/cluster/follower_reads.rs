@@ -7,8 +7,9 @@ use proto::admin::query_messages_request::{By, Reading};
 use proto::admin::{QueryMessagesRequest, QueueChoice, QueuePlace, StoredMessage};
 use proto::v2;
 use tests::node::Node;
-use tests::rpc::Rpc;
 use tests::{Cluster, Failure};
+
+use crate::pull::pull_all;
 
 const ILLEGAL_OFFSET: i32 = 40019;
 const NO_WAIT: Duration = Duration::ZERO;
@@ -52,18 +53,6 @@ async fn queue(node: &Node, topic: &str) -> v2::MessageQueue {
     node.rpc().query_route(topic).await.expect("the topic exists").remove(0)
 }
 
-async fn pull_all(rpc: &Rpc, queue: &v2::MessageQueue) -> usize {
-    let (mut count, mut next) = (0, 0);
-    loop {
-        let (messages, after) = rpc.pull("audit", queue, next, NO_WAIT).await.expect("pulls");
-        if messages.is_empty() {
-            return count;
-        }
-        count += messages.len();
-        next = after;
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn follower_serves_pulls_and_forwards_offsets_beyond_its_end() {
     let cluster = Cluster::of(3).set("read.mode", "follower").start().await;
@@ -75,7 +64,7 @@ async fn follower_serves_pulls_and_forwards_offsets_beyond_its_end() {
     let follower = cluster.followers().await.remove(0);
     let (queue, rpc) = (queue(&follower, "orders").await, follower.rpc());
 
-    assert_eq!(pull_all(&rpc, &queue).await, 300);
+    assert_eq!(pull_all(&rpc, "audit", &queue).await.len(), 300);
     assert!(pulls(&follower).await > 0, "the follower served no pull");
     assert_eq!(pulls(&leader).await, 0, "a pull was forwarded to the leader");
 
@@ -104,7 +93,7 @@ async fn leader_serves_all_pulls_by_default() {
     let (leader, _) = cluster.leader().await;
     let follower = cluster.followers().await.remove(0);
     let queue = queue(&follower, "orders").await;
-    assert_eq!(pull_all(&follower.rpc(), &queue).await, 20);
+    assert_eq!(pull_all(&follower.rpc(), "audit", &queue).await.len(), 20);
     assert!(pulls(&leader).await > 0);
     assert_eq!(pulls(&follower).await, 0);
     cluster.finish_with_everything_received("orders", &["billing"]).await;

@@ -12,6 +12,8 @@ use tests::{Cluster, eventually};
 use tonic::Request;
 use tonic::transport::Endpoint;
 
+use crate::calls::any_queue;
+
 const COUNT: usize = 24;
 /// Large enough that the response cannot be buffered for a client that does not read.
 const BODY: usize = 100_000;
@@ -77,12 +79,7 @@ async fn receive(
 ) -> tonic::Streaming<v2::ReceiveMessageResponse> {
     let mut request = Request::new(v2::ReceiveMessageRequest {
         group: Some(resource("audit")),
-        message_queue: Some(v2::MessageQueue {
-            topic: Some(resource("orders")),
-            id: -1,
-            broker: Some(v2::Broker { name: "broker-a".into(), ..Default::default() }),
-            ..Default::default()
-        }),
+        message_queue: Some(any_queue("orders", "broker-a")),
         batch_size: BATCH,
         auto_renew: true,
         long_polling_timeout: Some(tests::rpc::duration(POLL)),

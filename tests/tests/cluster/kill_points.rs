@@ -16,8 +16,11 @@ use tests::consumer::{BATCH, Consumer, Delivery};
 use tests::node::Node;
 use tests::outcome::Failure;
 use tests::producer::normal_message;
-use tests::rpc::{DEADLINE, Rpc, Telemetry, resource};
+use tests::rpc::{DEADLINE, Rpc};
 use tests::{Cluster, body, eventually};
+
+use crate::calls::{connect_producer, id_of};
+use crate::delivery::group;
 
 const TOPIC: &str = "orders";
 const GROUP: &str = "audit";
@@ -133,10 +136,6 @@ fn message(number: u32, kind: MessageType) -> v2::Message {
     message
 }
 
-fn id_of(message: &v2::Message) -> String {
-    message.system_properties.as_ref().expect("system properties").message_id.clone()
-}
-
 /// Retries a send through any node, with one client id, until it is stored.
 async fn send(rpcs: &[Rpc], message: &v2::Message) -> v2::SendResultEntry {
     let id = rpcs[0].client_id().to_owned();
@@ -245,18 +244,6 @@ async fn between_commit_and_response() {
     transactions_at("after EndTransaction").await;
 }
 
-/// Connects a producer to the NameServer, which is never killed.
-async fn connect_producer(cluster: &Cluster) -> Telemetry {
-    let publishing = v2::Publishing { topics: vec![resource(TOPIC)], ..Default::default() };
-    let settings = v2::Settings {
-        client_type: Some(v2::ClientType::Producer.into()),
-        pub_sub: Some(v2::settings::PubSub::Publishing(publishing)),
-        ..Default::default()
-    };
-    let rpc = Rpc::new(cluster.nameservers[0].address);
-    rpc.telemetry(settings).await.expect("a settings response").1
-}
-
 /// The check reached the producer, and the leader dies before it records the check. The transaction
 /// ends once, as the producer decides, whichever leader sent the check.
 #[tokio::test(flavor = "multi_thread")]
@@ -265,7 +252,7 @@ async fn between_check_and_response() {
     let mut setup = HeldCluster::of("before CheckTransactions", &settings).await;
     setup.cluster.topic_of(TOPIC, 2, MessageType::Transaction).await;
     let rpcs = setup.rpcs();
-    let mut telemetry = connect_producer(&setup.cluster).await;
+    let mut telemetry = connect_producer(&setup.cluster, TOPIC).await;
     let responder = {
         let rpcs = rpcs.clone();
         tokio::spawn(async move {
@@ -429,12 +416,6 @@ async fn between_received_and_acked() {
     setup.end().await;
 }
 
-async fn put_group(cluster: &Cluster, fifo: bool, max_attempts: u32) {
-    let config =
-        admin::GroupConfig { group: GROUP.into(), fifo, max_attempts, ..Default::default() };
-    cluster.consumer_group(config).await;
-}
-
 /// The number of copies of each message in the dead-letter queue, by id.
 async fn dead_letters(setup: &HeldCluster, expected: usize) -> BTreeMap<String, usize> {
     let mut dlq_reader = setup.cluster.consumer("undertaker", "%DLQ%audit");
@@ -448,7 +429,7 @@ async fn dead_letters(setup: &HeldCluster, expected: usize) -> BTreeMap<String, 
 async fn between_dead_letter_and_response() {
     let mut setup = HeldCluster::of("after DeadLetter", &[]).await;
     setup.cluster.topic(TOPIC, 1).await;
-    put_group(&setup.cluster, false, 16).await;
+    group(&setup.cluster, GROUP, false, 16).await;
     let rpcs = setup.rpcs();
     let mut consumer = setup.cluster.consumer(GROUP, TOPIC);
     let mut sent = BTreeMap::new();
@@ -475,7 +456,7 @@ async fn between_retry_and_dead_letter() {
     const LETTERS: u32 = 5;
     let mut setup = HeldCluster::of("after Pop", &[]).await;
     setup.cluster.topic(TOPIC, 1).await;
-    put_group(&setup.cluster, false, 1).await;
+    group(&setup.cluster, GROUP, false, 1).await;
     let rpcs = setup.rpcs();
     let mut sent = BTreeMap::new();
     for number in 0..LETTERS {

@@ -4,22 +4,17 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raftmq_client::{
-    ClientConfig, Code, ConsumeResult, LiteOffset, LiteSubscriptions, Message, MessageView,
-    Producer, PushConsumer, SimpleConsumer,
+    Code, ConsumeResult, LiteOffset, LiteSubscriptions, Message, MessageView, Producer,
+    PushConsumer, SimpleConsumer,
 };
-use serde_json::{Value, json};
+use serde_json::json;
 use tests::{Cluster, eventually};
+
+use crate::calls::{client_config, text};
+use crate::delivery::admin;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const INVISIBLE: Duration = Duration::from_secs(120);
-
-fn config(cluster: &Cluster) -> ClientConfig {
-    ClientConfig::new(&cluster.nameservers[0].address.to_string()).expect("an address")
-}
-
-async fn admin(cluster: &Cluster, command: &str) -> Value {
-    tests::mqadmin::json(cluster, &cluster.nameservers[0].address.to_string(), command).await
-}
 
 /// The LITE topic `chat` and the consumer group `gateway`, with further attributes.
 async fn chat(cluster: &Cluster, of_topic: &str, of_group: &str) -> Producer {
@@ -29,11 +24,11 @@ async fn chat(cluster: &Cluster, of_topic: &str, of_group: &str) -> Producer {
         &format!("updateSubGroup -g gateway --attributes +lite.bind.topic=chat{of_group}"),
     )
     .await;
-    Producer::builder(config(cluster)).topic("chat").build().await.expect("a producer")
+    Producer::builder(client_config(cluster)).topic("chat").build().await.expect("a producer")
 }
 
 async fn lite_consumer(cluster: &Cluster) -> (SimpleConsumer, LiteSubscriptions) {
-    let builder = SimpleConsumer::builder(config(cluster), "gateway").bind_topic("chat");
+    let builder = SimpleConsumer::builder(client_config(cluster), "gateway").bind_topic("chat");
     let consumer = builder.await_duration(Duration::ZERO).build().await.expect("a lite consumer");
     let lite = consumer.lite().expect("it is bound").clone();
     (consumer, lite)
@@ -44,10 +39,6 @@ async fn send(producer: &Producer, lite_topic: &str, bodies: &[&str]) {
         let message = Message::new("chat", (*body).to_owned()).lite_topic(lite_topic);
         producer.send(message).await.expect("stored");
     }
-}
-
-fn text(message: &MessageView) -> String {
-    String::from_utf8_lossy(message.body()).into_owned()
 }
 
 /// Receives and acknowledges at least `count` messages.
@@ -116,7 +107,7 @@ async fn push_consumers_share_lite_topics_in_order_over_two_broker_groups() {
             seen.send(message).expect("the test listens");
             async { ConsumeResult::Success }
         };
-        let builder = PushConsumer::builder(config(&cluster), "gateway").bind_topic("chat");
+        let builder = PushConsumer::builder(client_config(&cluster), "gateway").bind_topic("chat");
         let consumer = builder.listen(listener).await.expect("a lite consumer");
         for topic in 0..TOPICS {
             let lite = consumer.lite().expect("it is bound");
@@ -216,7 +207,7 @@ async fn consumers_groups_and_topics_of_different_kinds_are_refused() {
     let cluster = Cluster::of(1).nameservers(1).start().await;
     chat(&cluster, "", "").await;
     cluster.topic("orders", 1).await;
-    let builder = |group: &str| SimpleConsumer::builder(config(&cluster), group);
+    let builder = |group: &str| SimpleConsumer::builder(client_config(&cluster), group);
     for (group, topic, expected) in
         [("gateway", "orders", "message.type=LITE"), ("other", "chat", "lite.bind.topic")]
     {
@@ -238,8 +229,9 @@ async fn the_highest_priority_is_delivered_first_and_a_retry_keeps_its_own() {
     let cluster = Cluster::of(1).nameservers(1).start().await;
     admin(&cluster, "updateTopic -t jobs -w 4 -a +message.type=PRIORITY").await;
     let producer =
-        Producer::builder(config(&cluster)).topic("jobs").build().await.expect("a producer");
-    let builder = SimpleConsumer::builder(config(&cluster), "workers").subscribe("jobs", "*");
+        Producer::builder(client_config(&cluster)).topic("jobs").build().await.expect("a producer");
+    let builder =
+        SimpleConsumer::builder(client_config(&cluster), "workers").subscribe("jobs", "*");
     let consumer = builder.build().await.expect("a consumer");
     producer.send(Message::new("jobs", "retry").priority(1)).await.expect("stored");
     let mut failed = consumer.receive(1, INVISIBLE).await.expect("received").remove(0);

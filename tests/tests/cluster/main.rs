@@ -12,6 +12,7 @@ mod architecture;
 mod audit;
 mod backup;
 mod bad_input;
+mod calls;
 mod conformance;
 mod continuous_backup;
 mod delayed;

@@ -6,10 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tests::cluster::{CATCH_UP, DRAIN, ELECTION};
-use tests::mqadmin::{self, SOON, json};
+use tests::mqadmin::{self, SOON};
 use tests::node::Node;
 use tests::official_load::Load;
 use tests::{Cluster, eventually};
+
+use crate::calls::wait_until_pending;
+use crate::delivery::admin;
 
 const TOPIC: &str = "orders";
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -19,29 +22,11 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 const FILLER: usize = 800;
 const FILLER_BODY: usize = 64 << 10;
 
-async fn admin(cluster: &Cluster, command: &str) -> serde_json::Value {
-    json(cluster, &cluster.nameservers[0].address.to_string(), command).await
-}
-
 async fn voters(cluster: &Cluster) -> Vec<u64> {
     let status = admin(cluster, "raftStatus -b broker-a").await;
     let members = status["members"].as_array().expect("members");
     let voters = members.iter().filter(|member| member["role"] != "learner");
     voters.map(|member| member["node_id"].as_u64().expect("an id")).collect()
-}
-
-/// Waits until the leader lists the node as waiting to join.
-async fn wait_until_pending(cluster: &Cluster, id: u64) {
-    let endpoint = cluster.nameservers[0].address.to_string();
-    eventually("the new node is waiting to join", ELECTION, async || {
-        let (_, output) =
-            mqadmin::run(cluster, &endpoint, "raftStatus -b broker-a --json", SOON).await;
-        let status: serde_json::Value =
-            serde_json::from_str(&output).map_err(|_| output.clone())?;
-        let waiting = status["waiting"].as_array().cloned().unwrap_or_default();
-        if waiting.iter().any(|one| one["node_id"] == id) { Ok(()) } else { Err(output) }
-    })
-    .await;
 }
 
 async fn add(cluster: &mut Cluster, id: u64) -> Arc<Node> {

@@ -14,6 +14,8 @@ use tests::node::Node;
 use tests::official_load::Load;
 use tests::{Cluster, Ledger, Producer, eventually, mqadmin};
 
+use crate::delivery::admin;
+
 const TOPIC: &str = "orders";
 const SEGMENT: u64 = 9 << 20;
 const BODY: usize = 64 << 10;
@@ -23,10 +25,6 @@ const OVER_RETENTION: usize = 800;
 const WITHIN_RETENTION: usize = 200;
 /// Sends that each client must complete after a step.
 const SENDS_PER_STEP: usize = 20;
-
-async fn admin(cluster: &Cluster, command: &str) -> serde_json::Value {
-    mqadmin::json(cluster, &cluster.nameservers[0].address.to_string(), command).await
-}
 
 async fn metric(node: &Node, name: &str) -> f64 {
     node.metric(name).await.unwrap_or_else(|error| panic!("{node:?}: {name}: {error:#}"))

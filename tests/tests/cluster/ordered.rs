@@ -6,11 +6,14 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use jepsen::Message;
-use proto::{admin, v2};
+use proto::v2;
 use tests::cluster::ELECTION;
 use tests::producer::normal_message;
-use tests::rpc::{DEADLINE, Rpc, duration, resource};
+use tests::rpc::{DEADLINE, Rpc};
 use tests::{Cluster, Failure, eventually};
+
+use crate::calls::{any_queue, attempt_request, key_of, put_fifo_topic};
+use crate::delivery::{entry, group};
 
 const GROUPS: u32 = 6;
 const CONSUMERS: usize = 3;
@@ -24,12 +27,6 @@ const DRAIN: Duration = Duration::from_secs(60);
 
 /// A message group, and a sequence number within it.
 type MessageKey = (u32, u32);
-
-fn key_of(body: &[u8]) -> MessageKey {
-    let text = str::from_utf8(body).expect("bodies are text");
-    let (group, number) = text.split_once('-').expect("bodies are <group>-<number>");
-    (group.parse().expect("a number"), number.parse().expect("a number"))
-}
 
 /// No consumer can process it.
 fn is_poisoned((_, number): MessageKey) -> bool {
@@ -73,15 +70,6 @@ impl OrderChecker {
 fn attempt_of(message: &v2::Message) -> u32 {
     let attempt = message.system_properties.as_ref().and_then(|s| s.delivery_attempt);
     attempt.and_then(|attempt| u32::try_from(attempt).ok()).expect("deliveries are counted")
-}
-
-fn entry_of(message: &v2::Message) -> v2::AckMessageEntry {
-    let system = message.system_properties.clone().unwrap_or_default();
-    v2::AckMessageEntry {
-        message_id: system.message_id,
-        receipt_handle: system.receipt_handle.unwrap_or_default(),
-        ..Default::default()
-    }
 }
 
 struct Workload {
@@ -145,20 +133,7 @@ impl Client {
         topic: &str,
         attempt: &str,
     ) -> Result<Vec<v2::Message>, Failure> {
-        let queue = v2::MessageQueue {
-            topic: Some(resource(topic)),
-            id: -1,
-            broker: Some(v2::Broker { name: "broker-a".into(), ..Default::default() }),
-            ..Default::default()
-        };
-        let request = v2::ReceiveMessageRequest {
-            group: Some(resource(group)),
-            message_queue: Some(queue),
-            batch_size: 8,
-            invisible_duration: Some(duration(INVISIBLE)),
-            attempt_id: Some(attempt.to_owned()),
-            ..Default::default()
-        };
+        let request = attempt_request(group, any_queue(topic, "broker-a"), INVISIBLE, attempt);
         self.rpc().receive(request, POLL).await
     }
 
@@ -166,7 +141,7 @@ impl Client {
     async fn settle(&mut self, settlement: &Settlement, message: &v2::Message) -> bool {
         let invalid = i32::from(v2::Code::InvalidReceiptHandle);
         loop {
-            let entry = entry_of(message);
+            let entry = entry(message);
             let response = match settlement {
                 Settlement::Ack => match self.rpc().ack("audit", "orders", vec![entry]).await {
                     Ok(entries) => Ok(entries[0].status.as_ref().map_or(0, |status| status.code)),
@@ -260,23 +235,8 @@ async fn consume(mut client: Client, workload: Arc<Workload>) {
 
 async fn set_up() -> Cluster {
     let cluster = Cluster::of(3).start().await;
-    let (leader, _) = cluster.leader().await;
-    let config = admin::TopicConfig {
-        topic: "orders".into(),
-        queues: 3,
-        permission: v2::Permission::ReadWrite.into(),
-        accepts: vec![v2::MessageType::Fifo.into()],
-    };
-    let put = admin::PutTopicRequest { config: Some(config), ..Default::default() };
-    let response = leader.rpc().admin().put_topic(put).await.expect("a response").into_inner();
-    assert_eq!(response.error, None);
-    let config = admin::GroupConfig {
-        group: "audit".into(),
-        fifo: true,
-        max_attempts: MAX_ATTEMPTS,
-        ..Default::default()
-    };
-    cluster.consumer_group(config).await;
+    put_fifo_topic(&cluster, 3).await;
+    group(&cluster, "audit", true, MAX_ATTEMPTS).await;
     cluster
 }
 
@@ -340,7 +300,7 @@ async fn order_and_dead_letters_survive_leader_kills() {
             let origin = system.dead_letter_queue.as_ref().expect("a dead letter names its origin");
             assert_eq!((&*origin.topic, &origin.message_id), ("orders", &system.message_id));
         }
-        let entries = letters.iter().map(entry_of).collect();
+        let entries = letters.iter().map(entry).collect();
         let _ = dlq_reader.rpc().ack("undertaker", "%DLQ%audit", entries).await;
         if letters.is_empty() && dead.len() >= expected.len() {
             return Ok(());

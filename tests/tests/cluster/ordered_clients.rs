@@ -4,9 +4,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use proto::{admin, v2};
+use proto::admin;
 use tests::Cluster;
 use tests::official::{Language, Official};
+
+use crate::calls::put_fifo_topic;
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 const COUNT: usize = 30;
@@ -16,16 +18,7 @@ const POISONED: &str = "python-10";
 
 async fn set_up(groups: &[&str]) -> Cluster {
     let cluster = Cluster::of(1).start().await;
-    let (leader, _) = cluster.leader().await;
-    let config = admin::TopicConfig {
-        topic: "orders".into(),
-        queues: 4,
-        permission: v2::Permission::ReadWrite.into(),
-        accepts: vec![v2::MessageType::Fifo.into()],
-    };
-    let put = admin::PutTopicRequest { config: Some(config), ..Default::default() };
-    let response = leader.rpc().admin().put_topic(put).await.expect("a response").into_inner();
-    assert_eq!(response.error, None);
+    put_fifo_topic(&cluster, 4).await;
     for group in groups {
         let config = admin::GroupConfig {
             group: (*group).to_owned(),

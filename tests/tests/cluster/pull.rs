@@ -33,7 +33,7 @@ async fn queue(cluster: &Cluster, topic: &str, id: i32) -> v2::MessageQueue {
     route.into_iter().find(|queue| queue.id == id).expect("the topic has the queue")
 }
 
-async fn pull_all(rpc: &Rpc, group: &str, queue: &v2::MessageQueue) -> Vec<v2::Message> {
+pub(crate) async fn pull_all(rpc: &Rpc, group: &str, queue: &v2::MessageQueue) -> Vec<v2::Message> {
     let (mut all, mut next) = (Vec::new(), 0);
     loop {
         let (messages, after) = rpc.pull(group, queue, next, NO_WAIT).await.expect("pulls");

@@ -8,11 +8,13 @@ use std::time::{Duration, Instant};
 use proto::{admin, v2};
 use raftmq_client::{
     ClientConfig, ConsumeResult, FilterExpression, InitialOffset, MemoryOffsets, Message,
-    MessageQueue, MessageView, Producer, PullConsumer, PushConsumer, QueueSelector, Resolution,
-    SimpleConsumer, StartFrom,
+    MessageQueue, Producer, PullConsumer, PushConsumer, QueueSelector, Resolution, SimpleConsumer,
+    StartFrom,
 };
 use tests::cluster::{DRAIN, ELECTION};
 use tests::{Cluster, eventually, throughout};
+
+use crate::calls::text;
 
 const SENDS: usize = 3000;
 const INVISIBLE: Duration = Duration::from_secs(30);
@@ -20,10 +22,6 @@ const INVISIBLE: Duration = Duration::from_secs(30);
 fn config(cluster: &Cluster) -> ClientConfig {
     let all: Vec<String> = cluster.access_points().iter().map(ToString::to_string).collect();
     ClientConfig::new(&all.join(";")).expect("addresses")
-}
-
-fn text(message: &MessageView) -> String {
-    String::from_utf8_lossy(message.body()).into_owned()
 }
 
 /// [`eventually`] for any error type.

@@ -9,9 +9,12 @@ use jepsen::{Anomaly, Message, Outcome};
 use proto::{admin, v2};
 use tests::cluster::{DRAIN, ELECTION};
 use tests::producer::normal_message;
-use tests::rpc::{DEADLINE, Rpc, duration, resource};
+use tests::rpc::{DEADLINE, Rpc};
 use tests::scale::time_limit;
 use tests::{Cluster, Failure, eventually, puller};
+
+use crate::calls::{any_queue, attempt_request, key_of};
+use crate::delivery;
 
 const TOPIC: &str = "orders";
 const AUDIT: &str = "audit";
@@ -66,12 +69,6 @@ impl OrderChecker {
         let here = self.brokers.iter().filter(|(_, name)| *name == broker);
         here.map(|(group, _)| *group).collect()
     }
-}
-
-fn key_of(body: &[u8]) -> (u32, u32) {
-    let text = str::from_utf8(body).expect("bodies are text");
-    let (group, number) = text.split_once('-').expect("bodies are <group>-<number>");
-    (group.parse().expect("a number"), number.parse().expect("a number"))
 }
 
 #[derive(Default)]
@@ -140,31 +137,13 @@ async fn consume(rpcs: Vec<Rpc>, workload: Arc<Workload>, broker: String) {
 }
 
 async fn receive(rpc: &Rpc, broker: &str, attempt: &str) -> Result<Vec<v2::Message>, Failure> {
-    let queue = v2::MessageQueue {
-        topic: Some(resource(TOPIC)),
-        id: -1,
-        broker: Some(v2::Broker { name: broker.into(), ..Default::default() }),
-        ..Default::default()
-    };
-    let request = v2::ReceiveMessageRequest {
-        group: Some(resource(AUDIT)),
-        message_queue: Some(queue),
-        batch_size: 8,
-        invisible_duration: Some(duration(INVISIBLE)),
-        attempt_id: Some(attempt.to_owned()),
-        ..Default::default()
-    };
+    let request = attempt_request(AUDIT, any_queue(TOPIC, broker), INVISIBLE, attempt);
     rpc.receive(request, POLL).await
 }
 
 /// Whether the ack has a final outcome: accepted, or too late so that the message is redelivered.
 async fn acked(rpc: &Rpc, message: &v2::Message) -> bool {
-    let system = message.system_properties.clone().unwrap_or_default();
-    let entry = v2::AckMessageEntry {
-        message_id: system.message_id,
-        receipt_handle: system.receipt_handle.unwrap_or_default(),
-        ..Default::default()
-    };
+    let entry = delivery::entry(message);
     let codes = [v2::Code::Ok, v2::Code::InvalidReceiptHandle].map(i32::from);
     rpc.ack(AUDIT, TOPIC, vec![entry])
         .await
@@ -188,23 +167,13 @@ fn is_not_applied(failure: &Failure) -> bool {
     matches!(failure, Failure::NotDone { .. })
 }
 
-async fn put_ordered_group(cluster: &Cluster) {
-    let config = admin::GroupConfig {
-        group: AUDIT.into(),
-        fifo: true,
-        max_attempts: 17,
-        ..Default::default()
-    };
-    cluster.consumer_group(config).await;
-}
-
 /// Message groups never move. While a broker group has no leader, sends to its message groups fail
 /// as retryable and all others succeed. A NameServer restart has no effect on this.
 #[tokio::test(flavor = "multi_thread")]
 async fn order_holds_while_a_leader_or_a_broker_group_is_down() {
     let cluster = Cluster::of(3).groups(2).start().await;
     cluster.topic_of(TOPIC, 2, v2::MessageType::Fifo).await;
-    put_ordered_group(&cluster).await;
+    delivery::group(&cluster, AUDIT, true, 17).await;
     let workload = Arc::new(Workload::default());
     let rpcs = |name: &str| -> Vec<Rpc> {
         // With every access point available, a killed broker costs a client one attempt at most.

@@ -10,8 +10,13 @@ use tests::nameserver::NameServer;
 use tests::node::Node;
 use tests::{Cluster, Producer, eventually, mqadmin};
 
+use crate::calls::send_and_receive;
+use crate::delivery::admin;
+
 /// The segment size. Retention keeps three segments.
 const SEGMENT: u64 = 9 << 20;
+/// Messages that are sent before the consumer catches up.
+const CHUNK: usize = 200;
 const BODY: usize = 64 << 10;
 /// Enough messages to exceed the retention limit.
 const OVER_RETENTION: usize = 800;
@@ -51,25 +56,12 @@ async fn wait_for_incoming(node: &Node, more_than: u64) {
     .await;
 }
 
-/// Sends in chunks, and consumes each chunk before retention can evict it.
-async fn send_and_receive(cluster: &Cluster, producer: &Producer, count: usize) {
-    let mut consumer = cluster.consumer("audit", "orders");
-    let mut left = count;
-    while left > 0 {
-        let now = left.min(200);
-        assert_eq!(producer.send(now, 16).await, now);
-        consumer.catches_up(DRAIN).await;
-        left -= now;
-    }
-    consumer.receives_everything(DRAIN).await;
-}
-
 /// Kills a follower, and sends until the entries that it needs next are purged.
 async fn stop_follower_until_purged(cluster: &Cluster, producer: &Producer) -> Arc<Node> {
     let follower = cluster.followers().await.remove(0);
     let last = follower.status().await.expect("it runs").last;
     follower.kill();
-    send_and_receive(cluster, producer, OVER_RETENTION).await;
+    send_and_receive(cluster, producer, OVER_RETENTION, CHUNK).await;
     eventually("the leader purges the entries that the follower needs", CATCH_UP, async || {
         let (_, status) = cluster.leader().await;
         if status.purged > last { Ok(()) } else { Err(format!("{status}, needed {last:?}")) }
@@ -104,10 +96,10 @@ async fn follower_behind_the_purged_log_recovers_by_snapshot() {
     let cluster = short_retention().alone().start().await;
     cluster.topic("orders", 4).await;
     let producer = cluster.producer("orders").with_bodies_of(BODY);
-    send_and_receive(&cluster, &producer, 100).await;
+    send_and_receive(&cluster, &producer, 100, CHUNK).await;
     let follower = stop_follower_until_purged(&cluster, &producer).await;
     follower.start();
-    send_and_receive(&cluster, &producer, 100).await;
+    send_and_receive(&cluster, &producer, 100, CHUNK).await;
     cluster.replicas_agree().await;
     wait_for_equal_log_starts(&cluster).await;
     wait_for_install(&follower).await;
@@ -118,9 +110,9 @@ async fn follower_behind_the_purged_log_recovers_by_snapshot() {
     let (leader, status) = cluster.leader().await;
     leader.kill();
     cluster.leader_after(status.term).await;
-    send_and_receive(&cluster, &producer, OVER_RETENTION).await;
+    send_and_receive(&cluster, &producer, OVER_RETENTION, CHUNK).await;
     leader.start();
-    send_and_receive(&cluster, &producer, 50).await;
+    send_and_receive(&cluster, &producer, 50, CHUNK).await;
     cluster.replicas_agree().await;
     wait_for_equal_log_starts(&cluster).await;
     cluster.ledger.must_hold(&["audit"]);
@@ -151,7 +143,7 @@ async fn snapshot_transfer_resumes_after_receiver_and_sender_are_killed() {
     leader.kill();
     leader.start();
     cluster.leader_after(status.term).await;
-    send_and_receive(&cluster, &producer, 50).await;
+    send_and_receive(&cluster, &producer, 50, CHUNK).await;
     cluster.replicas_agree().await;
     wait_for_equal_log_starts(&cluster).await;
     wait_for_install(&follower).await;
@@ -161,8 +153,7 @@ async fn snapshot_transfer_resumes_after_receiver_and_sender_are_killed() {
 
 /// The snapshot transfer to this node that `mqadmin raftStatus` shows, if any.
 async fn progress(cluster: &Cluster, node: &Node) -> Option<serde_json::Value> {
-    let endpoint = cluster.nameservers[0].address.to_string();
-    let status = mqadmin::json(cluster, &endpoint, "raftStatus -b broker-a").await;
+    let status = admin(cluster, "raftStatus -b broker-a").await;
     let members = status["members"].as_array().expect("members").clone();
     let member = members.into_iter().find(|member| member["node_id"] == node.id)?;
     Some(member["snapshot"].clone()).filter(|snapshot| !snapshot.is_null())
@@ -280,7 +271,7 @@ async fn corrupt_partial_snapshot_is_fetched_again() {
     flip(&part, at);
     cluster.ledger.fault(format!("{} at {at}", part.display()));
     follower.start();
-    send_and_receive(&cluster, &producer, 50).await;
+    send_and_receive(&cluster, &producer, 50, CHUNK).await;
     cluster.replicas_agree().await;
     wait_for_equal_log_starts(&cluster).await;
     wait_for_install(&follower).await;
@@ -317,10 +308,10 @@ async fn snapshots_work_across_separate_file_systems() {
     cluster.groups[0].start();
     cluster.topic("orders", 4).await;
     let producer = cluster.producer("orders").with_bodies_of(BODY);
-    send_and_receive(&cluster, &producer, 100).await;
+    send_and_receive(&cluster, &producer, 100, CHUNK).await;
     let follower = stop_follower_until_purged(&cluster, &producer).await;
     follower.start();
-    send_and_receive(&cluster, &producer, 100).await;
+    send_and_receive(&cluster, &producer, 100, CHUNK).await;
     cluster.replicas_agree().await;
     wait_for_equal_log_starts(&cluster).await;
     wait_for_install(&follower).await;
@@ -332,7 +323,7 @@ async fn snapshots_work_across_separate_file_systems() {
         std::fs::remove_file(entry.expect("an entry").path()).expect("a file");
     }
     follower.start();
-    send_and_receive(&cluster, &producer, 20).await;
+    send_and_receive(&cluster, &producer, 20, CHUNK).await;
     cluster.replicas_agree().await;
     assert!(follower.process().log().contains("restoring the state from the last snapshot"));
     let is_link = |subdir| follower.directory().join(subdir).is_symlink();

@@ -13,8 +13,10 @@ use tests::cluster::{DRAIN, ELECTION};
 use tests::official::{LANGUAGES, Official};
 use tests::outcome::Failure;
 use tests::producer::Producer;
-use tests::rpc::{DEADLINE, Rpc, Telemetry, resource};
+use tests::rpc::{DEADLINE, Rpc, Telemetry};
 use tests::{Cluster, Written, eventually};
+
+use crate::calls::connect_producer;
 
 const TOPIC: &str = "orders";
 const COMMIT: TransactionResolution = TransactionResolution::Commit;
@@ -255,18 +257,6 @@ fn check_in(command: v2::TelemetryCommand) -> Option<v2::RecoverOrphanedTransact
     }
 }
 
-/// Connects a producer of the topic to the NameServer, which is never killed.
-async fn connect_producer(cluster: &Cluster) -> Telemetry {
-    let publishing = v2::Publishing { topics: vec![resource(TOPIC)], ..Default::default() };
-    let settings = v2::Settings {
-        client_type: Some(v2::ClientType::Producer.into()),
-        pub_sub: Some(v2::settings::PubSub::Publishing(publishing)),
-        ..Default::default()
-    };
-    let rpc = Rpc::new(cluster.nameservers[0].address);
-    rpc.telemetry(settings).await.expect("a settings response").1
-}
-
 /// Kills leaders while transactions begin, end and are checked. Exactly the committed messages are
 /// delivered, and each is stored once.
 #[tokio::test(flavor = "multi_thread")]
@@ -276,7 +266,7 @@ async fn transaction_outcomes_survive_leader_kills() {
     let cluster = Arc::new(start_with_fast_checks(3, 1_000).await);
     let applications = Applications::of(&cluster);
     let responder =
-        tokio::spawn(Arc::clone(&applications).respond(connect_producer(&cluster).await));
+        tokio::spawn(Arc::clone(&applications).respond(connect_producer(&cluster, TOPIC).await));
     let mut clients = tokio::task::JoinSet::new();
     for round in 0..ROUNDS {
         for n in 0..EACH {
@@ -323,7 +313,7 @@ async fn transaction_outcomes_survive_leader_kills() {
 async fn unresolved_transaction_is_parked_after_its_last_check() {
     const MAX_CHECKS: u32 = 4;
     let cluster = start_with_fast_checks(3, MAX_CHECKS).await;
-    let mut unresponsive = connect_producer(&cluster).await;
+    let mut unresponsive = connect_producer(&cluster, TOPIC).await;
     let producer = cluster.producer(TOPIC);
     let mut ids = Vec::new();
     let rpc = Rpc::new(cluster.nameservers[0].address);

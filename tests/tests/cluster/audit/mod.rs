@@ -13,7 +13,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use self::log::{assert_last, changes};
-use crate::remoting::{of_queue, until_served};
+use crate::remoting::{of_queue, open_served};
 
 /// A successful change in broker-a, from the first of two values to the second.
 fn success(protocol: &str, resource: &str, values: &Value) -> Value {
@@ -108,8 +108,7 @@ async fn every_protocol_is_audited_without_security() {
     cluster.topic("orders", 1).await;
     assert_eq!(cluster.producer("orders").send(5, 1).await, 5);
 
-    let mut tool = Connection::open(node.addresses.client).await;
-    until_served(&mut tool).await;
+    let mut tool = open_served(node.addresses.client).await;
     for offset in [2, 4] {
         tool.ok(of_queue(15).with("commitOffset", offset)).await;
     }

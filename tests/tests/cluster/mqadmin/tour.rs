@@ -15,6 +15,7 @@ use tests::security::Secured;
 use tests::{Cluster, eventually};
 
 use super::{local_cluster::LocalCluster, manual, terminal};
+use crate::calls::wait_until_pending;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Mode {
@@ -314,21 +315,9 @@ impl Tour {
         self.step("completion bash").await;
     }
 
-    async fn wait_until_pending(&self, id: u64) {
-        eventually("the new node is waiting to join", ELECTION, async || {
-            let (_, output) =
-                mqadmin::run(&self.cluster, &self.endpoint, "raftStatus -b broker-a --json", SOON)
-                    .await;
-            let status: Value = serde_json::from_str(&output).map_err(|_| output.clone())?;
-            let waiting = status["waiting"].as_array().cloned().unwrap_or_default();
-            if waiting.iter().any(|one| one["node_id"] == id) { Ok(()) } else { Err(output) }
-        })
-        .await;
-    }
-
     async fn members(&mut self) {
         let learner = self.cluster.newcomer(4);
-        self.wait_until_pending(4).await;
+        wait_until_pending(&self.cluster, 4).await;
         self.step("addLearner -b broker-a -i 4 --watch").await;
         self.step("promote -b broker-a -i 4 --watch").await;
         let raft = learner.addresses.raft;
@@ -337,7 +326,7 @@ impl Tour {
         self.step("removePeer -b broker-a -i 4 --yes").await;
         self.wait_for_exit(4).await;
         self.cluster.newcomer(5);
-        self.wait_until_pending(5).await;
+        wait_until_pending(&self.cluster, 5).await;
         let old = self.cluster.followers().await.iter().map(|node| node.id).find(|id| *id < 4);
         let old = old.expect("a follower");
         self.step(&format!("replacePeer -b broker-a -i {old} --with 5 --yes")).await;

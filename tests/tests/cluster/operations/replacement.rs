@@ -7,7 +7,9 @@ use std::sync::Arc;
 use tests::cluster::{CATCH_UP, ClusterBuilder};
 use tests::node::Node;
 use tests::official_load::Load;
-use tests::{Cluster, eventually, http, mqadmin};
+use tests::{Cluster, eventually, http};
+
+use crate::delivery::admin;
 
 const TOPIC: &str = "orders";
 
@@ -181,7 +183,7 @@ async fn replace_peer_works_at_the_same_address() {
     node.start();
     node.says(0, "mqadmin addLearner -b broker-a -i 4").await;
     let replace = format!("replacePeer -b broker-a -i {} --with 4 --yes --timeout 60", node.id);
-    mqadmin::json(&cluster, &cluster.nameservers[0].address.to_string(), &replace).await;
+    admin(&cluster, &replace).await;
     assert_eq!(ready_id(&node).await, 4);
     cluster.finish_with_everything_received(TOPIC, &["billing"]).await;
 }

@@ -8,11 +8,13 @@ mod starting;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use raftmq_client::{ClientConfig, FilterExpression, SimpleConsumer};
-use serde_json::Value;
+use raftmq_client::{FilterExpression, SimpleConsumer};
 use tests::cluster::{DRAIN, ELECTION};
 use tests::mqadmin::{self, SOON};
 use tests::{Cluster, eventually};
+
+use crate::calls::client_config;
+use crate::delivery::admin;
 
 const TOPIC: &str = "orders";
 const A: &str = "broker-a";
@@ -22,10 +24,6 @@ const INVISIBLE: Duration = Duration::from_secs(120);
 /// Exit code and output.
 async fn try_admin(cluster: &Cluster, command: &str) -> (i32, String) {
     mqadmin::run(cluster, &cluster.nameservers[0].address.to_string(), command, SOON).await
-}
-
-async fn admin(cluster: &Cluster, command: &str) -> Value {
-    mqadmin::json(cluster, &cluster.nameservers[0].address.to_string(), command).await
 }
 
 async fn until_done(cluster: &Cluster, command: &str) {
@@ -47,14 +45,7 @@ async fn start(replicas: u64, groups: &[&str], flags: &str) -> Cluster {
 
 /// Messages that the topic holds.
 async fn stored(cluster: &Cluster) -> u64 {
-    let status = admin(cluster, &format!("topicStatus -t {TOPIC}")).await;
-    let offset = |queue: &Value, name: &str| queue[name].as_u64().expect("a number");
-    let queues = status["queues"].as_array().expect("queues").iter();
-    queues.map(|queue| offset(queue, "max_offset") - offset(queue, "min_offset")).sum()
-}
-
-fn client_config(cluster: &Cluster) -> ClientConfig {
-    ClientConfig::new(&cluster.nameservers[0].address.to_string()).expect("an address")
+    crate::delivery::stored(cluster, TOPIC).await.iter().sum()
 }
 
 /// A consumer over gRPC that does not wait for messages.

@@ -10,9 +10,10 @@ use tests::eventually;
 use tests::security::{Secured, secret_key};
 
 use super::{
-    GROUP, TOPIC, commit, committed, heartbeat, locks, of_queue, pop, pull, put_topic, send,
-    send_back, ticket, until_served,
+    GROUP, TOPIC, commit, committed, heartbeat, locks, of_queue, open_served, pop, pull, put_topic,
+    send, send_back, ticket, until_served,
 };
+use crate::delivery::admin;
 
 const NOT_SUPPORTED: i32 = 3;
 const NO_PERMISSION: i32 = 16;
@@ -153,9 +154,8 @@ async fn with_an_admin_secret_tools_change_nothing() {
     std::fs::write(&secret, "what our operators share").expect("a file");
     let cluster = Cluster::of(1).set("admin.secret_file", &secret).start().await;
     let create = format!("updateTopic -c DefaultCluster -t {TOPIC} -w 1 --secret-file {secret}");
-    tests::mqadmin::json(&cluster, &cluster.nameservers[0].address.to_string(), &create).await;
-    let mut client = Connection::open(cluster.nameservers[0].address).await;
-    until_served(&mut client).await;
+    admin(&cluster, &create).await;
+    let mut client = open_served(cluster.nameservers[0].address).await;
     let sent = client.ok(send(TOPIC, "x")).await;
     client.ok(commit(1)).await;
 

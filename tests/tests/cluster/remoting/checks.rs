@@ -8,7 +8,7 @@ use tests::classic::Connection;
 use tests::cluster::CATCH_UP;
 
 use super::messages::{connect, send_with};
-use super::{body, send};
+use super::{body, open_served, send};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_absent_producer_group_does_not_delay_the_checks_of_another() {
@@ -43,8 +43,7 @@ async fn an_absent_producer_group_does_not_delay_the_checks_of_another() {
 async fn the_template_route_names_every_broker_group_and_creates_no_topic() {
     let cluster = Cluster::of(1).groups(2).start().await;
     cluster.topic("orders", 1).await;
-    let mut producer = Connection::open(cluster.nodes[0].addresses.client).await;
-    super::until_served(&mut producer).await;
+    let mut producer = open_served(cluster.nodes[0].addresses.client).await;
     let route = body(&producer.ok(Frame::new(105).with("topic", "TBW102")).await);
     for group in 0..2 {
         assert!(route["brokerDatas"][group]["brokerAddrs"]["0"].is_string(), "{route}");

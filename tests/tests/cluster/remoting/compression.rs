@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
+use proto::remoting::Frame;
 use proto::v2::{self, messaging_service_client::MessagingServiceClient};
-use proto::{admin, remoting::Frame};
 use raftmq_client::{ClientConfig, SimpleConsumer};
 use tests::classic::Connection;
 use tests::cluster::CATCH_UP;
@@ -16,7 +16,8 @@ use tests::rpc::{DEADLINE, Rpc, duration, resource};
 use tests::{Cluster, eventually};
 
 use super::messages::records;
-use super::{GROUP, TOPIC, send, until_served};
+use super::{GROUP, TOPIC, open_served, send};
+use crate::delivery::group;
 
 const MIB: usize = 1 << 20;
 const RESPONSE_BYTES: usize = 4 * MIB;
@@ -30,12 +31,8 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// One attempt only: a message that is charged one without being delivered becomes a dead letter.
 async fn connect(cluster: &Cluster, fifo: bool) -> Connection {
     cluster.topic(TOPIC, 1).await;
-    let group =
-        admin::GroupConfig { group: GROUP.into(), fifo, max_attempts: 1, ..Default::default() };
-    cluster.consumer_group(group).await;
-    let mut connection = Connection::open(cluster.nameservers[0].address).await;
-    until_served(&mut connection).await;
-    connection
+    group(cluster, GROUP, fifo, 1).await;
+    open_served(cluster.nameservers[0].address).await
 }
 
 pub(super) fn zlib(plain: &[u8]) -> Bytes {

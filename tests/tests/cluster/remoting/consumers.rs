@@ -9,7 +9,8 @@ use tests::classic::Connection;
 use tests::cluster::ELECTION;
 
 use super::{
-    GROUP, TOPIC, body, commit, committed, heartbeat, locks, of_queue, pull, send, until_served,
+    GROUP, TOPIC, body, commit, committed, heartbeat, locks, of_queue, open_served, pull, send,
+    until_served,
 };
 
 const OFFSET_MOVED: i32 = 21;
@@ -20,8 +21,7 @@ const RESET_CLIENT: i32 = 220;
 async fn started(cluster: &Cluster, messages: usize) -> (SocketAddr, Connection) {
     cluster.topic(TOPIC, 1).await;
     let address = cluster.nameservers[0].address;
-    let mut connection = Connection::open(address).await;
-    until_served(&mut connection).await;
+    let mut connection = open_served(address).await;
     for _ in 0..messages {
         connection.ok(send(TOPIC, "x")).await;
     }

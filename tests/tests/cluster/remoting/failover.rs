@@ -9,8 +9,8 @@ use tests::cluster::ELECTION;
 use tests::{Cluster, eventually};
 
 use super::{
-    TOPIC, body, commit, committed, heartbeat, locks, of_queue, send, send_back, ticket,
-    until_served,
+    TOPIC, body, commit, committed, heartbeat, locks, of_queue, open_served, send, send_back,
+    ticket, until_served,
 };
 
 async fn holds(connection: &mut Connection, client: &str) -> bool {
@@ -80,8 +80,7 @@ async fn without_a_leader_no_error_is_sent_that_a_client_takes_for_a_result() {
     let cluster = Cluster::of(1).start().await;
     cluster.topic(TOPIC, 1).await;
     let address = cluster.nameservers[0].address;
-    let mut producer = Connection::open(address).await;
-    until_served(&mut producer).await;
+    let mut producer = open_served(address).await;
     let sent = producer.ok(send(TOPIC, "x")).await;
     cluster.nodes[0].kill();
 

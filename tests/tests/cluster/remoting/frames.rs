@@ -8,7 +8,7 @@ use tests::Cluster;
 use tests::classic::Connection;
 use tests::rpc::resource;
 
-use super::{TOPIC, committed, heartbeat, of_queue, pull, send, until_served};
+use super::{TOPIC, committed, heartbeat, of_queue, open_served, pull, send};
 
 fn contains(frame: &Frame, text: &str) -> bool {
     frame.body.windows(text.len()).any(|window| window == text.as_bytes())
@@ -17,8 +17,7 @@ fn contains(frame: &Frame, text: &str) -> bool {
 async fn started() -> (Cluster, Connection) {
     let cluster = Cluster::of(1).start().await;
     cluster.topic(TOPIC, 1).await;
-    let mut connection = Connection::open(cluster.nameservers[0].address).await;
-    until_served(&mut connection).await;
+    let connection = open_served(cluster.nameservers[0].address).await;
     (cluster, connection)
 }
 

@@ -19,7 +19,8 @@ use tests::wall_clock::WallClock;
 use tests::{Cluster, eventually};
 
 use super::pop::{ack, change_invisible, pop};
-use super::{GROUP, TOPIC, of_queue, pull, send, send_back, ticket, until_served};
+use super::{GROUP, TOPIC, of_queue, open_served, pull, send, send_back, ticket, until_served};
+use crate::delivery::admin;
 
 const NOT_SUPPORTED: i32 = 3;
 const MESSAGE_ILLEGAL: i32 = 13;
@@ -69,9 +70,7 @@ pub(super) fn grpc_message(id: &str, body: Bytes, system: v2::SystemProperties) 
 
 pub(super) async fn connect(cluster: &Cluster, queues: u32) -> Connection {
     cluster.topic(TOPIC, queues).await;
-    let mut connection = Connection::open(cluster.nameservers[0].address).await;
-    until_served(&mut connection).await;
-    connection
+    open_served(cluster.nameservers[0].address).await
 }
 
 async fn arrives(connection: &mut Connection, request: Frame) -> Vec<Record> {
@@ -133,8 +132,7 @@ async fn delays_have_the_leaders_levels_and_clock() {
     cluster.heal();
     cluster.topic(TOPIC, 1).await;
     let follower = cluster.followers().await.remove(0);
-    let mut client = Connection::open(follower.addresses.client).await;
-    until_served(&mut client).await;
+    let mut client = open_served(follower.addresses.client).await;
     for offset in [-3600, 3600] {
         clocks[usize::try_from(follower.id - 1).expect("a small id")].set_offset(offset);
         for (property, delay) in [
@@ -157,8 +155,7 @@ async fn delays_have_the_leaders_levels_and_clock() {
     let retry = arrives(&mut client, pull(0).with("topic", "%RETRY%billing")).await.remove(0);
     assert_eq!(retry.properties["DELAY"], "3");
     client.ok(send_back(retry.ticket).with("delayLevel", 0)).await;
-    let name_server = cluster.nameservers[0].address.to_string();
-    let timers = tests::mqadmin::json(&cluster, &name_server, "timerList -t %RETRY%billing").await;
+    let timers = admin(&cluster, "timerList -t %RETRY%billing").await;
     let time = |name: &str| timers["messages"][0][name].as_u64().expect("a timer");
     assert_eq!(time("due_ms") - time("sent_ms"), 4 * DAY_MS);
     cluster.finish().await;

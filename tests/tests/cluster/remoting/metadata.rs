@@ -7,9 +7,10 @@ use tests::cluster::ELECTION;
 use tests::{Cluster, eventually, mqadmin};
 
 use super::{
-    GROUP, TOPIC, body, commit, committed, of_queue, pull, put_topic, send, send_back, ticket,
-    until_served,
+    GROUP, TOPIC, body, commit, committed, of_queue, open_served, pull, put_topic, send, send_back,
+    ticket, until_served,
 };
+use crate::delivery::admin;
 
 const INVALID_PARAMETER: i32 = 29;
 const LOGICAL_BROKER: &str = "__syslo__global__";
@@ -44,8 +45,7 @@ fn put_group(settings: &Value) -> Frame {
 async fn topic_settings_are_honoured_or_refused_by_name() {
     let cluster = Cluster::of(1).start().await;
     cluster.topic(TOPIC, 1).await;
-    let mut tool = Connection::open(cluster.nodes[0].addresses.client).await;
-    until_served(&mut tool).await;
+    let mut tool = open_served(cluster.nodes[0].addresses.client).await;
     for attribute in [
         "+cleanup.policy=COMPACTION",
         "+queue.type=BatchCQ",
@@ -73,8 +73,7 @@ async fn topic_settings_are_honoured_or_refused_by_name() {
     cluster.nodes[0].start();
     cluster.leader().await;
 
-    let mut tool = Connection::open(cluster.nodes[0].addresses.client).await;
-    until_served(&mut tool).await;
+    let mut tool = open_served(cluster.nodes[0].addresses.client).await;
     let all = body(&tool.ok(Frame::new(21)).await)["topicConfigTable"].take();
     assert_eq!((&all["new"]["order"], &all["new"]["writeQueueNums"]), (&json!(true), &json!(16)));
     assert_eq!(all["kept"]["attributes"]["reserve.time"], "5");
@@ -93,8 +92,7 @@ async fn topic_settings_are_honoured_or_refused_by_name() {
 async fn group_settings_are_honoured_and_reach_a_later_broker_group() {
     let mut cluster = Cluster::of(1).start().await;
     cluster.topic(TOPIC, 1).await;
-    let mut tool = Connection::open(cluster.nodes[0].addresses.client).await;
-    until_served(&mut tool).await;
+    let mut tool = open_served(cluster.nodes[0].addresses.client).await;
     for (name, value) in [
         ("retryQueueNums", json!(2)),
         ("retryMaxTimes", json!(-1)),
@@ -141,8 +139,7 @@ async fn group_settings_are_honoured_and_reach_a_later_broker_group() {
         response.code == 16 && response.remark.contains("consumeBroadcastEnable"),
         "{response:?}"
     );
-    let name_server = cluster.nameservers[0].address.to_string();
-    mqadmin::json(&cluster, &name_server, &format!("updateSubGroup -g {GROUP} -d true")).await;
+    admin(&cluster, &format!("updateSubGroup -g {GROUP} -d true")).await;
     assert_eq!(member.call(pull(0).with("sysFlag", 0)).await.code, 19);
     cluster.finish().await;
 }
@@ -151,8 +148,7 @@ async fn group_settings_are_honoured_and_reach_a_later_broker_group() {
 async fn a_deleted_group_loses_its_offsets_only_on_request() {
     let cluster = Cluster::of(1).start().await;
     cluster.topic(TOPIC, 1).await;
-    let mut tool = Connection::open(cluster.nodes[0].addresses.client).await;
-    until_served(&mut tool).await;
+    let mut tool = open_served(cluster.nodes[0].addresses.client).await;
     tool.ok(put_group(&json!({ "groupName": GROUP, "retryMaxTimes": 3 }))).await;
     tool.ok(send(TOPIC, "a")).await;
     tool.ok(send(TOPIC, "b")).await;

@@ -24,6 +24,8 @@ mod subscriptions;
 mod tenants;
 mod tools;
 
+use std::net::SocketAddr;
+
 use proto::remoting::Frame;
 use serde_json::{Value, json};
 use tests::classic::Connection;
@@ -56,10 +58,7 @@ fn commit(offset: u64) -> Frame {
 }
 
 fn heartbeat(client: &str) -> Frame {
-    let subscriptions = json!([{ "topic": TOPIC, "subString": "*", "subVersion": 5 }]);
-    let consumers = json!([{ "groupName": GROUP, "subscriptionDataSet": subscriptions }]);
-    Frame::new(34)
-        .with_body(json!({ "clientID": client, "consumerDataSet": consumers }).to_string())
+    subscriptions::subscribe(client, "*", 5)
 }
 
 fn locks(code: i32, client: &str) -> Frame {
@@ -99,4 +98,11 @@ pub(crate) async fn until_served(connection: &mut Connection) {
         if response.code == 0 { Ok(()) } else { Err(response.remark) }
     })
     .await;
+}
+
+/// Opens a connection, and waits as [`until_served`] does.
+pub(crate) async fn open_served(address: SocketAddr) -> Connection {
+    let mut connection = Connection::open(address).await;
+    until_served(&mut connection).await;
+    connection
 }

@@ -10,7 +10,9 @@ use tests::cluster::ELECTION;
 use tests::{Cluster, eventually, mqadmin};
 
 use super::pop::pop;
-use super::{GROUP, TOPIC, body, commit, heartbeat, of_queue, pull, send, until_served};
+use super::{
+    GROUP, TOPIC, body, commit, heartbeat, of_queue, open_served, pull, send, until_served,
+};
 
 const PAIR: &str = "orders@billing";
 
@@ -60,8 +62,7 @@ async fn daily_counts_survive_a_transfer_of_leadership_and_the_death_of_the_lead
     let cluster = Cluster::of(3).start().await;
     cluster.topic(TOPIC, 1).await;
     let name_server = cluster.nameservers[0].address;
-    let mut client = Connection::open(name_server).await;
-    until_served(&mut client).await;
+    let mut client = open_served(name_server).await;
     for _ in 0..3 {
         client.ok(send(TOPIC, "xy")).await;
     }
@@ -94,8 +95,7 @@ async fn a_group_that_is_not_upgraded_counts_at_its_leader() {
     let name_server = cluster.nameservers[0].address;
     let create = format!("updateTopic -c DefaultCluster -t {TOPIC} -w 1");
     mqadmin::json(&cluster, &name_server.to_string(), &create).await;
-    let mut client = Connection::open(name_server).await;
-    until_served(&mut client).await;
+    let mut client = open_served(name_server).await;
     client.ok(send(TOPIC, "xy")).await;
     client.ok(pull(0)).await;
     client.ok(commit(1)).await;
@@ -110,8 +110,7 @@ async fn a_classic_client_counts_once_and_its_pulls_and_pops_have_a_rate() {
     let cluster = Cluster::of(3).set("remoting.route", "access-point").start().await;
     cluster.topic(TOPIC, 1).await;
     let (leader, follower) = (cluster.leader().await.0, cluster.followers().await.remove(0));
-    let mut client = Connection::open(follower.addresses.client).await;
-    until_served(&mut client).await;
+    let mut client = open_served(follower.addresses.client).await;
     let mut second = Connection::open(leader.addresses.client).await;
     let mut producer = Connection::open(cluster.nameservers[0].address).await;
     let groups = json!([{ "groupName": "shop" }, { "groupName": "CLIENT_INNER_PRODUCER" }]);
@@ -156,8 +155,7 @@ async fn tools_see_grpc_clients_and_outlast_another_broker_group() {
     let cluster = Cluster::of(1).groups(2).start().await;
     cluster.topic(TOPIC, 1).await;
     let broker = cluster.groups[0].nodes[0].addresses.client;
-    let mut tool = Connection::open(broker).await;
-    until_served(&mut tool).await;
+    let mut tool = open_served(broker).await;
     let config = || ClientConfig::new(&broker.to_string()).expect("an address");
     let producer = Producer::builder(config()).topic(TOPIC).build().await.expect("it starts");
     let consumer =

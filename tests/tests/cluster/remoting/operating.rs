@@ -5,7 +5,7 @@ use tests::classic::Connection;
 use tests::cluster::ELECTION;
 use tests::{Cluster, eventually};
 
-use super::{GROUP, TOPIC, body, heartbeat, until_served};
+use super::{GROUP, TOPIC, body, heartbeat, open_served};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn metrics_count_classic_clients_and_tools_change_live_settings() {
@@ -20,8 +20,7 @@ async fn metrics_count_classic_clients_and_tools_change_live_settings() {
         })
         .await;
     };
-    let mut client = Connection::open(name_server.address).await;
-    until_served(&mut client).await;
+    let mut client = open_served(name_server.address).await;
     client.ok(heartbeat("c")).await;
     counted(1.0).await;
     let groups = body(&client.ok(Frame::new(300).with("topic", TOPIC)).await);

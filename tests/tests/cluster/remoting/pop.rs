@@ -2,9 +2,8 @@
 
 use proto::remoting::Frame;
 use tests::Cluster;
-use tests::classic::Connection;
 
-use super::{TOPIC, committed, of_queue, send, until_served};
+use super::{TOPIC, committed, of_queue, open_served, send, until_served};
 
 const NOT_FOUND: i32 = 19;
 
@@ -31,8 +30,7 @@ fn checkpoint(popped: &Frame) -> String {
 async fn a_checkpoint_survives_the_leader_but_not_a_redelivery() {
     let cluster = Cluster::of(3).start().await;
     cluster.topic(TOPIC, 1).await;
-    let mut client = Connection::open(cluster.nameservers[0].address).await;
-    until_served(&mut client).await;
+    let mut client = open_served(cluster.nameservers[0].address).await;
     client.ok(send(TOPIC, "x")).await;
     let first = checkpoint(&client.ok(pop()).await);
 

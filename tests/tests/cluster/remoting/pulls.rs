@@ -13,16 +13,14 @@ use tests::{Cluster, eventually};
 
 use super::compression::{ZLIB, zlib};
 use super::messages::{grpc_message, records, send_with};
-use super::{GROUP, TOPIC, commit, committed, heartbeat, pull, send, until_served};
+use super::{GROUP, TOPIC, commit, committed, heartbeat, open_served, pull, send};
 use crate::follower_reads::pulls;
 
 pub(super) const NOT_FOUND: i32 = 19;
 pub(super) const OFFSET_MOVED: i32 = 21;
 
 pub(super) async fn connect(node: &Node) -> Connection {
-    let mut connection = Connection::open(node.addresses.client).await;
-    until_served(&mut connection).await;
-    connection
+    open_served(node.addresses.client).await
 }
 
 /// A connection to the leader, whose only queue has this many messages.
@@ -84,8 +82,7 @@ async fn the_leader_an_access_point_and_the_sdk_return_the_same_messages() {
         direct.ok(send(TOPIC, &large)).await;
     }
 
-    let mut forwarded = Connection::open(cluster.nameservers[0].address).await;
-    until_served(&mut forwarded).await;
+    let mut forwarded = open_served(cluster.nameservers[0].address).await;
     for (request, count) in [
         (pull(0), 6),
         (pull(0).with("maxMsgBytes", 50_000), 4),

@@ -9,7 +9,7 @@ use tests::{Cluster, eventually};
 
 use super::messages::{Record, records};
 use super::pop::pop;
-use super::{GROUP, TOPIC, of_queue, pull, send, send_back, ticket, until_served};
+use super::{GROUP, TOPIC, of_queue, open_served, pull, send, send_back, ticket, until_served};
 
 const RETRIES: &str = "%RETRY%billing";
 const LETTERS: &str = "%DLQ%billing";
@@ -43,8 +43,7 @@ fn fail(ticket: u64) -> Frame {
 /// With a connection, and the response to the send of the one message.
 async fn started(cluster: &Cluster) -> (Connection, Frame) {
     cluster.topic(TOPIC, 1).await;
-    let mut connection = Connection::open(cluster.nameservers[0].address).await;
-    until_served(&mut connection).await;
+    let mut connection = open_served(cluster.nameservers[0].address).await;
     let message = send(TOPIC, &body()).with("i", "UNIQ_KEY\u{1}ID\u{2}KEYS\u{1}key");
     let sent = connection.ok(message).await;
     (connection, sent)

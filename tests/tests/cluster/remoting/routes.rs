@@ -8,7 +8,7 @@ use tests::classic::Connection;
 use tests::cluster::ELECTION;
 use tests::{Cluster, eventually, mqadmin};
 
-use super::{TOPIC, body, heartbeat, send, until_served};
+use super::{TOPIC, body, heartbeat, open_served, send};
 
 async fn until_route(at: SocketAddr, part: &str, expected: &Value) {
     eventually("the route is as expected", ELECTION, async || {
@@ -50,8 +50,7 @@ async fn id_0_is_the_address_that_the_group_advertises() {
     for at in cluster.access_points() {
         until_route(at, "/brokerDatas/0/brokerAddrs", &expected).await;
     }
-    let mut client = Connection::open(followers[0].addresses.client).await;
-    until_served(&mut client).await;
+    let mut client = open_served(followers[0].addresses.client).await;
     let sent = client.ok(send(TOPIC, "x")).await;
     assert!(sent.field("msgId").is_some_and(|id| id.starts_with("7F00000100002A9F")), "{sent:?}");
     cluster.finish().await;
@@ -87,8 +86,7 @@ async fn a_stopping_broker_behind_a_balancer_sends_go_away_to_clients_that_follo
         request
     };
     let mut old = Connection::open(node.addresses.client).await;
-    let mut new = Connection::open(node.addresses.client).await;
-    until_served(&mut new).await;
+    let mut new = open_served(node.addresses.client).await;
     old.ok(request(409)).await;
     new.ok(request(477)).await;
     node.process().terminate();
@@ -104,8 +102,7 @@ async fn the_vip_port_serves_a_client_that_mqadmin_lists_and_whose_topic_shrinks
     cluster.topic(TOPIC, 2).await;
     let mut vip = cluster.nodes[0].addresses.client;
     vip.set_port(vip.port() - 2);
-    let mut client = Connection::open(vip).await;
-    until_served(&mut client).await;
+    let mut client = open_served(vip).await;
     client.ok(heartbeat("classic-one")).await;
     let name_server = cluster.nameservers[0].address;
     let listed =

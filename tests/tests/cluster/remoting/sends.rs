@@ -8,7 +8,7 @@ use tests::classic::Connection;
 use tests::cluster::ELECTION;
 use tests::{Cluster, eventually};
 
-use super::{TOPIC, of_queue, send, until_served};
+use super::{TOPIC, of_queue, open_served, send};
 
 /// Sends without waiting, and returns the responses in the order of the requests.
 async fn pipeline(connection: &mut Connection, requests: Vec<Frame>) -> Vec<Frame> {
@@ -39,8 +39,7 @@ async fn merged_sends_keep_their_order_and_fail_one_by_one() {
     let cluster = Cluster::of(3).set("remoting.max_message_size", "64KiB").start().await;
     cluster.topic(TOPIC, 2).await;
     let (leader, follower) = (cluster.leader().await.0, cluster.followers().await.remove(0));
-    let mut observer = Connection::open(leader.addresses.client).await;
-    until_served(&mut observer).await;
+    let mut observer = open_served(leader.addresses.client).await;
 
     let nodes = [&leader, &leader, &leader, &leader, &follower];
     let producers = nodes.into_iter().enumerate().map(async |(client, node)| {
@@ -85,8 +84,7 @@ async fn merged_sends_that_may_be_stored_are_never_reported_as_not_stored() {
     let cluster = Cluster::of(3).start().await;
     cluster.topic(TOPIC, 2).await;
     let (leader, followers) = (cluster.leader().await.0, cluster.followers().await);
-    let mut producer = Connection::open(leader.addresses.client).await;
-    until_served(&mut producer).await;
+    let mut producer = open_served(leader.addresses.client).await;
 
     followers.iter().for_each(|node| node.pause());
     let responses = pipeline(&mut producer, vec![send(TOPIC, "x"); SENDS]).await;

@@ -11,7 +11,7 @@ use tests::cluster::ELECTION;
 use tests::security::{Secured, secret_key};
 use tests::{Cluster, eventually, mqadmin};
 
-use super::{TOPIC, body, send, send_back, ticket, until_served};
+use super::{TOPIC, body, open_served, send, send_back, ticket};
 
 const NOT_FOUND: i32 = 22;
 
@@ -27,8 +27,7 @@ async fn settings_are_read_and_changed_by_rocketmqs_keys() {
     let cluster = Cluster::of(1).set("remoting.max_message_size", "8MiB").start().await;
     cluster.topic(TOPIC, 1).await;
     let address = cluster.nodes[0].addresses.client;
-    let mut tool = Connection::open(address).await;
-    until_served(&mut tool).await;
+    let mut tool = open_served(address).await;
     let before = settings(&mut tool, 26).await;
     for (key, value) in [
         ("brokerName", "broker-a"),
@@ -118,8 +117,7 @@ async fn pages(tool: &mut Connection, topic: &str, kind: &str, key: &str) -> Vec
 async fn messages_are_found_by_key_and_tag_page_by_page() {
     let cluster = Cluster::of(1).start().await;
     cluster.topic(TOPIC, 2).await;
-    let mut tool = Connection::open(cluster.nameservers[0].address).await;
-    until_served(&mut tool).await;
+    let mut tool = open_served(cluster.nameservers[0].address).await;
     let mut tickets = Vec::new();
     for n in 0..7 {
         let (key, tag) = (if n < 5 { "k" } else { "paid" }, if n == 3 { "k" } else { "paid" });

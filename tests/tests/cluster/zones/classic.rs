@@ -8,7 +8,7 @@ use tokio::time::{sleep, timeout_at};
 
 use super::links::{fills_pipeline, long_timeouts};
 use super::{TOPIC, admin, behind_relays, start_with_topic};
-use crate::remoting::{of_queue, send, until_served};
+use crate::remoting::{of_queue, open_served, send};
 
 /// Sends a message every 20 ms. Returns the offset, if it was acknowledged, and latency of each.
 async fn paced(cluster: &Cluster, queue: u32, count: usize) -> Vec<(Option<u64>, Duration)> {
@@ -38,8 +38,7 @@ async fn overlapping_sends_keep_their_order_across_a_leader_change() {
     let (cluster, relays) = behind_relays(long_timeouts().alone()).await;
     relays.iter().for_each(|relay| relay.set_round_trip(Duration::from_millis(100)));
     let (leader, _) = start_with_topic(&cluster).await;
-    let mut observer = Connection::open(leader.addresses.client).await;
-    until_served(&mut observer).await;
+    let mut observer = open_served(leader.addresses.client).await;
     fills_pipeline(&leader, 4, async || _ = paced(&cluster, 1, 20).await).await;
     let (lone, mut several) = (paced(&cluster, 1, 1).await[0].1, paced(&cluster, 1, 40).await);
     several.sort_by_key(|(_, latency)| *latency);
