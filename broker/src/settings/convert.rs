@@ -58,6 +58,7 @@ const ACCESS_CONTROL: [&str; 3] = ["aclEnable", "authenticationEnabled", "author
 #[command(name = "convert")]
 pub struct Convert {
     /// The broker.conf of a master or a slave, or of a DLedger or controller-mode broker.
+    #[arg(value_parser = path_flag())]
     file: PathBuf,
     /// The hosts of the new replicas: 1, 3 or 5. Replicas on one host get different ports.
     #[arg(long, value_name = "LIST", value_delimiter = ',', default_value = "HOST0,HOST1,HOST2")]

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use gateway::layers::path_flag;
 use proto::{BrokerName, Timestamp};
 use raftmq_backup::parse_time;
 
@@ -13,6 +14,7 @@ use super::Peers;
 #[derive(Debug, Clone, Args)]
 pub struct Inspect {
     /// Data directory of a stopped broker.
+    #[arg(value_parser = path_flag())]
     pub dir: PathBuf,
     /// Print JSON instead of text.
     #[arg(long)]
@@ -54,6 +56,7 @@ pub struct Restore {
     pub(crate) raft_peers: Option<Peers>,
     /// The broker's settings, which supply the flags that are left out [env: RAFTMQ_CONFIG].
     #[arg(long, short = 'c', alias = "configFile", value_name = "FILE")]
+    #[arg(value_parser = path_flag())]
     pub(crate) config: Option<PathBuf>,
     /// Any setting by its key, as for the broker.
     #[arg(long, value_name = "KEY=VALUE")]

@@ -205,7 +205,7 @@ impl Config {
                 left_value: format!("{:?}", raft.election_timeout_min),
                 right: "raft.election_timeout_max",
                 right_value: format!("{:?}", raft.election_timeout_max),
-                why: "election timeouts are randomized, so minimum and maximum must differ",
+                why: "election timeouts are randomized, so the minimum must be below the maximum",
             });
         }
         for (key, time) in [

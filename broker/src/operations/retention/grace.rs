@@ -16,8 +16,9 @@ const UNLIMITED: u64 = u64::MAX;
 pub(crate) struct Limit {
     /// `None` until this leader has seen the limit.
     in_force: Option<u64>,
-    /// A lower value, and when it was first seen.
-    pending: Option<(u64, Instant)>,
+    /// A lower value with its version, and when they were first seen. Each command that sets it
+    /// promises a whole period, even if it repeats the value.
+    pending: Option<((u64, u64), Instant)>,
 }
 
 /// The grace period as of one round.
@@ -35,16 +36,17 @@ impl Grace {
         &self,
         limit: &mut Limit,
         wanted: Option<u64>,
-        version: impl FnOnce() -> u64,
+        version: impl Fn() -> u64,
     ) -> Option<u64> {
         let wanted = wanted.unwrap_or(UNLIMITED);
         let in_force = limit
             .in_force
             .get_or_insert_with(|| if self.is_recent(version()) { UNLIMITED } else { wanted });
-        let pending = limit.pending.take().filter(|(value, _)| *value == wanted);
+        let lower = (wanted < *in_force).then(|| (wanted, version()));
+        let pending = limit.pending.take().filter(|(set, _)| Some(*set) == lower);
         let since = pending.map_or(self.now, |(_, since)| since);
-        if wanted < *in_force && self.now.duration_since(since) < self.period {
-            limit.pending = Some((wanted, since));
+        if let Some(set) = lower.filter(|_| self.now.duration_since(since) < self.period) {
+            limit.pending = Some((set, since));
         } else {
             *in_force = wanted;
         }
@@ -83,6 +85,18 @@ mod tests {
     fn each_change_gets_a_whole_period() {
         let steps = [(0, 9), (1, 5), (50, 9), (55, 5), (100, 6), (159, 6), (160, 6)];
         assert_eq!(enforced(0, steps), [9, 9, 9, 9, 9, 9, 6].map(Some));
+    }
+
+    #[test]
+    fn setting_the_same_value_again_starts_a_new_period() {
+        let (start, mut limit) = (Instant::now(), Limit::default());
+        let steps = [(0, 9, 0), (1, 5, 1), (50, 5, 2), (109, 5, 2), (110, 5, 2), (111, 5, 3)];
+        let enforced = steps.map(|(second, wanted, version)| {
+            let now = start + Duration::from_secs(second);
+            let grace = Grace { period: Duration::from_mins(1), now, group_time: Timestamp(NOW) };
+            grace.in_force(&mut limit, Some(wanted), || version)
+        });
+        assert_eq!(enforced, [9, 9, 9, 9, 5, 5].map(Some));
     }
 
     #[test]
