@@ -25,9 +25,9 @@ fn a_broker_ends_them_despite_acls() {
         }
         apache.on_masters(Frame::new(200).with_body(r#"{"groupName":"billing"}"#)).await;
         let site = Site::join(&apache, Layout::MasterSlave, Cluster::of(3).groups(2)).await;
-        do_not_begin_without_a_user(&site).await;
         site.restart_with("rocketmq.user=operator").await;
         end_without_a_command(&site, "old-a=6 old-b=6 broker-a=4").await;
+        do_not_begin_without_a_user(&site).await;
         site.cluster.no_panics();
     });
 }
@@ -35,6 +35,7 @@ fn a_broker_ends_them_despite_acls() {
 /// Without a user, no broker could end the hold of a rollback.
 async fn do_not_begin_without_a_user(site: &Site) {
     expect(site, "finish -t refused --ordered true --force", 0, &["finished"]).await;
+    site.restart_with("rocketmq.user=").await;
     expect(site, "rollback -t refused", 1, &["refused for", "rocketmq.user is not set"]).await;
     site.restart_with("rocketmq.user=operater").await;
     expect(site, "rollback -t refused", 1, &["refused for", "operater, who is no user"]).await;
