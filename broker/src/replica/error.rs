@@ -217,7 +217,7 @@ fn listed(pending: &[Pending]) -> String {
     texts.join("; ")
 }
 
-/// See [`Error::Lite`].
+/// A request that does not fit lite topics, or an invalid attribute.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LiteError {
     /// Another kind of consumer, or another topic, for a consumer group with `lite.bind.topic`.
