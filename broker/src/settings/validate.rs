@@ -342,7 +342,7 @@ mod tests {
             election_timeout_max: Duration::from_millis(900),
             ..Config::dev().raft
         };
-        assert!(refused(&Config { raft, ..Config::dev() }).contains("differ"));
+        assert!(refused(&Config { raft, ..Config::dev() }).contains("below the maximum"));
     }
 
     #[test]
