@@ -2,7 +2,7 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | `store` | URLs, credentials and requests |
+//! | `store` | URLs, credentials and requests, also for tiered storage |
 //! | `format` | the names and contents of objects |
 //! | `upload` | the leader's work: the log's tail, generations and their expiry |
 //! | `read` | restore points, verification and download |

@@ -1,6 +1,7 @@
 //! Timeouts that follow the speed of the link, and checksums for the buckets that demand them.
 
 use std::{
+    ops::Range,
     sync::{
         Mutex,
         atomic::{AtomicBool, Ordering},
@@ -11,10 +12,14 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use futures::{
     StreamExt, TryStreamExt,
+    future::select,
     stream::{self, BoxStream},
 };
-use object_store::{Error, ObjectStore, ObjectStoreExt, PutPayload, Result, path::Path as Key};
-use tokio::time::{Instant, timeout};
+use object_store::{
+    Error, GetOptions, GetResult, ObjectStore, ObjectStoreExt, PutPayload, Result,
+    path::Path as Key,
+};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::describe;
 
@@ -69,12 +74,45 @@ impl Client {
     }
 
     pub(super) async fn get(&self, key: &Key) -> Result<Bytes> {
-        let response = self.bounded(self.objects.get(key)).await?;
+        self.body(self.bounded(self.objects.get(key)).await?).await
+    }
+
+    /// `None` if the object ends before the range does. A late request gets a second one beside it,
+    /// since its connection may be dead.
+    pub(super) async fn get_range(&self, key: &Key, range: Range<u64>) -> Result<Option<Bytes>> {
+        let options = GetOptions { range: Some(range.clone().into()), ..GetOptions::default() };
+        let first = self.objects.get_opts(key, options.clone());
+        let second = Box::pin(async {
+            sleep(FIRST_ATTEMPT).await;
+            self.objects.get_opts(key, options).await
+        });
+        let response = self.bounded(async {
+            match select(first, second).await.factor_first().0 {
+                Ok(response) => Ok(Some(response).filter(|it| it.range == range)),
+                Err(error @ Error::NotFound { .. }) => Err(error),
+                Err(_) if self.objects.head(key).await?.size < range.end => Ok(None),
+                Err(error) => Err(error),
+            }
+        });
+        match response.await? {
+            Some(response) => self.body(response).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    async fn body(&self, response: GetResult) -> Result<Bytes> {
+        /// The most memory that is reserved for an announced length.
+        const MAX_RESERVED: usize = 64 << 20;
         if self.remote.is_none() {
             return response.bytes().await;
         }
-        let parts = self.bounded_stream(response.into_stream());
-        parts.try_collect().await.map(BytesMut::freeze)
+        let len = usize::try_from(response.range.end - response.range.start).unwrap_or(0);
+        let mut body = BytesMut::with_capacity(len.min(MAX_RESERVED));
+        let mut parts = self.bounded_stream(response.into_stream());
+        while let Some(part) = parts.try_next().await? {
+            body.extend_from_slice(&part);
+        }
+        Ok(body.freeze())
     }
 
     /// An upload shows no progress. So one that is late is repeated with more time, if the store

@@ -5,7 +5,13 @@ mod client;
 mod s3;
 pub(crate) mod url;
 
-use std::{fs::DirBuilder, os::unix::fs::DirBuilderExt, sync::Arc, time::Duration};
+use std::{
+    fs::{DirBuilder, read_dir, remove_file},
+    ops::Range,
+    os::unix::fs::DirBuilderExt,
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream::BoxStream};
@@ -64,14 +70,16 @@ impl Store {
     }
 
     /// The URL of an object.
-    pub(crate) fn url(&self, name: &str) -> String {
+    pub fn url(&self, name: &str) -> String {
         match &self.bucket {
             Some(bucket) => format!("s3://{bucket}/{}", self.key(name)),
             None => format!("file:///{}", self.key(name)),
         }
     }
 
-    pub(crate) fn child(&self, name: &str) -> Store {
+    /// The prefix `name` below this one.
+    #[must_use]
+    pub fn child(&self, name: &str) -> Store {
         Store { prefix: self.key(name), ..self.clone() }
     }
 
@@ -81,7 +89,7 @@ impl Store {
     }
 
     /// In a file system, creates this directory for its owner alone: a backup holds secret keys.
-    pub(crate) fn create_private(&self) -> Result<(), Error> {
+    pub fn create_private(&self) -> Result<(), Error> {
         if self.bucket.is_some() {
             return Ok(());
         }
@@ -115,6 +123,11 @@ impl Store {
         self.put(name, PutPayload::from_iter([data, trailer])).await
     }
 
+    /// Stores `data` as it is.
+    pub async fn put_bytes(&self, name: &str, data: Bytes) -> Result<(), Error> {
+        self.put(name, data.into()).await
+    }
+
     /// The minimum time between two writes of one object. Google refuses more than one a second.
     pub(crate) fn overwrite_interval(&self) -> Duration {
         Duration::from_secs(self.bucket.is_some().into())
@@ -126,15 +139,44 @@ impl Store {
     }
 
     /// Reads an object without verifying it.
-    pub(crate) async fn get(&self, name: &str) -> Result<Bytes, Error> {
-        self.client.get(&self.key(name)).await.map_err(|error| match error {
+    pub async fn get(&self, name: &str) -> Result<Bytes, Error> {
+        self.client.get(&self.key(name)).await.map_err(|error| self.unreadable(name, &error))
+    }
+
+    /// Reads a part of an object, which is corrupt if it ends earlier.
+    pub async fn get_range(&self, name: &str, range: Range<u64>) -> Result<Bytes, Error> {
+        let read = self.client.get_range(&self.key(name), range).await;
+        read.map_err(|error| self.unreadable(name, &error))?
+            .ok_or_else(|| self.corrupt(name, "it is truncated"))
+    }
+
+    fn unreadable(&self, name: &str, error: &object_store::Error) -> Error {
+        match error {
             object_store::Error::NotFound { .. } => Error::Missing { url: self.url(name) },
-            error => self.failed("read", name, &error),
-        })
+            error => self.failed("read", name, error),
+        }
+    }
+
+    /// In a file system, removes the temporary files of interrupted writes to the names in `dir` that
+    /// `is_garbage` accepts. No listing shows them. Blocks.
+    pub fn delete_interrupted(
+        &self,
+        dir: &str,
+        is_garbage: impl Fn(&str) -> bool,
+    ) -> Result<(), Error> {
+        let files = self.bucket.is_none().then(|| read_dir(format!("/{}", self.key(dir))).ok());
+        for file in files.flatten().into_iter().flatten().flatten() {
+            if let Some((name, _)) = file.file_name().to_string_lossy().split_once('#')
+                && is_garbage(&format!("{dir}/{name}"))
+            {
+                remove_file(file.path()).map_err(Error::file(file.path()))?;
+            }
+        }
+        Ok(())
     }
 
     /// The names, `dir` included, and sizes of the objects in `dir`, in any order.
-    pub(crate) fn list(&self, dir: &'static str) -> BoxStream<'_, Result<(String, u64), Error>> {
+    pub(crate) fn list<'a>(&'a self, dir: &'a str) -> BoxStream<'a, Result<(String, u64), Error>> {
         let objects = self.client.bounded_stream(self.client.objects.list(Some(&self.key(dir))));
         objects
             .map_ok(move |it| (format!("{dir}/{}", it.location.filename().unwrap_or("")), it.size))
@@ -143,22 +185,23 @@ impl Store {
     }
 
     /// The names of the directories directly below this prefix.
-    pub(crate) async fn directories(&self) -> Result<Vec<String>, Error> {
+    pub async fn directories(&self) -> Result<Vec<String>, Error> {
         let listed =
             self.client.bounded(self.client.objects.list_with_delimiter(Some(&self.prefix))).await;
         let prefixes = listed.map_err(|error| self.failed("list", "", &error))?.common_prefixes;
         Ok(prefixes.iter().filter_map(Key::filename).map(str::to_owned).collect())
     }
 
-    pub(crate) async fn delete(&self, names: &[String]) -> Result<(), Error> {
+    /// Deletes objects. A missing one is no error.
+    pub async fn delete(&self, names: &[String]) -> Result<(), Error> {
         let deleted = self.client.delete(names.iter().map(|name| self.key(name)).collect()).await;
         deleted.map_err(|error| self.failed("delete from", "", &error))
     }
 
     /// Deletes the objects in `dir` whose names `is_garbage` accepts.
-    pub(crate) async fn delete_where(
+    pub async fn delete_where(
         &self,
-        dir: &'static str,
+        dir: &str,
         is_garbage: impl Fn(&str) -> bool,
     ) -> Result<(), Error> {
         /// Names held in memory.
@@ -173,7 +216,8 @@ impl Store {
         self.delete(&batch).await
     }
 
-    pub(crate) fn corrupt(&self, name: &str, problem: impl Into<String>) -> Error {
+    /// The error for an object with the wrong content.
+    pub fn corrupt(&self, name: &str, problem: impl Into<String>) -> Error {
         Error::Corrupt { url: self.url(name), problem: problem.into() }
     }
 
