@@ -9,6 +9,7 @@
 //! | `machine` | the state machine: each feature's commands, records and state |
 //! | `monitoring` | metrics |
 //! | `settings` | flags and settings |
+//! | `tier` | the format, cached reads and checks of tiered objects |
 //! | `replica` | role, proposals, reads of the state and the log, errors |
 //! | `operations` | each feature's requests and background tasks |
 //! | `api` | the gRPC, classic and admin adapters, and status codes |
@@ -32,6 +33,7 @@ mod operations;
 mod replica;
 mod settings;
 mod store;
+mod tier;
 
 pub use compat::{
     command, config, data_dir, delivery, directory, error, fault, filter, grpc, inspect, kv,

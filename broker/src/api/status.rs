@@ -96,9 +96,11 @@ fn code(error: &Error) -> Code {
         | Error::PlacedElsewhere(_)
         | Error::Level { .. }
         | Error::ClosedHere => Code::HaNotAvailable,
-        Error::Unknown | Error::Unreadable { .. } | Error::Store { .. } => {
-            Code::InternalServerError
-        }
+        Error::Unknown
+        | Error::Unreadable { .. }
+        | Error::Store { .. }
+        | Error::Tier(_)
+        | Error::NotCached(_) => Code::InternalServerError,
     }
 }
 

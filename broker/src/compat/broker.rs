@@ -179,7 +179,7 @@ forward!(try View {
     message(position: LogOffset, len: u32) -> v2::Message = decode_message;
     message_of(entry: (&Topic, QueueId, QueueOffset), location: (LogOffset, u32))
         -> Option<Bytes> = read_message;
-    offset_at(topic: &Topic, queue: QueueId, time: Timestamp) -> QueueOffset = offset_at_time;
+    offset_at(topic: &Topic, queue: QueueId, time: Timestamp) -> QueueOffset = local_offset_at;
     oldest_of(topic: &Topic, excess: u64, most: usize)
         -> Vec<(QueueId, QueueOffset)> = oldest_entries;
     overdue_in(topic: &Topic, queues: Range<u32>, span: (Timestamp, Timestamp), most: u64,

@@ -44,6 +44,9 @@ macro_rules! errors {
                     Current::BroadcastDisabled(_) => Self::Rejected(Rejection::GroupDisabled),
                     Current::LogicalQueueElsewhere(queue) => Self::NotWritable(queue.topic),
                     Current::NotDrained(pending) => Self::Rejected(not_drained(&pending)),
+                    Current::Tier(_) | Current::NotCached(_) => {
+                        Self::Store { reason: error.to_string() }
+                    }
                 }
             }
         }

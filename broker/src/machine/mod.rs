@@ -4,8 +4,9 @@
 //! Unordered maps are looked up, never iterated. So replicas that applied the same entries return
 //! the same outcomes and have equal digests, whatever the batching and the restarts.
 //!
-//! All state is in memory, except consume queues, dedup records, sealed message keys and distant
-//! timers. The changes of one or more calls of `apply` are written to the store in one batch.
+//! All state is in memory, except consume queues, dedup records, sealed message keys, distant
+//! timers and object records. The changes of one or more calls of `apply` are written to the store
+//! in one batch.
 
 pub(crate) mod apply;
 pub(crate) mod base;
@@ -21,6 +22,7 @@ pub(crate) mod queues;
 pub(crate) mod retention;
 pub(crate) mod state;
 pub(crate) mod subscriptions;
+pub(crate) mod tier;
 pub(crate) mod timers;
 mod traffic;
 pub(crate) mod transactions;

@@ -14,6 +14,7 @@ mod peers;
 pub(crate) mod rates;
 pub(crate) mod registry;
 mod rocketmq;
+pub(crate) mod tier;
 
 pub(crate) use evictions::EvictionCause;
 pub(crate) use label::{REMOTING, Rpc};

@@ -29,6 +29,7 @@ use super::named_family::Keep;
 use super::peers::PeerGauges;
 use super::rates::{Rates, Tally};
 use super::rocketmq::Events;
+use super::tier::TierMetrics;
 use crate::machine::{Count, RecallOutcome, RetentionStats, Series, Unresolved, Verdict};
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -516,6 +517,10 @@ impl Metrics {
         let mut registry = self.registry.lock().expect("no holder panics");
         registry.register_collector(Box::new(Arc::clone(metrics)));
         Arc::clone(metrics)
+    }
+
+    pub(crate) fn add_tier(&self, metrics: Arc<TierMetrics>) {
+        self.registry.lock().expect("no holder panics").register_collector(Box::new(metrics));
     }
 
     /// Adds the counters of the audit log, and the expiry of certificates.

@@ -13,4 +13,6 @@ mod rocketmq;
 mod route_feed;
 pub(crate) mod server;
 mod startup_endpoints;
+mod store_runtime;
 pub(crate) mod tasks;
+mod tier;

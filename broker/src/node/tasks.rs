@@ -8,6 +8,7 @@ use tokio::task::JoinSet;
 use super::full_disk;
 use crate::operations::clients::release;
 use crate::operations::delivery::tasks::{auto_renew, confirm, in_flight_limits, lost_responses};
+use crate::operations::tier;
 use crate::operations::traffic::recorder;
 use crate::operations::{Broker, dead_letters, lite, offsets, retention, timers, transactions};
 use crate::replica::level_task;
@@ -30,6 +31,11 @@ pub fn start(broker: &Arc<Broker>, leader_tasks: &mut JoinSet<()>) {
     leader_tasks.spawn(timers::task::run(Arc::clone(&broker.timers)).boxed());
     leader_tasks.spawn(retention::task::run(Arc::clone(&broker.retention)).boxed());
     leader_tasks.spawn(recorder::run(Arc::clone(&broker.traffic)).boxed());
+    if let Some(ops) = &broker.tier {
+        tier::task::lead(ops, leader_tasks);
+        leader_tasks
+            .spawn(dead_letters::task::run_offloaded(Arc::clone(&broker.dead_letters)).boxed());
+    }
     let (waiting, view) = (Arc::clone(&broker.replica.waiting), broker.view().clone());
     leader_tasks.spawn(async move { waiting.watch_due_times(|| view.now()).await }.boxed());
 }

@@ -14,6 +14,7 @@ pub(crate) mod queries;
 mod quotas;
 pub(crate) mod retention;
 mod send;
+pub(crate) mod tier;
 pub(crate) mod timers;
 pub(crate) mod traffic;
 pub(crate) mod transactions;

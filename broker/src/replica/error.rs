@@ -9,8 +9,10 @@ use proto::{
 };
 use raft::{LogOffset, ProposeError};
 
+use crate::machine::queues::EntryKey;
 use crate::machine::{QuotaTarget, Rejection};
 use crate::store;
+use crate::tier::TierError;
 
 /// The outcome of a failed operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -205,6 +207,11 @@ pub(crate) enum Error {
     BroadcastDisabled(proto::ConsumerGroup),
     #[error("queue {} of the static topic {} is on another broker", .0.id, .0.topic)]
     LogicalQueueElsewhere(proto::Queue),
+    #[error("tiered storage: {0}")]
+    Tier(#[from] TierError),
+    /// The read needs the block of this offloaded message; see `View::fetching`.
+    #[error("tiered storage: offset {} of queue {} is not fetched yet", .0.2, .0.1)]
+    NotCached(EntryKey),
 }
 
 fn listed(pending: &[Pending]) -> String {
@@ -308,6 +315,8 @@ impl Error {
             | Error::QuotaExceeded(_)
             | Error::NotLeader { .. }
             | Error::Stopped
+            | Error::Tier(_)
+            | Error::NotCached(_)
             | Error::Store { .. } => ErrorOutcome::NotDone,
             Error::Unknown | Error::Unreadable { .. } => ErrorOutcome::Unknown,
         }

@@ -1,4 +1,6 @@
-//! Reads the stored messages of a response from the log, several at a time.
+//! Reads the stored messages of a response from the log, several at a time, or from cached blocks.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
 use commitlog::{CheckedRange, ReadMode, position::LogOffset};
@@ -8,7 +10,9 @@ use proto::{QueueId, QueueOffset, Topic, classic::Message};
 use super::error::{Error, store};
 use super::response_size::ResponseSize;
 use super::view::log::View;
+use crate::machine::QueueEntry;
 use crate::machine::{Checksum, MessageRef};
+use crate::tier::Block;
 
 /// Maximum messages read at a time. A response that ends early wastes fewer than these.
 const BATCH_MESSAGES: usize = 32;
@@ -26,6 +30,8 @@ pub(crate) struct MessageReader<'a> {
     next: usize,
     /// The bytes of the next messages, as far as they have been read.
     ready: std::vec::IntoIter<Bytes>,
+    /// The block of the last offloaded message.
+    block: Option<Arc<Block>>,
 }
 
 impl<'a> MessageReader<'a> {
@@ -37,7 +43,15 @@ impl<'a> MessageReader<'a> {
         let messages: Vec<_> = messages.into_iter().collect();
         let checksums = view.read(|state| state.checksums(topic, &messages));
         let checksums = checksums.map_err(|error| store(&error))?;
-        Ok(Self { view, topic, messages, checksums, next: 0, ready: Default::default() })
+        Ok(Self {
+            view,
+            topic,
+            messages,
+            checksums,
+            next: 0,
+            ready: Default::default(),
+            block: None,
+        })
     }
 
     /// The next message, verified; call it once for each. `None` if it is no longer retained, or
@@ -51,7 +65,10 @@ impl<'a> MessageReader<'a> {
         if let Some(bytes) = self.ready.next() {
             return Ok(Some(bytes));
         }
-        let MessageRef { position, len, .. } = self.messages[index];
+        let MessageRef { queue, offset, position, len } = self.messages[index];
+        if position >= QueueEntry::OFFLOADED {
+            return self.view.read_offloaded((self.topic, queue, offset), &mut self.block);
+        }
         if self.checksums[index].is_some() {
             let ranges = self.ranges_from(index);
             let batch = &self.messages[index..index + ranges.len()];
@@ -89,7 +106,7 @@ impl<'a> MessageReader<'a> {
 
 impl View {
     /// Reads the encoded message of an entry last seen at `position`, following it if it was
-    /// relocated since. `None` if it is no longer retained.
+    /// relocated or offloaded since. `None` if it is no longer retained.
     pub(crate) fn read_message(
         &self,
         (topic, queue, offset): (&Topic, QueueId, QueueOffset),
@@ -109,6 +126,9 @@ impl View {
         match self.queue_entry(topic, queue, offset)? {
             None => Ok(None),
             Some(now) if self.is_lost(now.position) => Ok(None),
+            Some(now) if now.position >= QueueEntry::OFFLOADED => {
+                self.read_offloaded((topic, queue, offset), &mut None)
+            }
             Some(now) if now.position != position => {
                 self.read_bytes(now.position, now.len).map(Some)
             }

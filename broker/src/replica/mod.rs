@@ -145,6 +145,9 @@ impl Replica {
         metrics: Arc<Metrics>,
     ) -> Self {
         let merged = settings.book.overridden(&view.live_settings());
+        if let Some(tier) = &view.tier {
+            tier.set_local_time(merged.config.tier.local_time);
+        }
         Self {
             disk: Disk::new(settings.disk),
             capacity: Capacity::new(

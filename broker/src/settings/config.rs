@@ -215,7 +215,15 @@ gateway::declare_settings! {
         snapshot_interval: Duration = "1h" => |text| parse::duration(text, SECOND..=DAY),
             "Time between uploads of the state, from 1s to 1day. A restore replays the log since the last one.";
         keep: Duration = "24h" => |text| parse::duration(text, SECOND..=30 * DAY),
-            "How far back a restore can go, from 1s to 30days. The latest restore point is always kept.";
+            "How far back a restore can go, from 1s to 30days. The latest restore point is always kept.\nExpired objects of tier.url are deleted after this time, also without backup.url.";
+    }
+    tier: TierConfig {
+        url: Option<StoreUrl> = "" => |text| parse::optional(text, str::parse),
+            "Turns on tiered storage in s3://BUCKET/PREFIX or file:///PATH, which then holds the only copy of\nold messages. Credentials come from the AWS_* variables. Set it on every replica.";
+        local_time: Duration = "6h" => |text| parse::duration(text, SECOND..=3650 * DAY),
+            "With tier.url: how long messages stay on the replicas; at least 1s. Topics that are retained\nlonger are tiered.";
+        cache_size: usize = "64MiB" => parse::cache_size,
+            "With tier.url: memory for messages that were read from the store; at least 16MiB.";
     }
     restore: RestoreConfig {
         from: Option<StoreUrl> = "" => |text| parse::optional(text, str::parse),
@@ -247,6 +255,7 @@ pub(super) const LIVE: &[&str] = &[
     "transaction.check_interval",
     "transaction.check_max",
     "transaction.max_age",
+    "tier.local_time",
 ];
 
 /// Settings that are listed only when they differ from their defaults.

@@ -3,7 +3,7 @@
 use std::{ops::RangeInclusive, time::Duration};
 
 use humantime_serde::re::humantime::{format_duration, parse_duration};
-use proto::{address::check_address, limits::PULL_BATCH};
+use proto::{address::check_address, limits::PULL_BATCH, units::parse_size};
 use raft::NodeId;
 
 use super::{Reads, RequestMode};
@@ -28,6 +28,12 @@ pub(super) fn request_mode(text: &str) -> Result<RequestMode, String> {
 pub(super) fn pull_batch(text: &str) -> Result<usize, String> {
     let count = text.parse().ok().filter(|it| (1..=PULL_BATCH).contains(it));
     count.ok_or_else(|| format!("expected 1 to {PULL_BATCH}"))
+}
+
+pub(super) fn cache_size(text: &str) -> Result<usize, String> {
+    Some(parse_size(text)?)
+        .filter(|size| *size >= 16 << 20)
+        .ok_or_else(|| "expected at least 16MiB".to_owned())
 }
 
 pub(super) fn addresses(text: &str) -> Result<Vec<String>, String> {

@@ -64,6 +64,10 @@ prefixes! {
     GROUP_OPTIONS = 0x4e, "group-options";
     TRAFFIC = 0x50, "traffic";
     LEVEL = 0x5f, "level";
+    TIER = 0x60, "tier";
+    TIERED_TOPIC = 0x61, "tiered-topic";
+    TIER_DROPPED = 0x62, "tier-dropped";
+    TIER_OBJECT = 0x63, "tier-object";
 }
 
 /// The name of the kind of record that has this key.

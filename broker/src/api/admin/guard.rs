@@ -107,7 +107,9 @@ mod tests {
     ];
 
     /// Calls of these services that need no token: they only read, or do what any consumer can.
-    const OPEN: [&str; 32] = [
+    const OPEN: [&str; 34] = [
+        "TierStatus",
+        "VerifyTier",
         "PreviewRetention",
         "ListStats",
         "BrowseMessages",

@@ -14,4 +14,5 @@ pub(crate) mod queues;
 pub(crate) mod replicas;
 mod service;
 mod stats;
+mod tier;
 mod topics;

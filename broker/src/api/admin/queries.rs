@@ -240,7 +240,9 @@ fn stored(name: &BrokerName, found: Found) -> StoredMessage {
         queue_id: found.queue.0,
         offset: found.entry.offset.0,
         stored_ms: found.entry.visible.0,
-        log_offset: found.entry.position.0,
+        log_offset: Some(found.entry.position)
+            .filter(|it| *it < machine::QueueEntry::OFFLOADED)
+            .map_or(0, |it| it.0),
         log_bytes: found.entry.len,
         message: Some(found.message),
     }

@@ -6,14 +6,15 @@ use gateway::Caller;
 use proto::admin::admin_server::Admin;
 use proto::admin::error::Fate as WireFate;
 use proto::admin::{
-    AddSubscriptionsRequest, AddSubscriptionsResponse, BrokerStatsRequest, BrokerStatsResponse,
-    BrowseMessagesRequest, BrowseMessagesResponse, ChangeMembershipRequest,
-    ChangeMembershipResponse, ChangeRequest, ChangeResponse, ClusterStatusRequest,
-    ClusterStatusResponse, DescribeClientsRequest, DescribeClientsResponse, DescribeTopicRequest,
-    DescribeTopicResponse, DigestRequest, DigestResponse, DrainRequest, DrainResponse,
-    Error as WireError, ExponentialBackoff, GetConfigRequest, GetConfigResponse, GetTrafficRequest,
-    GetTrafficResponse, GroupConfig, GroupProgressRequest, GroupProgressResponse, GroupStatus,
-    ListAttributesRequest, ListAttributesResponse, ListConnectionsRequest, ListConnectionsResponse,
+    AddSubscriptionsRequest, AddSubscriptionsResponse, AdoptTierObjectsRequest,
+    AdoptTierObjectsResponse, BrokerStatsRequest, BrokerStatsResponse, BrowseMessagesRequest,
+    BrowseMessagesResponse, ChangeMembershipRequest, ChangeMembershipResponse, ChangeRequest,
+    ChangeResponse, ClusterStatusRequest, ClusterStatusResponse, DescribeClientsRequest,
+    DescribeClientsResponse, DescribeTopicRequest, DescribeTopicResponse, DigestRequest,
+    DigestResponse, DrainRequest, DrainResponse, Error as WireError, ExponentialBackoff,
+    GetConfigRequest, GetConfigResponse, GetTrafficRequest, GetTrafficResponse, GroupConfig,
+    GroupProgressRequest, GroupProgressResponse, GroupStatus, ListAttributesRequest,
+    ListAttributesResponse, ListConnectionsRequest, ListConnectionsResponse,
     ListGroupOptionsRequest, ListGroupOptionsResponse, ListGroupsRequest, ListGroupsResponse,
     ListInFlightRequest, ListInFlightResponse, ListLiteTopicsRequest, ListLiteTopicsResponse,
     ListPendingRequest, ListPendingResponse, ListQueueConfigsRequest, ListQueueConfigsResponse,
@@ -25,9 +26,11 @@ use proto::admin::{
     PutTopicRequest, PutTopicResponse, QueryMessagesRequest, QueryMessagesResponse, QueueInfo,
     RaftStatusRequest, RaftStatusResponse, RedriveDeadLettersRequest, RedriveDeadLettersResponse,
     ResendDeadLettersRequest, ResendDeadLettersResponse, ResetOffsetsRequest, ResetOffsetsResponse,
-    ResolveTransactionRequest, ResolveTransactionResponse, TrackMessageRequest,
+    ResolveTransactionRequest, ResolveTransactionResponse, SkipTierObjectRequest,
+    SkipTierObjectResponse, TierStatusRequest, TierStatusResponse, TrackMessageRequest,
     TrackMessageResponse, TrackRetriesRequest, TrackRetriesResponse, TransferLeaderRequest,
-    TransferLeaderResponse, UpdateTopicRequest, UpdateTopicResponse,
+    TransferLeaderResponse, UpdateTopicRequest, UpdateTopicResponse, VerifyTierRequest,
+    VerifyTierResponse,
 };
 use proto::v2::Code;
 use proto::{ConsumerGroup, Topic, TransactionId};
@@ -36,6 +39,7 @@ use tonic::{Request, Response, Status};
 
 use super::local::{LocalAdmin, deadline, to_wire_error};
 use super::queries::{self, transaction_to};
+use super::tier;
 use super::topics::{placement_to, spec_of, topic_info};
 use super::{changes, connections, lite, membership, monitoring, node, queues, stats};
 use crate::machine::{self, SettingKey, SettingKind};
@@ -169,12 +173,7 @@ impl Admin for LocalAdmin {
                 queues: queues.into_iter().map(queue).collect(),
             })
         };
-        Ok(Response::new(match outcome.await {
-            Ok(response) => response,
-            Err(error) => {
-                DescribeTopicResponse { error: Some(to_wire_error(&error)?), ..Default::default() }
-            }
-        }))
+        respond!(DescribeTopicResponse, outcome.await)
     }
 
     async fn put_group(
@@ -193,10 +192,7 @@ impl Admin for LocalAdmin {
             };
             self.broker.catalog.put_group(spec, deadline()).await
         };
-        let error = match outcome.await {
-            Ok(()) => None,
-            Err(error) => Some(to_wire_error(&error)?),
-        };
+        let error = outcome.await.err().as_ref().map(to_wire_error).transpose()?;
         Ok(Response::new(PutGroupResponse { error }))
     }
 
@@ -229,14 +225,11 @@ impl Admin for LocalAdmin {
             }
             None => self.broker.catalog.list_groups(deadline()).await,
         };
-        Ok(Response::new(match groups {
-            Ok(groups) => {
-                ListGroupsResponse { error: None, groups: groups.into_iter().map(group).collect() }
-            }
-            Err(error) => {
-                ListGroupsResponse { error: Some(to_wire_error(&error)?), ..Default::default() }
-            }
-        }))
+        let groups = groups.map(|all| all.into_iter().map(group).collect());
+        respond!(
+            ListGroupsResponse,
+            groups.map(|groups| ListGroupsResponse { error: None, groups })
+        )
     }
 
     async fn put_group_options(
@@ -256,12 +249,8 @@ impl Admin for LocalAdmin {
         request: Request<ListGroupOptionsRequest>,
     ) -> Result<Response<ListGroupOptionsResponse>, Status> {
         self.leading()?;
-        let mut response = ListGroupOptionsResponse::default();
-        match self.broker.catalog.list_group_options(&request.get_ref().group, deadline()).await {
-            Ok(listed) => response = listed,
-            Err(error) => response.error = Some(to_wire_error(&error)?),
-        }
-        Ok(Response::new(response))
+        let listed = self.broker.catalog.list_group_options(&request.get_ref().group, deadline());
+        respond!(ListGroupOptionsResponse, listed.await)
     }
 
     async fn group_progress(
@@ -278,15 +267,11 @@ impl Admin for LocalAdmin {
         let name = self.broker.name();
         let queue =
             |(topic, backlog): (Topic, machine::Backlog)| queries::progress(name, &topic, &backlog);
-        Ok(Response::new(match outcome.await {
-            Ok(queues) => GroupProgressResponse {
-                error: None,
-                queues: queues.into_iter().map(queue).collect(),
-            },
-            Err(error) => {
-                GroupProgressResponse { error: Some(to_wire_error(&error)?), ..Default::default() }
-            }
-        }))
+        let queues = outcome.await.map(|all| all.into_iter().map(queue).collect());
+        respond!(
+            GroupProgressResponse,
+            queues.map(|queues| GroupProgressResponse { error: None, queues })
+        )
     }
 
     async fn redrive_dead_letters(
@@ -392,10 +377,7 @@ impl Admin for LocalAdmin {
             .transactions
             .resolve_transaction(&transaction_id, verdict, deadline())
             .await;
-        let error = match outcome {
-            Ok(()) => None,
-            Err(error) => Some(to_wire_error(&error)?),
-        };
+        let error = outcome.err().as_ref().map(to_wire_error).transpose()?;
         Ok(Response::new(ResolveTransactionResponse { error }))
     }
 
@@ -557,6 +539,38 @@ impl Admin for LocalAdmin {
         self.leading()?;
         let preview = self.broker.retention.preview_retention(request.into_inner(), deadline());
         respond!(PreviewRetentionResponse, preview.await)
+    }
+
+    async fn tier_status(
+        &self,
+        request: Request<TierStatusRequest>,
+    ) -> Result<Response<TierStatusResponse>, Status> {
+        self.leading()?;
+        respond!(TierStatusResponse, tier::status(&self.broker, request.into_inner()).await)
+    }
+
+    async fn verify_tier(
+        &self,
+        request: Request<VerifyTierRequest>,
+    ) -> Result<Response<VerifyTierResponse>, Status> {
+        self.leading()?;
+        respond!(VerifyTierResponse, tier::verify(&self.broker, request.into_inner()).await)
+    }
+
+    async fn skip_tier_object(
+        &self,
+        request: Request<SkipTierObjectRequest>,
+    ) -> Result<Response<SkipTierObjectResponse>, Status> {
+        self.leading()?;
+        respond!(SkipTierObjectResponse, tier::skip(&self.broker, request.into_inner()).await)
+    }
+
+    async fn adopt_tier_objects(
+        &self,
+        _: Request<AdoptTierObjectsRequest>,
+    ) -> Result<Response<AdoptTierObjectsResponse>, Status> {
+        self.leading()?;
+        respond!(AdoptTierObjectsResponse, tier::adopt(&self.broker).await)
     }
 
     async fn browse_messages(

@@ -12,6 +12,7 @@ use tokio::sync::Semaphore;
 
 use super::local::deadline;
 use crate::machine::{DEAD_LETTER_QUEUE, Series, dead_letter_topic};
+use crate::operations::tier;
 use crate::operations::traffic::Subject;
 use crate::operations::{Broker, retention_time};
 use crate::replica::Error;
@@ -81,6 +82,9 @@ fn topic_stats(broker: &Broker, topic: &Topic, retention_ms: u64) -> TopicStats 
     (stats.topic, stats.broker_name) = (topic.to_string(), broker.name().to_string());
     (stats.bytes, stats.messages) = (retained.bytes, retained.references);
     stats.retention_ms = retention_time(&broker.replica.tunables().retention, topic, retention_ms);
+    if broker.tier.is_some() || broker.view.is_tiered(topic, stats.retention_ms) {
+        stats.tier = tier::status::of_topic(&broker.replica, topic).ok();
+    }
     stats.messages_per_second = sent.messages as f64 / time.as_secs_f64();
     stats
 }

@@ -657,7 +657,7 @@ fn golden_administration() {
     cases.iter().for_each(|(command, expected)| check(command, expected));
 }
 
-fn check(command: &Command, expected: &str) {
+pub(super) fn check(command: &Command, expected: &str) {
     let hex = hex::encode(joined(command));
     assert_eq!(hex, expected.replace(' ', ""), "{command:?}");
     assert_eq!(Command::decode(joined(command)).as_ref(), Ok(command));

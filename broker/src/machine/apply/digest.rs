@@ -49,6 +49,7 @@ impl State {
         fold = self.timers.fold(fold);
         fold = self.queues.retained.fold(fold);
         fold = self.traffic.fold(fold);
+        fold = self.tier.fold(fold);
         fold = self.queues.fold_histories(fold);
         let (sends, sends_digest) = self.queues.dedupe.counters();
         Digest(fold.word(sends).word(sends_digest).word(self.queues.keys.counters().next).0)

@@ -21,3 +21,5 @@ mod raise_level;
 #[cfg(test)]
 pub(crate) mod script;
 pub(crate) mod table;
+#[cfg(test)]
+mod tier_test;

@@ -16,6 +16,7 @@ use crate::machine::catalog::{
     PutLiveSetting, PutQueues, PutQuota, PutRetention, PutSetting, PutTopic, PutTopicOptions,
     RemoveDrainedTopic, RetireTopic, SwitchGroup,
 };
+use crate::machine::dead_letters::WithMessage;
 use crate::machine::dead_letters::{
     AppendDeadLetter, DeadLetter, DeadLetterExpired, MoveRetries, Redrive, RedriveToGroup,
     ResendDeadLetters, SendBack,
@@ -31,6 +32,7 @@ use crate::machine::state::State;
 use crate::machine::subscriptions::{
     Ack, ChangeInvisible, ConfirmDeliveries, Release, Renew, Requeue,
 };
+use crate::machine::tier::{AdoptObjects, ForgetObjects, Object, ObjectId, OpenTier};
 use crate::machine::timers::{AppendDelayed, Fire, Recall};
 use crate::machine::traffic::RecordTraffic;
 use crate::machine::transactions::{
@@ -182,6 +184,14 @@ commands! {
         AppendManyKeys(AppendManyKeys): tag 162, level 7 =>
             s.queues.append(&mut s.core, &mut s.catalog, at, &c.0)?;
         EndHistory(EndHistory): tag 163, level 7 => s.end_history(at, c);
+        OpenTier(OpenTier): tag 170, level 8 => s.tier_applier().open(c);
+        PutObject(Object): tag 171, level 8 => s.tier_applier().put_object(c)?;
+        Offload(ObjectId): tag 172, level 8 => s.tier_applier().offload(c)?;
+        ForgetObjects(ForgetObjects): tag 173, level 8 => s.tier_applier().forget_objects(&c);
+        SkipObject(ObjectId): tag 174, level 8 => s.tier_applier().skip_object(c)?;
+        AdoptObjects(AdoptObjects): tag 175, level 8 => s.tier_applier().adopt(c);
+        WithMessage(Box<WithMessage>): tag 176, level 8 =>
+            s.dead_letter_applier().with_message(at, *c)?;
     }
 }
 

@@ -73,6 +73,11 @@ pub(crate) struct Unflushed {
 }
 
 impl Unflushed {
+    /// Makes the next write start a flush.
+    pub(crate) fn request_flush(&mut self) {
+        self.work = self.work.max(flush_after::WORK);
+    }
+
     pub(crate) fn needs_flush(self) -> bool {
         self.work >= flush_after::WORK
             || self.log_bytes >= flush_after::LOG_BYTES

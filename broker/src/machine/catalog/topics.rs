@@ -28,6 +28,8 @@ pub struct TopicState {
     /// One per queue that the topic ever had; those that are not readable are empty.
     heads: Vec<QueueHead>,
     lite: LiteQueues,
+    /// The end of the messages that only tiered storage holds, by queue.
+    pub(in crate::machine) offloaded_to: Vec<u64>,
 }
 
 impl TopicState {
@@ -93,6 +95,18 @@ impl TopicState {
     #[must_use]
     pub fn offsets(&self, queue: QueueId) -> Option<Range<QueueOffset>> {
         self.head(queue).map(|head| head.min..head.max)
+    }
+
+    /// The first offset of a queue that has an entry on the replicas.
+    pub(crate) fn local_start(&self, queue: QueueId) -> QueueOffset {
+        let offloaded_to = self.offloaded_to.get(queue.0 as usize).copied().unwrap_or(0);
+        self.any_head(queue).min.max(QueueOffset(offloaded_to))
+    }
+
+    /// Whether the queue retains a message that only tiered storage holds.
+    pub(crate) fn is_offloaded(&self, queue: QueueId, offset: QueueOffset) -> bool {
+        self.offloaded_to.get(queue.0 as usize).is_some_and(|end| offset.0 < *end)
+            && self.head(queue).is_some_and(|head| head.min <= offset)
     }
 
     /// The queue for a message that was accepted earlier: its own, or another one if the write
@@ -235,10 +249,12 @@ impl Topics {
         self.by_id.get_mut(&id).expect("what refers to a topic goes with it")
     }
 
-    /// Whether a message that entered a queue is still retained.
+    /// Whether a message that entered a queue is still on the replicas.
     pub(crate) fn holds(&self, id: TopicId, queue: QueueId, offset: QueueOffset) -> bool {
-        let head = self.find_id(id).and_then(|topic| topic.head(queue));
-        head.is_some_and(|head| head.min <= offset)
+        self.find_id(id).is_some_and(|topic| {
+            topic.head(queue).is_some_and(|head| head.min <= offset)
+                && !topic.is_offloaded(queue, offset)
+        })
     }
 
     /// In creation order.
@@ -290,6 +306,7 @@ impl Topics {
                 queue_config: None,
                 heads: vec![],
                 lite: LiteQueues::default(),
+                offloaded_to: Vec::new(),
             },
         );
     }

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use commitlog::position::LogOffset;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
 
+use super::NEEDS_MESSAGE;
 use super::commands::{
     AppendDeadLetter, DEAD_LETTER_QUEUE as QUEUE, DeadLetter, dead_letter_placement,
     dead_letter_topic,
@@ -45,6 +46,9 @@ impl DeadLetterApplier<'_> {
         let delivery = record.delivery;
         if delivery.id != c.handle.delivery || delivery.due <= at.stamp {
             return Ok(Outcome::Rejected(Rejection::InvalidHandle));
+        }
+        if self.needs_message((topic, place.queue, place.offset)) {
+            return Ok(Outcome::Rejected(NEEDS_MESSAGE));
         }
         if !self.move_to_dlq(at.stamp, &c.group, &place, delivery.attempt)? {
             return Ok(Outcome::Rejected(Rejection::TooManyTopics {
@@ -106,7 +110,7 @@ impl DeadLetterApplier<'_> {
         attempts: u32,
     ) -> Result<bool, store::Error> {
         let InFlightKey { topic, queue, offset, .. } = *place;
-        let found = self.queues.entries_at(self.catalog, topic, queue, &[offset])?[0];
+        let found = self.entry_in_log((topic, queue, offset))?;
         let origin = Origin { topic, queue, offset, attempts };
         let Some(letter) = self.add_dead_letter(stamp, group, &found, origin) else {
             return Ok(false);

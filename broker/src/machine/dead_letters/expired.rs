@@ -24,6 +24,7 @@ impl DeadLetterApplier<'_> {
                 continue;
             };
             if delivery.id != id
+                || self.needs_message((topic, queue, offset))
                 || !self.subscriptions.is_expired(self.catalog, &place, &delivery, at.stamp)
             {
                 continue;

@@ -10,11 +10,13 @@ mod records;
 mod redrive;
 mod resend;
 mod send_back;
+mod with_message;
 
 pub(crate) use commands::{
     AppendDeadLetter, DeadLetter, DeadLetterExpired, MoveRetries, Redrive, RedriveToGroup,
     ResendDeadLetters, SendBack,
 };
+pub(crate) use with_message::{FailureCommand, NEEDS_MESSAGE, WithMessage};
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -22,6 +24,7 @@ use proto::{QueueId, QueueOffset};
 
 use crate::machine::base::Core;
 use crate::machine::catalog::Catalog;
+use crate::machine::queues::QueueEntry;
 use crate::machine::queues::{EntryKey, Queues};
 use crate::machine::subscriptions::Subscriptions;
 use crate::machine::timers::Timers;
@@ -61,4 +64,6 @@ pub(crate) struct DeadLetterApplier<'a> {
     pub(super) timers: &'a mut Timers,
     pub(super) subscriptions: &'a mut Subscriptions,
     pub(super) dead_letters: &'a mut DeadLetters,
+    /// The copy of an offloaded message that the command carries.
+    pub(super) supplied: Option<(EntryKey, QueueEntry)>,
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use proto::{QueueOffset, Topic, remoting};
 
 use super::DeadLetterApplier;
+use super::NEEDS_MESSAGE;
 use super::commands::{SendBack, dead_letter_topic};
 use super::keys::dead_letter::Origin;
 use crate::machine::base::{ApplyContext, Effect, Outcome, Rejection};
@@ -30,7 +31,10 @@ impl DeadLetterApplier<'_> {
             }
         }
         let entry = match self.catalog.check_retained(&c.topic, c.queue, c.offset) {
-            Ok(topic) => self.queues.entries_at(self.catalog, topic, c.queue, &[c.offset])?[0],
+            Ok(topic) if self.needs_message((topic, c.queue, c.offset)) => {
+                return Ok(Outcome::Rejected(NEEDS_MESSAGE));
+            }
+            Ok(topic) => self.entry_in_log((topic, c.queue, c.offset))?,
             Err(rejection) => return Ok(Outcome::Rejected(rejection)),
         };
         let dedupe = c.dedupe;

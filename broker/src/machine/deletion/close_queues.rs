@@ -60,6 +60,7 @@ impl State {
             queue_head::put(&mut self.core.batch, id, queue, &head);
             consume_queue::entries(&mut self.core.batch, id, queue, head.max);
             self.dead_letters.delete_origins(&mut self.core, &self.catalog, id, queue, head.max);
+            self.tier_applier().drop_expired(id)?;
         }
         let topic = self.catalog.topics.get(id);
         topic_metadata::put(&mut self.core.batch, id, topic.metadata());

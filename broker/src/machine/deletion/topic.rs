@@ -38,6 +38,7 @@ impl State {
         self.catalog.lite.topics.remove(&id);
         self.catalog.topic_options.remove(&mut self.core.batch, id.0);
         self.catalog.topics.remove(id);
+        self.tier_applier().drop_all(id);
         purge::topic(&mut self.core.batch, id);
         self.catalog.topic_changed(&mut self.core, c.topic);
         Outcome::Done

@@ -30,6 +30,7 @@ impl State {
             self.transaction_applier()
                 .end_transaction(at, EndTransaction { transaction, verdict, by });
         }
+        self.tier_applier().end_history();
         let history = self.queues.histories.current.get_or_insert_default();
         (history.began, history.next_id) = (None, at.delivery + 1);
         history.sends = self.queues.dedupe.counters().0;

@@ -122,6 +122,11 @@ impl PopApplier<'_> {
             let Some(ended) = self.next_of_block(at, to, pick.queue, again, &taken) else {
                 continue;
             };
+            if self.awaits_dead_letter(&place, ended.counted_attempts())
+                && !taken.contains_key(&(pick.queue, again.block))
+            {
+                continue;
+            }
             let behind = taken.insert((pick.queue, again.block), again.offset).is_some();
             if !behind
                 && self.catalog.groups.config(to.group).is_exhausted(ended.counted_attempts())

@@ -28,6 +28,14 @@ pub(crate) struct PopApplier<'a> {
 impl PopApplier<'_> {
     fn dead_letter_applier(&mut self) -> DeadLetterApplier<'_> {
         let Self { core, catalog, queues, timers, subscriptions, dead_letters } = self;
-        DeadLetterApplier { core, catalog, queues, timers, subscriptions, dead_letters }
+        DeadLetterApplier {
+            core,
+            catalog,
+            queues,
+            timers,
+            subscriptions,
+            dead_letters,
+            supplied: None,
+        }
     }
 }

@@ -8,6 +8,7 @@ use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
 use super::PopApplier;
 use super::commands::{Pick, Pop};
 use crate::machine::base::{ApplyContext, Effect, Granted, Outcome, Rejection};
+use crate::machine::queues::QueueEntry;
 use crate::machine::subscriptions::clients::ClientSlot;
 use crate::machine::subscriptions::keys::progress;
 use crate::machine::subscriptions::{Delivery, InFlightKey, Order, Record};
@@ -110,7 +111,10 @@ impl PopApplier<'_> {
             let early = Duration::from_millis(if Bug::B16.is_injected() { 500 } else { 0 });
             let now = at.stamp.plus(early);
             let ended = ended.filter(|d| d.id == again.delivery && d.due <= now);
-            let Some(ended) = ended else { continue };
+            let Some(ended) = ended.filter(|it| !self.awaits_dead_letter(&place, it.attempt))
+            else {
+                continue;
+            };
             if self.catalog.groups.config(to.group).is_exhausted(ended.attempt)
                 && self.dead_letter_applier().move_to_dlq(
                     at.stamp,
@@ -126,6 +130,12 @@ impl PopApplier<'_> {
             grants.push(Grant { offset: again.offset, attempt, before: ended.attempt });
         }
         Ok(grants)
+    }
+
+    /// Whether a message without attempts left is offloaded. The dead-letter task then moves it.
+    pub(super) fn awaits_dead_letter(&self, place: &InFlightKey, attempts: u32) -> bool {
+        self.catalog.groups.config(place.group).is_exhausted(attempts)
+            && self.catalog.topics.get(place.topic).is_offloaded(place.queue, place.offset)
     }
 
     /// Delivers messages that are new to the consumer group, and advances its progress over the
@@ -199,7 +209,7 @@ impl PopApplier<'_> {
         self.subscriptions.put(place, to.record(at, attempt, order));
     }
 
-    /// Looks up the log positions of the granted messages.
+    /// Looks up the log positions of the granted messages. The leader looks up the offloaded ones.
     pub(crate) fn locate(
         &self,
         at: ApplyContext,
@@ -208,19 +218,27 @@ impl PopApplier<'_> {
         grants: &[Grant],
         granted: &mut Vec<Granted>,
     ) -> Result<(), store::Error> {
-        let offsets: Vec<_> = grants.iter().map(|grant| grant.offset).collect();
-        let entries = self.queues.entries_at(self.catalog, to.topic, queue, &offsets)?;
-        granted.extend(grants.iter().zip(entries).map(|(grant, entry)| Granted {
-            queue,
-            offset: grant.offset,
-            position: entry.position,
-            len: entry.len,
-            attempt: grant.attempt,
-            before: grant.before,
-            repeated: false,
-            since: at.stamp,
-            delivery: at.delivery,
-            due: to.due,
+        let topic = self.catalog.topics.get(to.topic);
+        let mut offsets: Vec<_> = grants.iter().map(|grant| grant.offset).collect();
+        offsets.retain(|offset| !topic.is_offloaded(queue, *offset));
+        let mut entries =
+            self.queues.entries_at(self.catalog, to.topic, queue, &offsets)?.into_iter();
+        granted.extend(grants.iter().map(|grant| {
+            let entry = if topic.is_offloaded(queue, grant.offset) { None } else { entries.next() };
+            let (position, len) =
+                entry.map_or((QueueEntry::OFFLOADED, 0), |it| (it.position, it.len));
+            Granted {
+                queue,
+                offset: grant.offset,
+                position,
+                len,
+                attempt: grant.attempt,
+                before: grant.before,
+                repeated: false,
+                since: at.stamp,
+                delivery: at.delivery,
+                due: to.due,
+            }
         }));
         Ok(())
     }

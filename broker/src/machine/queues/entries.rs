@@ -25,6 +25,11 @@ pub struct QueueEntry {
 }
 
 impl QueueEntry {
+    /// Positions from this one on are not in the log: they stand for offloaded messages.
+    pub(crate) const OFFLOADED: LogOffset = LogOffset(1 << 63);
+    /// Positions from this one on stand for offloaded messages that are lost.
+    pub(crate) const OFFLOADED_LOST: LogOffset = LogOffset(3 << 62);
+
     fn new(offset: QueueOffset, entry: &Entry) -> Self {
         let Entry { position, len, tag_hash, visible } = *entry;
         Self { offset, position, len, tag_hash, visible }
@@ -50,7 +55,7 @@ impl MessageRef {
 const MAX_GAP: u64 = 128;
 
 impl Queues {
-    /// Entries of a queue from `from` on, at most `limit`.
+    /// Entries of a queue from `from` on, at most `limit`. None if the first is offloaded.
     pub(crate) fn entries(
         &self,
         catalog: &Catalog,
@@ -59,7 +64,10 @@ impl Queues {
         from: QueueOffset,
         limit: usize,
     ) -> Result<Vec<QueueEntry>, store::Error> {
-        let Some(head) = catalog.topics.get(topic).head(queue) else {
+        let known = catalog.topics.get(topic);
+        let Some(head) =
+            known.head(queue).filter(|head| !known.is_offloaded(queue, from.max(head.min)))
+        else {
             return Ok(vec![]);
         };
         let from = from.max(head.min);
@@ -95,8 +103,9 @@ impl Queues {
             let found = rest.split_off_mut(..close.len()).expect("one for each message");
             let (first, last) = (close[0], close[close.len() - 1]);
             let Some(head) = topic.head(first.queue) else { continue };
-            let offsets = first.offset.max(head.min).0..last.offset.next().min(head.max).0;
-            let mut next = close.partition_point(|message| message.offset < head.min);
+            let start = topic.local_start(first.queue);
+            let offsets = first.offset.max(start).0..last.offset.next().min(head.max).0;
+            let mut next = close.partition_point(|message| message.offset < start);
             self.visit_entries(catalog, id, first.queue, offsets, |offset, (entry, checksum)| {
                 if close[next].offset.0 == offset {
                     found[next] = checksum.filter(|_| {
@@ -156,7 +165,7 @@ impl Queues {
     }
 
     /// The first offset that entered the queue at `time` or later; the queue's end when none did.
-    /// `None` when there is no such topic or queue.
+    /// `None` when there is no such topic or queue. Offloaded messages are not searched.
     ///
     /// # Errors
     /// The store failed.
@@ -174,7 +183,7 @@ impl Queues {
             return Ok(None);
         };
         // Times never decrease along a queue.
-        let (mut low, mut high) = (offsets.start.0, offsets.end.0);
+        let (mut low, mut high) = (state.local_start(queue).0, offsets.end.0);
         while low < high {
             let middle = low + (high - low) / 2;
             let entry = self.entries_at(catalog, id, queue, &[QueueOffset(middle)])?[0];
@@ -210,7 +219,7 @@ impl Queues {
     ) -> Result<(), store::Error> {
         /// Maximum entries loaded at a time.
         const PAGE: u64 = 4096;
-        let mut next = from;
+        let mut next = from.max(catalog.topics.get(topic).local_start(queue));
         while next < to {
             let page = usize::try_from((to.0 - next.0).min(PAGE)).expect("a page is small");
             let entries = self.entries(catalog, topic, queue, next, page)?;

@@ -5,6 +5,7 @@ use std::{ops::Range, time::Duration};
 use commitlog::position::LogOffset;
 use proto::{QueueId, QueueOffset, Timestamp};
 
+use super::entries::QueueEntry;
 use super::{Queues, keys::history::History};
 use crate::machine::base::{Core, DigestHasher};
 use crate::store::TopicId;
@@ -63,9 +64,16 @@ impl Queues {
         }
     }
 
-    /// Whether the message at this position was missing from the backup that was restored.
+    /// Whether the message at this position was missing from the backup that was restored, or from
+    /// an object that an operator skipped.
     pub(crate) fn is_lost(&self, position: LogOffset) -> bool {
-        self.histories.lost.range(..=position).next_back().is_some_and(|(_, end)| position < *end)
+        position >= QueueEntry::OFFLOADED_LOST
+            || self
+                .histories
+                .lost
+                .range(..=position)
+                .next_back()
+                .is_some_and(|(_, end)| position < *end)
     }
 
     pub(crate) fn fold_histories(&self, fold: DigestHasher) -> DigestHasher {

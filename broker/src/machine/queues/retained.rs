@@ -81,8 +81,9 @@ impl Retained {
         for id in topics.ids() {
             let lite = topics.get(id).lite().iter().map(|(queue, lite)| (queue, &lite.head));
             for (queue, head) in (0..).map(QueueId).zip(topics.get(id).heads()).chain(lite) {
-                keys::consume_queue::scan(kv, id, queue, head.min, |run| {
-                    for (offset, entry) in run.entries_from(head.min) {
+                let start = topics.get(id).local_start(queue);
+                keys::consume_queue::scan(kv, id, queue, start, |run| {
+                    for (offset, entry) in run.entries_from(start) {
                         if offset < head.max {
                             self.add(id, entry.position, 1, entry.len.into());
                         }

@@ -16,10 +16,9 @@ impl Queues {
         }
         let mut moved: Vec<_> = Vec::with_capacity(self.moved.len());
         for ((topic, queue, offset), to) in &self.moved {
-            // The topic exists, but the queue may have been closed and the entry may have expired.
-            let head = catalog.topics.get(*topic).head(*queue).filter(|head| head.min <= *offset);
+            // The queue may have been closed since, or the entry expired or offloaded.
             let stored = self.grown.get(&(*topic, *queue)).is_none_or(|end| offset < end);
-            if head.is_some() && stored {
+            if stored && catalog.topics.holds(*topic, *queue, *offset) {
                 moved.push(((*topic, *queue), (*offset, *to)));
             }
         }

@@ -52,6 +52,7 @@ impl State {
         consume_queue::entries(&mut self.core.batch, topic, c.queue, to);
         self.dead_letters.delete_origins(&mut self.core, &self.catalog, topic, c.queue, to);
         self.dead_letters.expire_exclusive(&mut self.core, topic, c.queue, to);
+        self.tier_applier().drop_expired(topic)?;
         Ok(Outcome::Done)
     }
 }

@@ -82,7 +82,8 @@ impl State {
         to: LogOffset,
     ) -> Result<Option<TopicId>, store::Error> {
         let head = self.catalog.topics.get(topic).head(queue).copied();
-        let Some(head) = head.filter(|head| head.min <= offset && offset < head.max) else {
+        let is_local = self.catalog.topics.holds(topic, queue, offset);
+        let Some(head) = head.filter(|head| is_local && offset < head.max) else {
             return Ok(None);
         };
         let entry = self.queues.entries_at(&self.catalog, topic, queue, &[offset])?[0];

@@ -6,10 +6,17 @@ use crate::machine::lite::LiteApplier;
 use crate::machine::offsets::OffsetApplier;
 use crate::machine::pop::PopApplier;
 use crate::machine::subscriptions::InFlightApplier;
+use crate::machine::tier::TierApplier;
 use crate::machine::timers::TimerApplier;
 use crate::machine::transactions::TransactionApplier;
 
 impl State {
+    pub(in crate::machine) fn tier_applier(&mut self) -> TierApplier<'_> {
+        let Self { core, catalog, queues, tier, applied, .. } = self;
+        // A term begins with an entry without commands, so the previous entry has this one's term.
+        TierApplier { core, catalog, queues, tier, term: applied.map_or(0, |id| id.term.0) }
+    }
+
     pub(in crate::machine) fn timer_applier(&mut self) -> TimerApplier<'_> {
         let Self { core, catalog, queues, timers, .. } = self;
         TimerApplier { core, catalog, queues, timers }
@@ -32,7 +39,15 @@ impl State {
 
     pub(in crate::machine) fn dead_letter_applier(&mut self) -> DeadLetterApplier<'_> {
         let Self { core, catalog, queues, timers, subscriptions, dead_letters, .. } = self;
-        DeadLetterApplier { core, catalog, queues, timers, subscriptions, dead_letters }
+        DeadLetterApplier {
+            core,
+            catalog,
+            queues,
+            timers,
+            subscriptions,
+            dead_letters,
+            supplied: None,
+        }
     }
 
     pub(in crate::machine) fn lite_applier(&mut self) -> LiteApplier<'_> {

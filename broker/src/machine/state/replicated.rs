@@ -20,6 +20,7 @@ use crate::machine::queues::message_keys::KeyCounters;
 use crate::machine::queues::retained::Retained;
 use crate::machine::queues::{self, Queues};
 use crate::machine::subscriptions::Subscriptions;
+use crate::machine::tier::TierState;
 use crate::machine::timers::{self, Timers};
 use crate::machine::traffic::state::Traffic;
 use crate::machine::transactions::state::Transactions;
@@ -45,6 +46,7 @@ pub struct State {
     pub(in crate::machine) core: Core,
     pub(crate) catalog: Catalog,
     pub(crate) queues: Queues,
+    pub(crate) tier: TierState,
     pub(in crate::machine) users: Users,
     pub(crate) traffic: Traffic,
     pub(in crate::machine) locks: Locks,
@@ -78,7 +80,8 @@ impl State {
     ) -> Result<Self, store::Error> {
         let frontier = Frontier::load(&*kv)?;
         let level = base::keys::level::load(&*kv, level::supported_level())?;
-        let catalog = Catalog::load(&*kv, &frontier)?;
+        let mut catalog = Catalog::load(&*kv, &frontier)?;
+        let tier = TierState::load(&kv, &mut catalog)?;
         let recount = |retained: &mut Retained| count_waiting(&*kv, &catalog.topics, retained);
         let retained = Retained::load(&*kv, &catalog.topics, segment, recount)?;
         Ok(Self {
@@ -86,6 +89,7 @@ impl State {
             membership: membership::load(&*kv)?,
             catalog,
             queues: Queues::load(&kv, &frontier, retained, limits)?,
+            tier,
             users: Users::load(&*kv)?,
             traffic: Traffic::load(&*kv)?,
             locks: Locks::load(&*kv)?,
@@ -226,6 +230,7 @@ impl State {
         self.dead_letters.origins.clear();
         self.queues.retries.clear();
         self.queues.moved.clear();
+        self.tier.unwritten.clear();
         (self.core.work, self.core.write_now) = (0, false);
         self.core.since = self.core.stamp;
         self.queues.tails.shrink();

@@ -24,7 +24,8 @@ impl State {
     }
 
     /// Messages of a queue from `from` on, at most `limit`; none where there is no such topic or
-    /// queue. Long scans cost about 30 ns a message, and less for the latest ones.
+    /// queue, or if only tiered storage holds the first. Long scans cost about 30 ns a message, and
+    /// less for the latest ones.
     ///
     /// # Errors
     /// The store failed.

@@ -13,23 +13,26 @@ use crate::machine::subscriptions::{Delivery, Handle, InFlightKey};
 use crate::store;
 
 impl State {
-    /// One command of up to `limit` handles for each subscription that has such messages.
+    /// One command of up to `limit` handles for each subscription that has such messages, either
+    /// `offloaded` or local ones.
     pub(crate) fn expired_deliveries(
         &self,
         now: Timestamp,
         limit: usize,
+        offloaded: bool,
     ) -> Vec<DeadLetterExpired> {
         let commands = self.subscriptions.due(now).filter_map(|((group, topic), subscription)| {
             let handles: Vec<_> = subscription
                 .in_flight
                 .ended_from_attempt(self.catalog.groups.config(group).max_attempts, now)
                 .filter(|&(queue, offset, record)| {
-                    self.subscriptions.is_expired(
-                        &self.catalog,
-                        &InFlightKey { group, topic, queue, offset },
-                        &record.delivery,
-                        now,
-                    )
+                    self.catalog.topics.get(topic).is_offloaded(queue, offset) == offloaded
+                        && self.subscriptions.is_expired(
+                            &self.catalog,
+                            &InFlightKey { group, topic, queue, offset },
+                            &record.delivery,
+                            now,
+                        )
                 })
                 .map(|(queue, offset, record)| Handle {
                     queue,

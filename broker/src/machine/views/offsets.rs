@@ -116,7 +116,7 @@ impl State {
         let held = u64::from(subscription.map_or(0, |s| s.in_flight.active_count(queue, now)));
         let ended = u64::from(progress.in_flight) + u64::from(progress.waiting) - held;
         let last = match progress.committed.0.checked_sub(1) {
-            Some(last) => self.entry(topic, queue, QueueOffset(last))?,
+            Some(last) => self.entry_time(topic, queue, QueueOffset(last))?,
             None => None,
         };
         Ok(Some(Backlog {
@@ -124,7 +124,7 @@ impl State {
             ready: progress.max.0 - progress.next.0.max(progress.min.0) + ended,
             in_flight: held,
             at_limit: self.is_at_limit(group, topic, queue),
-            last_consumed: last.map(|entry| entry.visible),
+            last_consumed: last,
         }))
     }
 

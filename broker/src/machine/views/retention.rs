@@ -6,6 +6,7 @@ use std::ops::ControlFlow;
 use commitlog::position::LogOffset;
 use proto::{QueueId, QueueOffset, Timestamp, Topic};
 
+use super::tier::MAX_EXPIRED_OBJECTS;
 use crate::machine::base::TimerId;
 use crate::machine::queues::keys::retained::LiveRefs;
 use crate::machine::retention::Reference;
@@ -109,7 +110,8 @@ impl State {
     }
 
     /// The end offset of the messages that entered a queue before `since`, among its first `most`;
-    /// `None` if there are none. The messages after that offset may be just as old.
+    /// `None` if there are none. The messages after that offset may be just as old. Offloaded
+    /// messages are as old as the last of their object, and do not count towards `most`.
     ///
     /// # Errors
     /// The store failed.
@@ -122,7 +124,15 @@ impl State {
     ) -> Result<Option<QueueOffset>, store::Error> {
         let Some((id, known)) = self.catalog.topics.find(topic) else { return Ok(None) };
         let Some(head) = known.head(queue) else { return Ok(None) };
-        let (mut low, mut high) = (head.min.0, head.max.0.min(head.min.0.saturating_add(most)));
+        let start = known.local_start(queue);
+        if head.min < start {
+            let objects = if most == u64::MAX { most } else { MAX_EXPIRED_OBJECTS };
+            let end = self.offloaded_before((id, queue), since, objects)?;
+            if end < start {
+                return Ok((head.min < end).then_some(end));
+            }
+        }
+        let (mut low, mut high) = (start.0, head.max.0.min(start.0.saturating_add(most)));
         while low < high {
             let middle = low + (high - low) / 2;
             let entry =
@@ -136,7 +146,8 @@ impl State {
     }
 
     /// The offsets up to which a topic's queues must expire, oldest messages first, to free at
-    /// least `excess` bytes. Covers at most `most` messages.
+    /// least `excess` bytes. Covers at most `most` messages. While there are offloaded messages, it
+    /// covers the whole objects within `excess` instead.
     ///
     /// # Errors
     /// The store failed.
@@ -150,6 +161,9 @@ impl State {
         const PAGE: usize = 64;
         const LITE_TOPICS: usize = 1024;
         let Some((id, known)) = self.catalog.topics.find(topic) else { return Ok(vec![]) };
+        if !self.tier.cold(id).is_empty() {
+            return self.oldest_offloaded(id, excess);
+        }
         let read = |queue, from| {
             self.queues.entries(&self.catalog, id, queue, from, PAGE).map(VecDeque::from)
         };
@@ -287,7 +301,7 @@ impl State {
                 |next| ReferenceCursor::Entry(id, next, QueueOffset(0)),
             ));
         };
-        let offset = offset.max(head.min);
+        let offset = offset.max(topic.local_start(queue));
         let entries = self.queues.entries(&self.catalog, id, queue, offset, most)?;
         let next = QueueOffset(offset.0 + entries.len() as u64);
         for entry in entries {

@@ -12,47 +12,33 @@ use futures::future::BoxFuture;
 use proto::{Timestamp, backup_rpc::Manifest};
 use raft::{GroupId, LogIndex, LogOffset, ReadError, SnapshotFiles, Term};
 use raftmq_backup::{Replica, ReplicaError, Schedule, Snapshot, Store};
-use tokio::{runtime::Runtime, time::timeout};
+use tokio::time::timeout;
 
+use crate::node::store_runtime::StoreRuntime;
 use crate::{machine::State, monitoring::backup::BackupMetrics, operations::Broker};
 
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a leader that stops waits for its last upload.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The uploader's own thread, so that checksums and TLS delay no client. Dropping it stops the upload.
+/// The uploader, with a thread of its own.
 #[derive(Debug)]
 pub(crate) struct BackupTask {
-    runtime: Option<Runtime>,
+    runtime: StoreRuntime,
     store: Store,
 }
 
 impl BackupTask {
     pub(super) fn new(store: Store) -> io::Result<Self> {
-        let mut builder = tokio::runtime::Builder::new_multi_thread();
-        let runtime = builder.worker_threads(1).thread_name("backup").enable_all().build()?;
-        Ok(BackupTask { runtime: Some(runtime), store })
+        Ok(BackupTask { runtime: StoreRuntime::new("backup", 1)?, store })
     }
 
     /// Starts the upload, which runs until the returned future is dropped.
     pub(crate) fn start(self, broker: &Arc<Broker>) -> impl Future<Output = ()> + use<> {
         let metrics =
             broker.replica.metrics.add_backup(BackupMetrics::new(broker.replica.group.clock()));
-        if let Some(runtime) = &self.runtime {
-            runtime.spawn(follow_role(Arc::clone(broker), self.store.clone(), metrics));
-        }
-        async move {
-            let _running = self;
-            std::future::pending::<()>().await;
-        }
-    }
-}
-
-impl Drop for BackupTask {
-    fn drop(&mut self) {
-        if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
-        }
+        self.runtime.handle().spawn(follow_role(Arc::clone(broker), self.store, metrics));
+        self.runtime.run()
     }
 }
 

@@ -90,8 +90,9 @@ impl From<SecurityError> for ServerError {
 }
 
 impl ServerError {
-    /// A backup or a restore prevents the start. This enum is released, and can gain no variant.
-    pub(super) fn backup(data_dir: &Path, error: anyhow::Error) -> Self {
+    /// A backup, a restore or tiered storage prevents the start. This enum is released, and can gain
+    /// no variant.
+    pub(super) fn object_store(data_dir: &Path, error: anyhow::Error) -> Self {
         let (path, source) = (data_dir.to_owned(), io::Error::other(error));
         Self::DataDir(DataDirError::Io { action: "start in", path, source })
     }

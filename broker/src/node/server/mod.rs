@@ -58,6 +58,7 @@ use crate::machine::Machine;
 use crate::machine::base::level;
 use crate::monitoring::label::NodeLabels;
 use crate::monitoring::{Metrics, rates};
+use crate::node::tier;
 use crate::operations::broker::metrics_cleanup;
 use crate::operations::traffic::samples;
 use crate::operations::users::{UserSync, publish};
@@ -200,7 +201,8 @@ impl Server {
         let (system, secured) = (raft_config.platform, security.clone());
         raft_config.platform = Arc::new(SecuredPlatform { system, security: secured });
         let uploader = startup::prepare(&effective, &raft_config, &data_dir).await;
-        let uploader = uploader.map_err(|error| ServerError::backup(&config.data_dir, error))?;
+        let uploader =
+            uploader.map_err(|error| ServerError::object_store(&config.data_dir, error))?;
 
         let waiting = Arc::new(ReceiveWaiters::new(config.limits.long_polls));
         let readers = PullWaiters::new(config.limits.long_polls);
@@ -208,6 +210,8 @@ impl Server {
         let OpenedState { machine, store, damaged } =
             open_state(&data_dir, config.log.segment_size.0, &signals)?;
         let state = machine.state();
+        let tier = tier::open(&config, &state, &mut tasks).await;
+        let tier = tier.map_err(|error| ServerError::object_store(&config.data_dir, error))?;
         let replayed_from = state.read().applied().map_or(0, |log_id| log_id.index.0);
         let platform = Arc::clone(&raft_config.platform);
         if effective.auto_replaces() {
@@ -218,7 +222,8 @@ impl Server {
         startup_endpoints.set_node_id(node_id);
         let group = Group::start_on(runtimes, raft_config, machine).await?;
         group.set_auto_replace(effective.auto_replaces());
-        let view = View::new(state, group.reader(), group.clock(), signals);
+        let mut view = View::new(state, group.reader(), group.clock(), signals);
+        view.tier = tier;
         let labels =
             NodeLabels { cluster: config.cluster.clone(), node_id: config.broker_name.clone() };
         let metrics = Arc::new(Metrics::with_detail(labels, config.metrics_detail));
@@ -259,6 +264,7 @@ impl Server {
         if let Some(uploader) = uploader {
             tasks.spawn(uploader.start(&broker).boxed());
         }
+        tier::start(&broker, &mut tasks);
         tasks.spawn(watch_disk(Arc::clone(&broker), &data_dir).boxed());
         tasks.spawn(Arc::clone(&broker.replica).follow_live_settings().boxed());
         tasks.spawn(samples::run(Arc::clone(&broker.traffic)).boxed());
@@ -527,7 +533,8 @@ fn watch_disk(broker: Arc<Broker>, data_dir: &DataDir) -> impl Future<Output = (
     async move {
         let replicas = |own: Space| {
             broker.replica.group.set_disk(raft::DiskSpace { total: own.total, free: own.free });
-            broker.replica.group.set_fit_to_lead(!broker.replica.disk().is_full_at(own));
+            let is_unfit = broker.replica.disk().is_full_at(own) || broker.view.lacks_objects();
+            broker.replica.group.set_fit_to_lead(!is_unfit);
             let reported = broker.replica.group.disks().into_iter();
             reported
                 .map(|(member, space)| ReplicaDisk {

@@ -29,6 +29,7 @@ use crate::operations::queries::QueryOps;
 use crate::operations::quotas::QuotaOps;
 use crate::operations::retention::RetentionOps;
 use crate::operations::send::SendOps;
+use crate::operations::tier::TierOps;
 use crate::operations::timers::TimerOps;
 use crate::operations::traffic::TrafficOps;
 use crate::operations::transactions::TransactionOps;
@@ -55,6 +56,8 @@ pub struct Broker {
     pub(crate) retention: Arc<RetentionOps>,
     pub(crate) queries: Arc<QueryOps>,
     pub(crate) traffic: Arc<TrafficOps>,
+    /// Set if `tier.url` is.
+    pub(crate) tier: Option<Arc<TierOps>>,
 }
 
 impl Broker {
@@ -131,6 +134,7 @@ impl Broker {
         });
         let traffic = Arc::new(TrafficOps::new(replica.clone(), messages.clone()));
         Arc::new(Self {
+            tier: TierOps::new(replica.clone()).map(Arc::new),
             replica,
             view,
             catalog,
@@ -174,5 +178,8 @@ impl Broker {
         self.clients.clear();
         self.offsets.clear();
         self.delivery.clear();
+        if let Some(tier) = &self.view.tier {
+            tier.set_pressure(None);
+        }
     }
 }

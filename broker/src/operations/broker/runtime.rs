@@ -96,6 +96,12 @@ impl Broker {
         table.extend(
             self.replica.metrics.backup.get().into_iter().flat_map(|backup| backup.entries()),
         );
+        match self.view.require_tier() {
+            Ok(tier) => table.extend(tier.metrics.entries()),
+            Err(error) => {
+                table.extend(self.view.lacks_objects().then(|| ("tierError", error.to_string())));
+            }
+        }
         for (series, names) in DAYS {
             let counts = self.traffic.traffic(Some(&series)).days(&series);
             table.extend(names.into_iter().zip(counts.map(|count| count.to_string())));

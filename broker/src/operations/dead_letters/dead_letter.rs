@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, time::Instant};
 use proto::{ConsumerGroup, Topic};
 
 use super::DeadLetterOps;
+use crate::machine::dead_letters::FailureCommand;
 use crate::machine::{
     Command, DeadLetter, Outcome, Redrive, RedriveToGroup, Rejection, dead_letter_topic,
 };
@@ -26,8 +27,8 @@ impl DeadLetterOps {
         self.replica.leading()?;
         let handle = self.delivery.handle(handle, &group, &topic)?;
         let subscription = SubscriptionKey { group: group.clone(), topic: topic.clone() };
-        let command = Command::DeadLetter(DeadLetter { group, topic, handle });
-        match self.replica.propose(&command, deadline).await {
+        let command = FailureCommand::DeadLetter(DeadLetter { group, topic, handle });
+        match self.propose_failure(command, deadline).await {
             Ok(Outcome::DeadLettered) => {
                 self.delivery.wake_if_available(&subscription);
                 Ok(())

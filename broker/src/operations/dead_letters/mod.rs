@@ -2,6 +2,7 @@
 
 mod dead_letter;
 mod move_retries;
+mod offloaded;
 mod resend;
 mod retry;
 pub(crate) mod task;

@@ -16,6 +16,7 @@ use proto::{ConsumerGroup, Queue, QueueId, QueueOffset, Topic};
 
 use super::{DeadLetterOps, retry::index_keys};
 use crate::machine::base::level;
+use crate::machine::dead_letters::FailureCommand;
 use crate::machine::{
     Command, CommitOffset, Delivery, MoveRetries, MovedRetry, Outcome, Retry, SendBack,
 };
@@ -112,8 +113,9 @@ impl DeadLetterOps {
             }
             self.ensure_retry_topic(&remoting::retry_topic(group), deadline).await?;
             let moves = batch.iter().map(async |(offset, delivery)| {
-                let command = self.send_back_command(group, queue, *offset, delivery)?;
-                self.replica.propose(&Command::SendBack(command), deadline).await.map(drop)
+                let command = || self.send_back_command(group, queue, *offset, delivery);
+                let command = self.view.fetching(deadline, command).await?;
+                self.propose_failure(FailureCommand::SendBack(command), deadline).await.map(drop)
             });
             join_all(moves.collect::<Vec<_>>()).await.into_iter().collect::<Result<(), _>>()?;
             let (group, topic) = (group.clone(), queue.topic.clone());

@@ -7,6 +7,7 @@ use proto::{ConsumerGroup, Queue, QueueOffset, Topic, classic, clock::millis, re
 
 use super::DeadLetterOps;
 use crate::machine::base::level::CLASSIC_SETTINGS;
+use crate::machine::dead_letters::FailureCommand;
 use crate::machine::{
     AppendDeadLetter, Command, NewMessage, Outcome, Retry, SendBack, dead_letter_topic,
 };
@@ -39,7 +40,8 @@ impl DeadLetterOps {
         let offset = QueueOffset(request.offset);
         let retries = remoting::retry_topic(&group);
         self.ensure_retry_topic(&retries, deadline).await?;
-        let message = self.messages.classic_message(queue, offset)?;
+        let message =
+            self.view.fetching(deadline, || self.messages.classic_message(queue, offset)).await?;
         let key_hashes = index_keys(&message);
         let (times, mut origin_id) =
             match self.messages.retry_of(&queue.topic, queue.id, offset)?? {
@@ -71,7 +73,7 @@ impl DeadLetterOps {
             Retry { reconsume_times: times.unsigned_abs() + 1, origin_id: origin_id.parse()? };
         let (topic, queue) = (queue.topic.clone(), queue.id);
         let back = SendBack { group, topic, queue, offset, delay_ms, retry, dedupe, key_hashes };
-        self.replica.propose(&Command::SendBack(back), deadline).await.map(drop)
+        self.propose_failure(FailureCommand::SendBack(back), deadline).await.map(drop)
     }
 
     /// Whether a message that a consumer sends to its retry topic is a dead letter. An orderly

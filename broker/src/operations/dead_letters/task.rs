@@ -9,6 +9,7 @@ use tracing::debug;
 
 use super::DeadLetterOps;
 use crate::machine::Command;
+use crate::machine::dead_letters::{DeadLetterExpired, FailureCommand};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 const MESSAGES_PER_COMMAND: usize = 512;
@@ -27,7 +28,8 @@ pub(crate) async fn run(ops: Arc<DeadLetterOps>) {
 /// Returns whether messages may be left.
 async fn round(ops: &DeadLetterOps) -> bool {
     let now = ops.view.now();
-    let commands = ops.view.read(|state| state.expired_deliveries(now, MESSAGES_PER_COMMAND));
+    let commands =
+        ops.view.read(|state| state.expired_deliveries(now, MESSAGES_PER_COMMAND, false));
     let proposals = stream::iter(commands).map(|command| async move {
         let full = command.handles.len() == MESSAGES_PER_COMMAND;
         let command = Command::DeadLetterExpired(command);
@@ -38,6 +40,37 @@ async fn round(ops: &DeadLetterOps) -> bool {
             && full
     });
     proposals.buffer_unordered(CONCURRENT_PROPOSALS).collect::<Vec<_>>().await.contains(&true)
+}
+
+/// Like [`run`] for offloaded messages, which need the store and a command each.
+pub(crate) async fn run_offloaded(ops: Arc<DeadLetterOps>) {
+    let mut has_moved = false;
+    loop {
+        if !has_moved {
+            tokio::time::sleep(INTERVAL).await;
+        }
+        let (now, deadline) = (ops.view.now(), Instant::now() + PROPOSAL_TIMEOUT);
+        let mut moves = Vec::new();
+        for DeadLetterExpired { group, topic, handles } in
+            ops.view.read(|state| state.expired_deliveries(now, MESSAGES_PER_COMMAND, true))
+        {
+            for handle in handles {
+                let one = DeadLetterExpired {
+                    group: group.clone(),
+                    topic: topic.clone(),
+                    handles: vec![handle],
+                };
+                moves.push(FailureCommand::Expired(one));
+            }
+        }
+        let moves = stream::iter(moves).map(|one| ops.propose_failure(one, deadline));
+        has_moved = moves
+            .buffer_unordered(CONCURRENT_PROPOSALS)
+            .collect::<Vec<_>>()
+            .await
+            .iter()
+            .any(Result::is_ok);
+    }
 }
 
 /// Runs until dropped. Consumer groups take turns, a batch each.

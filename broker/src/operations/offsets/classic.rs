@@ -181,9 +181,12 @@ impl OffsetOps {
             return Ok(Response::default());
         }
         let held = self.view.queue_range(&queue.topic, queue.id)?;
-        let offset = time.map(|time| self.view.offset_at_time(&queue.topic, queue.id, time));
+        let offset = match time {
+            Some(time) => Some(self.view.seek(&queue.topic, queue.id, time, deadline).await?.0),
+            None => None,
+        };
         Ok(Response {
-            offset: offset.transpose()?.map(|offset| offset.0),
+            offset,
             min_offset: held.start.0,
             max_offset: held.end.0,
             ..Response::default()

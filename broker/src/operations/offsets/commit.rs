@@ -5,6 +5,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use commitlog::Bug;
+use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
 use super::{OffsetOps, restore_fence::Protocol};
@@ -12,6 +13,9 @@ use crate::machine::{
     Command, CommitOffset, Outcome, QueueReset, Rejection, ResetOffsets, ResetTo,
 };
 use crate::replica::{Error, unexpected};
+
+/// Queues in which a reset looks up a time at once, since each may need tiered storage.
+const CONCURRENT_SEEKS: usize = 32;
 
 /// Specifies an offset in a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,7 +78,7 @@ impl OffsetOps {
             OffsetSpec::Begin => Ok(range.start),
             OffsetSpec::End => Ok(range.end),
             OffsetSpec::Offset(offset) => Ok(offset),
-            OffsetSpec::Time(time) => self.view.offset_at_time(topic, queue, time),
+            OffsetSpec::Time(time) => self.view.seek(topic, queue, time, deadline).await,
         }
     }
 
@@ -103,10 +107,10 @@ impl OffsetOps {
         if found > max {
             return Err(Error::TooManyEntries { found, max });
         }
-        let mut targets = Vec::with_capacity(found);
-        for queue in queues {
-            targets.push((queue, self.reset_target(&topic, queue, spot)?));
-        }
+        let targets = stream::iter(queues).map(|queue| {
+            self.reset_target(&topic, queue, spot, deadline).map_ok(move |to| (queue, to))
+        });
+        let targets: Vec<_> = targets.buffered(CONCURRENT_SEEKS).try_collect().await?;
         if let Some(queues) = self.reset_broadcasting(&group, &topic, &targets).await? {
             tracing::info!(%group, %topic, ?spot, "offsets of broadcasting consumers reset");
             return Ok(queues);
@@ -123,11 +127,12 @@ impl OffsetOps {
 
     /// Messages that arrive between this lookup and the reset are stamped later than any past time,
     /// so the offset found for a time stays correct. A future time resolves to the end.
-    fn reset_target(
+    async fn reset_target(
         &self,
         topic: &Topic,
         queue: QueueId,
         spot: OffsetSpec,
+        deadline: Instant,
     ) -> Result<ResetTo, Error> {
         Ok(match spot {
             OffsetSpec::Begin => ResetTo::Begin,
@@ -136,7 +141,7 @@ impl OffsetOps {
             OffsetSpec::Time(time) if time > self.view.log_time() => ResetTo::End,
             OffsetSpec::Time(time) => {
                 self.view.queue_range(topic, queue)?;
-                ResetTo::Offset(self.view.offset_at_time(topic, queue, time)?)
+                ResetTo::Offset(self.view.seek(topic, queue, time, deadline).await?)
             }
         })
     }

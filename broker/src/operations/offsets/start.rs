@@ -14,6 +14,7 @@ use super::OffsetOps;
 use crate::machine::{CommitOffset, Subscribe};
 use crate::operations::clients::consumer;
 use crate::replica::Error;
+use crate::replica::error::store;
 
 /// Maximum commits in flight for one pop, however many queues the topic has.
 const MAX_CONCURRENT_COMMITS: usize = 256;
@@ -50,7 +51,7 @@ impl OffsetOps {
         }
         let Some(since) = since else { return Ok(None) };
         if !members.is_empty() && members.iter().all(|member| starts_at_end(member)) {
-            return self.view.offset_at_time(topic, *id, since).map(Some);
+            return self.view.seek(topic, *id, since, deadline).await.map(Some);
         }
         let opened = self.view.read(|state| Some(state.topic(topic)?.queue_config().opened));
         if opened <= Some(since) && self.view.now() < since.plus(START_WINDOW) {
@@ -81,7 +82,7 @@ impl OffsetOps {
         let commits = stream::iter(unstarted()).map(|(id, start, end)| async move {
             let offset = match since {
                 _ if self.is_young(&Queue { topic: topic.clone(), id })? => start,
-                Some(since) => self.view.offset_at_time(topic, id, since)?,
+                Some(since) => self.view.seek(topic, id, since, deadline).await?,
                 None => end,
             };
             let commit =
@@ -109,8 +110,12 @@ impl OffsetOps {
 
     fn is_young(&self, Queue { topic, id }: &Queue) -> Result<bool, Error> {
         let log_end = self.replica.group.log_span().map_or(0, |span| span.end.0);
-        Ok(match self.view.queue_entry(topic, *id, QueueOffset(0))? {
-            Some(first) => log_end.saturating_sub(first.position.0) <= YOUNG_BYTES,
+        let first = self.view.read(|state| match state.object_of(topic, *id, QueueOffset(0))? {
+            Some(object) => Ok(Some(object.record.log_position)),
+            None => Ok(state.entry(topic, *id, QueueOffset(0))?.map(|entry| entry.position.0)),
+        });
+        Ok(match first.map_err(|error| store(&error))? {
+            Some(first) => log_end.saturating_sub(first) <= YOUNG_BYTES,
             None => self.view.queue_range(topic, *id)?.end == QueueOffset(0),
         })
     }

@@ -123,6 +123,8 @@ impl PullOps {
     ) -> Result<Step<Pulled>, Error> {
         let (protocol, mut waiter) = (format.protocol(), None);
         let source = open.source;
+        // Keeps the last fetched block cached.
+        let mut _block;
         loop {
             self.check_source(&open.pull, source)?;
             // An earlier confirmation does not last through a long wait.
@@ -163,8 +165,16 @@ impl PullOps {
                         continue;
                     }
                     let read = self.read(&open.pull, scan, format, max_bytes);
-                    let ((), pulled) =
-                        futures::try_join!(self.confirm_pull(ticket, deadline), read)?;
+                    let pulled = match futures::try_join!(self.confirm_pull(ticket, deadline), read)
+                    {
+                        // Offloaded, or evicted from the cache, since the scan.
+                        Err(Error::NotCached(key)) => {
+                            open.unconfirmed = open.unconfirmed.or(ticket);
+                            _block = self.view.fetch(key, deadline).await?;
+                            continue;
+                        }
+                        result => result?.1,
+                    };
                     // Entries never change, but their topic may, and the right to read them.
                     if ticket.is_some()
                         && (self.view.read(State::topics_version) != topics_version
@@ -179,6 +189,7 @@ impl PullOps {
                     open.pull.offset = pulled.next;
                     tokio::task::consume_budget().await;
                 }
+                Err(Error::NotCached(key)) => _block = self.view.fetch(key, deadline).await?,
                 Ok(Found::Nothing) if may_park => match waiter {
                     Some(waiter) => return Ok(Step::Wait(waiter)),
                     // It scans again, so that it misses no message that arrived meanwhile.

@@ -133,6 +133,7 @@ impl PullOps {
             Filter::Sql(_) => (None, MAX_MESSAGES_READ),
         };
         let at = if hashes.is_none() { most } else { MAX_ENTRIES_SCANNED };
+        self.view.read_ahead(&pull.topic, pull.queue, pull.offset);
         let (range, mut entries) =
             self.view.queue_entries(&pull.topic, pull.queue, pull.offset, at)?;
         let asked = pull.offset;

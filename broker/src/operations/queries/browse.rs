@@ -73,14 +73,10 @@ struct ReverseReader {
 
 impl ReverseReader {
     fn next(&mut self, view: &View, topic: &Topic) -> Result<Option<QueueEntry>, Error> {
-        while self.buffer.is_empty() && !self.unread.is_empty() {
-            let Range { start, end } = self.unread;
-            let from = QueueOffset(end.0.saturating_sub(STEP)).max(start);
-            let count = usize::try_from(end.0 - from.0).expect("at most STEP");
-            let (held, entries) = view.queue_entries(topic, self.queue, from, count)?;
-            // Messages may have expired meanwhile.
-            self.unread = if from < held.start { held.start..end } else { start..from };
-            self.buffer = entries;
+        if self.buffer.is_empty() {
+            self.buffer = view
+                .fetching_blocking(|| view.last_entries((topic, self.queue), &self.unread, STEP))?;
+            self.unread.end = self.buffer.first().map_or(self.unread.start, |entry| entry.offset);
         }
         Ok(self.buffer.pop())
     }
@@ -127,8 +123,9 @@ impl QueryOps {
             heads.extend(advance(reader)?);
             let mut size = ResponseSize::unlimited();
             if hashes.as_ref().is_none_or(|hashes| hashes.contains(&entry.tag_hash))
-                && let Some(message) =
-                    self.messages.decoded_message(topic, queue, &entry, &mut size)?
+                && let Some(message) = view.fetching_blocking(|| {
+                    self.messages.decoded_message(topic, queue, &entry, &mut size)
+                })?
                 && request.matches(&message)
             {
                 bytes += size.bytes();
@@ -167,7 +164,7 @@ impl QueryOps {
         request: &Browse,
         queue: QueueId,
     ) -> Result<Range<QueueOffset>, Error> {
-        let at = |time| self.view.offset_at_time(&request.topic, queue, time);
+        let at = |time| self.view.seek_blocking(&request.topic, queue, time);
         let mut end = at(request.stored.end)?;
         if let Some(cursor) = &request.before {
             let order = (self.replica.name().as_str(), queue.0)

@@ -7,10 +7,11 @@ use proto::remoting::{Search, Ticket};
 use proto::{Filter, Queue, QueueOffset, TagFilter, Topic};
 
 use super::QueryOps;
+use super::query::Partial;
 use super::query::{MessageQuery, Query, RESPONSE_BYTES};
 use crate::machine::Rejection;
 use crate::operations::messages::Body;
-use crate::replica::{Error, ReadConsistency, ResponseSize};
+use crate::replica::{Error, ResponseSize};
 
 impl QueryOps {
     /// The queue of the message that a ticket names and, unless it is a half message, its offset.
@@ -27,7 +28,8 @@ impl QueryOps {
         match Ticket::from_bits(ticket) {
             Some(Ticket::Entry(ticket)) => {
                 for (queue, offset) in self.view.read(|state| state.entries_of(ticket)) {
-                    let system = self.messages.classic_message(&queue, offset)?.system_properties;
+                    let read = || self.messages.classic_message(&queue, offset);
+                    let system = self.view.fetching(deadline, read).await?.system_properties;
                     found.push((queue, Some(offset), system.unwrap_or_default().message_id));
                 }
             }
@@ -59,10 +61,11 @@ impl QueryOps {
         query: Query,
         deadline: Instant,
     ) -> Result<Vec<Stored>, Error> {
-        let query = Query { reading: Some(ReadConsistency::Latest), ..query };
+        self.replica.leading()?;
+        self.replica.catch_up(deadline).await?;
         let found = match &query.question {
             MessageQuery::Key(key) => self.search(&query, Search::decode(key), deadline).await,
-            _ => self.query(&query, deadline).await.map(|result| result.found),
+            _ => self.look_up(&query, Partial::Refused, deadline).await.map(|result| result.found),
         };
         let found = match found {
             // Tools ask every broker group of the cluster.
@@ -78,14 +81,17 @@ impl QueryOps {
             if size.bytes() >= RESPONSE_BYTES {
                 break;
             }
-            let packed = self.messages.stored(
-                &query.topic,
-                found.queue,
-                &found.entry,
-                &all,
-                Body::AsSent,
-                &mut size,
-            )?;
+            let read = || {
+                self.messages.stored(
+                    &query.topic,
+                    found.queue,
+                    &found.entry,
+                    &all,
+                    Body::AsSent,
+                    &mut size,
+                )
+            };
+            let packed = self.view.fetching(deadline, read).await?;
             let tickets = self.view.read(|state| state.tickets(&query.topic, found.queue));
             let ticket = tickets(found.entry.offset);
             stored.extend(packed.map(|packed| Stored { message: packed.bytes, ticket }));

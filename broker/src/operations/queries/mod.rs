@@ -1,6 +1,7 @@
 //! Finds messages by offset, id, key and time, and tracks their consumption.
 
 mod browse;
+mod by_key;
 mod classic;
 mod consumed_at;
 pub(crate) mod query;

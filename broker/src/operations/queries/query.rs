@@ -1,6 +1,5 @@
 //! Message queries by id, key, time or offset, and the tracking of a message's consumption.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -11,17 +10,23 @@ use tokio::time::timeout_at;
 use super::QueryOps;
 use super::consumed_at::{SEARCHES, SearchTarget, first_consumed_at};
 use crate::machine::{self, Backlog, Consumption, QueueEntry};
-use crate::operations::messages::{MORE_KEYS, id_hash};
+use crate::operations::messages::id_hash;
 use crate::replica::{Error, ReadConsistency, ResponseSize, View};
 
 /// Maximum messages per response.
 pub(crate) const MAX_RESULTS: usize = 1000;
 /// Time limit of a search in the log, including the wait for other searches.
-const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
 /// A response takes no further message once it has this many bytes, decompressed.
 pub(crate) const RESPONSE_BYTES: u64 = 16 << 20;
-/// Maximum messages examined for one key hash, newest first.
-const MAX_CANDIDATES: usize = 10_000;
+
+/// Whether a result can say that it is incomplete.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Partial {
+    Flagged,
+    /// Classic responses cannot, so a search that may have missed the messages fails.
+    Refused,
+}
 
 /// Selects the messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -98,11 +103,11 @@ impl QueryOps {
         match self.replica.read_consistency_with(query.reading)? {
             ReadConsistency::Latest => {
                 self.replica.catch_up(deadline).await?;
-                self.look_up(query).await
+                self.look_up(query, Partial::Flagged, deadline).await
             }
             ReadConsistency::Applied => {
                 let at_a_place = matches!(query.question, MessageQuery::Offset(..));
-                match self.look_up(query).await {
+                match self.look_up(query, Partial::Flagged, deadline).await {
                     Ok(result) if !(at_a_place && result.found.is_empty()) => Ok(result),
                     Ok(_) | Err(_) => Err(self.replica.not_leader()),
                 }
@@ -110,7 +115,12 @@ impl QueryOps {
         }
     }
 
-    async fn look_up(&self, query: &Query) -> Result<QueryResult, Error> {
+    pub(super) async fn look_up(
+        &self,
+        query: &Query,
+        partial: Partial,
+        deadline: Instant,
+    ) -> Result<QueryResult, Error> {
         if self.view.topic(&query.topic).is_none() {
             return Err(Error::TopicNotFound(query.topic.clone()));
         }
@@ -124,48 +134,27 @@ impl QueryOps {
                 })
                 .await?
             }
-            MessageQuery::Id(id) => self.candidates(query, id_hash(id)).await?,
-            MessageQuery::Key(key) => self.candidates(query, proto::filter::tag_hash(key)).await?,
+            MessageQuery::Id(id) => self.candidates(query, id_hash(id), partial, deadline).await?,
+            MessageQuery::Key(key) => {
+                self.candidates(query, proto::filter::tag_hash(key), partial, deadline).await?
+            }
             MessageQuery::Offset(queue, offset) => {
-                let found = self.view.queue_entry(&query.topic, *queue, *offset)?;
+                let read = || self.view.queue_entry(&query.topic, *queue, *offset);
+                let found = self.view.fetching(deadline, read).await?;
                 (found.into_iter().map(|entry| (*queue, entry)).collect(), false)
             }
-            MessageQuery::Any(queue) => self.span(query, *queue, most)?,
+            MessageQuery::Any(queue) => self.span(query, *queue, most, deadline).await?,
         };
-        self.read_result(query, candidates, most, more)
-    }
-
-    /// Messages in the query's time range that have a key with this hash, newest first.
-    pub(crate) async fn candidates(
-        &self,
-        query: &Query,
-        hash: u64,
-    ) -> Result<(Vec<(QueueId, QueueEntry)>, bool), Error> {
-        let mut found = self.view.entries_by_key(&query.topic, hash, MAX_CANDIDATES)?;
-        let mut more = found.len() == MAX_CANDIDATES;
-        if matches!(query.question, MessageQuery::Key(_)) {
-            let unindexed = self.view.entries_by_key(&query.topic, MORE_KEYS, MAX_CANDIDATES)?;
-            if !unindexed.is_empty() {
-                let (view, query) = (self.view.clone(), query.clone());
-                let (matches, is_partial) =
-                    run_blocking(move || matching(&view, &query, unindexed)).await;
-                found.extend(matches);
-                more |= is_partial;
-            }
-        }
-        found.retain(|(_, entry)| (query.from..query.until).contains(&entry.visible));
-        found.sort_by_key(|(_, entry)| Reverse((entry.visible, entry.position)));
-        // A message with a duplicate key is indexed twice.
-        found.dedup_by_key(|(queue, entry)| (*queue, entry.offset));
-        Ok((found, more))
+        self.read_result(query, candidates, most, more, deadline).await
     }
 
     /// Up to `most + 1` messages in the query's time range, sorted by queue and offset.
-    fn span(
+    async fn span(
         &self,
         query: &Query,
         queue: Option<QueueId>,
         most: usize,
+        deadline: Instant,
     ) -> Result<(Vec<(QueueId, QueueEntry)>, bool), Error> {
         let queues = match queue {
             Some(queue) => {
@@ -174,26 +163,37 @@ impl QueryOps {
             }
             None => self.view.queue_ends(&query.topic).into_iter().map(|(id, ..)| id).collect(),
         };
-        let mut found = Vec::new();
+        let (mut found, mut bytes) = (Vec::new(), 0);
         for queue in queues {
-            let from = self.view.offset_at_time(&query.topic, queue, query.from)?;
-            let left = most + 1 - found.len();
-            let (_, entries) = self.view.queue_entries(&query.topic, queue, from, left)?;
-            let within = entries.into_iter().take_while(|entry| entry.visible < query.until);
-            found.extend(within.map(|entry| (queue, entry)));
-            if found.len() > most {
-                break;
+            let mut from = self.view.seek(&query.topic, queue, query.from, deadline).await?;
+            let end = self.view.seek(&query.topic, queue, query.until, deadline).await?;
+            while from < end {
+                if found.len() > most || bytes >= RESPONSE_BYTES {
+                    return Ok((found, true));
+                }
+                self.view.read_ahead(&query.topic, queue, from);
+                let read =
+                    || self.view.queue_entries(&query.topic, queue, from, most + 1 - found.len());
+                let (held, mut entries) = self.view.fetching(deadline, read).await?;
+                entries.retain(|entry| entry.offset < end);
+                from =
+                    entries.last().map_or(if from < held.start { held.start } else { end }, |it| {
+                        it.offset.next()
+                    });
+                bytes += entries.iter().map(|entry| u64::from(entry.len)).sum::<u64>();
+                found.extend(entries.into_iter().map(|entry| (queue, entry)));
             }
         }
         Ok((found, false))
     }
 
-    fn read_result(
+    async fn read_result(
         &self,
         query: &Query,
         candidates: Vec<(QueueId, QueueEntry)>,
         most: usize,
         more: bool,
+        deadline: Instant,
     ) -> Result<QueryResult, Error> {
         let mut result = QueryResult { found: Vec::new(), truncated: more };
         let mut size = ResponseSize::unlimited();
@@ -202,9 +202,8 @@ impl QueryOps {
                 result.truncated = true;
                 break;
             }
-            let Some(message) =
-                self.messages.decoded_message(&query.topic, queue, &entry, &mut size)?
-            else {
+            let read = || self.messages.decoded_message(&query.topic, queue, &entry, &mut size);
+            let Some(message) = self.view.fetching(deadline, read).await? else {
                 continue;
             };
             if query.question.wants(&message) {
@@ -225,19 +224,22 @@ impl QueryOps {
         self.replica.leading()?;
         self.replica.catch_up(deadline).await?;
         let range = self.view.queue_range(topic, queue)?;
-        let entry = self.view.queue_entry(topic, queue, offset)?;
+        let entry =
+            self.view.fetching(deadline, || self.view.queue_entry(topic, queue, offset)).await?;
         let out_of_range =
             machine::Rejection::OffsetOutOfRange { min: range.start, max: range.end };
         let entry = entry.ok_or(Error::Rejected(out_of_range))?;
-        let message =
-            self.messages.decoded_message(topic, queue, &entry, &mut ResponseSize::unlimited())?;
+        let read =
+            || self.messages.decoded_message(topic, queue, &entry, &mut ResponseSize::unlimited());
+        let message = self.view.fetching(deadline, read).await?;
         let message = message.ok_or(Error::Rejected(out_of_range))?;
         let mut tracks = self.tracks(topic, (queue, offset), &message);
         let done = |track: &&Track| track.consumption == Consumption::Consumed && !track.unwanted;
         let groups = tracks.iter().filter(done).map(|track| track.group.clone()).collect();
         let wanted =
             SearchTarget { topic: topic.clone(), queue, offset, visible: entry.visible, groups };
-        if wanted.groups.is_empty() {
+        // The log no longer goes back to an offloaded message.
+        if wanted.groups.is_empty() || entry.position >= QueueEntry::OFFLOADED {
             return Ok(tracks);
         }
         let (log, applied) = (self.replica.group.reader(), self.replica.group.status().applied);
@@ -319,22 +321,6 @@ impl QueryOps {
     }
 }
 
-/// Reads the candidates in the query's time range. Also returns whether a limit left some out.
-fn matching(
-    view: &View,
-    query: &Query,
-    mut candidates: Vec<(QueueId, QueueEntry)>,
-) -> (Vec<(QueueId, QueueEntry)>, bool) {
-    let (is_full, until) =
-        (candidates.len() == MAX_CANDIDATES, Instant::now() + SEARCH_TIMEOUT / 2);
-    candidates.retain(|(_, entry)| {
-        (query.from..query.until).contains(&entry.visible)
-            && Instant::now() < until
-            && may_match(view, query, entry)
-    });
-    (candidates, is_full || Instant::now() >= until)
-}
-
 /// Reads the message. One that was relocated meanwhile is read again later, and compared then.
 pub(super) fn may_match(view: &View, query: &Query, entry: &QueueEntry) -> bool {
     view.decode_message(entry.position, entry.len)
@@ -349,17 +335,18 @@ pub(crate) fn scan(
     most: usize,
     wanted: impl Fn(&QueueEntry) -> bool,
 ) -> Result<(Vec<(QueueId, QueueEntry)>, bool), Error> {
-    const STEP: usize = 256;
+    const STEP: u64 = 256;
     let (topic, until) = (&query.topic, Instant::now() + SEARCH_TIMEOUT);
     let (mut found, mut more) = (Vec::new(), false);
     'queues: for (queue, ..) in view.queue_ends(topic) {
-        let first = view.offset_at_time(topic, queue, query.from)?;
-        let mut end = view.offset_at_time(topic, queue, query.until)?;
+        let first = view.seek_blocking(topic, queue, query.from)?;
+        let mut end = view.seek_blocking(topic, queue, query.until)?;
         let full = found.len() + most;
         while first < end {
-            let from = QueueOffset(end.0.saturating_sub(STEP as u64)).max(first);
-            let (_, entries) = view.queue_entries(topic, queue, from, STEP)?;
-            for entry in entries.into_iter().rev().filter(|entry| entry.offset < end) {
+            let entries =
+                view.fetching_blocking(|| view.last_entries((topic, queue), &(first..end), STEP))?;
+            end = entries.first().map_or(first, |entry| entry.offset);
+            for entry in entries.into_iter().rev() {
                 if found.len() > full || Instant::now() >= until {
                     more = true;
                     continue 'queues;
@@ -368,7 +355,6 @@ pub(crate) fn scan(
                     found.push((queue, entry));
                 }
             }
-            end = from;
         }
     }
     Ok((found, more))

@@ -32,14 +32,18 @@ impl QueryOps {
         deadline: Instant,
     ) -> Result<Vec<RetryTrack>, Error> {
         self.replica.catch_up(deadline).await?;
-        let Some(entry) = self.view.queue_entry(&queue.topic, queue.id, offset)? else {
+        let read = || self.view.queue_entry(&queue.topic, queue.id, offset);
+        let Some(entry) = self.view.fetching(deadline, read).await? else {
             return Ok(Vec::new());
         };
+        let message =
+            self.view.fetching(deadline, || self.messages.classic_message(&queue, offset)).await?;
+        let id = message.system_properties.unwrap_or_default().message_id;
         let (view, until) = (self.view.clone(), Instant::now() + SEARCH_TIMEOUT);
         let turn = timeout_at(until.into(), SEARCHES.acquire()).await;
         run_blocking(move || {
             let _turn = turn;
-            let id = id_of(view.decode_message(entry.position, entry.len)?);
+
             let mut groups = view.consumptions(&queue.topic, queue.id, offset);
             groups.retain(|(_, state)| *state == Consumption::Consumed);
             let mut tracks = Vec::new();
@@ -119,7 +123,7 @@ impl Search<'_> {
     /// The message's latest entry in a retry or dead-letter queue, from an offset on.
     fn latest_in(&mut self, topic: &Topic, from: QueueOffset) -> Result<Option<QueueEntry>, Error> {
         let Ok(held) = self.view.queue_range(topic, QUEUE) else { return Ok(None) };
-        let mut from = from.max(self.view.offset_at_time(topic, QUEUE, self.entry.visible)?);
+        let mut from = from.max(self.view.local_offset_at(topic, QUEUE, self.entry.visible)?);
         let mut latest = None;
         while from < held.end && self.has_time() {
             let (held, entries) = self.view.queue_entries(topic, QUEUE, from, STEP)?;

@@ -7,6 +7,7 @@ use proto::remoting::{Search, Ticket};
 use proto::{QueueId, Timestamp, tag_hash};
 
 use super::QueryOps;
+use super::query::Partial;
 use super::query::{Found, MAX_RESULTS, MessageQuery, Query, may_match, scan};
 use crate::machine::QueueEntry;
 use crate::operations::messages::Body;
@@ -18,27 +19,29 @@ const PAGE_BYTES: u64 = 8 << 20;
 impl QueryOps {
     /// A page of the matching messages, newest first. With `search.previous`, it is the page of
     /// older messages that follows the one which began with that message; a broker group that does
-    /// not hold the message has none. Linearizable.
+    /// not hold the message has none.
     pub(super) async fn search(
         &self,
         query: &Query,
         search: Search,
         deadline: Instant,
     ) -> Result<Vec<Found>, Error> {
-        self.replica.leading()?;
-        self.replica.catch_up(deadline).await?;
         let most = query.most.clamp(1, MAX_RESULTS);
         let mut query = Query { question: MessageQuery::Key(search.text.clone()), ..query.clone() };
         let mut start = None;
         if let Some(ticket) = search.previous {
-            let Some(entry) = self.entry_of(&query, ticket)? else { return Ok(Vec::new()) };
+            let Some(entry) =
+                self.view.fetching(deadline, || self.entry_of(&query, ticket)).await?
+            else {
+                return Ok(Vec::new());
+            };
             query.until = query.until.min(Timestamp(entry.visible.0 + 1));
             start = Some(entry);
         }
         let is_left = move |entry: &QueueEntry| start.is_none_or(|start| age(entry) >= age(&start));
         let (hash, by_tag) = (tag_hash(&search.text), search.by_tag);
         let (mut candidates, _) = if !by_tag && !query.topic.is_dead_letters() {
-            self.candidates(&query, hash).await?
+            self.candidates(&query, hash, Partial::Refused, deadline).await?
         } else {
             let (view, query) = (self.view.clone(), query.clone());
             let scan = move || {
@@ -54,11 +57,11 @@ impl QueryOps {
         candidates.retain(|(_, entry)| is_left(entry));
         candidates.sort_by_key(|(_, entry)| age(entry));
         let mut candidates = candidates.into_iter();
-        let page = self.page(&query, &search, &mut candidates, most)?;
+        let page = self.page(&query, &search, &mut candidates, most, deadline).await?;
         match start {
             None => Ok(page),
             Some(start) if page.first().is_some_and(|first| first.entry == start) => {
-                self.page(&query, &search, &mut candidates, most)
+                self.page(&query, &search, &mut candidates, most, deadline).await
             }
             Some(_) => Ok(Vec::new()),
         }
@@ -75,26 +78,29 @@ impl QueryOps {
     }
 
     /// Takes candidates until a page is full, comparing the texts and not only their hashes.
-    fn page(
+    async fn page(
         &self,
         query: &Query,
         search: &Search,
         candidates: &mut impl Iterator<Item = (QueueId, QueueEntry)>,
         most: usize,
+        deadline: Instant,
     ) -> Result<Vec<Found>, Error> {
         let (mut page, mut size) = (Vec::new(), ResponseSize::unlimited());
         while page.len() < most
             && size.bytes() < PAGE_BYTES
             && let Some((queue, entry)) = candidates.next()
         {
-            let Some(message) = self.messages.decoded_message_as(
-                &query.topic,
-                queue,
-                &entry,
-                Body::AsSent,
-                &mut size,
-            )?
-            else {
+            let read = || {
+                self.messages.decoded_message_as(
+                    &query.topic,
+                    queue,
+                    &entry,
+                    Body::AsSent,
+                    &mut size,
+                )
+            };
+            let Some(message) = self.view.fetching(deadline, read).await? else {
                 continue;
             };
             let tag = message.system_properties.as_ref().and_then(|it| it.tag.as_ref());

@@ -5,6 +5,7 @@ mod expire;
 mod grace;
 mod limits;
 mod lite;
+mod pressure;
 mod preview;
 mod relocate;
 pub(crate) mod rules;

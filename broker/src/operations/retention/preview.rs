@@ -87,6 +87,11 @@ fn of_setting(ops: &RetentionOps, setting: &LiveSetting) -> Vec<(Topic, Cutoffs)
     let rules = Rules { settings, now: view.now() };
     let affected = view.topic_retentions().into_iter().filter_map(|(topic, own, _)| {
         let age = match setting.key.as_str() {
+            LOG_BYTES_KEY
+                if view.is_tiered(&topic, rules::retention_time(&settings, &topic, own.ms)) =>
+            {
+                None
+            }
             LOG_BYTES_KEY => evicted_before.map(|time| (time, time)),
             key if own.ms == 0 && key == default_time_key(&topic) => rules.bounds(&topic, 0),
             _ => None,
@@ -108,17 +113,18 @@ fn count(
         let queues: Vec<QueueId> = view.read(|state| {
             state.topic(&topic).into_iter().flat_map(|it| it.queues_from(QueueId(0))).collect()
         });
-        let retained = view.retained_of(&topic);
+        let (retained, bytes) = view.read(|it| (it.retained_of(&topic), it.topic_bytes(&topic)));
         let (mut by_size, mut share) = (BTreeMap::new(), (0, 1));
-        match rules::excess(retained.bytes, cutoffs.bytes).filter(|_| cutoffs.bytes > 0) {
+        match rules::excess(bytes, cutoffs.bytes).filter(|_| cutoffs.bytes > 0) {
             Some(excess)
-                if retained.references <= u64::from(EXACT_MESSAGES)
+                if retained.bytes == bytes
+                    && retained.references <= u64::from(EXACT_MESSAGES)
                     && queues.len() <= EXACT_QUEUES =>
             {
                 by_size
                     .extend(view.read(|it| it.oldest_of(&topic, excess, EXACT_MESSAGES.into()))?);
             }
-            Some(excess) => (share, response.is_estimate) = ((excess, retained.bytes), true),
+            Some(excess) => (share, response.is_estimate) = ((excess, bytes), true),
             None => {}
         }
         for queue in queues {

@@ -15,6 +15,7 @@ use tracing::{debug, info, warn};
 
 use super::expire::{MAX_MESSAGES_PER_COMMAND, PROPOSAL_TIMEOUT, QUEUES_AT_A_TIME, expire};
 use super::limits::{Limits, TopicLimits};
+use super::pressure;
 use super::rules::{self, RecentSpans, Rules, cut};
 use super::{RetentionOps, lite, relocate};
 use crate::machine::{CheckTransactions, Command, ExpireTransactions, Retention};
@@ -105,14 +106,19 @@ impl Task {
         let by_size = cut(&settings, &kept, span.clone(), 0);
         let cut = cut(&settings, &kept, span, self.ops.replica.disk.excess());
         let cause = if cut > by_size { EvictionCause::Disk } else { EvictionCause::Size };
+        let before = cut.and_then(|base| self.ops.view.segment_started(base));
+        let before = pressure::offload_first(&self.ops.view, &topics, before).await?;
+        // Offloads may have freed the segments since they were counted.
+        if before.is_some() && self.ops.view.retention_stats().floor > kept.floor {
+            return Ok(true);
+        }
         // Relocation frees the disk without a loss. If it fails, eviction is still tried.
-        if cause == EvictionCause::Disk
+        if (cause == EvictionCause::Disk || before.is_some() && self.ops.view.tier.is_some())
             && relocate::relocate_oldest(&self.ops, true).await.is_ok()
             && self.ops.view.retention_stats().floor > kept.floor
         {
             return Ok(true);
         }
-        let before = cut.and_then(|base| self.ops.view.segment_started(base));
         if before.is_some() && !self.over_limit {
             warn!(
                 below_log_offset = cut.map(|offset| offset.0),
@@ -139,7 +145,9 @@ impl Task {
             more |= lite::expire_all(&self.ops, topic, idle, bounds, None).await?;
             if let Some(before) = before {
                 let (bounds, cause) = (Some((before, before)), Some(cause));
-                more |= self.expire_old(topic, queues, bounds, cause).await?;
+                if !limits.is_tiered(&self.ops.view) {
+                    more |= self.expire_old(topic, queues, bounds, cause).await?;
+                }
                 more |= lite::expire_all(&self.ops, topic, None, bounds, cause).await?;
             }
             more |= !is_paused && self.evict_excess(topic, limits.retention).await?;
@@ -176,7 +184,7 @@ impl Task {
         if retention.bytes == 0 {
             return Ok(false);
         }
-        let kept = self.ops.view.retained_of(topic).bytes;
+        let kept = self.ops.view.read(|state| state.topic_bytes(topic));
         let Some(excess) = rules::excess(kept, retention.bytes) else { return Ok(false) };
         let most = usize::try_from(MAX_MESSAGES_PER_COMMAND).expect("it is small");
         let ended = self.ops.view.oldest_entries(topic, excess, most)?;

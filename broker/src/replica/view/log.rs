@@ -11,6 +11,7 @@ use crate::machine::{SharedState, State};
 use crate::replica::error::Error;
 use crate::replica::signals::dispatch::Signals;
 use crate::store;
+use crate::tier::Tier;
 
 /// The state of this node and the log that it points into.
 #[derive(Debug, Clone)]
@@ -19,6 +20,8 @@ pub struct View {
     pub(crate) log: Reader,
     pub(crate) signals: Arc<Signals>,
     clock: Arc<LogClock>,
+    /// Set if `tier.url` is.
+    pub(crate) tier: Option<Arc<Tier>>,
 }
 
 impl View {
@@ -30,7 +33,7 @@ impl View {
         clock: Arc<LogClock>,
         signals: Arc<Signals>,
     ) -> Self {
-        View { state, log, signals, clock }
+        View { state, log, signals, clock, tier: None }
     }
 
     /// Runs a query. It blocks applying, so it must be short.

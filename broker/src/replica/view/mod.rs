@@ -3,6 +3,7 @@
 mod catalog;
 mod delivery;
 pub(crate) mod log;
+pub(crate) mod offloaded;
 mod offsets;
 pub(crate) mod retention;
 mod timers;

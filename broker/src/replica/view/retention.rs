@@ -61,8 +61,9 @@ impl View {
             let Some(held) = known.offsets(queue).filter(|held| !held.is_empty()) else { continue };
             let head = &mut heads[queue.0 as usize];
             if head.is_none_or(|(offset, _)| offset != held.start) {
-                let entry = state.entry(topic, queue, held.start).map_err(|error| store(&error))?;
-                *head = entry.map(|entry| (entry.offset, entry.visible));
+                let time =
+                    state.entry_time(topic, queue, held.start).map_err(|error| store(&error))?;
+                *head = time.map(|time| (held.start, time));
             }
             if head.is_some_and(|(_, visible)| visible < before) {
                 let to = state.older_than(topic, queue, since, most);

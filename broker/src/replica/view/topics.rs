@@ -6,6 +6,7 @@ use proto::{QueueId, QueueOffset, Timestamp, Topic};
 use tokio::sync::watch;
 
 use super::log::View;
+use super::offloaded::scan_queue;
 use crate::machine::{QueueEntry, Rejection, State, TopicConfig};
 use crate::replica::error::{Error, store};
 
@@ -52,15 +53,19 @@ impl View {
         self.state.read().is_shrinking()
     }
 
-    /// When a message entered its queue, in log time.
+    /// When a message entered its queue, in log time. An estimate if it is offloaded and not cached.
     pub(crate) fn entry_time(
         &self,
         topic: &Topic,
         queue: QueueId,
         offset: QueueOffset,
     ) -> Result<Option<Timestamp>, Error> {
-        let entry = self.state.read().entry(topic, queue, offset).map_err(|error| store(&error))?;
-        Ok(entry.map(|entry| entry.visible))
+        match self.queue_entry(topic, queue, offset) {
+            Err(Error::NotCached(_)) => {
+                self.state.read().entry_time(topic, queue, offset).map_err(|error| store(&error))
+            }
+            entry => Ok(entry?.map(|entry| entry.visible)),
+        }
     }
 
     /// The range of offsets that a queue holds.
@@ -72,7 +77,8 @@ impl View {
         queue_in(&self.state.read(), topic, queue)
     }
 
-    /// The range of offsets that a queue holds, and up to `most` entries starting at `from`.
+    /// The range of offsets that a queue holds, and up to `most` entries starting at `from`. They may
+    /// end early; see [`scan_queue`].
     pub(crate) fn queue_entries(
         &self,
         topic: &Topic,
@@ -85,8 +91,7 @@ impl View {
         if !range.contains(&from) {
             return Ok((range, vec![]));
         }
-        let entries = state.scan(topic, queue, from, most).map_err(|error| store(&error))?;
-        Ok((range, entries))
+        Ok((range, scan_queue((&state, self.tier.as_ref()), (topic, queue), from, most)?))
     }
 
     /// The entry at an offset, if the queue holds it.
@@ -96,11 +101,13 @@ impl View {
         queue: QueueId,
         offset: QueueOffset,
     ) -> Result<Option<QueueEntry>, Error> {
-        self.state.read().entry(topic, queue, offset).map_err(|error| store(&error))
+        let found =
+            scan_queue((&self.state.read(), self.tier.as_ref()), (topic, queue), offset, 1)?;
+        Ok(found.first().copied().filter(|entry| entry.offset == offset))
     }
 
-    /// The first offset that entered the queue at or after `time`, or the end if there is none.
-    pub(crate) fn offset_at_time(
+    /// [`Self::seek`] among the messages that are not offloaded.
+    pub(crate) fn local_offset_at(
         &self,
         topic: &Topic,
         queue: QueueId,

@@ -93,15 +93,15 @@ impl Generator<'_> {
     }
 
     /// `usual`, or now and then an extreme value.
-    fn u64(&mut self, usual: u64) -> u64 {
+    pub(super) fn u64(&mut self, usual: u64) -> u64 {
         if self.one_in(12) { self.one_of(EXTREMES) } else { usual }
     }
 
-    fn u32(&mut self, usual: u32) -> u32 {
+    pub(super) fn u32(&mut self, usual: u32) -> u32 {
         self.u64(usual.into()).try_into().unwrap_or(u32::MAX)
     }
 
-    fn below(&mut self, end: u32) -> u32 {
+    pub(super) fn below(&mut self, end: u32) -> u32 {
         let usual = self.random.random_range(0..end);
         self.u32(usual)
     }
@@ -117,11 +117,11 @@ impl Generator<'_> {
     }
 
     /// Grows along the log.
-    fn version(&mut self) -> u64 {
+    pub(super) fn version(&mut self) -> u64 {
         self.u64(self.state.applied().map_or(0, |id| id.index.0) + 1)
     }
 
-    fn topic(&mut self) -> Topic {
+    pub(super) fn topic(&mut self) -> Topic {
         name(self.one_of(TOPICS))
     }
 
@@ -211,10 +211,10 @@ impl Generator<'_> {
     }
 
     pub(crate) fn command(&mut self) -> Encoded {
-        match self.random.random_range(0..21) {
-            0..4 => self.send().encode(),
+        match self.random.random_range(0..23) {
+            0..4 => self.with_message(Self::send).encode(),
             4..8 => self.pop().encode(),
-            8..11 => self.in_flight().encode(),
+            8..11 => self.with_message(Self::in_flight).encode(),
             11 if self.one_in(6) => {
                 let group = self.one_of(["g", "fifo"]);
                 let letters = name(&format!("%DLQ%{group}"));
@@ -227,6 +227,7 @@ impl Generator<'_> {
             15..17 => self.lite().encode(),
             17 => self.topics(),
             18 => self.level_7().encode(),
+            19..21 => self.tier().encode(),
             _ => self.settings(),
         }
     }

@@ -5,6 +5,7 @@
 //! the same outcomes and digests as one that does not. `STATE_LOGS=100000` runs more logs.
 
 mod commands;
+mod tier;
 
 use std::{collections::BTreeSet, panic::catch_unwind, sync::Arc};
 
@@ -155,7 +156,11 @@ fn check_queues(state: &State) {
         let halves = state.transactions(Some(name), false, 0, usize::MAX).len();
         let mut references = state.timers_pending_of(name) + halves as u64;
         for queue in topic.queues_from(QueueId(0)) {
-            references += state.scan(name, queue, QueueOffset(0), usize::MAX).unwrap().len() as u64;
+            let local = topic.local_start(queue);
+            for offset in (topic.any_head(queue).min.0..local.0).map(QueueOffset) {
+                assert!(state.object_of(name, queue, offset).unwrap().is_some(), "{name} {offset}");
+            }
+            references += state.scan(name, queue, local, usize::MAX).unwrap().len() as u64;
             for (group, _) in state.groups() {
                 let backlog = state.backlog(group, name, queue, state.log_time()).unwrap().unwrap();
                 assert_eq!(backlog.lag(), backlog.progress.lag());

@@ -5,6 +5,7 @@ pub(crate) mod lite;
 #[cfg(test)]
 mod many_queues_test;
 pub(crate) mod message_groups;
+pub(crate) mod misses;
 #[cfg(test)]
 mod priority_test;
 mod queue_view;

@@ -1,5 +1,6 @@
 //! The view of the replicated state that the delivery planners read.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use commitlog::Bug;
@@ -8,15 +9,21 @@ use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 use super::fifo::{BlockMessage, DueBlock, OrderedQueues};
 use super::skipped::Skipped;
 use super::unordered::{Entry, HIGHEST_FIRST, Overdue, Queues};
+use crate::machine::QueueEntry;
 use crate::machine::base::level;
 use crate::machine::{DueDelivery, State, TopicState};
 use crate::operations::delivery::DeliveryOps;
 use crate::replica::Error;
-use crate::replica::error::store;
+use crate::replica::view::offloaded::scan_queue;
+use crate::tier::Tier;
+
+/// A scan that finds fewer bytes in the cache asks for the next block.
+const MIN_CACHED_BYTES: u64 = 1 << 20;
 
 /// The queues of one topic for one receive call. No command is applied while it lives.
 pub(crate) struct QueueView<'a> {
     pub(crate) state: &'a State,
+    pub(crate) tier: Option<&'a Arc<Tier>>,
     pub(crate) group: &'a ConsumerGroup,
     pub(crate) topic: &'a Topic,
     pub(crate) skipped: &'a Skipped,
@@ -28,7 +35,8 @@ impl Queues for QueueView<'_> {
         if first == HIGHEST_FIRST {
             let ascending: Vec<_> =
                 self.state.backlogged(self.group, self.topic, QueueId(0)).collect();
-            return Box::new(ascending.into_iter().rev());
+            let is_open = |_: &QueueId| !self.skipped.misses.blocks_lower_priorities();
+            return Box::new(ascending.into_iter().rev().take_while(is_open));
         }
         let first = QueueId(first.0 % queues.max(1));
         Box::new(self.state.backlogged(self.group, self.topic, first))
@@ -43,8 +51,19 @@ impl Queues for QueueView<'_> {
     }
 
     fn entries(&self, queue: QueueId, from: QueueOffset, most: usize) -> Result<Vec<Entry>, Error> {
-        let found =
-            self.state.scan(self.topic, queue, from, most).map_err(|error| store(&error))?;
+        let found = self.scan(queue, from, most)?;
+        if let Some(key) = self.state.offloaded(self.topic, queue, from) {
+            self.skipped.misses.lock().is_partial = true;
+            if let Some(tier) = self.tier.filter(|_| !found.is_empty()) {
+                tier.read_ahead(key);
+            }
+            let bytes: u64 = found.iter().map(|entry| u64::from(entry.len)).sum();
+            if let Some(last) =
+                found.last().filter(|_| found.len() < most && bytes < MIN_CACHED_BYTES)
+            {
+                self.scan(queue, last.offset.next(), 1)?;
+            }
+        }
         Ok(found.iter().map(Entry::of).collect())
     }
 
@@ -57,11 +76,9 @@ impl Queues for QueueView<'_> {
         let mut overdue = Vec::new();
         let early = Duration::from_millis(if Bug::B16.is_injected() { 500 } else { 0 });
         for due in self.ready(now.plus(early), most, by_priority) {
-            let entry = self
-                .state
-                .entry(self.topic, due.queue, due.offset)
-                .map_err(|error| store(&error))?;
-            if let Some(entry) = entry {
+            if !self.awaits_dead_letter(&due)
+                && let Some(entry) = self.scan(due.queue, due.offset, 1)?.pop()
+            {
                 let (queue, delivery) = (due.queue, due.delivery);
                 overdue.push(Overdue { queue, entry: Entry::of(&entry), delivery });
             }
@@ -84,7 +101,8 @@ impl OrderedQueues for QueueView<'_> {
             Some(block) => self.state.block_of(self.group, self.topic, head.queue, block, most + 1),
             None => vec![*head],
         };
-        let messages = all.iter().take(most).map(|due| self.held(due));
+        let most = if self.awaits_dead_letter(head) { 0 } else { most };
+        let messages = all.iter().take(most).map_while(|due| self.held(due).transpose());
         let messages = messages.collect::<Result<Vec<_>, Error>>()?;
         Ok(DueBlock { complete: messages.len() == all.len(), messages })
     }
@@ -99,16 +117,42 @@ impl OrderedQueues for QueueView<'_> {
 }
 
 impl QueueView<'_> {
-    fn held(&self, due: &DueDelivery) -> Result<BlockMessage, Error> {
-        let entry = self.state.entry(self.topic, due.queue, due.offset);
-        let entry =
-            entry.map_err(|error| store(&error))?.expect("the queue holds what is in flight");
-        let config = self.state.group(self.group);
-        Ok(BlockMessage {
-            entry: Entry::of(&entry),
+    /// Empty if the first entry is offloaded and not cached.
+    fn scan(
+        &self,
+        queue: QueueId,
+        from: QueueOffset,
+        most: usize,
+    ) -> Result<Vec<QueueEntry>, Error> {
+        match scan_queue((self.state, self.tier), (self.topic, queue), from, most) {
+            Err(Error::NotCached(key)) => {
+                self.skipped.misses.add(key);
+                Ok(Vec::new())
+            }
+            found => found,
+        }
+    }
+
+    fn held(&self, due: &DueDelivery) -> Result<Option<BlockMessage>, Error> {
+        Ok(self.scan(due.queue, due.offset, 1)?.first().map(|entry| BlockMessage {
+            entry: Entry::of(entry),
             delivery: due.delivery,
-            exhausted: config.is_some_and(|config| config.is_exhausted(due.attempt)),
-        })
+            exhausted: self.is_exhausted(due),
+        }))
+    }
+
+    fn is_exhausted(&self, due: &DueDelivery) -> bool {
+        self.state.group(self.group).is_some_and(|config| config.is_exhausted(due.attempt))
+    }
+
+    /// Whether a message without attempts left is offloaded, which leaves it to the dead-letter task.
+    fn awaits_dead_letter(&self, due: &DueDelivery) -> bool {
+        let waits = self.state.offloaded(self.topic, due.queue, due.offset).is_some()
+            && self.is_exhausted(due);
+        if waits {
+            self.skipped.misses.lock().is_partial = true;
+        }
+        waits
     }
 }
 
@@ -127,7 +171,8 @@ impl DeliveryOps {
                 return Ok(None);
             }
             skipped.validate(state.topics_version());
-            planner(&QueueView { state, group, topic, skipped }).map(Some)
+            planner(&QueueView { state, tier: self.view.tier.as_ref(), group, topic, skipped })
+                .map(Some)
         })
     }
 }

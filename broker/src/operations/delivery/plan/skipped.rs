@@ -7,6 +7,7 @@ use std::{collections::BTreeMap, ops::Range};
 
 use proto::{QueueId, QueueOffset};
 
+use super::misses::Misses;
 use super::unordered::MAX_QUEUES_PER_COMMAND;
 
 /// Thresholds for proposing skips: skipped messages per queue, and queues with skipped messages.
@@ -21,6 +22,8 @@ pub(crate) struct Skipped {
     topics_version: u64,
     /// The poll is about to end, so nothing is deferred.
     pub(crate) flush: bool,
+    /// The messages that the last scan could not examine.
+    pub(crate) misses: Misses,
 }
 
 impl Skipped {
@@ -44,6 +47,7 @@ impl Skipped {
         let Some(ranges) = ranges else { return false };
         let is_short = |range: &Range<QueueOffset>| range.end.0 - range.start.0 < MAX_MESSAGES;
         let defer = !self.flush
+            && !self.misses.lock().is_partial
             && ranges.len() < MAX_QUEUES
             && ranges.iter().all(|(_, range)| is_short(range));
         self.ranges.extend(ranges);

@@ -3,6 +3,7 @@
 mod classic_pop;
 mod filter;
 pub(crate) mod filter_state;
+mod offloaded;
 pub(crate) mod receive;
 mod receive_fifo;
 pub(crate) mod receive_lite;

@@ -11,7 +11,9 @@ use proto::clock::millis;
 use proto::v2::{MessageType, Permission};
 use proto::{Filter, QueueId, limits};
 
+use super::offloaded::TierWait;
 use super::{filter_state::FilterState, reservations::Reservation};
+use crate::machine::QueueEntry;
 use crate::machine::{Command, Granted, Handle, MessageRef, Outcome, Pop, Rejection, TopicConfig};
 use crate::monitoring::Tally;
 use crate::operations::delivery::DeliveryOps;
@@ -144,7 +146,7 @@ impl DeliveryOps {
         if config.map_or(Ok(false), |config| self.is_lite_poll(poll, &config))? {
             return Box::pin(self.find_lite(poll, &subscription)).await;
         }
-        let mut skipped = Skipped::default();
+        let (mut skipped, mut tier_wait) = (Skipped::default(), TierWait::default());
         let flush_at = poll
             .deadline
             .checked_sub(PROPOSAL_RESERVE)
@@ -175,6 +177,13 @@ impl DeliveryOps {
             }
             if let Some(pending_pop) = self.try_take(poll, &subscription, &mut skipped).await? {
                 return Ok(Some(pending_pop));
+            }
+            if skipped.misses.lock().is_partial {
+                let waits = (&skipped.misses, &mut tier_wait);
+                if Box::pin(self.await_offloaded(poll, waits, wait.woken())).await? {
+                    continue;
+                }
+                return Ok(None);
             }
             let next_due = self.view.read(|it| it.next_due_in_served(&poll.group, &poll.topic));
             if let Some(due) = next_due {
@@ -234,9 +243,28 @@ impl DeliveryOps {
         subscription: &SubscriptionKey,
         skipped: &mut Skipped,
     ) -> Result<Option<PendingPop>, Error> {
-        if self.is_fifo_group(poll) {
-            return self.try_take_in_order(poll, subscription, skipped).await;
+        skipped.misses.clear();
+        let found = match self.is_fifo_group(poll) {
+            true => self.try_take_in_order(poll, subscription, skipped).await,
+            false => self.try_take_unordered(poll, subscription, skipped).await,
+        };
+        if let Err(Error::NotCached(key)) = found {
+            skipped.misses.add(key);
+            return Ok(None);
         }
+        // Otherwise a steady flow of other messages would keep these from being fetched.
+        if let Some(tier) = &self.view.tier {
+            skipped.misses.lock().keys.iter().for_each(|key| tier.prefetch(*key));
+        }
+        found
+    }
+
+    async fn try_take_unordered(
+        &self,
+        poll: &ReceiveRequest,
+        subscription: &SubscriptionKey,
+        skipped: &mut Skipped,
+    ) -> Result<Option<PendingPop>, Error> {
         let Some(expression) = &self.messages.prefilter(poll) else {
             let hashes = match &poll.filter {
                 Filter::Tags(tags) => tags.hashes(),
@@ -415,11 +443,21 @@ impl DeliveryOps {
     async fn deliver(
         self: &Arc<Self>,
         poll: &ReceiveRequest,
-        granted: Vec<Granted>,
+        mut granted: Vec<Granted>,
         plan: Plan,
         body: Body,
     ) -> Result<Delivery, Error> {
         let outgoing: Vec<Outgoing> = granted.iter().map(outgoing_of).collect();
+        let mut _blocks = Vec::new();
+        if granted.iter().any(|it| it.position == QueueEntry::OFFLOADED) {
+            match Box::pin(self.locate_offloaded(poll, &mut granted)).await {
+                Ok(blocks) => _blocks = blocks,
+                Err(error) => {
+                    self.release_unseen(poll, outgoing).await;
+                    return Err(error);
+                }
+            }
+        }
         // Other responses may have been read since the plan. A repeated one must not shrink: the
         // client may hold its messages.
         let is_repeated = outgoing.iter().any(|outgoing| outgoing.repeated);
@@ -438,7 +476,12 @@ impl DeliveryOps {
                 self.release_unseen(poll, cut).await;
                 Ok(Delivery { messages, _lease: lease })
             }
-            Err(error @ Error::Overloaded(_)) => {
+            // Offloaded since the pop.
+            Err(Error::NotCached(_)) => {
+                self.release_unseen(poll, outgoing).await;
+                Ok(Delivery::default())
+            }
+            Err(error @ (Error::Overloaded(_) | Error::Tier(_))) => {
                 self.release_unseen(poll, outgoing).await;
                 Err(error)
             }

@@ -1,0 +1,86 @@
+//! Generates the commands of tiered storage.
+
+use proto::QueueId;
+
+use super::commands::Generator;
+use crate::machine::apply::table::Command;
+use crate::machine::dead_letters::{FailureCommand, WithMessage};
+use crate::machine::tier::keys::dropped_before;
+use crate::machine::tier::{AdoptObjects, ForgetObjects, Object, ObjectId, ObjectRecord, OpenTier};
+use crate::store::TopicId;
+
+impl Generator<'_> {
+    pub(super) fn tier(&mut self) -> Command {
+        let (name, tier) = (self.topic(), &self.state.tier);
+        let topic = self.state.catalog.topics.id(&name).unwrap_or(TopicId(0));
+        let Some(directory) = tier.header.directory else {
+            return Command::OpenTier(OpenTier {
+                directory: self.version(),
+                url: "file:///t".into(),
+            });
+        };
+        let objects = tier.topics.get(&topic).cloned().unwrap_or_default();
+        let dropped = dropped_before(&*self.state.store(), self.state.log_time(), 1).unwrap().pop();
+        match (self.below(16), dropped) {
+            (0, _) => return Command::AdoptObjects(AdoptObjects),
+            (1, _) => {
+                return Command::SkipObject(ObjectId { topic, number: self.u64(objects.first) });
+            }
+            (2..5, Some(dropped)) => {
+                return Command::ForgetObjects(ForgetObjects {
+                    dropped,
+                    below: self.u64(dropped.end.number),
+                });
+            }
+            (5, _) if objects.first < objects.next => {
+                return Command::PutObject(tier.object(topic, objects.next - 1).unwrap());
+            }
+            (6..14, _) if objects.offloaded < objects.next => {
+                return Command::Offload(ObjectId { topic, number: self.u64(objects.offloaded) });
+            }
+            _ => {}
+        }
+        let mut record = ObjectRecord {
+            directory,
+            term: 1,
+            size: self.u32(90),
+            message_bytes: self.u32(50),
+            last_time: self.state.log_time().0,
+            ..ObjectRecord::default()
+        };
+        for (queue, head) in self.state.topic(&name).iter().flat_map(|it| it.heads()).enumerate() {
+            let start = objects.uploaded_to.get(queue).map_or(head.min.0, |to| head.min.0.max(*to));
+            record.starts.push(self.u64(start));
+            record.counts.push(self.u32((head.max.0 - start).try_into().unwrap()));
+        }
+        Command::PutObject(Object {
+            id: ObjectId { topic, number: self.u64(objects.next) },
+            record,
+        })
+    }
+
+    /// Adds a copy of the message to half of the commands that may need one.
+    pub(super) fn with_message(&mut self, generate: fn(&mut Self) -> Command) -> Command {
+        let plain = generate(self);
+        let (topic, (queue, offset), command): (_, (QueueId, _), _) = match plain.clone() {
+            _ if self.one_in(2) => return plain,
+            Command::DeadLetter(it) => (
+                it.topic.clone(),
+                (it.handle.queue, it.handle.offset),
+                FailureCommand::DeadLetter(it),
+            ),
+            Command::DeadLetterExpired(it) if !it.handles.is_empty() => (
+                it.topic.clone(),
+                (it.handles[0].queue, it.handles[0].offset),
+                FailureCommand::Expired(it),
+            ),
+            Command::SendBack(it) => {
+                (it.topic.clone(), (it.queue, it.offset), FailureCommand::SendBack(it))
+            }
+            _ => return plain,
+        };
+        let Some(entry) = self.state.offloaded(&topic, queue, offset) else { return plain };
+        let bytes = self.one_of(["", "copy"]).into();
+        Command::WithMessage(Box::new(WithMessage { command, entry, tag_hash: 1, bytes }))
+    }
+}

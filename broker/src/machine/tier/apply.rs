@@ -1,0 +1,209 @@
+//! Applies the commands of tiered storage, and drops the objects that retention no longer needs.
+
+use prost::Message;
+
+use super::commands::{AdoptObjects, ForgetObjects, OpenTier};
+use super::keys::{self, Dropped, TieredTopic};
+use super::object::{Object, ObjectId, ObjectRecord};
+use super::state::TierState;
+use crate::machine::base::{Core, DigestHasher, Outcome, Rejection};
+use crate::machine::catalog::Catalog;
+use crate::machine::queues::Queues;
+use crate::machine::queues::keys::consume_queue;
+use crate::store::{self, Family, TopicId};
+
+/// The parts of the state that these commands use.
+pub(crate) struct TierApplier<'a> {
+    pub(in crate::machine) core: &'a mut Core,
+    pub(in crate::machine) catalog: &'a mut Catalog,
+    pub(in crate::machine) queues: &'a mut Queues,
+    pub(in crate::machine) tier: &'a mut TierState,
+    /// The term of the entry that is being applied.
+    pub(in crate::machine) term: u64,
+}
+
+fn stale(current: u64) -> Outcome {
+    Outcome::Rejected(Rejection::StaleVersion { current })
+}
+
+impl TierApplier<'_> {
+    pub(crate) fn open(&mut self, c: OpenTier) -> Outcome {
+        self.tier.header.directory.get_or_insert(c.directory);
+        self.tier.header.url = c.url;
+        self.put_header();
+        self.core.unflushed.request_flush();
+        Outcome::Done
+    }
+
+    pub(crate) fn adopt(&mut self, _: AdoptObjects) -> Outcome {
+        self.tier.header.adopted = Some(self.core.stamp.0);
+        self.put_header();
+        Outcome::Done
+    }
+
+    /// A restored broker group owns no directory.
+    pub(crate) fn end_history(&mut self) {
+        let header = &mut self.tier.header;
+        header.inherited.extend(header.directory.take());
+        if header.adopted.take().is_some() || !header.inherited.is_empty() {
+            self.put_header();
+        }
+    }
+
+    /// Records a topic's next object, or replaces one that is not offloaded yet.
+    pub(crate) fn put_object(&mut self, mut object: Object) -> Result<Outcome, store::Error> {
+        let Object { id, record } = &object;
+        let id = *id;
+        let Some(known) = self.catalog.topics.find_id(id.topic) else {
+            return Ok(Outcome::Rejected(Rejection::TopicNotFound));
+        };
+        let mut topic = self.topic(id.topic);
+        let replaced = self.tier.live_object(id)?.map(|it| it.record);
+        let from = replaced.as_ref().map_or(&topic.uploaded_to, |old| &old.starts);
+        // Only expired messages may be left out.
+        let is_contiguous = record.ranges().zip(known.heads()).all(|((queue, range), head)| {
+            let from = from.get(queue.0 as usize).copied().unwrap_or(0);
+            (from..=from.max(head.min.0)).contains(&range.start.0) && range.end <= head.max
+        });
+        let is_valid = is_contiguous
+            && (Some(record.directory), record.term) == (self.tier.header.directory, self.term)
+            && (topic.offloaded..=topic.next).contains(&id.number)
+            && (from.len()..=known.heads().len()).contains(&record.starts.len())
+            && record.starts.len() == record.counts.len()
+            && (1..=ObjectRecord::MAX_MESSAGES).contains(&record.messages())
+            && replaced.as_ref().is_none_or(|old| old.ends() == record.ends())
+            && !proto::queues::is_internal(known.name());
+        if !is_valid {
+            return Ok(stale(topic.next));
+        }
+        if topic.live().is_empty() && self.tier.topics.values().all(|it| it.live().is_empty()) {
+            // A start checks `tier.url` against the stored state, before it replays the log.
+            self.core.unflushed.request_flush();
+        }
+        topic.size += u64::from(record.size);
+        match replaced {
+            Some(old) => topic.size -= u64::from(old.size),
+            None => (topic.next, topic.uploaded_to) = (topic.next + 1, record.ends()),
+        }
+        object.record.serial = self.tier.header.next_serial;
+        self.tier.header.next_serial += 1;
+        self.put_header();
+        self.put_record(topic, object);
+        self.drop_expired(id.topic)?;
+        Ok(Outcome::Done)
+    }
+
+    /// Releases the entries and the log references of an object's messages. The queues keep them.
+    pub(crate) fn offload(&mut self, id: ObjectId) -> Result<Outcome, store::Error> {
+        let mut topic = self.topic(id.topic);
+        let next = self.tier.live_object(id)?.filter(|_| id.number == topic.offloaded);
+        let Some(Object { record, .. }) = next else { return Ok(stale(topic.offloaded)) };
+        for (queue, range) in record.ranges().filter(|(_, range)| !range.is_empty()) {
+            self.queues.release_entries(self.catalog, id.topic, queue, range.start, range.end)?;
+            let [from, below] =
+                [range.start, range.end].map(|it| consume_queue::key(id.topic, queue, it));
+            self.core.batch.delete_range(Family::Queue, &from, &below);
+        }
+        topic.offloaded += 1;
+        topic.offloaded_bytes += u64::from(record.message_bytes);
+        topic.offloaded_to = record.ends();
+        self.catalog.topics.get_mut(id.topic).offloaded_to = record.ends();
+        self.put_topic(id.topic, topic);
+        Ok(Outcome::Done)
+    }
+
+    pub(crate) fn skip_object(&mut self, id: ObjectId) -> Result<Outcome, store::Error> {
+        let topic = self.topic(id.topic);
+        if !topic.cold().contains(&id.number) {
+            return Ok(stale(topic.offloaded));
+        }
+        let mut object = self.tier.object(id.topic, id.number)?;
+        object.record.skipped = true;
+        self.put_record(topic, object);
+        Ok(Outcome::Done)
+    }
+
+    pub(crate) fn forget_objects(&mut self, c: &ForgetObjects) -> Outcome {
+        let end = c.dropped.end;
+        let mut topic = self.topic(end.topic);
+        let below = c.below.min(topic.first).min(topic.forgotten + ForgetObjects::MAX_OBJECTS);
+        for number in topic.forgotten..below {
+            self.core.batch.delete(Family::State, &keys::object_key(ObjectId { number, ..end }));
+        }
+        topic.forgotten = topic.forgotten.max(below);
+        if topic.forgotten >= end.number.min(topic.first) {
+            self.core.batch.delete(Family::State, &keys::dropped_key(c.dropped));
+        }
+        if self.tier.topics.contains_key(&end.topic) {
+            self.put_topic(end.topic, topic);
+        }
+        Outcome::Done
+    }
+
+    /// Drops the first objects of a topic, as far as all their messages have expired.
+    pub(crate) fn drop_expired(&mut self, id: TopicId) -> Result<(), store::Error> {
+        let (mut topic, known) = (self.topic(id), self.catalog.topics.get(id));
+        let mut end = topic.first;
+        while end < topic.next {
+            let record = self.tier.object(id, end)?.record;
+            if record
+                .ranges()
+                .any(|(queue, range)| !range.is_empty() && known.any_head(queue).min < range.end)
+            {
+                break;
+            }
+            topic.size -= u64::from(record.size);
+            if end < topic.offloaded {
+                topic.offloaded_bytes -= u64::from(record.message_bytes);
+            }
+            end += 1;
+        }
+        if end > topic.first {
+            self.drop_below(ObjectId { topic: id, number: end }, topic);
+        }
+        Ok(())
+    }
+
+    /// Drops the objects of a topic that was deleted.
+    pub(crate) fn drop_all(&mut self, id: TopicId) {
+        if self.tier.topics.contains_key(&id) {
+            let topic = TieredTopic { size: 0, offloaded_bytes: 0, ..self.topic(id) };
+            self.drop_below(ObjectId { topic: id, number: topic.next }, topic);
+        }
+    }
+
+    fn drop_below(&mut self, end: ObjectId, mut topic: TieredTopic) {
+        if topic.first < end.number {
+            let key = keys::dropped_key(Dropped { time: self.core.stamp, end });
+            self.core.batch.put(Family::State, &key, &[]);
+        }
+        (topic.first, topic.offloaded) = (end.number, topic.offloaded.max(end.number));
+        self.put_topic(end.topic, topic);
+    }
+
+    fn topic(&self, id: TopicId) -> TieredTopic {
+        self.tier.topics.get(&id).cloned().unwrap_or_default()
+    }
+
+    fn put_record(&mut self, mut topic: TieredTopic, Object { id, record }: Object) {
+        let value = record.encode_to_vec();
+        self.core.batch.put(Family::State, &keys::object_key(id), &value);
+        self.tier.unwritten.insert(id, record);
+        topic.digest = DigestHasher(topic.digest).bytes(&value).0;
+        self.put_topic(id.topic, topic);
+    }
+
+    fn put_topic(&mut self, id: TopicId, topic: TieredTopic) {
+        if topic.forgotten == topic.next && self.catalog.topics.find_id(id).is_none() {
+            self.core.batch.delete(Family::State, &keys::topic_key(id));
+            self.tier.topics.remove(&id);
+        } else {
+            self.core.batch.put(Family::State, &keys::topic_key(id), &topic.encode_to_vec());
+            self.tier.topics.insert(id, topic);
+        }
+    }
+
+    fn put_header(&mut self) {
+        self.core.batch.put(Family::State, &keys::HEADER_KEY, &self.tier.header.encode_to_vec());
+    }
+}

@@ -1,0 +1,84 @@
+//! The record of an object: the next range of every queue of one topic.
+
+use std::ops::Range;
+
+use proto::{QueueId, QueueOffset};
+
+use crate::store::TopicId;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ObjectId {
+    pub(crate) topic: TopicId,
+    /// Consecutive within the topic. Offsets and times never decrease from one object to the next.
+    pub(crate) number: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Object {
+    pub(crate) id: ObjectId,
+    pub(crate) record: ObjectRecord,
+}
+
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct ObjectRecord {
+    #[prost(fixed64, tag = "1")]
+    pub(crate) directory: u64,
+    /// The term of the leader that uploaded it.
+    #[prost(uint64, tag = "2")]
+    pub(crate) term: u64,
+    #[prost(fixed64, tag = "3")]
+    pub(crate) nonce: u64,
+    #[prost(uint32, tag = "4")]
+    pub(crate) size: u32,
+    /// The index ends the object, and has the checksums of the rest.
+    #[prost(uint32, tag = "5")]
+    pub(crate) index_len: u32,
+    #[prost(fixed32, tag = "6")]
+    pub(crate) index_crc: u32,
+    /// When its first and last message entered their queues.
+    #[prost(uint64, tag = "7")]
+    pub(crate) first_time: u64,
+    #[prost(uint64, tag = "8")]
+    pub(crate) last_time: u64,
+    #[prost(uint32, tag = "9")]
+    pub(crate) message_bytes: u32,
+    /// The lowest position that its messages had in the log.
+    #[prost(uint64, tag = "10")]
+    pub(crate) log_position: u64,
+    /// The first offset and the number of messages, by queue.
+    #[prost(uint64, repeated, tag = "11")]
+    pub(crate) starts: Vec<u64>,
+    #[prost(uint32, repeated, tag = "12")]
+    pub(crate) counts: Vec<u32>,
+    /// Unique within the broker group. Assigned when the record is committed.
+    #[prost(uint64, tag = "13")]
+    pub(crate) serial: u64,
+    /// An operator has given up its unreadable messages.
+    #[prost(bool, tag = "14")]
+    pub(crate) skipped: bool,
+}
+
+impl ObjectRecord {
+    /// Bounds the time to apply `Offload`.
+    pub(crate) const MAX_MESSAGES: u64 = 1 << 16;
+
+    /// `0..0` for a queue that was added later.
+    pub(crate) fn range(&self, queue: QueueId) -> Range<QueueOffset> {
+        let found = self.starts.get(queue.0 as usize).zip(self.counts.get(queue.0 as usize));
+        let (start, count) = found.unwrap_or((&0, &0));
+        QueueOffset(*start)..QueueOffset(start.saturating_add((*count).into()))
+    }
+
+    /// The range of every queue, including the empty ones.
+    pub(crate) fn ranges(&self) -> impl Iterator<Item = (QueueId, Range<QueueOffset>)> {
+        (0..).map(QueueId).take(self.starts.len()).map(|queue| (queue, self.range(queue)))
+    }
+
+    pub(crate) fn ends(&self) -> Vec<u64> {
+        self.ranges().map(|(_, range)| range.end.0).collect()
+    }
+
+    pub(crate) fn messages(&self) -> u64 {
+        self.counts.iter().copied().map(u64::from).sum()
+    }
+}

@@ -1,0 +1,111 @@
+//! The tiered topics, in memory, and the lookup of their object records, which are not.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use prost::Message;
+
+use super::keys::{self, TierHeader, TieredTopic};
+use super::object::{Object, ObjectId, ObjectRecord};
+use crate::machine::base::DigestHasher;
+use crate::machine::catalog::Catalog;
+use crate::machine::queues::EntryKey;
+use crate::store::{self, Kv, TopicId};
+
+#[derive(Debug)]
+pub(crate) struct TierState {
+    kv: Arc<dyn Kv>,
+    pub(crate) header: TierHeader,
+    pub(crate) topics: BTreeMap<TopicId, TieredTopic>,
+    /// Records that the store does not have yet.
+    pub(in crate::machine) unwritten: BTreeMap<ObjectId, ObjectRecord>,
+}
+
+impl TierState {
+    pub(crate) fn load(kv: &Arc<dyn Kv>, catalog: &mut Catalog) -> Result<Self, store::Error> {
+        let (header, topics) = (keys::load_header(&**kv)?, keys::load_topics(&**kv)?);
+        for (id, topic) in &topics {
+            if catalog.topics.find_id(*id).is_some() {
+                catalog.topics.get_mut(*id).offloaded_to.clone_from(&topic.offloaded_to);
+            }
+        }
+        Ok(Self { kv: Arc::clone(kv), header, topics, unwritten: BTreeMap::new() })
+    }
+
+    pub(crate) fn live_objects(&self) -> u64 {
+        self.topics.values().map(|it| it.next - it.first).sum()
+    }
+
+    pub(crate) fn dropped_objects(&self) -> u64 {
+        self.topics.values().map(|it| it.first - it.forgotten).sum()
+    }
+
+    /// See [`TieredTopic::live`].
+    pub(crate) fn live(&self, topic: TopicId) -> Range<u64> {
+        self.topics.get(&topic).map_or(0..0, TieredTopic::live)
+    }
+
+    /// See [`TieredTopic::cold`].
+    pub(crate) fn cold(&self, topic: TopicId) -> Range<u64> {
+        self.topics.get(&topic).map_or(0..0, TieredTopic::cold)
+    }
+
+    /// An object that must have a record.
+    pub(crate) fn object(&self, topic: TopicId, number: u64) -> Result<Object, store::Error> {
+        let id = ObjectId { topic, number };
+        let record = match self.unwritten.get(&id) {
+            Some(record) => record.clone(),
+            None => keys::get_object(&*self.kv, id)?,
+        };
+        Ok(Object { id, record })
+    }
+
+    pub(crate) fn live_object(&self, id: ObjectId) -> Result<Option<Object>, store::Error> {
+        self.live(id.topic)
+            .contains(&id.number)
+            .then(|| self.object(id.topic, id.number))
+            .transpose()
+    }
+
+    /// The first of these objects that `is_before` rejects, or their end.
+    pub(crate) fn partition_point(
+        &self,
+        topic: TopicId,
+        Range { start: mut low, end: mut high }: Range<u64>,
+        is_before: impl Fn(&ObjectRecord) -> bool,
+    ) -> Result<u64, store::Error> {
+        // Most lookups are for the latest object.
+        let mut middle = high.saturating_sub(2).max(low);
+        while low < high {
+            match is_before(&self.object(topic, middle)?.record) {
+                true => low = middle + 1,
+                false => high = middle,
+            }
+            middle = low.midpoint(high);
+        }
+        Ok(low)
+    }
+
+    /// The offloaded object that holds a message.
+    pub(crate) fn object_at(
+        &self,
+        (topic, queue, offset): EntryKey,
+    ) -> Result<Option<Object>, store::Error> {
+        let cold = self.cold(topic);
+        let number =
+            self.partition_point(topic, cold.clone(), |it| it.range(queue).end <= offset)?;
+        let found = cold.contains(&number).then(|| self.object(topic, number)).transpose()?;
+        Ok(found.filter(|it| it.record.range(queue).contains(&offset)))
+    }
+
+    /// Changes nothing without tiered storage, so that the digest equals that of older releases.
+    pub(crate) fn fold(&self, fold: DigestHasher) -> DigestHasher {
+        if self.header == TierHeader::default() {
+            return fold;
+        }
+        self.topics.iter().fold(fold.bytes(&self.header.encode_to_vec()), |fold, (id, topic)| {
+            fold.word(id.0.into()).bytes(&topic.encode_to_vec())
+        })
+    }
+}

@@ -1,0 +1,48 @@
+//! The offloaded messages that a plan had to leave out.
+
+use std::sync::{Mutex, MutexGuard};
+
+use crate::machine::queues::EntryKey;
+
+/// Maximum blocks that one receive call fetches at a time.
+const MAX_MISSES: usize = 8;
+
+/// Filled by the planners, which only read.
+#[derive(Debug, Default)]
+pub(crate) struct Misses(Mutex<Missed>);
+
+#[derive(Debug, Default)]
+pub(crate) struct Missed {
+    /// Messages whose blocks are not cached.
+    pub(crate) keys: Vec<EntryKey>,
+    /// The plan met offloaded messages, so it may have ended before the available ones did.
+    pub(crate) is_partial: bool,
+    /// The store has failed this call, so lower priorities no longer wait for higher ones.
+    pub(crate) has_failed: bool,
+}
+
+impl Misses {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Missed> {
+        self.0.lock().expect("no holder panics")
+    }
+
+    pub(crate) fn clear(&mut self) {
+        let missed = self.0.get_mut().expect("no holder panics");
+        missed.keys.clear();
+        missed.is_partial = false;
+    }
+
+    /// One message of a queue is enough, so that a damaged object leaves room for other queues.
+    pub(crate) fn add(&self, key: EntryKey) {
+        let mut missed = self.lock();
+        missed.is_partial = true;
+        if missed.keys.len() < MAX_MISSES && missed.keys.iter().all(|it| it.1 != key.1) {
+            missed.keys.push(key);
+        }
+    }
+
+    pub(super) fn blocks_lower_priorities(&self) -> bool {
+        let missed = self.lock();
+        !missed.keys.is_empty() && !missed.has_failed
+    }
+}

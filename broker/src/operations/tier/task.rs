@@ -1,0 +1,205 @@
+//! The background tasks of tiered storage. Each has its own loop, so that one that waits for the
+//! store holds up no other.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::future::BoxFuture;
+use futures::{FutureExt, StreamExt, stream};
+use gateway::run_blocking;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::{CONCURRENT_TOPICS, TierOps, status};
+use crate::machine::Command;
+use crate::machine::base::level;
+use crate::machine::tier::OpenTier;
+use crate::monitoring::tier::{Activity, TierTotals};
+use crate::replica::Error;
+use crate::tier::{name::directory_name, owner};
+
+/// The pause between rounds, and its increase for each topic, since a round reads them all.
+const INTERVAL: Duration = Duration::from_millis(500);
+const PAUSE_PER_TOPIC: Duration = Duration::from_millis(1);
+/// The pause after a failed round doubles up to this, since each may leave an orphan.
+const MAX_BACKOFF: Duration = Duration::from_secs(8);
+/// Sweeps are `backup.keep` apart, within these limits, and take at most a tenth of the time.
+const MIN_SWEEP_INTERVAL: Duration = Duration::from_secs(5);
+const MAX_SWEEP_INTERVAL: Duration = Duration::from_hours(24);
+const SWEEP_PAUSE_FACTOR: u32 = 10;
+/// The time between verifications of objects that are known to be damaged.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Returns the pause until the next round.
+type Round = fn(&Arc<TierOps>) -> BoxFuture<'_, Result<Duration, Error>>;
+
+/// Starts the tasks of a leader.
+pub(crate) fn lead(ops: &Arc<TierOps>, tasks: &mut JoinSet<()>) {
+    let rounds: [(Activity, Round); 5] = [
+        (Activity::Open, |ops| open(ops).boxed()),
+        (Activity::Upload, |ops| upload(ops).boxed()),
+        (Activity::Offload, |ops| offload(ops).boxed()),
+        (Activity::Delete, |ops| async { Ok(pause(ops, ops.delete_dropped().await?)) }.boxed()),
+        (Activity::Sweep, |ops| sweep(ops).boxed()),
+    ];
+    for (activity, round) in rounds {
+        tasks.spawn_on(repeat(Arc::clone(ops), activity, round).boxed(), &ops.tier.runtime);
+    }
+}
+
+/// Starts the tasks of every replica.
+pub(crate) fn watch(ops: &Arc<TierOps>, tasks: &mut JoinSet<()>) {
+    tasks.spawn_on(check_store(Arc::clone(ops)).boxed(), &ops.tier.runtime);
+    tasks.spawn_on(recheck_damaged(Arc::clone(ops)).boxed(), &ops.tier.runtime);
+    tasks.spawn_on(measure(Arc::clone(ops)).boxed(), &ops.tier.runtime);
+}
+
+async fn repeat(ops: Arc<TierOps>, activity: Activity, round: Round) {
+    let mut backoff = INTERVAL;
+    loop {
+        let result = round(&ops).await;
+        match &result {
+            Err(Error::NotLeader { .. } | Error::Stopped | Error::Unknown) => {}
+            Err(Error::Tier(error)) => ops.tier.metrics.report(activity, Some(error.to_string())),
+            result => {
+                ops.tier.metrics.report(activity, result.as_ref().err().map(Error::to_string));
+            }
+        }
+        backoff = if result.is_ok() { INTERVAL } else { MAX_BACKOFF.min(2 * backoff) };
+        sleep(result.unwrap_or(backoff)).await;
+    }
+}
+
+fn pause(ops: &TierOps, has_more: bool) -> Duration {
+    if has_more {
+        Duration::ZERO
+    } else {
+        INTERVAL + PAUSE_PER_TOPIC.mul_f64(ops.view.topic_count() as f64)
+    }
+}
+
+/// Renews the directory's `OWNER`, and records the directory and the URL if they are new.
+async fn open(ops: &TierOps) -> Result<Duration, Error> {
+    ops.replica.await_level(level::TIERED_STORAGE).await?;
+    ops.tier.check_as_leader().await?;
+    let header = ops.view.read(|state| state.tier.header.clone());
+    let directory = header.directory.unwrap_or_else(rand::random);
+    ops.tier.write_owner(directory, &header, ops.view.now()).await?;
+    if ops.directory().is_none() {
+        ops.commit(Command::OpenTier(OpenTier { directory, url: ops.tier.url.clone() })).await?;
+        let directory = ops.directory().map(|it| ops.tier.store.url(&directory_name(it)));
+        tracing::info!(directory, "tiered storage opened");
+    }
+    Ok(owner::INTERVAL)
+}
+
+async fn upload(ops: &Arc<TierOps>) -> Result<Duration, Error> {
+    if ops.directory().is_none() {
+        return Ok(INTERVAL);
+    }
+    let (replica, now, pressure) = (Arc::clone(&ops.replica), ops.view.now(), ops.tier.pressure());
+    let find = move || {
+        let mut due = Vec::new();
+        for (topic, ..) in replica.view.topic_retentions() {
+            due.extend(status::pending(&replica, &topic)?.filter(|it| it.is_due(now, pressure)));
+        }
+        Ok::<_, Error>(due)
+    };
+    let due = run_blocking(find).await?;
+    if !due.is_empty() {
+        ops.tier.check_as_leader().await?;
+    }
+    let mut jobs: Vec<_> = due.into_iter().map(|it| ops.upload_topic(it).boxed()).collect();
+    for (object, _) in ops.tier.damaged() {
+        if ops.view.read(|state| state.tier.cold(object.id.topic).end <= object.id.number) {
+            jobs.push(ops.upload_again(object).map(|done| done.map(|()| false)).boxed());
+        }
+    }
+    run_all(ops, jobs).await
+}
+
+async fn offload(ops: &TierOps) -> Result<Duration, Error> {
+    let topics: Vec<_> = ops.view.read(|state| state.tier.topics.keys().copied().collect());
+    let (is_usable, mut jobs) = (ops.directory().is_some() && !ops.is_store_down(), Vec::new());
+    for topic in topics {
+        tokio::task::consume_budget().await;
+        let due = ops.due_offloads(topic)?.into_iter();
+        let due: Vec<_> = due
+            .take_while(|it| is_usable && !ops.tier.is_damaged(it) || ops.cannot_wait(it))
+            .collect();
+        if !due.is_empty() {
+            jobs.push(ops.offload(due).boxed());
+        }
+    }
+    run_all(ops, jobs).await
+}
+
+/// A job returns whether it has left work. Its failure stops no other, unless the store is down.
+async fn run_all(
+    ops: &TierOps,
+    jobs: Vec<BoxFuture<'_, Result<bool, Error>>>,
+) -> Result<Duration, Error> {
+    let (mut jobs, mut has_more) =
+        (stream::iter(jobs).buffer_unordered(CONCURRENT_TOPICS), Ok::<_, Error>(false));
+    while (has_more.is_ok() || !ops.is_store_down())
+        && let Some(result) = jobs.next().await
+    {
+        has_more = has_more.and_then(|more| Ok(result? || more));
+    }
+    Ok(pause(ops, has_more?))
+}
+
+async fn sweep(ops: &TierOps) -> Result<Duration, Error> {
+    let Some(directory) = ops.directory() else { return Ok(INTERVAL) };
+    // Also keeps the wait for a store that hangs out of the measured time.
+    ops.tier.check_as_leader().await?;
+    let (began, keep) = (Instant::now(), ops.replica.settings.book.config.backup.keep);
+    ops.sweep(directory).await?;
+    Ok(keep.max(began.elapsed() * SWEEP_PAUSE_FACTOR).clamp(MIN_SWEEP_INTERVAL, MAX_SWEEP_INTERVAL))
+}
+
+/// A leader checks in [`open`].
+async fn check_store(ops: Arc<TierOps>) {
+    loop {
+        if !ops.replica.is_leader() {
+            ops.tier.check_as_follower().await;
+        }
+        sleep(owner::INTERVAL).await;
+    }
+}
+
+/// Notices that a damaged object was put back.
+async fn recheck_damaged(ops: Arc<TierOps>) {
+    loop {
+        for (object, _) in ops.tier.damaged() {
+            if !object.record.skipped && ops.tier.verify(&object, false).await != Ok(None) {
+                sleep(RECHECK_INTERVAL).await;
+            }
+        }
+        sleep(RECHECK_INTERVAL).await;
+    }
+}
+
+async fn measure(ops: Arc<TierOps>) {
+    loop {
+        let shared = Arc::clone(&ops);
+        run_blocking(move || update_gauges(&shared)).await;
+        sleep(2 * pause(&ops, false)).await;
+    }
+}
+
+fn update_gauges(ops: &TierOps) {
+    let group =
+        ops.replica.is_leader().then(|| status::of_group(&ops.replica, None).ok()).flatten();
+    let damaged = ops.tier.damaged().iter().filter(|(_, it)| !it.skipped).count() as u64;
+    let cache_bytes = ops.tier.cache_bytes();
+    let mut gauges = ops.tier.metrics.status();
+    (gauges.damaged_objects, gauges.cache_bytes) = (damaged, cache_bytes);
+    gauges.problems.retain(|activity, _| group.is_some() || *activity == Activity::Check);
+    gauges.totals = group.map(|group| TierTotals {
+        lag_seconds: group.topics.iter().map(|it| it.upload_lag_ms).max().unwrap_or(0) / 1000,
+        objects: group.topics.iter().map(|it| it.objects).sum(),
+        bytes: group.topics.iter().map(|it| it.tiered_bytes).sum(),
+        dropped_objects: group.dropped_objects,
+    });
+}

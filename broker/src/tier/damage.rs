@@ -1,0 +1,145 @@
+//! Verifies objects, and remembers those that are missing or corrupt.
+
+use proto::admin::{DamagedObject, OffsetRange};
+use raftmq_backup::Error;
+
+use super::format::{BlockInfo, Index, Part};
+use super::name::ObjectName;
+use super::{Tier, TierError, lock};
+use crate::machine::tier::{Object, ObjectRecord};
+
+pub(super) const BAD_CHECKSUM: &str = "its checksum does not match";
+/// Maximum damaged objects that are remembered.
+const MAX_DAMAGED: usize = 1024;
+/// Maximum ranges in the text of an error.
+const MAX_LISTED: usize = 16;
+
+impl TierError {
+    pub(crate) fn damaged(DamagedObject { problem, topic, ranges, .. }: &DamagedObject) -> Self {
+        let describe = |it: &OffsetRange| {
+            format!(", queue {} offsets {} to {}", it.queue_id, it.first_offset, it.last_offset)
+        };
+        let listed: String = ranges.iter().take(MAX_LISTED).map(describe).collect();
+        let more = if ranges.len() > MAX_LISTED { ", and more" } else { "" };
+        Self(format!("{problem} (topic {topic}{listed}{more}); see mqadmin verifyTier"))
+    }
+}
+
+impl Tier {
+    /// Reads a recorded object past the cache, or with `quick` its index. Returns its damage.
+    pub(crate) async fn verify(
+        &self,
+        object: &Object,
+        quick: bool,
+    ) -> Result<Option<DamagedObject>, TierError> {
+        let (error, blocks) = if quick {
+            let Err(error) = self.get_part(object, Part::index_of(&object.record)).await else {
+                return Ok(None);
+            };
+            (error, Index::lost(&object.record).blocks)
+        } else {
+            let _memory = self.reserve_transfer(object.record.size).await;
+            let Err(damage) = self.compare(object).await else {
+                lock(&self.damaged).remove(&object.id);
+                return Ok(None);
+            };
+            damage
+        };
+        if error.is_damage() {
+            Ok(Some(self.record_damage(object, &error, &blocks)))
+        } else {
+            Err(error.into())
+        }
+    }
+
+    /// Checks that the store returns an object that was just uploaded.
+    pub(crate) async fn read_back(&self, object: &Object) -> Result<(), TierError> {
+        self.compare(object).await.map_err(|(error, _)| error.into())
+    }
+
+    /// An error comes with the blocks that cannot be read.
+    async fn compare(&self, object: &Object) -> Result<(), (Error, Vec<BlockInfo>)> {
+        let (name, record) = (ObjectName::of(object).to_string(), &object.record);
+        let bytes = self.counted(self.store.get_range(&name, 0..record.size.into()).await);
+        let bytes = bytes.map_err(|error| (error, Index::lost(record).blocks))?;
+        self.metrics.verified_bytes.inc_by(record.size.into());
+        corrupt_blocks(record, &bytes)
+            .map_or(Ok(()), |blocks| Err((self.store.corrupt(&name, BAD_CHECKSUM), blocks)))
+    }
+
+    pub(super) fn record_damage(
+        &self,
+        object: &Object,
+        error: &Error,
+        blocks: &[BlockInfo],
+    ) -> DamagedObject {
+        let mut damage = DamagedObject::default();
+        damage.name = format!("{}/{}", self.broker_name, ObjectName::of(object));
+        (damage.problem, damage.skipped) = (error.to_string(), object.record.skipped);
+        // A missing object takes all its messages along, whichever were being read.
+        let all =
+            matches!(error, Error::Missing { .. }).then(|| Index::lost(&object.record).blocks);
+        let blocks = all.as_deref().unwrap_or(blocks);
+        for run in
+            blocks.chunk_by(|a, b| a.queue == b.queue && a.offsets().end == b.offsets().start)
+        {
+            let mut range = OffsetRange::default();
+            (range.queue_id, range.first_offset) = (run[0].queue, run[0].offsets().start.0);
+            range.last_offset = run[run.len() - 1].offsets().end.0 - 1;
+            damage.ranges.push(range);
+        }
+        {
+            let state = self.state.read();
+            let topic = state.catalog.topics.find_id(object.id.topic);
+            damage.topic.extend(topic.map(|it| it.name().as_str()));
+            damage.is_local = state.tier.cold(object.id.topic).end <= object.id.number;
+        }
+        let mut known = lock(&self.damaged);
+        if known.len() >= MAX_DAMAGED {
+            known.retain(|_, it| !it.skipped);
+        }
+        if known.len() < MAX_DAMAGED
+            && known.insert(object.id, damage.clone()).is_none()
+            && !damage.skipped
+        {
+            let effect =
+                if damage.is_local { "it will be uploaded again" } else { "its consumers wait" };
+            tracing::error!(error = %TierError::damaged(&damage), "a tiered object is unreadable; {effect}");
+        }
+        damage
+    }
+
+    pub(crate) fn is_damaged(&self, object: &Object) -> bool {
+        lock(&self.damaged).get(&object.id).is_some_and(|it| names(it, object))
+    }
+
+    /// The damaged objects that this replica has met, unless they were dropped or replaced since.
+    pub(crate) fn damaged(&self) -> Vec<(Object, DamagedObject)> {
+        let (known, mut current) = (lock(&self.damaged).clone(), Vec::new());
+        for (id, mut damage) in known {
+            let object = self.state.read().tier.live_object(id).ok().flatten();
+            if let Some(object) = object.filter(|it| names(&damage, it)) {
+                damage.skipped = object.record.skipped;
+                lock(&self.damaged).entry(id).and_modify(|it| it.skipped = damage.skipped);
+                current.push((object, damage));
+            } else {
+                lock(&self.damaged).remove(&id);
+            }
+        }
+        current
+    }
+}
+
+fn names(damage: &DamagedObject, object: &Object) -> bool {
+    ObjectName::parse(&damage.name) == Some(ObjectName::of(object))
+}
+
+/// `None` if the object is intact. No block is affected if only keys are corrupt.
+pub(super) fn corrupt_blocks(record: &ObjectRecord, bytes: &[u8]) -> Option<Vec<BlockInfo>> {
+    let Some(mut index) = Part::index_of(record).within(bytes).and_then(Index::parse) else {
+        return Some(Index::lost(record).blocks);
+    };
+    index.blocks.retain(|it| it.part.within(bytes).is_none());
+    index.pages.retain(|it| it.part.within(bytes).is_none());
+    (!index.blocks.is_empty() || !index.pages.is_empty()).then_some(index.blocks)
+}

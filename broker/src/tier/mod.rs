@@ -1,0 +1,185 @@
+//! A replica's access to the objects of tiered storage: their format, cached reads and checks.
+//!
+//! Requests run on a runtime of their own, and never under the lock of the state.
+
+mod cache;
+mod check;
+mod damage;
+pub(crate) mod format;
+#[cfg(test)]
+mod format_test;
+pub(crate) mod name;
+pub(crate) mod owner;
+mod read;
+mod read_ahead;
+mod search;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use futures::FutureExt;
+use proto::Timestamp;
+use proto::admin::DamagedObject;
+use proto::clock::millis;
+use raftmq_backup::{Store, StoreUrl};
+use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
+
+use crate::machine::SharedState;
+use crate::machine::queues::EntryKey;
+use crate::machine::tier::ObjectId;
+use crate::monitoring::tier::TierMetrics;
+use crate::settings::Config;
+use crate::store;
+use cache::Cache;
+pub(crate) use format::Block;
+use format::Index;
+use read::BlockKey;
+
+/// Bytes of whole objects that uploads and verifications hold at a time.
+const TRANSFER_BYTES: u32 = 96 << 20;
+/// Indexes take one part in this many of `tier.cache_size`.
+const INDEX_SHARE: usize = 8;
+
+/// A failure of tiered storage. Requests that meet one can be retried.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct TierError(pub(crate) String);
+
+impl From<raftmq_backup::Error> for TierError {
+    fn from(error: raftmq_backup::Error) -> Self {
+        Self(error.to_string())
+    }
+}
+
+impl From<store::Error> for TierError {
+    fn from(error: store::Error) -> Self {
+        Self(error.to_string())
+    }
+}
+
+impl TierError {
+    pub(crate) fn timed_out() -> Self {
+        Self("the store at tier.url did not respond in time".into())
+    }
+
+    pub(crate) fn not_configured() -> Self {
+        Self("tier.url is not set on this replica".into())
+    }
+
+    fn stopped() -> Self {
+        Self("this node is stopping".into())
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Tier {
+    pub(crate) url: String,
+    broker_name: String,
+    /// The prefix of this broker name.
+    pub(crate) store: Store,
+    pub(crate) runtime: Handle,
+    pub(crate) metrics: Arc<TierMetrics>,
+    state: SharedState,
+    blocks: Cache<BlockKey, Block>,
+    /// By serial number.
+    indexes: Cache<u64, Index>,
+    /// The messages from which a read-ahead is being planned.
+    reading_ahead: Mutex<BTreeSet<EntryKey>>,
+    reads: Semaphore,
+    transfers: Semaphore,
+    damaged: Mutex<BTreeMap<ObjectId, DamagedObject>>,
+    /// The store responds, but is not the one that holds the objects.
+    is_wrong_store: AtomicBool,
+    local_time_ms: AtomicU64,
+    /// See [`Self::pressure`].
+    pressure: AtomicU64,
+}
+
+impl Tier {
+    /// Sends no request.
+    pub(crate) fn new(
+        url: &StoreUrl,
+        config: &Config,
+        state: SharedState,
+        runtime: Handle,
+    ) -> Result<Self, TierError> {
+        let index_bytes = config.tier.cache_size / INDEX_SHARE;
+        Ok(Self {
+            url: url.to_string(),
+            broker_name: config.broker_name.clone(),
+            store: Store::open(url)?.child(&config.broker_name),
+            metrics: Arc::default(),
+            state,
+            blocks: Cache::new(config.tier.cache_size - index_bytes, runtime.clone()),
+            indexes: Cache::new(index_bytes, runtime.clone()),
+            runtime,
+            reading_ahead: Mutex::default(),
+            reads: Semaphore::new(read::MAX_READS as usize),
+            transfers: Semaphore::new(TRANSFER_BYTES as usize),
+            damaged: Mutex::default(),
+            is_wrong_store: AtomicBool::new(false),
+            local_time_ms: AtomicU64::new(millis(config.tier.local_time)),
+            pressure: AtomicU64::new(0),
+        })
+    }
+
+    /// The current value of `tier.local_time`.
+    pub(crate) fn local_time_ms(&self) -> u64 {
+        self.local_time_ms.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_local_time(&self, time: Duration) {
+        self.local_time_ms.store(millis(time), Ordering::Relaxed);
+    }
+
+    /// Messages before this time must leave the replicas early, to make room.
+    pub(crate) fn pressure(&self) -> Timestamp {
+        Timestamp(self.pressure.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn set_pressure(&self, before: Option<Timestamp>) {
+        self.pressure.store(before.unwrap_or_default().0, Ordering::Relaxed);
+    }
+
+    pub(crate) fn cache_bytes(&self) -> u64 {
+        (self.blocks.bytes() + self.indexes.bytes()) as u64
+    }
+
+    /// Runs `work` on the runtime of the store's connections, until the returned future is dropped.
+    pub(crate) fn run<T: Send + 'static, F>(
+        &self,
+        work: F,
+    ) -> impl Future<Output = Result<T, TierError>> + use<T, F>
+    where
+        F: Future<Output = Result<T, TierError>> + Send + 'static,
+    {
+        let (mut sender, result) = oneshot::channel();
+        let task = async move {
+            tokio::select! {
+                () = sender.closed() => {}
+                result = work => drop(sender.send(result)),
+            }
+        };
+        self.runtime.spawn(task.boxed());
+        result.map(|result| result.unwrap_or_else(|_| Err(TierError::stopped())))
+    }
+
+    /// Waits for the memory to hold a whole object.
+    pub(crate) async fn reserve_transfer(&self, bytes: u32) -> SemaphorePermit<'_> {
+        self.transfers.acquire_many(bytes.min(TRANSFER_BYTES)).await.expect("it is never closed")
+    }
+
+    /// Counts a read or write in the metrics.
+    pub(crate) fn counted<T, E>(&self, result: Result<T, E>) -> Result<T, E> {
+        self.metrics.requests.inc();
+        self.metrics.failures.inc_by(result.is_err().into());
+        result
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("no holder panics")
+}
