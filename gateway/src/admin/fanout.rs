@@ -31,6 +31,8 @@ use crate::{
 
 /// Upper bound for an admin call. Longer than a producer's timeout.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// Upper bound for a call that waits for an object store.
+pub(super) const STORE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The implementation of [`super::AdminFanout`].
 pub(crate) struct Fanout {
@@ -212,7 +214,11 @@ pub(super) fn rejected(message: String) -> Error {
 
 /// The request's caller, with its deadline capped at [`CALL_TIMEOUT`].
 pub(super) fn caller<T>(request: &Request<T>) -> Caller {
+    caller_within(request, CALL_TIMEOUT)
+}
+
+pub(super) fn caller_within<T>(request: &Request<T>, timeout: Duration) -> Caller {
     let mut caller = Caller::of(request);
-    caller.deadline = caller.deadline.min(std::time::Instant::now() + CALL_TIMEOUT);
+    caller.deadline = caller.deadline.min(std::time::Instant::now() + timeout);
     caller
 }

@@ -5,7 +5,10 @@ use std::marker::PhantomData;
 use proto::{BrokerName, admin::Error};
 use tonic::{Code, Request, Status, transport::Channel};
 
-use super::{Fanout, fanout::rejected};
+use super::{
+    Fanout,
+    fanout::{chosen, rejected},
+};
 use crate::{
     Caller, Local,
     forward::{
@@ -14,6 +17,8 @@ use crate::{
         retry::{Failure, Retry},
     },
 };
+
+const TOO_OLD: &str = "its leader runs an earlier release without this feature";
 
 impl Fanout {
     /// Reads from the leader of one broker group. The response is empty if it lacks the call.
@@ -28,6 +33,22 @@ impl Fanout {
         response.map(Option::unwrap_or_default)
     }
 
+    /// Makes an idempotent call to the leader of the named broker group, or of the only one. A
+    /// leader that lacks the call rejects it.
+    pub(super) async fn call_newer<O: Operation>(
+        &self,
+        caller: &Caller,
+        broker_name: &str,
+        request: O::Request,
+    ) -> Result<O::Response, Error> {
+        let named = (!broker_name.is_empty()).then(|| broker_name.to_owned());
+        let [group] = &chosen(&self.groups(caller).await?, named.as_slice())?[..] else {
+            return Err(rejected("there are several broker groups; name one".to_owned()));
+        };
+        let response = self.call::<IfKnown<O>>(caller, group, Retry::Idempotent, request).await?;
+        response.ok_or_else(|| rejected(format!("{group}: {TOO_OLD}")))
+    }
+
     /// Like [`Self::call_each`]. A leader that lacks the call rejects it.
     pub(super) async fn call_each_newer<O: Operation>(
         &self,
@@ -35,7 +56,7 @@ impl Fanout {
         groups: Vec<BrokerName>,
         request: O::Request,
     ) -> Vec<(BrokerName, Result<O::Response, Error>)> {
-        let too_old = || rejected("its leader runs an earlier release without this feature".into());
+        let too_old = || rejected(TOO_OLD.into());
         let responses = self.call_each::<IfKnown<O>>(caller, groups, request).await.into_iter();
         responses.map(|(name, it)| (name, it.and_then(|it| it.ok_or_else(too_old)))).collect()
     }

@@ -3,29 +3,31 @@
 use proto::{
     BrokerName,
     admin::{
-        AddSubscriptionsRequest, AddSubscriptionsResponse, BrokerStatsRequest, BrokerStatsResponse,
-        BrowseMessagesRequest, BrowseMessagesResponse, ChangeMembershipRequest,
-        ChangeMembershipResponse, ChangeRequest, ChangeResponse, ClusterStatusRequest,
-        ClusterStatusResponse, DescribeClientsRequest, DescribeClientsResponse,
-        DescribeTopicRequest, DescribeTopicResponse, DigestRequest, DigestResponse, DrainRequest,
-        DrainResponse, GetConfigRequest, GetConfigResponse, GetTrafficRequest, GetTrafficResponse,
-        GroupProgressRequest, GroupProgressResponse, GroupStatus, ListAttributesRequest,
-        ListAttributesResponse, ListConnectionsRequest, ListConnectionsResponse,
-        ListGroupOptionsRequest, ListGroupOptionsResponse, ListGroupsRequest, ListGroupsResponse,
-        ListInFlightRequest, ListInFlightResponse, ListLiteTopicsRequest, ListLiteTopicsResponse,
-        ListPendingRequest, ListPendingResponse, ListQueueConfigsRequest, ListQueueConfigsResponse,
-        ListQuotasRequest, ListQuotasResponse, ListStatsRequest, ListStatsResponse,
-        ListTimersRequest, ListTimersResponse, ListTopicsRequest, ListTopicsResponse,
-        ListTransactionsRequest, ListTransactionsResponse, MakeSnapshotRequest,
-        MakeSnapshotResponse, NodeStatus, PreviewRetentionRequest, PreviewRetentionResponse,
-        PutAttributesRequest, PutAttributesResponse, PutGroupOptionsRequest,
-        PutGroupOptionsResponse, PutGroupRequest, PutGroupResponse, PutTopicRequest,
-        PutTopicResponse, QueryMessagesRequest, QueryMessagesResponse, RaftStatusRequest,
-        RaftStatusResponse, RedriveDeadLettersRequest, RedriveDeadLettersResponse,
-        ResendDeadLettersRequest, ResendDeadLettersResponse, ResetOffsetsRequest,
-        ResetOffsetsResponse, ResolveTransactionRequest, ResolveTransactionResponse,
-        TrackMessageRequest, TrackMessageResponse, TrackRetriesRequest, TrackRetriesResponse,
-        TransferLeaderRequest, TransferLeaderResponse, UpdateTopicRequest, UpdateTopicResponse,
+        AddSubscriptionsRequest, AddSubscriptionsResponse, AdoptTierObjectsRequest,
+        AdoptTierObjectsResponse, BrokerStatsRequest, BrokerStatsResponse, BrowseMessagesRequest,
+        BrowseMessagesResponse, ChangeMembershipRequest, ChangeMembershipResponse, ChangeRequest,
+        ChangeResponse, ClusterStatusRequest, ClusterStatusResponse, DescribeClientsRequest,
+        DescribeClientsResponse, DescribeTopicRequest, DescribeTopicResponse, DigestRequest,
+        DigestResponse, DrainRequest, DrainResponse, GetConfigRequest, GetConfigResponse,
+        GetTrafficRequest, GetTrafficResponse, GroupProgressRequest, GroupProgressResponse,
+        GroupStatus, ListAttributesRequest, ListAttributesResponse, ListConnectionsRequest,
+        ListConnectionsResponse, ListGroupOptionsRequest, ListGroupOptionsResponse,
+        ListGroupsRequest, ListGroupsResponse, ListInFlightRequest, ListInFlightResponse,
+        ListLiteTopicsRequest, ListLiteTopicsResponse, ListPendingRequest, ListPendingResponse,
+        ListQueueConfigsRequest, ListQueueConfigsResponse, ListQuotasRequest, ListQuotasResponse,
+        ListStatsRequest, ListStatsResponse, ListTimersRequest, ListTimersResponse,
+        ListTopicsRequest, ListTopicsResponse, ListTransactionsRequest, ListTransactionsResponse,
+        MakeSnapshotRequest, MakeSnapshotResponse, NodeStatus, PreviewRetentionRequest,
+        PreviewRetentionResponse, PutAttributesRequest, PutAttributesResponse,
+        PutGroupOptionsRequest, PutGroupOptionsResponse, PutGroupRequest, PutGroupResponse,
+        PutTopicRequest, PutTopicResponse, QueryMessagesRequest, QueryMessagesResponse,
+        RaftStatusRequest, RaftStatusResponse, RedriveDeadLettersRequest,
+        RedriveDeadLettersResponse, ResendDeadLettersRequest, ResendDeadLettersResponse,
+        ResetOffsetsRequest, ResetOffsetsResponse, ResolveTransactionRequest,
+        ResolveTransactionResponse, SkipTierObjectRequest, SkipTierObjectResponse,
+        TierStatusRequest, TierStatusResponse, TrackMessageRequest, TrackMessageResponse,
+        TrackRetriesRequest, TrackRetriesResponse, TransferLeaderRequest, TransferLeaderResponse,
+        UpdateTopicRequest, UpdateTopicResponse, VerifyTierRequest, VerifyTierResponse,
         admin_server::Admin,
     },
 };
@@ -33,7 +35,7 @@ use tonic::{Request, Response, Status};
 
 use super::{
     Fanout, calls,
-    fanout::{caller, chosen, rejected, transaction_group},
+    fanout::{STORE_TIMEOUT, caller, caller_within, chosen, rejected, transaction_group},
     merge,
 };
 use crate::{Caller, GroupView, forward::retry::Retry};
@@ -495,6 +497,47 @@ impl Admin for Fanout {
     ) -> Result<Response<ListLiteTopicsResponse>, Status> {
         let caller = caller(&request);
         respond!(ListLiteTopicsResponse, self.lite_topics(&caller, request.into_inner()).await)
+    }
+
+    async fn tier_status(
+        &self,
+        request: Request<TierStatusRequest>,
+    ) -> Result<Response<TierStatusResponse>, Status> {
+        let caller = caller(&request);
+        let broker = request.get_ref().broker_name.clone();
+        let call = self.call_newer::<calls::TierStatus>(&caller, &broker, request.into_inner());
+        respond!(TierStatusResponse, call.await)
+    }
+
+    async fn verify_tier(
+        &self,
+        request: Request<VerifyTierRequest>,
+    ) -> Result<Response<VerifyTierResponse>, Status> {
+        let caller = caller_within(&request, STORE_TIMEOUT);
+        let broker = request.get_ref().broker_name.clone();
+        let call = self.call_newer::<calls::VerifyTier>(&caller, &broker, request.into_inner());
+        respond!(VerifyTierResponse, call.await)
+    }
+
+    async fn skip_tier_object(
+        &self,
+        request: Request<SkipTierObjectRequest>,
+    ) -> Result<Response<SkipTierObjectResponse>, Status> {
+        let caller = caller_within(&request, STORE_TIMEOUT);
+        let broker = request.get_ref().broker_name.clone();
+        let call = self.call_newer::<calls::SkipTierObject>(&caller, &broker, request.into_inner());
+        respond!(SkipTierObjectResponse, call.await)
+    }
+
+    async fn adopt_tier_objects(
+        &self,
+        request: Request<AdoptTierObjectsRequest>,
+    ) -> Result<Response<AdoptTierObjectsResponse>, Status> {
+        let caller = caller_within(&request, STORE_TIMEOUT);
+        let broker = request.get_ref().broker_name.clone();
+        let call =
+            self.call_newer::<calls::AdoptTierObjects>(&caller, &broker, request.into_inner());
+        respond!(AdoptTierObjectsResponse, call.await)
     }
 
     async fn drain(&self, _: Request<DrainRequest>) -> Result<Response<DrainResponse>, Status> {

@@ -126,6 +126,8 @@ declare! {
         "" => [Permission::cluster(GET)],
         group => [Permission::group(group, GET)],
     };
+    admin::TierStatusRequest, "TierStatus", |_| [Permission::cluster(GET)];
+    admin::VerifyTierRequest, "VerifyTier", |_| [Permission::cluster(GET)];
     admin::GetConfigRequest, "GetConfig", |_| [Permission::cluster(GET)];
     admin::DigestRequest, "Digest", |_| [Permission::cluster(GET)];
     users::ListUsersRequest, "ListUsers", |_| [Permission::cluster(GET)];
@@ -160,6 +162,8 @@ declare! {
     admin::ChangeMembershipRequest, "ChangeMembership", |_| [Permission::cluster(UPDATE)];
     admin::DrainRequest, "Drain", |_| [Permission::cluster(UPDATE)];
     admin::MakeSnapshotRequest, "MakeSnapshot", |_| [Permission::cluster(UPDATE)];
+    admin::SkipTierObjectRequest, "SkipTierObject", |_| [Permission::cluster(UPDATE)];
+    admin::AdoptTierObjectsRequest, "AdoptTierObjects", |_| [Permission::cluster(UPDATE)];
     users::ChangeUserRequest, "ChangeUser", |_| [Permission::super_user()];
 }
 

@@ -12,8 +12,8 @@ use proto::{
         ListQuotasRequest, ListTimersRequest, ListTopicsRequest, ListTransactionsRequest,
         LiveSetting, PutGroupRequest, PutTopicRequest, QueryMessagesRequest, Quota,
         RedriveDeadLettersRequest, ResetOffsetsRequest, ResolveTransactionRequest, RetireTopic,
-        SwitchGroup, TopicConfig, TrackMessageRequest, admin_server::Admin, change_request::Change,
-        error::Fate,
+        SwitchGroup, TierStatusRequest, TopicConfig, TrackMessageRequest, admin_server::Admin,
+        change_request::Change, error::Fate,
     },
 };
 use tonic::Request;
@@ -353,4 +353,18 @@ async fn deliveries_of_all_groups_are_one_list() {
         admin.list_in_flight(Request::new(request)).await.expect("a response").into_inner();
     let brokers: Vec<_> = response.messages.iter().map(|one| one.broker_name.as_str()).collect();
     assert_eq!((brokers, response.error), (vec!["broker-a", "broker-b"], None));
+}
+
+#[tokio::test]
+async fn a_tier_call_needs_one_group_with_a_leader_that_has_it() {
+    let (directory, _a, _b) = two_groups().await;
+    let admin = AdminFanout::new(directory);
+    for (name, reason) in [("", "several"), ("x", "is not one of"), ("broker-b", "earlier release")]
+    {
+        let mut request = TierStatusRequest::default();
+        request.broker_name.push_str(name);
+        let response = admin.tier_status(Request::new(request)).await.expect("a response");
+        let error = response.into_inner().error.expect("an error");
+        assert!(error.fate() == Fate::Rejected && error.message.contains(reason), "{error:?}");
+    }
 }

@@ -110,6 +110,10 @@ changes! { $
     drain(r: DrainRequest) =>
         Change::broker("Drain", Subject::Drain { node_id: r.node_id, on: r.on }, &r.broker_name);
     make_snapshot(r: MakeSnapshotRequest) => Change::broker("MakeSnapshot", Subject::Task, &r.broker_name);
+    skip_tier_object(r: SkipTierObjectRequest) =>
+        Change::broker("SkipTierObject", Subject::Task, &r.broker_name);
+    adopt_tier_objects(r: AdoptTierObjectsRequest) =>
+        Change::broker("AdoptTierObjects", Subject::Task, &r.broker_name);
 }
 
 fn one_change(change: Option<&change_request::Change>) -> Change {

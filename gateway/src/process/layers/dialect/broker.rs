@@ -157,7 +157,7 @@ const OPERATING: &[Fixed] = &[
     fixed(
         "messageStorePlugIn",
         "",
-        "plug-ins are not loaded, so there is no tiered storage: messages expire after fileReservedTime",
+        "plug-ins are not loaded, and messages expire after fileReservedTime: for tiered storage, set tier.url and a longer retention time",
     ),
     derived(
         "diskSpaceCleanForciblyRatio",
