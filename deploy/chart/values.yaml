@@ -78,6 +78,16 @@ backup:
   # For a store with a private CA: the key of its certificate in the security Secret.
   caKey: ""
 
+# Tiered storage: docs/operations/tiered-storage.md. It uses backup.secretName,
+# backup.serviceAccountName and backup.caKey, also without backup.url.
+tier:
+  # s3://BUCKET/PREFIX with its options. Empty: off. Brokers that have objects there need it to start.
+  url: ""
+  # How long messages stay on the volumes, such as 6h. Empty: the brokers' default.
+  localTime: ""
+  # The read cache in each broker's memory, such as 64MiB. Empty: the brokers' default.
+  cacheSize: ""
+
 # Each broker group that has no data restores its backup. Empty these values afterwards.
 restore:
   # As backup.url, or file:///PATH of a backup directory in each pod.

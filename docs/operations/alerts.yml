@@ -130,6 +130,23 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node_id }}: backup uploads or deletions have been failing for two hours: see the leader's log"
+      - alert: TierUploadLag
+        expr: max by (cluster, node_id) (raftmq_tier_upload_lag_seconds) > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node_id }}: uploads to tiered storage are {{ $value | humanizeDuration }} behind, so its disks fill: see mqadmin tierStatus"
+      - alert: TierUnhealthy
+        expr: min by (cluster, node_id) (raftmq_tier_healthy) == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.node_id }}: tiered storage fails on a replica: see tierError in mqadmin brokerStatus"
+      - alert: TierObjectsDamaged
+        expr: max by (cluster, node_id) (raftmq_tier_damaged_objects) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.node_id }} has missing or corrupt tiered objects, which can stop consumers: run mqadmin verifyTier"
       - alert: CertificateExpiresSoon
         expr: >
           (raftmq_tls_expiry_timestamp_seconds or raftmq_namesrv_tls_expiry_timestamp_seconds)

@@ -30,6 +30,8 @@ class Chart(unittest.TestCase):
             ("service.ipFamilies={ipv6}", "ipFamilies"),
             ("service.ipFamilies={IPv6,IPv4}", "need service.ipFamilyPolicy"),
             ("backup.url=file:///backups", "url"),
+            ("tier.url=file:///tier", "url"),
+            ("tier.localTime=6", "localTime"),
             ("restore.allowPartial=true", "need restore.from"),
             ("restore.from=s3://b,restore.backupIds.pay=a", "no broker group pay"),
         ]:
@@ -51,6 +53,14 @@ class Chart(unittest.TestCase):
             'secretRef: {name: "keys"}', 'serviceAccountName: "mq"', "key: s3.pem", "/etc/raftmq/security/s3.pem",
         ]:
             self.assertEqual(rendered.count(text), 1, text)
+
+    def test_tier_values_reach_the_brokers_with_the_credentials_of_the_backup(self):
+        # `helm upgrade --reuse-values` from an older chart has no tier section.
+        self.assertNotIn("--set=tier.", render() + render("--set", "tier=null"))
+        rendered = render("--set", "tier.url=s3://t?region=r,tier.localTime=2h,tier.cacheSize=1GiB,backup.secretName=keys")
+        for text in ["tier.url=s3://t?region=r", "tier.local_time=2h", "tier.cache_size=1GiB", 'secretRef: {name: "keys"}']:
+            self.assertEqual(rendered.count(text), 1, text)
+        self.assertNotIn("--set=backup.", rendered)
 
     def test_ip_families_reach_every_service(self):
         self.assertNotIn("ipFamil", render())

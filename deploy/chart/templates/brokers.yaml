@@ -53,6 +53,9 @@
   "auth.initial_user_file" "/etc/raftmq/security/admin.yml" }}
 {{- range $key, $value := dict
   "backup.url" ($.Values.backup).url
+  "tier.url" ($.Values.tier).url
+  "tier.local_time" ($.Values.tier).localTime
+  "tier.cache_size" ($.Values.tier).cacheSize
   "restore.from" $restore.from
   "restore.until" $restore.until
   "restore.backup_id" (get $backupIds $group)
