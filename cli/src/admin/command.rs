@@ -19,6 +19,7 @@ use super::{
     migration::MoveTopic,
     replication::{balance, members, raft_status, replicas, snapshot},
     security::{acl, import_acl, init_security, users},
+    tier,
     topics::{allocate, lite, route, topic, write_permission},
     ui::time,
 };
@@ -219,6 +220,14 @@ pub(crate) enum Command {
     /// Moves topics from a running RocketMQ cluster to this one, or back, without restarting a
     /// client.
     MoveTopic(MoveTopic),
+    /// Shows the local and tiered size of each topic, the upload lag, and known problems.
+    TierStatus(tier::status::Status),
+    /// Reads the objects in tiered storage, and names each missing or corrupt one.
+    VerifyTier(tier::verify::Verify),
+    /// Lets consumers skip the unreadable messages of a missing or corrupt object.
+    SkipTierObject(tier::recovery::Skip),
+    /// Lets a restored broker group delete the tiered objects from before the restore.
+    AdoptTierObjects(tier::recovery::Adopt),
     #[command(flatten)]
     StoredBackups(backup::stored::StoredBackups),
 }

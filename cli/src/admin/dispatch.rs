@@ -114,6 +114,10 @@ impl Command {
             Self::ImportAcl(command) => command.run(session).await,
             Self::RetireBroker(command) => command.run(session).await,
             Self::MoveTopic(command) => Box::pin(command.run(session)).await,
+            Self::TierStatus(command) => command.run(session).await,
+            Self::VerifyTier(command) => command.run(session).await,
+            Self::SkipTierObject(command) => command.run(session).await,
+            Self::AdoptTierObjects(command) => command.run(session).await,
             Self::Completion(_)
             | Self::LocalCluster(_)
             | Self::InitSecurity(_)

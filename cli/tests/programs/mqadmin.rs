@@ -418,3 +418,15 @@ fn mistakes_are_said_in_words() {
     let unknown = cluster.mqadmin("updateTopic -t a -c NoSuchCluster");
     assert!(stderr(&unknown).contains("DefaultCluster"), "{}", stderr(&unknown));
 }
+
+#[test]
+fn an_incomplete_search_says_so_and_can_be_narrowed() {
+    let cluster = Cluster::start();
+    cluster.json("updateTopic -t orders");
+    for line in ["queryMsgById -i old", "queryMsgByKey -t orders -k old"] {
+        let output = cluster.mqadmin(line);
+        let text = format!("{}{}", stdout(&output), stderr(&output));
+        assert!(text.contains("the search is incomplete"), "{text}");
+        assert_eq!(cluster.json(&format!("{line} -e 1700000001000"))["messages"][0]["offset"], 9);
+    }
+}

@@ -2,7 +2,7 @@
 
 use clap::Command;
 
-const GROUPS: [(&str, &str); 8] = [
+const GROUPS: [(&str, &str); 9] = [
     (
         "Topics and quotas",
         "updateTopic deleteTopic topicList topicStatus topicRoute topicClusterList updateTopicPerm listLiteTopics updateQuota quotaList",
@@ -31,6 +31,7 @@ const GROUPS: [(&str, &str); 8] = [
         "Backup and migration",
         "backup listBackups verifyBackup deleteBackup exportMetadata importMetadata moveTopic",
     ),
+    ("Tiered storage", "tierStatus verifyTier skipTierObject adoptTierObjects"),
     (
         "Security",
         "initSecurity issueCertificate createUser updateUser deleteUser getUser listUser createAcl updateAcl deleteAcl getAcl listAcl importAcl",

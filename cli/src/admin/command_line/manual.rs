@@ -108,6 +108,10 @@ pub(crate) const PAGES: &[Page] = &[
     read_only("listBackups", "listBackups --from s3://backups/mq"),
     mutating("verifyBackup", "verifyBackup --from s3://backups/mq -b broker-a"),
     mutating("deleteBackup", "deleteBackup --from s3://backups/mq --backupId ID --yes"),
+    read_only("tierStatus", "tierStatus -t orders"),
+    mutating("verifyTier", "verifyTier -b broker-a --quick"),
+    mutating("skipTierObject", "skipTierObject -b broker-a --object NAME --yes"),
+    mutating("adoptTierObjects", "adoptTierObjects -b broker-a --yes"),
 ];
 
 pub(crate) fn page(name: &str) -> Option<&'static Page> {

@@ -130,8 +130,6 @@ const FLAGS: &[Flag] = &[
     flag("queryMsgById", CLUSTER, Anything, ONLY_CLUSTER),
     flag("queryMsgById", ('c', "maxNum"), Anything, "all messages with the id are shown"),
     flag("queryMsgById", ('a', "showAll"), Anything, "all messages with the id are shown"),
-    flag("queryMsgById", ('b', "beginTimestamp"), Anything, "the lookup needs no time range"),
-    flag("queryMsgById", ('e', "endTimestamp"), Anything, "the lookup needs no time range"),
     flag("queryMsgById", ('f', "bodyFormat"), Only("UTF-8"), UTF8),
     flag("queryMsgById", ('u', "unitName"), Nothing, NO_UNITS),
     flag(

@@ -29,6 +29,10 @@ pub(crate) const DEFAULT_LIMIT: u32 = 64;
 /// Maximum number of topics that are searched concurrently.
 const MAX_CONCURRENT_QUERIES: usize = 16;
 
+/// Said of a search that reached a broker's limit before it found anything.
+const INCOMPLETE: &str =
+    "the search is incomplete, with no match so far; narrow the time range with -b and -e";
+
 /// The fields shown for one message, in order.
 const FIELDS: [&str; 16] = [
     "topic",
@@ -73,6 +77,8 @@ pub struct ById {
     #[arg(short = 'i', long = "msgId")]
     id: String,
     #[command(flatten)]
+    times: TimeRange,
+    #[command(flatten)]
     read_options: ReadOptions,
 }
 
@@ -82,14 +88,23 @@ impl ById {
             Some(topic) => (vec![topic.to_string()], format!("topic {topic}")),
             None => (topic::names(session).await?, "no topic".to_owned()),
         };
-        let mut found = Vec::new();
+        let (mut found, mut incomplete) = (Vec::new(), Vec::new());
         for some in topics.chunks(MAX_CONCURRENT_QUERIES) {
-            for response in join_all(some.iter().map(|topic| self.search(session, topic))).await {
-                found.extend(response?);
+            let responses = join_all(some.iter().map(|topic| self.search(session, topic))).await;
+            for (topic, response) in some.iter().zip(responses) {
+                let response = response?;
+                incomplete.extend(response.truncated.then_some(topic.as_str()));
+                found.extend(response.messages.into_iter().map(|it| (topic.clone(), it)));
             }
         }
         let has = if self.topic.is_some() { "has no" } else { "has a" };
-        details(session, &found, format!("{place} {has} message with the id {}", self.id)).await
+        let when =
+            if self.times.begin.or(self.times.end).is_some() { " in this time range" } else { "" };
+        let none = match incomplete.is_empty() {
+            true => format!("{place} {has} message with the id {}{when}", self.id),
+            false => format!("{}: {INCOMPLETE}", incomplete.join(", ")),
+        };
+        details(session, &found, none).await
     }
 
     /// Searches one topic.
@@ -97,16 +112,15 @@ impl ById {
         &self,
         session: &Session,
         topic: &str,
-    ) -> Result<Vec<(String, StoredMessage)>, Failure> {
+    ) -> Result<QueryMessagesResponse, Failure> {
         let request = QueryMessagesRequest {
             topic: topic.to_owned(),
             by: Some(By::MessageId(self.id.clone())),
             max: DEFAULT_LIMIT,
             reading: self.read_options.reading(),
-            ..Default::default()
+            ..self.times.request()
         };
-        let found = query(session, request).await?.messages.into_iter();
-        Ok(found.map(|message| (topic.to_owned(), message)).collect())
+        query(session, request).await
     }
 }
 
@@ -142,9 +156,8 @@ impl ByOffset {
     }
 }
 
-/// The time range and limit of a query.
 #[derive(Debug, Args)]
-struct QueryRange {
+struct TimeRange {
     /// Stored at this time or later: now, milliseconds since 1970 or yyyy-MM-dd#HH:mm:ss:SSS
     /// (see --timeZone).
     #[arg(short = 'b', long = "beginTimestamp")]
@@ -152,6 +165,23 @@ struct QueryRange {
     /// Stored before this time.
     #[arg(short = 'e', long = "endTimestamp")]
     end: Option<TimeArg>,
+}
+
+impl TimeRange {
+    fn request(&self) -> QueryMessagesRequest {
+        QueryMessagesRequest {
+            from_ms: self.begin.map_or(0, |time| time.timestamp().0),
+            until_ms: self.end.map_or(0, |time| time.timestamp().0),
+            ..Default::default()
+        }
+    }
+}
+
+/// The time range and limit of a query.
+#[derive(Debug, Args)]
+struct QueryRange {
+    #[command(flatten)]
+    times: TimeRange,
     /// Maximum number of messages.
     #[arg(short = 'm', long = "maxNum", default_value_t = DEFAULT_LIMIT)]
     max: u32,
@@ -164,11 +194,9 @@ impl QueryRange {
         QueryMessagesRequest {
             topic: topic.to_string(),
             by: Some(by),
-            from_ms: self.begin.map_or(0, |time| time.timestamp().0),
-            until_ms: self.end.map_or(0, |time| time.timestamp().0),
             max: self.max,
             reading: self.read_options.reading(),
-            ..Default::default()
+            ..self.times.request()
         }
     }
 }
@@ -263,7 +291,10 @@ async fn details(
         json.push(message);
     }
     let mut report = Report::new(json!({ "messages": json }));
-    for (message, tracks) in facts {
+    for (mut message, tracks) in facts {
+        if message["log_offset"] == 0 {
+            message["log_offset"] = "none: in tiered storage".into();
+        }
         let mut rows = Rows::new(["property", "value"]);
         for name in FIELDS {
             let value = &message[name];
@@ -304,6 +335,7 @@ fn list(response: &QueryMessagesResponse, messages: &[StoredMessage], bodies: bo
     }
     let report = report.rows(rows);
     match response.truncated {
+        true if response.messages.is_empty() => report.line(INCOMPLETE),
         true => report.line("there may be more: narrow the time, or ask for more with -m"),
         false => report,
     }

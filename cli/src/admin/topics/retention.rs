@@ -27,7 +27,7 @@ pub(super) fn parse_time(text: &str) -> Result<u64, String> {
 }
 
 /// A duration in the largest unit that divides it. Spelled out, so that a wrong unit is noticed.
-fn in_words(ms: u64) -> String {
+pub(crate) fn in_words(ms: u64) -> String {
     let units = [("day", 86_400_000), ("hour", 3_600_000), ("minute", 60_000), ("second", 1000)];
     let unit = units.into_iter().find(|(_, length)| ms.is_multiple_of(*length));
     let (unit, length) = unit.unwrap_or(("millisecond", 1));

@@ -409,7 +409,7 @@ pub(crate) async fn topics(session: &Session) -> Result<Vec<TopicInfo>, Failure>
 
 /// The topic, if it exists. An unresponsive broker is an error only if no other broker has the
 /// topic.
-async fn find(session: &Session, topic: &Topic) -> Result<Option<TopicInfo>, Failure> {
+pub(crate) async fn find(session: &Session, topic: &Topic) -> Result<Option<TopicInfo>, Failure> {
     let mut session = session.clone();
     session.scope.topic = Some(topic.clone());
     let response = session

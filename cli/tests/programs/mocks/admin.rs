@@ -201,7 +201,13 @@ impl Admin for FakeAdmin {
         request: Request<admin::QueryMessagesRequest>,
     ) -> RpcResult<admin::QueryMessagesResponse> {
         use admin::query_messages_request::By;
-        let (tag, keys) = match request.into_inner().by.unwrap() {
+        let request = request.into_inner();
+        let (tag, keys) = match request.by.unwrap() {
+            By::MessageId(text) | By::Key(text) if text == "old" && request.until_ms == 0 => {
+                let response =
+                    admin::QueryMessagesResponse { truncated: true, ..Default::default() };
+                return Ok(Response::new(response));
+            }
             By::MessageId(id) if id == "absent" => {
                 return Ok(Response::new(admin::QueryMessagesResponse::default()));
             }

@@ -32,8 +32,17 @@ See also [credentials and TLS](security.md#credentials-and-tls-for-the-tools).
 const LINES: usize = 14;
 
 /// The page of each group of commands in `mqadmin --help`.
-const PAGES: [&str; 8] =
-    ["topics", "messages", "consumers", "monitoring", "replicas", "brokers", "backup", "security"];
+const PAGES: [&str; 9] = [
+    "topics",
+    "messages",
+    "consumers",
+    "monitoring",
+    "replicas",
+    "brokers",
+    "backup",
+    "tier",
+    "security",
+];
 
 /// A command line and its output, by command.
 type Examples = BTreeMap<String, (String, String)>;

@@ -10,6 +10,7 @@ mod local_cluster;
 mod manual;
 mod retention;
 mod terminal;
+mod tier;
 mod tour;
 mod typos;
 mod units;

@@ -14,7 +14,7 @@ use tests::mqadmin::{self, SOON, TIMEOUT};
 use tests::security::Secured;
 use tests::{Cluster, eventually};
 
-use super::{local_cluster::LocalCluster, manual, terminal};
+use super::{local_cluster::LocalCluster, manual, terminal, tier};
 use crate::calls::wait_until_pending;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -110,6 +110,7 @@ impl Tour {
         self.deletions().await;
         self.local_cluster().await;
         self.continuous_backup().await;
+        self.tiered_storage().await;
         self = self.secured().await;
         self.users().await;
         match self.mode {
@@ -140,6 +141,19 @@ impl Tour {
         self.step(&format!("listBackups --from {url}")).await;
         self.step(&format!("verifyBackup --from {url}")).await;
         self.step(&format!("deleteBackup --from {url} --backupId {id} --yes")).await;
+    }
+
+    async fn tiered_storage(&mut self) {
+        let store = self.cluster.scratch.path().join("tier");
+        let (cluster, object) = tier::start(&store, 1).await;
+        let endpoint = cluster.nameservers[0].address.to_string();
+        for line in ["tierStatus -t events", "verifyTier", "adoptTierObjects -b broker-a --yes"] {
+            self.step_at(&endpoint, line).await;
+        }
+        fs::remove_file(store.join(&object)).expect("the object exists");
+        let skip = format!("skipTierObject -b broker-a --object {object} --yes");
+        self.step_at(&endpoint, &skip).await;
+        cluster.finish().await;
     }
 
     fn compare(&self) {

@@ -1,0 +1,73 @@
+//! skipTierObject and adoptTierObjects.
+
+use anyhow::Result;
+use clap::Args;
+use proto::admin::{AdoptTierObjectsRequest, SkipTierObjectRequest};
+use serde_json::json;
+
+use super::damage;
+use crate::{
+    admin::{
+        session::{Session, nodes::BrokerArg},
+        ui::confirmation::Confirmation,
+    },
+    failure::Failure,
+    output::Report,
+};
+
+#[derive(Debug, Args)]
+pub(crate) struct Skip {
+    #[command(flatten)]
+    of: BrokerArg,
+    /// The object's name as verifyTier shows it, or its URL.
+    #[arg(long = "object", value_name = "NAME")]
+    object: String,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+impl Skip {
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let (broker, name) = (self.of.broker.to_string(), self.object);
+        self.confirmation
+            .get(&format!("let all consumers skip the unreadable messages of {name}"))?;
+        let mut request = SkipTierObjectRequest::default();
+        (request.broker_name, request.name) = (broker.clone(), name);
+        let response = session
+            .call_long(request, |mut c, r| async move { c.skip_tier_object(r).await })
+            .await?;
+        Failure::of(response.error)?;
+        let object = response.object.unwrap_or_default();
+        let report = Report::new(json!({ "broker": broker, "object": damage::json(&object) }));
+        Ok(damage::describe(report, &object))
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Adopt {
+    #[command(flatten)]
+    of: BrokerArg,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+impl Adopt {
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let broker = self.of.broker.to_string();
+        self.confirmation.get(&format!(
+            "let {broker} delete objects of the broker group that it was restored from, which must never run again"
+        ))?;
+        let mut request = AdoptTierObjectsRequest::default();
+        request.broker_name.clone_from(&broker);
+        let response = session
+            .call_long(request, |mut c, r| async move { c.adopt_tier_objects(r).await })
+            .await?;
+        Failure::of(response.error)?;
+        let directories = response.directories;
+        let report = Report::new(json!({ "broker": broker, "directories": directories }));
+        Ok(report.line(match directories.is_empty() {
+            true => format!("{broker} already owns all its objects"),
+            false => format!("{broker} now owns {}", directories.join(", ")),
+        }))
+    }
+}

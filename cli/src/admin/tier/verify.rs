@@ -1,0 +1,97 @@
+//! verifyTier.
+
+use anyhow::Result;
+use clap::Args;
+use indicatif::ProgressBar;
+use proto::{
+    admin::{VerifyTierRequest, VerifyTierResponse},
+    units::display_size,
+};
+use serde_json::{Value, json};
+
+use super::{
+    damage,
+    selection::{Errors, Selection},
+};
+use crate::{
+    admin::{session::Session, ui::progress},
+    failure::Failure,
+    output::{Report, Rows},
+};
+
+#[derive(Debug, Args)]
+pub(crate) struct Verify {
+    #[command(flatten)]
+    selection: Selection,
+    /// Reads only the index of each object, which finds missing and truncated ones.
+    #[arg(long = "quick")]
+    quick: bool,
+}
+
+impl Verify {
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let brokers = self.selection.brokers(session).await?;
+        let mut rows = Rows::new(["broker", "objects", "size", "messages", "missing or corrupt"]);
+        let (mut json, mut damaged, mut errors) = (Vec::new(), Vec::new(), Errors::default());
+        let counter = progress::counter("objects verified");
+        for broker in brokers {
+            let mut total = VerifyTierResponse::default();
+            let result = self.verify(session, &broker, &mut total, &counter).await;
+            json.push(json!({
+                "broker": broker,
+                "complete": result.is_ok(),
+                "objects": total.objects,
+                "bytes": total.bytes,
+                "messages": total.messages,
+                "damaged": total.damaged.iter().map(damage::json).collect::<Value>(),
+            }));
+            let note = if result.is_ok() { "" } else { " (incomplete)" };
+            rows.push([
+                broker.clone(),
+                total.objects.to_string(),
+                display_size(total.bytes),
+                total.messages.to_string(),
+                format!("{}{note}", total.damaged.len()),
+            ]);
+            damaged.extend(total.damaged);
+            if let Err(failure) = result {
+                errors.push(&broker, failure);
+            }
+        }
+        counter.finish_and_clear();
+        let report = Report::new(json!({ "brokers": json, "errors": errors.json() })).rows(rows);
+        let report = damaged.iter().fold(report, damage::describe);
+        Ok(errors.add_to(match damaged.iter().filter(|it| !it.skipped).count() {
+            0 => report,
+            count => report.failing(format!("missing or corrupt objects: {count}")),
+        }))
+    }
+
+    /// Adds each page to `total`, so that an error loses no finding.
+    async fn verify(
+        &self,
+        session: &Session,
+        broker: &str,
+        total: &mut VerifyTierResponse,
+        counter: &ProgressBar,
+    ) -> Result<(), Failure> {
+        let mut request = VerifyTierRequest::default();
+        (request.broker_name, request.topic) = (broker.to_owned(), self.selection.topic());
+        request.quick = self.quick;
+        loop {
+            let page = session
+                .call_long(request.clone(), |mut c, r| async move { c.verify_tier(r).await })
+                .await?;
+            Failure::of(page.error)?;
+            counter.inc(page.objects);
+            total.objects += page.objects;
+            total.bytes += page.bytes;
+            total.messages += page.messages;
+            total.damaged.extend(page.damaged);
+            if page.next.is_empty() {
+                return Ok(());
+            }
+            request.cursor = page.next;
+        }
+    }
+}
