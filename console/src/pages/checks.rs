@@ -23,6 +23,8 @@ use crate::{
 const CERTIFICATE_WARNING_MS: u64 = 21 * 86_400_000;
 /// The threshold of the `ReplicaBehind` alert.
 const REPLICA_BEHIND_BYTES: u64 = 256 << 20;
+/// The threshold of the `TierUploadLag` alert.
+const UPLOAD_LAG_SECONDS: u64 = 300;
 /// The summary of a check that has no data.
 const UNKNOWN: &str = "–";
 
@@ -299,4 +301,39 @@ fn backups(groups: &[Group]) -> Check {
         check.report(level, finding, &[&group.name()]);
     }
     check
+}
+
+/// `None` unless a replica has tiered storage.
+pub(super) fn tiered_storage(groups: &[Group]) -> Option<Check> {
+    let all = replicas(groups);
+    all.iter().find_map(|(_, it)| it.entry("tierDamagedObjects"))?;
+    let mut check = Check::new("Tiered storage", Some(tr("healthy")), UNKNOWN);
+    for (name, replica) in &all {
+        if let Some(error) = replica.entry("tierError").filter(|it| !it.is_empty()) {
+            check.report(Level::Critical, "**Tiered storage fails on {0}:** {1}", &[name, &error]);
+        }
+    }
+    for group in groups {
+        let highest = |key| group.replicas.iter().filter_map(|it| it.number(key)).max();
+        if let Some(count @ 1..) = highest("tierDamagedObjects") {
+            check.report(
+                Level::Critical,
+                "**Missing or corrupt tiered objects of {0}: {1}.** Run `mqadmin verifyTier`.",
+                &[&group.name(), &count],
+            );
+        }
+        if let Some(lag) = highest("tierUploadLagSeconds").filter(|it| *it > UPLOAD_LAG_SECONDS) {
+            check.report(
+                Level::Warning,
+                "**Uploads of {0} to tiered storage are {1} behind.** Its disks fill meanwhile.",
+                &[&group.name(), &format::span(lag.saturating_mul(1000))],
+            );
+        }
+    }
+    match check.level {
+        Level::Critical => check.summary = tr("failing").into(),
+        Level::Warning => check.summary = tr("behind").into(),
+        Level::Good | Level::Neutral => {}
+    }
+    Some(check)
 }

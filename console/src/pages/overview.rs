@@ -42,6 +42,7 @@ pub(crate) async fn show(ctx: RequestContext) -> Response {
     checks.extend(checks::consumers(&consumers, connected.conflicts.len(), failure.as_ref()));
     if api.may_read_cluster() {
         checks.extend(checks::nodes(&groups, api.certificate_expiry()));
+        checks.extend(checks::tiered_storage(&groups));
     }
     let mut worst = |key: fn(&GroupTotals<'_>) -> Option<u64>| {
         consumers.sort_by_key(|it| Reverse(key(it)));

@@ -83,9 +83,15 @@ fn topic_totals(parts: &[&TopicStats]) -> Value {
     let times: BTreeSet<u64> = parts.iter().map(|it| it.retention_ms.unwrap_or(u64::MAX)).collect();
     let shown =
         |ms: &u64| if *ms == u64::MAX { tr("forever").to_owned() } else { format::span(*ms) };
+    let tiers = || parts.iter().filter_map(|it| it.tier.as_ref());
+    let local_bytes: u64 = parts.iter().map(|it| it.bytes).sum();
+    let local_messages: u64 = parts.iter().map(|it| it.messages).sum();
     context! {
-        bytes => parts.iter().map(|it| it.bytes).sum::<u64>(),
-        messages => parts.iter().map(|it| it.messages).sum::<u64>(),
+        bytes => local_bytes + tiers().map(|it| it.offloaded_bytes).sum::<u64>(),
+        messages => local_messages + tiers().map(|it| it.offloaded_messages).sum::<u64>(),
+        local_bytes,
+        tiered_bytes => tiers().map(|it| it.tiered_bytes).reduce(u64::saturating_add),
+        upload_lag => tiers().filter(|it| it.uploads).map(|it| it.upload_lag_ms).max(),
         rate => parts.iter().map(|it| it.messages_per_second).sum::<f64>(),
         retention_ms => times.first().copied(),
         retention => times.iter().map(shown).collect::<Vec<_>>().join(" / "),

@@ -53,7 +53,8 @@ pub(crate) async fn list(ctx: RequestContext) -> Response {
     // Retry and dead-letter topics come last.
     topics.sort_by_key(|topic| name(topic).starts_with('%'));
     let topics = ctx.table("page", topics, |topic| row(topic, totals.get(name(topic))));
-    ctx.render("topics.html", context! { topics })
+    let has_tier = measured.topics.iter().any(|it| it.tier.is_some());
+    ctx.render("topics.html", context! { topics, has_tier })
 }
 
 pub(crate) async fn show(ctx: RequestContext) -> Response {

@@ -13,6 +13,10 @@ test('the overview checks disks, certificates and backups', () => client.shows('
   /Disks above log\.disk_high : broker-a\/1\./, /certificate or CA of broker-a\/1 expires at/,
   new RegExp(`certificate or CA of ${process.env.NAMESERVER} expires at`), /First certificate expiry in 4d 23h/, /Current backups 1 of 1/));
 
+test('tiered storage is not shown while it is off', async () => {
+  for (const path of ['/', '/topics', '/topic?name=orders']) assert.doesNotMatch(await client.page(path), /Tiered|Upload lag/);
+});
+
 test('only sending is offered, and it works', async () => {
   for (const path of ['/', '/topics', '/topic?name=orders', '/groups', '/group?name=billing', '/dead-letters']) {
     const html = await client.page(path);

@@ -99,6 +99,18 @@ async fn console_users_log_in_and_have_their_permissions() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn console_shows_tiered_storage_and_its_missing_objects() {
+    let scratch = Scratch::new();
+    let store = scratch.path().display();
+    let plan = Cluster::of(1).set("console", "127.0.0.1:0").set("tier.local_time", "1s");
+    let cluster = plan.set("tier.url", &format!("file://{store}")).start().await;
+    let url = console_url(|| cluster.nodes[0].process().log()).await;
+    let variables = [format!("CONSOLE={url}"), format!("STORE={store}")];
+    run("tiered.js", cluster.scratch.path(), &variables).await;
+    cluster.finish().await;
+}
+
 #[test]
 fn console_in_chromium_follows_a_leader_kill() {
     // Installed while there is a network.
