@@ -197,15 +197,20 @@ class Kubernetes(unittest.TestCase):
         until_rolled_out()
         run(*self.admin, "updateTopic", "-t", "kept", "-b", "broker-a")
         run(*self.admin, "sendMessage", "-t", "kept", "-p", "survivor")
-        sent, before = time.time() * 1000, [self.pods[name] for name in GROUP_A]
-        listing = [*before[0].enter, "mqadmin", "listBackups", "--from=s3://backups/mq", "-b", "broker-a", "--json"]
+        sent = time.time() * 1000
+        listing = [*self.pods[GROUP_A[0]].enter, "mqadmin", "listBackups", "--from=s3://backups/mq", "-b", "broker-a", "--json"]
         eventually("it is backed up", lambda: any(
             point["latest_ms"] > sent for point in json.loads(run(*listing))["backups"][0]["restore_points"]
         ))
 
-        run("kubectl", "delete", "--wait=false", "pvc,pod", "-l", "app.kubernetes.io/component=broker-a")
+        # A new pod that reaches an old one waits to join it. So the old ones are frozen first (killed
+        # ones would be restarted), and none is replaced before all are marked as deleted.
+        before = [self.pods[name] for name in GROUP_A]
         for pod in before:
-            pod.deleted.wait(60)
+            pod.process.send_signal(signal.SIGSTOP)
+        run("kubectl", "delete", "--wait=false", "pvc,pod", "-l", "app.kubernetes.io/component=broker-a")
+        eventually("all are marked as deleted", lambda: all(pod.deleted.is_set() for pod in before))
+        for pod in before:
             pod.process.kill()
         for pod in before:
             eventually("it refuses to start empty", lambda: "broker restore --from" in pod.process.log.read_text())
