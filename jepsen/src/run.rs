@@ -16,6 +16,7 @@ mod scratch;
 mod session;
 mod setup;
 mod store;
+mod tier;
 mod transaction_checks;
 mod worker;
 mod workloads;

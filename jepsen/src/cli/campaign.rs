@@ -100,6 +100,8 @@ pub(super) struct RunSpec {
     /// Classic clients, and brokers with `raft.auto_replace`.
     #[serde(default)]
     pub classic: bool,
+    #[serde(default)]
+    pub tiered: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -162,6 +164,7 @@ pub(super) fn test_all(campaign: &Campaign, matrix: &Matrix) -> Result<u8> {
                 lanes: 1,
                 crowds: None,
                 classic: false,
+                tiered: false,
                 seed: random.random_range(0..1 << 32),
             };
             let until = Instant::now() + Duration::from_secs(matrix.time + 2 * OVERHEAD_S);
@@ -204,6 +207,7 @@ pub(super) fn run(campaign: &Campaign, leg: RunSpec, until: Instant) -> Result<R
             ("--set", "raft.auto_replace=true".into()),
         ]);
     }
+    options.extend(leg.tiered.then(|| ("--profile", "tiered".into())));
     options.extend(leg.crowds.map(|crowds| ("--crowds", crowds.to_string())));
     options.extend(campaign.bin.iter().map(|bin| ("--bin", bin.display().to_string())));
     let upgrades = leg.nemesis.split(',').any(|word| word == Class::Upgrade.name());

@@ -1,6 +1,6 @@
-//! `jepsen ci`: five minutes of fault tests, or with `--short` those that every change must pass.
+//! `jepsen ci`: six minutes of fault tests, or with `--short` those that every change must pass.
 //!
-//! Five composite runs against real clusters execute in sequence, followed by runs that must detect
+//! Six composite runs against real clusters execute in sequence, followed by runs that must detect
 //! injected bugs. Simulations use the remaining CPU time. An inconclusive campaign goes on with new
 //! seeds; a run that finds an anomaly is never repeated.
 
@@ -120,8 +120,12 @@ const SHORT: Plan = Plan {
     },
 };
 
+/// The run with tiered storage. Its final reads replay the log from the store, at each replica.
+const TIERED: Composite =
+    ("log+queue", "kill,pause,part-leader,part-one,member-replace,transfer", 3, FEWER_CLIENTS);
+
 /// The composite runs. They cover all workloads, each under the faults that threaten it most.
-const COMPOSITES: [Composite; 5] = [
+const COMPOSITES: [Composite; 6] = [
     (
         "log+offset",
         "kill,pause,part-leader,part-one-way,power-all,torn,\
@@ -154,6 +158,7 @@ const COMPOSITES: [Composite; 5] = [
         3,
         FEWER_CLIENTS,
     ),
+    TIERED,
 ];
 
 const THRESHOLDS: Thresholds = Thresholds {
@@ -228,6 +233,7 @@ pub(super) fn ci(campaign: &Campaign, short: bool) -> Result<u8> {
         let classic = plan.composites[index] == CLASSIC;
         let leg = RunSpec {
             classic,
+            tiered: plan.composites[index] == TIERED,
             workload: workload.to_owned(),
             nemesis: nemesis.to_owned(),
             nodes,
@@ -277,6 +283,8 @@ fn code_without_write_gaps(done: &RunResult) -> u8 {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
     use crate::cli::thresholds::repeatable;
 
@@ -333,7 +341,7 @@ mod tests {
         for word in COMPOSITES.iter().chain(SHORT.composites).flat_map(classes) {
             assert!(!Class::of(word).is_empty(), "{word}");
         }
-        let workloads: Vec<&str> = COMPOSITES.iter().flat_map(|leg| leg.0.split('+')).collect();
+        let workloads: BTreeSet<_> = COMPOSITES.iter().flat_map(|leg| leg.0.split('+')).collect();
         assert_eq!(workloads.len(), 10);
     }
 

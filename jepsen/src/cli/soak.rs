@@ -159,6 +159,7 @@ impl Part {
             crowds,
             seed,
             classic: false,
+            tiered: false,
         })
     }
 }

@@ -76,8 +76,9 @@ pub struct Options {
     /// Which runs keep the disks of their nodes: `nodes/disks.tar.gz`.
     #[arg(long, value_enum, default_value = "fail")]
     pub keep: Keep,
-    /// Small segments, so that the log rolls and purges constantly.
-    #[arg(long, value_parser = ["tight", "prod"], default_value = "tight")]
+    /// tight: small segments, so that the log rolls and purges constantly. tiered: the same, and
+    /// messages move to tiered storage after a second. prod: neither.
+    #[arg(long, value_parser = ["tight", "tiered", "prod"], default_value = "tight")]
     pub profile: String,
     /// Additional broker settings: KEY=VALUE.
     #[arg(long)]

@@ -20,7 +20,7 @@ use super::progress::Progress;
 use super::transaction_checks::{CONCURRENT_CHECKS, respond_to_checks};
 use super::worker::{Stage, Worker};
 use super::workloads::{INVISIBLE_MS, Pace, RunParams, WorkloadSpec, crowds};
-use super::{Monitor, Options, Protocol, Recorder, programs, scratch, setup, store};
+use super::{Monitor, Options, Protocol, Recorder, programs, scratch, setup, store, tier};
 use crate::client::{Remoting, RemotingState, SharedState, Wire, listen};
 use crate::db::{Cluster, ClusterConfig, Memory};
 use crate::generator::DUE_WITHIN;
@@ -223,7 +223,7 @@ impl Session<'_> {
 
     fn settings(&self) -> Result<Vec<(String, String)>> {
         let tight: &[(&str, &str)] = match self.options.profile.as_str() {
-            "tight" => &[("log.segment_size", "9MiB")],
+            "tight" | tier::PROFILE => &[("log.segment_size", "9MiB")],
             _ => &[],
         };
         let always = [
@@ -241,6 +241,9 @@ impl Session<'_> {
         let mut settings: Vec<(String, String)> =
             always.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
         settings.extend(tight.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())));
+        if self.is_tiered() {
+            settings.extend(tier::create_store(&scratch(&self.options.disks, self.run))?);
+        }
         if self.cuts_log()? {
             settings.push((RETENTION.0.to_owned(), RETENTION.1.to_owned()));
         }
@@ -259,6 +262,10 @@ impl Session<'_> {
         let program = programs(self.options.bin.as_deref())?.join("broker");
         let bytes = fs::read(&program).with_context(|| program.display().to_string())?;
         Ok(format!("{}, build {:08x}", env!("CARGO_PKG_VERSION"), crc32fast::hash(&bytes)))
+    }
+
+    fn is_tiered(&self) -> bool {
+        self.options.profile == tier::PROFILE
     }
 
     fn cuts_log(&self) -> Result<bool> {
@@ -342,6 +349,9 @@ impl Session<'_> {
         }
         if workloads.contains(&Workload::Rebalance) {
             wants.ok.insert("extend".to_owned(), 1);
+        }
+        if self.is_tiered() {
+            wants.counts.extend(tier::COUNTS.map(|what| (what.to_owned(), 1)));
         }
         wants.faults.extend(classes.iter().map(|class| (class.name().to_owned(), 1)));
         for scenario in self.options.scenarios()? {
@@ -491,6 +501,9 @@ impl Session<'_> {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         end.compare().await?;
+        if self.is_tiered() {
+            tier::record_counts(cluster, recorder).await;
+        }
         let counting = end.clone();
         tokio::task::spawn_blocking(move || counting.counts()).await?;
         Ok(())
