@@ -39,7 +39,7 @@ CLIPPY := .ci/cargo clippy --locked --workspace --all-features
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
 .PHONY: help demo cluster install test test-all test-long test-clients test-backup test-deploy test-tutorials lint fix check \
-	bench bench-clients bench-acl bench-backup bench-company bench-long bench-peers bench-timing jepsen jepsen-short api-baseline doc dist package \
+	bench bench-clients bench-acl bench-backup bench-company bench-long bench-peers bench-tier bench-timing jepsen jepsen-short api-baseline doc dist package \
 	release build programs programs-test clients packages packages-clients packages-faults
 
 help: ## list the targets
@@ -87,7 +87,7 @@ test-tutorials: release packages-clients ## the tutorials in docs/develop (ONLY=
 	@.ci/packages tutorials
 	tests/tutorials/run "$(RELEASE)" "$(TARGET)/tutorials" $(ONLY:%=-k %)
 
-jepsen: programs packages-faults ## five minutes of fault runs
+jepsen: programs packages-faults ## six minutes of fault runs
 	@"$(PROGRAMS)/jepsen" ci --store "$(TARGET)/jepsen"
 
 jepsen-short: programs packages-faults ## three short fault runs, as in CI
@@ -138,6 +138,14 @@ bench-backup: packages-clients ## benchmark continuous backup against MinIO; nee
 	$(BUILD_RELEASE) --bin bench_long
 	@PATH="$$PATH:/usr/sbin:/sbin" MQTEST_BIN_DIR="$(RELEASE)" unshare --net --map-root-user \
 		sh -c 'ip link set lo up && exec "$$@"' sh "$(RELEASE)/bench_long" --scale "$(or $(SCALE),1)" backup
+
+bench-tier: release programs-test packages-clients ## benchmark tiered storage against MinIO; needs micromamba and 20 GiB of disk (ARGS=--help, RECORDS=N or 0)
+	@.ci/packages large
+	@.ci/object-stores "$(TARGET)/object-stores"
+	@PATH="$$PATH:/usr/sbin:/sbin" python3 -B tests/bench/tier.py "$(RELEASE)" "$(TARGET)/bench" \
+		"$(TARGET)/object-stores/bin/minio" $(ARGS)
+	@$(if $(filter 0,$(RECORDS))$(filter --help,$(ARGS)),exit;) dir=$$(mktemp -dp "$(TARGET)/bench"); trap 'rm -rf "$$dir"' EXIT; \
+	MQTEST_BIN_DIR="$(RELEASE)" "$(TARGET)/debug/examples/tier_records" "$$dir" $(or $(RECORDS),10000000)
 
 # The protocol crate is not published, and its name is taken on crates.io.
 package: ## package the SDK and its protocol crate, in package/ of the target directory

@@ -125,6 +125,8 @@ class MqBench:
     cluster: Cluster
     binaries: Path
     address: Callable[[], str]
+    # Sends per second of an open loop.
+    rate: int | None = None
 
     def check_health(self) -> None:
         pass
@@ -142,6 +144,8 @@ class MqBench:
             # So that the messages and the CPU time belong to the same interval.
             "warm-up": "0s",
         }
+        if self.rate:
+            flags["rate"] = self.rate
         words = [self.binaries / "mqbench", "--json", "produce"]
         words += [f"--{flag}={value}" for flag, value in flags.items()]
         begin = Snapshot(self.cluster, None)
@@ -151,6 +155,9 @@ class MqBench:
         result = json.loads(output)["figures"][0]
         if any(result["failures"].values()):
             raise Failed(f"sends failed: {result['failures']}")
+        if self.rate and result["latency"]:
+            # Includes the sends that were due in the measured time, and ended after it.
+            result["messages"] = result["latency"]["samples"]
         return _sample((result["latency"] or {}) | result, used, max(memory), self.cluster)
 
 

@@ -41,6 +41,7 @@ class Cluster:
         self.restore_leader: Callable[[], None] = lambda: None
         self._first_port = next(_first_ports)
         self._processes: list[subprocess.Popen[str]] = []
+        self._latest: dict[str, tuple[subprocess.Popen[str], Sequence[object]]] = {}
 
     def pause(self) -> None:
         for process in self._processes:
@@ -54,6 +55,14 @@ class Cluster:
         next(it for it in self._processes if it.pid == pid).kill()
         self.servers.remove(pid)
         self.replicas.remove(pid)
+
+    def wipe_replica(self, name: str) -> None:
+        """Kills it, removes the directory of that name, and starts it again."""
+        process, command = self._latest[name]
+        self.kill_replica(process.pid)
+        process.wait()
+        shutil.rmtree(self.directory / name)
+        self.start_replica(name, command)
 
     def stop(self) -> None:
         for process in self._processes:
@@ -106,6 +115,7 @@ class Cluster:
                 stderr=log,
             )
         self._processes.append(process)
+        self._latest[name] = process, command
         return process
 
     def start_server(self, name: str, command: Sequence[object]) -> None:
@@ -115,7 +125,7 @@ class Cluster:
         self.start_server(name, command)
         self.replicas.append(self.servers[-1])
 
-    def until(self, attempt: Callable[[], object]) -> None:
+    def until(self, attempt: Callable[[], object], interval: float = 0.2) -> None:
         """Repeats `attempt` while it raises `Failed`."""
         deadline = time.monotonic() + START_TIMEOUT_SECONDS
         while all(it.poll() is None for it in self._processes if it.pid in self.servers):
@@ -125,7 +135,7 @@ class Cluster:
             except Failed:
                 if time.monotonic() > deadline:
                     raise
-            time.sleep(0.2)
+            time.sleep(interval)
         raise Failed("a server ended")
 
     def await_line(self, name: str, text: str) -> None:

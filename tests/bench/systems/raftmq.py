@@ -22,13 +22,16 @@ from . import (
 )
 
 RAFT = 1
+METRICS = 2
 ELECTED = re.compile(r" role=leader term=(\d+)")
 # As for RocketMQ. A default consumer still asks for 32.
 LARGE_PULLS = "--set=remoting.max_pull_messages=256"
 DURABILITY = "two of three replicas have fsynced their one log"
 
 
-def start_servers(cluster: Cluster, context: Context, *settings: str, dialled: int = RAFT) -> None:
+def start_servers(
+    cluster: Cluster, context: Context, *settings: str, dialled: int = RAFT, metrics: bool = False
+) -> None:
     binaries = context.servers
     name_server = cluster.address(NAME_SERVER)
     cluster.start_server("namesrv", [binaries / "namesrv", "--listen", name_server])
@@ -43,13 +46,16 @@ def start_servers(cluster: Cluster, context: Context, *settings: str, dialled: i
             "listen": cluster.address(node),
             "data-dir": cluster.directory / f"node{node}",
         }
+        if metrics:
+            flags["metrics"] = cluster.address(node, METRICS)
         arguments = [f"--{flag}={value}" for flag, value in flags.items()]
         cluster.start_replica(f"node{node}", [binaries / "broker", *arguments, *settings])
     cluster.until(lambda: _leader(cluster))
-    cluster.restore_leader = partial(_restore_leader, cluster, context, leader_node(cluster))
+    cluster.restore_leader = partial(make_leader, cluster, context, leader_node(cluster))
 
 
-def _restore_leader(cluster: Cluster, context: Context, node: int) -> None:
+def make_leader(cluster: Cluster, context: Context, node: int) -> None:
+    """Raises `Failed` until this replica leads."""
     if leader_node(cluster) != node:
         arguments = ["-n", cluster.address(NAME_SERVER), "-b", "broker-a", "-i", node + 1]
         run_tool(cluster, context.binaries / "mqadmin", "transferLeader", *arguments)
