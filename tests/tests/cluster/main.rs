@@ -62,6 +62,7 @@ mod short_polls;
 mod snapshots;
 mod startup;
 mod telemetry;
+mod tiered;
 mod transactions;
 mod upgrade;
 mod zones;

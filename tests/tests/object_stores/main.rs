@@ -1,8 +1,9 @@
-//! Continuous backup against real S3 servers. `make test-backup` installs them and runs this.
+//! Continuous backup and tiered storage against real S3 servers, which `make test-backup` installs.
 
 mod proxy;
 #[path = "../cluster/continuous_backup/site.rs"]
 mod site;
+mod tiered;
 
 use std::fs;
 use std::process::Command;
@@ -173,7 +174,7 @@ fn seaweedfs() {
 #[test]
 fn minio_with_a_leader_change_a_hang_and_503() {
     on_loopback_only("minio_with_a_leader_change_a_hang_and_503", async {
-        let (_store, mut proxy) = (ObjectStore::minio(None).await, Proxy::start().await);
+        let (_store, proxy) = (ObjectStore::minio(None).await, Proxy::start().await);
         let url = format!("{URL}?endpoint=http://{}&encryption=AES256", proxy::ADDRESS);
         let plan = Cluster::of(3).set("backup.snapshot_interval", "5s");
         let site = Site::start(plan, &url, &["AWS_TIMEOUT=8s"]).await;
@@ -182,10 +183,7 @@ fn minio_with_a_leader_change_a_hang_and_503() {
         // The uploads of a frozen leader arrive beside its successor's.
         proxy.mode.send_replace(Mode::HoldUploads);
         send(&site, 300).await;
-        tokio::time::timeout(TIMEOUT, proxy.held.wait_for(|held| *held > 0))
-            .await
-            .unwrap()
-            .unwrap();
+        proxy.until(|it| it.held > 0).await;
         let (leader, status) = site.cluster.leader().await;
         leader.pause();
         site.cluster.leader_after(status.term).await;

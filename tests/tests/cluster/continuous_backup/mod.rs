@@ -6,7 +6,7 @@ mod history;
 mod mock_store;
 mod objects;
 mod restores;
-mod site;
+pub(crate) mod site;
 mod stores;
 mod survivors;
 
@@ -37,7 +37,7 @@ fn objects(backup: &Path, dir: &str) -> Vec<PathBuf> {
 }
 
 /// Replaces the extra settings of a node's next start.
-fn set(node: &Node, settings: &str) {
+pub(crate) fn set(node: &Node, settings: &str) {
     let flags = settings.split_whitespace().map(|it| format!("--set={it}").into());
     node.process().set_extra(flags.collect());
 }

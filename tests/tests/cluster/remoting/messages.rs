@@ -28,14 +28,14 @@ const DAY_MS: u64 = 86_400_000;
 
 /// A record of a response, with IPv4 hosts.
 #[derive(Debug, PartialEq)]
-pub(super) struct Record {
-    pub(super) ticket: u64,
-    pub(super) reconsume_times: u32,
-    pub(super) body: Bytes,
-    pub(super) properties: BTreeMap<String, String>,
+pub(crate) struct Record {
+    pub(crate) ticket: u64,
+    pub(crate) reconsume_times: u32,
+    pub(crate) body: Bytes,
+    pub(crate) properties: BTreeMap<String, String>,
 }
 
-pub(super) fn records(mut input: Bytes) -> Vec<Record> {
+pub(crate) fn records(mut input: Bytes) -> Vec<Record> {
     let mut all = Vec::new();
     while !input.is_empty() {
         let (ticket, reconsume_times) = (input.slice(28..).get_u64(), input.slice(72..).get_u32());

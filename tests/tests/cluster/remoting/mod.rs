@@ -9,11 +9,11 @@ mod failover;
 mod frames;
 mod java;
 mod lookups;
-mod messages;
+pub(crate) mod messages;
 mod metadata;
 mod monitoring;
 mod operating;
-mod pop;
+pub(crate) mod pop;
 mod pulls;
 mod replica_reads;
 mod retries;
@@ -48,7 +48,7 @@ pub(crate) fn of_queue(code: i32) -> Frame {
 }
 
 /// With its subscription, and without waiting.
-fn pull(offset: u64) -> Frame {
+pub(crate) fn pull(offset: u64) -> Frame {
     let pull = of_queue(11).with("queueOffset", offset).with("sysFlag", 4);
     pull.with("maxMsgNums", 1000).with("maxMsgBytes", i32::MAX)
 }
@@ -67,7 +67,7 @@ fn locks(code: i32, client: &str) -> Frame {
     Frame::new(code).with_body(body.to_string())
 }
 
-fn send_back(ticket: u64) -> Frame {
+pub(crate) fn send_back(ticket: u64) -> Frame {
     Frame::new(36)
         .with("group", GROUP)
         .with("offset", ticket)

@@ -7,7 +7,7 @@ use super::{TOPIC, committed, of_queue, open_served, send, until_served};
 
 const NOT_FOUND: i32 = 19;
 
-pub(super) fn pop() -> Frame {
+pub(crate) fn pop() -> Frame {
     let fields = [("maxMsgNums", 32), ("invisibleTime", 300_000), ("pollTime", 0), ("initMode", 1)];
     fields.into_iter().fold(of_queue(200_050), |frame, (name, value)| frame.with(name, value))
 }

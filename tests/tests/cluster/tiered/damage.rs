@@ -1,0 +1,106 @@
+//! Missing and corrupt objects.
+
+use std::fs;
+use std::path::Path;
+
+use proto::admin::DamagedObject;
+use tests::damage::flip;
+
+use super::steps::{
+    BROKER, HOUR, POLL, QUEUES, TOPIC, assert_all, assert_read_failed, message, pull,
+};
+use super::{Site, assert_has, start};
+use crate::remoting::{self, open_served};
+
+async fn skip(site: &Site, object: &Path) -> Result<DamagedObject, String> {
+    let response = call!(site.skip_tier_object(SkipTierObjectRequest {
+        broker_name: BROKER.into(),
+        name: format!("file://{}", object.display()),
+    }))?;
+    Ok(response.object.unwrap())
+}
+
+/// With damage at the start of queue 0, and `count` messages in all. Returns how many are lost.
+async fn blocks_until_skipped(site: &Site, object: &Path, problem: &str, count: u64) -> u64 {
+    let rpc = site.rpc().await;
+    let failure = pull(&rpc, 0, 0).await.unwrap_err();
+    assert_read_failed(&failure);
+    for part in [object.to_str().unwrap(), problem, TOPIC] {
+        assert_has(&failure.to_string(), part);
+    }
+    let classic = open_served(rpc.address()).await.call(remoting::pull(0)).await;
+    assert_has(&classic.remark, problem);
+    site.until("the damage is reported", |it| it.damaged.len() == 1).await;
+
+    let [damaged] = site.verify().await.unwrap().try_into().unwrap();
+    assert!(object.ends_with(&damaged.name) && !damaged.skipped, "{damaged:?}");
+    let [range] = damaged.ranges.try_into().unwrap();
+    assert_eq!((damaged.topic.as_str(), range.queue_id, range.first_offset), (TOPIC, 0, 0));
+
+    site.receives("billing", (0..count).filter(|n| n % QUEUES != 0), 1).await;
+    let blocked = site.cluster.consumer("billing", TOPIC).receive(32, HOUR, POLL).await;
+    assert_read_failed(&blocked.unwrap_err());
+
+    assert!(skip(site, object).await.unwrap().skipped);
+    let lost = range.last_offset + 1;
+    let rest = (lost * QUEUES..count).step_by(4);
+    site.receives("billing", rest.clone(), 1).await;
+    site.nodes()[0].restart();
+    site.retains(TOPIC, count).await;
+    assert_all(pull(&site.rpc().await, 0, 0).await.unwrap(), rest);
+    assert!(site.verify().await.unwrap()[0].skipped);
+    lost
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_missing_object_blocks_its_queues_until_it_is_skipped() {
+    let (store, site) = start(1, &[]).await;
+    site.send(0..1).await;
+    site.offload(1).await;
+    let object = store.objects().remove(0);
+    site.send(1..20).await;
+    site.offload(20).await;
+    site.send(20..40).await;
+    fs::remove_file(&object).unwrap();
+    assert_eq!(blocks_until_skipped(&site, &object, "is missing", 40).await, 1);
+    site.cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn skipping_a_corrupt_object_loses_only_the_corrupt_block() {
+    let (store, site) = start(1, &[]).await;
+    site.send_all((0..40).map(|n| message(n, 64 << 10))).await;
+    site.offload(40).await;
+    let object = store.objects().remove(0);
+    flip(&object, 1000);
+    assert!(blocks_until_skipped(&site, &object, "is corrupt", 40).await <= 4);
+    site.cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_object_that_is_put_back_is_read_and_cannot_be_skipped() {
+    let (store, site) = start(1, &[]).await;
+    site.fill().await;
+    let object = store.objects().remove(0);
+    let intact = fs::read(&object).unwrap();
+    fs::write(&object, &intact[..100]).unwrap();
+    assert_read_failed(&pull(&site.rpc().await, 0, 0).await.unwrap_err());
+    fs::write(&object, intact).unwrap();
+    skip(&site, &object).await.unwrap_err();
+    site.replays(0..120).await;
+    site.until("no damage is reported", |it| it.damaged.is_empty()).await;
+    site.cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_object_that_is_damaged_before_the_offload_is_uploaded_again() {
+    let (store, site) = start(1, &[]).await;
+    // A full object is uploaded at once.
+    site.send_all((0..132).map(|n| message(n, 256 << 10))).await;
+    site.until("an object is recorded", |it| it.topics[0].objects > 0).await;
+    let object = store.objects().remove(0);
+    flip(&object, 1000);
+    store.holds(site.offload(132).await.objects).await;
+    site.replays(0..132).await;
+    site.cluster.finish().await;
+}

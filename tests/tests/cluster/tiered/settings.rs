@@ -1,0 +1,53 @@
+//! `tier.url` is added, changed and removed.
+
+use super::{Store, assert_has, copy_directory, start};
+use crate::continuous_backup::set;
+use crate::continuous_backup::site::failed_start;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn it_is_turned_on_for_old_messages() {
+    let (store, site) = start(1, &[("tier.url", "")]).await;
+    site.send(0..40).await;
+    let node = &site.nodes()[0];
+    node.stop().await;
+    set(node, &format!("tier.url={}", store.url()));
+    node.start();
+    store.holds(site.offload(40).await.objects).await;
+    site.send(40..60).await;
+    site.replays(0..60).await;
+    site.cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_changed_url_is_refused_unless_it_has_the_objects() {
+    let copy = Store::new();
+    let (store, site) = start(1, &[]).await;
+    site.fill().await;
+    let node = &site.nodes()[0];
+    node.stop().await;
+    for url in [String::new(), copy.url()] {
+        set(node, &format!("tier.url={url}"));
+        assert_has(failed_start(node).await.trim().lines().last().unwrap(), "tier.url");
+    }
+    copy_directory(store.0.path(), copy.0.path());
+    drop(store);
+    node.start();
+    copy.holds(site.offload(120).await.objects).await;
+    site.replays(0..120).await;
+    site.cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_without_the_url_does_not_stay_leader() {
+    let (_store, site) = start(3, &[]).await;
+    let without = site.cluster.followers().await.remove(0);
+    set(&without, "tier.url=");
+    without.restart();
+    site.cluster.replicas_agree().await;
+    site.fill().await;
+    let term = site.cluster.leader().await.1.term;
+    site.transfer_to(&without).await;
+    assert_ne!(site.cluster.leader_after(term + 1).await.0.id, without.id);
+    site.replays(0..120).await;
+    site.cluster.finish().await;
+}
