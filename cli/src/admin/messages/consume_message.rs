@@ -7,20 +7,27 @@ use std::{
 
 use anyhow::{Result, bail};
 use clap::Args;
-use proto::{ConsumerGroup, Topic};
+use proto::{
+    ConsumerGroup, TagFilter, Topic,
+    admin::{QueryMessagesRequest, QueuePlace, query_messages_request::By},
+};
 use raftmq_client::{
     ClientConfig, FilterExpression, InitialOffset, MessageQueue, MessageView, PullConsumer,
 };
 use serde_json::{Value, json};
 
+use super::query::{is_tier_failure, query};
 use super::send_message::failure;
 use crate::{
     admin::{session::Session, topics::route, ui::time::TimeArg},
+    failure::Failure,
     output::{Report, Rows},
 };
 
 /// A poll that is empty after this long means that there are no more messages.
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum successive empty polls while offloaded messages are left.
+const MAX_EMPTY_POLLS: u32 = 10;
 /// The command is meant for spot checks.
 const MAX_MESSAGES: u32 = 10_000;
 /// Number of body characters shown in the table.
@@ -66,7 +73,7 @@ impl Consume {
         let consumer =
             PullConsumer::builder(config, self.group.as_str()).initial_offset(InitialOffset::First);
         let consumer = consumer.build().await.map_err(|error| failure(&error))?;
-        let read = self.read(&consumer).await;
+        let read = self.read(session, &consumer).await;
         consumer.close().await;
         let messages = read?;
         let mut rows = Rows::new(["broker", "queue", "offset", "message id", "tag", "body"]);
@@ -86,7 +93,7 @@ impl Consume {
         Ok(Report::new(json!({ "messages": json })).rows(rows).line(line))
     }
 
-    async fn read(&self, consumer: &PullConsumer) -> Result<Vec<MessageView>> {
+    async fn read(&self, session: &Session, consumer: &PullConsumer) -> Result<Vec<MessageView>> {
         let topic = self.topic.as_str();
         let mut queues = consumer.message_queues(topic).await.map_err(|error| failure(&error))?;
         let wanted = |queue: &MessageQueue| {
@@ -99,33 +106,40 @@ impl Consume {
         }
         let filter = FilterExpression::tag(&self.expression);
         consumer.assign(topic, &queues, filter).await.map_err(|error| failure(&error))?;
-        let mut ends = BTreeMap::new();
+        let (mut ends, mut next) = (BTreeMap::new(), BTreeMap::new());
         for queue in &queues {
             if let Some(end) = self.end {
                 ends.insert(queue.clone(), seek_to(consumer, queue, end).await?);
             }
-            if let Some(offset) = self.offset {
-                consumer.seek(queue, offset).map_err(|error| failure(&error))?;
-            } else if let Some(begin) = self.begin {
-                seek_to(consumer, queue, begin).await?;
-            } else if self.end.is_some() {
-                consumer
-                    .seek_to(queue, InitialOffset::First)
-                    .await
-                    .map_err(|error| failure(&error))?;
-            }
+            let start = match (self.offset, self.begin) {
+                (Some(offset), _) => consumer.seek(queue, offset).map(|()| offset),
+                (None, Some(begin)) => Ok(seek_to(consumer, queue, begin).await?),
+
+                (None, None) => match consumer.committed(queue).await {
+                    Ok(Some(offset)) if self.end.is_none() => Ok(offset),
+                    Ok(_) => consumer.seek_to(queue, InitialOffset::First).await,
+                    Err(error) => Err(error),
+                },
+            };
+            next.insert(queue.clone(), start.map_err(|error| failure(&error))?);
         }
         let is_wanted = |message: &MessageView| {
             ends.get(message.queue()).is_none_or(|end| message.offset() < *end)
         };
         let most = self.most as usize;
-        let mut messages = Vec::new();
+        let (mut messages, mut empty_polls) = (Vec::new(), 0);
         while messages.len() < most {
             let more = consumer.poll(POLL_TIMEOUT).await.map_err(|error| failure(&error))?;
-            if more.is_empty() {
+            empty_polls = if more.is_empty() { empty_polls + 1 } else { 0 };
+            next.retain(|queue, offset| ends.get(queue).is_none_or(|end| *offset < *end));
+            if more.is_empty() && !self.awaits_offloaded(session, &next).await? {
                 break;
             }
+            if empty_polls == MAX_EMPTY_POLLS {
+                bail!(Failure::NotDone("offloaded messages did not arrive in time".into()));
+            }
             for message in more {
+                next.insert(message.queue().clone(), message.offset() + 1);
                 match is_wanted(&message) {
                     true => messages.push(message),
                     // The rest of this queue is past the end time too.
@@ -136,6 +150,35 @@ impl Consume {
         messages.truncate(most);
         messages.sort_by(|a, b| (a.queue(), a.offset()).cmp(&(b.queue(), b.offset())));
         Ok(messages)
+    }
+
+    /// Whether the next message of a queue is offloaded and matches. The consumer retries a failed
+    /// read without reporting it, so a query gets the error.
+    async fn awaits_offloaded(
+        &self,
+        session: &Session,
+        next: &BTreeMap<MessageQueue, i64>,
+    ) -> Result<bool> {
+        let (tags, mut awaits) = (self.expression.parse::<TagFilter>()?, false);
+        for (queue, offset) in next {
+            let place =
+                QueuePlace { queue_id: queue.id().cast_unsigned(), offset: offset.cast_unsigned() };
+            let request = QueryMessagesRequest {
+                topic: self.topic.to_string(),
+                broker_name: queue.broker_name().to_owned(),
+                by: Some(By::Place(place)),
+                ..Default::default()
+            };
+            let found = match query(session, request).await {
+                Err(Failure::NotDone(why)) if is_tier_failure(&why) => bail!(Failure::NotDone(why)),
+                // A consumer need not have the right to query.
+                Err(_) => break,
+                Ok(mut response) => response.messages.pop().filter(|it| it.log_offset == 0),
+            };
+            let system = found.and_then(|it| it.message?.system_properties);
+            awaits |= system.is_some_and(|it| tags.matches(it.tag.as_deref()));
+        }
+        Ok(awaits)
     }
 }
 

@@ -88,14 +88,24 @@ impl ById {
             Some(topic) => (vec![topic.to_string()], format!("topic {topic}")),
             None => (topic::names(session).await?, "no topic".to_owned()),
         };
-        let (mut found, mut incomplete) = (Vec::new(), Vec::new());
+        let (mut found, mut incomplete, mut failed) = (Vec::new(), Vec::new(), Vec::new());
         for some in topics.chunks(MAX_CONCURRENT_QUERIES) {
             let responses = join_all(some.iter().map(|topic| self.search(session, topic))).await;
             for (topic, response) in some.iter().zip(responses) {
-                let response = response?;
-                incomplete.extend(response.truncated.then_some(topic.as_str()));
-                found.extend(response.messages.into_iter().map(|it| (topic.clone(), it)));
+                match response {
+                    Ok(response) => {
+                        incomplete.extend(response.truncated.then_some(topic.as_str()));
+                        found.extend(response.messages.into_iter().map(|it| (topic.clone(), it)));
+                    }
+                    Err(Failure::NotDone(why)) if is_tier_failure(&why) => {
+                        failed.push(format!("topic {topic} was not fully searched: {why}"));
+                    }
+                    Err(failure) => return Err(failure.into()),
+                }
             }
+        }
+        if found.is_empty() && !failed.is_empty() {
+            return Err(Failure::NotDone(failed.swap_remove(0)).into());
         }
         let has = if self.topic.is_some() { "has no" } else { "has a" };
         let when =
@@ -104,7 +114,7 @@ impl ById {
             true => format!("{place} {has} message with the id {}{when}", self.id),
             false => format!("{}: {INCOMPLETE}", incomplete.join(", ")),
         };
-        details(session, &found, none).await
+        Ok(failed.into_iter().fold(details(session, &found, none).await?, Report::line))
     }
 
     /// Searches one topic.
@@ -261,7 +271,12 @@ impl Print {
     }
 }
 
-async fn query(
+/// Whether a broker failed to read offloaded messages.
+pub(super) fn is_tier_failure(why: &str) -> bool {
+    why.contains("tiered storage:")
+}
+
+pub(super) async fn query(
     session: &Session,
     request: QueryMessagesRequest,
 ) -> Result<QueryMessagesResponse, Failure> {

@@ -3,10 +3,8 @@
 use anyhow::Result;
 use clap::Args;
 use futures::future::join_all;
-use proto::{
-    admin::{TierStatusRequest, TierStatusResponse},
-    units::display_size,
-};
+use indicatif::HumanBytes;
+use proto::admin::{TierStatusRequest, TierStatusResponse};
 use serde_json::{Value, json};
 
 use super::{
@@ -117,8 +115,8 @@ fn topic_rows(status: &TierStatusResponse) -> Rows {
     for it in &status.topics {
         rows.push([
             it.topic.clone(),
-            display_size(it.local_bytes),
-            display_size(it.tiered_bytes),
+            HumanBytes(it.local_bytes).to_string(),
+            HumanBytes(it.tiered_bytes).to_string(),
             it.objects.to_string(),
             it.offloaded_messages.to_string(),
             it.pending_messages.to_string(),

@@ -2,11 +2,8 @@
 
 use anyhow::Result;
 use clap::Args;
-use indicatif::ProgressBar;
-use proto::{
-    admin::{VerifyTierRequest, VerifyTierResponse},
-    units::display_size,
-};
+use indicatif::{HumanBytes, ProgressBar};
+use proto::admin::{VerifyTierRequest, VerifyTierResponse};
 use serde_json::{Value, json};
 
 use super::{
@@ -49,7 +46,7 @@ impl Verify {
             rows.push([
                 broker.clone(),
                 total.objects.to_string(),
-                display_size(total.bytes),
+                HumanBytes(total.bytes).to_string(),
                 total.messages.to_string(),
                 format!("{}{note}", total.damaged.len()),
             ]);
