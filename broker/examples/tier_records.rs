@@ -151,6 +151,9 @@ fn write_records(state: &Path, count: u64) {
         uint64::encode_packed(tag, &[count * MESSAGES; QUEUES as usize], &mut value);
     }
     batch.put(Family::State, &key(0x61, &[]), &value);
+    let mut header = kv.get(Family::State, &[0x60]).unwrap().unwrap();
+    uint64::encode(5, &count, &mut header);
+    batch.put(Family::State, &[0x60], &header);
     for queue in 0..u32::from(QUEUES) {
         let head = [0, count * MESSAGES, 0].map(u64::to_be_bytes).concat();
         batch.put(Family::State, &key(0x04, &queue.to_be_bytes()), &head);

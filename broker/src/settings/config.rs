@@ -23,6 +23,7 @@ use crate::monitoring::detail::Detail;
 
 const SECOND: Duration = Duration::from_secs(1);
 const DAY: Duration = Duration::from_hours(24);
+const YEAR: Duration = Duration::from_hours(8766);
 
 gateway::declare_settings! {
     /// The broker's settings. `validate.rs` checks ranges and the constraints between them.
@@ -220,10 +221,12 @@ gateway::declare_settings! {
     tier: TierConfig {
         url: Option<StoreUrl> = "" => |text| parse::optional(text, str::parse),
             "Turns on tiered storage in s3://BUCKET/PREFIX or file:///PATH, which then holds the only copy of\nold messages. Credentials come from the AWS_* variables. Set it on every replica.";
-        local_time: Duration = "6h" => |text| parse::duration(text, SECOND..=3650 * DAY),
+        local_time: Duration = "6h" => |text| parse::duration(text, SECOND..=10 * YEAR),
             "With tier.url: how long messages stay on the replicas; at least 1s. Topics that are retained\nlonger are tiered.";
         cache_size: usize = "64MiB" => parse::cache_size,
             "With tier.url: memory for messages that were read from the store; at least 16MiB.";
+        allow_missing: bool = "false" => parse_bool,
+            "Accept a changed tier.url whose copy of the store lacks some objects; those count as damaged.\nRemove it afterwards.";
     }
     restore: RestoreConfig {
         from: Option<StoreUrl> = "" => |text| parse::optional(text, str::parse),

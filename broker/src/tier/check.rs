@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use futures::{StreamExt, stream};
+use tokio::time::timeout;
 
 use super::format::Part;
 use super::{Tier, TierError, owner};
@@ -26,16 +27,24 @@ impl Tier {
 
     /// Contacts the store only if `tier.url` has changed while objects are recorded.
     pub(crate) async fn check_at_start(&self) -> Result<(), TierError> {
-        let (header, time, objects) = {
+        let (header, time, objects, retired) = {
             let state = self.state.read();
-            (state.tier.header.clone(), state.log_time(), state.tier.live_objects())
+            (
+                state.tier.header.clone(),
+                state.log_time(),
+                state.tier.live_objects(),
+                state.tier.retired_objects(),
+            )
         };
         if header.url == self.url || objects == 0 {
             return Ok(());
         }
-        // The broker group moved while this replica was down, and may have deleted objects since.
-        if let Some(directory) = header.directory
-            && self.owner(directory).await.is_ok_and(|it| it.url == self.url && time.0 < it.time_ms)
+        // After a crash or an absence, the stored state may name objects that were deleted since.
+        // The running replica checks again.
+        let is_ahead =
+            |it: owner::Owner| retired < it.retired || it.url == self.url && time.0 < it.time_ms;
+        if let Some(directory) = header.last_directory()
+            && self.owner(directory).await.is_ok_and(|it| self.allow_missing || is_ahead(it))
         {
             return Ok(());
         }
@@ -54,16 +63,20 @@ impl Tier {
 
     /// Takes one request while the URL is the recorded one and the directory has its `OWNER`.
     async fn check_store(&self, is_leader: bool) -> Result<(), TierError> {
-        let directory = self.state.read().tier.header.directory;
-        let result = match directory {
-            Some(directory) => match self.owner(directory).await {
+        let header = self.state.read().tier.header.clone();
+        let is_owner = is_leader && header.directory.is_some();
+        let result = match header.last_directory() {
+            Some(directory) => match timeout(owner::INTERVAL, self.owner(directory)).await {
+                Err(_) => Err(TierError::timed_out()),
                 // A sweep would take the objects that it does not know for orphans.
-                Ok(it) if is_leader && it.uploads > self.state.read().tier.header.next_serial => {
+                Ok(Ok(it))
+                    if is_owner && it.uploads > self.state.read().tier.header.next_serial =>
+                {
                     Err(self.outdated(directory))
                 }
-                Ok(_) if self.is_recorded_url() => Ok(()),
-                Err(error) if !error.is_damage() => Err(error.into()),
-                Ok(_) | Err(_) => self.check_objects().await,
+                Ok(Ok(_)) if header.url == self.url || self.allow_missing => Ok(()),
+                Ok(Err(error)) if !error.is_damage() => Err(error.into()),
+                Ok(_) => self.check_objects().await,
             },
             None => self.check_objects().await,
         };
@@ -88,7 +101,8 @@ impl Tier {
             result.map_err(|error| {
                 let recorded = &self.state.read().tier.header.url;
                 TierError(format!(
-                    "tier.url does not reach the objects that were stored at {recorded}: {error}"
+                    "tier.url does not reach the objects that were stored at {recorded}: {error}. \
+                     If a copy of the store lacks objects for good, set tier.allow_missing"
                 ))
             })?;
         }

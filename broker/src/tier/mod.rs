@@ -78,6 +78,8 @@ impl TierError {
 pub(crate) struct Tier {
     pub(crate) url: String,
     broker_name: String,
+    /// `tier.allow_missing`.
+    allow_missing: bool,
     /// The prefix of this broker name.
     pub(crate) store: Store,
     pub(crate) runtime: Handle,
@@ -111,6 +113,7 @@ impl Tier {
             url: url.to_string(),
             broker_name: config.broker_name.clone(),
             store: Store::open(url)?.child(&config.broker_name),
+            allow_missing: config.tier.allow_missing,
             metrics: Arc::default(),
             state,
             blocks: Cache::new(config.tier.cache_size - index_bytes, runtime.clone()),

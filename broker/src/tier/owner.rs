@@ -22,6 +22,8 @@ pub(super) struct Owner {
     inherited: Vec<String>,
     /// The number of objects that it has ever recorded.
     pub(super) uploads: u64,
+    /// Those of them that were dropped or replaced.
+    pub(super) retired: u64,
 }
 
 pub(super) fn name(directory: u64) -> String {
@@ -39,14 +41,20 @@ impl Tier {
     pub(crate) async fn write_owner(
         &self,
         directory: u64,
-        header: &TierHeader,
         now: Timestamp,
     ) -> Result<(), TierError> {
         let store = self.store.clone();
         gateway::run_blocking(move || store.create_private()).await?;
-        let inherited = header.inherited.iter().copied().map(directory_name).collect();
-        let owner =
-            Owner { time_ms: now.0, url: self.url.clone(), inherited, uploads: header.next_serial };
+        let owner = {
+            let tier = &self.state.read().tier;
+            Owner {
+                time_ms: now.0,
+                url: self.url.clone(),
+                inherited: tier.header.inherited.iter().copied().map(directory_name).collect(),
+                uploads: tier.header.next_serial,
+                retired: tier.retired_objects(),
+            }
+        };
         let json = serde_json::to_vec(&owner).expect("it has only numbers and strings");
         Ok(self.counted(self.store.put_bytes(&name(directory), json.into()).await)?)
     }

@@ -76,10 +76,7 @@ impl TierApplier<'_> {
         if !is_valid {
             return Ok(stale(topic.next));
         }
-        if topic.live().is_empty() && self.tier.topics.values().all(|it| it.live().is_empty()) {
-            // A start checks `tier.url` against the stored state, before it replays the log.
-            self.core.unflushed.request_flush();
-        }
+        self.flush_if_no_objects();
         topic.size += u64::from(record.size);
         match replaced {
             Some(old) => topic.size -= u64::from(old.size),
@@ -119,6 +116,7 @@ impl TierApplier<'_> {
         }
         let mut object = self.tier.object(id.topic, id.number)?;
         object.record.skipped = true;
+        self.core.unflushed.request_flush();
         self.put_record(topic, object);
         Ok(Outcome::Done)
     }
@@ -179,6 +177,15 @@ impl TierApplier<'_> {
         }
         (topic.first, topic.offloaded) = (end.number, topic.offloaded.max(end.number));
         self.put_topic(end.topic, topic);
+        self.flush_if_no_objects();
+    }
+
+    /// For the first object and the last drop: a start checks `tier.url` against the stored state,
+    /// before it replays the log.
+    fn flush_if_no_objects(&mut self) {
+        if self.tier.topics.values().all(|it| it.live().is_empty()) {
+            self.core.unflushed.request_flush();
+        }
     }
 
     fn topic(&self, id: TopicId) -> TieredTopic {

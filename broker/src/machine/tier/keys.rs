@@ -40,6 +40,13 @@ pub(crate) struct TierHeader {
     pub(crate) next_serial: u64,
 }
 
+impl TierHeader {
+    /// The directory of the latest objects, which may be a predecessor's.
+    pub(crate) fn last_directory(&self) -> Option<u64> {
+        self.directory.or(self.inherited.last().copied())
+    }
+}
+
 /// A topic's objects by number: `forgotten <= first <= offloaded <= next`.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(crate) struct TieredTopic {

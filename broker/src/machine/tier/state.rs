@@ -41,6 +41,11 @@ impl TierState {
         self.topics.values().map(|it| it.first - it.forgotten).sum()
     }
 
+    /// The number of objects that were ever dropped or replaced.
+    pub(crate) fn retired_objects(&self) -> u64 {
+        self.header.next_serial - self.live_objects()
+    }
+
     /// See [`TieredTopic::live`].
     pub(crate) fn live(&self, topic: TopicId) -> Range<u64> {
         self.topics.get(&topic).map_or(0..0, TieredTopic::live)

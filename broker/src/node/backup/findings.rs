@@ -70,6 +70,18 @@ pub(super) fn lost_messages(
     Ok(lines)
 }
 
+/// A line if tiered objects of this restore point may have been deleted since.
+pub(super) fn outdated_objects(
+    state: &State,
+    config: &EffectiveConfig,
+    now: Timestamp,
+) -> Option<String> {
+    let (objects, url) = (state.tier.live_objects(), &state.tier.header.url);
+    (objects > 0 && state.log_time().plus(config.config.backup.keep) < now).then(|| format!(
+"this restore point is older than backup.keep, so some of its {objects} objects at {url} \
+             may have been deleted; run mqadmin verifyTier --quick after the start"))
+}
+
 /// A line for each topic whose retention time is about to remove unread messages.
 pub(super) fn expiring_messages(
     state: &State,

@@ -155,6 +155,7 @@ impl RestoreJob {
         let state = shared.read();
         let mut warnings = findings::lost_messages(&state, lost)?;
         warnings.extend(findings::expiring_messages(&state, &self.config, wall_now())?);
+        warnings.extend(findings::outdated_objects(&state, &self.config, wall_now()));
         warnings.extend(space::eviction_warning(&self.data_dir, &self.config.config));
         warnings.into_iter().map(Note::Warning).for_each(progress.print);
         let (time, digest) = (format_time(state.log_time()), state.digest());

@@ -17,7 +17,7 @@ use crate::tier::TierError;
 
 /// Maximum messages of the key index examined for one hash, newest first.
 const MAX_CANDIDATES: usize = 10_000;
-/// Time limit of the search in objects. Classic clients wait three times as long.
+/// Time limit of the search in objects.
 const TIER_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl QueryOps {
@@ -58,11 +58,11 @@ impl QueryOps {
                 tier.search((topic, hash), times, enough - found.len(), until).boxed().await?;
             found.extend(cold.found);
             more |= cold.is_partial || cold.failure.is_some();
-            let is_refused = partial == Partial::Refused;
-            if let Some(error) = cold.failure.filter(|_| found.is_empty() || is_refused && by_key) {
+
+            if let Some(error) = cold.failure.filter(|_| found.is_empty()) {
                 return Err(error.into());
             }
-            if cold.is_partial && is_refused && found.is_empty() {
+            if cold.is_partial && partial == Partial::Refused && found.is_empty() {
                 let why = "no match in the newest objects of the time range; search an earlier or shorter one";
                 return Err(TierError(why.into()).into());
             }

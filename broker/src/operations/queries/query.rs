@@ -24,7 +24,7 @@ pub(crate) const RESPONSE_BYTES: u64 = 16 << 20;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Partial {
     Flagged,
-    /// Classic responses cannot, so a search that may have missed the messages fails.
+    /// Classic responses cannot, so an incomplete search without a match fails.
     Refused,
 }
 

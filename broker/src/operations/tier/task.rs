@@ -82,9 +82,8 @@ fn pause(ops: &TierOps, has_more: bool) -> Duration {
 async fn open(ops: &TierOps) -> Result<Duration, Error> {
     ops.replica.await_level(level::TIERED_STORAGE).await?;
     ops.tier.check_as_leader().await?;
-    let header = ops.view.read(|state| state.tier.header.clone());
-    let directory = header.directory.unwrap_or_else(rand::random);
-    ops.tier.write_owner(directory, &header, ops.view.now()).await?;
+    let directory = ops.view.read(|state| state.tier.header.directory).unwrap_or_else(rand::random);
+    ops.tier.write_owner(directory, ops.view.now()).await?;
     if ops.directory().is_none() {
         ops.commit(Command::OpenTier(OpenTier { directory, url: ops.tier.url.clone() })).await?;
         let directory = ops.directory().map(|it| ops.tier.store.url(&directory_name(it)));

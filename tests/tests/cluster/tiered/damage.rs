@@ -62,6 +62,10 @@ async fn a_missing_object_blocks_its_queues_until_it_is_skipped() {
     site.offload(20).await;
     site.send(20..40).await;
     fs::remove_file(&object).unwrap();
+    let by_key = remoting::of_queue(12).with("key", "k2").with("maxNum", 32);
+    let by_key = by_key.with("beginTimestamp", 0).with("endTimestamp", i64::MAX);
+    let found = open_served(site.rpc().await.address()).await.ok(by_key).await;
+    assert_eq!(remoting::messages::records(found.body).len(), 8, "the other objects are searched");
     assert_eq!(blocks_until_skipped(&site, &object, "is missing", 40).await, 1);
     site.cluster.finish().await;
 }

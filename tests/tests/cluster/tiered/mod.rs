@@ -43,6 +43,17 @@ impl Store {
         directories.iter().flat_map(|directory| files(directory, ".tier")).collect()
     }
 
+    /// Waits for a counter in the first directory's `OWNER`.
+    async fn owner_counts(&self, field: &str, count: u64) {
+        let owner = files(&self.0.path().join(BROKER), "")[0].join("OWNER");
+        eventually(&format!("OWNER has {count} {field}"), CATCH_UP, async || {
+            let owner: serde_json::Value =
+                serde_json::from_slice(&fs::read(&owner).unwrap()).unwrap();
+            (owner[field].as_u64() >= Some(count)).then_some(()).ok_or(owner.to_string())
+        })
+        .await;
+    }
+
     async fn holds(&self, count: u64) {
         eventually(&format!("the store has {count} objects"), CATCH_UP, async || {
             let objects = self.objects();

@@ -3,11 +3,10 @@
 use std::fs;
 use std::time::Duration;
 
-use serde_json::Value;
 use tests::{eventually, throughout};
 
 use super::steps::{BROKER, plan};
-use super::{Site, Store, assert_has, copy_directory, files, start};
+use super::{Site, Store, assert_has, copy_directory, start};
 use crate::continuous_backup::site::TIMEOUT;
 
 /// Longer than the interval of the sweep for orphans.
@@ -84,12 +83,7 @@ async fn an_older_copy_of_the_disks_deletes_no_object() {
     copy_directory(node.directory(), &copy);
     node.start();
     let count = site.offload(120).await.objects;
-    let owner = files(&store.0.path().join(BROKER), "")[0].join("OWNER");
-    eventually("OWNER counts the latest upload", TIMEOUT, async || {
-        let owner: Value = serde_json::from_slice(&fs::read(&owner).unwrap()).unwrap();
-        (owner["uploads"].as_u64() >= Some(count)).then_some(()).ok_or(owner.to_string())
-    })
-    .await;
+    store.owner_counts("uploads", count).await;
     let objects = store.objects();
 
     site.lose_all_disks();

@@ -1,5 +1,6 @@
 //! `tier.url` is added, changed and removed.
 
+use super::steps::TOPIC;
 use super::{Store, assert_has, copy_directory, start};
 use crate::continuous_backup::set;
 use crate::continuous_backup::site::failed_start;
@@ -34,6 +35,45 @@ async fn a_changed_url_is_refused_unless_it_has_the_objects() {
     node.start();
     copy.holds(site.offload(120).await.objects).await;
     site.replays(0..120).await;
+    site.cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_is_accepted_after_a_crash_that_forgot_a_deletion() {
+    let copy = Store::new();
+    let (store, site) = start(1, &[]).await;
+    site.send(0..40).await;
+    let oldest = site.offload(40).await;
+    site.send(40..80).await;
+    let all = site.offload(80).await;
+    site.set_retention(TOPIC, 0, all.offloaded_bytes - oldest.offloaded_bytes).await;
+    store.holds(all.objects - oldest.objects).await;
+    store.owner_counts("retired", oldest.objects).await;
+    let node = &site.nodes()[0];
+    node.kill();
+    copy_directory(store.0.path(), copy.0.path());
+    set(node, &format!("tier.url={}", copy.url()));
+    node.start();
+    site.retains(TOPIC, 40).await;
+    site.replays(40..80).await;
+    site.cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_incomplete_copy_is_accepted_only_on_request() {
+    let copy = Store::new();
+    let (store, site) = start(1, &[]).await;
+    site.fill().await;
+    let node = &site.nodes()[0];
+    node.stop().await;
+    copy_directory(store.0.path(), copy.0.path());
+    std::fs::remove_file(&copy.objects()[0]).unwrap();
+    set(node, &format!("tier.url={}", copy.url()));
+    assert_has(&failed_start(node).await, "tier.allow_missing");
+    set(node, &format!("tier.url={} tier.allow_missing=true", copy.url()));
+    node.start();
+    site.offload(120).await;
+    assert_eq!(site.verify().await.unwrap().len(), 1);
     site.cluster.finish().await;
 }
 
