@@ -69,11 +69,6 @@ async fn a_missing_object_is_reported_until_it_is_skipped() {
     until_metric(&cluster, "raftmq_tier_damaged_objects", |count| count > 0.0).await;
     assert_fire(&healthy, &scrape(&cluster).await, &[], 1, &["TierObjectsDamaged"]);
 
-    admin(&cluster, "updateTopic -t other -w 1").await;
-    let sent = admin(&cluster, "sendMessage -t other -p intact").await;
-    let by_id = format!("queryMsgById -i {}", sent["message_id"].as_str().expect("an id"));
-    expect(&cluster, &by_id, 0, &["intact", "topic events was not fully searched"]).await;
-
     expect(&cluster, &skip, 1, &["confirm with --yes"]).await;
     expect(&cluster, &format!("{skip} --yes"), 0, &["skipped"]).await;
     expect(&cluster, "verifyTier", 0, &[&object, "skipped"]).await;
@@ -82,11 +77,16 @@ async fn a_missing_object_is_reported_until_it_is_skipped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn consume_message_fails_at_a_missing_object() {
+async fn reads_name_a_missing_object_and_other_topics_are_still_searched() {
     let store = Scratch::new();
     let (cluster, object) = start(store.path(), 1).await;
     fs::remove_file(store.path().join(&object)).expect("the object exists");
     expect(&cluster, "consumeMessage -t events", 3, &[&object, "is missing"]).await;
+
+    admin(&cluster, "updateTopic -t other -w 1").await;
+    let sent = admin(&cluster, "sendMessage -t other -p intact").await;
+    let by_id = format!("queryMsgById -i {}", sent["message_id"].as_str().expect("an id"));
+    expect(&cluster, &by_id, 0, &["intact", "topic events was not fully searched"]).await;
     cluster.finish().await;
 }
 
