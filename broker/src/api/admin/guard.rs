@@ -85,7 +85,9 @@ mod tests {
     use super::*;
 
     /// The calls that the release guards.
-    const GUARDED: [&str; 18] = [
+    const GUARDED: [&str; 20] = [
+        "/raftmq.admin.v1.Admin/SkipTierObject",
+        "/raftmq.admin.v1.Admin/AdoptTierObjects",
         "/raftmq.admin.v1.Admin/ResendDeadLetters",
         "/raftmq.admin.v1.Admin/PutGroupOptions",
         "/raftmq.admin.v1.Admin/UpdateTopic",
