@@ -1,12 +1,34 @@
 //! The memory use of idle servers.
 
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{Advice, fadvise};
 use tests::Cluster;
+use tests::binaries::program;
+use tests::scratch::Scratch;
 
 const MIB: u64 = 1 << 20;
 
+/// A copy of the broker that is not in the page cache, as after a boot. A fault also maps the cached
+/// pages around it, so the way that the build wrote the file would change the result by 3 MiB.
+fn uncached_broker(directory: &Path) -> PathBuf {
+    let path = directory.join("broker");
+    fs::copy(program("broker"), &path).unwrap();
+    let file = File::open(&path).unwrap();
+    file.sync_all().unwrap();
+    fadvise(&file, 0, None, Advice::DontNeed).unwrap();
+    path
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_processes_are_small() {
-    let cluster = Cluster::of(3).start().await;
+    let scratch = Scratch::new();
+    let broker = uncached_broker(scratch.path());
+    let cluster = Cluster::of(3).lay_out().await;
+    cluster.nodes.iter().for_each(|node| node.process().set_program(broker.clone()));
+    cluster.heal();
+    cluster.leader().await;
     cluster.topic("orders", 4).await;
     cluster.producer("orders").send(100, 8).await;
     cluster.replicas_agree().await;
