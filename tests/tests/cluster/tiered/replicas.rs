@@ -55,7 +55,8 @@ async fn survives_kills(side: &str) {
     for command in ["PutObject", "Offload", "ForgetObjects"] {
         let victim = site.cluster.followers().await.remove(0);
         let logged = victim.process().log().len();
-        victim.process().set_extra(vec![format!("--set=fault.hold={side} {command} 60s").into()]);
+        let hold = format!("fault.hold={side} {command} 60s");
+        victim.process().set_extra(vec!["--set".into(), hold.into()]);
         victim.restart();
         set(&victim, "");
         site.transfer_to(&victim).await;
