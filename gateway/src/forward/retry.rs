@@ -174,7 +174,13 @@ impl Attempts {
         }
         let since = *self.failing_since.get_or_insert(now);
         match failure {
-            Failure::NotDone { leader } => self.hint = leader.or(self.hint.take()),
+            Failure::NotDone { leader } => {
+                self.hint = leader.or(self.hint.take());
+                // Also a request that waits for no election must get from a follower to the leader.
+                if self.hold().is_zero() && now < self.until {
+                    return Next::Continue;
+                }
+            }
             Failure::NotSent => {}
             Failure::Broken | Failure::Unknown => {
                 self.maybe_applied = true;
@@ -336,6 +342,21 @@ mod tests {
         assert_eq!(maybe_applied.failed(Failure::Broken, now), Next::Continue);
         assert_eq!(maybe_applied.failed(Failure::NotSent, now), Next::Continue);
         assert!(maybe_applied.pause(now).is_ok());
+    }
+
+    #[test]
+    fn a_reroutable_request_tries_the_known_leaders_without_waiting() {
+        let (now, view) = (Instant::now(), view(Some("c1")));
+        let mut attempts = attempts(Retry::Idempotent, now).with_reroute(true);
+        for (target, hint) in
+            [(Some(Target::Local), None), (remote("c1"), Some("c2")), (remote("c2"), Some("c1"))]
+        {
+            assert_eq!(attempts.target(true, Some(&view)), target);
+            let failure = Failure::NotDone { leader: hint.map(str::to_owned) };
+            assert_eq!(attempts.failed(failure, now), Next::Continue);
+        }
+        assert_eq!(attempts.target(true, Some(&view)), None);
+        assert!(matches!(attempts.pause(now), Err(Refusal::NoLeader { .. })));
     }
 
     #[test]

@@ -320,6 +320,39 @@ impl Gap {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_send_that_is_repeated_at_every_replica_is_stored_once() {
+    const MESSAGES: u32 = 16;
+    let cluster = Cluster::of(3).groups(2).start().await;
+    cluster.topic(TOPIC, 1).await;
+    let stored = async || {
+        let request = admin::DescribeTopicRequest { topic: TOPIC.into() };
+        let response =
+            Rpc::new(cluster.nameservers[0].address).admin().describe_topic(request).await;
+        let queues = response.expect("a response").into_inner().queues;
+        queues.iter().map(|queue| queue.max_offset).sum::<u64>()
+    };
+    // A replica may learn late of the other broker group.
+    let mut sender = 1000;
+    eventually("no message is stored twice", ELECTION, async || {
+        sender += 1;
+        let before = stored().await;
+        for node in cluster.groups.iter().flat_map(|group| &group.nodes) {
+            let rpc = node.rpc();
+            for number in 0..MESSAGES {
+                let message = normal_message(TOPIC, Message::new(sender, number), "body".into());
+                rpc.send(&[message], DEADLINE).await.map_err(|failure| failure.to_string())?;
+            }
+        }
+        let added = stored().await - before;
+        (added == u64::from(MESSAGES))
+            .then_some(())
+            .ok_or(format!("{added} of {MESSAGES} messages"))
+    })
+    .await;
+    cluster.finish().await;
+}
+
 /// Unordered messages go to any available broker group. A dead group causes only a short gap, keeps
 /// its queues in the route, and gets messages again as soon as it is back.
 #[tokio::test(flavor = "multi_thread")]
