@@ -26,6 +26,8 @@ use crate::error::describe;
 /// An upload is repeated if it takes this much longer than the link explains. So one stuck
 /// connection does not age the backup by the full timeout.
 const FIRST_ATTEMPT: Duration = Duration::from_secs(3);
+/// Below [`FIRST_ATTEMPT`], so that a second attempt takes no connection that died with the first.
+pub(super) const POOL_IDLE_TIMEOUT: Duration = Duration::from_millis(2500);
 /// The least and the most time that an upload is allowed for each MiB.
 const MIN_TIME_PER_MIB: Duration = Duration::from_secs(1);
 const MAX_TIME_PER_MIB: Duration = Duration::from_mins(2);
@@ -79,7 +81,11 @@ impl Client {
 
     /// `None` if the object ends before the range does. A late request gets a second one beside it,
     /// since its connection may be dead.
-    pub(super) async fn get_range(&self, key: &Key, range: Range<u64>) -> Result<Option<Bytes>> {
+    pub(super) async fn get_range(
+        &self,
+        key: &Key,
+        range: Range<u64>,
+    ) -> Result<Option<GetResult>> {
         let options = GetOptions { range: Some(range.clone().into()), ..GetOptions::default() };
         let first = self.objects.get_opts(key, options.clone());
         let second = Box::pin(async {
@@ -94,13 +100,10 @@ impl Client {
                 Err(error) => Err(error),
             }
         });
-        match response.await? {
-            Some(response) => self.body(response).await.map(Some),
-            None => Ok(None),
-        }
+        response.await
     }
 
-    async fn body(&self, response: GetResult) -> Result<Bytes> {
+    pub(super) async fn body(&self, response: GetResult) -> Result<Bytes> {
         /// The most memory that is reserved for an announced length.
         const MAX_RESERVED: usize = 64 << 20;
         if self.remote.is_none() {
@@ -108,11 +111,24 @@ impl Client {
         }
         let len = usize::try_from(response.range.end - response.range.start).unwrap_or(0);
         let mut body = BytesMut::with_capacity(len.min(MAX_RESERVED));
-        let mut parts = self.bounded_stream(response.into_stream());
-        while let Some(part) = parts.try_next().await? {
-            body.extend_from_slice(&part);
-        }
+        self.visit_body(response, &mut |chunk| body.extend_from_slice(chunk)).await?;
         Ok(body.freeze())
+    }
+
+    pub(super) async fn visit_body(
+        &self,
+        response: GetResult,
+        visit: &mut (dyn FnMut(&[u8]) + Send),
+    ) -> Result<()> {
+        // The stream of a file would change threads for every 8 KiB.
+        if self.remote.is_none() {
+            return response.bytes().await.map(|bytes| visit(&bytes));
+        }
+        let mut chunks = self.bounded_stream(response.into_stream());
+        while let Some(chunk) = chunks.try_next().await? {
+            visit(&chunk);
+        }
+        Ok(())
     }
 
     /// An upload shows no progress. So one that is late is repeated with more time, if the store

@@ -15,7 +15,7 @@ use std::{
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream::BoxStream};
-use object_store::{PutPayload, local::LocalFileSystem, path::Path as Key};
+use object_store::{GetResult, PutPayload, local::LocalFileSystem, path::Path as Key};
 use prost::Message;
 use proto::framed::{InvalidFile, Kind};
 
@@ -145,6 +145,22 @@ impl Store {
 
     /// Reads a part of an object, which is corrupt if it ends earlier.
     pub async fn get_range(&self, name: &str, range: Range<u64>) -> Result<Bytes, Error> {
+        let response = self.request_range(name, range).await?;
+        self.client.body(response).await.map_err(|error| self.unreadable(name, &error))
+    }
+
+    /// Like [`Self::get_range`], but passes the bytes to `visit` as they arrive.
+    pub async fn visit_range(
+        &self,
+        name: &str,
+        range: Range<u64>,
+        visit: &mut (dyn FnMut(&[u8]) + Send),
+    ) -> Result<(), Error> {
+        let response = self.request_range(name, range).await?;
+        self.client.visit_body(response, visit).await.map_err(|error| self.unreadable(name, &error))
+    }
+
+    async fn request_range(&self, name: &str, range: Range<u64>) -> Result<GetResult, Error> {
         let read = self.client.get_range(&self.key(name), range).await;
         read.map_err(|error| self.unreadable(name, &error))?
             .ok_or_else(|| self.corrupt(name, "it is truncated"))

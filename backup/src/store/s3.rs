@@ -8,7 +8,7 @@ use object_store::{
 };
 
 use super::{
-    client::{Client, Remote},
+    client::{Client, POOL_IDLE_TIMEOUT, Remote},
     url::{StoreUrl, parse_endpoint},
 };
 use crate::error::describe;
@@ -137,7 +137,9 @@ fn client_options(
     variables: &BTreeMap<String, String>,
     is_plaintext: bool,
 ) -> Result<ClientOptions, String> {
-    let options = ClientOptions::new().with_allow_http(is_plaintext);
+    let options = ClientOptions::new()
+        .with_allow_http(is_plaintext)
+        .with_pool_idle_timeout(POOL_IDLE_TIMEOUT);
     let Some(path) = variables.get("AWS_CA_BUNDLE") else {
         // The system may have none.
         let needs_none = is_plaintext && has_all(variables, STATIC_KEYS);
@@ -154,6 +156,10 @@ fn client_options(
 
 #[cfg(test)]
 mod tests {
+    use futures::future::{join_all, try_join_all};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
     use super::*;
 
     const KEYS: &str = "AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=s";
@@ -161,6 +167,38 @@ mod tests {
     fn configured(url: &str, variables: &str) -> Result<AmazonS3Builder, String> {
         let pairs = variables.split(' ').filter_map(|pair| pair.split_once('='));
         configure(&url.parse()?, "b", pairs.map(|(name, value)| (name.into(), value.into())))
+    }
+
+    /// Fills the pool with connections that serve one request each, and then reads once more.
+    async fn reads_after_the_pool_died(variables: &str) -> bool {
+        const POOLED: usize = 4;
+        const RESPONSE: &[u8] = b"HTTP/1.1 206 Partial Content\r\ncontent-range: bytes 0-0/1\r\ncontent-length: 1\r\n\r\nx";
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("s3://b?endpoint=http://{}", listener.local_addr().unwrap());
+        let client = build(configured(&url, &format!("{KEYS} {variables}")).unwrap()).unwrap();
+        // Its result keeps the connections open.
+        let _server = tokio::spawn(async move {
+            let mut silent = Vec::new();
+            for count in [POOLED, 1] {
+                for (mut stream, _) in
+                    try_join_all((0..count).map(|_| listener.accept())).await.unwrap()
+                {
+                    assert!(stream.read(&mut [0; 4096]).await.unwrap() > 0);
+                    stream.write_all(RESPONSE).await.unwrap();
+                    silent.push(stream);
+                }
+            }
+            silent
+        });
+        let read = async || client.body(client.get_range(&"k".into(), 0..1).await?.unwrap()).await;
+        try_join_all((0..POOLED).map(|_| read())).await.unwrap();
+        read().await.is_ok()
+    }
+
+    #[tokio::test]
+    async fn a_second_attempt_takes_no_dead_connection() {
+        let variables = ["", "AWS_POOL_IDLE_TIMEOUT=90s AWS_TIMEOUT=6s"];
+        assert_eq!(join_all(variables.map(reads_after_the_pool_died)).await, [true, false]);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use proto::admin::{DamagedObject, OffsetRange};
 use raftmq_backup::Error;
 
-use super::format::{BlockInfo, Index, Part};
+use super::format::{BlockInfo, Index, Part, Verifier};
 use super::name::ObjectName;
 use super::{Tier, TierError, lock};
 use crate::machine::tier::{Object, ObjectRecord};
@@ -60,9 +60,16 @@ impl Tier {
     /// An error comes with the blocks that cannot be read.
     async fn compare(&self, object: &Object) -> Result<(), (Error, Vec<BlockInfo>)> {
         let (name, record) = (ObjectName::of(object).to_string(), &object.record);
-        let bytes = self.counted(self.store.get_range(&name, 0..record.size.into()).await);
-        let bytes = bytes.map_err(|error| (error, Index::lost(record).blocks))?;
+        let (all, mut verifier) = (0..record.size.into(), Verifier::new(record));
+        let unreadable = |error| (error, Index::lost(record).blocks);
+        let read = self.store.visit_range(&name, all.clone(), &mut |it| verifier.update(it)).await;
+        self.counted(read).map_err(unreadable)?;
         self.metrics.verified_bytes.inc_by(record.size.into());
+        if verifier.is_intact() {
+            return Ok(());
+        }
+        // Only the whole object shows which blocks are corrupt.
+        let bytes = self.counted(self.store.get_range(&name, all).await).map_err(unreadable)?;
         corrupt_blocks(record, &bytes)
             .map_or(Ok(()), |blocks| Err((self.store.corrupt(&name, BAD_CHECKSUM), blocks)))
     }

@@ -5,6 +5,7 @@
 use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes};
+use crc32fast::Hasher;
 use prost::Message;
 use proto::framed::Kind;
 use proto::{QueueId, QueueOffset, Timestamp, Topic};
@@ -135,6 +136,39 @@ impl Index {
         let first =
             self.blocks.partition_point(|it| (it.queue, it.offsets().end) <= (queue.0, offset));
         self.blocks[first..].iter().copied().take_while(move |it| it.queue == queue.0)
+    }
+}
+
+/// Checks an object as it arrives, and keeps only its index.
+pub(super) struct Verifier {
+    index: Part,
+    index_bytes: Vec<u8>,
+    /// The checksum of the bytes before the index, and how many of them are still to come.
+    crc: Hasher,
+    left: usize,
+}
+
+impl Verifier {
+    pub(super) fn new(record: &ObjectRecord) -> Self {
+        let index = Part::index_of(record);
+        Self { index, index_bytes: Vec::new(), crc: Hasher::new(), left: index.start as usize }
+    }
+
+    pub(super) fn update(&mut self, chunk: &[u8]) {
+        let (parts, index) = chunk.split_at(self.left.min(chunk.len()));
+        self.crc.update(parts);
+        self.left -= parts.len();
+        self.index_bytes.extend_from_slice(index);
+    }
+
+    pub(super) fn is_intact(&self) -> bool {
+        let bytes = Some(&self.index_bytes[..]).filter(|it| self.index.matches(it));
+        let Some(Index { blocks, pages, .. }) = bytes.and_then(Index::parse) else { return false };
+        let mut expected = Hasher::new();
+        for part in blocks.iter().map(|it| it.part).chain(pages.iter().map(|it| it.part)) {
+            expected.combine(&Hasher::new_with_initial_len(part.crc, part.len.into()));
+        }
+        expected.finalize() == self.crc.clone().finalize()
     }
 }
 

@@ -5,7 +5,7 @@ use commitlog::position::LogOffset;
 use proto::{QueueId, QueueOffset, Timestamp};
 
 use super::damage::corrupt_blocks;
-use super::format::{Block, Index, ObjectWriter, Part, ordinals};
+use super::format::{Block, Index, ObjectWriter, Part, Verifier, ordinals};
 use crate::machine::QueueEntry;
 use crate::machine::tier::ObjectRecord;
 
@@ -27,6 +27,20 @@ fn object(messages: &[&[u8]]) -> (ObjectRecord, Bytes) {
     let mut record = ObjectRecord { starts: vec![5; 2], counts, ..ObjectRecord::default() };
     let bytes = writer.finish(&mut record);
     (record, bytes)
+}
+
+fn verifies(record: &ObjectRecord, bytes: &[u8], chunk_len: usize) -> bool {
+    let mut verifier = Verifier::new(record);
+    bytes.chunks(chunk_len).for_each(|chunk| verifier.update(chunk));
+    verifier.is_intact()
+}
+
+#[test]
+fn an_intact_object_verifies_in_chunks_of_any_length() {
+    let (record, bytes) = object(&vec![&[7; 300][..]; 1500]);
+    for chunk_len in [1, 7, 4096, bytes.len() - 1, bytes.len()] {
+        assert!(verifies(&record, &bytes, chunk_len), "{chunk_len}");
+    }
 }
 
 #[test]
@@ -64,6 +78,10 @@ fn every_flipped_bit_and_truncation_is_found() {
             _ => &[0, 1],
         };
         assert_eq!(queues, expected, "bit {bit}");
+        assert!(
+            !verifies(&record, &flipped, 9) && !verifies(&record, &bytes[..bit / 8], 9),
+            "bit {bit}"
+        );
         assert!(corrupt_blocks(&record, &bytes[..bit / 8]).is_some());
     }
     assert!(corrupt_blocks(&record, &object(&[b"two", b"one"]).1).is_some(), "another object");
