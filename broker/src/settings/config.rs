@@ -114,7 +114,7 @@ gateway::declare_settings! {
     // The retention time and the disk thresholds are RocketMQ's.
     log: LogConfig {
         segment_size: Size = Size::mib(256),
-            "Size of a log segment. Fixed when the broker group is created.";
+            "Size of a log segment; more than 8MiB. Fixed when the broker group is created.";
         #[serde(with = "humantime_serde")]
         retention_time: Duration = Duration::from_hours(72),
             "Retention time of topics without their own. 0s: forever.";
