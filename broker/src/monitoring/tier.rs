@@ -26,6 +26,7 @@ pub(crate) struct TierMetrics {
     pub(crate) verified_bytes: Counter,
     pub(crate) requests: Counter,
     pub(crate) failures: Counter,
+    pub(crate) read_timeouts: Counter,
     status: Mutex<TierStatus>,
 }
 
@@ -87,6 +88,11 @@ impl Collector for TierMetrics {
             ("tier_verified_bytes", "Bytes fetched to verify objects", &self.verified_bytes),
             ("tier_requests", "Reads and writes sent to the store", &self.requests),
             ("tier_failures", "Reads and writes that failed", &self.failures),
+            (
+                "tier_read_timeouts",
+                "Waits of clients for the store that timed out",
+                &self.read_timeouts,
+            ),
         ] {
             counter.encode(encoder.encode_descriptor(name, help, None, MetricType::Counter)?)?;
         }

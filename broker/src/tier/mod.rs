@@ -175,6 +175,12 @@ impl Tier {
         self.transfers.acquire_many(bytes.min(TRANSFER_BYTES)).await.expect("it is never closed")
     }
 
+    /// Counts a client's wait for the store that timed out. The request itself may still succeed.
+    pub(crate) fn read_timed_out(&self) -> TierError {
+        self.metrics.read_timeouts.inc();
+        TierError::timed_out()
+    }
+
     /// Counts a read or write in the metrics.
     pub(crate) fn counted<T, E>(&self, result: Result<T, E>) -> Result<T, E> {
         self.metrics.requests.inc();

@@ -76,6 +76,9 @@ async fn survives_an_outage(mode: Mode, problem: &str) {
     let (store, proxy, site) = start(proxied(1)).await;
     proxy.mode.send_replace(mode);
     works_without_the_store(&site, problem).await;
+    if mode == Mode::Hang {
+        assert!(site.nodes()[0].metric("raftmq_tier_read_timeouts_total").await.unwrap() >= 2.0);
+    }
     proxy.mode.send_replace(Mode::Pass);
     site.receives("billing", 0..80, 1).await;
     finish(site, &store, 80).await;

@@ -43,7 +43,6 @@ impl QueryOps {
         let turn = timeout_at(until.into(), SEARCHES.acquire()).await;
         run_blocking(move || {
             let _turn = turn;
-
             let mut groups = view.consumptions(&queue.topic, queue.id, offset);
             groups.retain(|(_, state)| *state == Consumption::Consumed);
             let mut tracks = Vec::new();

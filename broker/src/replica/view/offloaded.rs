@@ -47,12 +47,13 @@ pub(crate) fn scan_queue(
 }
 
 async fn bounded<T>(
+    tier: &Tier,
     deadline: Instant,
     read: impl Future<Output = Result<T, TierError>>,
 ) -> Result<T, Error> {
     let left = deadline.saturating_duration_since(Instant::now() + RESPONSE_MARGIN);
     let result = tokio::time::timeout(left.min(FETCH_TIMEOUT), read).await;
-    Ok(result.ok().filter(|_| !left.is_zero()).ok_or_else(TierError::timed_out)??)
+    Ok(result.ok().filter(|_| !left.is_zero()).ok_or_else(|| tier.read_timed_out())??)
 }
 
 impl View {
@@ -88,7 +89,11 @@ impl View {
         key: EntryKey,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<Option<Arc<Block>>, Error>> {
-        async move { bounded(deadline, self.require_tier()?.fetch(key)).await }.boxed()
+        async move {
+            let tier = self.require_tier()?;
+            bounded(tier, deadline, tier.fetch(key)).await
+        }
+        .boxed()
     }
 
     /// Runs `read`, which needs only a few blocks, until it finds them in the cache.
@@ -212,9 +217,7 @@ impl View {
         let Some((object, start)) = object.map_err(|error| store(&error))? else {
             return Ok(local);
         };
-        Ok(bounded(deadline, self.require_tier()?.offset_at(&object, queue, time))
-            .boxed()
-            .await?
-            .max(start))
+        let tier = self.require_tier()?;
+        Ok(bounded(tier, deadline, tier.offset_at(&object, queue, time)).boxed().await?.max(start))
     }
 }

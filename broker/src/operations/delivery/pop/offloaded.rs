@@ -12,7 +12,7 @@ use crate::operations::delivery::DeliveryOps;
 use crate::operations::delivery::plan::misses::Misses;
 use crate::operations::messages::{PROPOSAL_RESERVE, ReceiveRequest};
 use crate::replica::Error;
-use crate::tier::{Block, TierError};
+use crate::tier::Block;
 
 /// How long a call waits for the store even if its polling time has elapsed.
 const MIN_WAIT: Duration = Duration::from_secs(2);
@@ -46,8 +46,9 @@ impl DeliveryOps {
         let last = poll.deadline.checked_sub(PROPOSAL_RESERVE).unwrap_or(now);
         let end = poll.wait_until.max(since + MIN_WAIT).min(last);
         if now >= end {
-            let timed_out = (now >= since + RESCAN_INTERVAL).then(|| TierError::timed_out().into());
-            return wait.error.take().or(timed_out).map_or(Ok(false), Err);
+            let tier = self.view.tier.as_ref().filter(|_| now >= since + RESCAN_INTERVAL);
+            let timed_out = || tier.map(|tier| tier.read_timed_out().into());
+            return wait.error.take().or_else(timed_out).map_or(Ok(false), Err);
         }
         let until = end.min(now + RESCAN_INTERVAL).into();
         let fetch = async {
