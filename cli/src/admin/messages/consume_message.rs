@@ -28,6 +28,8 @@ use crate::{
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum successive empty polls while offloaded messages are left.
 const MAX_EMPTY_POLLS: u32 = 10;
+/// Maximum messages that the command itself filters out.
+const MAX_FILTERED: u32 = 1_000_000;
 /// The command is meant for spot checks.
 const MAX_MESSAGES: u32 = 10_000;
 /// Number of body characters shown in the table.
@@ -123,12 +125,25 @@ impl Consume {
             };
             next.insert(queue.clone(), start.map_err(|error| failure(&error))?);
         }
+        next.retain(|queue, offset| ends.get(queue).is_none_or(|end| *offset < *end));
+        let tags = self.expression.parse::<TagFilter>()?;
+        // A pull with a filter does not show how far it got before an unreadable object.
+        if !tags.is_all() && self.awaits_offloaded(session, &next).await? {
+            let assigned = consumer.assign(topic, &queues, FilterExpression::all()).await;
+            assigned.map_err(|error| failure(&error))?;
+        }
         let is_wanted = |message: &MessageView| {
             ends.get(message.queue()).is_none_or(|end| message.offset() < *end)
         };
         let most = self.most as usize;
-        let (mut messages, mut empty_polls) = (Vec::new(), 0);
+        let (mut messages, mut empty_polls, mut filtered) = (Vec::new(), 0, 0);
         while messages.len() < most {
+            if filtered >= MAX_FILTERED {
+                bail!(
+                    "only {} messages match after {MAX_FILTERED} others; lower -c, or narrow the range with -s and -e",
+                    messages.len()
+                );
+            }
             let more = consumer.poll(POLL_TIMEOUT).await.map_err(|error| failure(&error))?;
             empty_polls = if more.is_empty() { empty_polls + 1 } else { 0 };
             next.retain(|queue, offset| ends.get(queue).is_none_or(|end| *offset < *end));
@@ -141,7 +156,8 @@ impl Consume {
             for message in more {
                 next.insert(message.queue().clone(), message.offset() + 1);
                 match is_wanted(&message) {
-                    true => messages.push(message),
+                    true if tags.matches(message.tag()) => messages.push(message),
+                    true => filtered += 1,
                     // The rest of this queue is past the end time too.
                     false => consumer.pause(message.queue()),
                 }
@@ -152,14 +168,14 @@ impl Consume {
         Ok(messages)
     }
 
-    /// Whether the next message of a queue is offloaded and matches. The consumer retries a failed
-    /// read without reporting it, so a query gets the error.
+    /// Whether the next message of a queue is offloaded. The consumer retries a failed read
+    /// without reporting it, so a query gets the error.
     async fn awaits_offloaded(
         &self,
         session: &Session,
         next: &BTreeMap<MessageQueue, i64>,
     ) -> Result<bool> {
-        let (tags, mut awaits) = (self.expression.parse::<TagFilter>()?, false);
+        let mut awaits = false;
         for (queue, offset) in next {
             let place =
                 QueuePlace { queue_id: queue.id().cast_unsigned(), offset: offset.cast_unsigned() };
@@ -169,14 +185,12 @@ impl Consume {
                 by: Some(By::Place(place)),
                 ..Default::default()
             };
-            let found = match query(session, request).await {
+            awaits |= match query(session, request).await {
                 Err(Failure::NotDone(why)) if is_tier_failure(&why) => bail!(Failure::NotDone(why)),
                 // A consumer need not have the right to query.
                 Err(_) => break,
-                Ok(mut response) => response.messages.pop().filter(|it| it.log_offset == 0),
+                Ok(response) => response.messages.iter().any(|it| it.log_offset == 0),
             };
-            let system = found.and_then(|it| it.message?.system_properties);
-            awaits |= system.is_some_and(|it| tags.matches(it.tag.as_deref()));
         }
         Ok(awaits)
     }

@@ -39,7 +39,9 @@ impl Selection {
         let hosts = topic::find(session, name).await?.unwrap_or_default().placement;
         brokers.retain(|broker| hosts.iter().any(|host| host.broker_name == *broker));
         if brokers.is_empty() {
-            bail!(Failure::Rejected(format!("no selected broker has the topic {name}")));
+            bail!(Failure::Rejected(format!(
+                "no selected broker has the topic {name}, or this user may not see it"
+            )));
         }
         Ok(brokers)
     }

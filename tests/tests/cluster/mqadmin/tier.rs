@@ -20,12 +20,17 @@ pub(super) async fn start(store: &Path, groups: u8) -> (Cluster, String) {
     admin(&cluster, "updateTopic -t events -b broker-a -w 1 --retentionMs forever").await;
     admin(&cluster, "sendMessage -t events -p hello -k first").await;
     until_topic(&cluster, |topic| topic["offloaded_messages"] == 1).await;
+    (cluster, newest_object(store))
+}
+
+fn newest_object(store: &Path) -> String {
     let entries = |path: PathBuf| {
         fs::read_dir(path).expect("a directory").map(|entry| entry.expect("an entry").path())
     };
-    let mut files = entries(store.join("broker-a")).flat_map(entries);
-    let object = files.find(|it| it.extension() == Some("tier".as_ref())).expect("an object");
-    (cluster, object.strip_prefix(store).expect("in the store").display().to_string())
+    let files = entries(store.join("broker-a")).flat_map(entries);
+    let object =
+        files.filter(|it| it.extension() == Some("tier".as_ref())).max().expect("an object");
+    object.strip_prefix(store).expect("in the store").display().to_string()
 }
 
 async fn until_topic(cluster: &Cluster, is_wanted: fn(&Value) -> bool) {
@@ -87,6 +92,24 @@ async fn reads_name_a_missing_object_and_other_topics_are_still_searched() {
     let sent = admin(&cluster, "sendMessage -t other -p intact").await;
     let by_id = format!("queryMsgById -i {}", sent["message_id"].as_str().expect("an id"));
     expect(&cluster, &by_id, 0, &["intact", "topic events was not fully searched"]).await;
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_with_a_filter_names_a_missing_object_behind_other_messages() {
+    let store = Scratch::new();
+    let (cluster, _) = start(store.path(), 1).await;
+    admin(&cluster, "sendMessage -t events -p wanted -c paid").await;
+    until_topic(&cluster, |topic| topic["offloaded_messages"] == 2).await;
+    let (object, read) =
+        (newest_object(store.path()), "consumeMessage -t events --subExpression paid");
+    let [path, aside] = [&*object, "aside"].map(|name| store.path().join(name));
+    fs::rename(&path, &aside).expect("the object exists");
+    expect(&cluster, read, 3, &[&object, "is missing"]).await;
+
+    fs::rename(&aside, &path).expect("it was moved there");
+    until_metric(&cluster, "raftmq_tier_damaged_objects", |count| count < 1.0).await;
+    expect(&cluster, read, 0, &["wanted", "1 messages"]).await;
     cluster.finish().await;
 }
 
