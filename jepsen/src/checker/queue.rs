@@ -190,6 +190,13 @@ fn stuck(ctx: &CheckContext<'_>, name: &str, deliveries: &Deliveries<'_>, findin
                 continue;
             }
             if let Some((op, last)) = empty_while_ready(ctx, deliveries, &idle, *id, sent.acked) {
+                // After its last attempt it is a dead letter, also if that queue was never read.
+                let is_last = |lease: &Lease<'_>| {
+                    Some(lease.attempt) == group.max_attempts && lease.op.ended < op.began
+                };
+                if deliveries.leases_of(*id).any(is_last) {
+                    continue;
+                }
                 let ops = sent.ops(ctx.record).chain(last).chain([op]);
                 finding.add(Kind::Stuck, ops, || {
                     format!("{id} was ready for {name}, but a receive was empty")

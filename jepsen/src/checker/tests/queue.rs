@@ -289,6 +289,15 @@ fn a_ready_message_is_delivered() {
 }
 
 #[test]
+fn a_message_is_not_stuck_after_its_last_attempt() {
+    let mut run = stored().gets([20, 30], &[m(1)]).gets([9_000, 9_005], &[]);
+    run.plan.groups[0].max_attempts = Some(2);
+    assert_eq!(run.check_queue(), [(Kind::Stuck, 1)]);
+    run.plan.groups[0].max_attempts = Some(1);
+    assert_eq!(run.check_queue(), []);
+}
+
+#[test]
 fn an_empty_receive_counts_only_while_the_message_was_visible() {
     let empty = |run: History| run.gets([3_010, 3_015], &[]);
     assert_eq!(empty(stored().acks([3_015, 3_020], m(1))).check_queue(), [(Kind::Stuck, 1)]);
