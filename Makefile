@@ -87,7 +87,7 @@ test-tutorials: release packages-clients ## the tutorials in docs/develop (ONLY=
 	@.ci/packages tutorials
 	tests/tutorials/run "$(RELEASE)" "$(TARGET)/tutorials" $(ONLY:%=-k %)
 
-jepsen: programs packages-faults ## six minutes of fault runs
+jepsen: programs packages-faults ## seven minutes of fault runs
 	@"$(PROGRAMS)/jepsen" ci --store "$(TARGET)/jepsen"
 
 jepsen-short: programs packages-faults ## three short fault runs, as in CI

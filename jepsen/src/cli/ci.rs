@@ -1,4 +1,4 @@
-//! `jepsen ci`: six minutes of fault tests, or with `--short` those that every change must pass.
+//! `jepsen ci`: seven minutes of fault tests, or with `--short` those that every change must pass.
 //!
 //! Six composite runs against real clusters execute in sequence, followed by runs that must detect
 //! injected bugs. Simulations use the remaining CPU time. An inconclusive campaign goes on with new
