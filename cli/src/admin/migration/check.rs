@@ -181,15 +181,15 @@ impl Check {
             self.clients.extend_from_slice(members);
             let pops = match members.first() {
                 None => cache.scans.inventory(topic.old).await.has_popped(topic.name, name),
-                Some(member) => {
-                    group.pops()
-                        || group
-                            .running_info(topic.old.client, member)
-                            .await
-                            .is_ok_and(|it| it.pops())
-                }
+                Some(member) => Ok(group.pops()
+                    || group
+                        .running_info(topic.old.client, member)
+                        .await
+                        .is_ok_and(|it| it.pops())),
             };
-            if pops {
+            if let Err(error) = &pops {
+                self.block("clients", format!("cannot tell whether group {name} pops: {error}"));
+            } else if pops == Ok(true) {
                 self.block(
                     "clients",
                     format!("group {name} pops or uses Apache's proxy; use the cut-over"),

@@ -57,6 +57,7 @@ impl Topic<'_> {
                     || group.is_online()
                     || self.old.has_proxy()
                     || cache.scans.inventory(self.old).await.has_popped(self.name, name)
+                        != Ok(false)
                 {
                     cache.awaits_commit |= has_offsets;
                     unproven.push(format!(

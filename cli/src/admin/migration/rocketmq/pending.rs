@@ -48,11 +48,22 @@ pub(crate) struct Inventory {
     pub(crate) is_partial: bool,
     /// Topics, each with a consumer group that has popped it.
     popped: BTreeSet<(String, String)>,
+    /// A request that failed, and may have hidden more of those.
+    failure: Option<String>,
 }
 
 impl Inventory {
-    pub(crate) fn has_popped(&self, topic: &str, group: &str) -> bool {
-        self.popped.contains(&(topic.to_owned(), group.to_owned()))
+    /// Fails if that is unknown.
+    pub(crate) fn has_popped(&self, topic: &str, group: &str) -> Result<bool, String> {
+        if self.popped.contains(&(topic.to_owned(), group.to_owned())) {
+            return Ok(true);
+        }
+        self.failure.clone().map_or(Ok(false), Err)
+    }
+
+    fn add_failure(&mut self, text: String) {
+        self.failure = Some(text.clone());
+        self.add_unknown(None, text);
     }
 
     fn add_unknown(&mut self, group: Option<&str>, text: String) {
@@ -125,7 +136,7 @@ impl Scans {
             let mut found = Inventory::default();
             for broker in &old.brokers {
                 if let Err(error) = self.scan(broker, &mut found).await {
-                    found.add_unknown(None, format!("{}: {error:#}", broker.name));
+                    found.add_failure(format!("{}: {error:#}", broker.name));
                 }
             }
             self.inventory = Some(found);
@@ -150,13 +161,18 @@ impl Scans {
             tally.add_scan(queue.kind, scan);
             if let count @ 1.. = held.end.saturating_sub(scan.pulled.end) {
                 found.is_partial |= outcome.is_ok();
+                let may_hide_pops = outcome.is_err() && queue.group.is_none();
                 let reason =
                     outcome.err().map_or("not read yet".to_owned(), |it| format!("{it:#}"));
                 let text = format!(
                     "{count} messages in {} on {name} may be pending: {reason}",
                     queue.topic
                 );
-                found.add_unknown(queue.group, text);
+                if may_hide_pops {
+                    found.add_failure(text);
+                } else {
+                    found.add_unknown(queue.group, text);
+                }
             }
         }
         found.add_counts(name, tally);
@@ -247,5 +263,21 @@ impl Scan {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_scan_does_not_show_that_a_group_never_popped() {
+        let (mut found, mut tally) = (Inventory::default(), Tally::default());
+        tally.add(Kind::Popped, "orders", Some("billing"), 1);
+        found.add_counts("old-a", tally);
+        assert_eq!(found.has_popped("orders", "audit"), Ok(false));
+        found.add_failure("old-b: timed out".into());
+        assert_eq!(found.has_popped("orders", "audit"), Err("old-b: timed out".into()));
+        assert_eq!(found.has_popped("orders", "billing"), Ok(true));
     }
 }
