@@ -51,9 +51,9 @@ class Group:
         for topic in topics:
             self.admin("updateTopic", "-t", topic)
 
-    def fill(self, topic: str, messages: int) -> int:
+    def fill(self, topic: str, messages: int, body_bytes: int = BODY_BYTES) -> int:
         """Returns the number sent, which is rounded up to whole batches."""
-        shape = (BODY_BYTES, BATCH.batch, BATCH.in_flight, FILL_TIMEOUT_SECONDS)
+        shape = (body_bytes, BATCH.batch, BATCH.in_flight, FILL_TIMEOUT_SECONDS)
         return self._send(self._classic, Command("produce", topic, *shape, messages)).messages
 
     def fill_interleaved(self, topic: str, topics: int, each: int) -> None:

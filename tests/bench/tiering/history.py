@@ -13,8 +13,11 @@ from .group import BROKER, Group
 from .scenario import ROUNDS, Row, Setup, row
 
 TOPIC = "orders"
-# Of the shorter history, and of the messages that stay local after either.
-MESSAGES = 150_000
+# The state also remembers the last 2**20 sends, for deduplication. Both histories fill that window.
+SHORT_HISTORY = 1_100_000
+# The state depends on the number of messages, not on their size.
+HISTORY_BODY_BYTES = 64
+LOCAL_MESSAGES = 150_000
 # Small beside the local messages, as the default is in production.
 SEGMENT_BYTES = 9 * 2**20
 READY_INTERVAL_SECONDS = 0.02
@@ -24,18 +27,24 @@ LOCAL_TIME = ("updateBrokerConfig", *BROKER, "-k", "tier.local_time")
 def run(setup: Setup) -> Iterator[Row]:
     group = setup.tiered_group(f"log.segment_size={SEGMENT_BYTES}", "raft.auto_replace=true")
     group.create_topics(TOPIC)
-    messages = setup.scaled(MESSAGES)
-    short, long = _measure(group, messages, messages), _measure(group, 10 * messages, messages)
-    for name in short:
-        yield row(f"ten times the history: {name}", long[name], short[name])
+    history, recent = setup.scaled(SHORT_HISTORY), setup.scaled(LOCAL_MESSAGES)
+
+    def rounds_at(messages: int) -> list[dict[str, float]]:
+        # Each round adds its local messages to the history, so the middle one has `messages`.
+        group.fill(TOPIC, messages - recent - group.acknowledged, HISTORY_BODY_BYTES)
+        return [_measure(group, recent) for _ in ROUNDS]
+
+    short, long = rounds_at(history), rounds_at(10 * history)
+    for name in short[0]:
+        medians = (median(it[name] for it in rounds) for rounds in (long, short))
+        yield row(f"ten times the history: {name}", *medians)
 
 
-def _measure(group: Group, history: int, recent: int) -> dict[str, float]:
+def _measure(group: Group, recent: int) -> dict[str, float]:
     def purged() -> None:
         if group.metric("raftmq_log_retained_bytes") > 3 * SEGMENT_BYTES:
             raise Failed("the segments of offloaded messages were not removed")
 
-    group.fill(TOPIC, history - group.acknowledged)
     group.await_offload()
     group.cluster.until(purged)
     offloaded = group.acknowledged
@@ -52,7 +61,7 @@ def _measure(group: Group, history: int, recent: int) -> dict[str, float]:
         "local disk, MiB": _disk_mib(group, data),
         "state on that disk, MiB": _disk_mib(group, data / "state"),
         "snapshot, MiB": _disk_mib(group, next(data.rglob("snapshot"))),
-        "replacing a replica, s": median(_replace(group, follower) for _ in ROUNDS),
+        "replacing a replica, s": _replace(group, follower),
     }
     group.admin(*LOCAL_TIME, "--own")
     group.await_offload()

@@ -33,6 +33,8 @@ FETCHED = "raftmq_tier_fetched_bytes_total"
 class Replay(NamedTuple):
     rate: float
     first_seconds: float
+    # The client waits a second before its first rebalance.
+    first_since_rebalance: float
     fetched_mib: float
     delivered_mib: float
 
@@ -80,6 +82,8 @@ def _compare(tiered: Group, local: Group, messages: int) -> Iterator[Row]:
     yield row("replay: MiB fetched, over delivered", cold.fetched_mib, cold.delivered_mib)
     yield row("replay: messages/s, over local", cold.rate, base.rate)
     yield row("replay: first message, s, over local", cold.first_seconds, base.first_seconds)
+    since_rebalance = (it.first_since_rebalance for it in (cold, base))
+    yield row("replay: the same since the rebalance, s, over local", *since_rebalance)
 
 
 def _latencies(setup: Setup, tiered: Group, local: Group, messages: int) -> Iterator[Row]:
@@ -120,4 +124,5 @@ def _replay(group: Group, topic: str, messages: int) -> Replay:
     if delivered != messages:
         raise Failed(f"{topic} has {messages} messages, and the leader delivered {delivered:.0f}")
     rate = result["messages"] / result["seconds"]
-    return Replay(rate, first.since(start).seconds, fetched / 2**20, messages * BODY_BYTES / 2**20)
+    waits = first.since(start).seconds, result["first_seconds"]
+    return Replay(rate, *waits, fetched / 2**20, messages * BODY_BYTES / 2**20)

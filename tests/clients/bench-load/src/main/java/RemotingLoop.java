@@ -2,12 +2,14 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.Consumer;
 import java.util.function.IntConsumer;
 import java.util.stream.IntStream;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
+import org.apache.rocketmq.client.consumer.rebalance.AllocateMessageQueueAveragely;
 import org.apache.rocketmq.client.consumer.rebalance.AllocateMessageQueueByConfig;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.client.producer.SendCallback;
@@ -31,6 +33,9 @@ final class RemotingLoop extends Loop {
 
   private final List<DefaultMQProducer> producers = new ArrayList<>();
   private final AtomicInteger sends = new AtomicInteger();
+  /** When the current load's consumer first got its queues, and its first message; 0 until then. */
+  private final AtomicLong assigned = new AtomicLong();
+  private final AtomicLong firstMessage = new AtomicLong();
   private final RemotingAdmin admin;
 
   private RemotingLoop(String address) throws Exception {
@@ -51,6 +56,14 @@ final class RemotingLoop extends Loop {
 
   public static void main(String[] none) throws Exception {
     serve(RemotingLoop::new);
+  }
+
+  @Override
+  String run(Command command) throws Exception {
+    assigned.set(0);
+    firstMessage.set(0);
+    String result = super.run(command);
+    return assigned.get() == 0 ? result : result + ",\"first_seconds\":" + (firstMessage.get() - assigned.get()) / 1e9;
   }
 
   @Override
@@ -90,6 +103,7 @@ final class RemotingLoop extends Loop {
       consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
         // No member may drain its queues while the others still start.
         if (!allJoined.isDone()) {
+          firstMessage.compareAndSet(0, System.nanoTime());
           member.complete(null);
           allJoined.join();
         }
@@ -124,6 +138,14 @@ final class RemotingLoop extends Loop {
       share.setMessageQueueList(IntStream.range(0, QUEUES).filter(queue -> queue % producers.size() == member)
           .mapToObj(queue -> new MessageQueue(command.topic(), "broker-a", queue)).toList());
       consumer.setAllocateMessageQueueStrategy(share);
+    } else {
+      consumer.setAllocateMessageQueueStrategy(new AllocateMessageQueueAveragely() {
+        @Override
+        public List<MessageQueue> allocate(String name, String id, List<MessageQueue> queues, List<String> ids) {
+          assigned.compareAndSet(0, System.nanoTime());
+          return super.allocate(name, id, queues, ids);
+        }
+      });
     }
     return consumer;
   }
