@@ -338,7 +338,7 @@ async fn a_send_that_is_repeated_at_every_replica_is_stored_once() {
         sender += 1;
         let before = stored().await;
         for node in cluster.groups.iter().flat_map(|group| &group.nodes) {
-            let rpc = node.rpc();
+            let rpc = node.rpc().beside("producer");
             for number in 0..MESSAGES {
                 let message = normal_message(TOPIC, Message::new(sender, number), "body".into());
                 rpc.send(&[message], DEADLINE).await.map_err(|failure| failure.to_string())?;
