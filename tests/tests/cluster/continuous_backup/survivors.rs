@@ -127,7 +127,13 @@ async fn an_old_disk_returns(is_graceful: bool) {
         node.says(0, "the logs have diverged").await;
     }
     assert!(!leader.is_ready().await);
-    let diverged = scrape(cluster).await.into_iter().filter(|it| it.0.contains("peer_diverged"));
+    // A peer has its series only after the first round trip was measured.
+    let diverged = eventually("a metric shows the divergence", TIMEOUT, async || {
+        let mut series = scrape(cluster).await;
+        series.retain(|name, value| name.contains("peer_diverged") && *value > 0.0);
+        (!series.is_empty()).then_some(series).ok_or_else(String::new)
+    })
+    .await;
     let after = healthy.clone().into_iter().chain(diverged).collect();
     assert_fire(&healthy, &after, &[], 5, &["ReplicasDiverged"]);
     continue_from(site, &leader, &store).await;
