@@ -22,6 +22,11 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
+use crate::harness::eventually;
+
+/// The invisible duration of a [`poll`]. It ends only if the test moves its clock.
+pub(crate) const INVISIBLE: Duration = Duration::from_hours(6);
+
 pub(crate) const OK: i32 = 20000;
 pub(crate) const MESSAGE_NOT_FOUND: i32 = 40401;
 
@@ -90,7 +95,7 @@ pub(crate) fn poll(group: &str, topic: &str) -> ReceiveMessageRequest {
             expression: "*".into(),
         }),
         batch_size: 32,
-        invisible_duration: Some(to_wire(Duration::from_secs(10))),
+        invisible_duration: Some(to_wire(INVISIBLE)),
         auto_renew: false,
         long_polling_timeout: Some(to_wire(Duration::from_secs(5))),
         attempt_id: None,
@@ -178,6 +183,14 @@ impl Client {
 
     pub(crate) async fn receive(&self, poll: ReceiveMessageRequest) -> Received {
         finish(self.begin(poll).await).await
+    }
+
+    /// Repeats the poll until it has a result other than "no message".
+    pub(crate) async fn receive_next(&self, poll: ReceiveMessageRequest) -> Received {
+        eventually("a message arrives", || async {
+            Some(self.receive(poll.clone()).await).filter(|it| it.status.code != MESSAGE_NOT_FOUND)
+        })
+        .await
     }
 
     /// Receives until there are `count` messages, in arrival order.

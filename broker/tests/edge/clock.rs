@@ -1,4 +1,7 @@
 //! A wall clock that one test can set ahead without affecting the others.
+//!
+//! A test that needs a timer to be pending gives it an hour, and moves the clock when it is ready.
+//! So its result does not depend on how long its calls take.
 
 use std::{
     sync::{Mutex, OnceLock},
@@ -26,10 +29,19 @@ pub(crate) fn set_ahead(by: Duration) {
     override_clock(fake_now);
 }
 
-fn fake_now() -> Timestamp {
-    let (beginning, since) = START.get().expect("told before anybody asks");
+/// Moves this test's clock forward to `time`, from where it runs on.
+pub(crate) fn advance_to(time: Timestamp) {
+    set_ahead(offset() + time.since(wall_now()));
+}
+
+fn offset() -> Duration {
     let here = Handle::try_current().ok().map(|runtime| runtime.id());
     let set = SET.lock().unwrap();
     let ahead = set.iter().find(|(runtime, _)| Some(*runtime) == here);
-    beginning.plus(since.elapsed()).plus(ahead.map_or(Duration::ZERO, |(_, ahead)| *ahead))
+    ahead.map_or(Duration::ZERO, |(_, ahead)| *ahead)
+}
+
+fn fake_now() -> Timestamp {
+    let (beginning, since) = START.get().expect("set before the override");
+    beginning.plus(since.elapsed()).plus(offset())
 }

@@ -16,6 +16,8 @@ use crate::{
 
 const BAD_REQUEST: i32 = 40000;
 const PRECONDITION_FAILED: i32 = 42800;
+/// The clock is moved to this long before a due time, so that an early delivery would show.
+const LEAD: Duration = Duration::from_secs(1);
 
 fn delayed(topic: &str, id: &str, due: Timestamp) -> Message {
     let mut message = message(topic, id, id);
@@ -49,11 +51,12 @@ async fn recall(client: &Client, topic: &str, handle: &str) -> (i32, String) {
 async fn a_delayed_message_appears_at_its_time_and_says_which_it_was() {
     let node = Node::start().await;
     let client = node.client("c").await;
-    let due = ahead(2);
+    let due = ahead(3600);
     sent(&client, delayed("t", "later", due)).await;
     client.sent(&[message("t", "now", "now")]).await;
     assert_eq!(client.receive(poll("g", "t")).await.bodies(), ["now"], "the other one waits");
-    let received = client.receive(poll("g", "t")).await;
+    node.advance_clock_to(due.minus(LEAD)).await;
+    let received = client.receive_next(poll("g", "t")).await;
     assert_eq!(received.bodies(), ["later"]);
     assert!(wall_now() >= due, "not before its time");
     let system = received.messages[0].system_properties.as_ref().unwrap();
@@ -81,7 +84,8 @@ async fn a_time_that_has_passed_means_now() {
 async fn a_recalled_message_never_appears_and_the_others_do() {
     let node = Node::start().await;
     let client = node.client("c").await;
-    let batch: Vec<Message> = (0..3).map(|n| delayed("t", &format!("id-{n}"), ahead(2))).collect();
+    let due = ahead(3600);
+    let batch: Vec<Message> = (0..3).map(|n| delayed("t", &format!("id-{n}"), due)).collect();
     let response = client.sent(&batch).await;
     let handles: Vec<String> =
         response.entries.iter().map(|entry| entry.recall_handle.clone()).collect();
@@ -91,6 +95,7 @@ async fn a_recalled_message_never_appears_and_the_others_do() {
         let response = recall(&other, "t", &handles[1]).await;
         assert_eq!(response, (OK, "id-1".to_owned()), "also when it is repeated");
     }
+    node.advance_clock_to(due).await;
     let received = client.receive_all("g", "t", 2).await;
     let bodies: Vec<_> = received.iter().map(|m| String::from_utf8_lossy(&m.body)).collect();
     assert_eq!(bodies, ["id-0", "id-2"]);
@@ -140,7 +145,7 @@ async fn a_wrong_handle_recalls_nothing() {
 async fn delayed_messages_and_recalls_survive_a_restart() {
     let node = Node::start().await;
     let client = node.client("c").await;
-    let due = ahead(3);
+    let due = ahead(3600);
     let recalled = sent(&client, delayed("t", "recalled", due)).await;
     let kept = sent(&client, delayed("t", "kept", due)).await;
     assert_eq!(recall(&client, "t", &recalled).await.0, OK);
@@ -148,6 +153,7 @@ async fn delayed_messages_and_recalls_survive_a_restart() {
     let node = node.restart().await;
     let client = node.client("c").await;
     assert_eq!(recall(&client, "t", &recalled).await, (OK, "recalled".to_owned()));
+    node.advance_clock_to(due).await;
     let received = client.receive_all("g", "t", 1).await;
     assert_eq!(received[0].body, "kept");
     assert_eq!(recall(&client, "t", &kept).await.0, PRECONDITION_FAILED);
@@ -167,7 +173,7 @@ async fn what_an_outage_left_behind_comes_in_order_and_no_faster_than_allowed() 
     })
     .await;
     let client = node.client("c").await;
-    let first = ahead(3);
+    let first = ahead(3600);
     let due = |n: u64| first.plus(Duration::from_millis((COUNT - n) / 4));
     let batches: Vec<u64> = (0..COUNT).collect();
     for batch in batches.chunks(100) {
@@ -175,8 +181,8 @@ async fn what_an_outage_left_behind_comes_in_order_and_no_faster_than_allowed() 
             batch.iter().map(|n| delayed("t", &n.to_string(), due(*n))).collect();
         client.sent(&batch).await;
     }
-    assert!(wall_now() < first, "the machine is too slow for this test");
-    let node = node.restart_after(due(0).since(wall_now())).await;
+    let restarted = due(0);
+    let node = node.restart_at(restarted).await;
 
     let view = node.server().broker().view();
     let (topic, queue) = ("t".parse().unwrap(), proto::QueueId(0));
@@ -192,8 +198,11 @@ async fn what_an_outage_left_behind_comes_in_order_and_no_faster_than_allowed() 
         str::from_utf8(&body).unwrap().parse().unwrap()
     };
     assert_eq!(fired.iter().map(number).collect::<Vec<_>>(), expected);
-    let took = fired[fired.len() - 1].visible.since(fired[0].visible);
-    assert!(took >= Duration::from_millis(1500), "{COUNT} came within {took:?}");
+    // A pause counts from before the proposal, so the first command's stamp is no safe start.
+    for (entry, number) in fired.iter().zip(0..) {
+        let earliest = restarted.plus(Duration::from_secs((number / PER_SECOND).into()));
+        assert!(entry.visible >= earliest, "{number} came at {}, before {earliest}", entry.visible);
+    }
     node.stop().await;
 }
 

@@ -10,6 +10,7 @@ use broker::{
     config::{Config, Peers, PerListener, Size},
     server::Server,
 };
+use proto::{Timestamp, clock::wall_now};
 use raft::Role;
 use tempfile::TempDir;
 use tokio::{
@@ -17,7 +18,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use crate::client::Client;
+use crate::{client::Client, clock};
 
 /// Timeout for anything that a test waits for.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
@@ -75,6 +76,21 @@ impl Node {
         &self.server
     }
 
+    /// Moves the test's clock forward, and waits until log time has followed.
+    pub(crate) async fn advance_clock(&self, by: Duration) {
+        self.advance_clock_to(wall_now().plus(by)).await;
+    }
+
+    /// The same up to a time.
+    pub(crate) async fn advance_clock_to(&self, time: Timestamp) {
+        clock::advance_to(time);
+        let view = self.server.broker().view();
+        eventually("log time follows the clock", || async { (view.now() >= time).then_some(()) })
+            .await;
+        // The task that checks transactions would sleep through the jump for up to a minute.
+        view.check_alarm().ring();
+    }
+
     pub(crate) fn data_dir(&self) -> PathBuf {
         self.dir.path().join("data")
     }
@@ -105,10 +121,10 @@ impl Node {
         Node::started(config, dir).await
     }
 
-    /// Restarts after the given downtime.
-    pub(crate) async fn restart_after(self, outage: Duration) -> Node {
+    /// Restarts after an outage that lasts until `time` on the test's clock.
+    pub(crate) async fn restart_at(self, time: Timestamp) -> Node {
         let (config, dir) = self.stopped().await;
-        tokio::time::sleep(outage).await;
+        clock::advance_to(time);
         Node::started(config, dir).await
     }
 

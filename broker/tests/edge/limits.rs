@@ -141,7 +141,6 @@ async fn one_over_a_limit_has_its_code() {
         ("message group", group(64), 40006),
         ("blank message group", system(|s| s.message_group = Some(" ".into())), 40006),
         ("blank id", system(|s| s.message_id = " ".into()), 40009),
-        ("delivery time", ahead(24 * 3600 + 5), 40012),
         ("recovery time", recovery(3601), 40000),
         ("topic length", in_topic(&"t".repeat(128)), 40002),
         ("topic alphabet", in_topic("a.b"), 40002),
@@ -151,6 +150,8 @@ async fn one_over_a_limit_has_its_code() {
     for (name, message, expected) in cases {
         assert_eq!(code(&client, &message).await, expected, "{name}");
     }
+    // Not among the cases, because the time would come within the limit while they are sent.
+    assert_eq!(code(&client, &ahead(24 * 3600 + 5)).await, 40012, "delivery time");
     assert_eq!(code(&client, &in_topic(&"t".repeat(127))).await, OK);
     let two = [in_topic("t"), in_topic("u")];
     assert_eq!(client.send(&two).await.status.unwrap().code, 40016, "two topics");

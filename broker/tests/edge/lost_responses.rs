@@ -10,7 +10,7 @@ use futures::{StreamExt, stream::FuturesUnordered};
 use proto::{Timestamp, v2, v2::ReceiveMessageRequest};
 
 use crate::{
-    client::{Client, MESSAGE_NOT_FOUND, OK, message, poll},
+    client::{Client, INVISIBLE, MESSAGE_NOT_FOUND, OK, message, poll},
     harness::{Node, TIMEOUT, eventually, within},
 };
 
@@ -194,11 +194,15 @@ async fn many_polls_that_are_given_up_lose_nothing_and_repeat_nothing() {
     let kept: Vec<v2::Message> = kept.into_iter().flatten().collect();
     wait_until_confirmed(&node).await;
     // A response that was fully written before the cancellation waits out its invisible duration.
+    node.advance_clock(INVISIBLE).await;
     let start = Instant::now();
     let mut rest = Vec::new();
     while kept.len() + rest.len() < MESSAGES && start.elapsed() < 2 * TIMEOUT {
         let received = producer.receive(poll("g", "t")).await.messages;
         producer.ack("g", "t", &received).await;
+        if received.is_empty() {
+            node.advance_clock(INVISIBLE).await;
+        }
         rest.extend(received);
     }
     let ids: BTreeSet<_> = kept.iter().chain(&rest).map(|m| system(m).message_id.clone()).collect();

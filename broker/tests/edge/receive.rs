@@ -142,7 +142,7 @@ async fn an_unacknowledged_message_comes_again_when_its_time_is_over() {
     let first = client.receive(poll("g", "t")).await;
     let changed = Instant::now();
     client.change_invisible("g", &first.messages[0], Duration::from_secs(2)).await;
-    let again = client.receive(poll("g", "t")).await;
+    let again = client.receive_next(poll("g", "t")).await;
     let took = changed.elapsed();
     assert_eq!(again.bodies(), ["body"]);
     assert!(took >= Duration::from_millis(1900), "not before its time: {took:?}");
@@ -154,20 +154,32 @@ async fn an_unacknowledged_message_comes_again_when_its_time_is_over() {
 
 #[tokio::test]
 async fn a_clock_set_back_does_not_keep_messages_from_coming_again() {
-    clock::set_ahead(Duration::from_secs(60));
+    const GAP: Duration = Duration::from_hours(1);
+    const SECOND: Duration = Duration::from_secs(1);
+    /// Log time is in whole milliseconds, each of which takes two.
+    const ROUNDING: Duration = Duration::from_millis(2);
+    clock::set_ahead(GAP);
     let node = Node::start().await;
-    let client = node.client("c").await;
+    let (client, view) = (node.client("c").await, node.server().broker().view());
     client.sent(&[message("t", "id", "body")]).await;
     let first = client.receive(poll("g", "t")).await;
-    let changed = Instant::now();
-    client.change_invisible("g", &first.messages[0], Duration::from_secs(1)).await;
+    client.change_invisible("g", &first.messages[0], SECOND).await;
     clock::set_ahead(Duration::ZERO);
-    // Until now, the invisible duration passed at full speed.
-    let least = Duration::from_millis(1900).saturating_sub(changed.elapsed());
-    let again = client.receive(poll("g", "t")).await;
+    let second = client.receive_next(poll("g", "t")).await;
+    assert_eq!(second.bodies(), ["body"]);
+
+    // Log time keeps its full speed until the node has read the clock again.
+    eventually("the node notices the gap", || async {
+        (view.now().since(view.clock().wall()) > GAP / 2).then_some(())
+    })
+    .await;
+    // From here on the speed is constant, so a slow call can only lengthen the measured time.
+    let changed = Instant::now();
+    client.change_invisible("g", &second.messages[0], SECOND).await;
+    let third = client.receive_next(poll("g", "t")).await;
     let took = changed.elapsed();
-    assert_eq!(again.bodies(), ["body"]);
-    assert!(took >= least, "log time runs at half speed: {took:?}");
+    assert_eq!(third.bodies(), ["body"]);
+    assert!(took + ROUNDING >= 2 * SECOND, "log time runs at half speed: {took:?}");
     node.stop().await;
 }
 

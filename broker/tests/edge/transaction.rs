@@ -22,6 +22,7 @@ use crate::{
 const COMMIT: TransactionResolution = TransactionResolution::Commit;
 const ROLLBACK: TransactionResolution = TransactionResolution::Rollback;
 const INVALID_TRANSACTION_ID: i32 = 40008;
+const HOUR: Duration = Duration::from_hours(1);
 
 fn half(topic: &str, id: &str) -> Message {
     let mut half = message(topic, id, id);
@@ -151,12 +152,17 @@ async fn a_verdict_may_be_repeated_and_not_changed() {
 
 #[tokio::test]
 async fn a_producer_is_asked_about_an_orphan_until_it_knows() {
-    let node = node_with_fast_checks(15).await;
+    let node = Node::with(|config| {
+        config.transaction.timeout = HOUR;
+        config.transaction.check_interval = HOUR;
+    })
+    .await;
     let client = node.client("producer").await;
     client.sent(&[message("t", "creates the topic", "x")]).await;
     let mut telemetry = introduce(&client).await;
     let transaction = begun(&client, "m1").await;
-    for _ in 0..2 {
+    for count in 1..=2 {
+        node.advance_clock(HOUR).await;
         let asked = next_check(&mut telemetry).await;
         assert_eq!(asked.transaction_id, transaction);
         let asked = asked.message.unwrap();
@@ -165,9 +171,9 @@ async fn a_producer_is_asked_about_an_orphan_until_it_knows() {
         assert_eq!(system.message_id, "m1");
         assert!(system.body_digest.is_some() && system.store_timestamp.is_some());
         assert_eq!(end_of("t", &client, &transaction, 0).await, OK, "not known yet");
+        let checks = || async { (listed(&client, false).await[0].checks == count).then_some(()) };
+        eventually("the check is recorded", checks).await;
     }
-    let checks = || async { (listed(&client, false).await[0].checks == 2).then_some(()) };
-    eventually("checks are recorded", checks).await;
     assert_eq!(end(&client, &transaction, COMMIT).await, OK);
     let page = node.page("/metrics").await;
     let value = |name: &str, labels: &[(&str, &str)]| metric(&page, name, labels);
@@ -209,13 +215,14 @@ async fn checks_wait_for_a_producer_and_then_go_to_any() {
 #[tokio::test]
 async fn a_transaction_grows_too_old_also_while_nobody_can_be_asked() {
     let node = Node::with(|config| {
-        config.transaction.timeout = Duration::from_millis(300);
-        config.transaction.max_age = Duration::from_millis(200);
+        config.transaction.timeout = HOUR;
+        config.transaction.max_age = HOUR / 2;
     })
     .await;
     let client = node.client("gone").await;
     let transaction = begun(&client, "m1").await;
     assert!(listed(&client, true).await.is_empty(), "not at once");
+    node.advance_clock(HOUR).await;
     let parked = eventually("it is given up", || async { listed(&client, true).await.pop() });
     let parked = parked.await;
     assert_eq!((parked.transaction_id.as_str(), parked.checks), (transaction.as_str(), 0));
@@ -259,8 +266,7 @@ async fn a_message_may_ask_to_be_left_alone_for_longer() {
     let client = Arc::new(node.client("producer").await);
     let mut patient = half("t", "patient");
     let system = patient.system_properties.as_mut().unwrap();
-    let hour = Duration::from_secs(3600);
-    system.orphaned_transaction_recovery_duration = Some(proto::clock::to_wire(hour));
+    system.orphaned_transaction_recovery_duration = Some(proto::clock::to_wire(HOUR));
     client.sent(&[patient]).await;
     begun(&client, "other").await;
     let found = listed(&client, false).await;

@@ -172,7 +172,7 @@ async fn unacked_message_is_redelivered() {
     let first = consumer.receive(BATCH, invisible, Duration::from_secs(5)).await.expect("received");
     assert_eq!((first.len(), first[0].attempt), (1, 1));
     let second = eventually("the message is redelivered", DRAIN, async || {
-        let again = consumer.receive(BATCH, invisible, Duration::from_secs(5)).await;
+        let again = consumer.receive(BATCH, INVISIBLE, Duration::from_secs(5)).await;
         let again = again.map_err(|e| e.to_string())?;
         if again.is_empty() { Err("nothing".to_owned()) } else { Ok(again) }
     })

@@ -13,6 +13,7 @@ use tests::cluster::{DRAIN, ELECTION};
 use tests::consumer::{BATCH, Consumer, INVISIBLE};
 use tests::producer::normal_message;
 use tests::rpc::{DEADLINE, Rpc};
+use tests::wall_clock::WallClock;
 use tests::{Cluster, Failure, Written, body, eventually};
 
 use crate::calls::id_of;
@@ -197,15 +198,20 @@ async fn messages_are_delivered_on_time_unless_recalled() {
 /// A batch may mix delivery times.
 #[tokio::test(flavor = "multi_thread")]
 async fn past_time_is_delivered_now_and_excessive_delay_is_refused() {
-    let cluster = Cluster::of(1).set("max_delay", "40days").start().await;
+    /// The clock skips this much of the shortest delay, so the send cannot outlast it.
+    const SKIPPED: Duration = Duration::from_hours(1);
+    let cluster = Cluster::of(1).set("max_delay", "40days").lay_out().await;
+    let clock = WallClock::of(&cluster.nodes[0]);
+    cluster.heal();
     delay_topic(&cluster, "later", 1).await;
     let (leader, _) = cluster.leader().await;
     let rpc = leader.rpc();
     let (now, day) = (wall_now(), Duration::from_hours(24));
+    let soon = now.plus(Duration::from_secs(2));
     let batch = [
         delayed("later", 1, now.plus(39 * day), 64),
         delayed("later", 2, now.minus(day), 64),
-        delayed("later", 3, now.plus(Duration::from_secs(2)), 64),
+        delayed("later", 3, soon.plus(SKIPPED), 64),
     ];
     let entries = rpc.send(&batch, DEADLINE).await.expect("stored");
     let has_handle: Vec<_> = entries.iter().map(|e| !e.recall_handle.is_empty()).collect();
@@ -216,6 +222,7 @@ async fn past_time_is_delivered_now_and_excessive_delay_is_refused() {
     let conflict = rpc.send(&[normal], DEADLINE).await.expect_err("refused");
     assert_eq!(conflict.code(), i32::from(v2::Code::MessagePropertyConflictWithType));
 
+    clock.set_offset(SKIPPED.as_secs().cast_signed());
     let mut consumer = cluster.consumer("audit", "later");
     let mut arrived = Arrivals::default();
     eventually("two of three arrive", DRAIN, async || {
@@ -224,7 +231,8 @@ async fn past_time_is_delivered_now_and_excessive_delay_is_refused() {
     })
     .await;
     arrived.lateness(&id_of(&batch[1]), now.minus(day));
-    arrived.lateness(&id_of(&batch[2]), now.plus(Duration::from_secs(2)));
+    // It was received by the real clock, and became visible by the broker's.
+    assert!(arrived.lateness(&id_of(&batch[2]), soon) >= SKIPPED);
     assert_eq!(recall(&[rpc], "later", &entries[0].recall_handle).await, Ok(id_of(&batch[0])));
     cluster.finish().await;
 }

@@ -313,6 +313,8 @@ async fn queues_of_a_crashed_member_are_reassigned_after_its_session() {
     cluster.topic("orders", 4).await;
     let point = cluster.nameservers[0].address;
     let (crashing, alive) = (Rpc::with_id(point, "a"), Rpc::with_id(point, "b"));
+    // The session counts from the member's last request, so it cannot have begun before this.
+    let announced = Instant::now();
     let stream =
         crashing.telemetry(puller("audit", &["orders".to_owned()])).await.expect("settings");
     let _other = alive.telemetry(puller("audit", &["orders".to_owned()])).await.expect("settings");
@@ -328,12 +330,12 @@ async fn queues_of_a_crashed_member_are_reassigned_after_its_session() {
     let (leader, _) = cluster.leader().await;
     leader.kill();
     leader.start();
-    while start.elapsed() < SESSION - REBALANCE {
+    while announced.elapsed() < SESSION - REBALANCE {
         // Queries fail while there is no leader.
         if let Ok(found) = assigned(&alive).await
-            && start.elapsed() < SESSION - REBALANCE
+            && announced.elapsed() < SESSION - REBALANCE
         {
-            assert!(found.iter().eq(&[2, 3]), "{found:?} after {:?}", start.elapsed());
+            assert!(found.iter().eq(&[2, 3]), "{found:?} after {:?}", announced.elapsed());
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

@@ -12,6 +12,7 @@ use raftmq_client::{
     StartFrom,
 };
 use tests::cluster::{DRAIN, ELECTION};
+use tests::wall_clock::WallClock;
 use tests::{Cluster, eventually, throughout};
 
 use crate::calls::text;
@@ -304,7 +305,11 @@ async fn message_order_survives_a_leader_kill() {
 /// rollbacks do not, and the checker resolves open transactions.
 #[tokio::test(flavor = "multi_thread")]
 async fn delays_and_transactions_survive_a_leader_kill() {
-    let cluster = Cluster::of(3).set("transaction.timeout", "1s").start().await;
+    /// The clocks skip this much of the delay, so the recall is in time however long it takes.
+    const SKIPPED: Duration = Duration::from_hours(1);
+    let cluster = Cluster::of(3).set("transaction.timeout", "1s").lay_out().await;
+    let clocks: Vec<_> = cluster.nodes.iter().map(|node| WallClock::of(node)).collect();
+    cluster.heal();
     cluster.topic_of("later", 2, v2::MessageType::Delay).await;
     cluster.topic_of("transfers", 2, v2::MessageType::Transaction).await;
     let producer = Producer::builder(config(&cluster))
@@ -323,10 +328,11 @@ async fn delays_and_transactions_survive_a_leader_kill() {
 
     let due = Duration::from_secs(4);
     let sent = Instant::now();
-    let keep =
-        producer.send(Message::new("later", "keep").deliver_after(due)).await.expect("stored");
-    let drop =
-        producer.send(Message::new("later", "drop").deliver_after(due)).await.expect("stored");
+    let delayed = async |body: &'static str| {
+        let message = Message::new("later", body).deliver_after(SKIPPED + due);
+        producer.send(message).await.expect("stored")
+    };
+    let (keep, drop) = (delayed("keep").await, delayed("drop").await);
     assert!(keep.recall_handle().is_some());
     let half = async |body: &'static str| {
         producer.send_transactional(Message::new("transfers", body)).await.expect("stored")
@@ -344,6 +350,7 @@ async fn delays_and_transactions_survive_a_leader_kill() {
     wait("committed", ELECTION, async || commit.commit().await).await;
     wait("rolled back", ELECTION, async || rollback.rollback().await).await;
     cluster.leader_after(status.term).await;
+    clocks.iter().for_each(|clock| clock.set_offset(SKIPPED.as_secs().cast_signed()));
 
     let (transfers, moved) = listen(&cluster, "bank", "transfers").await;
     let (later, arrived) = listen(&cluster, "diary", "later").await;
