@@ -1,9 +1,9 @@
-//! Has the released broker write a data directory, a backup and a continuous backup with every kind
-//! of state.
+//! Has the released broker write a data directory, a backup, a continuous backup and a tier bucket
+//! with every kind of state.
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
+use std::time::Duration;
 
 use prost::Message as _;
 use proto::clock::wall_now;
@@ -13,9 +13,9 @@ use tests::scratch::Scratch;
 use tests::{Cluster, eventually};
 
 use crate::check::level_5::auth_arguments;
-use crate::check::{Expected, ack, backups, bucket_url, plan, receive};
+use crate::check::{Expected, ack, backups, bucket_url, copy_directory, plan, receive};
 use crate::steps::{LATEST, admin, message, released, send, wait_for};
-use crate::{level_5, level_6};
+use crate::{check, level_5, level_6, level_7, level_8};
 
 const LISTINGS: [&str; 14] = [
     "exportMetadata",
@@ -36,13 +36,21 @@ const LISTINGS: [&str; 14] = [
 
 pub(crate) async fn write(fixture: &Path) {
     let store = Scratch::new();
-    let url = bucket_url(store.path());
-    let mut cluster = plan().set("backup.url", &url).set("backup.interval", "1s").lay_out().await;
+    let (bucket, tier) = (store.path().join("bucket"), store.path().join("tier"));
+    let plan = plan().set("backup.url", &bucket_url(store.path())).set("backup.interval", "1s");
+    let mut cluster = plan.set("tier.url", &format!("file://{}", tier.display())).lay_out().await;
     let node = cluster.nodes[0].clone();
     node.process().set_program(released(LATEST, "bin/broker"));
-    node.process().set_extra(auth_arguments(&cluster, "audit"));
+    let mut arguments = auth_arguments(&cluster, "audit");
+    arguments.extend(["--set".into(), "backup.snapshot_interval=1s".into()]);
+    node.process().set_extra(arguments);
     node.start();
     cluster.leader().await;
+    let mut expected = Expected::default();
+    let mut of_level_7 = check::level_7::Expected::default();
+    expected.level_8 = Some(level_8::before_restore(&cluster, &tier).await);
+    level_7::partial_restore(&cluster, &bucket, &mut of_level_7).await;
+    level_8::after_restore(&cluster).await;
     cluster.topic("orders", 1).await;
     level_5::key_summary(&cluster).await;
     for line in [
@@ -62,7 +70,6 @@ pub(crate) async fn write(fixture: &Path) {
     ] {
         admin(&cluster, line).await;
     }
-    let mut expected = Expected::default();
     transactions(&cluster, &mut expected).await;
     for body in ["pending", "recalled", "to-recall"] {
         let sent = send(&cluster, message("reminders", MessageType::Delay, body)).await;
@@ -79,8 +86,14 @@ pub(crate) async fn write(fixture: &Path) {
     wait_for(&cluster, "topicStatus -t trimmed", "\"min_offset\":1").await;
     level_6::write(&mut cluster).await;
     expected.has_level_6 = true;
+    level_7::write(&cluster).await;
+    level_8::write(&cluster).await;
+    // These two come last, because a queue lock and a renewed delivery last only a minute.
     expected.level_5 = Some(level_5::write(&cluster).await);
-    for line in LISTINGS.into_iter().chain(level_5::LISTINGS).chain(level_6::LISTINGS) {
+    of_level_7.renewed_handle = level_7::confirmed_delivery(&cluster).await;
+    expected.level_7 = Some(of_level_7);
+    let listings = LISTINGS.into_iter().chain(level_5::LISTINGS).chain(level_6::LISTINGS);
+    for line in listings.chain(level_7::LISTINGS).chain(level_8::LISTINGS) {
         expected.listings.insert(line.into(), admin(&cluster, line).await);
     }
     let now = wall_now().0;
@@ -91,9 +104,8 @@ pub(crate) async fn write(fixture: &Path) {
     })
     .await;
     node.kill();
-    for (from, to) in [(node.directory(), "data"), (&store.path().join("bucket"), "bucket")] {
-        let copy = Command::new("cp").arg("-a").arg(from).arg(fixture.join(to)).status();
-        assert!(copy.expect("cp runs").success());
+    for (from, to) in [(node.directory(), "data"), (&bucket, "bucket"), (&tier, "tier")] {
+        copy_directory(from, &fixture.join(to));
     }
     node.start();
     cluster.leader().await;
@@ -159,6 +171,8 @@ async fn deliveries(cluster: &Cluster, expected: &mut Expected) {
     }
 
     let route = rpc.query_route("orders").await.expect("a route");
+    // After a restore, a commit has no effect until the consumer group has pulled.
+    rpc.pull("reader", &route[0], 0, Duration::ZERO).await.expect("a pull");
     rpc.update_offset("reader", &route[0], 3).await.expect("a commit");
     admin(cluster, "resetOffsetByTime -g rewound -t orders -b broker-a -q 0 -o 2 --yes").await;
 }

@@ -8,15 +8,16 @@ use broker::kv::{Family, Kv, Rocks, RocksConfig};
 use proto::remoting::{Frame, Ticket};
 use proto::v2::{self, MessageType};
 use serde_json::json;
-use tests::Cluster;
+use tests::cluster::CATCH_UP;
 use tests::producer::normal_message;
 use tests::rpc::resource;
+use tests::{Cluster, eventually};
 
 use crate::check::level_5::{
     CLASSIC, Expected, KEY_BLOCKS, USERS, classic_send, connect, lock, receive_lite, retried,
 };
 use crate::check::{CLIENT_ID, ack, receive};
-use crate::steps::{admin, message, send};
+use crate::steps::{admin, classic_commit, message, send};
 
 pub(crate) const LISTINGS: [&str; 6] = [
     "listLiteTopics -p chat -g gateway",
@@ -159,8 +160,10 @@ async fn classic(cluster: &Cluster) -> String {
     fail("given-up", NEVER).await;
     let pending = fail("retried-later", ONE_HOUR).await;
     retried(cluster, "%RETRY%classic", 0, "retried-soon").await;
-    let commit = Frame::new(15).with("consumerGroup", CLASSIC).with("topic", "legacy");
-    connection.ok(commit.with("queueId", 0).with("commitOffset", 3)).await;
-    assert!(lock(&mut connection, CLIENT_ID).await);
+    classic_commit(cluster, CLASSIC, "legacy", 3).await;
+    eventually("the restored broker group grants locks", 2 * CATCH_UP, async || {
+        lock(&mut connect(cluster).await, CLIENT_ID).await.then_some(()).ok_or_else(String::new)
+    })
+    .await;
     pending
 }

@@ -6,6 +6,8 @@ mod check;
 mod fixture;
 mod level_5;
 mod level_6;
+mod level_7;
+mod level_8;
 mod operator;
 mod steps;
 
@@ -51,6 +53,11 @@ async fn a_cluster_of_7ab3c98_is_upgraded_node_by_node_under_load() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_of_d5a7a05_is_upgraded_node_by_node_under_load() {
     upgrade_from("d5a7a05").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_of_b7540ee_is_upgraded_node_by_node_under_load() {
+    upgrade_from("b7540ee").await;
 }
 
 async fn upgrade_from(commit: &str) {
@@ -124,7 +131,7 @@ async fn the_released_sdk_examples_compile_against_this_sdk() {
     fs::write(path("Cargo.toml"), manifest).expect("a manifest");
     fs::copy(repository().join("Cargo.lock"), path("Cargo.lock")).expect("a lock file");
     fs::create_dir(path("examples")).expect("a directory");
-    for commit in ["d1f92c2", "7ab3c98", "d5a7a05"] {
+    for commit in ["d1f92c2", "7ab3c98", "d5a7a05", "b7540ee"] {
         for file in fs::read_dir(released(commit, "source/client/examples")).expect("examples") {
             let file = file.expect("an example");
             let name = format!("of_{commit}_{}", file.file_name().display());

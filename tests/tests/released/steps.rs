@@ -1,9 +1,11 @@
 //! The steps that write a fixture: commands of the released mqadmin, and sends.
 
-use std::path::PathBuf;
+use std::fs;
+use std::path::{Path, PathBuf};
 
 use jepsen::client::message::timestamp;
 use proto::clock::wall_now;
+use proto::remoting::Frame;
 use proto::v2::{self, MessageType};
 use serde_json::Value;
 use tests::cluster::CATCH_UP;
@@ -12,6 +14,7 @@ use tests::producer::normal_message;
 use tests::rpc::DEADLINE;
 use tests::{Cluster, eventually};
 
+use crate::check::level_5::connect;
 use crate::check::{CLIENT_ID, HOUR};
 
 /// The newest released commit.
@@ -25,13 +28,27 @@ pub(crate) fn released(commit: &str, path: &str) -> PathBuf {
 
 /// The JSON output of a command that must succeed.
 pub(crate) async fn admin(cluster: &Cluster, line: &str) -> Value {
+    try_admin(cluster, line).await.unwrap_or_else(|output| panic!("{line}: {output}"))
+}
+
+/// The JSON output of a command, or all its output if it fails.
+pub(crate) async fn try_admin(cluster: &Cluster, line: &str) -> Result<Value, String> {
     let line = format!("{line} --json -n {}", cluster.nodes[0].addresses.client);
     let arguments: Vec<&str> = line.split(' ').collect();
     let (status, output) =
         run_to_end(&released(LATEST, "bin/mqadmin"), &arguments, cluster.scratch.path(), CATCH_UP)
             .await;
-    assert!(status.success(), "{line}: {output}");
-    serde_json::from_str(&output).unwrap_or_else(|error| panic!("{line}: {error}: {output}"))
+    if !status.success() {
+        return Err(output);
+    }
+    serde_json::from_str(&output).map_err(|error| format!("{error}: {output}"))
+}
+
+/// The files in a directory and below it.
+pub(crate) fn files_in(directory: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(directory).expect("a directory");
+    let paths = entries.map(|entry| entry.expect("an entry").path());
+    paths.flat_map(|path| if path.is_dir() { files_in(&path) } else { vec![path] }).collect()
 }
 
 pub(crate) fn message(topic: &str, kind: MessageType, body: &'static str) -> v2::Message {
@@ -57,6 +74,17 @@ pub(crate) async fn send(cluster: &Cluster, message: v2::Message) -> v2::SendRes
         .await
         .expect("a send")
         .remove(0)
+}
+
+/// Commits an offset of queue 0 as a classic consumer. After a restore, that needs a pull first.
+pub(crate) async fn classic_commit(cluster: &Cluster, group: &str, topic: &str, offset: u64) {
+    let request = |code| {
+        Frame::new(code).with("consumerGroup", group).with("topic", topic).with("queueId", 0)
+    };
+    let mut connection = connect(cluster).await;
+    let pull = request(11).with("queueOffset", 0).with("maxMsgNums", 32).with("sysFlag", 4);
+    connection.ok(pull).await;
+    connection.ok(request(15).with("commitOffset", offset)).await;
 }
 
 pub(crate) async fn wait_for(cluster: &Cluster, line: &str, text: &str) {
