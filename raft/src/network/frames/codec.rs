@@ -21,6 +21,9 @@ use tonic::Status;
 pub(super) const SMALL_FRAME_BYTES: usize = 16 << 10;
 /// The size of a read buffer, unless one frame needs more.
 const BUFFER_BYTES: usize = 128 << 10;
+/// Shorter frames are copied out of the read buffer. The log caches their bodies, and on a quiet
+/// connection each would keep a whole buffer alive.
+const SHARED_FRAME_BYTES: usize = BUFFER_BYTES / 2;
 /// Minimum time between two progress notices.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 const LENGTH_BYTES: usize = 4;
@@ -71,7 +74,7 @@ impl AppendReply {
     }
 }
 
-/// Reads frames. The `bytes` fields of a message share the read buffer.
+/// Reads frames. The `bytes` fields of a long message share the read buffer.
 pub(super) struct FrameReader<R> {
     io: R,
     buffer: BytesMut,
@@ -103,7 +106,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             let missing = (LENGTH_BYTES + length).saturating_sub(self.buffer.len());
             if missing == 0 {
                 self.buffer.advance(LENGTH_BYTES);
-                return Ok(Some(M::decode(self.buffer.split_to(length).freeze())?));
+                return Ok(Some(M::decode(self.take_frame(length))?));
             }
             if self.buffer.capacity() - self.buffer.len() < missing {
                 // With room for the next length, a large frame that follows is not moved.
@@ -121,6 +124,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
                 progress.notify_one();
             }
         }
+    }
+
+    fn take_frame(&mut self, length: usize) -> Bytes {
+        let frame = self.buffer.split_to(length);
+        if length < SHARED_FRAME_BYTES { Bytes::copy_from_slice(&frame) } else { frame.freeze() }
     }
 
     pub(super) fn into_stream<M: Message + Default>(
@@ -248,6 +256,20 @@ mod tests {
             let reading =
                 FrameReader::new(far).into_stream(1 << 20).try_collect::<Vec<rpc::AppendRequest>>();
             assert_eq!(tokio::join!(writing, reading).1.unwrap(), sent);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_small_body_does_not_keep_the_read_buffer_alive() {
+        for (len, is_shared) in [(100, false), (SHARED_FRAME_BYTES, true)] {
+            let mut bytes = Vec::new();
+            write_append(&mut bytes, append(&[len])).await.unwrap();
+            write_append(&mut bytes, append(&[])).await.unwrap();
+            let mut reader = FrameReader::new(&bytes[..]);
+            let request: rpc::AppendRequest = reader.read(1 << 20).await.unwrap().unwrap();
+            assert_eq!(request, append(&[len]));
+            let rest = std::mem::take(&mut reader.buffer).freeze();
+            assert_eq!(!rest.is_unique(), is_shared);
         }
     }
 
