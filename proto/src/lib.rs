@@ -17,6 +17,8 @@ pub mod framed;
 pub mod header;
 pub mod home;
 pub mod hop;
+#[doc(hidden)]
+pub mod internal;
 pub mod limits;
 pub mod lite;
 #[doc(hidden)]

@@ -49,6 +49,7 @@ prefixes! {
     HISTORY = 0x37, "history";
     TICKET_SHIFT = 0x38, "ticket-shift";
     LOST_RANGE = 0x39, "lost-range";
+    WIDE_TICKETS = 0x3a, "wide-tickets";
     RETAINED = 0x3c, "retained";
     SEGMENT_START = 0x3d, "segment-start";
     RETENTION_COUNTERS = 0x3e, "retained-mark";

@@ -21,6 +21,7 @@ pub mod signature;
 mod tests;
 mod ticket;
 mod version;
+pub(crate) mod wide_ticket;
 
 use std::time::Duration;
 

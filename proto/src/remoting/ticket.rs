@@ -7,6 +7,7 @@
 //! 0 | kind 2 bits | 61 bits
 //! queue entry: topic id 14 bits | queue id 13 bits | offset 34 bits        the low bits of each
 //! ```
+//! Topics with higher ids have the tickets of `wide_ticket`.
 
 use std::{
     net::{IpAddr, SocketAddr},

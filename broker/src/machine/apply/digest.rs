@@ -46,6 +46,7 @@ impl State {
             .word(self.catalog.topics.next_id().0.into())
             .word(self.catalog.groups.next_id().0.into());
         fold = fold.word(self.core.level.into());
+        fold = self.catalog.first_wide_topic.map_or(fold, |id| fold.word(id.0.into()));
         fold = self.timers.fold(fold);
         fold = self.queues.retained.fold(fold);
         fold = self.traffic.fold(fold);

@@ -1,6 +1,6 @@
 //! Applies `RaiseLevel`: the feature level that all replicas support.
 
-use crate::machine::base::level::RaiseLevel;
+use crate::machine::base::level::{RaiseLevel, WIDE_TICKETS};
 use crate::machine::base::{self, Outcome};
 use crate::machine::state::State;
 
@@ -14,6 +14,9 @@ impl State {
     /// Decoding has already rejected any level that this process does not support.
     pub(super) fn raise_level(&mut self, c: RaiseLevel) -> Outcome {
         if c.level > self.core.level {
+            if self.core.level < WIDE_TICKETS && WIDE_TICKETS <= c.level {
+                self.catalog.begin_wide_tickets(&mut self.core);
+            }
             self.core.level = c.level;
             self.subscriptions.set_level(c.level);
             base::keys::level::put(&mut self.core.batch, c.level);

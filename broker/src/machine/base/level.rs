@@ -16,7 +16,7 @@ use super::codec::{DecodeError, Encoding, Input};
 
 /// The highest feature level that this release supports. `docs/protocol/commands.md` lists the
 /// commands of each level.
-pub const LEVEL: u32 = 8;
+pub const LEVEL: u32 = 9;
 
 /// From this level on, messages share in-flight records, and each consumer group has its own budget.
 pub(crate) const SHARED_RECORDS: u32 = 2;
@@ -54,6 +54,9 @@ pub(crate) const HISTORIES: u32 = 7;
 
 /// From this level on, messages can move to tiered storage.
 pub(crate) const TIERED_STORAGE: u32 = 8;
+
+/// From this level on, every replica reads tickets that hold the whole topic id.
+pub(crate) const WIDE_TICKETS: u32 = 9;
 
 /// Raises the group's feature level, unless it is already that high. Returns `Done`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -36,7 +36,7 @@ pub(crate) use topics::{TopicState, Topics};
 
 use crate::machine::base::Frontier;
 use crate::machine::base::keys::next_ids;
-use crate::store::{self, Kv};
+use crate::store::{self, Kv, TopicId};
 use changes::ChangedTopics;
 use groups::ConsumerGroups;
 use lite_registry::Registry;
@@ -51,6 +51,8 @@ pub(crate) struct Catalog {
     /// Grows with every change of a topic.
     pub(crate) topics_version: u64,
     changed_topics: ChangedTopics,
+    /// From this id on, tickets hold the whole topic id. `None` before feature level 9.
+    pub(crate) first_wide_topic: Option<TopicId>,
     pub(crate) groups: ConsumerGroups,
     pub(crate) topic_options: TopicTable,
     pub(crate) group_options: GroupTable,
@@ -67,6 +69,7 @@ impl Catalog {
             topics: Topics::load(kv, next.topic)?,
             topics_version: frontier.topics_version,
             changed_topics: ChangedTopics::default(),
+            first_wide_topic: keys::wide_tickets::load(kv)?,
             groups: ConsumerGroups::load(kv, next.group)?,
             topic_options: TopicTable::load(kv)?,
             group_options: GroupTable::load(kv)?,

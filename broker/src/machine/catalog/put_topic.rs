@@ -1,6 +1,6 @@
 //! Creates topics, and writes their records.
 
-use proto::{QueueId, Topic, queues};
+use proto::{QueueId, Topic, internal::WideTicket, queues};
 
 use super::commands::topics::{PutTopic, TopicConfig};
 use super::topics::TopicState;
@@ -59,6 +59,13 @@ impl Catalog {
         self.write_next_ids(core);
         self.topic_changed(core, name);
         id
+    }
+
+    /// Gives wide tickets to the future topics that need them.
+    pub(crate) fn begin_wide_tickets(&mut self, core: &mut Core) {
+        let first = self.topics.next_id().max(TopicId(WideTicket::FIRST_TOPIC_ID));
+        keys::wide_tickets::put(&mut core.batch, first);
+        self.first_wide_topic = Some(first);
     }
 
     pub(super) fn write_next_ids(&mut self, core: &mut Core) {

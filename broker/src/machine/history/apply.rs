@@ -88,7 +88,7 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use proto::{QueueOffset, remoting::Ticket};
+    use proto::QueueOffset;
 
     use super::*;
     use crate::machine::apply::script::{Script, delayed, message, topic};
@@ -108,7 +108,6 @@ mod tests {
     }
 
     fn named_by(script: &Script, ticket: u64) -> Vec<u64> {
-        let Some(Ticket::Entry(ticket)) = Ticket::from_bits(ticket) else { panic!("{ticket}") };
         script.state.entries_of(ticket).into_iter().map(|(_, offset)| offset.0).collect()
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gateway::capacity::Lease;
-use proto::{QueueId, QueueOffset, Topic, limits, remoting::EntryTicket};
+use proto::{QueueId, QueueOffset, Topic, limits};
 
 use super::PullOps;
 use super::output::{Format, Output};
@@ -137,8 +137,7 @@ impl PullOps {
             let may_park = may_wait
                 && (open.unconfirmed.is_none() || wait_until + CONFIRM_RESERVE <= deadline);
             let (topics_version, topic_id) = self.view.read(|state| {
-                let id = state.catalog.topics.id(&open.pull.topic);
-                (state.topics_version(), id.map(|id| EntryTicket::short_topic_id(id.0)))
+                (state.topics_version(), state.topic_id_in_tickets(&open.pull.topic))
             });
             // Continuing would skip the first messages of the new topic.
             if open.origin.is_replaced_by(topic_id)

@@ -26,7 +26,12 @@ impl QueryOps {
         // A ticket came from a leader, and this one has applied what earlier ones committed.
         let mut found = Vec::new();
         match Ticket::from_bits(ticket) {
-            Some(Ticket::Entry(ticket)) => {
+            // The only match may be the message of another topic than the caller means.
+            Some(Ticket::Entry(_))
+                if topic.is_none()
+                    && message_id.is_empty()
+                    && self.view.read(|state| state.is_ambiguous_ticket(ticket)) => {}
+            Some(Ticket::Entry(_)) | None => {
                 for (queue, offset) in self.view.read(|state| state.entries_of(ticket)) {
                     let read = || self.messages.classic_message(&queue, offset);
                     let system = self.view.fetching(deadline, read).await?.system_properties;
@@ -41,7 +46,7 @@ impl QueryOps {
                     found.push((queue, None, system.unwrap_or_default().message_id));
                 }
             }
-            Some(Ticket::Timer(_)) | None => {}
+            Some(Ticket::Timer(_)) => {}
         }
         found.retain(|(queue, _, id)| {
             topic.is_none_or(|topic| *topic == queue.topic)

@@ -3,7 +3,7 @@
 use std::{cmp::Reverse, time::Instant};
 
 use gateway::run_blocking;
-use proto::remoting::{Search, Ticket};
+use proto::remoting::Search;
 use proto::{QueueId, Timestamp, tag_hash};
 
 use super::QueryOps;
@@ -69,7 +69,6 @@ impl QueryOps {
 
     /// The entry of the query's topic that a ticket names.
     fn entry_of(&self, query: &Query, ticket: u64) -> Result<Option<QueueEntry>, Error> {
-        let Some(Ticket::Entry(ticket)) = Ticket::from_bits(ticket) else { return Ok(None) };
         let mut places = self.view.read(|state| state.entries_of(ticket)).into_iter();
         match places.find(|(queue, _)| queue.topic == query.topic) {
             Some((queue, offset)) => self.view.queue_entry(&queue.topic, queue.id, offset),

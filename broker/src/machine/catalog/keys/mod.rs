@@ -11,3 +11,4 @@ pub(crate) mod quota;
 pub(crate) mod setting;
 pub(crate) mod topic;
 pub(crate) mod topic_metadata;
+pub(crate) mod wide_tickets;

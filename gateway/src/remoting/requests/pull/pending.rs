@@ -9,7 +9,8 @@ use std::{
 use proto::{
     BrokerName,
     classic::{Response, request::Operation},
-    remoting::{Frame, Ticket},
+    internal::topic_id_in,
+    remoting::Frame,
 };
 use tokio::time::timeout_at;
 
@@ -289,14 +290,13 @@ impl PendingPull {
 /// to a deleted topic, moves the client to the new queue's start, which it would otherwise skip.
 fn check_topic(request: &ClassicPull, response: &mut Response) -> Option<u32> {
     let expected = request.topic_id.filter(|_| !request.is_repositioned && !response.moved);
-    let first = response.messages.first().and_then(|stored| Ticket::from_bits(stored.ticket));
-    let Some(Ticket::Entry(ticket)) = first else { return expected };
-    let found = ticket.topic_ids(u32::MAX).next();
-    if expected.is_some() && found != expected && request.offset.0 > response.min_offset {
+    let first = response.messages.first().and_then(|stored| topic_id_in(stored.ticket));
+    let Some(found) = first else { return expected };
+    if expected.is_some_and(|id| id != found) && request.offset.0 > response.min_offset {
         response.messages.clear();
         (response.moved, response.offset) = (true, Some(response.min_offset));
     }
-    found
+    Some(found)
 }
 
 pub(super) fn header(code: i32, pulled: &Response, next: u64) -> Frame {

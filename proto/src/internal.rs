@@ -1,0 +1,3 @@
+//! Items that only RaftMQ's own crates use. They are no interface, and change with any release.
+
+pub use crate::remoting::wide_ticket::{WideTicket, topic_id_in};
