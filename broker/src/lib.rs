@@ -35,6 +35,12 @@ mod settings;
 mod store;
 mod tier;
 
+/// Items that only RaftMQ's own crates use. They are no interface, and change with any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::node::threads::builder as runtime_builder;
+}
+
 pub use compat::{
     command, config, data_dir, delivery, directory, error, fault, filter, grpc, inspect, kv,
     leadership, metrics, ops, pages, registration, restore, server, sessions, state, tasks,

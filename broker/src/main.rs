@@ -120,8 +120,7 @@ fn serve(args: &Args) -> anyhow::Result<()> {
 }
 
 fn start_threads(name: &str, count: usize) -> anyhow::Result<Runtime> {
-    let mut builder = tokio::runtime::Builder::new_multi_thread();
-    builder.worker_threads(count).thread_name(name).enable_all().build().context("start threads")
+    broker::internal::runtime_builder(name, count).build().context("start threads")
 }
 
 fn is_corrupt_state(error: &anyhow::Error) -> bool {

@@ -56,6 +56,12 @@ mod runtimes;
 mod snapshot;
 mod state_machine;
 
+/// Items that only RaftMQ's own crates use. They are no interface, and change with any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::clock::shift_log_time;
+}
+
 pub use commitlog::position::{LogId, LogIndex, LogOffset, Term};
 pub use commitlog::{BootId, DiskFault, GroupId};
 

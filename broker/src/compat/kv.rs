@@ -41,9 +41,22 @@ pub mod dedupe {
 }
 
 pub mod forget {
+    use proto::{QueueId, QueueOffset};
+
+    use super::{Batch, TopicId};
     pub use crate::machine::base::keys::purge::{group, subscription, topic};
-    pub use crate::machine::dead_letters::keys::dead_letter::origins;
-    pub use crate::machine::queues::keys::consume_queue::entries;
+    use crate::machine::dead_letters::keys::dead_letter;
+    use crate::machine::queues::keys::consume_queue;
+
+    /// Deletes the consume queue runs that are entirely below an offset.
+    pub fn entries(batch: &mut Batch, topic: TopicId, queue: QueueId, below: QueueOffset) {
+        consume_queue::delete(batch, topic, queue, QueueOffset(0)..below);
+    }
+
+    /// Deletes the origin records of a queue's dead letters below an offset.
+    pub fn origins(batch: &mut Batch, topic: TopicId, queue: QueueId, below: QueueOffset) {
+        dead_letter::delete(batch, topic, queue, &(QueueOffset(0)..below));
+    }
 }
 
 pub mod frontier {

@@ -2,19 +2,21 @@
 
 use std::io;
 
-use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::runtime::{Handle, Runtime};
+
+use super::threads;
+
+/// Threads for file calls and checksums, as many as there are reads of a search.
+const MAX_BLOCKING_THREADS: usize = 32;
 
 /// Dropping it stops its tasks.
 #[derive(Debug)]
 pub(super) struct StoreRuntime(Option<Runtime>);
 
 impl StoreRuntime {
-    pub(super) fn new(name: &str, threads: usize) -> io::Result<Self> {
-        let runtime = Builder::new_multi_thread()
-            .worker_threads(threads)
-            .thread_name(name)
-            .enable_all()
-            .build()?;
+    pub(super) fn new(name: &str, workers: usize) -> io::Result<Self> {
+        let runtime =
+            threads::builder(name, workers).max_blocking_threads(MAX_BLOCKING_THREADS).build()?;
         Ok(Self(Some(runtime)))
     }
 

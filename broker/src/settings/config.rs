@@ -197,6 +197,8 @@ gateway::declare_settings! {
             "For tests of upgrades, refused by release builds: the feature level that this build\npretends to understand. 0: its own.";
         wire: u32 = 0,
             "The same: the only wire version that this build pretends to speak. 0: its own.";
+        time_shift: String = String::new(),
+            "For tests of aging, refused by release builds: a file with the seconds to add to log time.\nSIGUSR1 reads it again.";
     }
     read: ReadConfig {
         mode: Reads = "replica" => parse::reads,
@@ -263,4 +265,4 @@ pub(super) const LIVE: &[&str] = &[
 
 /// Settings that are listed only when they differ from their defaults.
 pub(super) const HIDDEN: &[&str] =
-    &["fault.hold", "fault.disk", "fault.bug", "fault.level", "fault.wire"];
+    &["fault.hold", "fault.disk", "fault.bug", "fault.level", "fault.wire", "fault.time_shift"];

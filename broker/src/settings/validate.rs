@@ -41,6 +41,10 @@ impl Config {
                 return Err(invalid(key, &pretended.to_string(), why.to_owned()));
             }
         }
+        if !self.fault.time_shift.is_empty() && !commitlog::FAULT_INJECTION {
+            let why = "fault injection is for tests; this is a release build";
+            return Err(invalid("fault.time_shift", &self.fault.time_shift, why.to_owned()));
+        }
         self.hold().map(drop).map_err(|why| invalid("fault.hold", &self.fault.hold, why))
     }
 

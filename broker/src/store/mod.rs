@@ -14,6 +14,7 @@ pub(crate) mod kv;
 pub(crate) mod manifest;
 pub(crate) mod memory;
 pub(crate) mod prefix;
+pub(crate) mod range_deletions;
 pub(crate) mod rocks;
 pub(crate) mod text;
 

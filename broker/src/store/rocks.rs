@@ -452,7 +452,8 @@ fn options(memtable_bytes: usize) -> Options {
     options.set_max_open_files(256);
     options.set_table_cache_num_shard_bits(2);
     options.set_skip_stats_update_on_db_open(true);
-    options.set_max_manifest_file_size(4 << 20);
+    // Every start and snapshot reads the manifest. RocksDB raises this limit for a large store.
+    options.set_max_manifest_file_size(64 << 10);
     options.set_keep_log_file_num(2);
     options.set_max_log_file_size(1 << 20);
     options.set_log_level(LogLevel::Warn);

@@ -17,6 +17,8 @@ const FAILURE_TIME: Duration = Duration::from_secs(1);
 const STAND_IN_TIME: Duration = Duration::from_secs(10);
 /// A consumer is assumed to be gone if it has not touched an unread value for this long.
 const UNREAD_TIME: Duration = Duration::from_secs(10);
+/// A value that nobody reads for this long is evicted; its object may be gone.
+const UNUSED_TIME: Duration = Duration::from_mins(5);
 /// The least that a slot counts, which bounds their number.
 const MIN_SLOT_BYTES: usize = 4 << 10;
 
@@ -94,6 +96,14 @@ impl<K: Ord + Copy + Send + 'static, T: Send + Sync + 'static> Cache<K, T> {
 
     pub(super) fn bytes(&self) -> usize {
         self.lock().bytes
+    }
+
+    pub(super) fn evict_unused(&self, now: Instant) {
+        let mut slots = self.lock();
+        let is_unused = |slot: &Slot<T>| slot.used + UNUSED_TIME <= now && slot.is_idle();
+        let unused = slots.by_key.extract_if(.., |_, slot| is_unused(slot));
+        let freed: usize = unused.map(|(_, slot)| slot.bytes).sum();
+        slots.bytes -= freed;
     }
 
     /// The bytes that may be loaded before a reader waits for them. More would evict unread values.
@@ -190,6 +200,22 @@ mod tests {
         }
         let is_cached = |key| cache.lock().by_key.contains_key(&key);
         assert_eq!([0, 1, 2, 99].map(is_cached), [true, true, false, true]);
+    }
+
+    #[tokio::test]
+    async fn a_value_that_nobody_uses_is_evicted() {
+        let cache = Cache::new(8 * MIN_SLOT_BYTES, Handle::current());
+        let load = |key: u32| {
+            cache.get_or_load(key, 1, false, || async move { Ok(Loaded::Intact(key)) }.boxed())
+        };
+        let before = Instant::now();
+        let _held = load(0).wait().await.unwrap();
+        load(1).wait().await.unwrap();
+        cache.evict_unused(before);
+        assert_eq!(cache.bytes(), 2 * MIN_SLOT_BYTES);
+        cache.evict_unused(Instant::now() + UNUSED_TIME);
+        assert_eq!(cache.bytes(), MIN_SLOT_BYTES);
+        assert!(cache.lock().by_key.contains_key(&0));
     }
 
     #[tokio::test]

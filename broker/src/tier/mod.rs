@@ -147,6 +147,13 @@ impl Tier {
         self.pressure.store(before.unwrap_or_default().0, Ordering::Relaxed);
     }
 
+    /// Keeps the cache of a quiet broker from filling up with expired messages.
+    pub(crate) fn evict_unused(&self) {
+        let now = std::time::Instant::now();
+        self.blocks.evict_unused(now);
+        self.indexes.evict_unused(now);
+    }
+
     pub(crate) fn cache_bytes(&self) -> u64 {
         (self.blocks.bytes() + self.indexes.bytes()) as u64
     }

@@ -6,6 +6,7 @@
 pub(crate) mod monitor;
 pub(crate) mod quorum;
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
@@ -18,6 +19,22 @@ use self::quorum::{GroupTime, Readings, TOLERANCE, distance};
 
 /// How far the wall clock may be behind log time before a warning is logged.
 const LARGE_SKEW: Duration = Duration::from_millis(500);
+
+/// Milliseconds that a test has added to group time.
+static SHIFT_MS: AtomicU64 = AtomicU64::new(0);
+
+/// Puts log time and retention ahead of the wall clock, in builds with fault injection. A jump of
+/// the wall clock itself would not age any message.
+pub fn shift_log_time(ahead: Duration) {
+    SHIFT_MS.store(millis(ahead), Ordering::Relaxed);
+}
+
+fn shifted(time: Timestamp) -> Timestamp {
+    match commitlog::FAULT_INJECTION {
+        true => Timestamp(time.0.saturating_add(SHIFT_MS.load(Ordering::Relaxed))),
+        false => time,
+    }
+}
 
 /// A node's estimate of log time. The leader's clock determines the stamps.
 #[derive(Debug)]
@@ -47,7 +64,7 @@ impl LogClock {
     pub fn wall(&self) -> Timestamp {
         let own = wall_now();
         let group = self.group.borrow().map(|group| group.at(Instant::now()));
-        group.filter(|group| distance(*group, own) > TOLERANCE).unwrap_or(own)
+        shifted(group.filter(|group| distance(*group, own) > TOLERANCE).unwrap_or(own))
     }
 
     /// How far this node's wall clock is from the quorum's, in either direction.
@@ -59,7 +76,7 @@ impl LogClock {
     /// The time by which messages expire. It never jumps forward while the process runs, and is
     /// the epoch until a quorum has reported.
     pub fn retention_time(&self) -> Timestamp {
-        self.group.borrow().map_or(Timestamp(0), |group| group.retention())
+        self.group.borrow().map_or(Timestamp(0), |group| shifted(group.retention()))
     }
 
     /// Updates group time from the voters' clocks. `last` is the last stamp in the log.

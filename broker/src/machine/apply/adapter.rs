@@ -7,7 +7,7 @@ use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::{Duration, Instant};
 
 use commitlog::{Bug, position::LogOffset};
-use proto::{QueueId, QueueOffset};
+use proto::{QueueId, QueueOffset, Timestamp};
 use raft::{ApplyError, Checkpoint, CheckpointError, DiskSpaceCheck, Entry, Scrub, StateMachine};
 
 use crate::machine::base::keys::membership;
@@ -82,6 +82,12 @@ impl SharedState {
     /// The store failed.
     pub fn flush_soon(&self) -> Result<(), store::Error> {
         self.write().flush_soon()
+    }
+
+    /// The same if changes have waited too long for one.
+    pub(crate) fn flush_if_old(&self, now: Timestamp) -> Result<(), store::Error> {
+        let is_old = self.read().has_old_changes(now);
+        if is_old { self.write().flush_old_changes() } else { Ok(()) }
     }
 }
 

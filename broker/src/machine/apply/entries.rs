@@ -63,6 +63,7 @@ impl State {
         if Bug::B33.is_injected() {
             self.core.stamp = self.core.stamp.max(proto::clock::wall_now());
         }
+        self.core.unflushed.since.get_or_insert(self.core.stamp);
         self.core.write_now |= !matches!(entry.payload, Payload::Batch(_));
         let outcomes = match entry.payload {
             Payload::Blank => vec![],

@@ -2,6 +2,8 @@
 
 pub(crate) mod adapter;
 #[cfg(test)]
+mod aging_test;
+#[cfg(test)]
 mod classic_test;
 #[cfg(test)]
 mod codec_test;

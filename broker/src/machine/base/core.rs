@@ -6,11 +6,16 @@ use commitlog::position::{LogIndex, LogOffset};
 use proto::Timestamp;
 
 use super::{limits::Limits, outcome::Effect};
-use crate::store::{Batch, Kv};
+use crate::store::{self, Batch, Kv};
 
 /// Thresholds at which the store is flushed. They bound the replay after a crash, which must take
-/// well under 0.6 s even if the last flush did not complete.
-mod flush_after {
+/// well under 0.6 s even if the last flush did not complete, and the memory of the store.
+pub(crate) mod flush_after {
+    /// Log time, since a quiet broker would reach the other thresholds only after months. Until a
+    /// flush, the store keeps every deleted record and every version of a changed one.
+    pub(crate) const TIME: std::time::Duration = std::time::Duration::from_mins(5);
+    /// Deletions of long ranges, all of which the store sorts again after each.
+    pub(crate) const RANGE_DELETIONS: usize = 1024;
     /// Messages appended, delivered or acknowledged.
     pub(crate) const WORK: usize = 65_536;
     /// Bytes of commands that a replay has to read.
@@ -62,6 +67,20 @@ impl Core {
             unflushed,
         }
     }
+
+    /// Writes the batch to the store. After an error it stays pending.
+    pub(crate) fn write_batch(&mut self) -> Result<(), store::Error> {
+        if self.batch.range_deletions() == 0 {
+            self.kv.write(&self.batch)?;
+        } else {
+            let batch = self.batch.without_short_ranges(&*self.kv)?;
+            self.kv.write(&batch)?;
+            self.unflushed.store_bytes += batch.size().saturating_sub(self.batch.size());
+            self.unflushed.range_deletions += batch.range_deletions();
+        }
+        self.batch.clear();
+        Ok(())
+    }
 }
 
 /// The amount written since the last flush.
@@ -70,6 +89,9 @@ pub(crate) struct Unflushed {
     pub(crate) work: usize,
     pub(crate) log_bytes: usize,
     pub(crate) store_bytes: usize,
+    pub(crate) range_deletions: usize,
+    /// The log time of the first entry.
+    pub(crate) since: Option<Timestamp>,
 }
 
 impl Unflushed {
@@ -82,6 +104,11 @@ impl Unflushed {
         self.work >= flush_after::WORK
             || self.log_bytes >= flush_after::LOG_BYTES
             || self.store_bytes >= flush_after::STORE_BYTES
+            || self.range_deletions >= flush_after::RANGE_DELETIONS
+    }
+
+    pub(crate) fn is_old(self, now: Timestamp) -> bool {
+        self.since.is_some_and(|since| since.plus(flush_after::TIME) <= now)
     }
 
     pub(crate) fn exceeds_limit(self) -> bool {

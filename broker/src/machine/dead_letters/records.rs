@@ -1,5 +1,7 @@
 //! The records of dead letters: their origins, and which were redriven or resent.
 
+use std::ops::Range;
+
 use proto::{QueueId, QueueOffset, Topic};
 
 use super::{DeadLetters, commands::is_dead_letter_topic, keys, keys::dead_letter::Origin};
@@ -28,21 +30,22 @@ impl DeadLetters {
         id.and_then(|id| self.redriven.get(&(id, queue)).copied()).unwrap_or_default()
     }
 
-    /// Deletes the origins of the dead letters and retries below `to`.
+    /// Deletes the origins of the dead letters and retries at these offsets.
     pub(crate) fn delete_origins(
         &mut self,
         core: &mut Core,
         catalog: &Catalog,
         topic: TopicId,
         queue: QueueId,
-        to: QueueOffset,
+        offsets: &Range<QueueOffset>,
     ) {
         if Retry::may_be_in(catalog.topics.get(topic).name()) {
-            queues::keys::retry::retries(&mut core.batch, topic, queue, to);
+            queues::keys::retry::delete(&mut core.batch, topic, queue, offsets);
         }
         if is_dead_letter_topic(catalog.topics.get(topic).name()) {
+            let to = offsets.end;
             self.forget_resent(core, topic, queue, to);
-            keys::dead_letter::origins(&mut core.batch, topic, queue, to);
+            keys::dead_letter::delete(&mut core.batch, topic, queue, offsets);
             self.origins
                 .retain(|(of, at, offset), _| (*of, *at) != (topic, queue) || to <= *offset);
         }

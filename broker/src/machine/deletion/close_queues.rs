@@ -6,7 +6,6 @@ use proto::{QueueId, Topic};
 use crate::machine::base::{Outcome, Rejection};
 use crate::machine::catalog::keys::{queue_head, topic_metadata};
 use crate::machine::catalog::{self, CloseQueues, PutTopic, TopicState};
-use crate::machine::queues::keys::consume_queue;
 use crate::machine::state::State;
 use crate::store::{self, TopicId};
 
@@ -55,11 +54,11 @@ impl State {
             && self.is_drained(id, last)
         {
             let kept = *self.catalog.topics.get(id).head(last).expect("it is readable");
-            self.queues.release_entries(&self.catalog, id, last, kept.min, kept.max)?;
+            self.queues.remove_entries(&mut self.core.batch, &self.catalog, id, last, kept.max)?;
             let (queue, head) = self.catalog.topics.close_last(id);
             queue_head::put(&mut self.core.batch, id, queue, &head);
-            consume_queue::entries(&mut self.core.batch, id, queue, head.max);
-            self.dead_letters.delete_origins(&mut self.core, &self.catalog, id, queue, head.max);
+            let erased = kept.min..kept.max;
+            self.dead_letters.delete_origins(&mut self.core, &self.catalog, id, queue, &erased);
             self.tier_applier().drop_expired(id)?;
         }
         let topic = self.catalog.topics.get(id);

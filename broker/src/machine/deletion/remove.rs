@@ -42,6 +42,16 @@ impl State {
         self.catalog.topics.len() == 0 && self.catalog.topics.next_id() > TopicId(0)
     }
 
+    /// Whether a topic has no retained, delayed or half message, or does not exist.
+    pub(crate) fn is_empty_topic(&self, name: &Topic) -> bool {
+        self.catalog.topics.find(name).is_none_or(|(id, topic)| {
+            let mut heads = topic.queues_from(QueueId(0)).map(|queue| topic.any_head(queue));
+            heads.all(|head| head.min == head.max)
+                && self.timers.pending(id) == 0
+                && self.transactions.of_topic(id).is_empty()
+        })
+    }
+
     /// `None` if there is no such topic.
     pub(crate) fn undrained_of(&self, name: &Topic) -> Option<Undrained> {
         let (id, topic) = self.catalog.topics.find(name)?;

@@ -6,10 +6,10 @@ use commitlog::position::LogOffset;
 use proto::{QueueId, QueueOffset, Timestamp, Topic};
 
 use super::Queues;
-use super::keys::consume_queue::{CheckedEntry, Checksum, Entry};
+use super::keys::consume_queue::{self, CheckedEntry, Checksum, Entry};
 use super::keys::retained::LiveRefs;
 use crate::machine::catalog::Catalog;
-use crate::store::{self, TopicId};
+use crate::store::{self, Batch, TopicId};
 
 /// One entry of a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -205,6 +205,26 @@ impl Queues {
                 entry.position = *position;
             }
         }
+    }
+
+    /// Removes the first entries of a queue from the replica, up to `to`. Must be called while the
+    /// queue's head still covers them.
+    ///
+    /// The range starts where the last one ended: overlapping ones would be slow in the store.
+    pub(crate) fn remove_entries(
+        &mut self,
+        batch: &mut Batch,
+        catalog: &Catalog,
+        topic: TopicId,
+        queue: QueueId,
+        to: QueueOffset,
+    ) -> Result<(), store::Error> {
+        let from = catalog.topics.get(topic).local_start(queue);
+        if from < to {
+            self.release_entries(catalog, topic, queue, from, to)?;
+            consume_queue::delete(batch, topic, queue, from..to);
+        }
+        Ok(())
     }
 
     /// Releases the references of a queue's entries in `from..to`. Must be called while the queue's

@@ -74,4 +74,12 @@ impl Queues {
             moved: BTreeMap::new(),
         })
     }
+
+    /// Frees the cached entries, which may be of messages and topics that are long gone. All
+    /// entries must be in the store.
+    pub(crate) fn clear_caches(&mut self) {
+        assert!(self.grown.is_empty(), "the new entries were written");
+        self.tails = Tails::default();
+        self.read_ahead.clear();
+    }
 }

@@ -40,13 +40,16 @@ impl Queues {
         let mut entries = Vec::new();
         for ((topic, queue), before) in std::mem::take(&mut self.grown) {
             // The queue may have been closed since, but its head must still be written.
-            let head = catalog.topics.get(topic).any_head(queue);
+            let known = catalog.topics.get(topic);
+            let head = known.any_head(queue);
+            // Nothing would delete entries that have expired or were offloaded since.
+            let first = before.max(known.local_start(queue));
             let tail = self.tails.of(topic, queue).expect("it grew");
-            let fresh = usize::try_from(head.max.0 - before.0).expect("they are in memory");
+            let fresh = usize::try_from(head.max.0 - first.0).expect("they are in memory");
             entries.clear();
             entries.extend(tail.range(tail.len() - fresh..));
             let batch = &mut core.batch;
-            keys::consume_queue::put_checked(batch, topic, queue, before, &entries);
+            keys::consume_queue::put_checked(batch, topic, queue, first, &entries);
             catalog.put_head(core, topic, queue);
         }
     }

@@ -4,7 +4,6 @@ use proto::lite::is_lite;
 
 use super::commands::Expire;
 use crate::machine::base::{ApplyContext, Effect, Outcome, Rejection};
-use crate::machine::queues::keys::consume_queue;
 use crate::machine::state::State;
 use crate::machine::subscriptions::keys::progress;
 use crate::store;
@@ -24,7 +23,7 @@ impl State {
         if to <= head.min {
             return Ok(Outcome::Done);
         }
-        self.queues.release_entries(&self.catalog, topic, c.queue, head.min, to)?;
+        self.queues.remove_entries(&mut self.core.batch, &self.catalog, topic, c.queue, to)?;
         for group in self.subscriptions.groups_of(topic) {
             let place = (group, topic, c.queue);
             if self.subscriptions.end_deliveries(&mut self.core, place, to) > 0 {
@@ -49,8 +48,8 @@ impl State {
                 first;
         }
         self.catalog.put_head(&mut self.core, topic, c.queue);
-        consume_queue::entries(&mut self.core.batch, topic, c.queue, to);
-        self.dead_letters.delete_origins(&mut self.core, &self.catalog, topic, c.queue, to);
+        let expired = head.min..to;
+        self.dead_letters.delete_origins(&mut self.core, &self.catalog, topic, c.queue, &expired);
         self.dead_letters.expire_exclusive(&mut self.core, topic, c.queue, to);
         self.tier_applier().drop_expired(topic)?;
         Ok(Outcome::Done)

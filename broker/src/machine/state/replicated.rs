@@ -156,6 +156,18 @@ impl State {
         self.write(when)
     }
 
+    /// Whether entries have waited too long for a flush, and there is disk space for one.
+    pub(crate) fn has_old_changes(&self, now: Timestamp) -> bool {
+        self.core.unflushed.is_old(now.max(self.core.stamp)) && self.core.kv.has_room()
+    }
+
+    /// Like [`Self::flush_soon`], for a broker that is too quiet to need its caches.
+    pub(crate) fn flush_old_changes(&mut self) -> Result<(), store::Error> {
+        self.flush_soon()?;
+        self.queues.clear_caches();
+        Ok(())
+    }
+
     /// Whether `apply` must write before it returns. The store has no write-ahead log, so deferring
     /// a write loses no durability.
     pub(crate) fn is_write_due(&self) -> bool {
@@ -180,6 +192,9 @@ impl State {
         // A flush that runs out of space stops the store, so it stays due until there is space.
         let due = self.core.unflushed.needs_flush() && self.core.kv.has_room();
         let flush = flush.or(due.then_some(Durable::Soon));
+        if flush.is_some() {
+            timers::delete_expired_recalls(&mut self.core)?;
+        }
         let sealed = self.queues.keys.write(&mut self.core.batch, flush.is_some());
         if self.core.level < level::PARTIAL_SUMMARIES || flush == Some(Durable::Now) {
             self.queues.keys.finish_summary(&mut self.core.batch);
@@ -225,8 +240,7 @@ impl State {
         self.queues.retained.write(&mut self.core.batch);
         self.queues.histories.write(&mut self.core.batch);
         self.frontier().put(&mut self.core.batch);
-        self.core.kv.write(&self.core.batch)?;
-        self.core.batch.clear();
+        self.core.write_batch()?;
         self.dead_letters.origins.clear();
         self.queues.retries.clear();
         self.queues.moved.clear();

@@ -9,7 +9,6 @@ use super::state::TierState;
 use crate::machine::base::{Core, DigestHasher, Outcome, Rejection};
 use crate::machine::catalog::Catalog;
 use crate::machine::queues::Queues;
-use crate::machine::queues::keys::consume_queue;
 use crate::store::{self, Family, TopicId};
 
 /// The parts of the state that these commands use.
@@ -96,10 +95,8 @@ impl TierApplier<'_> {
         let next = self.tier.live_object(id)?.filter(|_| id.number == topic.offloaded);
         let Some(Object { record, .. }) = next else { return Ok(stale(topic.offloaded)) };
         for (queue, range) in record.ranges().filter(|(_, range)| !range.is_empty()) {
-            self.queues.release_entries(self.catalog, id.topic, queue, range.start, range.end)?;
-            let [from, below] =
-                [range.start, range.end].map(|it| consume_queue::key(id.topic, queue, it));
-            self.core.batch.delete_range(Family::Queue, &from, &below);
+            let batch = &mut self.core.batch;
+            self.queues.remove_entries(batch, self.catalog, id.topic, queue, range.end)?;
         }
         topic.offloaded += 1;
         topic.offloaded_bytes += u64::from(record.message_bytes);

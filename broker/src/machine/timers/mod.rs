@@ -8,6 +8,7 @@ mod recall;
 mod state;
 
 pub(crate) use commands::{AppendDelayed, Fire, Recall};
+pub(crate) use recall::delete_expired_recalls;
 pub(crate) use state::Timers;
 
 use crate::{machine::base::Core, machine::catalog::Catalog, machine::queues::Queues};

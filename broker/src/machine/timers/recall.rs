@@ -1,11 +1,23 @@
 //! Applies `Recall`: cancels a delayed message.
 
 use super::{TimerApplier, commands::Recall, keys, state::RecallLookup};
-use crate::machine::base::{ApplyContext, Outcome, RecallOutcome, Rejection, limits};
+use crate::machine::base::{ApplyContext, Core, Outcome, RecallOutcome, Rejection, limits};
 use crate::store;
 
-/// Expired recall records deleted per recall. More than one, so that they never accumulate.
-const PURGED_PER_RECALL: usize = 2;
+/// Expired recall records that a flush deletes, plus one for each that may have been added since
+/// the last, so that they never accumulate.
+const DELETED_PER_FLUSH: usize = 4096;
+
+/// Called before each flush. The scan steps over the records that were deleted before, which would
+/// be too slow for every recall.
+pub(crate) fn delete_expired_recalls(core: &mut Core) -> Result<(), store::Error> {
+    let known_from = core.stamp.minus(limits::RECALL_WINDOW);
+    let most = DELETED_PER_FLUSH + core.unflushed.work;
+    for old in keys::recalled::due_before(&*core.kv, known_from, most)? {
+        keys::recalled::delete(&mut core.batch, old);
+    }
+    Ok(())
+}
 
 impl TimerApplier<'_> {
     pub(crate) fn recall(&mut self, at: ApplyContext, c: &Recall) -> Result<Outcome, store::Error> {
@@ -13,9 +25,6 @@ impl TimerApplier<'_> {
             return Ok(Outcome::Rejected(Rejection::TopicNotFound));
         };
         let known_from = at.stamp.minus(limits::RECALL_WINDOW);
-        for old in keys::recalled::due_before(&*self.core.kv, known_from, PURGED_PER_RECALL)? {
-            keys::recalled::delete(&mut self.core.batch, old);
-        }
         let timer = c.timer;
         let outcome =
             match self.timers.recall(&*self.core.kv, &mut self.core.batch, timer, topic)? {
@@ -111,7 +120,8 @@ mod tests {
         assert_eq!(script.recalls(500, 1), RecallOutcome::Delivered);
         assert_eq!(script.at(501 + DAY).recalls(500, 0), RecallOutcome::Unknown);
         assert_eq!(script.recalls(500, 1), RecallOutcome::Unknown);
-        // Expired records are deleted from the store.
+        // A flush deletes expired records from the store.
+        script.state.flush().unwrap();
         let id = TimerId { due: Timestamp(500), number: 0 };
         let kv = script.kv();
         assert_eq!(keys::recalled::get(&*kv, id).unwrap(), None);

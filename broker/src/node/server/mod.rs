@@ -46,7 +46,7 @@ use super::endpoints::NodeEndpoints;
 use super::peer_security::SecuredPlatform;
 use super::registration::{Registration, Reporters};
 use super::startup_endpoints::StartupEndpoints;
-use super::{balance, directory, leadership, rocketmq};
+use super::{balance, directory, flush, leadership, rocketmq, time_shift};
 use crate::api::admin::backup::BackupService;
 use crate::api::admin::guard::Guard;
 use crate::api::admin::local::LocalAdmin;
@@ -59,7 +59,7 @@ use crate::machine::base::level;
 use crate::monitoring::label::NodeLabels;
 use crate::monitoring::{Metrics, rates};
 use crate::node::tier;
-use crate::operations::broker::metrics_cleanup;
+use crate::operations::broker::cleanup;
 use crate::operations::traffic::samples;
 use crate::operations::users::{UserSync, publish};
 use crate::operations::{Broker, catalog, pull};
@@ -73,8 +73,6 @@ use raft_config::{raft_config, warn_of_byte_order_mark};
 
 /// Disk space set aside for a snapshot: the state's memtables, and the files that describe them.
 const SNAPSHOT_RESERVE: u64 = 96 << 20;
-/// Poll interval while waiting for the replay at startup to finish.
-const REPLAY_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Timeout of a leadership transfer, after which the other nodes hold an election.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for draining and closing the log.
@@ -220,6 +218,9 @@ impl Server {
         raft::resolve_node_id(&mut raft_config, effective.auto_replaces()).await?;
         let node_id = raft_config.node_id.0;
         startup_endpoints.set_node_id(node_id);
+        if commitlog::FAULT_INJECTION && !config.fault.time_shift.is_empty() {
+            tasks.spawn(time_shift::follow(config.fault.time_shift.clone().into()).boxed());
+        }
         let group = Group::start_on(runtimes, raft_config, machine).await?;
         group.set_auto_replace(effective.auto_replaces());
         let mut view = View::new(state, group.reader(), group.clock(), signals);
@@ -268,9 +269,9 @@ impl Server {
         tasks.spawn(watch_disk(Arc::clone(&broker), &data_dir).boxed());
         tasks.spawn(Arc::clone(&broker.replica).follow_live_settings().boxed());
         tasks.spawn(samples::run(Arc::clone(&broker.traffic)).boxed());
-        tasks.spawn(metrics_cleanup::run(Arc::clone(&broker)).boxed());
+        tasks.spawn(cleanup::run(Arc::clone(&broker)).boxed());
         tasks.spawn(sample_rates(Arc::clone(&broker)).boxed());
-        tasks.spawn(flush_after_replay(Arc::clone(&broker), replayed_from).boxed());
+        tasks.spawn(flush::run(Arc::clone(&broker), replayed_from).boxed());
         if let Some(authorizer) = security.authorizer().cloned() {
             broker.clients.authorizer.get_or_init(|| Arc::clone(&authorizer));
             let (ops, directory) = (Arc::clone(&broker.users), Arc::clone(&directory));
@@ -499,18 +500,6 @@ fn operator_secret(path: &Path) -> Result<Option<OperatorSecret>, ServerError> {
     warn_of_byte_order_mark(path);
     let failed = |source| ServerError::OperatorSecret { path: path.to_owned(), source };
     OperatorSecret::read(path).map(Some).map_err(failed)
-}
-
-/// Flushes the state after the replay at startup, which another crash would otherwise have to
-/// repeat.
-async fn flush_after_replay(broker: Arc<Broker>, from: u64) {
-    let Some(end) = broker.replica.group.status().last.filter(|end| end.0 > from) else { return };
-    while broker.replica.group.status().applied < Some(end) {
-        tokio::time::sleep(REPLAY_POLL_INTERVAL).await;
-    }
-    if let Err(error) = broker.view().flush_soon() {
-        warn!(%error, "state not flushed; the next start replays more");
-    }
 }
 
 async fn sample_rates(broker: Arc<Broker>) {

@@ -1,6 +1,6 @@
 //! Assembles the features, and holds the operations that span them.
 
-pub(crate) mod metrics_cleanup;
+pub(crate) mod cleanup;
 mod remove_topic;
 mod runtime;
 mod seen_brokers;
@@ -125,7 +125,11 @@ impl Broker {
             transactions.clone(),
             dead_letters.clone(),
         ));
-        let retention = Arc::new(RetentionOps { replica: replica.clone(), view: view.clone() });
+        let retention = Arc::new(RetentionOps {
+            replica: replica.clone(),
+            view: view.clone(),
+            clients: clients.clone(),
+        });
         let queries = Arc::new(QueryOps {
             replica: replica.clone(),
             view: view.clone(),

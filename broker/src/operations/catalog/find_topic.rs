@@ -13,7 +13,7 @@ use crate::{machine::TopicConfig, replica::Error};
 const ANY: [MessageType; 4] =
     [MessageType::Normal, MessageType::Fifo, MessageType::Delay, MessageType::Transaction];
 /// Low enough for an administrator's first change to supersede it.
-const AUTO_CREATED_VERSION: u64 = 1;
+pub(crate) const AUTO_CREATED_VERSION: u64 = 1;
 
 impl CatalogOps {
     /// The topic's settings. Reports a missing topic only after a read barrier.

@@ -9,6 +9,7 @@ mod settings;
 pub(crate) mod task;
 pub(crate) mod topics;
 
+pub(crate) use find_topic::AUTO_CREATED_VERSION;
 pub(crate) use groups::GroupSpec;
 pub(crate) use routes::{member, route};
 

@@ -5,6 +5,8 @@ use std::sync::{Mutex, MutexGuard};
 
 use proto::{ClientId, ConsumerGroup, Queue};
 
+use super::Names;
+
 /// Entries of each table. Beyond it all are forgotten, and learned again.
 const MAX_ENTRIES: usize = 262_144;
 
@@ -37,6 +39,12 @@ impl ConsumerActivity {
 
     pub(crate) fn max_attempts(&self, group: &ConsumerGroup) -> Option<u32> {
         self.lock().max_attempts.get(group).copied()
+    }
+
+    pub(super) fn retain(&self, names: &Names) {
+        let mut tables = self.lock();
+        tables.last_pullers.retain(|(group, queue), _| names.has_both(group, &queue.topic));
+        tables.max_attempts.retain(|group, _| names.has_group(group));
     }
 
     pub(crate) fn clear(&self) {

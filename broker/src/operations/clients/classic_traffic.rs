@@ -7,6 +7,8 @@ use std::time::Instant;
 
 use proto::{Queue, QueueOffset, Timestamp, queues::STALE_ROUTE};
 
+use super::Names;
+
 /// Pull positions that are remembered. Beyond it all are forgotten, and learned again.
 const POSITIONS: usize = 262_144;
 
@@ -44,6 +46,10 @@ impl ClassicTraffic {
             positions.clear();
         }
         positions.insert(reader, (closed, offset));
+    }
+
+    pub(super) fn retain(&self, names: &Names) {
+        self.lock().positions.retain(|(.., queue), _| names.has_topic(&queue.topic));
     }
 
     /// Where the reader last pulled from since that closing.

@@ -12,12 +12,14 @@ mod classic_traffic;
 mod current_filters;
 pub(crate) mod filter_cache;
 mod locks;
+mod names;
 pub(crate) mod registry;
 pub(crate) mod release;
 
 pub(crate) use channels::SessionId;
 pub(crate) use classic_registry::{broadcasts, consumer};
 pub(crate) use filter_cache::FilterCache;
+pub(crate) use names::Names;
 pub(crate) use registry::{CLIENT_TIMEOUT, Client, Conflict, Subscriptions};
 
 use std::sync::{Arc, Mutex, OnceLock};

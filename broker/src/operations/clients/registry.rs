@@ -13,6 +13,7 @@ use commitlog::Bug;
 use proto::{ClientId, ConsumerGroup, Filter, Topic, session, v2};
 
 use super::ClientOps;
+use super::Names;
 
 /// A client that has not been seen for this long has timed out.
 pub const CLIENT_TIMEOUT: Duration = Duration::from_secs(90);
@@ -138,6 +139,11 @@ impl Clients {
         let mut new = self.conflicts_of(&group);
         new.retain(|c| self.conflicts_reported.insert((c.group.clone(), c.topic.clone())));
         new
+    }
+
+    /// Forgets the reported conflicts of other topics and consumer groups.
+    pub(super) fn retain_conflicts(&mut self, names: &Names) {
+        self.conflicts_reported.retain(|(group, topic)| names.has_both(group, topic));
     }
 
     /// Records activity of the client.

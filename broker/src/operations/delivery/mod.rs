@@ -32,7 +32,7 @@ pub(crate) struct DeliveryOps {
     quotas: Arc<QuotaOps>,
     clients: Arc<ClientOps>,
     offsets: Arc<OffsetOps>,
-    reservations: Reservations,
+    pub(super) reservations: Reservations,
     /// Cached message groups of FIFO messages that await delivery.
     blocks: MessageGroupCache,
     ack_merger: Arc<AckMerger>,

@@ -7,6 +7,7 @@ use std::sync::{Mutex, MutexGuard};
 use proto::{ConsumerGroup, Queue, QueueOffset};
 
 use super::OffsetOps;
+use crate::operations::clients::Names;
 
 /// Positions that are remembered. Beyond it all are forgotten, and learned again.
 const MAX_POSITIONS: usize = 262_144;
@@ -33,6 +34,15 @@ impl PullOffsets {
         }
         let before = positions.by_group.entry(group).or_default().insert(queue, (next, committed));
         positions.len += usize::from(before.is_none());
+    }
+
+    pub(crate) fn retain(&self, names: &Names) {
+        let mut positions = self.lock();
+        positions.by_group.retain(|group, queues| {
+            queues.retain(|queue, _| names.has_both(group, &queue.topic));
+            !queues.is_empty()
+        });
+        positions.len = positions.by_group.values().map(HashMap::len).sum();
     }
 
     pub(crate) fn clear(&self) {

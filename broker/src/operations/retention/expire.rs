@@ -16,7 +16,7 @@ pub(super) const MAX_MESSAGES_PER_COMMAND: u64 = 16_384;
 /// Queues scanned per lock of the state, which blocks applying.
 pub(super) const QUEUES_AT_A_TIME: u32 = 256;
 /// Proposals in flight.
-const MAX_CONCURRENT: usize = 32;
+pub(super) const MAX_CONCURRENT: usize = 32;
 
 pub(crate) const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -5,6 +5,7 @@ mod expire;
 mod grace;
 mod limits;
 mod lite;
+mod orphans;
 mod pressure;
 mod preview;
 mod relocate;
@@ -13,10 +14,12 @@ pub(crate) mod task;
 
 use std::sync::Arc;
 
+use crate::operations::clients::ClientOps;
 use crate::replica::{Replica, View};
 
 #[derive(Debug)]
 pub(crate) struct RetentionOps {
     pub(super) replica: Arc<Replica>,
     pub(super) view: View,
+    pub(super) clients: Arc<ClientOps>,
 }

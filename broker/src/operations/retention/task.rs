@@ -1,9 +1,10 @@
 //! The leader's retention task: expires and evicts messages, and frees space in the log.
 //!
 //! A round checks each queue's first message, then the size limits of topics and of the log, then
-//! parked transactions; finally it relocates the few retained messages of old segments. The task
-//! only proposes: the state machine decides what expires, identically on all replicas, and each
-//! replica deletes its own files once nothing refers to them.
+//! parked transactions; finally it relocates the few retained messages of old segments, and removes
+//! the empty topics of deleted consumer groups. The task only proposes: the state machine decides
+//! what expires, identically on all replicas, and each replica deletes its own files once nothing
+//! refers to them.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use tracing::{debug, info, warn};
 
 use super::expire::{MAX_MESSAGES_PER_COMMAND, PROPOSAL_TIMEOUT, QUEUES_AT_A_TIME, expire};
 use super::limits::{Limits, TopicLimits};
+use super::orphans::Orphans;
 use super::pressure;
 use super::rules::{self, RecentSpans, Rules, cut};
 use super::{RetentionOps, lite, relocate};
@@ -47,6 +49,7 @@ pub(crate) async fn run(ops: Arc<RetentionOps>) {
         ops,
         heads: HashMap::new(),
         limits: Limits::default(),
+        orphans: Orphans::default(),
         spans: RecentSpans::default(),
         over_limit: false,
     };
@@ -82,6 +85,7 @@ struct Task {
     /// The cached first message of each queue.
     heads: HashMap<Topic, Vec<Head>>,
     limits: Limits,
+    orphans: Orphans,
     spans: RecentSpans,
     /// Whether the log or the disk was over its limit in the last round.
     over_limit: bool,
@@ -154,6 +158,7 @@ impl Task {
         }
         more |= self.expire_parked(&rules, &topics).await?;
         more |= relocate::relocate_oldest(&self.ops, self.over_limit).await?;
+        more |= !is_paused && self.orphans.remove(&self.ops, &topics).await?;
         Ok(more)
     }
 

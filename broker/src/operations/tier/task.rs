@@ -29,6 +29,8 @@ const MAX_SWEEP_INTERVAL: Duration = Duration::from_hours(24);
 const SWEEP_PAUSE_FACTOR: u32 = 10;
 /// The time between verifications of objects that are known to be damaged.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// The time between checks of the cache for unused values.
+const EVICTION_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Returns the pause until the next round.
 type Round = fn(&Arc<TierOps>) -> BoxFuture<'_, Result<Duration, Error>>;
@@ -51,6 +53,7 @@ pub(crate) fn lead(ops: &Arc<TierOps>, tasks: &mut JoinSet<()>) {
 pub(crate) fn watch(ops: &Arc<TierOps>, tasks: &mut JoinSet<()>) {
     tasks.spawn_on(check_store(Arc::clone(ops)).boxed(), &ops.tier.runtime);
     tasks.spawn_on(recheck_damaged(Arc::clone(ops)).boxed(), &ops.tier.runtime);
+    tasks.spawn_on(evict_unused(Arc::clone(ops)).boxed(), &ops.tier.runtime);
     tasks.spawn_on(measure(Arc::clone(ops)).boxed(), &ops.tier.runtime);
 }
 
@@ -176,6 +179,13 @@ async fn recheck_damaged(ops: Arc<TierOps>) {
             }
         }
         sleep(RECHECK_INTERVAL).await;
+    }
+}
+
+async fn evict_unused(ops: Arc<TierOps>) {
+    loop {
+        sleep(EVICTION_INTERVAL).await;
+        ops.tier.evict_unused();
     }
 }
 

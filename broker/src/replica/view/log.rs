@@ -89,6 +89,11 @@ impl View {
         self.state.flush_soon()
     }
 
+    /// Starts a flush if changes have waited too long for one.
+    pub(crate) fn flush_if_old(&self) -> Result<(), store::Error> {
+        self.state.flush_if_old(self.clock().wall())
+    }
+
     /// The feature level of the group.
     pub fn level(&self) -> u32 {
         self.state.read().level()

@@ -7,6 +7,8 @@
 //! Written when a message is dead-lettered, read when it is redriven, and deleted when the dead
 //! letter expires.
 
+use std::ops::Range;
+
 use bytes::{Buf, BufMut};
 use proto::{QueueId, QueueOffset};
 
@@ -62,10 +64,10 @@ fn parse_value(value: &[u8]) -> Option<Origin> {
     })
 }
 
-/// Deletes the origin records of a queue's dead letters below an offset.
-pub fn origins(batch: &mut Batch, topic: TopicId, queue: QueueId, below: QueueOffset) {
-    let from = key((topic, queue, QueueOffset(0)));
-    batch.delete_range(Family::State, &from, &key((topic, queue, below)));
+/// Deletes the origin records of these dead letters.
+pub(crate) fn delete(batch: &mut Batch, topic: TopicId, queue: QueueId, of: &Range<QueueOffset>) {
+    let [from, below] = [of.start, of.end].map(|offset| key((topic, queue, offset)));
+    batch.delete_range(Family::State, &from, &below);
 }
 
 #[cfg(test)]

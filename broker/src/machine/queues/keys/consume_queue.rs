@@ -12,7 +12,8 @@
 //! a queue are contiguous. Run boundaries depend on how commands were batched, and are not
 //! observable.
 
-use std::{num::NonZeroU32, ops::ControlFlow};
+use std::num::NonZeroU32;
+use std::ops::{ControlFlow, Range};
 
 use bytes::{Buf, BufMut};
 use commitlog::position::LogOffset;
@@ -227,10 +228,10 @@ fn parse_entry(mut bytes: &[u8]) -> CheckedEntry {
 /// One entry of a queue.
 pub type EntryKey = (TopicId, QueueId, QueueOffset);
 
-/// Deletes the consume queue runs that are entirely below an offset.
-pub fn entries(batch: &mut Batch, topic: TopicId, queue: QueueId, below: QueueOffset) {
-    let from = key(topic, queue, QueueOffset(0));
-    batch.delete_range(Family::Queue, &from, &key(topic, queue, below));
+/// Deletes the runs that end at one of these offsets.
+pub(crate) fn delete(batch: &mut Batch, topic: TopicId, queue: QueueId, ends: Range<QueueOffset>) {
+    let [from, below] = [ends.start, ends.end].map(|offset| key(topic, queue, offset));
+    batch.delete_range(Family::Queue, &from, &below);
 }
 
 /// The key of a record that belongs to an entry: `prefix | topic id 4 | queue 4 | offset 8`.

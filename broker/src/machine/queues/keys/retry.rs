@@ -7,6 +7,8 @@
 //! Written with the entry, and deleted when it expires. Before the entry exists, its timer holds
 //! the value.
 
+use std::ops::Range;
+
 use bytes::{Buf, BufMut};
 use proto::{MessageId, QueueId, QueueOffset, Topic};
 
@@ -70,10 +72,10 @@ impl Retry {
     }
 }
 
-/// Deletes the retry records of a queue below an offset.
-pub(crate) fn retries(batch: &mut Batch, topic: TopicId, queue: QueueId, below: QueueOffset) {
-    let from = key((topic, queue, QueueOffset(0)));
-    batch.delete_range(Family::State, &from, &key((topic, queue, below)));
+/// Deletes the retry records of these entries.
+pub(crate) fn delete(batch: &mut Batch, topic: TopicId, queue: QueueId, of: &Range<QueueOffset>) {
+    let [from, below] = [of.start, of.end].map(|offset| key((topic, queue, offset)));
+    batch.delete_range(Family::State, &from, &below);
 }
 
 #[cfg(test)]

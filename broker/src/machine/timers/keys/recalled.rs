@@ -4,7 +4,8 @@
 //! key    1b | due 8 | number 8
 //! value  topic id 4
 //! ```
-//! Written by Recall. Deleted some time after the message would have been due.
+//! Written by Recall, and by Fire for a message whose topic is gone. Deleted by the first flush after
+//! `limits::RECALL_WINDOW`.
 
 use std::ops::ControlFlow;
 
@@ -42,7 +43,7 @@ pub fn get(kv: &dyn Kv, id: TimerId) -> Result<Option<TopicId>, Error> {
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
 pub fn due_before(kv: &dyn Kv, time: Timestamp, limit: usize) -> Result<Vec<TimerId>, Error> {
-    let mut found = Vec::with_capacity(limit);
+    let mut found = Vec::new();
     let below = id_bytes(store::prefix::RECALLED, TimerId { due: time, number: 0 });
     kv.scan(Family::State, &[store::prefix::RECALLED], &below, &mut |key, _| {
         if found.len() == limit {

@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use proto::{QueueId, QueueOffset};
 
+use crate::operations::clients::Names;
 use crate::replica::SubscriptionKey;
 
 /// The reservations of all consumer groups and topics.
@@ -68,6 +69,13 @@ impl Reservations {
         let table = Arc::<ReservationTable>::default();
         reservations.insert(subscription.clone(), Arc::clone(&table));
         table
+    }
+
+    /// Drops the tables of other topics and consumer groups, unless a call is using them.
+    pub(crate) fn retain(&self, names: &Names) {
+        self.reservations.lock().expect("no holder panics").retain(|subscription, table| {
+            Arc::strong_count(table) > 1 || names.has_both(&subscription.group, &subscription.topic)
+        });
     }
 
     /// Clears everything on loss of leadership. Live reservations keep their own state.
@@ -174,6 +182,21 @@ mod tests {
 
     fn from(table: &ReservationTable, next: u64) -> u64 {
         table.lock().fresh_from(QUEUE, QueueOffset(next)).0
+    }
+
+    #[test]
+    fn the_table_of_a_deleted_subscription_goes_once_no_call_uses_it() {
+        let subscription =
+            SubscriptionKey { group: "g".parse().expect("ok"), topic: "t".parse().expect("ok") };
+        let all = Reservations::default();
+        let tables_left = || {
+            all.retain(&Names::default());
+            all.reservations.lock().expect("no holder panics").len()
+        };
+        let in_use = all.at(&subscription);
+        assert_eq!(tables_left(), 1);
+        drop(in_use);
+        assert_eq!(tables_left(), 0);
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! Removes the series and rates of deleted topics and consumer groups, on every replica.
+//! Removes what memory still holds of deleted topics and consumer groups: series and rates on every
+//! replica, and the leader's tables.
 //!
 //! Names are compared with the state, so a deletion that arrives in a snapshot counts too.
 
@@ -33,13 +34,26 @@ pub(crate) async fn run(broker: Arc<Broker>) {
             },
             _ = ticks.tick() => {
                 let broker = Arc::clone(&broker);
-                run_blocking(move || broker.remove_deleted_series()).await;
+                run_blocking(move || {
+                    broker.remove_deleted_series();
+                    broker.prune_leader_tables();
+                })
+                .await;
             }
         }
     }
 }
 
 impl Broker {
+    fn prune_leader_tables(&self) {
+        if self.replica.is_leader() {
+            let names = self.clients.names_in_use();
+            self.clients.retain(&names);
+            self.offsets.pulled.retain(&names);
+            self.delivery.reservations.retain(&names);
+        }
+    }
+
     pub(crate) fn remove_deleted_series(&self) {
         self.replica.metrics.remove_unknown(
             Instant::now(),
