@@ -15,6 +15,7 @@ FOREIGN_MODULES = {
     "anyhow": "anyhow",
     "bytes": "bytes",
     "clap_builder": "clap",
+    "clap_builder::builder::value_parser::TypedValueParser": "clap::builder",
     "futures_core::future": "futures::future",
     "futures_core::stream": "futures::stream",
     "http": "tonic::codegen::http",

@@ -138,3 +138,5 @@ const _: () = { fn f(a0: &str, a1: anyhow::Result<cli::output::Report>, a2: bool
 const _: () = { fn f<F>(a0: &str, a1: std::time::Duration, a2: bool, a3: impl std::ops::Fn() -> F) -> impl Future<Output = std::process::ExitCode> where F: Future<Output = anyhow::Result<cli::output::Report>> { cli::terminal::watch::<F>(a0, a1, a2, a3) } };
 const _: () = { fn f() -> std::process::ExitCode { cli::admin::main() } };
 const _: () = { fn f() -> std::process::ExitCode { cli::bench::main() } };
+const _: () = { fn f(a0: *const cli::bench::Invocation) -> *const (impl ?Sized + Send + Sync + Unpin + clap::Args + clap::CommandFactory + clap::FromArgMatches + clap::Parser + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe) { a0 } };
+const _: () = { fn f() { cli::exit_on_panic() } };

@@ -103,3 +103,18 @@ const _: () = { fn f(a0: &namesrv::server::NameServer) -> Option<std::net::Socke
 const _: () = { fn f(a0: namesrv::config::EffectiveConfig) -> impl Future<Output = Result<namesrv::server::NameServer, namesrv::server::Error>> { <namesrv::server::NameServer>::bind_with(a0) } };
 const _: () = { fn f(a0: &namesrv::state::State, a1: &str, a2: usize, a3: Option<&namesrv::state::Told>) -> (proto::registry::SnapshotResponse, namesrv::state::Told) { <namesrv::state::State>::changes_since(a0, a1, a2, a3) } };
 use namesrv::state::WatchCursor as _;
+const _: () = { fn f(a0: *const namesrv::config::Config) -> *const (impl ?Sized + Clone + Default + Send + Sync + Unpin + serde::Serialize + std::cmp::Eq + std::cmp::PartialEq + std::convert::From<namesrv::config::Settings> + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe) { a0 } };
+const _: () = { fn f(a0: *const namesrv::config::Settings) -> *const (impl ?Sized + std::convert::From<namesrv::config::Config>) { a0 } };
+const _: () = { fn f(a0: *const namesrv::config::Limits) -> *const (impl ?Sized + Clone + Default + Send + Sync + Unpin + serde::Serialize + std::cmp::Eq + std::cmp::PartialEq + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe) { a0 } };
+const _: () = { fn f(a0: *const namesrv::config::OtlpConfig) -> *const (impl ?Sized + Clone + Default + Send + Sync + Unpin + serde::Serialize + std::cmp::Eq + std::cmp::PartialEq + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe) { a0 } };
+const _: () = { fn f(a0: *const namesrv::config::RouteConfig) -> *const (impl ?Sized + Clone + Default + Send + Sync + Unpin + serde::Serialize + std::cmp::Eq + std::cmp::PartialEq + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe) { a0 } };
+const _: () = { fn f(a0: &namesrv::config::Settings) { if let namesrv::config::Settings { .. } = a0 { } } };
+const _: () = { fn f(a0: &namesrv::config::Args, a1: impl std::iter::IntoIterator<Item = (String, String)>) -> Result<(namesrv::config::Settings, Vec<String>), namesrv::config::ConfigError> { <namesrv::config::Settings>::load(a0, a1) } };
+const _: () = { fn f(a0: &namesrv::config::Settings) -> String { <namesrv::config::Settings>::print(a0) } };
+const _: () = { fn f(a0: &namesrv::config::Settings) -> usize { <namesrv::config::Settings>::workers(a0) } };
+const _: () = { fn f(a0: *const namesrv::config::Config) -> *const (impl ?Sized + std::convert::From<namesrv::config::Settings>) { a0 } };
+const _: () = { fn f(a0: *const namesrv::config::Settings) -> *const (impl ?Sized + Clone + Default + Send + Sync + Unpin + gateway::server_config::ServerConfig + gateway::server_config::Table + serde::Serialize + std::convert::From<namesrv::config::Config> + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe) { a0 } };
+const _: () = { fn f<'de>(a0: *const namesrv::config::Settings) -> *const (impl ?Sized + serde::Deserialize<'de>) where namesrv::config::Settings: Default { a0 } };
+const _: () = { fn f<'this>(a0: &'this namesrv::config::Settings) -> (&'this str, bool) { <namesrv::config::Settings>::tracing(a0) } };
+const _: () = { fn f(a0: *const namesrv::config::TracingConfig) -> *const (impl ?Sized + Clone + Default + Send + Sync + Unpin + serde::Serialize + std::cmp::Eq + std::cmp::PartialEq + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe) { a0 } };
+const _: () = { fn f(a0: namesrv::config::Settings) -> impl Future<Output = Result<namesrv::server::NameServer, namesrv::server::Error>> { <namesrv::server::NameServer>::open(a0) } };

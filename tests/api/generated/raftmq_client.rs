@@ -330,3 +330,4 @@ const _: () = { fn f(a0: *const raftmq_client::SendFuture) -> *const (impl ?Size
 use raftmq_client::Sending as _;
 use raftmq_client::Standing as _;
 const _: () = { fn f(a0: &raftmq_client::Transport, a1: &str) -> impl Future<Output = std::io::Result<proto::remoting::client::Connection>> { <raftmq_client::Transport>::connect_remoting(a0, a1) } };
+const _: () = { fn f(a0: &raftmq_client::Transport, a1: &tonic::transport::Endpoint) -> impl Future<Output = Result<tonic::transport::Channel, tonic::transport::Error>> { <raftmq_client::Transport>::connect_resolved(a0, a1) } };
