@@ -11,8 +11,12 @@ use crate::layout::FRAME_HEADER;
 use crate::position::{LogIndex, LogOffset};
 use crate::record::Frame;
 
-/// Approximate memory per frame, excluding its body.
-const OVERHEAD: u64 = 128;
+/// Approximate memory per frame, excluding its body: its slot, and the rest of the buffer that the
+/// body arrived in.
+const OVERHEAD: u64 = 320;
+/// Frames whose stamp is this many ms behind the newest are evicted, or the cache of a quiet log
+/// would grow for weeks.
+const MAX_AGE_MS: u64 = 5 * 60 * 1000;
 
 #[derive(Debug)]
 pub(crate) struct TailCache {
@@ -44,12 +48,13 @@ impl TailCache {
         self.frames.push_back(frame);
     }
 
-    /// Evicts the oldest frames until the limit is met. Unwritten frames are never evicted.
+    /// Evicts the oldest frames until the limits are met. Unwritten frames are never evicted.
     pub(crate) fn evict(&mut self, written: LogOffset) {
-        while self.bytes > self.limit {
-            let Some(frame) = self.frames.pop_front_if(|frame| end_of(frame) <= written) else {
-                return;
-            };
+        let newest = self.frames.back().map_or(0, |frame| frame.record.stamp);
+        let is_old = |frame: &Frame| newest.saturating_sub(frame.record.stamp) > MAX_AGE_MS;
+        while let Some(frame) = self.frames.pop_front_if(|frame| {
+            end_of(frame) <= written && (self.bytes > self.limit || is_old(frame))
+        }) {
             self.bytes -= cost(&frame);
         }
     }
@@ -78,5 +83,27 @@ impl TailCache {
         let from = usize::try_from(offset - frame.position).ok()?;
         let to = from.checked_add(usize::try_from(len).ok()?)?;
         (to <= frame.record.body.len()).then(|| frame.record.body.slice(from..to))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::position::LogId;
+    use crate::record::{Kind, Record};
+
+    #[test]
+    fn old_frames_are_evicted_once_they_are_written() {
+        let mut cache = TailCache::new(u64::MAX);
+        for (index, stamp) in [(0, 0), (1, 1), (2, MAX_AGE_MS + 1)] {
+            let record = Record::new(LogId::new(1, index), Kind::Blank, stamp, Bytes::new());
+            cache.push(Frame { record, position: LogOffset(1000 * (index + 1)) });
+        }
+        let mut cached_after = |written| {
+            cache.evict(LogOffset(written));
+            [0, 1, 2].map(|index| cache.starting_at(LogIndex(index)).is_some())
+        };
+        assert_eq!(cached_after(0), [true, true, true]);
+        assert_eq!(cached_after(9000), [false, true, true]);
     }
 }

@@ -18,7 +18,7 @@ pub enum Kind {
 pub struct Record {
     pub log_id: LogId,
     pub kind: Kind,
-    /// The leader's time for this entry in ms. Opaque to the log.
+    /// The leader's time for this entry in ms. The log uses it only to age its cache.
     pub stamp: u64,
     pub body: Bytes,
     /// CRC-32 (IEEE) of `body`. Computed once, by the leader; every replica checks it.
