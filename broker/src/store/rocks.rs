@@ -471,7 +471,11 @@ fn family_options(family: Family, config: &RocksConfig, cache: &Cache) -> Option
     table.set_cache_index_and_filter_blocks(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
 
-    let mut options = Options::default();
+    // Drops the blocks of deleted files from the cache, which they would otherwise fill. The crate
+    // has no setter for it.
+    let mut options = Options::default()
+        .get_options_from_string("uncache_aggressiveness=300")
+        .expect("RocksDB has this option");
     options.set_block_based_table_factory(&table);
     options.set_compression_type(DBCompressionType::Lz4);
     options.set_write_buffer_size(config.memtable_bytes);
