@@ -8,6 +8,7 @@
 
 mod acknowledged;
 mod administration;
+mod aging;
 mod architecture;
 mod audit;
 mod backup;
