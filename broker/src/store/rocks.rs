@@ -169,8 +169,10 @@ impl OpenDb {
     }
 
     fn remove_files_below(&self, family: Family, key: &[u8]) -> Result<(), Error> {
+        // RocksDB includes the end of the range.
+        let Some(last) = previous_key(key) else { return Ok(()) };
         self.0
-            .delete_file_in_range_cf(self.family(family), &[][..], key)
+            .delete_file_in_range_cf(self.family(family), &[][..], &last)
             .map_err(|source| Error::Store { action: "trim", source })
     }
 }
@@ -313,6 +315,15 @@ impl Kv for Rocks {
         *db = Some(OpenDb::new(&self.config)?);
         Ok(())
     }
+}
+
+/// The highest key of the same length below this one.
+fn previous_key(key: &[u8]) -> Option<Vec<u8>> {
+    let place = key.iter().rposition(|byte| *byte > 0)?;
+    let mut previous = key.to_vec();
+    previous[place] -= 1;
+    previous[place + 1..].fill(u8::MAX);
+    Some(previous)
 }
 
 fn io<'a>(action: &'static str, path: &'a Path) -> impl FnOnce(std::io::Error) -> Error + use<'a> {
@@ -626,6 +637,23 @@ mod tests {
         assert_eq!(keys(&kv, Family::Dedupe), [1, 2]);
         kv.flush(Durable::Now).unwrap();
         assert_eq!(keys(&kv, Family::Dedupe), [2]);
+    }
+
+    #[test]
+    fn a_trim_keeps_the_file_that_ends_with_its_key() {
+        let dir = tempfile::tempdir().unwrap();
+        let kv = Rocks::open(&RocksConfig::new(dir.path())).unwrap();
+        put(&kv, Family::Dedupe, 256, b"needed");
+        kv.with(|open| {
+            open.0.compact_range_cf(open.family(Family::Dedupe), None::<&[u8]>, None::<&[u8]>);
+            Ok(())
+        })
+        .unwrap();
+        for (below, left) in [(256_u64, &[256][..]), (257, &[])] {
+            kv.trim(Family::Dedupe, &below.to_be_bytes()).unwrap();
+            (0..2).for_each(|_| kv.flush(Durable::Now).unwrap());
+            assert_eq!(keys(&kv, Family::Dedupe), left);
+        }
     }
 
     #[test]

@@ -22,7 +22,7 @@ use crate::store::{self, Batch, Kv, TopicId};
 /// Maximum sends per store record, so that a record can be found from any number within it.
 const RECORD_MAX: usize = 1024;
 
-/// Minimum sends between two seek points. A lookup reads at most this many records.
+/// Sends between two seek points, unless a whole window passes first. A lookup reads at most this many records.
 const SEEK_INTERVAL: u64 = 32;
 
 #[derive(Debug)]
@@ -183,7 +183,7 @@ impl Dedupe {
         });
         // The sends after the last of these may be inside.
         self.seek_points.drain(..outside.saturating_sub(1));
-        (outside > 1).then(|| self.seek_points[0].0.saturating_sub(RECORD_MAX as u64))
+        (outside > 1).then(|| self.seek_points[0].0)
     }
 
     /// The numbers of the sends that are among the latest `max_sends`, and not forgotten.
@@ -214,7 +214,11 @@ impl Dedupe {
 }
 
 fn add_seek_point(points: &mut VecDeque<(u64, Timestamp)>, first: u64, stamp: Timestamp) {
-    if points.back().is_none_or(|(last, _)| first - last >= SEEK_INTERVAL) {
+    // Records are forgotten up to a seek point, and on a quiet broker each is a file of its own.
+    let is_far = |(last, time): &(u64, Timestamp)| {
+        first - last >= SEEK_INTERVAL || time.plus(limits::DEDUPE_WINDOW) <= stamp
+    };
+    if points.back().is_none_or(is_far) {
         points.push_back((first, stamp));
     }
 }
@@ -303,6 +307,23 @@ mod tests {
         at_each_stage(dedupe, 600_098, |dedupe| {
             assert_eq!(found(dedupe, 7, 600_098), Some(99));
             assert!(dedupe.index.candidates(dedupe.index.of(7), 0..100).count() <= 2);
+        });
+    }
+
+    #[test]
+    fn a_trickle_leaves_few_records_in_the_store() {
+        const APART_MS: u64 = 300_000;
+        let mut dedupe = after(0);
+        for n in 0..100 {
+            dedupe.remember(seen(n.into(), n), Timestamp(n * APART_MS)).unwrap();
+            write(&mut dedupe, n * APART_MS);
+        }
+        let mut records = 0;
+        keys::dedupe::load(&*dedupe.kv, 0, |_, _, _| records += 1).unwrap();
+        assert_eq!(records, 4);
+        at_each_stage(dedupe, 99 * APART_MS, |dedupe| {
+            let known = [97, 98, 99].map(|id| found(dedupe, id, 99 * APART_MS));
+            assert_eq!(known, [None, Some(98), Some(99)]);
         });
     }
 

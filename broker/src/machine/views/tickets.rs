@@ -9,6 +9,7 @@ use proto::internal::WideTicket;
 use proto::remoting::{EntryTicket, Ticket};
 use proto::{Queue, QueueId, QueueOffset, Topic};
 
+use crate::machine::catalog::TopicState;
 use crate::machine::state::State;
 use crate::store::TopicId;
 
@@ -77,7 +78,7 @@ impl State {
 
     /// 0 for a deleted topic.
     fn queue_count(&self, topic: TopicId) -> u32 {
-        self.catalog.topics.find_id(topic).map_or(0, |topic| topic.readable())
+        self.catalog.topics.find_id(topic).map_or(0, TopicState::readable)
     }
 
     /// The entry of a queue whose shifted offset `find` picks.
