@@ -8,6 +8,7 @@ use proto::admin::{self, change_request::Change};
 use proto::remoting::{Frame, Ticket};
 use proto::v2;
 use rustix::process::{Pid, Signal, kill_process};
+use serde_json::json;
 use tests::classic::Connection;
 use tests::cluster::CATCH_UP;
 use tests::scratch::Scratch;
@@ -50,7 +51,7 @@ impl Aging {
     async fn has_topics(&self, day: u64, expected: &[&str]) {
         let mut seconds = day * DAY_SECONDS;
         eventually("the topics are as expected", CATCH_UP, async || {
-            seconds += 10;
+            seconds += 60;
             self.shift_to(seconds);
             let mut admin = self.cluster.leader().await.0.rpc().admin();
             let listed = admin.list_topics(admin::ListTopicsRequest {}).await.unwrap().into_inner();
@@ -77,11 +78,11 @@ async fn the_topics_of_a_deleted_consumer_group_go_once_they_are_empty() {
     let aging = Aging::start(3).await;
     let mut connection = open_served(aging.cluster.nameservers[0].address).await;
     let ticket = send_one(&mut connection, TOPIC).await;
-    for (group, delay_level) in [("dead", -1), ("kept", -1), ("retried", 1)] {
+    for (group, delay_level) in [("dead", -1), ("kept", -1), ("read", -1), ("retried", 1)] {
         connection.ok(send_back(ticket).with("group", group).with("delayLevel", delay_level)).await;
         connection.ok(of_queue(15).with("consumerGroup", group).with("commitOffset", 1)).await;
     }
-    for group in ["dead", "retried"] {
+    for group in ["dead", "read", "retried"] {
         change(&aging.cluster, Change::DeleteGroup(group.into())).await;
     }
     eventually("the retry is due", CATCH_UP, async || {
@@ -91,10 +92,22 @@ async fn the_topics_of_a_deleted_consumer_group_go_once_they_are_empty() {
     .await;
 
     // Retries are kept for three days, and dead letters for seven.
-    aging.has_topics(4, &["%DLQ%dead", "%DLQ%kept", "%RETRY%dead", "%RETRY%kept", TOPIC]).await;
-    let letters = connection.ok(pull(0).with("topic", "%DLQ%dead")).await;
-    assert_eq!(records(letters.body).len(), 1);
-    aging.has_topics(8, &["%DLQ%kept", "%RETRY%kept", TOPIC]).await;
+    let letters = ["%DLQ%dead", "%DLQ%kept", "%DLQ%read"];
+    let retries = ["%RETRY%dead", "%RETRY%kept", "%RETRY%read"];
+    aging.has_topics(4, &[&letters[..], &retries, &[TOPIC]].concat()).await;
+    let unread = connection.ok(pull(0).with("topic", "%DLQ%dead")).await;
+    assert_eq!(records(unread.body).len(), 1);
+
+    // A consumer that assigns queues itself pulls without a subscription.
+    let (leader, _) = aging.cluster.leader().await;
+    let mut reader = Connection::open(leader.addresses.client).await;
+    let heartbeat =
+        json!({ "clientID": "reader", "consumerDataSet": [{ "groupName": "monitor" }] });
+    reader.ok(Frame::new(34).with_body(heartbeat.to_string())).await;
+    reader.ok(pull(0).with("consumerGroup", "monitor").with("topic", "%DLQ%read")).await;
+    aging.has_topics(8, &["%DLQ%kept", "%DLQ%read", "%RETRY%kept", TOPIC]).await;
+    drop(reader);
+    aging.has_topics(9, &["%DLQ%kept", "%RETRY%kept", TOPIC]).await;
     aging.cluster.finish().await;
 }
 

@@ -1,9 +1,9 @@
-//! Facts about consumers that the leader learns from their requests, and keeps only for display.
+//! Facts about consumers that the leader learns from their requests, and keeps only in memory.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard};
 
-use proto::{ClientId, ConsumerGroup, Queue};
+use proto::{ClientId, ConsumerGroup, Queue, Topic};
 
 use super::Names;
 
@@ -30,6 +30,13 @@ impl ConsumerActivity {
 
     pub(crate) fn last_puller(&self, group: &ConsumerGroup, queue: &Queue) -> Option<ClientId> {
         self.lock().last_pullers.get(&(group.clone(), queue.clone())).cloned()
+    }
+
+    /// The topics that these consumer groups have pulled, even without a subscription.
+    pub(crate) fn topics_pulled_by(&self, names: &Names) -> HashSet<Topic> {
+        let tables = self.lock();
+        let pulls = tables.last_pullers.keys().filter(|(group, _)| names.has_group(group));
+        pulls.map(|(_, queue)| queue.topic.clone()).collect()
     }
 
     /// A classic consumer names its limit only when it sends a message back.

@@ -17,8 +17,8 @@ use crate::operations::catalog::AUTO_CREATED_VERSION;
 use crate::replica::Error;
 
 /// How long a topic must be an orphan, in log time. A retry topic is created just before its first
-/// retry, and the consumer group may come later still.
-const GRACE: Duration = Duration::from_secs(10);
+/// retry, and a new leader learns of a reader only when its long poll ends.
+const GRACE: Duration = Duration::from_mins(1);
 /// Topics removed in one round, so that expiry does not wait for thousands.
 const MAX_PER_ROUND: usize = 256;
 
@@ -64,8 +64,12 @@ async fn find(ops: &RetentionOps, topics: &[TopicLimits]) -> Vec<Topic> {
     if found.is_empty() {
         return Vec::new();
     }
+    // A reader may keep its own offset, and would skip messages if the topic came back.
     let used = ops.clients.consumer_names();
-    found.retain(|(topic, group)| !used.has_topic(topic) && !used.has_group(group));
+    let pulled = ops.clients.activity.topics_pulled_by(&used);
+    found.retain(|(topic, group)| {
+        !used.has_group(group) && !used.has_topic(topic) && !pulled.contains(topic)
+    });
     found.into_iter().map(|(topic, _)| topic).collect()
 }
 
