@@ -129,9 +129,9 @@ bench-company: packages-clients ## benchmark 500 and 5,000 topics and consumer g
 bench-timing: programs clients ## the cluster tests that have time limits, one at a time; needs an idle machine (ONLY=NAME)
 	@MQTEST_LONG=1 MQTEST_TIMED=1 $(call RUN_TESTS,release) --jobs=1 --show-output --test=cluster $(or $(ONLY),$(TIMED))
 
-bench-long: packages ## benchmark large logs; an hour and 45 GiB of disk (SCENARIO=NAME, SCALE=0.01)
+bench-long: programs ## benchmark large logs and a quiet year; 80 minutes and 45 GiB of disk (SCENARIO=NAME, SCALE=0.01)
 	$(BUILD_RELEASE) --bin bench_long
-	@MQTEST_BIN_DIR="$(RELEASE)" "$(RELEASE)/bench_long" --scale "$(or $(SCALE),1)" $(SCENARIO)
+	@MQTEST_BIN_DIR="$(PROGRAMS)" "$(RELEASE)/bench_long" --scale "$(or $(SCALE),1)" $(SCENARIO)
 
 bench-backup: packages-clients ## benchmark continuous backup against MinIO; needs micromamba and 20 GiB of disk (SCALE=0.1)
 	@.ci/object-stores "$(TARGET)/object-stores"

@@ -1,6 +1,6 @@
 //! One replica with ten times the messages: send rate, memory, restart and queries.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Result, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -10,7 +10,7 @@ use tests::Cluster;
 use tests::node::Node;
 
 use crate::Plan;
-use crate::load;
+use crate::load::{self, median_ms};
 use crate::restart::ready;
 use crate::table::Table;
 
@@ -95,9 +95,4 @@ async fn query(node: &Node, by: By) -> Result<f64> {
         ensure!(found.messages.len() == 1, "the query found {found:?}");
     }
     Ok(median_ms(times))
-}
-
-fn median_ms(mut times: Vec<Duration>) -> f64 {
-    times.sort_unstable();
-    times[times.len() / 2].as_secs_f64() * 1e3
 }

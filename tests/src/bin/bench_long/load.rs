@@ -148,3 +148,8 @@ pub(crate) fn beside(table: &mut Table, label: &str, now: Figure, before: Figure
     let measured = format!("p50 {}, p99 {}: {ratio:.1}x", ms(now.p50_ms), ms(now.p99_ms));
     table.check(label, measured, format!("p99 at most {times}x"), ratio <= times);
 }
+
+pub(crate) fn median_ms(mut times: Vec<Duration>) -> f64 {
+    times.sort_unstable();
+    times[times.len() / 2].as_secs_f64() * 1e3
+}

@@ -1,6 +1,6 @@
 //! `make bench-long`: a broker group with much data: restarts over a long log, an unconsumed
 //! backlog, very many queues, a snapshot sent under load, several groups. Also first starts, idle
-//! memory and the cost of synchronous flush.
+//! memory, the cost of synchronous flush, and a quiet year.
 //!
 //! Each scenario has its own cluster. At the end all measurements are printed as one Markdown
 //! table, each beside its target; a scenario that does not fit on the disk is noted there and left
@@ -21,6 +21,7 @@ mod restart;
 mod size;
 mod snapshot;
 mod table;
+mod year;
 
 use std::process::ExitCode;
 
@@ -64,6 +65,8 @@ enum Scenario {
     Growth,
     /// A million lite topics in one group.
     Lite,
+    /// A quiet broker group that ages by a year.
+    Year,
     /// Continuous backup; only if named, as `make bench-backup` does in a network namespace.
     Backup,
 }
@@ -113,6 +116,7 @@ async fn run(args: &Args, table: &mut Table) -> Result<()> {
             Scenario::Empty => empty::run(table).await?,
             Scenario::Growth => growth::run(plan, table).await?,
             Scenario::Lite => lite::run(plan, table).await?,
+            Scenario::Year => year::run(plan, table).await?,
             Scenario::Backup => backup::run(plan, table).await?,
             Scenario::Flush => flush::run(plan, table).await?,
         }
