@@ -84,7 +84,8 @@ mod tests {
     const FAMILIES: [Family; 2] = [Family::State, Family::Queue];
 
     fn filled(keys: u32) -> Memory {
-        let (kv, mut batch) = (Memory::new(), Batch::default());
+        let kv = Memory::new();
+        let mut batch = Batch::default();
         for family in FAMILIES {
             (0..keys).for_each(|key| batch.put(family, &(2 * key).to_be_bytes(), b"old"));
         }
@@ -106,7 +107,8 @@ mod tests {
 
     /// Deletes `count` ranges of `keys` stored keys each, and returns how many stay ranges.
     fn ranges_left(count: usize, keys: usize) -> usize {
-        let (count, keys) = (u32::try_from(count).unwrap(), u32::try_from(keys).unwrap());
+        let count = u32::try_from(count).unwrap();
+        let keys = u32::try_from(keys).unwrap();
         let mut batch = Batch::default();
         for range in 0..count {
             let [from, below] = [range, range + 1].map(|it| (2 * keys * it).to_be_bytes());
@@ -134,14 +136,16 @@ mod tests {
         ) {
             let mut batch = Batch::default();
             for (family, kind, key, len) in edits {
-                let (family, from) = (FAMILIES[family], key.to_be_bytes());
+                let family = FAMILIES[family];
+                let from = key.to_be_bytes();
                 match kind {
                     0 => batch.put(family, &from, &len.to_be_bytes()),
                     1 => batch.delete(family, &from),
                     _ => batch.delete_range(family, &from, &(key + len).to_be_bytes()),
                 }
             }
-            let (expected, actual) = (filled(350), filled(350));
+            let expected = filled(350);
+            let actual = filled(350);
             expected.write(&batch).unwrap();
             actual.write(&batch.without_short_ranges(&actual).unwrap()).unwrap();
             prop_assert_eq!(records(&actual), records(&expected));

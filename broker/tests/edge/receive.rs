@@ -160,7 +160,8 @@ async fn a_clock_set_back_does_not_keep_messages_from_coming_again() {
     const ROUNDING: Duration = Duration::from_millis(2);
     clock::set_ahead(GAP);
     let node = Node::start().await;
-    let (client, view) = (node.client("c").await, node.server().broker().view());
+    let client = node.client("c").await;
+    let view = node.server().broker().view();
     client.sent(&[message("t", "id", "body")]).await;
     let first = client.receive(poll("g", "t")).await;
     client.change_invisible("g", &first.messages[0], SECOND).await;

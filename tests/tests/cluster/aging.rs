@@ -1,4 +1,4 @@
-//! What was deleted or has expired leaves nothing behind, however old a broker group is.
+//! Long uptime: removal of retry and dead-letter topics, timed flushes, and offset message ids.
 
 use std::collections::BTreeSet;
 use std::fs;

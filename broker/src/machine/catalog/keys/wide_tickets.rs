@@ -29,7 +29,8 @@ mod tests {
 
     #[test]
     fn golden() {
-        let (kv, mut batch) = (Memory::new(), Batch::default());
+        let kv = Memory::new();
+        let mut batch = Batch::default();
         assert_eq!(load(&kv).unwrap(), None);
         put(&mut batch, TopicId(16_385));
         assert_eq!(batch.bytes, [0x3a, 0, 0, 0x40, 1]);

@@ -1,4 +1,4 @@
-//! What a quiet broker group costs at one age.
+//! Measures the resource usage and latencies of a quiet broker group.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -105,7 +105,8 @@ fn cpu_ticks(node: &Node) -> Result<f64> {
 async fn snapshot_ms(cluster: &Cluster, leader: &Node) -> Result<f64> {
     let mut request = MakeSnapshotRequest::default();
     (request.broker_name, request.node_id) = (cluster.broker_name.clone(), leader.id);
-    let (producer, mut admin) = (cluster.producer(TOPIC), leader.rpc().admin());
+    let producer = cluster.producer(TOPIC);
+    let mut admin = leader.rpc().admin();
     let mut times = Vec::new();
     for _ in 0..REPEATS {
         // Without a new entry, the last snapshot would do.

@@ -54,7 +54,8 @@ struct Site {
 pub(crate) async fn run(plan: Plan, table: &mut Table) -> Result<()> {
     let month = plan.size.of(MONTH, SHORTEST_MONTH);
     let year = plan.size.of(YEAR, 2 * SHORTEST_MONTH);
-    let (began, scratch) = (Instant::now(), Scratch::new());
+    let began = Instant::now();
+    let scratch = Scratch::new();
     let mut site = Site::start(&scratch).await?;
 
     // The allocator keeps a part of what the first burst of sends took. Without this one, only the
