@@ -27,6 +27,8 @@ impl RaftTypeConfig for TypeConfig {
     type Term = u64;
     type LeaderId = LeaderId<u64, u64>;
     type Vote = openraft::impls::Vote<LeaderId<u64, u64>>;
+    type Membership = Membership;
+    type MembershipEdit = openraft::impls::ChangeMembers<u64, Node>;
     type Payload = EntryPayload;
     type Entry = LogEntry;
     type AsyncRuntime = openraft::TokioRuntime;
@@ -108,8 +110,7 @@ impl fmt::Display for EntryPayload {
 
 impl RaftPayload for EntryPayload {
     type D = Batch;
-    type NodeId = u64;
-    type Node = Node;
+    type Membership = Membership;
 
     fn blank() -> Self {
         EntryPayload::Blank
@@ -181,10 +182,6 @@ impl RaftEntry for LogEntry {
 
     fn log_id_parts(&self) -> (&CommittedLeaderId<u64>, u64) {
         (self.log_id.committed_leader_id(), self.log_id.index())
-    }
-
-    fn set_log_id(&mut self, new: RaftLogId) {
-        self.log_id = new;
     }
 
     fn get_membership(&self) -> Option<Membership> {

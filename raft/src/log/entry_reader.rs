@@ -214,8 +214,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
             // replica rejects appends, for example for lack of space. Given no entries, openraft
             // probes the replica's position and sends a snapshot; an error would stop this node,
             // the leader. openraft's contract forbids an empty result, but purged entries leave no
-            // third choice, and the pinned version treats it as a heartbeat. Check that again when
-            // upgrading it.
+            // third choice, and 0.10.2 treats it as a heartbeat. Check that again when upgrading it.
             Err(error) if start < self.start() => {
                 tracing::debug!(%error, start, "a replica needs entries that were purged");
                 Ok(Vec::new())

@@ -21,8 +21,8 @@ use openraft::network::{
     RaftNetworkFactory,
 };
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendError, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RPCTypes};
 use proto::raft_rpc as rpc;
@@ -32,7 +32,7 @@ use tonic::{Code, Status};
 
 use super::auth::Method;
 use super::commit_notices::paced;
-use super::convert;
+use super::convert::{self, AppendResult};
 use super::frames::client::FrameClient;
 use super::links::{Link, Links};
 use super::liveness::{Action, Liveness};
@@ -52,7 +52,7 @@ use crate::snapshot::send::{SendError, SnapshotPush, Source};
 type RpcError = RPCError<TypeConfig>;
 /// `None` is a progress notice.
 type ResponseStream = BoxStream<'static, Result<Option<rpc::AppendResponse>, Status>>;
-type AppendStream<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>;
+type AppendStream<'s> = BoxStream<'s, Result<AppendResult, RpcError>>;
 
 /// Creates clients for openraft.
 #[derive(Clone)]
@@ -165,7 +165,7 @@ impl Client {
         &self,
         message: AppendEntriesRequest<TypeConfig>,
         option: &RPCOption,
-    ) -> Result<StreamAppendResult<TypeConfig>, RpcError> {
+    ) -> Result<AppendResult, RpcError> {
         let id = self.shared.acks.next_request(message.vote.leader_id().term);
         let message = convert::append_request(message, self.shared.boot_id);
         let request = self.link().request(Method::Heartbeat, message);
@@ -180,9 +180,9 @@ impl Client {
         &self,
         request: RequestId,
         response: rpc::AppendResponse,
-    ) -> Result<StreamAppendResult<TypeConfig>, RpcError> {
+    ) -> Result<AppendResult, RpcError> {
         let result = convert::to_append_result(response).map_err(|error| malformed(&error))?;
-        if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
+        if !matches!(result, Err(AppendError::HigherVote(_))) {
             self.shared.acks.record(self.target, request);
         }
         Ok(result)
@@ -192,9 +192,7 @@ impl Client {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        let ended_by = |result: &Result<StreamAppendResult<TypeConfig>, RpcError>| {
-            !matches!(result, Ok(Ok(_)))
-        };
+        let ended_by = |result: &Result<AppendResult, RpcError>| !matches!(result, Ok(Ok(_)));
         let results = stream::unfold(Some(input), move |input| {
             let option = option.clone();
             async move {
@@ -210,8 +208,8 @@ impl Client {
 
     /// Sends the entries of `input`.
     ///
-    /// The first request is awaited before connecting: openraft paces its attempts to reach a dead
-    /// replica by delaying that request.
+    /// When replication stops, openraft ends `input` and polls the responses to their end. So every
+    /// wait here has a bound: a timeout, [`Liveness`], or the connection's keep-alive.
     async fn replicate<S>(&mut self, mut input: S) -> Result<AppendStream<'_>, RpcError>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
@@ -296,7 +294,7 @@ impl Client {
     async fn next_response(
         &self,
         responses: &mut Responses,
-    ) -> Option<Result<StreamAppendResult<TypeConfig>, RpcError>> {
+    ) -> Option<Result<AppendResult, RpcError>> {
         loop {
             let check_at = responses.liveness.next_check(responses.sent.oldest(), Instant::now());
             match tokio::time::timeout_at(check_at, responses.stream.try_next()).await {
@@ -415,7 +413,7 @@ impl NetVote<TypeConfig> for Client {
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let request = self.link().request(Method::PreVote, convert::vote_request(&message));
         let mut client = self.link().control();
-        let response = self.call(RPCTypes::Vote, &option, client.pre_vote(request)).await?;
+        let response = self.call(RPCTypes::PreVote, &option, client.pre_vote(request)).await?;
         convert::to_vote_response(response).map_err(|error| malformed(&error))
     }
 }

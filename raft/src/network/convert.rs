@@ -2,7 +2,7 @@
 
 use commitlog::position::{LogId, LogIndex, LogOffset, Term};
 use commitlog::{Bug, Kind};
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, TransferLeaderRequest};
+use openraft::raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest};
 use proto::raft_rpc as rpc;
 
 use crate::consensus::types::{
@@ -161,14 +161,19 @@ pub(crate) fn to_extent(segment: &rpc::SnapshotSegment) -> Result<commitlog::Ext
 }
 
 /// A replica's response to an append: its matched entry, or the reason for rejecting it.
-pub(crate) type AppendResult = Result<Option<RaftLogId>, StreamAppendError<TypeConfig>>;
+pub(crate) type AppendResult = Result<Option<RaftLogId>, AppendError<TypeConfig>>;
+
+/// A replica lacks the entry `log_id`. Responses do not carry openraft's hint of what it has instead.
+pub(crate) fn conflict(log_id: RaftLogId) -> AppendError<TypeConfig> {
+    AppendError::Conflict { log_id, hint: None }
+}
 
 pub(crate) fn append_response(result: &AppendResult) -> rpc::AppendResponse {
     use rpc::append_response::Result as Outcome;
     let response = match result {
         Ok(matched) => Outcome::Matched(rpc::Matched { log_id: matched.as_ref().map(log_id) }),
-        Err(StreamAppendError::Conflict(at)) => Outcome::Conflict(log_id(at)),
-        Err(StreamAppendError::HigherVote(higher)) => Outcome::HigherVote(vote(higher)),
+        Err(AppendError::Conflict { log_id: at, .. }) => Outcome::Conflict(log_id(at)),
+        Err(AppendError::HigherVote(higher)) => Outcome::HigherVote(vote(higher)),
     };
     rpc::AppendResponse { result: Some(response) }
 }
@@ -177,10 +182,8 @@ pub(crate) fn to_append_result(response: rpc::AppendResponse) -> Result<AppendRe
     use rpc::append_response::Result as Outcome;
     match response.result.ok_or(Malformed::Missing("result"))? {
         Outcome::Matched(matched) => Ok(Ok(matched.log_id.map(to_log_id))),
-        Outcome::Conflict(at) => Ok(Err(StreamAppendError::Conflict(to_log_id(at)))),
-        Outcome::HigherVote(higher) => {
-            Ok(Err(StreamAppendError::HigherVote(to_vote(Some(higher))?)))
-        }
+        Outcome::Conflict(at) => Ok(Err(conflict(to_log_id(at)))),
+        Outcome::HigherVote(higher) => Ok(Err(AppendError::HigherVote(to_vote(Some(higher))?))),
     }
 }
 
@@ -188,16 +191,19 @@ pub(crate) fn vote_request(request: &openraft::raft::VoteRequest<TypeConfig>) ->
     rpc::VoteRequest {
         vote: Some(vote(&request.vote)),
         last_log_id: request.last_log_id.as_ref().map(log_id),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
     }
 }
 
+/// `stored` is this node's vote. The message does not say which leader asked for a transfer, so it
+/// overrides the lease of the leader that this node follows. No read relies on that lease.
 pub(crate) fn to_vote_request(
     request: rpc::VoteRequest,
+    stored: Option<RaftVote>,
 ) -> Result<openraft::raft::VoteRequest<TypeConfig>, Malformed> {
     let last_log_id = request.last_log_id.map(to_log_id);
     let mut converted = openraft::raft::VoteRequest::new(to_vote(request.vote)?, last_log_id);
-    converted.leadership_transfer = request.leadership_transfer;
+    converted.leadership_transfer_from = stored.filter(|_| request.leadership_transfer);
     Ok(converted)
 }
 
@@ -302,8 +308,8 @@ mod tests {
         let responses = [
             Ok(Some(id)),
             Ok(None),
-            Err(StreamAppendError::Conflict(id)),
-            Err(StreamAppendError::HigherVote(RaftVote::new(4, 2))),
+            Err(conflict(id)),
+            Err(AppendError::HigherVote(RaftVote::new(4, 2))),
         ];
         for response in responses {
             let arrived = to_append_result(append_response(&response)).unwrap();

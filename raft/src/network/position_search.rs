@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use openraft::errors::RPCError;
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use tokio::time::Instant;
 
 use crate::consensus::types::{LogEntry, RaftLogId, TypeConfig};
@@ -18,7 +18,7 @@ const SMALL_BYTES: usize = 64 << 10;
 const MAX_AGE: Duration = Duration::from_secs(1);
 
 type Append = AppendEntriesRequest<TypeConfig>;
-type Outcome = StreamAppendResult<TypeConfig>;
+type Outcome = AppendResult<TypeConfig>;
 
 pub(super) fn is_small(request: &Append) -> bool {
     request.entries.iter().map(LogEntry::body_len).sum::<usize>() <= SMALL_BYTES
@@ -59,7 +59,7 @@ impl PositionSearch {
             return Ok(None);
         }
         Ok(match tokio::try_join!(has(step.prev_log_id), has(last))? {
-            (Ok(_), Err(StreamAppendError::Conflict(_))) => None,
+            (Ok(_), Err(AppendError::Conflict { .. })) => None,
             (Ok(_), outcome) | (outcome, _) => Some(outcome),
         })
     }
@@ -75,6 +75,7 @@ mod tests {
     use super::*;
     use crate::LogId;
     use crate::consensus::types::{Batch, EntryPayload, RaftVote, to_raft};
+    use crate::network::convert::conflict;
 
     fn id(index: u64) -> RaftLogId {
         to_raft(LogId::new(1, index))
@@ -99,9 +100,7 @@ mod tests {
                 assert!(request.entries.is_empty());
                 requests.set(requests.get() + 1);
                 let at = request.prev_log_id.unwrap();
-                ready(Ok((at <= id(end))
-                    .then_some(Some(at))
-                    .ok_or(StreamAppendError::Conflict(at))))
+                ready(Ok((at <= id(end)).then_some(Some(at)).ok_or(conflict(at))))
             };
             outcomes.push(search.outcome(&step, Some(id(100)), replica).await.unwrap());
             search.checked_at = search.checked_at.and(Some(recent));
@@ -118,7 +117,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_lagging_replica_gets_only_entries_that_it_can_append() {
-        let conflict = Some(Err(StreamAppendError::Conflict(id(74))));
-        assert_eq!(search(60, &[50, 75, 61]).await.0, [Some(Ok(Some(id(50)))), conflict, None]);
+        let lacks = Some(Err(conflict(id(74))));
+        assert_eq!(search(60, &[50, 75, 61]).await.0, [Some(Ok(Some(id(50)))), lacks, None]);
     }
 }

@@ -7,7 +7,6 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use futures::{FutureExt as _, Stream, StreamExt, stream};
-use openraft::raft::StreamAppendResult;
 use proto::raft_rpc as rpc;
 use proto::raft_rpc::raft_server::{Raft, RaftServer};
 use tokio::sync::{SetOnce, mpsc, watch};
@@ -26,7 +25,6 @@ use super::{
 };
 use crate::bootstrap::adoption::Adoption;
 use crate::connections::FrameAcceptor;
-use crate::consensus::types::TypeConfig;
 use crate::log::divergence::fingerprint;
 use crate::log::space::{Claim, Full, Space};
 use crate::membership::change::join_handler::JoinHandler;
@@ -297,10 +295,7 @@ impl Raft for Server {
         self.local.divergence.check_append(&consensus.log, caller, &message)?;
         consensus.detector.record_leader(caller, message.vote.as_ref(), message.boot_id);
         let message = convert::to_append_request(message).map_err(|error| malformed(&error))?;
-        let previous = message.prev_log_id;
-        let last = message.entries.last().map(|entry| entry.log_id).or(previous);
         let result = consensus.raft.append_entries(message).await.map_err(fatal)?;
-        let result: StreamAppendResult<TypeConfig> = result.into_stream_result(previous, last);
         Ok(Response::new(convert::append_response(&result)))
     }
 
@@ -312,12 +307,12 @@ impl Raft for Server {
         self.check_candidate(caller)?;
         let consensus = self.consensus_soon().await?;
         consensus.suspect_flag.may_vote()?;
-        let mut message =
-            convert::to_vote_request(request.into_inner()).map_err(|error| malformed(&error))?;
+        let mut message = request.into_inner();
+        let stored = consensus.log.vote();
         // The lease of a leader that is dead or unresponsive need not be honoured.
-        if consensus.detector.leader_is_gone() {
-            message.leadership_transfer = true;
-        }
+        message.leadership_transfer |= consensus.detector.leader_is_gone();
+        let message =
+            convert::to_vote_request(message, stored).map_err(|error| malformed(&error))?;
         let result = consensus.raft.vote(message).await.map_err(fatal)?;
         if result.vote_granted {
             consensus.detector.record_vote(tokio::time::Instant::now());
@@ -333,8 +328,8 @@ impl Raft for Server {
         self.check_candidate(caller)?;
         let consensus = self.consensus_soon().await?;
         consensus.suspect_flag.may_vote()?;
-        let message =
-            convert::to_vote_request(request.into_inner()).map_err(|error| malformed(&error))?;
+        let message = convert::to_vote_request(request.into_inner(), None)
+            .map_err(|error| malformed(&error))?;
         let result = consensus.raft.pre_vote(message).await.map_err(fatal)?;
         Ok(Response::new(convert::vote_response(&result)))
     }

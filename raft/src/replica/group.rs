@@ -638,7 +638,7 @@ impl<O: Send + 'static> Inner<O> {
         self.shared.stop.send_replace(true);
         self.proposals.abort(&ProposeError::Stopped);
         if let Some(consensus) = self.shared.consensus.get()
-            && let Err(error) = consensus.raft.shutdown().await
+            && let Err(error) = consensus.raft.try_shutdown().await
         {
             tracing::warn!(%error, "failed to stop Raft");
         }

@@ -353,7 +353,7 @@ fn raft_config(config: &Config, voters: usize, suspect: bool) -> Result<RaftConf
         // A restarted leader must win a new election: it may lack entries that it had before.
         enable_leader_restore: Some(false),
         quorum_loss_probe_interval: probe,
-        backoff: "50ms 100ms 200ms ..500ms".to_owned(),
+        backoff: Some("50ms 100ms 200ms ..500ms".to_owned()),
         ..RaftConfig::default()
     };
     settings.validate().map_err(|error| Error::Consensus { reason: error.to_string() })

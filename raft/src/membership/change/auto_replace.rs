@@ -27,7 +27,7 @@ impl Changer {
         let node = NodeId(view.highest + 1);
         view.add_learner(node, &raft_addr)?;
         // Earlier attempts must not accumulate while a node fails at every start.
-        let abandoned = view.membership.learner_ids().filter(|id| {
+        let abandoned = view.membership.non_write_voter_ids().filter(|id| {
             view.membership.get_node(id).is_some_and(|known| known.raft_addr == raft_addr)
         });
         let members = ChangeMembers::Batch(vec![

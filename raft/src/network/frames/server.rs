@@ -96,13 +96,10 @@ impl FrameServer {
         writer: &mut Writer,
         progress: &Notify,
     ) -> io::Result<()> {
-        // openraft reads the requests in a task of its own, which must end with this one.
-        let (_serving, ended) = oneshot::channel::<Infallible>();
         let requests = reader.into_stream::<rpc::AppendRequest>(MESSAGE_BYTES_MAX);
         // A ping is an empty frame, and gets only the progress notice.
         let requests = requests.try_filter(|it| ready(*it != rpc::AppendRequest::default()));
-        let requests = requests.take_until(ended).boxed();
-        let responses = self.server.append_stream(caller, requests);
+        let responses = self.server.append_stream(caller, requests.boxed());
         let mut responses = responses.unwrap_or_else(|status| stream::iter([Err(status)]).boxed());
         loop {
             let reply = tokio::select! {
