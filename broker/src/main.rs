@@ -14,7 +14,8 @@ use std::{
 use anyhow::Context;
 use broker::{
     config::{Args, Command, Convert, EffectiveConfig},
-    server::{Server, ServerError},
+    internal::{self, ServerError},
+    server::Server,
 };
 use clap::{CommandFactory, FromArgMatches};
 use gateway::{LogLevel, layers, listener, logging};
@@ -120,7 +121,7 @@ fn serve(args: &Args) -> anyhow::Result<()> {
 }
 
 fn start_threads(name: &str, count: usize) -> anyhow::Result<Runtime> {
-    broker::internal::runtime_builder(name, count).build().context("start threads")
+    internal::runtime_builder(name, count).build().context("start threads")
 }
 
 fn is_corrupt_state(error: &anyhow::Error) -> bool {
@@ -173,7 +174,7 @@ async fn run(
     // Startup may wait for other replicas. A signal aborts it, which is equivalent to a kill.
     let start = async {
         Server::check_broker_name(&effective).await?;
-        anyhow::Ok(Server::start_on(runtimes, effective, log).await?)
+        anyhow::Ok(internal::start(runtimes, effective, log).await?)
     };
     let started = tokio::select! {
         started = start => Some(started?),
@@ -185,7 +186,7 @@ async fn run(
         return Ok(());
     };
     let ended = tokio::select! {
-        error = server.failed() => Err(anyhow::Error::from(error)),
+        error = internal::wait_for_failure(&mut server) => Err(anyhow::Error::from(error)),
         _ = terminate.recv() => Ok(()),
         _ = interrupt.recv() => Ok(()),
     };

@@ -60,6 +60,7 @@ mod state_machine;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::clock::shift_log_time;
+    pub use crate::replica::group::convert_outcomes;
 }
 
 pub use commitlog::position::{LogId, LogIndex, LogOffset, Term};

@@ -183,7 +183,7 @@ fn rejection_code(rejection: Rejection) -> Code {
             | LiteRejection::TooManySubscriptions { .. },
         ) => Code::LiteSubscriptionQuotaExceeded,
         // The leader built the command, so this is not a client error.
-        Rejection::BadPick => Code::InternalServerError,
+        Rejection::BadPick | Rejection::NeedsMessage => Code::InternalServerError,
     }
 }
 

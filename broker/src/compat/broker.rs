@@ -11,11 +11,12 @@ use proto::session::{Answer, GroupSettings};
 use proto::{
     ClientId, ConsumerGroup, QueueId, QueueOffset, SendMessageRequest, Timestamp, Topic, v2,
 };
-use raft::Term;
+use raft::{Group, Term};
 use tokio::sync::{broadcast, watch};
 
 use crate::compat::error::Error;
 use crate::compat::ops::Acknowledged;
+use crate::compat::outcome::Outcome;
 use crate::machine::base::outcome::{QueueReset, TimerId};
 use crate::machine::catalog::commands::groups::GroupConfig;
 use crate::machine::catalog::commands::quotas::{Quota, QuotaTarget};
@@ -33,6 +34,7 @@ use crate::machine::views::timers::TimerPage;
 use crate::machine::views::transactions::Transaction;
 use crate::monitoring::gauges::BrokerGroupStats;
 use crate::monitoring::rates::Rates;
+use crate::monitoring::registry::Metrics;
 use crate::operations::broker::Broker;
 use crate::operations::catalog::groups::GroupSpec;
 use crate::operations::catalog::topics::{QueueRange, TopicSpec};
@@ -47,11 +49,11 @@ use crate::operations::queries::query::{Query, QueryResult, Track};
 use crate::operations::timers::list::{ListedTimers, TimerSpan};
 use crate::operations::transactions::check::CheckResult;
 use crate::operations::transactions::end::ListedTransaction;
-use crate::replica::ReadConsistency;
 use crate::replica::disk::Disk;
 use crate::replica::tunables::Tunables;
 use crate::replica::view::log::View;
 use crate::replica::view::retention::Head;
+use crate::replica::{ReadConsistency, ReceiveWaiters, Settings};
 use crate::settings::Entry;
 
 forward!(Broker {
@@ -199,6 +201,17 @@ forward!(try View {
 });
 
 impl Broker {
+    /// Creates a broker from its dependencies.
+    pub fn new(
+        settings: Settings,
+        group: Group<Outcome>,
+        view: View,
+        waiting: Arc<ReceiveWaiters>,
+        metrics: Arc<Metrics>,
+    ) -> Arc<Self> {
+        Self::assemble(settings, raft::internal::convert_outcomes(group), view, waiting, metrics)
+    }
+
     #[doc(hidden)]
     pub fn standing(&self) -> Result<Option<BrokerGroupStats>, Error> {
         self.group_stats()

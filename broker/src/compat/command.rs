@@ -4,12 +4,13 @@ use bytes::Bytes;
 
 use crate::machine::apply::table;
 
+pub use crate::compat::outcome::{Effect, Outcome, Rejection};
 pub use crate::machine::apply::mark::Mark;
 pub use crate::machine::base::codec::DecodeError;
 pub use crate::machine::base::level::RaiseLevel;
 pub use crate::machine::base::outcome::{
-    AckOutcome, AppendResult, Effect, Granted, LiteRejection, Outcome, QueueReset, RecallOutcome,
-    Rejection, ScheduleResult, TimerId,
+    AckOutcome, AppendResult, Granted, LiteRejection, QueueReset, RecallOutcome, ScheduleResult,
+    TimerId,
 };
 pub use crate::machine::catalog::commands::attributes::Attributes;
 pub use crate::machine::catalog::commands::groups::{

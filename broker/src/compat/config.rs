@@ -12,8 +12,7 @@ use gateway::transport::TlsMode;
 use raft::DiskFault;
 use serde::{Deserialize, Serialize};
 
-use crate::node::server::Server;
-use crate::node::server::error::ServerError;
+use crate::compat::server::{Server, ServerError};
 use crate::replica::Settings;
 use crate::settings::fault::Hold;
 use crate::settings::{Reads, config as current};

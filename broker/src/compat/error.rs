@@ -10,7 +10,8 @@ use proto::{
 };
 use raft::ProposeError;
 
-use crate::machine::base::outcome::Rejection;
+use crate::compat::outcome::Rejection;
+use crate::machine;
 use crate::machine::catalog::commands::quotas::QuotaTarget;
 use crate::replica::error::Error as Current;
 
@@ -19,56 +20,55 @@ pub use crate::replica::error::{Bound, ErrorOutcome, LiteError};
 #[doc(hidden)]
 pub use self::ErrorOutcome as Fate;
 
-macro_rules! errors {
-    ($($name:ident $(($value:ident: $type:ty))? $({ $($field:ident: $of:ty),* })?,)*) => {
-        /// An operation's failure.
-        #[derive(Debug, Clone, PartialEq, Eq)]
-        pub enum Error {
-            $($name $(($type))? $({ $($field: $of),* })?,)*
-        }
-
-        impl Error {
-            pub(super) fn to_current(&self) -> Current {
-                match self.clone() {
-                    $(Self::$name $(($value))? $({ $($field),* })? =>
-                        Current::$name $(($value))? $({ $($field),* })?,)*
-                }
-            }
-        }
-
-        impl From<Current> for Error {
-            fn from(error: Current) -> Self {
-                match error {
-                    $(Current::$name $(($value))? $({ $($field),* })? =>
-                        Self::$name $(($value))? $({ $($field),* })?,)*
-                    Current::BroadcastDisabled(_) => Self::Rejected(Rejection::GroupDisabled),
-                    Current::LogicalQueueElsewhere(queue) => Self::NotWritable(queue.topic),
-                    Current::NotDrained(pending) => Self::Rejected(not_drained(&pending)),
-                    Current::Tier(_) | Current::NotCached(_) => {
-                        Self::Store { reason: error.to_string() }
-                    }
-                }
-            }
-        }
-    };
-}
-
-errors! {
-    Name(value: InvalidName), Message(value: InvalidMessage), Filter(value: InvalidFilter),
-    Handle(value: InvalidReceiptHandle), ForeignHandle(value: &'static str), StaleHandle,
-    TransactionId(value: InvalidTransactionId), ForeignTransaction(value: &'static str),
-    RecallHandle(value: InvalidRecallHandle), ForeignRecallHandle(value: &'static str),
-    AlreadyDelivered, NothingToRecall, NoClientId, TopicNotFound(value: Topic),
-    NotWritable(value: Topic), NotReadable(value: Topic), MixedMessageGroups,
-    PlacedElsewhere(value: BrokerName), ClosedHere, Level { needed: u32, level: u32 },
-    Unsupported(value: &'static str), InvisibleTooSmall { asked: Duration, min: Duration },
-    InvisibleTooLarge { asked: Duration, max: Duration },
-    NoTimeToPoll { left: Duration, min: Duration }, TooManyEntries { found: usize, max: usize },
-    TooLarge { bytes: usize, max: usize }, Lite(value: LiteError), Rejected(value: Rejection),
-    BadSetting { field: &'static str, why: &'static str }, LiveSetting { why: String },
-    IllegalOffset(value: i64), NoOffset, Overloaded(value: Bound),
-    QuotaExceeded(value: QuotaTarget), NotLeader { leader: Option<String> }, Stopped, Unknown,
-    Store { reason: String }, Unreadable { position: u64, len: u32, reason: String },
+released_enum! {
+    /// An operation's failure.
+    Error = Current {
+        Name(value: InvalidName),
+        Message(value: InvalidMessage),
+        Filter(value: InvalidFilter),
+        Handle(value: InvalidReceiptHandle),
+        ForeignHandle(value: &'static str),
+        StaleHandle,
+        TransactionId(value: InvalidTransactionId),
+        ForeignTransaction(value: &'static str),
+        RecallHandle(value: InvalidRecallHandle),
+        ForeignRecallHandle(value: &'static str),
+        AlreadyDelivered,
+        NothingToRecall,
+        NoClientId,
+        TopicNotFound(value: Topic),
+        NotWritable(value: Topic),
+        NotReadable(value: Topic),
+        MixedMessageGroups,
+        PlacedElsewhere(value: BrokerName),
+        ClosedHere,
+        Level { needed: u32, level: u32 },
+        Unsupported(value: &'static str),
+        InvisibleTooSmall { asked: Duration, min: Duration },
+        InvisibleTooLarge { asked: Duration, max: Duration },
+        NoTimeToPoll { left: Duration, min: Duration },
+        TooManyEntries { found: usize, max: usize },
+        TooLarge { bytes: usize, max: usize },
+        Lite(value: LiteError),
+        Rejected(value: Rejection),
+        BadSetting { field: &'static str, why: &'static str },
+        LiveSetting { why: String },
+        IllegalOffset(value: i64),
+        NoOffset,
+        Overloaded(value: Bound),
+        QuotaExceeded(value: QuotaTarget),
+        NotLeader { leader: Option<String> },
+        Stopped,
+        Unknown,
+        Store { reason: String },
+        Unreadable { position: u64, len: u32, reason: String },
+    }
+    newer {
+        Current::BroadcastDisabled(_) => Self::Rejected(Rejection::GroupDisabled),
+        Current::LogicalQueueElsewhere(queue) => Self::NotWritable(queue.topic),
+        Current::NotDrained(pending) => Self::Rejected(not_drained(&pending)),
+        error @ (Current::Tier(_) | Current::NotCached(_)) => Self::Store { reason: error.to_string() },
+    }
 }
 
 macro_rules! from {
@@ -83,7 +83,13 @@ macro_rules! from {
 
 from! {
     InvalidName, InvalidMessage, InvalidFilter, InvalidReceiptHandle, InvalidTransactionId,
-    InvalidRecallHandle, LiteError, Rejection, ProposeError
+    InvalidRecallHandle, LiteError, ProposeError
+}
+
+impl From<Rejection> for Error {
+    fn from(rejection: Rejection) -> Self {
+        Current::from(machine::Rejection::from(rejection)).into()
+    }
 }
 
 fn not_drained(pending: &[Pending]) -> Rejection {
@@ -99,6 +105,10 @@ fn not_drained(pending: &[Pending]) -> Rejection {
 }
 
 impl Error {
+    pub(super) fn to_current(&self) -> Current {
+        self.clone().into()
+    }
+
     /// The outcome that this error implies.
     pub fn outcome(&self) -> ErrorOutcome {
         self.to_current().outcome()

@@ -9,7 +9,7 @@ use proto::{
 };
 use tokio::sync::watch;
 
-use crate::machine::base::outcome::Effect;
+use crate::compat::outcome::Effect;
 use crate::machine::catalog::commands::retention::Retention;
 use crate::machine::catalog::commands::settings::SettingKind;
 use crate::machine::queues::keys::retained::LiveRefs;
@@ -94,6 +94,13 @@ forward!(ReservedOffsets {
 forward!(Rocks {
     damaged() -> watch::Receiver<bool> = corruption_detected;
 });
+
+impl Signals {
+    /// Dispatches the effects of an apply.
+    pub fn notify(&self, effects: &[Effect]) {
+        self.dispatch(&effects.iter().cloned().map(Into::into).collect::<Vec<_>>());
+    }
+}
 
 forward!(Signals {
     tell(effects: &[Effect]) = notify;

@@ -30,6 +30,43 @@ macro_rules! forward {
     };
 }
 
+/// Defines a released enum, and its conversions to and from its private successor, which has the
+/// same variants and more. The arms after `newer` convert those further variants.
+macro_rules! released_enum {
+    (
+        $(#[$meta:meta])*
+        $enum:ident = $current:ident {
+            $($name:ident $(($value:ident: $type:ty))? $({ $($field:ident: $of:ty),* })?,)*
+        }
+        newer { $($newer:pat => $closest:expr,)* }
+    ) => {
+        $(#[$meta])*
+        #[derive(Debug, Clone, PartialEq, Eq)]
+        pub enum $enum {
+            $($name $(($type))? $({ $($field: $of),* })?,)*
+        }
+
+        impl From<$enum> for $current {
+            fn from(released: $enum) -> Self {
+                match released {
+                    $($enum::$name $(($value))? $({ $($field),* })? =>
+                        Self::$name $(($value.into()))? $({ $($field),* })?,)*
+                }
+            }
+        }
+
+        impl From<$current> for $enum {
+            fn from(current: $current) -> Self {
+                match current {
+                    $($current::$name $(($value))? $({ $($field),* })? =>
+                        Self::$name $(($value.into()))? $({ $($field),* })?,)*
+                    $($newer => $closest,)*
+                }
+            }
+        }
+    };
+}
+
 mod broker;
 pub mod command;
 pub mod config;
@@ -43,9 +80,11 @@ pub mod grpc;
 pub mod inspect;
 pub mod kv;
 pub mod leadership;
+mod machine;
 mod methods;
 pub mod metrics;
 pub mod ops;
+mod outcome;
 pub mod pages;
 pub mod registration;
 pub mod restore;

@@ -1,7 +1,8 @@
 //! The deterministic state machine.
 
-pub use crate::machine::apply::adapter::{Machine, SharedState};
-pub use crate::machine::apply::entries::{Applied, Error};
+pub use crate::compat::machine::{Applied, Machine};
+pub use crate::machine::apply::adapter::SharedState;
+pub use crate::machine::apply::entries::Error;
 pub use crate::machine::base::hasher::Digest;
 pub use crate::machine::catalog::topics::TopicState;
 pub use crate::machine::queues::entries::QueueEntry;

@@ -1,6 +1,6 @@
 //! The deterministic state machine: the result of a broker group's replicated log.
 //!
-//! `State::apply` takes committed entries and nothing else: no clock, randomness or network.
+//! `State::apply_entries` takes committed entries and nothing else: no clock, randomness or network.
 //! Unordered maps are looked up, never iterated. So replicas that applied the same entries return
 //! the same outcomes and have equal digests, whatever the batching and the restarts.
 //!

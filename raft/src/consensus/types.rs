@@ -189,23 +189,22 @@ impl RaftEntry for LogEntry {
     }
 }
 
-/// The outcomes of one entry's commands, passed from the state machine to the proposers.
-///
-/// openraft is instantiated once for all state machines, so the vector of outcomes is boxed as
-/// `dyn Any`: one box per entry. The mutex only provides `Sync`; it is never contended.
-pub(crate) struct Reply(Mutex<Option<Box<dyn Any + Send>>>);
+/// The outcome of one command. Its type is erased, so that openraft and the proposal pipeline are
+/// compiled once for all state machines.
+pub(crate) type AnyOutcome = Box<dyn Any + Send>;
+
+/// The outcomes of one entry's commands, passed from the state machine to the proposers. The mutex
+/// only provides `Sync`; it is never contended.
+pub(crate) struct Reply(Mutex<Vec<AnyOutcome>>);
 
 impl Reply {
     pub(crate) fn new<O: Send + 'static>(outcomes: Vec<O>) -> Reply {
-        Reply(Mutex::new(Some(Box::new(outcomes))))
+        let erased = outcomes.into_iter().map(|outcome| Box::new(outcome) as AnyOutcome);
+        Reply(Mutex::new(erased.collect()))
     }
 
-    /// # Panics
-    /// The state machine's outcomes are of another type: a group has only one state machine.
-    pub(crate) fn into_outcomes<O: Send + 'static>(self) -> Vec<O> {
-        let boxed = self.0.into_inner().expect("nobody panics holding it");
-        let boxed = boxed.expect("taken once");
-        *boxed.downcast().expect("a group has one type of outcome")
+    pub(crate) fn into_outcomes(self) -> Vec<AnyOutcome> {
+        self.0.into_inner().expect("nobody panics holding it")
     }
 }
 

@@ -17,18 +17,18 @@ use crate::{Error, NodeId, ProposeError, Role, RoleKind};
 pub(crate) const UNFORMED: Role = Role { kind: RoleKind::Learner, term: Term(0), leader: None };
 
 /// Publishes the role whenever it changes.
-pub(crate) struct RoleMonitor<O> {
+pub(crate) struct RoleMonitor {
     pub(crate) local: Arc<LocalNode>,
     pub(crate) raft: RaftNode,
     pub(crate) role: watch::Sender<Role>,
-    pub(crate) proposals: Arc<Proposals<O>>,
+    pub(crate) proposals: Arc<Proposals>,
     pub(crate) failure: FatalError,
     pub(crate) stop: watch::Receiver<bool>,
     /// The term of the last vote whose sync stalled.
     pub(crate) stalled_vote: watch::Receiver<u64>,
 }
 
-impl<O: Send + 'static> RoleMonitor<O> {
+impl RoleMonitor {
     pub(crate) async fn run(mut self) {
         let mut server = self.raft.server_metrics();
         let mut data = self.raft.data_metrics();

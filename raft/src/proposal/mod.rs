@@ -25,40 +25,40 @@ use self::batcher::{BatchSize, Batcher, CommandBatch, Declined};
 use self::pipeline::Pipeline;
 use crate::clock::{LogClock, SkewWarning};
 use crate::consensus::machine::RaftNode;
-use crate::consensus::types::{Batch, Responder, TypeConfig};
+use crate::consensus::types::{AnyOutcome, Batch, Responder, TypeConfig};
 use crate::log::space::{Claim, Space};
 use crate::log::view::LogView;
 use crate::{Limits, Member, NodeId, ProposeError, membership};
 
-type Ack<O> = oneshot::Sender<Result<O, ProposeError>>;
+type Ack = oneshot::Sender<Result<AnyOutcome, ProposeError>>;
 
 thread_local! {
     /// The address of the [`Proposals`] whose [`Proposals::together`] is running on this thread.
     static TOGETHER: Cell<usize> = const { Cell::new(0) };
 }
 
-/// Pending proposals for a state machine whose outcome type is `O`.
+/// The pending proposals.
 #[derive(Debug)]
-pub(crate) struct Proposals<O> {
-    batcher: Mutex<Batcher<Ack<O>>>,
+pub(crate) struct Proposals {
+    batcher: Mutex<Batcher<Ack>>,
     command_bytes: usize,
     /// Notified when a batch is ready.
     progress: Notify,
 }
 
-impl<O: Send + 'static> Proposals<O> {
-    pub(crate) fn new(limits: Limits) -> Proposals<O> {
+impl Proposals {
+    pub(crate) fn new(limits: Limits) -> Proposals {
         let command_bytes = limits.command_bytes;
         let batcher = Mutex::new(Batcher::new(limits));
         Proposals { batcher, command_bytes, progress: Notify::new() }
     }
 
-    fn batcher(&self) -> MutexGuard<'_, Batcher<Ack<O>>> {
+    fn batcher(&self) -> MutexGuard<'_, Batcher<Ack>> {
         self.batcher.lock().expect("no holder panics but on a broken invariant")
     }
 
     /// Changes the batcher, and wakes the submitter if that leaves a batch ready.
-    fn update<T>(&self, change: impl FnOnce(&mut Batcher<Ack<O>>) -> T) -> T {
+    fn update<T>(&self, change: impl FnOnce(&mut Batcher<Ack>) -> T) -> T {
         let mut batcher = self.batcher();
         let (result, is_ready) = (change(&mut batcher), batcher.is_ready());
         drop(batcher);
@@ -85,7 +85,7 @@ impl<O: Send + 'static> Proposals<O> {
         &self,
         parts: Vec<Bytes>,
         deadline: Instant,
-    ) -> Result<O, ProposeError> {
+    ) -> Result<AnyOutcome, ProposeError> {
         let early_deadline = Instant::now() + Duration::from_millis(300);
         let deadline = if Bug::B26.is_injected() { deadline.min(early_deadline) } else { deadline };
         let (ack, outcome) = oneshot::channel();
@@ -168,15 +168,15 @@ impl<O: Send + 'static> Proposals<O> {
 }
 
 /// Submits entries to openraft, in order.
-pub(crate) struct Submitter<O> {
-    pub(crate) proposals: Arc<Proposals<O>>,
+pub(crate) struct Submitter {
+    pub(crate) proposals: Arc<Proposals>,
     pub(crate) raft: RaftNode,
     pub(crate) log: Arc<LogView>,
     pub(crate) clock: Arc<LogClock>,
     pub(crate) space: Arc<Space>,
 }
 
-impl<O: Send + 'static> Submitter<O> {
+impl Submitter {
     pub(crate) async fn run(self) {
         // Until then proposals stay in the batcher, where their deadlines withdraw them.
         self.clock.established().await;
@@ -202,7 +202,7 @@ impl<O: Send + 'static> Submitter<O> {
         }
     }
 
-    fn pack(&self, load: &CommandBatch<Ack<O>>, skew_warning: &mut SkewWarning) -> Batch {
+    fn pack(&self, load: &CommandBatch<Ack>, skew_warning: &mut SkewWarning) -> Batch {
         let body = batch::encode(load.commands.iter().map(|command| &command.parts[..]));
         let body_crc = crc32fast::hash(&body);
         let term = self.log.vote().map_or(0, |vote| vote.leader_id().term);
@@ -217,7 +217,7 @@ impl<O: Send + 'static> Submitter<O> {
         Batch { stamp: stamp.0, body, body_crc }
     }
 
-    fn reject_disk_full(&self, load: CommandBatch<Ack<O>>) {
+    fn reject_disk_full(&self, load: CommandBatch<Ack>) {
         self.proposals.batcher().abandoned(load.size);
         for command in load.commands {
             // The proposer may have stopped waiting.
@@ -227,7 +227,7 @@ impl<O: Send + 'static> Submitter<O> {
 
     fn responder(
         &self,
-        load: CommandBatch<Ack<O>>,
+        load: CommandBatch<Ack>,
         claim: Claim,
     ) -> Responder<ClientWriteResult<TypeConfig>> {
         let entry = Arc::new(InFlightEntry {
@@ -235,7 +235,7 @@ impl<O: Send + 'static> Submitter<O> {
             size: load.size,
             stage: Mutex::new(Stage::Sent(claim)),
         });
-        let acks: Vec<Ack<O>> = load.commands.into_iter().map(|command| command.ack).collect();
+        let acks: Vec<Ack> = load.commands.into_iter().map(|command| command.ack).collect();
         let raft = self.raft.clone();
         let committing = entry.clone();
         Responder {
@@ -250,8 +250,8 @@ impl<O: Send + 'static> Submitter<O> {
 
 /// An entry's share of the batcher's limits. Released exactly once: when the entry is applied, or
 /// when openraft drops it without a response.
-struct InFlightEntry<O: Send + 'static> {
-    proposals: Arc<Proposals<O>>,
+struct InFlightEntry {
+    proposals: Arc<Proposals>,
     size: BatchSize,
     stage: Mutex<Stage>,
 }
@@ -264,7 +264,7 @@ enum Stage {
     Finished,
 }
 
-impl<O: Send + 'static> InFlightEntry<O> {
+impl InFlightEntry {
     fn commit(&self) {
         let mut stage = self.stage.lock().expect("no holder panics");
         if matches!(*stage, Stage::Sent(_)) {
@@ -283,21 +283,17 @@ impl<O: Send + 'static> InFlightEntry<O> {
     }
 }
 
-impl<O: Send + 'static> Drop for InFlightEntry<O> {
+impl Drop for InFlightEntry {
     fn drop(&mut self) {
         self.finish();
     }
 }
 
 /// Sends each proposer of an entry the outcome of its command.
-fn resolve<O: Send + 'static>(
-    acks: Vec<Ack<O>>,
-    result: ClientWriteResult<TypeConfig>,
-    raft: &RaftNode,
-) {
+fn resolve(acks: Vec<Ack>, result: ClientWriteResult<TypeConfig>, raft: &RaftNode) {
     let error = match result {
         Ok(response) => {
-            let outcomes = response.data.into_outcomes::<O>();
+            let outcomes = response.data.into_outcomes();
             assert_eq!(acks.len(), outcomes.len(), "one outcome per command");
             for (ack, outcome) in acks.into_iter().zip(outcomes) {
                 // A proposer whose deadline has passed already got `Unknown`.

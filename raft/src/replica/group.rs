@@ -23,6 +23,7 @@ use crate::bootstrap::identity::Identity;
 use crate::bootstrap::mode::BootstrapMode;
 use crate::clock::LogClock;
 use crate::config::SNAPSHOT_RATE_MIN;
+use crate::consensus::types::AnyOutcome;
 use crate::leadership::transfer::TransferError;
 use crate::log::purge::create_snapshot;
 use crate::membership::{self, members_file};
@@ -49,12 +50,13 @@ const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// [`Group::shutdown`] to stop it gracefully. `O` is the outcome of a proposal, see
 /// [`StateMachine::Outcome`].
 pub struct Group<O> {
-    inner: Arc<Inner<O>>,
+    inner: Arc<Inner>,
+    outcome: fn(AnyOutcome) -> O,
 }
 
 impl<O> Clone for Group<O> {
     fn clone(&self) -> Self {
-        Group { inner: self.inner.clone() }
+        Group { inner: self.inner.clone(), outcome: self.outcome }
     }
 }
 
@@ -64,9 +66,18 @@ impl<O> std::fmt::Debug for Group<O> {
     }
 }
 
-struct Inner<O> {
+/// Another handle of `group`, which converts the outcomes of its state machine to `O`.
+pub fn convert_outcomes<S: 'static, O: From<S>>(group: Group<S>) -> Group<O> {
+    Group { inner: group.inner, outcome: downcast::<S, O> }
+}
+
+fn downcast<S: 'static, O: From<S>>(outcome: AnyOutcome) -> O {
+    O::from(*outcome.downcast::<S>().expect("a group has one state machine"))
+}
+
+struct Inner {
     shared: Shared,
-    proposals: Arc<Proposals<O>>,
+    proposals: Arc<Proposals>,
     /// Aborted when this is dropped.
     tasks: Mutex<JoinSet<()>>,
 }
@@ -144,7 +155,7 @@ impl<O: Send + 'static> Group<O> {
         ));
         let mode = BootstrapMode::of(&inner.shared, adoption, joined);
         inner.spawn(run_replica(shared, proposals, mode, opened));
-        Ok(Group { inner })
+        Ok(Group { inner, outcome: downcast::<O, O> })
     }
 
     pub(super) fn shared(&self) -> &Shared {
@@ -159,7 +170,7 @@ impl<O: Send + 'static> Group<O> {
     /// `Unknown`.
     pub async fn propose(&self, parts: Vec<Bytes>, deadline: Instant) -> Result<O, ProposeError> {
         self.inner.check_leader()?;
-        self.inner.proposals.propose(parts, deadline.into()).await
+        self.inner.proposals.propose(parts, deadline.into()).await.map(self.outcome)
     }
 
     /// Runs `proposals`. The commands that it proposes in one poll can share an entry, whereas an
@@ -435,7 +446,7 @@ impl<O: Send + 'static> Group<O> {
 /// Bootstraps or joins the group if necessary, then runs the background tasks.
 async fn run_replica<S: StateMachine>(
     shared: Shared,
-    proposals: Arc<Proposals<S::Outcome>>,
+    proposals: Arc<Proposals>,
     mode: BootstrapMode,
     opened: Result<Opened, S>,
 ) {
@@ -458,7 +469,7 @@ async fn run_replica<S: StateMachine>(
     }
 }
 
-impl<O: Send + 'static> Inner<O> {
+impl Inner {
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.tasks.lock().expect("no holder panics").spawn(task);
     }
@@ -655,7 +666,7 @@ impl<O: Send + 'static> Inner<O> {
     }
 }
 
-impl<O> Drop for Inner<O> {
+impl Drop for Inner {
     /// Without a prior [`Group::shutdown`] this is an abrupt stop: tasks are aborted, and Raft is
     /// shut down in the background.
     fn drop(&mut self) {

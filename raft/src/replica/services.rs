@@ -46,11 +46,7 @@ pub(crate) struct Services {
 }
 
 impl Services {
-    pub(crate) fn start<O: Send + 'static>(
-        shared: &Shared,
-        proposals: Arc<Proposals<O>>,
-        opened: Opened,
-    ) -> Services {
+    pub(crate) fn start(shared: &Shared, proposals: Arc<Proposals>, opened: Opened) -> Services {
         let Opened { raft, log, space, store, repairer, suspect } = opened;
         let node = shared.config.node_id;
         let suspect_flag = Arc::new(SuspectFlag::new(suspect.is_some()));

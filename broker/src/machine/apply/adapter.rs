@@ -19,7 +19,7 @@ use crate::store::{self, Kv};
 const SLOW: Duration = Duration::from_millis(200);
 
 /// Applies the log to a [`State`] that is shared with readers.
-pub struct Machine {
+pub(crate) struct Machine {
     state: SharedState,
     /// The last result of [`State::must_flush`], for callers that cannot wait for the state lock.
     must_flush: Arc<AtomicBool>,
@@ -52,7 +52,7 @@ impl Machine {
     ///
     /// # Errors
     /// The store cannot be read, is corrupt, or was written by a version that this one cannot read.
-    pub fn open(
+    pub(crate) fn open(
         kv: Arc<dyn Kv>,
         segment: u64,
         on_effects: impl Fn(&[Effect]) + Send + Sync + 'static,
@@ -61,8 +61,7 @@ impl Machine {
         Ok(Self { state, must_flush: Arc::default(), on_effects: Box::new(on_effects) })
     }
 
-    #[must_use]
-    pub fn state(&self) -> SharedState {
+    pub(crate) fn state(&self) -> SharedState {
         self.state.clone()
     }
 }
@@ -104,7 +103,7 @@ impl StateMachine for Machine {
         let (applied, waited) = {
             let mut state = self.state.write();
             let waited = begun.elapsed();
-            let applied = state.apply(entries).map_err(ApplyError::new)?;
+            let applied = state.apply_entries(entries).map_err(ApplyError::new)?;
             self.must_flush.store(state.must_flush(), Ordering::Relaxed);
             (applied, waited)
         };

@@ -19,13 +19,13 @@ pub enum Error {
     Command { index: LogIndex, number: usize, source: DecodeError },
 }
 
-/// The result of a call of [`State::apply`].
-#[derive(Debug, Default)]
-pub struct Applied {
+/// The result of a call of [`State::apply_entries`].
+#[derive(Debug)]
+pub(crate) struct Applied {
     /// For each entry, one outcome per command.
-    pub outcomes: Vec<Vec<Outcome>>,
+    pub(crate) outcomes: Vec<Vec<Outcome>>,
     /// The effects, in order of occurrence.
-    pub effects: Vec<Effect>,
+    pub(crate) effects: Vec<Effect>,
 }
 
 impl State {
@@ -36,7 +36,7 @@ impl State {
     ///
     /// # Panics
     /// If the entries are not consecutive, or an invariant of the state is broken.
-    pub fn apply(&mut self, entries: Vec<Entry>) -> Result<Applied, Error> {
+    pub(crate) fn apply_entries(&mut self, entries: Vec<Entry>) -> Result<Applied, Error> {
         let mut outcomes = Vec::with_capacity(entries.len());
         for entry in entries {
             outcomes.push(self.apply_entry(entry)?);

@@ -193,7 +193,7 @@ impl Script {
         let log_id = LogId::new(1, self.index);
         let entry = Entry { log_id, stamp: self.now, payload: Payload::Batch(batch) };
         self.index += 1;
-        let mut applied = self.state.apply(vec![entry]).unwrap();
+        let mut applied = self.state.apply_entries(vec![entry]).unwrap();
         self.effects = applied.effects;
         applied.outcomes.remove(0)
     }

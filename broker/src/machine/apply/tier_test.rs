@@ -6,7 +6,7 @@ use proto::{QueueId, QueueOffset, Timestamp};
 
 use super::script::{Script, config, group, handle, message, put_topic, topic};
 use super::table::Command;
-use crate::machine::dead_letters::{FailureCommand, NEEDS_MESSAGE, WithMessage};
+use crate::machine::dead_letters::{FailureCommand, WithMessage};
 use crate::machine::tier::keys::dropped_before;
 use crate::machine::tier::{
     AdoptObjects, Dropped, ForgetObjects, Object, ObjectId, ObjectRecord, OpenTier,
@@ -144,7 +144,7 @@ fn a_dead_letter_brings_its_offloaded_message_back() {
         DeadLetter { group: group(), topic: topic(), handle: handle(&script.pops_range(0..9)[1]) };
     assert_eq!(
         script.execute(Command::DeadLetter(letter.clone())),
-        Outcome::Rejected(NEEDS_MESSAGE)
+        Outcome::Rejected(Rejection::NeedsMessage)
     );
     let (command, entry) =
         (FailureCommand::DeadLetter(letter), (id(&script, 0).topic, QUEUE, QueueOffset(1)));

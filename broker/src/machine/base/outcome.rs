@@ -1,11 +1,14 @@
 //! The outcomes of applied commands, and the effects that the leader reacts to.
+//!
+//! [`Outcome`], [`Rejection`] and [`Effect`] are private and can grow. `compat` converts them to the
+//! released enums of the same names.
 
 use commitlog::position::{LogIndex, LogOffset};
 use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, lite::LiteTopic};
 
 /// The result of applying a command, equal on all replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Outcome {
+pub(crate) enum Outcome {
     /// Result of `PutTopic`.
     TopicPut {
         /// The topic is new.
@@ -207,7 +210,7 @@ pub enum AckOutcome {
 
 /// Why a command was rejected. A rejected command changes nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Rejection {
+pub(crate) enum Rejection {
     #[error("no such topic")]
     TopicNotFound,
     #[error("the topic has {queues} queues")]
@@ -261,6 +264,9 @@ pub enum Rejection {
     TooManyTransactions { max: u32 },
     #[error("the offsets to deliver are not ascending within their range")]
     BadPick,
+    /// The command must be proposed again as a `WithMessage`.
+    #[error("the message is offloaded, and the command has no copy of it")]
+    NeedsMessage,
     #[error("the users of this cluster exceed {max_bytes} bytes")]
     TooManyUsers { max_bytes: usize },
     #[error("{0}")]
@@ -275,7 +281,7 @@ impl From<LiteRejection> for Rejection {
 
 /// A state change that the leader reacts to outside the state machine. Followers ignore it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Effect {
+pub(crate) enum Effect {
     /// Messages were appended to a queue.
     Appended { topic: Topic, queue: QueueId },
     /// A delivery to this consumer group expires at `at` unless it is acknowledged.

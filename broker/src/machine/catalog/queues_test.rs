@@ -131,7 +131,7 @@ fn only_a_membership_entry_that_opens_a_term_is_a_restore() {
     let mut apply = |term, index| {
         let payload = Payload::Membership(bytes::Bytes::new());
         let entry = Entry { log_id: LogId::new(term, index), stamp: 5, payload };
-        script.state.apply(vec![entry]).unwrap();
+        script.state.apply_entries(vec![entry]).unwrap();
         script.state.restore_point(&topic(), QueueId(0)).map(|point| point.end)
     };
     assert_eq!(apply(1, 2), None);

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use commitlog::position::LogOffset;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
 
-use super::NEEDS_MESSAGE;
 use super::commands::{
     AppendDeadLetter, DEAD_LETTER_QUEUE as QUEUE, DeadLetter, dead_letter_placement,
     dead_letter_topic,
@@ -48,7 +47,7 @@ impl DeadLetterApplier<'_> {
             return Ok(Outcome::Rejected(Rejection::InvalidHandle));
         }
         if self.needs_message((topic, place.queue, place.offset)) {
-            return Ok(Outcome::Rejected(NEEDS_MESSAGE));
+            return Ok(Outcome::Rejected(Rejection::NeedsMessage));
         }
         if !self.move_to_dlq(at.stamp, &c.group, &place, delivery.attempt)? {
             return Ok(Outcome::Rejected(Rejection::TooManyTopics {

@@ -16,7 +16,7 @@ pub(crate) use commands::{
     AppendDeadLetter, DeadLetter, DeadLetterExpired, MoveRetries, Redrive, RedriveToGroup,
     ResendDeadLetters, SendBack,
 };
-pub(crate) use with_message::{FailureCommand, NEEDS_MESSAGE, WithMessage};
+pub(crate) use with_message::{FailureCommand, WithMessage};
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -6,7 +6,6 @@ use std::time::Duration;
 use proto::{QueueOffset, Topic, remoting};
 
 use super::DeadLetterApplier;
-use super::NEEDS_MESSAGE;
 use super::commands::{SendBack, dead_letter_topic};
 use super::keys::dead_letter::Origin;
 use crate::machine::base::{ApplyContext, Effect, Outcome, Rejection};
@@ -32,7 +31,7 @@ impl DeadLetterApplier<'_> {
         }
         let entry = match self.catalog.check_retained(&c.topic, c.queue, c.offset) {
             Ok(topic) if self.needs_message((topic, c.queue, c.offset)) => {
-                return Ok(Outcome::Rejected(NEEDS_MESSAGE));
+                return Ok(Outcome::Rejected(Rejection::NeedsMessage));
             }
             Ok(topic) => self.entry_in_log((topic, c.queue, c.offset))?,
             Err(rejection) => return Ok(Outcome::Rejected(rejection)),

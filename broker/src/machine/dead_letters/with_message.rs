@@ -9,10 +9,6 @@ use crate::machine::base::{ApplyContext, DecodeError, Encoding, Input, Outcome, 
 use crate::machine::queues::{EntryKey, QueueEntry};
 use crate::store::{self, TopicId};
 
-/// Rejects a command that must be proposed again as a [`WithMessage`]. Nothing else rejects these
-/// commands so; the enum is released, and can gain no variant.
-pub(crate) const NEEDS_MESSAGE: Rejection = Rejection::BadPick;
-
 /// Applies a command with a copy of the offloaded message that it refers to, and returns its outcome.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct WithMessage {

@@ -75,7 +75,7 @@ impl State {
     ///
     /// # Errors
     /// The store failed.
-    pub fn retry(
+    pub(crate) fn retry_record(
         &self,
         topic: &Topic,
         queue: QueueId,

@@ -1,7 +1,7 @@
 //! Errors that prevent a broker from starting, or stop it.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use gateway::{SecurityError, listener, transport::TransportError};
@@ -11,6 +11,7 @@ use crate::{store, store::data_dir::DataDirError};
 
 /// The broker could not start, or had to stop.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum ServerError {
     /// The data directory cannot be used.
     #[error(transparent)]
@@ -69,6 +70,22 @@ pub enum ServerError {
         /// Its directory.
         path: PathBuf,
     },
+    /// The backup, or the restore that `restore.from` asks for, prevents the start.
+    #[error("prepare the backup or restore of {data_dir}")]
+    Backup {
+        /// The data directory.
+        data_dir: PathBuf,
+        /// The underlying error.
+        source: anyhow::Error,
+    },
+    /// The store of `tier.url` is not the one that holds this replica's objects.
+    #[error("open the tiered storage of {data_dir}")]
+    Tier {
+        /// The data directory.
+        data_dir: PathBuf,
+        /// The underlying error.
+        source: anyhow::Error,
+    },
     /// Consensus cannot start.
     #[error("start replication")]
     Raft(#[from] raft::Error),
@@ -90,16 +107,12 @@ impl From<SecurityError> for ServerError {
 }
 
 impl ServerError {
-    /// A backup, a restore or tiered storage prevents the start. This enum is released, and can gain
-    /// no variant.
-    pub(super) fn object_store(data_dir: &Path, error: anyhow::Error) -> Self {
-        let (path, source) = (data_dir.to_owned(), io::Error::other(error));
-        Self::DataDir(DataDirError::Io { action: "start in", path, source })
-    }
-
     /// Whether the node stops because it was removed from its group.
     pub fn is_removal(&self) -> bool {
-        matches!(self, ServerError::Failed(error)
-            if matches!(**error, raft::Error::Refused(raft::Refusal::Removed { .. })))
+        matches!(self, ServerError::Failed(error) if is_removal(error))
     }
+}
+
+pub(crate) fn is_removal(error: &raft::Error) -> bool {
+    matches!(error, raft::Error::Refused(raft::Refusal::Removed { .. }))
 }

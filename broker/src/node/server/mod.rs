@@ -102,32 +102,26 @@ pub struct Server {
     data_dir: DataDir,
 }
 
+/// Starts a broker, with consensus on `runtimes`. When this returns it accepts clients.
+///
+/// # Errors
+/// See [`ServerError`]. A failed start changes nothing that would prevent a start with corrected
+/// settings.
+pub fn start(
+    runtimes: Runtimes,
+    effective: EffectiveConfig,
+    log: LogLevel,
+) -> BoxFuture<'static, Result<Server, ServerError>> {
+    // Boxed, so that it is compiled here and not again in each caller's crate.
+    Box::pin(Server::build(runtimes, effective, log))
+}
+
+/// Waits until the broker fails. After [`ServerError::StateDamaged`] a restart can recover.
+pub async fn wait_for_failure(server: &mut Server) -> ServerError {
+    server.failure().await
+}
+
 impl Server {
-    /// Starts a broker. When this returns it accepts clients.
-    ///
-    /// # Errors
-    /// See [`ServerError`]. A failed start changes nothing that would prevent a start with
-    /// corrected settings.
-    pub fn start_with(
-        effective: EffectiveConfig,
-        log: LogLevel,
-    ) -> BoxFuture<'static, Result<Server, ServerError>> {
-        Box::pin(async { Server::start_on(Runtimes::current(), effective, log).await })
-    }
-
-    /// Like [`Self::start_with`], with consensus on `runtimes`.
-    ///
-    /// # Errors
-    /// See [`ServerError`].
-    pub fn start_on(
-        runtimes: Runtimes,
-        effective: EffectiveConfig,
-        log: LogLevel,
-    ) -> BoxFuture<'static, Result<Server, ServerError>> {
-        // Boxed, so that it is compiled here and not again in each caller's crate.
-        Box::pin(Server::build(runtimes, effective, log))
-    }
-
     /// Checks `broker_name` against the reachable NameServers of `rocketmq.namesrv`. A broker that
     /// starts with a taken name does not register there.
     ///
@@ -199,8 +193,8 @@ impl Server {
         let (system, secured) = (raft_config.platform, security.clone());
         raft_config.platform = Arc::new(SecuredPlatform { system, security: secured });
         let uploader = startup::prepare(&effective, &raft_config, &data_dir).await;
-        let uploader =
-            uploader.map_err(|error| ServerError::object_store(&config.data_dir, error))?;
+        let uploader = uploader
+            .map_err(|source| ServerError::Backup { data_dir: config.data_dir.clone(), source })?;
 
         let waiting = Arc::new(ReceiveWaiters::new(config.limits.long_polls));
         let readers = PullWaiters::new(config.limits.long_polls);
@@ -209,7 +203,8 @@ impl Server {
             open_state(&data_dir, config.log.segment_size.0, &signals)?;
         let state = machine.state();
         let tier = tier::open(&config, &state, &mut tasks).await;
-        let tier = tier.map_err(|error| ServerError::object_store(&config.data_dir, error))?;
+        let tier =
+            tier.map_err(|source| ServerError::Tier { data_dir: config.data_dir.clone(), source })?;
         let replayed_from = state.read().applied().map_or(0, |log_id| log_id.index.0);
         let platform = Arc::clone(&raft_config.platform);
         if effective.auto_replaces() {
@@ -231,7 +226,7 @@ impl Server {
         metrics.add_security(&security);
         publish::publish_users(&view, &security, &config);
         let settings = Settings::of(effective.clone(), advertised.clone());
-        let broker = Broker::new(settings, group, view, waiting, metrics);
+        let broker = Broker::assemble(settings, group, view, waiting, metrics);
         broker.replica.metrics.add_capacity(&broker.replica.capacity);
 
         let directory = Arc::new(RemoteDirectory::start_with_transport(
@@ -352,8 +347,7 @@ impl Server {
         &self.broker
     }
 
-    /// Waits until the broker fails. After [`ServerError::StateDamaged`] a restart can recover.
-    pub async fn failed(&mut self) -> ServerError {
+    async fn failure(&mut self) -> ServerError {
         let error = tokio::select! {
             error = self.broker.replica.group.failed() => ServerError::Failed(error),
             // The sender lives in the store, which outlives this call.
@@ -489,7 +483,7 @@ fn try_open_state(
     let rocks = Arc::new(store::Rocks::open(&store::RocksConfig::new(path))?);
     let (store, damaged) = (Arc::downgrade(&rocks), rocks.corruption_detected());
     let signals = Arc::clone(signals);
-    let machine = Machine::open(rocks, segment, move |effects| signals.notify(effects))?;
+    let machine = Machine::open(rocks, segment, move |effects| signals.dispatch(effects))?;
     Ok(OpenedState { machine, store, damaged })
 }
 

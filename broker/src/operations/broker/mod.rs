@@ -62,7 +62,7 @@ pub struct Broker {
 
 impl Broker {
     /// Creates a broker from its dependencies.
-    pub fn new(
+    pub(crate) fn assemble(
         settings: Settings,
         group: Group<Outcome>,
         view: View,

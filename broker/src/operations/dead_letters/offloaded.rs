@@ -3,8 +3,8 @@
 use std::time::Instant;
 
 use super::DeadLetterOps;
-use crate::machine::dead_letters::{FailureCommand, NEEDS_MESSAGE, WithMessage};
-use crate::machine::{Command, Outcome};
+use crate::machine::dead_letters::{FailureCommand, WithMessage};
+use crate::machine::{Command, Outcome, Rejection};
 use crate::replica::Error;
 
 impl DeadLetterOps {
@@ -19,7 +19,7 @@ impl DeadLetterOps {
                 self.view.fetching(deadline, || self.command_for(failure.clone())).await?;
             match self.replica.propose(&command, deadline).await {
                 // It was offloaded meanwhile.
-                Err(Error::Rejected(NEEDS_MESSAGE))
+                Err(Error::Rejected(Rejection::NeedsMessage))
                     if !matches!(command, Command::WithMessage(_)) => {}
                 result => return result,
             }

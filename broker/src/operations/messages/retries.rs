@@ -54,7 +54,9 @@ impl MessageOps {
         queue: QueueId,
         offset: QueueOffset,
     ) -> Result<Result<Option<Retry>, Rejection>, Error> {
-        self.view.read(|state| state.retry(topic, queue, offset)).map_err(|error| store(&error))
+        self.view
+            .read(|state| state.retry_record(topic, queue, offset))
+            .map_err(|error| store(&error))
     }
 
     /// The message of a queue entry, as it is stored. A lost message is empty.

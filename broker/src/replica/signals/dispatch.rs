@@ -54,7 +54,7 @@ impl Signals {
     }
 
     /// Dispatches the effects of an apply.
-    pub fn notify(&self, effects: &[Effect]) {
+    pub(crate) fn dispatch(&self, effects: &[Effect]) {
         let mut users_changed = false;
         for effect in effects {
             match effect {

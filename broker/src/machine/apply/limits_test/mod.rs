@@ -111,7 +111,7 @@ fn generate(random: &mut StdRng, coverage: &mut Coverage, log: &mut Vec<Entry>) 
         let payload = Payload::Batch(commands);
         let entry = Entry { log_id: LogId::new(1, index), stamp, payload };
         log.push(entry.clone());
-        let outcomes = state.apply(vec![entry.clone()]).unwrap().outcomes.remove(0);
+        let outcomes = state.apply_entries(vec![entry.clone()]).unwrap().outcomes.remove(0);
         for outcome in &outcomes {
             if let Outcome::Rejected(rejection) = outcome {
                 coverage.cases.insert(format!("{rejection:?}"));
@@ -178,7 +178,8 @@ fn replay(random: &mut StdRng, steps: &[Step]) {
         let next = state.applied().map_or(0, |id| usize::try_from(id.index.0).unwrap() + 1);
         let batch = &steps[next..steps.len().min(next + random.random_range(1..12))];
         let Some((last, _, digest)) = batch.last() else { return };
-        let applied = state.apply(batch.iter().map(|step| step.0.clone()).collect()).unwrap();
+        let applied =
+            state.apply_entries(batch.iter().map(|step| step.0.clone()).collect()).unwrap();
         for ((entry, expected, _), outcomes) in batch.iter().zip(&applied.outcomes) {
             assert_eq!(outcomes, expected, "entry {}", entry.log_id.index);
         }
