@@ -17,9 +17,9 @@ pub use self::{
     put_call_id as name_call, target as asked,
 };
 
-/// The `rewind` of a classic commit that a pull carried: the leader may respond before it stores it.
-/// Like any unknown value, it reads as `NEVER`.
-pub const CARRIED_COMMIT: i32 = 3;
+pub use crate::legacy::carried_commit::CARRIED_COMMIT;
+#[doc(hidden)]
+pub use crate::legacy::delivery_report::DELIVERY_REPORT;
 
 /// Request header: the broker group whose leader the sender expects to reach.
 pub const HOP: &str = "x-raftmq-hop";
@@ -31,11 +31,6 @@ pub const GRANT: &str = "x-raftmq-grant";
 pub const OUTCOME: &str = "x-raftmq-fate";
 /// Error metadata: `host:port` of the leader's client port.
 pub const LEADER: &str = "x-raftmq-leader";
-
-/// In a report's call number, marks the other bits as the delivery id of a response that a push
-/// consumer has read completely. Unlike a call number, every leader knows it.
-#[doc(hidden)]
-pub const DELIVERY_REPORT: u64 = 1 << 63;
 
 /// Identifies a receive call, so that its access point can report whether the response was
 /// delivered. A retry at another node is a different call.

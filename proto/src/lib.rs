@@ -19,6 +19,7 @@ pub mod home;
 pub mod hop;
 #[doc(hidden)]
 pub mod internal;
+mod legacy;
 pub mod limits;
 pub mod lite;
 #[doc(hidden)]
@@ -36,7 +37,6 @@ pub mod recall_handle;
 pub mod receipt_handle;
 pub mod remoting;
 mod responses;
-pub mod scope;
 mod send_message;
 pub mod text;
 pub mod topic_attributes;
@@ -49,6 +49,7 @@ pub use compat::*;
 pub use credentials::Credentials;
 pub use encoded_message::EncodedMessage;
 pub use filter::{Filter, InvalidFilter, TagFilter, tag_hash};
+pub use legacy::scope;
 pub use message::InvalidMessage;
 pub use name::{
     BrokerName, ClientId, ConsumerGroup, InvalidName, MessageGroup, MessageId, NameKind, Topic,

@@ -93,11 +93,13 @@ class Crate:
         return tuple(summary["path"])
 
     def exports(self, module: Json, prefix: str) -> Iterator[tuple[str, Json]]:
-        """Every public path below a module, with its item."""
+        """Every public path below a module, with its item. A crate's `internal` is no interface."""
         for item in map(self.item, module["inner"]["module"]["items"]):
             name, use = item["name"], item["inner"].get("use")
             if use:
                 name, item = use["name"], self.item(use["id"])
+            if name == "internal" and module is self.root:
+                continue
             if use and use["is_glob"]:
                 yield from self.exports(item, prefix)
                 continue

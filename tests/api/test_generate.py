@@ -31,6 +31,8 @@ pub enum Code { Ok = 0, Failed = 7 }
 #[non_exhaustive] pub enum Kind { Normal }
 pub trait Store: Send { fn get(&self) -> u8; fn flush(&mut self, all: bool) {} }
 pub fn connect(port: u16) {}
+#[doc(hidden)] pub mod internal { pub struct Ticket; pub fn shift(ms: u64) {} }
+impl From<internal::Ticket> for Pair { fn from(_: internal::Ticket) -> Self { loop {} } }
 """
 
 BREAKS = {
@@ -84,6 +86,12 @@ COMPATIBLE = {
     "field beside a private one": ("state: u8", "state: u8, more: u8"),
     "variant of a non-exhaustive enum": ("Kind { Normal }", "Kind { Normal, Fifo }"),
     "new provided method": ("fn get(&self) -> u8;", "fn get(&self) -> u8; fn put(&self) {}"),
+    "removed internal function": ("pub fn shift(ms: u64) {}", ""),
+    "field of an internal struct": ("pub struct Ticket;", "pub struct Ticket(u8);"),
+    "removed conversion from an internal type": (
+        "impl From<internal::Ticket> for Pair { fn from(_: internal::Ticket) -> Self { loop {} } }",
+        "",
+    ),
     "rename with an alias": (
         "pub struct Request",
         "#[doc(hidden)] pub use Query as Request; pub struct Query",

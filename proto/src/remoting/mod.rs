@@ -14,7 +14,6 @@ pub mod recall;
 pub mod record;
 #[doc(hidden)]
 pub mod routes;
-mod search;
 pub mod send;
 pub mod signature;
 #[cfg(test)]
@@ -25,12 +24,13 @@ pub(crate) mod wide_ticket;
 
 use std::time::Duration;
 
+pub use crate::legacy::search::Search;
+
 pub use self::{
     frame::{Fields, Frame, InvalidFrame, Serialization},
     header::Header,
     plain::{PlainEncoder, PlainMessage},
     property_map::PropertyMap,
-    search::Search,
     ticket::{EntryTicket, Ticket},
     version::version_name,
 };

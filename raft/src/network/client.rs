@@ -25,6 +25,7 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RPCTypes};
+use proto::internal::raft_metadata::PINNED;
 use proto::raft_rpc as rpc;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout};
@@ -428,7 +429,7 @@ impl NetTransferLeader<TypeConfig> for Client {
         let mut request = self.link().request(Method::TransferLeader, wire);
         let next_term = message.from_leader().leader_id().term + 1;
         if self.shared.pinned_term.load(Ordering::Relaxed) == next_term {
-            request.metadata_mut().insert(super::PINNED, 1.into());
+            request.metadata_mut().insert(PINNED, 1.into());
         }
         let mut client = self.link().control();
         let call = client.transfer_leader(request);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use proto::internal::raft_metadata::{ENTRY, NEWLY_RESTORED, STALL_MS};
 use proto::raft_rpc as rpc;
 use tonic::Status;
 
@@ -9,14 +10,6 @@ use super::auth::{self, Credentials, Method};
 use super::links::Link;
 use crate::replica::local::LocalNode;
 use crate::{LogIndex, NodeId};
-
-/// Response metadata: the node's stall score in milliseconds.
-pub(super) const STALL_MS: &str = "raftmq-stall-ms";
-/// Response metadata, present if the node has stored no entry since it was restored.
-pub(super) const NEWLY_RESTORED: &str = "raftmq-newly-restored";
-/// Request metadata: an index. Response metadata: the fingerprint of that entry, or of the last
-/// applied one if that is earlier.
-pub(super) const ENTRY: &str = "raftmq-entry";
 
 /// A node's response to `Hello`.
 #[derive(Debug, Clone)]

@@ -15,9 +15,6 @@ pub(crate) mod server;
 pub(crate) mod term_acks;
 pub(crate) mod watchers;
 
-/// Request metadata of `TransferLeader`, present if an operator asked for the transfer.
-const PINNED: &str = "raftmq-pinned";
-
 /// Maximum message size, far above the largest entry (`Limits::command_bytes`) plus the rest of its
 /// request.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 128 << 20;

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use futures::{FutureExt as _, Stream, StreamExt, stream};
+use proto::internal::raft_metadata::{ENTRY, NEWLY_RESTORED, PINNED, STALL_MS};
 use proto::raft_rpc as rpc;
 use proto::raft_rpc::raft_server::{Raft, RaftServer};
 use tokio::sync::{SetOnce, mpsc, watch};
@@ -17,7 +18,6 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::auth::{Credentials, Method};
 use super::convert::{self, to_group_id};
-use super::hello::{ENTRY, NEWLY_RESTORED, STALL_MS};
 use super::presence::Presence;
 use super::{
     CONNECTION_WINDOW, FRAME_BYTES, KEEP_ALIVE_INTERVAL, MESSAGE_BYTES_MAX, STREAM_WINDOW,
@@ -342,7 +342,7 @@ impl Raft for Server {
             .divergence
             .check_peer(self.credentials.authenticate(&request, Method::TransferLeader)?)?;
         let consensus = self.consensus()?;
-        let is_pinned = request.metadata().contains_key(super::PINNED);
+        let is_pinned = request.metadata().contains_key(PINNED);
         let message = convert::to_transfer_request(request.into_inner())
             .map_err(|error| malformed(&error))?;
         tracing::info!(from = %message.from_leader().leader_id(), to = message.to_node_id(), "leadership transfer requested");

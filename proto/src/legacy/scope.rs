@@ -1,4 +1,4 @@
-//! Metadata that narrows an admin call.
+//! Legacy encoding: five parameters that narrow an admin call, as metadata.
 
 use tonic::metadata::{MetadataMap, MetadataValue};
 

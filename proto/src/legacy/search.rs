@@ -1,4 +1,4 @@
-//! A query by key or tag, in the `key` of a classic `Query`, which is released and can gain no field.
+//! Legacy encoding: the three fields of a search by key or tag, in the `key` of a classic `Query`.
 
 /// Separates the parts. No key of a message has it, so an older leader finds nothing for a search
 /// that it does not know.
