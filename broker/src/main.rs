@@ -43,6 +43,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
 
 fn main() -> ExitCode {
     gateway::exit_on_panic();
+    proto::internal::build_info::set_commit(option_env!("RAFTMQ_COMMIT"));
     // `Command` is a released exhaustive enum.
     let matches = Args::command().subcommand(Convert::command()).get_matches();
     if let Some(flags) = matches.subcommand_matches("convert") {
@@ -79,6 +80,9 @@ fn serve(args: &Args) -> anyhow::Result<()> {
     let (filter, as_json) = effective.tracing();
     let log =
         logging::start(filter, as_json).with_context(|| format!("tracing.filter = {filter:?}"))?;
+    if !args.print_config {
+        gateway::internal::build_info::log_start("broker");
+    }
     for warning in warnings {
         tracing::warn!("{warning}");
     }

@@ -120,6 +120,7 @@ macro_rules! rpcs {
 rpcs! {
     admin.cluster_status(ClusterStatusRequest) -> ClusterStatusResponse, STATUS_TIMEOUT;
     admin.raft_status(RaftStatusRequest) -> RaftStatusResponse, STATUS_TIMEOUT;
+    admin.describe_replicas(DescribeReplicasRequest) -> DescribeReplicasResponse, READ_TIMEOUT;
     admin.list_topics(ListTopicsRequest) -> ListTopicsResponse, READ_TIMEOUT;
     admin.describe_topic(DescribeTopicRequest) -> DescribeTopicResponse, READ_TIMEOUT;
     admin.list_groups(ListGroupsRequest) -> ListGroupsResponse, READ_TIMEOUT;

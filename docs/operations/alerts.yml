@@ -22,6 +22,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is more than 256 MiB behind its leader"
+      - alert: ReplicasDiffer
+        # A rolling upgrade or change of a setting passes through a difference.
+        expr: max by (cluster, node_id) (raftmq_replica_settings_differing > 0 or raftmq_replica_builds > 1)
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node_id }}: the replicas differ in their builds or settings; mqadmin clusterList shows how"
       - alert: NodeMissing
         expr: raftmq_namesrv_nodes_down > 0
         for: 1m

@@ -58,6 +58,12 @@ mod security;
 pub mod status;
 pub mod transport;
 
+/// Items that only RaftMQ's own crates use. They are no interface, and change with any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::process::build_info;
+}
+
 pub use self::{
     admin::{AdminFanout, AdminSwitch, OfficialAdmin, Protected},
     caller::{Caller, DEADLINE_MAX, NO_DEADLINE},

@@ -14,6 +14,7 @@ use tracing::info;
 
 fn main() -> ExitCode {
     gateway::exit_on_panic();
+    proto::internal::build_info::set_commit(option_env!("RAFTMQ_COMMIT"));
     let args = Args::parse();
     match start(&args) {
         Ok(()) => ExitCode::SUCCESS,
@@ -30,6 +31,9 @@ fn start(args: &Args) -> anyhow::Result<()> {
     let (filter, as_json) = settings.tracing();
     let log =
         logging::start(filter, as_json).with_context(|| format!("tracing.filter = {filter:?}"))?;
+    if !args.print_config {
+        gateway::internal::build_info::log_start("namesrv");
+    }
     for warning in warnings {
         tracing::warn!("{warning}");
     }

@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 
 use prometheus_client::{
-    encoding::text::encode,
+    encoding::text::{encode, encode_registry},
     metrics::{counter::Counter, gauge::Gauge},
     registry::Registry,
 };
@@ -24,6 +24,8 @@ pub(crate) struct Sample {
 #[derive(Debug)]
 pub struct Metrics {
     registry: Mutex<Registry>,
+    /// Has the prefix that brokers use, so that one query covers both.
+    build: Mutex<Registry>,
     accepted: Counter,
     refused: Counter,
     groups: Gauge,
@@ -55,8 +57,11 @@ impl Default for Metrics {
         let nodes_down = gauge("nodes_down", "Members of broker groups that do not report");
         let topics = gauge("topics", "Topics with a route");
         let clients = gauge("clients", "Clients of this access point");
+        let mut build = Registry::with_prefix("raftmq");
+        gateway::internal::build_info::register_metric(&mut build);
         Self {
             registry: Mutex::new(registry),
+            build: Mutex::new(build),
             accepted,
             refused,
             groups,
@@ -103,6 +108,8 @@ impl Metrics {
         let registry = self.registry.lock().expect("no holder panics");
         // Under the lock, so that concurrent scrapes do not add the same increase twice.
         self.forwarded.inc_by(sample.forwarded.saturating_sub(self.forwarded.get()));
+        let build = self.build.lock().expect("no holder panics");
+        encode_registry(&mut text, &build).expect("a String takes any text");
         encode(&mut text, &registry).expect("a String takes any text");
         text
     }

@@ -310,7 +310,7 @@ impl HttpEndpoints for NameServerEndpoints {
                 })
             })
             .collect();
-        let status = json!({ "groups": groups, "topics": view.topics.len() });
+        let status = json!({ "groups": groups, "topics": view.topics.len(), "build": gateway::internal::build_info::status() });
         format!("{status}\n")
     }
 

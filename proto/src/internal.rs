@@ -2,3 +2,13 @@
 
 pub use crate::legacy::raft_metadata;
 pub use crate::remoting::wide_ticket::{WideTicket, topic_id_in};
+
+/// The identity of this build.
+pub mod build_info {
+    pub use crate::build_info::{FEATURE_LEVEL, current, describe, set_commit, version_text};
+}
+
+/// The differences between replicas.
+pub mod differences {
+    pub use crate::differences::{describe, find, nodes};
+}

@@ -7,10 +7,12 @@
 pub mod acl;
 pub mod address;
 pub mod backup;
+mod build_info;
 pub mod clock;
 mod codec;
 mod compat;
 mod credentials;
+mod differences;
 pub mod encoded_message;
 pub mod filter;
 pub mod framed;

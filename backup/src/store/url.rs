@@ -104,6 +104,17 @@ impl FromStr for StoreUrl {
     }
 }
 
+/// The text of `url` in one notation, so that equal URLs have equal texts.
+pub fn canonical_url(url: &StoreUrl) -> String {
+    let scheme = if url.bucket.is_some() { "s3" } else { "file" };
+    let location =
+        format!("{scheme}://{}/{}", url.bucket.as_deref().unwrap_or_default(), url.prefix);
+    let options =
+        url.options.iter().map(|(name, value)| format!("{name}={}", value.trim_end_matches('/')));
+    let options = Vec::from_iter(options).join("&");
+    if options.is_empty() { location } else { format!("{location}?{options}") }
+}
+
 pub(super) fn parse_endpoint(text: &str) -> Result<Url, String> {
     match Url::parse(text) {
         Ok(url) if url.authority().contains('@') => Err(NO_KEYS.into()),

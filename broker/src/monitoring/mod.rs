@@ -4,6 +4,7 @@ mod active_groups;
 pub(crate) mod backup;
 pub(crate) mod classic_clients;
 pub(crate) mod detail;
+mod differences;
 mod evictions;
 pub(crate) mod gauges;
 pub(crate) mod label;

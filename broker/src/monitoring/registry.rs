@@ -20,6 +20,7 @@ use raft::MaintenanceStats;
 use super::active_groups::ActiveGroups;
 use super::backup::BackupMetrics;
 use super::detail::Detail;
+use super::differences::DifferenceGauges;
 use super::evictions::Evictions;
 use super::gauges::{BrokerGroupStats, Storage, TypeStats};
 use super::label::{GRPC, NodeLabels, Rpc, count};
@@ -125,6 +126,7 @@ pub struct Metrics {
     pub(crate) active_groups: ActiveGroups,
     pub(crate) evictions: Evictions,
     pub(crate) peers: PeerGauges,
+    pub(crate) differences: DifferenceGauges,
     pub(crate) name_servers: NameServerStates,
     /// For the expiry of its certificates.
     pub(crate) transport: OnceLock<gateway::transport::Transport>,
@@ -238,6 +240,7 @@ impl Metrics {
 
     pub(crate) fn with_detail(base: NodeLabels, detail: Detail) -> Self {
         let mut registry = base.prefixed("raftmq");
+        gateway::internal::build_info::register_metric(&mut registry);
         let calls = Family::default();
         registry.register("calls", "RPCs completed, by RocketMQ status code", calls.clone());
         let seconds: Seconds = Family::new_with_constructor(latency_buckets);
@@ -289,6 +292,7 @@ impl Metrics {
         Metrics {
             evictions: Evictions::register(&mut registry),
             peers: PeerGauges::register(&mut registry),
+            differences: DifferenceGauges::register(&mut registry),
             name_servers: NameServerStates::default(),
             transport: OnceLock::new(),
             backup: OnceLock::new(),

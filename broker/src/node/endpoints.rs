@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use gateway::{Hops, http_endpoints::HttpEndpoints};
+use gateway::{Hops, http_endpoints::HttpEndpoints, internal::build_info};
 use proto::clock::millis;
 use raft::{Health, LogIndex, NodeId, Status};
 use serde_json::json;
@@ -187,6 +187,7 @@ impl HttpEndpoints for NodeEndpoints {
             "suspect": status.suspect,
             "feature_level": self.broker.view.level(),
             "understands_level": level::supported_level(),
+            "build": build_info::status(),
         })
         .to_string()
     }

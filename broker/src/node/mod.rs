@@ -2,6 +2,7 @@
 
 mod backup;
 mod balance;
+mod differences;
 pub(crate) mod directory;
 pub(crate) mod endpoints;
 mod flush;

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use gateway::http_endpoints::HttpEndpoints;
+use gateway::{http_endpoints::HttpEndpoints, internal::build_info};
 use raft::Startup;
 use serde_json::json;
 
@@ -64,6 +64,7 @@ impl HttpEndpoints for StartupEndpoints {
                 "broker_name": self.broker_name,
                 "node_id": self.node_id.load(Ordering::Relaxed),
                 "starting": self.starting(),
+                "build": build_info::status(),
             })
             .to_string(),
         }

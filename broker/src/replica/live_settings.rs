@@ -87,4 +87,9 @@ impl Replica {
     pub(crate) fn config_entries(&self) -> Vec<Entry> {
         self.settings.book.entries(&self.view.live_settings())
     }
+
+    /// The values in effect of the settings that should be equal on all replicas.
+    pub(crate) fn shared_settings(&self) -> Vec<(&'static str, String)> {
+        self.settings.book.overridden(&self.view.live_settings()).config.shared_settings()
+    }
 }

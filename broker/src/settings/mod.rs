@@ -16,6 +16,7 @@ mod load;
 mod parse;
 mod proxy_json;
 mod rocketmq;
+mod shared;
 pub(crate) mod subcommands;
 mod units;
 mod validate;

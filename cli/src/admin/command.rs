@@ -26,7 +26,8 @@ use super::{
 use crate::security::SecurityArgs;
 
 #[derive(Debug, Parser)]
-#[command(name = "mqadmin", version, about = "Administers a RaftMQ cluster.")]
+#[command(name = "mqadmin", about = "Administers a RaftMQ cluster.")]
+#[command(version = proto::internal::build_info::version_text())]
 pub(crate) struct Args {
     /// Addresses of any NameServers or brokers: HOST:PORT, separated by `;`.
     #[arg(
@@ -89,7 +90,7 @@ pub(crate) enum Command {
     SendMessage(send_message::Send),
     /// Reads messages of a topic without consuming them.
     ConsumeMessage(consume_message::Consume),
-    /// Lists the brokers, their replicas and leaders.
+    /// Lists the brokers, their replicas, leaders and builds, and differences between replicas.
     ClusterList(cluster::List),
     /// Creates or updates a consumer group. Omitted settings are unchanged.
     UpdateSubGroup(consumer_group::Update),

@@ -26,7 +26,8 @@ use super::{
 use crate::output::Report;
 
 #[derive(Debug, Parser)]
-#[command(name = "mqadmin", version, about = "Administers a RaftMQ cluster.")]
+#[command(name = "mqadmin", about = "Administers a RaftMQ cluster.")]
+#[command(version = proto::internal::build_info::version_text())]
 pub struct Args {
     /// Addresses of any NameServers or brokers: HOST:PORT, separated by `;`.
     #[arg(

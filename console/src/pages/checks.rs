@@ -26,11 +26,11 @@ const REPLICA_BEHIND_BYTES: u64 = 256 << 20;
 /// The threshold of the `TierUploadLag` alert.
 const UPLOAD_LAG_SECONDS: u64 = 300;
 /// The summary of a check that has no data.
-const UNKNOWN: &str = "–";
+pub(super) const UNKNOWN: &str = "–";
 
 /// In rising severity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Level {
+pub(super) enum Level {
     /// Turned off, or not known.
     Neutral,
     Good,
@@ -55,13 +55,18 @@ pub(super) struct Check {
 
 impl Check {
     /// Without a summary it shows `otherwise`, and counts as neither passed nor failed.
-    fn new(name: &'static str, summary: Option<impl Display>, otherwise: &str) -> Self {
+    pub(super) fn new(name: &'static str, summary: Option<impl Display>, otherwise: &str) -> Self {
         let level = if summary.is_some() { Level::Good } else { Level::Neutral };
         let summary = summary.map_or_else(|| otherwise.to_owned(), |it| it.to_string());
         Self { name, summary, level, link: "", findings: Vec::new() }
     }
 
-    fn report(&mut self, level: Level, finding: &'static str, arguments: &[&dyn Display]) {
+    pub(super) fn report(
+        &mut self,
+        level: Level,
+        finding: &'static str,
+        arguments: &[&dyn Display],
+    ) {
         self.level = self.level.max(level);
         self.findings.push((level, text(finding, arguments), self.link));
     }

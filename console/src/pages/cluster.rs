@@ -3,7 +3,8 @@
 use futures::{future::join_all, join};
 use minijinja::{Value, context};
 use proto::admin::{
-    BrokerStatsResponse, GroupStatus, NodeStatus, RaftStatusRequest, RaftStatusResponse,
+    BrokerStatsResponse, BuildInfo, GroupStatus, NodeStatus, RaftStatusRequest, RaftStatusResponse,
+    ReplicaComparison,
 };
 
 use crate::{
@@ -85,7 +86,7 @@ impl Group {
         named.filter(|leader| leader.is_up() && self.has_quorum())
     }
 
-    pub(super) fn to_value(&self) -> Value {
+    pub(super) fn to_value(&self, compared: &[ReplicaComparison]) -> Value {
         let leader = self.leader().map(|leader| leader.node.node_id);
         let health = match leader {
             Some(_) if self.is_complete() => msgid("healthy"),
@@ -95,7 +96,12 @@ impl Group {
         };
         let behind = self.raft.members.iter().filter(|peer| peer.eta_ms != Some(0));
         let behind = behind.filter(|peer| peer.node.as_ref().is_some_and(|it| it.voter)).count();
-        let replicas = self.replicas.iter().map(|replica| self.row(replica, leader));
+        let described = compared.iter().find(|it| it.broker_name == self.name());
+        let replicas = self.replicas.iter().map(|replica| {
+            let info = described
+                .and_then(|it| it.replicas.iter().find(|it| it.node_id == replica.node.node_id));
+            self.row(replica, leader, info.and_then(|it| it.build.as_ref()))
+        });
         context! {
             name => &self.status.broker_name,
             cluster => &self.status.cluster,
@@ -111,7 +117,7 @@ impl Group {
         }
     }
 
-    fn row(&self, replica: &Replica, leader: Option<u64>) -> Value {
+    fn row(&self, replica: &Replica, leader: Option<u64>, build: Option<&BuildInfo>) -> Value {
         let id = replica.node.node_id;
         let mut peers = self.raft.members.iter();
         let peer = peers.find(|peer| peer.node.as_ref().is_some_and(|node| node.node_id == id));
@@ -150,6 +156,9 @@ impl Group {
             disk => replica.disk_ratio(),
             disk_bytes => replica.number("commitLogDirCapacity"),
             started => replica.number("bootTimestamp"),
+            version => build.map(|it| it.version.as_str()),
+            commit => build.map(|it| it.commit.as_str()),
+            feature_level => build.map(|it| it.feature_level),
         }
     }
 }

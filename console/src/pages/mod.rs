@@ -4,6 +4,7 @@ mod checks;
 pub(crate) mod clients;
 mod cluster;
 pub(crate) mod dead_letters;
+mod differences;
 pub(crate) mod groups;
 pub(crate) mod lite_topics;
 pub(crate) mod message;

@@ -5,11 +5,12 @@ use std::cmp::Reverse;
 use axum::response::Response;
 use futures::{future::join_all, join};
 use minijinja::{Value, context};
-use proto::admin::{ClusterStatusRequest, ListConnectionsRequest};
+use proto::admin::{ClusterStatusRequest, DescribeReplicasRequest, ListConnectionsRequest};
 
 use super::{
     FULL_WIDTH, checks,
     cluster::Group,
+    differences,
     stats::{self, GroupTotals},
 };
 use crate::{
@@ -32,11 +33,13 @@ pub(crate) async fn show(ctx: RequestContext) -> Response {
     // A broker group without a leader must not stall the page.
     let timeout =
         if statuses.iter().all(|it| it.leader_id != 0) { READ_TIMEOUT } else { STATUS_TIMEOUT };
-    let (groups, (listed, failure), (connected, _)) = join!(
+    let (groups, (listed, failure), (connected, _), compared) = join!(
         join_all(statuses.into_iter().map(|status| Group::read(api, status))),
         api.partial_stats(request, timeout),
         api.partial(ListConnectionsRequest {}, timeout),
+        api.call(DescribeReplicasRequest::default()),
     );
+    let compared = compared.unwrap_or_default().groups;
     let mut consumers: Vec<_> = stats::by_group(&listed.groups).into_values().collect();
     let mut checks = vec![checks::broker_groups(&groups)];
     checks.extend(checks::consumers(&consumers, connected.conflicts.len(), failure.as_ref()));
@@ -44,6 +47,7 @@ pub(crate) async fn show(ctx: RequestContext) -> Response {
         checks.extend(checks::nodes(&groups, api.certificate_expiry()));
         checks.extend(checks::tiered_storage(&groups));
     }
+    checks.push(differences::check(&compared));
     let mut worst = |key: fn(&GroupTotals<'_>) -> Option<u64>| {
         consumers.sort_by_key(|it| Reverse(key(it)));
         let rows = consumers.iter().filter(|it| key(it).is_some()).take(WORST_GROUPS);
@@ -53,7 +57,7 @@ pub(crate) async fn show(ctx: RequestContext) -> Response {
         incomplete => failure.is_some(),
         lagging => worst(|it| (it.lag > 0).then_some(it.age_ms)),
         failing => worst(|it| (it.pending > 0).then_some(it.last_dead_letter_ms)),
-        groups => groups.iter().map(Group::to_value).collect::<Value>(),
+        groups => groups.iter().map(|group| group.to_value(&compared)).collect::<Value>(),
         traffic => api.may_read_cluster().then(|| chart(FULL_WIDTH, &listed.history, &[PRODUCED, DELIVERED])),
         ..checks::to_value(&checks)
     };

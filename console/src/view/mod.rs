@@ -74,7 +74,8 @@ static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
     environment.add_filter("bytes", format::bytes);
     environment.add_filter("time", format::time);
     environment.add_filter("relative", format::relative);
-    environment.add_global("version", env!("CARGO_PKG_VERSION"));
+    let build = proto::internal::build_info::current();
+    environment.add_global("version", format!("{} ({})", build.version, build.commit));
     environment
 });
 

@@ -17,6 +17,7 @@ mod protected;
 mod queries;
 mod queue_counts;
 mod queues;
+mod replicas;
 mod rpcs;
 mod service;
 mod settings;

@@ -80,6 +80,10 @@ fn filter(response: &mut dyn Any, access: &Access) {
         let describe = Actions::GET.or(Actions::CREATE).or(Actions::UPDATE);
         list.topics.retain(|it| access.may(&Permission::topic(&it.topic, describe)));
         list.groups.retain(|it| access.may(&Permission::group(&it.group, Actions::GET)));
+    } else if let Some(list) = response.downcast_mut::<admin::DescribeReplicasResponse>()
+        && !access.may(&Permission::cluster(Actions::GET))
+    {
+        list.groups.iter_mut().for_each(hide_settings);
     } else if let Some(list) = response.downcast_mut::<admin::ListConnectionsResponse>()
         && !access.may(&Permission::cluster(Actions::GET))
     {
@@ -92,5 +96,14 @@ fn filter(response: &mut dyn Any, access: &Access) {
                 sees_group(&client.group)
             }
         });
+    }
+}
+
+/// Leaves the builds, which any user may see.
+fn hide_settings(group: &mut admin::ReplicaComparison) {
+    group.differences.retain(|difference| difference.setting.is_empty());
+    for replica in group.replicas.iter_mut().filter(|replica| !replica.settings.is_empty()) {
+        replica.settings.clear();
+        replica.problem = "that needs the permission Get on the cluster".to_owned();
     }
 }

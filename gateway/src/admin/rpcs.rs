@@ -7,28 +7,28 @@ use proto::{
         AdoptTierObjectsResponse, BrokerStatsRequest, BrokerStatsResponse, BrowseMessagesRequest,
         BrowseMessagesResponse, ChangeMembershipRequest, ChangeMembershipResponse, ChangeRequest,
         ChangeResponse, ClusterStatusRequest, ClusterStatusResponse, DescribeClientsRequest,
-        DescribeClientsResponse, DescribeTopicRequest, DescribeTopicResponse, DigestRequest,
-        DigestResponse, DrainRequest, DrainResponse, GetConfigRequest, GetConfigResponse,
-        GetTrafficRequest, GetTrafficResponse, GroupProgressRequest, GroupProgressResponse,
-        GroupStatus, ListAttributesRequest, ListAttributesResponse, ListConnectionsRequest,
-        ListConnectionsResponse, ListGroupOptionsRequest, ListGroupOptionsResponse,
-        ListGroupsRequest, ListGroupsResponse, ListInFlightRequest, ListInFlightResponse,
-        ListLiteTopicsRequest, ListLiteTopicsResponse, ListPendingRequest, ListPendingResponse,
-        ListQueueConfigsRequest, ListQueueConfigsResponse, ListQuotasRequest, ListQuotasResponse,
-        ListStatsRequest, ListStatsResponse, ListTimersRequest, ListTimersResponse,
-        ListTopicsRequest, ListTopicsResponse, ListTransactionsRequest, ListTransactionsResponse,
-        MakeSnapshotRequest, MakeSnapshotResponse, NodeStatus, PreviewRetentionRequest,
-        PreviewRetentionResponse, PutAttributesRequest, PutAttributesResponse,
-        PutGroupOptionsRequest, PutGroupOptionsResponse, PutGroupRequest, PutGroupResponse,
-        PutTopicRequest, PutTopicResponse, QueryMessagesRequest, QueryMessagesResponse,
-        RaftStatusRequest, RaftStatusResponse, RedriveDeadLettersRequest,
-        RedriveDeadLettersResponse, ResendDeadLettersRequest, ResendDeadLettersResponse,
-        ResetOffsetsRequest, ResetOffsetsResponse, ResolveTransactionRequest,
-        ResolveTransactionResponse, SkipTierObjectRequest, SkipTierObjectResponse,
-        TierStatusRequest, TierStatusResponse, TrackMessageRequest, TrackMessageResponse,
-        TrackRetriesRequest, TrackRetriesResponse, TransferLeaderRequest, TransferLeaderResponse,
-        UpdateTopicRequest, UpdateTopicResponse, VerifyTierRequest, VerifyTierResponse,
-        admin_server::Admin,
+        DescribeClientsResponse, DescribeReplicasRequest, DescribeReplicasResponse,
+        DescribeTopicRequest, DescribeTopicResponse, DigestRequest, DigestResponse, DrainRequest,
+        DrainResponse, GetConfigRequest, GetConfigResponse, GetTrafficRequest, GetTrafficResponse,
+        GroupProgressRequest, GroupProgressResponse, GroupStatus, ListAttributesRequest,
+        ListAttributesResponse, ListConnectionsRequest, ListConnectionsResponse,
+        ListGroupOptionsRequest, ListGroupOptionsResponse, ListGroupsRequest, ListGroupsResponse,
+        ListInFlightRequest, ListInFlightResponse, ListLiteTopicsRequest, ListLiteTopicsResponse,
+        ListPendingRequest, ListPendingResponse, ListQueueConfigsRequest, ListQueueConfigsResponse,
+        ListQuotasRequest, ListQuotasResponse, ListStatsRequest, ListStatsResponse,
+        ListTimersRequest, ListTimersResponse, ListTopicsRequest, ListTopicsResponse,
+        ListTransactionsRequest, ListTransactionsResponse, MakeSnapshotRequest,
+        MakeSnapshotResponse, NodeStatus, PreviewRetentionRequest, PreviewRetentionResponse,
+        PutAttributesRequest, PutAttributesResponse, PutGroupOptionsRequest,
+        PutGroupOptionsResponse, PutGroupRequest, PutGroupResponse, PutTopicRequest,
+        PutTopicResponse, QueryMessagesRequest, QueryMessagesResponse, RaftStatusRequest,
+        RaftStatusResponse, RedriveDeadLettersRequest, RedriveDeadLettersResponse,
+        ResendDeadLettersRequest, ResendDeadLettersResponse, ResetOffsetsRequest,
+        ResetOffsetsResponse, ResolveTransactionRequest, ResolveTransactionResponse,
+        SkipTierObjectRequest, SkipTierObjectResponse, TierStatusRequest, TierStatusResponse,
+        TrackMessageRequest, TrackMessageResponse, TrackRetriesRequest, TrackRetriesResponse,
+        TransferLeaderRequest, TransferLeaderResponse, UpdateTopicRequest, UpdateTopicResponse,
+        VerifyTierRequest, VerifyTierResponse, admin_server::Admin,
     },
 };
 use tonic::{Request, Response, Status};
@@ -263,6 +263,17 @@ impl Admin for Fanout {
         };
         let groups = directory.groups().into_iter().map(status).collect();
         Ok(Response::new(ClusterStatusResponse { error: None, groups }))
+    }
+
+    async fn describe_replicas(
+        &self,
+        request: Request<DescribeReplicasRequest>,
+    ) -> Result<Response<DescribeReplicasResponse>, Status> {
+        let caller = caller(&request);
+        respond!(
+            DescribeReplicasResponse,
+            self.compare_replicas(&caller, request.into_inner()).await
+        )
     }
 
     async fn digest(&self, _: Request<DigestRequest>) -> Result<Response<DigestResponse>, Status> {

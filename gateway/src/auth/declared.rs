@@ -76,6 +76,7 @@ declare! {
     admin::ListGroupsRequest, "ListGroups", |_| [];
     admin::ListConnectionsRequest, "ListConnections", |_| [];
     admin::ClusterStatusRequest, "ClusterStatus", |_| [];
+    admin::DescribeReplicasRequest, "DescribeReplicas", |_| [];
     admin::DescribeTopicRequest, "DescribeTopic", |r| [Permission::topic(&r.topic, GET.or(PUT))];
     admin::ListTimersRequest, "ListTimers", |r| [Permission::topic(&r.topic, GET)];
     admin::QueryMessagesRequest, "QueryMessages", |r| match r.by {

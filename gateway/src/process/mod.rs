@@ -1,6 +1,7 @@
 //! Process plumbing that both servers share: settings, logging, panics and metrics endpoints.
 
 pub(crate) mod blocking;
+pub mod build_info;
 pub mod http_endpoints;
 pub mod layers;
 pub(crate) mod log_level;

@@ -83,6 +83,9 @@ async fn upgrade_from(commit: &str) {
         node.process().set_program(program("broker"));
         node.start();
         load.goes_on(100).await;
+        if commit == LATEST {
+            await_upgraded(&cluster, node.id).await;
+        }
         // Each release leads the other, and the released mqadmin compares their states.
         let transfer = ["transferLeader", "-b", "broker-a", "-i", &node.id.to_string()];
         for command in [&transfer[..], &["verifyReplicas"]] {
@@ -106,6 +109,23 @@ async fn upgrade_from(commit: &str) {
     load.goes_on(100).await;
     assert_eq!(load.failed(), failed_before);
     load.ends(cluster).await;
+}
+
+/// Waits until `clusterList` shows a version for all three nodes, and this one up to node `last`.
+async fn await_upgraded(cluster: &Cluster, last: u64) {
+    let endpoint = cluster.nameservers[0].address.to_string();
+    eventually("clusterList shows the versions", CATCH_UP, async || {
+        let list = tests::mqadmin::json(cluster, &endpoint, "clusterList").await;
+        let group = &list["brokers"][0];
+        let is_upgraded = |index: usize| {
+            let version = group["members"][index]["version"].as_str();
+            version.map(|version| version == env!("CARGO_PKG_VERSION"))
+        };
+        let is_mixed = group["differences"].as_array().is_some_and(|it| !it.is_empty());
+        let as_expected = [0, 1, 2].map(is_upgraded) == [1, 2, 3].map(|id| Some(id <= last));
+        if as_expected && is_mixed == (last < 3) { Ok(()) } else { Err(list.to_string()) }
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -1,17 +1,20 @@
-//! The admin RPCs for this node's statistics, settings and snapshots, and for in-flight deliveries.
+//! The admin RPCs for this node's statistics, build, settings and snapshots, and for in-flight deliveries.
 
 use std::time::Instant;
 
 use proto::admin::error::Fate;
 use proto::admin::{
-    self, BrokerStatsResponse, ConfigEntry, Error as WireError, GetConfigResponse, GroupFlow,
-    InFlight, ListInFlightRequest, ListInFlightResponse, MakeSnapshotRequest, MakeSnapshotResponse,
-    RuntimeEntry, TopicFlow,
+    self, BrokerStatsResponse, ConfigEntry, DescribeReplicasResponse, Error as WireError,
+    GetConfigResponse, GroupFlow, InFlight, ListInFlightRequest, ListInFlightResponse,
+    MakeSnapshotRequest, MakeSnapshotResponse, ReplicaComparison, ReplicaInfo, RuntimeEntry,
+    TopicFlow,
 };
 use proto::clock::millis;
+use proto::internal::build_info;
 use proto::{ConsumerGroup, Topic};
 
 use super::local::{LocalAdmin, deadline};
+use crate::machine::base::level;
 use crate::machine::{InFlightAt, Series};
 use crate::monitoring::rates::Flow;
 use crate::operations::Broker;
@@ -73,6 +76,23 @@ pub(super) fn config(broker: &Broker) -> GetConfigResponse {
         node_id: broker.replica.group.status().node_id.0,
         entries: broker.replica.config_entries().into_iter().map(entry).collect(),
     }
+}
+
+/// This replica alone; the access point compares it with the others.
+pub(super) fn describe(broker: &Broker) -> DescribeReplicasResponse {
+    let mut build = build_info::current();
+    build.feature_level = level::supported_level();
+    let settings = broker.replica.shared_settings().into_iter();
+    let mut replica = ReplicaInfo::default();
+    replica.node_id = broker.replica.group.status().node_id.0;
+    replica.build = Some(build);
+    replica.settings = settings.map(|(key, value)| (key.to_owned(), value)).collect();
+    let mut group = ReplicaComparison::default();
+    group.broker_name = broker.name().to_string();
+    group.replicas.push(replica);
+    let mut response = DescribeReplicasResponse::default();
+    response.groups.push(group);
+    response
 }
 
 pub(super) async fn make_snapshot(

@@ -10,22 +10,23 @@ use proto::admin::{
     AdoptTierObjectsResponse, BrokerStatsRequest, BrokerStatsResponse, BrowseMessagesRequest,
     BrowseMessagesResponse, ChangeMembershipRequest, ChangeMembershipResponse, ChangeRequest,
     ChangeResponse, ClusterStatusRequest, ClusterStatusResponse, DescribeClientsRequest,
-    DescribeClientsResponse, DescribeTopicRequest, DescribeTopicResponse, DigestRequest,
-    DigestResponse, DrainRequest, DrainResponse, Error as WireError, ExponentialBackoff,
-    GetConfigRequest, GetConfigResponse, GetTrafficRequest, GetTrafficResponse, GroupConfig,
-    GroupProgressRequest, GroupProgressResponse, GroupStatus, ListAttributesRequest,
-    ListAttributesResponse, ListConnectionsRequest, ListConnectionsResponse,
-    ListGroupOptionsRequest, ListGroupOptionsResponse, ListGroupsRequest, ListGroupsResponse,
-    ListInFlightRequest, ListInFlightResponse, ListLiteTopicsRequest, ListLiteTopicsResponse,
-    ListPendingRequest, ListPendingResponse, ListQueueConfigsRequest, ListQueueConfigsResponse,
-    ListQuotasRequest, ListQuotasResponse, ListStatsRequest, ListStatsResponse, ListTimersRequest,
-    ListTimersResponse, ListTopicsRequest, ListTopicsResponse, ListTransactionsRequest,
-    ListTransactionsResponse, MakeSnapshotRequest, MakeSnapshotResponse, NodeStatus,
-    PreviewRetentionRequest, PreviewRetentionResponse, PutAttributesRequest, PutAttributesResponse,
-    PutGroupOptionsRequest, PutGroupOptionsResponse, PutGroupRequest, PutGroupResponse,
-    PutTopicRequest, PutTopicResponse, QueryMessagesRequest, QueryMessagesResponse, QueueInfo,
-    RaftStatusRequest, RaftStatusResponse, RedriveDeadLettersRequest, RedriveDeadLettersResponse,
-    ResendDeadLettersRequest, ResendDeadLettersResponse, ResetOffsetsRequest, ResetOffsetsResponse,
+    DescribeClientsResponse, DescribeReplicasRequest, DescribeReplicasResponse,
+    DescribeTopicRequest, DescribeTopicResponse, DigestRequest, DigestResponse, DrainRequest,
+    DrainResponse, Error as WireError, ExponentialBackoff, GetConfigRequest, GetConfigResponse,
+    GetTrafficRequest, GetTrafficResponse, GroupConfig, GroupProgressRequest,
+    GroupProgressResponse, GroupStatus, ListAttributesRequest, ListAttributesResponse,
+    ListConnectionsRequest, ListConnectionsResponse, ListGroupOptionsRequest,
+    ListGroupOptionsResponse, ListGroupsRequest, ListGroupsResponse, ListInFlightRequest,
+    ListInFlightResponse, ListLiteTopicsRequest, ListLiteTopicsResponse, ListPendingRequest,
+    ListPendingResponse, ListQueueConfigsRequest, ListQueueConfigsResponse, ListQuotasRequest,
+    ListQuotasResponse, ListStatsRequest, ListStatsResponse, ListTimersRequest, ListTimersResponse,
+    ListTopicsRequest, ListTopicsResponse, ListTransactionsRequest, ListTransactionsResponse,
+    MakeSnapshotRequest, MakeSnapshotResponse, NodeStatus, PreviewRetentionRequest,
+    PreviewRetentionResponse, PutAttributesRequest, PutAttributesResponse, PutGroupOptionsRequest,
+    PutGroupOptionsResponse, PutGroupRequest, PutGroupResponse, PutTopicRequest, PutTopicResponse,
+    QueryMessagesRequest, QueryMessagesResponse, QueueInfo, RaftStatusRequest, RaftStatusResponse,
+    RedriveDeadLettersRequest, RedriveDeadLettersResponse, ResendDeadLettersRequest,
+    ResendDeadLettersResponse, ResetOffsetsRequest, ResetOffsetsResponse,
     ResolveTransactionRequest, ResolveTransactionResponse, SkipTierObjectRequest,
     SkipTierObjectResponse, TierStatusRequest, TierStatusResponse, TrackMessageRequest,
     TrackMessageResponse, TrackRetriesRequest, TrackRetriesResponse, TransferLeaderRequest,
@@ -422,12 +423,7 @@ impl Admin for LocalAdmin {
         request: Request<ResetOffsetsRequest>,
     ) -> Result<Response<ResetOffsetsResponse>, Status> {
         self.leading()?;
-        Ok(Response::new(match self.reset(request.into_inner()).await {
-            Ok(response) => response,
-            Err(error) => {
-                ResetOffsetsResponse { error: Some(to_wire_error(&error)?), ..Default::default() }
-            }
-        }))
+        respond!(ResetOffsetsResponse, self.reset(request.into_inner()).await)
     }
 
     async fn query_messages(
@@ -451,12 +447,7 @@ impl Admin for LocalAdmin {
         request: Request<ListTimersRequest>,
     ) -> Result<Response<ListTimersResponse>, Status> {
         self.leading()?;
-        Ok(Response::new(match self.timers(request.into_inner()).await {
-            Ok(response) => response,
-            Err(error) => {
-                ListTimersResponse { error: Some(to_wire_error(&error)?), ..Default::default() }
-            }
-        }))
+        respond!(ListTimersResponse, self.timers(request.into_inner()).await)
     }
 
     async fn track_message(
@@ -464,12 +455,7 @@ impl Admin for LocalAdmin {
         request: Request<TrackMessageRequest>,
     ) -> Result<Response<TrackMessageResponse>, Status> {
         self.leading()?;
-        Ok(Response::new(match self.track(request.into_inner()).await {
-            Ok(response) => response,
-            Err(error) => {
-                TrackMessageResponse { error: Some(to_wire_error(&error)?), ..Default::default() }
-            }
-        }))
+        respond!(TrackMessageResponse, self.track(request.into_inner()).await)
     }
 
     async fn change_membership(
@@ -597,6 +583,13 @@ impl Admin for LocalAdmin {
         respond!(ResendDeadLettersResponse, self.resend(request.into_inner()).await)
     }
 
+    async fn describe_replicas(
+        &self,
+        _: Request<DescribeReplicasRequest>,
+    ) -> Result<Response<DescribeReplicasResponse>, Status> {
+        Ok(Response::new(node::describe(&self.broker)))
+    }
+
     async fn get_config(
         &self,
         _: Request<GetConfigRequest>,
@@ -616,12 +609,7 @@ impl Admin for LocalAdmin {
         request: Request<ListInFlightRequest>,
     ) -> Result<Response<ListInFlightResponse>, Status> {
         self.leading()?;
-        Ok(Response::new(match self.in_flight(request.into_inner()).await {
-            Ok(response) => response,
-            Err(error) => {
-                ListInFlightResponse { error: Some(to_wire_error(&error)?), ..Default::default() }
-            }
-        }))
+        respond!(ListInFlightResponse, self.in_flight(request.into_inner()).await)
     }
 
     async fn put_attributes(
@@ -655,12 +643,7 @@ impl Admin for LocalAdmin {
         self.leading()?;
         let subscriber = Caller::of(&request).scope.subscriber;
         let listed = lite::list_lite_topics(&self.broker, request.into_inner(), subscriber).await;
-        Ok(Response::new(match listed {
-            Ok(response) => response,
-            Err(error) => {
-                ListLiteTopicsResponse { error: Some(to_wire_error(&error)?), ..Default::default() }
-            }
-        }))
+        respond!(ListLiteTopicsResponse, listed)
     }
 
     async fn transfer_leader(

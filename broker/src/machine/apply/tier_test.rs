@@ -6,6 +6,7 @@ use proto::{QueueId, QueueOffset, Timestamp};
 
 use super::script::{Script, config, group, handle, message, put_topic, topic};
 use super::table::Command;
+use crate::machine::Rejection;
 use crate::machine::dead_letters::{FailureCommand, WithMessage};
 use crate::machine::tier::keys::dropped_before;
 use crate::machine::tier::{

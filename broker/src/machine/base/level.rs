@@ -16,7 +16,7 @@ use super::codec::{DecodeError, Encoding, Input};
 
 /// The highest feature level that this release supports. `docs/protocol/commands.md` lists the
 /// commands of each level.
-pub const LEVEL: u32 = 9;
+pub const LEVEL: u32 = proto::internal::build_info::FEATURE_LEVEL;
 
 /// From this level on, messages share in-flight records, and each consumer group has its own budget.
 pub(crate) const SHARED_RECORDS: u32 = 2;

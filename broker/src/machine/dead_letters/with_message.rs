@@ -5,7 +5,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use commitlog::position::LogOffset;
 
 use super::{DeadLetter, DeadLetterApplier, DeadLetterExpired, SendBack};
-use crate::machine::base::{ApplyContext, DecodeError, Encoding, Input, Outcome, Rejection};
+use crate::machine::base::{ApplyContext, DecodeError, Encoding, Input, Outcome};
 use crate::machine::queues::{EntryKey, QueueEntry};
 use crate::store::{self, TopicId};
 

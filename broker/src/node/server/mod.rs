@@ -46,7 +46,7 @@ use super::endpoints::NodeEndpoints;
 use super::peer_security::SecuredPlatform;
 use super::registration::{Registration, Reporters};
 use super::startup_endpoints::StartupEndpoints;
-use super::{balance, directory, flush, leadership, rocketmq, time_shift};
+use super::{balance, differences, directory, flush, leadership, rocketmq, time_shift};
 use crate::api::admin::backup::BackupService;
 use crate::api::admin::guard::Guard;
 use crate::api::admin::local::LocalAdmin;
@@ -280,6 +280,7 @@ impl Server {
             tasks.spawn(balance::run(broker, directory, transport.clone()).boxed());
         }
         let admin = || AdminFanout::with_transport(transport.clone(), Arc::clone(&directory));
+        tasks.spawn(differences::run(Arc::clone(&broker), admin()).boxed());
         let operator = history::Operator { admin: admin(), secret };
         tasks.spawn(history::run(Arc::clone(&broker), Arc::clone(&directory), operator).boxed());
         tasks.spawn(

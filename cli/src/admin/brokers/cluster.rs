@@ -8,7 +8,7 @@ use proto::{
 };
 use serde_json::{Value, json};
 
-use super::stats;
+use super::{replica_builds::Comparisons, stats};
 use crate::{
     admin::session::Session,
     failure::Failure,
@@ -30,33 +30,61 @@ impl List {
         let mut groups = session.broker_groups().await?;
         groups.retain(|group| self.cluster.as_ref().is_none_or(|name| group.cluster == *name));
         groups.sort_by(|a, b| (&a.cluster, &a.broker_name).cmp(&(&b.cluster, &b.broker_name)));
-        let header =
-            ["cluster", "broker", "node", "role", "client address", "raft address", "term"];
-        let mut rows = Rows::new(header);
-        for group in &groups {
-            if group.members.is_empty() {
-                let unheard = ["", &group.broker_name, "", "not heard of", "", "", ""];
-                rows.push(unheard.map(str::to_owned));
-            }
-            for node in &group.members {
-                rows.push([
-                    group.cluster.clone(),
-                    group.broker_name.clone(),
-                    node.node_id.to_string(),
-                    role(group, node).into(),
-                    node.client_address.clone(),
-                    node.raft_address.clone(),
-                    group.term.to_string(),
-                ]);
-            }
-        }
-        let json = groups.iter().map(as_json).collect::<Vec<_>>();
+        // Without a broker group, the access point would wait for one.
+        let compared = if groups.is_empty() {
+            Comparisons::default()
+        } else {
+            Comparisons::fetch(session).await
+        };
+        let json = groups.iter().map(|group| as_json(group, &compared)).collect::<Vec<_>>();
         let json = json!({ "brokers": json });
-        if !self.more {
-            return Ok(Report::new(json).rows(rows));
-        }
-        stats::traffic(session, &groups, json, rows).await
+        let rows = rows(&groups, &compared);
+        let report = if self.more {
+            stats::traffic(session, &groups, json, rows).await?
+        } else {
+            Report::new(json).rows(rows)
+        };
+        let findings = compared.findings(groups.iter().map(|group| group.broker_name.as_str()));
+        Ok(findings.into_iter().fold(report, Report::line))
     }
+}
+
+fn rows(groups: &[GroupStatus], compared: &Comparisons) -> Rows {
+    let mut rows = Rows::new([
+        "cluster",
+        "broker",
+        "node",
+        "role",
+        "client address",
+        "raft address",
+        "term",
+        "version",
+        "commit",
+        "level",
+    ]);
+    let or_unknown = |cell: Option<String>| cell.unwrap_or_else(|| "-".to_owned());
+    for group in groups {
+        if group.members.is_empty() {
+            let unheard = ["", &group.broker_name, "", "not heard of", "", "", "", "", "", ""];
+            rows.push(unheard.map(str::to_owned));
+        }
+        for node in &group.members {
+            let build = compared.build(&group.broker_name, node.node_id);
+            rows.push([
+                group.cluster.clone(),
+                group.broker_name.clone(),
+                node.node_id.to_string(),
+                role(group, node).into(),
+                node.client_address.clone(),
+                node.raft_address.clone(),
+                group.term.to_string(),
+                or_unknown(build.version),
+                or_unknown(build.commit),
+                or_unknown(build.feature_level.map(|level| level.to_string())),
+            ]);
+        }
+    }
+    rows
 }
 
 fn role(group: &GroupStatus, node: &NodeStatus) -> &'static str {
@@ -71,13 +99,18 @@ fn role(group: &GroupStatus, node: &NodeStatus) -> &'static str {
     }
 }
 
-fn as_json(group: &GroupStatus) -> Value {
+fn as_json(group: &GroupStatus, compared: &Comparisons) -> Value {
     let node = |node: &NodeStatus| {
+        let build = compared.build(&group.broker_name, node.node_id);
         json!({
             "node_id": node.node_id,
             "role": role(group, node),
             "client_address": node.client_address,
             "raft_address": node.raft_address,
+            "version": build.version,
+            "commit": build.commit,
+            "feature_level": build.feature_level,
+            "not_compared": compared.problem(&group.broker_name, node.node_id),
         })
     };
     json!({
@@ -88,6 +121,7 @@ fn as_json(group: &GroupStatus) -> Value {
         "leader_id": group.leader_id,
         "flush": group.flush,
         "members": group.members.iter().map(node).collect::<Vec<_>>(),
+        "differences": compared.differences_json(&group.broker_name),
     })
 }
 

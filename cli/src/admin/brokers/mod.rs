@@ -4,5 +4,6 @@ pub(super) mod broker_config;
 pub(super) mod cluster;
 pub(super) mod log_level;
 pub(super) mod quotas;
+mod replica_builds;
 pub(super) mod retire_broker;
 pub(super) mod stats;

@@ -1,6 +1,7 @@
 //! Operations: health, alerts, machine limits, and RocketMQ's files and command lines.
 
 mod alerts;
+mod builds;
 mod certificates;
 mod clusters;
 mod command_lines;

@@ -30,7 +30,7 @@ const NODES: [&str; 9] = [
 /// Parts of the paths that only super users may call.
 const SUPER_USERS: [&str; 2] = [".Backup/", "/ChangeUser"];
 /// Any user may call these, and sees only its own resources.
-const LISTINGS: [&str; 7] = [
+const LISTINGS: [&str; 8] = [
     ".Registry/Snapshot",
     ".Registry/Watch",
     "/ListTopics",
@@ -38,6 +38,7 @@ const LISTINGS: [&str; 7] = [
     "/ListConnections",
     "/ListConsumerConnection",
     "/ClusterStatus",
+    "/DescribeReplicas",
 ];
 
 /// A long poll or a stream that stays open for so long was not refused.

@@ -1,0 +1,47 @@
+//! The result of the last comparison of this broker group's replicas.
+
+use std::collections::BTreeSet;
+
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
+use proto::admin::ReplicaComparison;
+use proto::internal::build_info;
+
+#[derive(Debug)]
+pub(crate) struct DifferenceGauges {
+    builds: Gauge,
+    settings: Gauge,
+    not_compared: Gauge,
+}
+
+impl DifferenceGauges {
+    pub(crate) fn register(registry: &mut Registry) -> Self {
+        let mut gauge = |name: &str, help: &str| {
+            let gauge = Gauge::default();
+            registry.register(name, help, gauge.clone());
+            gauge
+        };
+        Self {
+            builds: gauge("replica_builds", "Different builds among the replicas"),
+            settings: gauge(
+                "replica_settings_differing",
+                "Settings that differ between the replicas",
+            ),
+            not_compared: gauge("replicas_not_compared", "Replicas whose settings are unknown"),
+        }
+    }
+
+    pub(crate) fn update(&self, comparison: &ReplicaComparison) {
+        let builds = comparison.replicas.iter().filter_map(|it| it.build.as_ref());
+        let builds: BTreeSet<String> = builds.map(build_info::describe).collect();
+        let settings = comparison.differences.iter().filter(|it| !it.setting.is_empty());
+        let not_compared = comparison.replicas.iter().filter(|it| !it.problem.is_empty());
+        for (gauge, count) in [
+            (&self.builds, builds.len()),
+            (&self.settings, settings.count()),
+            (&self.not_compared, not_compared.count()),
+        ] {
+            gauge.set(i64::try_from(count).unwrap_or(i64::MAX));
+        }
+    }
+}

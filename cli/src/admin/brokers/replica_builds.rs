@@ -1,0 +1,108 @@
+//! The builds of the replicas, and the differences between them, as `clusterList` shows them.
+
+use std::collections::BTreeMap;
+
+use proto::{
+    admin::{
+        BuildInfo, DescribeReplicasRequest, ReplicaComparison, ReplicaDifference, ReplicaInfo,
+    },
+    internal::differences,
+};
+use serde_json::{Value, json};
+use tonic::{Code, Status};
+
+use crate::{admin::session::Session, failure::Failure};
+
+/// The comparison of each broker group, or the reason why there is none.
+pub(super) struct Comparisons(Result<Vec<ReplicaComparison>, Failure>);
+
+impl Default for Comparisons {
+    fn default() -> Self {
+        Self(Ok(Vec::new()))
+    }
+}
+
+impl Comparisons {
+    pub(super) async fn fetch(session: &Session) -> Self {
+        let response = session.call(DescribeReplicasRequest::default(), |mut c, r| async move {
+            c.describe_replicas(r).await.map_err(|status| match status.code() {
+                Code::Unimplemented => {
+                    Status::failed_precondition("it runs a release before 0.1.3")
+                }
+                _ => status,
+            })
+        });
+        Self(response.await.and_then(|it| Failure::of(it.error).map(|()| it.groups)))
+    }
+
+    fn group(&self, broker: &str) -> Option<&ReplicaComparison> {
+        self.0.as_ref().ok()?.iter().find(|group| group.broker_name == broker)
+    }
+
+    fn replica(&self, broker: &str, node_id: u64) -> Option<&ReplicaInfo> {
+        self.group(broker)?.replicas.iter().find(|replica| replica.node_id == node_id)
+    }
+
+    /// All of it is `None` for a node that did not respond.
+    pub(super) fn build(&self, broker: &str, node_id: u64) -> Build {
+        let build = self.replica(broker, node_id).and_then(|replica| replica.build.as_ref());
+        let detailed = build.filter(|build| !build.commit.is_empty());
+        Build {
+            version: build.map(|build| build.version.clone()),
+            commit: detailed.map(|build| build.commit.clone()),
+            feature_level: detailed.map(|BuildInfo { feature_level, .. }| *feature_level),
+        }
+    }
+
+    /// Why a node was not compared; `None` if it was.
+    pub(super) fn problem(&self, broker: &str, node_id: u64) -> Option<String> {
+        match (&self.0, self.replica(broker, node_id)) {
+            (Err(failure), _) => Some(failure.to_string()),
+            (Ok(_), None) => Some("it was not asked".to_owned()),
+            (Ok(_), Some(replica)) => Some(replica.problem.clone()).filter(|it| !it.is_empty()),
+        }
+    }
+
+    pub(super) fn differences_json(&self, broker: &str) -> Value {
+        let to_json = |difference: &ReplicaDifference| {
+            let values = difference.values.iter();
+            let values = values.map(|it| json!({ "value": it.value, "node_ids": it.node_ids }));
+            let setting = Some(&difference.setting).filter(|key| !key.is_empty());
+            json!({ "setting": setting, "values": values.collect::<Value>() })
+        };
+        self.group(broker).iter().flat_map(|group| &group.differences).map(to_json).collect()
+    }
+
+    /// One line for each difference in these broker groups, and for each reason why nodes were not
+    /// compared.
+    pub(super) fn findings<'a>(&self, brokers: impl Iterator<Item = &'a str>) -> Vec<String> {
+        if let Err(failure) = &self.0 {
+            return vec![format!("builds and settings were not compared: {failure}")];
+        }
+        let mut lines = Vec::new();
+        for group in brokers.filter_map(|broker| self.group(broker)) {
+            let broker = &group.broker_name;
+            for difference in &group.differences {
+                lines.push(format!("warning: {broker}: {}", differences::describe(difference)));
+            }
+            let mut unknown = BTreeMap::<&str, Vec<u64>>::new();
+            for replica in group.replicas.iter().filter(|it| !it.problem.is_empty()) {
+                unknown.entry(&replica.problem).or_default().push(replica.node_id);
+            }
+            for (problem, ids) in unknown {
+                let nodes = differences::nodes(&ids);
+                lines.push(format!(
+                    "{broker}: the settings of {nodes} were not compared: {problem}"
+                ));
+            }
+        }
+        lines
+    }
+}
+
+/// A node's build, as far as it is known.
+pub(super) struct Build {
+    pub(super) version: Option<String>,
+    pub(super) commit: Option<String>,
+    pub(super) feature_level: Option<u32>,
+}
