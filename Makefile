@@ -38,7 +38,7 @@ CLIPPY := .ci/cargo clippy --locked --workspace --all-features
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help demo cluster install test test-all test-long test-clients test-backup test-deploy test-tutorials lint fix check \
+.PHONY: help demo cluster install test test-all test-long test-clients test-backup test-deploy test-tutorials lint advisories fix check \
 	bench bench-clients bench-acl bench-backup bench-company bench-long bench-peers bench-tier bench-timing jepsen jepsen-short api-baseline doc dist package \
 	release build programs programs-test clients packages packages-clients packages-faults
 
@@ -56,6 +56,7 @@ install: release ## install the shipped binaries into PREFIX/bin (PREFIX=/usr/lo
 	@.ci/dist install "$(RELEASE)" "$(DESTDIR)$(PREFIX:~/%=$(HOME)/%)"
 
 dist: release ## build the release archive, in dist/ of the target directory
+	@.ci/packages dist
 	@.ci/dist check "$(RELEASE)"
 	@.ci/dist pack "$(RELEASE)" "$(TARGET)/dist"
 
@@ -93,11 +94,15 @@ jepsen: programs packages-faults ## seven minutes of fault runs
 jepsen-short: programs packages-faults ## three short fault runs, as in CI
 	@"$(PROGRAMS)/jepsen" ci --short --store "$(TARGET)/jepsen"
 
-lint: packages ## formatting, linters and type checkers of every language, and the released Rust API
+lint: packages ## formatting, linters and type checkers of every language, the released Rust API, and the dependencies
 	$(CARGO) fmt --all --check
 	$(CLIPPY) --all-targets -- -D warnings
 	$(CLIPPY) --test '*' -- -D warnings
 	.ci/lint "$(TARGET)/linters"
+	.ci/cargo-deny "$(TARGET)/linters" licenses bans sources
+
+advisories: ## check the dependencies for known vulnerabilities; downloads the RustSec database
+	.ci/cargo-deny "$(TARGET)/linters" advisories
 
 fix: ## format the Rust sources
 	$(CARGO) fmt --all

@@ -50,6 +50,11 @@ class Containers(unittest.TestCase):
         self.assertIn("broker-a", run("curl", "-fsS", "http://localhost:9880/"))
         self.assertIn("any client that reaches this port", buildah.log.read_text())
 
+    def test_the_image_lists_its_components(self):
+        notices = self.image.root / "usr/share/doc/raftmq"
+        self.assertIn("RocksDB", (notices / "THIRD-PARTY-NOTICES.txt").read_text())
+        self.assertEqual(json.loads((notices / "raftmq.cdx.json").read_text())["bomFormat"], "CycloneDX")
+
     def test_another_published_port_needs_one_setting(self):
         self.start("mapped", self.publish({9876: 8081}), {}, {"RAFTMQ_ADVERTISE": "localhost:9876"})
         self.assert_serves("localhost:9876", "mapped-topic")

@@ -33,6 +33,8 @@ class Machine(Host):
         run("cp", "-a", CACHE / "base", self.root)
         for part in ["bin", "deploy", "docs"]:
             shutil.copytree(ARCHIVE / part, self.root / "root" / part)
+        for notice in ["LICENSE", "THIRD-PARTY-NOTICES.txt", "raftmq.cdx.json"]:
+            shutil.copy(ARCHIVE / notice, self.root / "root")
         shutil.copy("systemctl", self.root / "usr/local/bin")
 
     def shell(self, script):

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
+use serde_json::Value;
 use tests::binaries::{program, repository};
 
 use crate::deploy::output_text;
@@ -61,6 +62,7 @@ fn archive_holds_working_binaries_and_deployment_files() {
     for file in [
         "LICENSE",
         "README.md",
+        "SECURITY.md",
         "deploy/compose.yaml",
         "deploy/chart/alerts.yml",
         "docs/operations/deploy.md",
@@ -68,6 +70,29 @@ fn archive_holds_working_binaries_and_deployment_files() {
     ] {
         assert!(root.join(file).is_file(), "{file} is missing");
     }
+    assert_components_are_listed(&root);
+}
+
+fn assert_components_are_listed(root: &Path) {
+    let read = |name| std::fs::read_to_string(root.join(name)).expect(name);
+    let notices = read("THIRD-PARTY-NOTICES.txt");
+    let list: Value = serde_json::from_str(&read("raftmq.cdx.json")).expect("JSON");
+    assert_eq!(list["metadata"]["component"]["version"], env!("CARGO_PKG_VERSION"));
+    let components = list["components"].as_array().expect("components");
+    let text = |component: &Value, key| component[key].as_str().expect(key).to_owned();
+    for component in components {
+        // A line of its own stands above each of its licence texts.
+        let line = format!("\n{} {}\n", text(component, "name"), text(component, "version"));
+        assert!(notices.contains(&line), "no licence text for {line}");
+    }
+    let has = |name: &str| components.iter().any(|component| component["name"] == name);
+    for linked in ["RocksDB", "LZ4", "mimalloc", "openraft", "ring", "yaml-rust2"] {
+        assert!(has(linked), "{linked} is missing");
+    }
+    for not_linked in ["bindgen", "proptest", "turmoil", "serde_derive", "broker"] {
+        assert!(!has(not_linked), "{not_linked} is listed");
+    }
+    assert!(notices.contains("The LevelDB Authors") && notices.contains("Yann Collet"));
 }
 
 #[test]
