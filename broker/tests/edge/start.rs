@@ -3,10 +3,13 @@
 use std::process::Command;
 
 use broker::{
-    config::PerListener,
+    config::{Args, EffectiveConfig, PerListener},
+    internal,
     server::{Server, ServerError},
 };
-use raft::Role;
+use clap::Parser;
+use gateway::LogLevel;
+use raft::{Role, Runtimes};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::harness::{Node, config, free_addr};
@@ -31,6 +34,30 @@ async fn a_port_in_use_is_named() {
     let error = Server::start(settings).await.unwrap_err();
     assert!(matches!(error, ServerError::Listen { key: "listen", .. }));
     assert!(chain(&error).contains(&address), "{}", chain(&error));
+}
+
+#[tokio::test]
+async fn a_failed_restore_is_no_error_of_the_data_directory_except_in_the_released_enum() {
+    let dir = tempfile::tempdir().unwrap();
+    let settings = || {
+        let args = Args::parse_from([
+            "broker",
+            "--broker-name=broker-a",
+            &format!("--raft-peers=1={}", free_addr()),
+            &format!("--listen={}", free_addr()),
+            &format!("--data-dir={}/data", dir.path().display()),
+            &format!("--set=restore.from=file://{}/absent", dir.path().display()),
+        ]);
+        EffectiveConfig::load(&args, []).unwrap().0
+    };
+    let start = internal::start(Runtimes::current(), settings(), LogLevel::default());
+    let error = start.await.unwrap_err();
+    assert!(matches!(error, internal::ServerError::Backup { .. }), "{error:?}");
+    assert!(chain(&error).contains("restore.from"), "{}", chain(&error));
+
+    let released = Server::start_with(settings(), LogLevel::default()).await.unwrap_err();
+    assert!(matches!(released, ServerError::DataDir(_)), "{released:?}");
+    assert!(chain(&released).contains("restore.from"), "{}", chain(&released));
 }
 
 #[tokio::test]
