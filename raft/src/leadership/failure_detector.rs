@@ -18,7 +18,7 @@ use futures::future::join_all;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use proto::raft_rpc as rpc;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::suspect::SuspectFlag;
@@ -199,14 +199,14 @@ impl FailureDetector {
 pub(crate) struct FailoverTask {
     pub(crate) detector: Arc<FailureDetector>,
     pub(crate) raft: RaftNode,
+    pub(crate) server_changes: watch::Receiver<()>,
     pub(crate) links: Arc<Links>,
     pub(crate) local: Arc<LocalNode>,
 }
 
 impl FailoverTask {
-    pub(crate) async fn run(self) {
+    pub(crate) async fn run(mut self) {
         let mut presence = self.detector.presence.changed();
-        let mut server = self.raft.server_metrics();
         loop {
             if let Some(leader) = self.detector.gone()
                 && self.may_campaign()
@@ -216,7 +216,7 @@ impl FailoverTask {
             // Both senders live as long as the node does.
             let alive = tokio::select! {
                 changed = presence.changed() => changed.is_ok(),
-                changed = server.changed() => changed.is_ok(),
+                changed = self.server_changes.changed() => changed.is_ok(),
                 () = self.detector.ping_timed_out.notified() => true,
             };
             if !alive {

@@ -20,6 +20,7 @@ pub(crate) const UNFORMED: Role = Role { kind: RoleKind::Learner, term: Term(0),
 pub(crate) struct RoleMonitor {
     pub(crate) local: Arc<LocalNode>,
     pub(crate) raft: RaftNode,
+    pub(crate) server_changes: watch::Receiver<()>,
     pub(crate) role: watch::Sender<Role>,
     pub(crate) proposals: Arc<Proposals>,
     pub(crate) failure: FatalError,
@@ -30,13 +31,12 @@ pub(crate) struct RoleMonitor {
 
 impl RoleMonitor {
     pub(crate) async fn run(mut self) {
-        let mut server = self.raft.server_metrics();
         let mut data = self.raft.data_metrics();
         loop {
             let (role, catching_up) = self.current_role();
             self.publish(role);
             let alive = tokio::select! {
-                changed = server.changed() => changed.is_ok(),
+                changed = self.server_changes.changed() => changed.is_ok(),
                 changed = data.changed(), if catching_up => changed.is_ok(),
                 changed = self.stalled_vote.changed() => changed.is_ok(),
             };

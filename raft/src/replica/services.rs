@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use commitlog::CommitLog;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -18,6 +18,7 @@ use crate::Error;
 use crate::bootstrap::restored::all_restored;
 use crate::clock::monitor::ClockMonitor;
 use crate::consensus::machine::RaftNode;
+use crate::consensus::server_changes;
 use crate::leadership::drain::DrainMonitor;
 use crate::leadership::failure_detector::{FailoverTask, FailureDetector};
 use crate::leadership::leader_ping;
@@ -64,6 +65,8 @@ impl Services {
         });
         shared.barrier.set(barrier.clone()).expect("started once");
         let mut tasks = JoinSet::new();
+        let (notifier, server_changes) = watch::channel(());
+        tasks.spawn_on(server_changes::forward(raft.clone(), notifier), &shared.core);
         let view = log.clone();
         let submitter = Submitter {
             proposals: proposals.clone(),
@@ -129,6 +132,7 @@ impl Services {
             FailoverTask {
                 detector: detector.clone(),
                 raft: raft.clone(),
+                server_changes: server_changes.clone(),
                 links,
                 local: shared.local.clone(),
             }
@@ -157,6 +161,7 @@ impl Services {
         let role_monitor = RoleMonitor {
             local: shared.local.clone(),
             raft: raft.clone(),
+            server_changes,
             role: shared.role.clone(),
             proposals,
             failure: shared.failure.clone(),

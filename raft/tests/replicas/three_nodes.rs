@@ -37,6 +37,21 @@ fn all_replicas_apply_the_same_commands_at_the_same_positions() {
 }
 
 #[test]
+fn entries_do_not_wake_the_watchers_of_a_followers_role() {
+    support::logging();
+    let cluster = Cluster::running(3);
+    let mut role = cluster.nodes[&cluster.follower()].group().role();
+    let mut wake_ups = 0;
+    for number in 0..100 {
+        cluster.propose(&format!("command {number}"));
+        wake_ups += u32::from(role.has_changed().unwrap());
+        role.mark_unchanged();
+    }
+    // The election may still cause a few.
+    assert!(wake_ups < 20, "{wake_ups} wake-ups");
+}
+
+#[test]
 fn the_status_names_the_members_with_their_client_addresses() {
     support::logging();
     let cluster = Cluster::running(3);
