@@ -67,7 +67,7 @@ impl DrainMonitor {
             if may_stand != elections_enabled && !self.suspect_flag.is_suspect() {
                 elections_enabled = may_stand;
                 self.transfer.raft.runtime_config().elect(may_stand);
-                tracing::info!(drained, may_stand, "starting an election");
+                tracing::info!(drained, enabled = may_stand, "automatic elections switched");
             }
         }
     }

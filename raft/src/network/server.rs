@@ -256,22 +256,27 @@ impl Raft for Server {
         let caller = self.credentials.authenticate(&request, Method::Watch)?;
         let local = self.local.clone();
         let ticks = tokio::time::interval(WATCH_INTERVAL);
-        let state = (ticks, local, self.presence.watched_by(caller));
-        let reports = stream::unfold(state, move |(mut ticks, local, guard)| async move {
-            ticks.tick().await;
-            let DiskSpace { total: disk_total, free: disk_free } = local.disk();
-            let report = rpc::WatchResponse {
-                boot_id: local.boot_id,
-                removed: local.applied_members.has_removed(caller),
-                drained: local.drain.is_on(),
-                preferred: local.is_preferred(),
-                disk_total,
-                disk_free,
-                leads_quorum: Some(local.leads_quorum()),
-                wall_clock_ms: Some(proto::clock::wall_now().0),
-            };
-            Some((Ok(report), (ticks, local, guard)))
-        });
+        let state = (ticks, local.drain.changes(), local, self.presence.watched_by(caller));
+        let reports =
+            stream::unfold(state, move |(mut ticks, mut drain, local, guard)| async move {
+                // The operator's next command may depend on a drain, so that is reported at once.
+                tokio::select! {
+                    _ = ticks.tick() => {}
+                    _ = drain.changed() => {}
+                }
+                let DiskSpace { total: disk_total, free: disk_free } = local.disk();
+                let report = rpc::WatchResponse {
+                    boot_id: local.boot_id,
+                    removed: local.applied_members.has_removed(caller),
+                    drained: local.drain.is_on(),
+                    preferred: local.is_preferred(),
+                    disk_total,
+                    disk_free,
+                    leads_quorum: Some(local.leads_quorum()),
+                    wall_clock_ms: Some(proto::clock::wall_now().0),
+                };
+                Some((Ok(report), (ticks, drain, local, guard)))
+            });
         Ok(Response::new(reports.take_until(stopped(self.stop.clone())).boxed()))
     }
 

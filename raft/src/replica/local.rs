@@ -253,14 +253,18 @@ pub(crate) fn peer_info(from: &rpc::Introduction) -> Option<PeerInfo> {
 
 /// Whether this node is drained.
 #[derive(Debug, Default)]
-pub(crate) struct DrainFlag(AtomicBool);
+pub(crate) struct DrainFlag(watch::Sender<bool>);
 
 impl DrainFlag {
     pub(crate) fn is_on(&self) -> bool {
-        self.0.load(Ordering::Acquire)
+        *self.0.borrow()
     }
 
     pub(crate) fn set(&self, on: bool) {
-        self.0.store(on, Ordering::Release);
+        self.0.send_replace(on);
+    }
+
+    pub(crate) fn changes(&self) -> watch::Receiver<bool> {
+        self.0.subscribe()
     }
 }

@@ -408,6 +408,25 @@ fn leadership_goes_only_to_who_can_take_it_and_a_drained_node_gives_it_away() {
 }
 
 #[test]
+fn the_leader_learns_of_a_drain_without_waiting_for_the_next_report() {
+    support::logging();
+    let cluster = Cluster::running(3);
+    let leader = &cluster.nodes[&cluster.leader()];
+    let follower = &cluster.nodes[&cluster.follower()];
+    // With one report a second, these changes would take far longer than the wait.
+    let mut changes = 0;
+    eventually("the leader has seen 200 changes", || {
+        let members = leader.group().replication()?.members;
+        let seen = members.into_iter().find(|it| it.member.node_id == follower.id())?.drained;
+        if seen == follower.status().drained {
+            follower.runtime().block_on(follower.group().drain(!seen)).unwrap();
+            changes += 1;
+        }
+        (changes > 200).then_some(())
+    });
+}
+
+#[test]
 fn the_preferred_node_leads_once_it_can() {
     support::logging();
     let mut cluster = Cluster::running(3);
