@@ -43,7 +43,7 @@ pub enum ConfigError {
         hint: &'static str,
     },
     /// An invalid value.
-    #[error("{key} = {value:?}: {why}")]
+    #[error("{key} = {:?}: {}", without_credentials(value), without_credentials(why))]
     Invalid {
         /// The setting.
         key: &'static str,
@@ -66,6 +66,15 @@ pub enum ConfigError {
         /// The relation that must hold.
         why: &'static str,
     },
+}
+
+/// Hides the user and password of a URL in `text`, because errors end up in logs.
+fn without_credentials(text: &str) -> String {
+    let hidden = text.rsplit_once('@').and_then(|(before, host)| {
+        let (scheme, _credentials) = before.rsplit_once("://")?;
+        Some(format!("{scheme}://***@{host}"))
+    });
+    hidden.unwrap_or_else(|| text.to_owned())
 }
 
 impl From<figment::Error> for ConfigError {
@@ -91,6 +100,27 @@ impl From<LayerError> for ConfigError {
             | LayerError::NotAnAssignment(_)
             | LayerError::File { .. }
             | LayerError::Parse(_) => ConfigError::Layer(error),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use crate::settings::{Args, EffectiveConfig};
+
+    #[test]
+    fn a_refused_url_is_shown_without_its_password() {
+        for setting in [
+            "backup.url=s3://id:hunter2@bucket/mq",
+            "backup.url=s3://id:a/hunter2@bucket/mq",
+            "tier.url=s3://bucket/mq?endpoint=http://id:hunter2@store:9000",
+            "restore.from=s3://bucket/mq?endpoint=http://id:a/hunter2@store",
+        ] {
+            let args = Args::parse_from(["broker", "--dev", "--set", setting]);
+            let error = EffectiveConfig::load(&args, []).unwrap_err().to_string();
+            assert!(error.contains("://***@") && !error.contains("hunter2"), "{error}");
         }
     }
 }
