@@ -1,11 +1,8 @@
 //! The result of the last comparison of this broker group's replicas.
 
-use std::collections::BTreeSet;
-
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use proto::admin::ReplicaComparison;
-use proto::internal::build_info;
 
 #[derive(Debug)]
 pub(crate) struct DifferenceGauges {
@@ -32,12 +29,12 @@ impl DifferenceGauges {
     }
 
     pub(crate) fn update(&self, comparison: &ReplicaComparison) {
-        let builds = comparison.replicas.iter().filter_map(|it| it.build.as_ref());
-        let builds: BTreeSet<String> = builds.map(build_info::describe).collect();
+        let builds = comparison.differences.iter().find(|it| it.setting.is_empty());
+        let builds = builds.map_or(1, |difference| difference.values.len());
         let settings = comparison.differences.iter().filter(|it| !it.setting.is_empty());
         let not_compared = comparison.replicas.iter().filter(|it| !it.problem.is_empty());
         for (gauge, count) in [
-            (&self.builds, builds.len()),
+            (&self.builds, builds),
             (&self.settings, settings.count()),
             (&self.not_compared, not_compared.count()),
         ] {

@@ -3,7 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use gateway::{AdminFanout, RemoteDirectory};
-use proto::admin::{DescribeReplicasRequest, admin_server::Admin};
+use proto::admin::{
+    DescribeReplicasRequest, ReplicaComparison, ReplicaDifference, admin_server::Admin,
+};
 use proto::internal::differences;
 use tokio::time::sleep;
 use tonic::Request;
@@ -17,27 +19,43 @@ const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Runs until dropped, on every replica.
 pub(super) async fn run(broker: Arc<Broker>, admin: AdminFanout<Arc<RemoteDirectory>>) {
-    let mut logged = Vec::new();
+    let mut previous = Vec::new();
     sleep(FIRST_DELAY).await;
     loop {
         let mut request = DescribeReplicasRequest::default();
         request.broker_name = broker.name().to_string();
         let response = admin.describe_replicas(Request::new(request)).await;
         // A node that waits to be added may not know its broker group yet.
-        if let Some(comparison) = response.ok().and_then(|it| it.into_inner().groups.pop()) {
+        if let Some(mut comparison) = response.ok().and_then(|it| it.into_inner().groups.pop()) {
+            keep_unverified(&previous, &mut comparison);
             broker.replica.metrics.differences.update(&comparison);
-            for new in comparison.differences.iter().filter(|it| !logged.contains(*it)) {
-                let difference = differences::describe(new);
-                warn!("the broker group may behave differently under another leader: {difference}");
-            }
-            let all_known = comparison.replicas.iter().all(|it| it.problem.is_empty());
-            if !comparison.differences.is_empty() {
-                logged = comparison.differences;
-            } else if all_known && !logged.is_empty() {
-                info!("all replicas have the same build and settings again");
-                logged.clear();
-            }
+            log_changes(&previous, &comparison.differences);
+            previous = comparison.differences;
         }
         sleep(INTERVAL).await;
+    }
+}
+
+/// Keeps an earlier difference if one of its values belongs only to replicas that do not respond.
+fn keep_unverified(previous: &[ReplicaDifference], comparison: &mut ReplicaComparison) {
+    let silent = comparison.replicas.iter().filter(|replica| replica.build.is_none());
+    let silent: Vec<u64> = silent.map(|replica| replica.node_id).collect();
+    for difference in previous {
+        let mut values = difference.values.iter();
+        if values.any(|value| value.node_ids.iter().all(|id| silent.contains(id)))
+            && comparison.differences.iter().all(|it| it.setting != difference.setting)
+        {
+            comparison.differences.push(difference.clone());
+        }
+    }
+}
+
+fn log_changes(previous: &[ReplicaDifference], current: &[ReplicaDifference]) {
+    for new in current.iter().filter(|it| !previous.contains(it)) {
+        let difference = differences::describe(new);
+        warn!("the broker group may behave differently under another leader: {difference}");
+    }
+    if current.is_empty() && !previous.is_empty() {
+        info!("the replicas no longer differ in their builds or settings");
     }
 }

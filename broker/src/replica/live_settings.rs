@@ -90,6 +90,14 @@ impl Replica {
 
     /// The values in effect of the settings that should be equal on all replicas.
     pub(crate) fn shared_settings(&self) -> Vec<(&'static str, String)> {
-        self.settings.book.overridden(&self.view.live_settings()).config.shared_settings()
+        let config = self.settings.book.overridden(&self.view.live_settings()).config;
+        let mut settings = config.shared_settings();
+        // Setting it to its default lowers the limit of classic producers.
+        if self.classic_max_delay() != config.max_delay {
+            for (_, value) in settings.iter_mut().filter(|(key, _)| *key == "max_delay") {
+                value.push_str(" by default");
+            }
+        }
+        settings
     }
 }

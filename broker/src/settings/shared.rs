@@ -14,7 +14,7 @@ use raftmq_backup::{StoreUrl, internal::canonical_url};
 use super::Config;
 
 /// Settings without a parser of their own, which are always printed in one notation.
-const TYPED: [&str; 18] = [
+const TYPED: [&str; 22] = [
     "auth.mode",
     "auto_create_queues",
     "auto_create_topics",
@@ -23,12 +23,16 @@ const TYPED: [&str; 18] = [
     "limits.invisible_min",
     "limits.timers_per_second",
     "log.dead_letter_retention_time",
+    "log.disk_full",
+    "log.disk_high",
+    "log.disk_reserve",
     "log.retention_bytes",
     "log.retention_time",
     "max_delay",
     "raft.election_timeout_max",
     "raft.election_timeout_min",
     "raft.heartbeat_interval",
+    "tls.mode",
     "transaction.check_interval",
     "transaction.check_max",
     "transaction.max_age",

@@ -14,7 +14,7 @@ use tonic::{Code, Status};
 use crate::{admin::session::Session, failure::Failure};
 
 /// The comparison of each broker group, or the reason why there is none.
-pub(super) struct Comparisons(Result<Vec<ReplicaComparison>, Failure>);
+pub(super) struct Comparisons(Result<Vec<ReplicaComparison>, String>);
 
 impl Default for Comparisons {
     fn default() -> Self {
@@ -32,7 +32,10 @@ impl Comparisons {
                 _ => status,
             })
         });
-        Self(response.await.and_then(|it| Failure::of(it.error).map(|()| it.groups)))
+        let groups = response.await.and_then(|it| Failure::of(it.error).map(|()| it.groups));
+        Self(groups.map_err(|failure| match failure {
+            Failure::Rejected(why) | Failure::NotDone(why) | Failure::Unknown(why) => why,
+        }))
     }
 
     fn group(&self, broker: &str) -> Option<&ReplicaComparison> {
@@ -57,7 +60,7 @@ impl Comparisons {
     /// Why a node was not compared; `None` if it was.
     pub(super) fn problem(&self, broker: &str, node_id: u64) -> Option<String> {
         match (&self.0, self.replica(broker, node_id)) {
-            (Err(failure), _) => Some(failure.to_string()),
+            (Err(why), _) => Some(why.clone()),
             (Ok(_), None) => Some("it was not asked".to_owned()),
             (Ok(_), Some(replica)) => Some(replica.problem.clone()).filter(|it| !it.is_empty()),
         }
@@ -76,8 +79,8 @@ impl Comparisons {
     /// One line for each difference in these broker groups, and for each reason why nodes were not
     /// compared.
     pub(super) fn findings<'a>(&self, brokers: impl Iterator<Item = &'a str>) -> Vec<String> {
-        if let Err(failure) = &self.0 {
-            return vec![format!("builds and settings were not compared: {failure}")];
+        if let Err(why) = &self.0 {
+            return vec![format!("builds and settings were not compared: {why}")];
         }
         let mut lines = Vec::new();
         for group in brokers.filter_map(|broker| self.group(broker)) {

@@ -89,7 +89,7 @@ async fn every_program_and_endpoint_names_the_build() {
     for key in ["version", "commit", "feature_level"] {
         assert_eq!(member[key], build[key], "{member}");
     }
-    assert_contains(&overview(node).await, &[&format!("{commit}</code>")]);
+    assert_contains(&overview(node).await, &[&format!("{VERSION} · {commit} · level {LEVEL}")]);
     cluster.finish().await;
 }
 
@@ -104,7 +104,8 @@ async fn a_setting_that_differs_is_reported_until_it_is_corrected() {
 
     // The first is the default in another notation, and the second may differ.
     let harmless = ["remoting.max_message_size=4194304", "limits.clients=77"];
-    let differing = ["remoting.max_pull_messages=64", "max_delay=1h"];
+    // The second is the default too, but setting it lowers the limit of classic producers.
+    let differing = ["remoting.max_pull_messages=64", "max_delay=1day"];
     restart_with(third, &[harmless, differing].concat()).await;
     let finding = r#"remoting.max_pull_messages differs: "32" on nodes 1, 2; "64" on node 3"#;
     let list = await_list(&cluster, finding).await;
@@ -128,7 +129,7 @@ async fn a_setting_that_differs_is_reported_until_it_is_corrected() {
     .await;
 
     restart_with(third, &[]).await;
-    first.says(0, "all replicas have the same build and settings again").await;
+    first.says(0, "the replicas no longer differ").await;
     await_metric(first, DIFFERING, 0).await;
     cluster.finish().await;
 }
@@ -141,7 +142,9 @@ async fn another_build_is_reported_without_a_quorum_and_a_paused_node_is_unknown
     cluster.heal();
     let older = format!("feature level {}) on node 3", LEVEL - 1);
     assert_contains(&await_list(&cluster, &older).await, &["warning: broker-a: the build differs"]);
-    await_metric(third, "raftmq_replica_builds", 2).await;
+    for node in [first, third] {
+        await_metric(node, "raftmq_replica_builds", 2).await;
+    }
     assert_contains(&overview(first).await, &["run different builds"]);
 
     second.pause();
@@ -150,6 +153,8 @@ async fn another_build_is_reported_without_a_quorum_and_a_paused_node_is_unknown
     await_metric(first, "raftmq_replicas_not_compared", 1).await;
 
     third.kill();
+    await_metric(first, "raftmq_replicas_not_compared", 2).await;
+    assert_eq!(first.metric("raftmq_replica_builds").await.ok(), Some(2.0), "it may still differ");
     await_list(&cluster, "the settings of node 3 were not compared").await;
     let group = &admin(&cluster, "clusterList").await["brokers"][0];
     let versions = [0, 1, 2].map(|index| group["members"][index]["version"].as_str());
