@@ -51,9 +51,16 @@ impl Membership {
         !self.sets.is_empty() && self.sets.iter().all(majority)
     }
 
-    /// Whether all quorums of the two intersect, because they share a voter set.
+    /// Whether all quorums of the two intersect: however the voters are split in two, the parts are
+    /// never a quorum of one and of the other.
     fn overlaps(&self, other: &Membership) -> bool {
-        self.sets.iter().any(|set| other.sets.contains(set))
+        let voters: BTreeSet<u64> =
+            self.sets.iter().chain(&other.sets).flatten().copied().collect();
+        (0..1_u32 << voters.len()).all(|split| {
+            let chosen = voters.iter().enumerate().filter(|(bit, _)| split >> bit & 1 == 1);
+            let part: BTreeSet<u64> = chosen.map(|(_, node)| *node).collect();
+            !(self.is_quorum(&part) && other.is_quorum(&(&voters - &part)))
+        })
     }
 
     fn matches(&self, members: &[Member]) -> bool {
@@ -181,5 +188,30 @@ impl Quorums {
         let members = self.committed().filter(|members| !members.is_joint())?;
         let uses_it = |node: &u64| self.effective(*node) == Some(members);
         members.nodes.intersection(running).all(uses_it).then_some(members)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn voters(sets: &[&[u64]]) -> Membership {
+        let sets: Vec<BTreeSet<u64>> =
+            sets.iter().map(|set| set.iter().copied().collect()).collect();
+        Membership { nodes: sets.iter().flatten().copied().collect(), sets }
+    }
+
+    #[test]
+    fn one_voter_more_or_less_overlaps_and_other_changes_need_a_joint_step() {
+        let three = voters(&[&[1, 2, 3]]);
+        for one_step in [&[1, 2][..], &[1, 2, 3], &[1, 2, 3, 4]] {
+            assert!(three.overlaps(&voters(&[one_step])), "{one_step:?}");
+        }
+        for two_steps in [&[1][..], &[1, 2, 4], &[1, 2, 3, 4, 5]] {
+            let target = voters(&[two_steps]);
+            let joint = voters(&[&[1, 2, 3], two_steps]);
+            assert!(!three.overlaps(&target), "{two_steps:?}");
+            assert!(three.overlaps(&joint) && joint.overlaps(&target), "{two_steps:?}");
+        }
     }
 }
