@@ -310,7 +310,8 @@ impl HttpEndpoints for NameServerEndpoints {
                 })
             })
             .collect();
-        let status = json!({ "groups": groups, "topics": view.topics.len(), "build": gateway::internal::build_info::status() });
+        let build = gateway::internal::build_info::status();
+        let status = json!({ "groups": groups, "topics": view.topics.len(), "build": build });
         format!("{status}\n")
     }
 

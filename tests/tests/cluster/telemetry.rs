@@ -165,7 +165,7 @@ async fn nameserver_exports_metrics_and_logs_json() {
         .map(|line| serde_json::from_str::<Value>(line).unwrap_or_else(|e| panic!("{e}: {line}")))
         .map(|line| line["fields"]["message"].as_str().expect("a message").to_owned())
         .collect();
-    assert_eq!(logged, ["serving", "stopping", "stopped"]);
+    assert_eq!(logged, ["starting namesrv", "serving", "stopping", "stopped"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

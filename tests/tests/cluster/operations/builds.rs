@@ -138,7 +138,7 @@ async fn a_setting_that_differs_is_reported_until_it_is_corrected() {
 async fn another_build_is_reported_without_a_quorum_and_a_paused_node_is_unknown() {
     let cluster = Cluster::of(3).set("console", "127.0.0.1:0").lay_out().await;
     let [first, second, third] = &cluster.nodes[..] else { unreachable!() };
-    third.process().set_extra(vec![format!("--set=fault.level={}", LEVEL - 1).into()]);
+    third.process().set_extra(vec!["--set".into(), format!("fault.level={}", LEVEL - 1).into()]);
     cluster.heal();
     let older = format!("feature level {}) on node 3", LEVEL - 1);
     assert_contains(&await_list(&cluster, &older).await, &["warning: broker-a: the build differs"]);
