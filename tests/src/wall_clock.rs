@@ -5,8 +5,9 @@ use std::path::PathBuf;
 
 use crate::node::Node;
 
-/// The dynamic loader expands `$LIB`.
-const LIBRARY: &str = "/usr/$LIB/faketime/libfaketime.so.1";
+/// The dynamic loader expands `$LIB`. This is the thread-safe build: the other one returns the real
+/// time now and then, when two threads read the clock at once.
+const LIBRARY: &str = "/usr/$LIB/faketime/libfaketimeMT.so.1";
 
 /// Controls the offset of a node's clock from the real time.
 #[derive(Debug)]
