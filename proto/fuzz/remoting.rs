@@ -8,7 +8,7 @@ use libfuzzer_sys::fuzz_target;
 use prost::Message as _;
 use proto::remoting::record::{self, Delivery};
 use proto::remoting::send::Envelope;
-use proto::remoting::{Frame, HEADER_BYTES, properties};
+use proto::remoting::{Frame, HEADER_BYTES, json, properties};
 use proto::{EncodedMessage, Timestamp, classic::Message, v2};
 
 const HOST: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 10911);
@@ -18,7 +18,7 @@ const BODY_LENGTH_AT: usize = 84;
 
 fuzz_target!(|input: &[u8]| {
     let Some((&kind, bytes)) = input.split_first() else { return };
-    match kind % 6 {
+    match kind % 7 {
         0 => stream(bytes, 1 + usize::from(kind)),
         1 => header(0, bytes),
         2 => header(1, bytes),
@@ -29,6 +29,9 @@ fuzz_target!(|input: &[u8]| {
         4 => {
             let sent = envelope(kind).batch(Bytes::copy_from_slice(bytes));
             sent.iter().flatten().for_each(store_and_deliver);
+        }
+        5 => {
+            let _may_be_malformed = json::parse::<Vec<json::MessageQueue>>(bytes);
         }
         // A gRPC producer chooses every field of a stored message.
         _ => {

@@ -1,13 +1,14 @@
 //! Bodies in the dialect of fastjson, whose maps may have objects as keys.
 
-mod coerce;
-mod syntax;
+pub(super) mod coerce;
+pub(super) mod syntax;
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
 /// Parses a body as leniently as RocketMQ does, which clients rely on: numbers and booleans may be
-/// quoted, strings may be numbers, a list may be its only item, and null is an absent field.
+/// quoted, strings may be numbers, a list may be its only item, null is an absent field, and the
+/// names of fields may have any letter case.
 ///
 /// # Errors
 /// The body is malformed even so, or lacks a field.
@@ -63,6 +64,8 @@ mod tests {
         for text in [
             r#"{"id":"7","on":true,"queues":[{"queueId":3}]}"#,
             r#"{"id":7,"on":"true","queues":[null,{"queueId":"3","topic":null}]}"#,
+            r#"{"ID":"7","isOn":true,"Queues":[{"queue_id":3}]}"#,
+            r#"{"Id":"0","id":"7","on":true,"queues":[{"QUEUE-ID":3,"queueid":3}]}"#,
             r#"{"id":"0","id":"\x37","on":1,"queues":{"queueId":3.0}}"#,
             "{'id':'7' 'on':true,'other':{0:'\t\"\\''},'queues':Set[{'queueId':3L},],}\0",
         ] {

@@ -53,6 +53,28 @@ fn sent(text: &str) -> classic::Message {
 
 proptest! {
     #[test]
+    fn a_json_header_may_have_raw_control_characters_and_any_letter_case(
+        value in "[a-z\u{1}\u{2}\t\n ,:{}']{1,40}",
+        code in "[cC][oO]_?[dD][eE]",
+        fields in "[eE]xt[-_]?[fF]ields",
+    ) {
+        let header = format!(r#"{{"{code}":"310","{fields}":{{"i":"{value}"}}}}"#);
+        let expected = Frame { code: 310, language: "OTHER".to_owned(), ..Frame::default() };
+        prop_assert_eq!(read_json(header.as_bytes()), Ok(expected.with("i", value)));
+    }
+
+    #[test]
+    fn any_text_is_read_as_a_header_or_a_body_or_refused(
+        text in r#"([{}\[\]:,"'\\x\x01 1L]|Code|extFields|isOn|Set){0,60}"#,
+    ) {
+        let header = read_json(text.as_bytes());
+        let body = super::json::parse::<super::json::MessageQueue>(text.as_bytes());
+        if header.is_ok() || body.is_ok() {
+            prop_assert!(super::json::parse::<serde_json::Value>(text.as_bytes()).is_ok());
+        }
+    }
+
+    #[test]
     fn frames_survive_any_split(frames in prop::collection::vec(frames(), 1..4), chunk in 1..64_usize) {
         let (mut input, mut read) = (BytesMut::new(), Vec::new());
         for chunk in frames.iter().flat_map(bytes_of).collect::<Vec<_>>().chunks(chunk) {
@@ -137,8 +159,7 @@ fn golden_headers() {
     let frame = Frame::new(17).with("a", "b").with_body("x");
     let binary = b"\0\0\0\x22\x01\0\0\x1d\0\x11\0\x01\xdf\0\0\0\x05\0\0\0\x01\0\0\0\0\0\0\0\x08\0\x01a\0\0\0\x01bx";
     assert_eq!(bytes_of(&frame.clone().responding_to(5, Serialization::Binary)), binary);
-    let json =
-        r#"{"code":17,"language":"JAVA","version":479,"opaque":5,"flag":1,"extFields":{"a":"b"}}x"#;
+    let json = r#"{"code":17,"language":"JAVA","version":479,"opaque":5,"flag":1,"extFields":{"a":"b"},"serializeTypeCurrentRPC":"JSON"}x"#;
     assert_eq!(&bytes_of(&frame.responding_to(5, Serialization::Json))[8..], json.as_bytes());
 }
 

@@ -5,25 +5,36 @@ use std::{borrow::Cow, fmt, ops::Range};
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
     de::{
-        DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor,
+        DeserializeSeed, Error as _, IgnoredAny, MapAccess, SeqAccess, Visitor,
         value::{MapAccessDeserializer, SeqAccessDeserializer},
     },
 };
 use serde_json::Value;
 
 use super::{Frame, Header, InvalidFrame, LANGUAGES, OTHER, language};
+use crate::remoting::json::{
+    coerce::{Coerced, names_match},
+    syntax::standardize,
+};
 
 pub(super) fn read(header: &mut Header, bytes: &[u8]) -> Result<(), InvalidFrame> {
     // Clients truncate strings in the middle of a character; Java decodes that leniently too. The
     // strict check comes first because it is several times faster.
     let text = str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::from);
-    let mut input = serde_json::Deserializer::from_str(&text);
-    let read = input.deserialize_map(Members(header)).and_then(|()| input.end());
+    let read = read_standard(header, &text).or_else(|_| {
+        header.clear();
+        read_standard(header, &standardize(&text))
+    });
     read.map_err(|error| InvalidFrame::Json(error.to_string()))
 }
 
-#[derive(Deserialize)]
-#[serde(field_identifier, rename_all = "camelCase")]
+fn read_standard(header: &mut Header, text: &str) -> Result<(), serde_json::Error> {
+    let mut input = serde_json::Deserializer::from_str(text);
+    input.deserialize_map(Members(header))?;
+    input.end()
+}
+
+#[derive(Clone, Copy)]
 enum Member {
     Code,
     Language,
@@ -32,8 +43,47 @@ enum Member {
     Flag,
     Remark,
     ExtFields,
-    #[serde(other)]
     Other,
+}
+
+const MEMBERS: [(&str, Member); 8] = [
+    ("code", Member::Code),
+    ("language", Member::Language),
+    ("version", Member::Version),
+    ("opaque", Member::Opaque),
+    ("flag", Member::Flag),
+    ("extFields", Member::ExtFields),
+    ("remark", Member::Remark),
+    // Listed because Java sends it with every request, and an exact match is the fast one.
+    ("serializeTypeCurrentRPC", Member::Other),
+];
+
+impl<'de> Deserialize<'de> for Member {
+    fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
+        input.deserialize_identifier(MemberName)
+    }
+}
+
+struct MemberName;
+
+impl Visitor<'_> for MemberName {
+    type Value = Member;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the name of a member")
+    }
+
+    fn visit_str<E>(self, key: &str) -> Result<Member, E> {
+        let exact = MEMBERS.iter().find(|(name, _)| *name == key);
+        let found = exact.or_else(|| MEMBERS.iter().find(|(name, _)| names_match(name, key)));
+        Ok(found.map_or(Member::Other, |(_, member)| *member))
+    }
+}
+
+/// A number, which may be quoted or null.
+fn next_number<'de, A: MapAccess<'de>>(map: &mut A) -> Result<i32, A::Error> {
+    let number = Option::deserialize(Coerced(map.next_value()?)).map_err(A::Error::custom)?;
+    Ok(number.unwrap_or_default())
 }
 
 struct Members<'a>(&'a mut Header);
@@ -49,17 +99,17 @@ impl<'de> Visitor<'de> for Members<'_> {
         let header = self.0;
         while let Some(member) = map.next_key()? {
             match member {
-                Member::Code => header.code = map.next_value()?,
-                Member::Version => header.version = map.next_value()?,
-                Member::Opaque => header.opaque = map.next_value()?,
-                Member::Flag => header.flag = map.next_value()?,
+                Member::Code => header.code = next_number(&mut map)?,
+                Member::Version => header.version = next_number(&mut map)?,
+                Member::Opaque => header.opaque = next_number(&mut map)?,
+                Member::Flag => header.flag = next_number(&mut map)?,
                 Member::Remark => {
                     header.remark = map.next_value::<Option<_>>()?.unwrap_or_default();
                 }
                 Member::Language => {
                     let range = map.next_value_seed(Text(header))?.unwrap_or_default();
                     let text = &header.text[range];
-                    let named = LANGUAGES.into_iter().find(|name| *name == text);
+                    let named = LANGUAGES.into_iter().find(|name| name.eq_ignore_ascii_case(text));
                     header.language =
                         named.unwrap_or_else(|| language(text.parse().unwrap_or(OTHER.into())));
                 }
@@ -171,6 +221,9 @@ struct Sent<'a> {
     remark: &'a str,
     #[serde(serialize_with = "as_map")]
     ext_fields: &'a [(&'a str, &'a str)],
+    /// It says nothing new, but typed clients require it.
+    #[serde(rename = "serializeTypeCurrentRPC")]
+    serialization: &'a str,
 }
 
 fn as_map<S: Serializer>(fields: &[(&str, &str)], out: S) -> Result<S::Ok, S::Error> {
@@ -180,6 +233,7 @@ fn as_map<S: Serializer>(fields: &[(&str, &str)], out: S) -> Result<S::Ok, S::Er
 pub(super) fn write(frame: &Frame, ext_fields: &[(&str, &str)], out: &mut Vec<u8>) {
     let Frame { code, version, opaque, flag, .. } = *frame;
     let (language, remark) = (&*frame.language, &*frame.remark);
-    let header = Sent { code, language, version, opaque, flag, remark, ext_fields };
+    let header =
+        Sent { code, language, version, opaque, flag, remark, ext_fields, serialization: "JSON" };
     serde_json::to_writer(out, &header).expect("texts and numbers, into a vector");
 }

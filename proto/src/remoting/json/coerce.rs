@@ -6,7 +6,21 @@ use serde::de::{
 };
 use serde_json::{Error, Value};
 
-pub(super) struct Coerced(pub(super) Value);
+pub(in crate::remoting) struct Coerced(pub(in crate::remoting) Value);
+
+/// Whether a key stands for the field with this name. Letter case, `_` and `-` do not count.
+pub(in crate::remoting) fn names_match(name: &str, key: &str) -> bool {
+    fn letters(text: &str) -> impl Iterator<Item = u8> {
+        text.bytes().filter(|byte| !b"_-".contains(byte)).map(|byte| byte.to_ascii_lowercase())
+    }
+    letters(name).eq(letters(key))
+}
+
+/// The field that a key stands for. A boolean may also have the name of its getter.
+fn field_of(key: &str, value: &Value, fields: &[&'static str]) -> Option<&'static str> {
+    let find = |key| fields.iter().copied().find(|name| names_match(name, key));
+    find(key).or_else(|| find(key.strip_prefix("is").filter(|_| value.is_boolean())?))
+}
 
 impl Coerced {
     /// The number that a string holds, a whole float as an integer, and 0 for an empty string.
@@ -90,15 +104,23 @@ impl<'de> Deserializer<'de> for Coerced {
         MapDeserializer::new(members).deserialize_any(visitor)
     }
 
-    /// A field that is null counts as absent.
+    /// A field that is null counts as absent. Of several keys for one field, the exact name wins.
     fn deserialize_struct<V: Visitor<'de>>(
         mut self,
         _name: &'static str,
-        _fields: &'static [&'static str],
+        fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
         if let Value::Object(members) = &mut self.0 {
             members.retain(|_, value| !value.is_null());
+            let inexact = members.iter().filter(|(key, _)| !fields.contains(&key.as_str()));
+            let renamed: Vec<_> = inexact
+                .filter_map(|(key, value)| Some((key.clone(), field_of(key, value, fields)?)))
+                .collect();
+            for (key, field) in renamed {
+                let value = members.remove(&key).unwrap_or_default();
+                members.entry(field).or_insert(value);
+            }
         }
         self.deserialize_map(visitor)
     }

@@ -5,7 +5,7 @@ use std::{fmt::Write as _, iter::Peekable, str::Chars};
 /// Handles single quotes, `\x` escapes, raw control characters, missing and surplus commas,
 /// unquoted keys, type suffixes of numbers, `Set[...]` and NUL padding. A flat object that is a key
 /// becomes a string. Other faults are left for the parser to report.
-pub(super) fn standardize(text: &str) -> String {
+pub(in crate::remoting) fn standardize(text: &str) -> String {
     let (mut out, mut input) = (String::with_capacity(text.len()), text.chars().peekable());
     let mut after_value = false;
     // Only flat objects are quoted: each level of nesting would double the backslashes.
