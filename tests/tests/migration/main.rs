@@ -3,6 +3,7 @@
 mod apache;
 mod commands;
 mod evidence;
+mod fixed_queues;
 mod holds;
 mod load;
 mod proxy;

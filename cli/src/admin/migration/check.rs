@@ -84,6 +84,7 @@ pub(super) async fn run(
         check.topic = Some(topic.name.to_owned());
         check.topic_kind(topic).await?;
         check.consumers(topic, cache).await?;
+        check.fixed_queues(topic).await?;
         sources.extend(topic.sources.iter().map(|source| (&source.broker.name, source.broker)));
     }
     check.topic = None;
@@ -99,6 +100,14 @@ pub(super) async fn run(
         );
     }
     for broker in sources.values() {
+        for reason in old.pullers(broker).await?.iter().filter_map(|it| it.info.as_ref().err()) {
+            check.note(
+                "clients",
+                format!(
+                    "{reason}; if it assigns itself its queues, it must do so again after announce"
+                ),
+            );
+        }
         match broker.query::<Producers>(Frame::new(GET_ALL_PRODUCER_INFO)).await {
             Ok(producers) => check.clients.extend(producers.data.into_values().flatten()),
             Err(_) => check.note("clients", format!("{} does not list its producers", broker.name)),
@@ -217,6 +226,15 @@ impl Check {
                         format!("{count} in {dead_letters} stay on {}", broker.name),
                     );
                 }
+            }
+        }
+        Ok(())
+    }
+
+    async fn fixed_queues(&mut self, topic: &Topic<'_>) -> Result<()> {
+        for (group, fixed) in topic.fixed_queues().await? {
+            if !topic.hosts.iter().any(|host| fixed.reads_from(&host.broker_name)) {
+                self.block("clients", fixed.describe(&group, "RaftMQ"));
             }
         }
         Ok(())

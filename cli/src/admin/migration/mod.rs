@@ -5,6 +5,7 @@
 mod check;
 mod command;
 mod drain;
+mod fixed_queues;
 mod hold;
 mod import;
 mod plan;

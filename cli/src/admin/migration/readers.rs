@@ -77,6 +77,10 @@ impl Topic<'_> {
             Side::RocketMq => self.sources.iter().map(|source| &source.broker.name).collect(),
         };
         let mut absent = Vec::new();
+        for (group, fixed) in self.fixed_queues().await? {
+            let unread = brokers.iter().filter(|broker| !fixed.reads_from(broker));
+            absent.extend(unread.map(|broker| fixed.describe(&group, broker)));
+        }
         for group in self.groups().await? {
             let (name, members) = (&group.name, group.members(self.name));
             if side == Side::RaftMq {

@@ -17,7 +17,7 @@ use tokio::sync::Mutex;
 use super::{
     broker::{OldBroker, TopicConfig},
     client::{Client, refusal_code},
-    consumers::Group,
+    consumers::{Group, Puller},
 };
 use crate::admin::metadata::rocketmq_metadata::{is_system_group, is_system_topic};
 
@@ -44,6 +44,8 @@ pub(crate) struct OldCluster<'a> {
     pub(crate) missing: BTreeMap<String, String>,
     /// By broker and name.
     groups: Mutex<BTreeMap<(String, String), Arc<Group>>>,
+    /// By broker.
+    pullers: Mutex<BTreeMap<String, Arc<[Puller]>>>,
 }
 
 #[derive(Deserialize)]
@@ -97,7 +99,15 @@ impl<'a> OldCluster<'a> {
             unavailable.remove(name);
             missing.remove(name);
         }
-        Ok(Self { client, listings, brokers, unavailable, missing, groups: Mutex::default() })
+        Ok(Self {
+            client,
+            listings,
+            brokers,
+            unavailable,
+            missing,
+            groups: Mutex::default(),
+            pullers: Mutex::default(),
+        })
     }
 
     /// One line for each broker whose topics and messages are unknown.
@@ -131,9 +141,44 @@ impl<'a> OldCluster<'a> {
         self.brokers.iter().filter_map(|it| Some((it, it.topics().get(topic)?))).collect()
     }
 
+    async fn group(&self, broker: &OldBroker<'_>, name: &str) -> Result<Arc<Group>> {
+        let mut known = self.groups.lock().await;
+        let key = (broker.name.clone(), name.to_owned());
+        if let Some(group) = known.get(&key) {
+            return Ok(Arc::clone(group));
+        }
+        let response = self.client.call(&broker.address, Group::request(name)).await;
+        let group = Arc::new(Group::parse(name, &broker.address, response)?);
+        known.insert(key, Arc::clone(&group));
+        Ok(group)
+    }
+
+    /// The pull consumers that are connected to a broker, whichever topics they read.
+    pub(crate) async fn pullers(&self, broker: &OldBroker<'_>) -> Result<Arc<[Puller]>> {
+        let mut known = self.pullers.lock().await;
+        if let Some(pullers) = known.get(&broker.name) {
+            return Ok(Arc::clone(pullers));
+        }
+        let table = broker.groups["subscriptionGroupTable"].as_object();
+        let names = table.into_iter().flat_map(|table| table.keys());
+        let mut pullers = Vec::new();
+        for name in names.filter(|name| !is_system_group(name).unwrap_or(false)) {
+            let group = self.group(broker, name).await?;
+            for member in group.pulling_members() {
+                let info = group.running_info(self.client, member).await;
+                pullers.push(Puller {
+                    group: name.clone(),
+                    client_id: member.client_id.clone(),
+                    info: info.map_err(|error| error.to_string()),
+                });
+            }
+        }
+        Ok(Arc::clone(known.entry(broker.name.clone()).or_insert(pullers.into())))
+    }
+
     /// The consumer groups that subscribe to the topic or have offsets in it.
     pub(crate) async fn groups_of(&self, topic: &str) -> Result<Vec<Arc<Group>>> {
-        let (mut known, mut found) = (self.groups.lock().await, BTreeMap::<_, Arc<Group>>::new());
+        let mut found = BTreeMap::<_, Arc<Group>>::new();
         for (broker, _) in self.hosts(topic) {
             let list: GroupList =
                 broker.query(Frame::new(QUERY_TOPIC_CONSUME_BY_WHO).with("topic", topic)).await?;
@@ -141,16 +186,7 @@ impl<'a> OldCluster<'a> {
                 if is_system_group(&name).unwrap_or(false) {
                     continue;
                 }
-                let key = (broker.name.clone(), name.clone());
-                let group = match known.get(&key) {
-                    Some(group) => Arc::clone(group),
-                    None => {
-                        let response =
-                            self.client.call(&broker.address, Group::request(&name)).await;
-                        Arc::new(Group::parse(&name, &broker.address, response)?)
-                    }
-                };
-                known.insert(key, Arc::clone(&group));
+                let group = self.group(broker, &name).await?;
                 // A broker that has just started knows fewer members.
                 if found
                     .get(&name)

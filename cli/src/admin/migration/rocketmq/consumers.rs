@@ -86,6 +86,11 @@ impl Group {
         self.consume_type == "CONSUME_POP"
     }
 
+    /// Its members, if they are pull consumers.
+    pub(super) fn pulling_members(&self) -> &[Member] {
+        if self.consume_type == "CONSUME_ACTIVELY" { &self.connection_set } else { &[] }
+    }
+
     pub(crate) async fn running_info(
         &self,
         client: &Client,
@@ -109,6 +114,22 @@ impl Group {
 pub(crate) struct RunningInfo {
     properties: BTreeMap<String, Value>,
     mq_table: BTreeMap<String, QueueInfo>,
+    subscription_set: Vec<Subscription>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Subscription {
+    topic: String,
+}
+
+/// A connected pull consumer.
+#[derive(Debug)]
+pub(crate) struct Puller {
+    pub(crate) group: String,
+    pub(crate) client_id: String,
+    /// The error says why it does not report its state.
+    pub(crate) info: Result<RunningInfo, String>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -120,6 +141,15 @@ struct QueueInfo {
 impl RunningInfo {
     pub(crate) fn is_orderly(&self) -> bool {
         self.properties.get("PROP_CONSUMEORDERLY").is_some_and(|it| it == "true")
+    }
+
+    /// Whether it follows the topic's queues. A consumer that assigns them itself may report a
+    /// subscription too, which Java then lists among its settings.
+    pub(crate) fn subscribes_to(&self, topic: &str) -> bool {
+        let only_reported =
+            self.properties.get("subscriptionsForHeartbeat").and_then(Value::as_str);
+        self.subscription_set.iter().any(|it| it.topic == topic)
+            && !only_reported.is_some_and(|it| it.contains(&format!("topic={topic},")))
     }
 
     /// Whether a broker assigns its queues.
