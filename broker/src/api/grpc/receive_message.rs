@@ -49,6 +49,7 @@ impl GrpcAdapter {
                 return Ok(Box::pin(ResponseStream::status_only(status)));
             }
         };
+        self.broker.delivery.release_repeated_attempt(&poll);
         let (result, response) = oneshot::channel();
         tokio::spawn(serve(Arc::clone(&self.broker), poll, caller.bulk_receive, result));
         Ok(Box::pin(ResponseStream { state: State::Waiting(response) }))
@@ -138,7 +139,7 @@ async fn serve(
         Err(error) => status::of(error),
     };
     broker.replica.metrics.rpc_completed(Rpc::Receive, status.code, start.elapsed());
-    let outcome = outcome.map(|delivery| Batch::new(broker, poll, delivery));
+    let outcome = outcome.map(|delivery| Batch::new(broker, &poll, delivery));
     // If the receiver is gone, dropping the batch releases its messages.
     let _ = result.send(outcome);
 }
@@ -154,7 +155,7 @@ struct Batch {
 }
 
 impl Batch {
-    fn new(broker: Arc<Broker>, poll: ReceiveRequest, mut delivery: Delivery) -> Self {
+    fn new(broker: Arc<Broker>, poll: &ReceiveRequest, mut delivery: Delivery) -> Self {
         let messages = std::mem::take(&mut delivery.messages);
         let deliveries: Vec<Outgoing> = messages.iter().map(|message| message.outgoing).collect();
         let status = if messages.is_empty() { status::no_new_message() } else { status::ok() };
@@ -164,9 +165,14 @@ impl Batch {
         rest.push_back(item(Content::DeliveryTimestamp(wall_now().into())));
         let mut unnamed = None;
         if !deliveries.is_empty() {
-            let ReceiveRequest { group, topic, client, call, .. } = poll;
-            let delivery_batch = DeliveryBatch { group, topic, client, deliveries };
-            match call {
+            let delivery_batch = DeliveryBatch {
+                group: poll.group.clone(),
+                topic: poll.topic.clone(),
+                client: poll.client.clone(),
+                deliveries,
+            };
+            broker.delivery.remember_attempt(poll, &delivery_batch);
+            match poll.call {
                 Some(call) => broker.delivery.track_response(call, delivery_batch),
                 None => unnamed = Some(delivery_batch),
             }

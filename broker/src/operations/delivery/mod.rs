@@ -17,6 +17,7 @@ use crate::operations::offsets::OffsetOps;
 use crate::operations::quotas::QuotaOps;
 use crate::replica::{Replica, View};
 use in_flight::ack_merger::AckMerger;
+use in_flight::attempts::LastAttempts;
 use in_flight::cutoffs::ConfirmationCutoffs;
 use in_flight::receipts::Receipts;
 use in_flight::unconfirmed::UnconfirmedDeliveries;
@@ -37,6 +38,7 @@ pub(crate) struct DeliveryOps {
     blocks: MessageGroupCache,
     ack_merger: Arc<AckMerger>,
     receipts: Mutex<Receipts>,
+    last_attempts: Mutex<LastAttempts>,
     confirmation_cutoffs: Mutex<ConfirmationCutoffs>,
     unconfirmed: Mutex<UnconfirmedDeliveries>,
 }
@@ -55,6 +57,7 @@ impl DeliveryOps {
             blocks: MessageGroupCache::default(),
             ack_merger: Arc::default(),
             receipts: Mutex::default(),
+            last_attempts: Mutex::default(),
             confirmation_cutoffs: Mutex::default(),
             unconfirmed: Mutex::new(UnconfirmedDeliveries::new(MAX_UNCONFIRMED_RESPONSES)),
             view: replica.view.clone(),
@@ -71,6 +74,7 @@ impl DeliveryOps {
     pub(super) fn clear(&self) {
         self.reservations.clear();
         self.clear_unconfirmed();
+        *self.last_attempts() = LastAttempts::default();
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod clocks;
 mod dead_letters;
+mod discarded;
 mod isolation;
 mod priorities;
 mod receive;

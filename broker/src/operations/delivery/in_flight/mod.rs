@@ -2,6 +2,7 @@
 
 mod ack;
 pub(crate) mod ack_merger;
+pub(crate) mod attempts;
 pub(crate) mod cutoffs;
 mod invisible;
 mod list;

@@ -36,6 +36,11 @@ impl Receipts {
         }
     }
 
+    /// Withdraws the report of a response from before this leader's election.
+    pub(crate) fn distrust(&mut self, id: u64) {
+        self.reported.remove(&id);
+    }
+
     /// Records that a member of the group presented a handle of this response.
     pub(crate) fn note_use(&mut self, id: u64, by: &ConsumerGroup) {
         if let Some((group, is_used)) = self.uncertain.get_mut(&id) {

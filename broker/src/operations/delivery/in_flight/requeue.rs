@@ -10,12 +10,14 @@ use proto::{ClientId, Timestamp};
 use tokio::task::JoinHandle;
 use tracing::debug;
 
+use super::attempts::{LastAttempts, PollLoop};
 use super::cutoffs::ConfirmationCutoffs;
 use super::receipts::Receipts;
 use super::unconfirmed::{DeliveryBatch, ResponseOutcome, UnconfirmedDeliveries};
 use crate::machine::{Command, Outcome, Requeue};
 use crate::operations::clients::SessionId;
 use crate::operations::delivery::DeliveryOps;
+use crate::operations::messages::ReceiveRequest;
 use crate::replica::{self, ErrorOutcome};
 
 /// Time limit for all attempts to release one batch.
@@ -43,6 +45,27 @@ impl DeliveryOps {
         if let Some((batch, end)) = early {
             self.release_batch(batch, end);
         }
+    }
+
+    /// Remembers a response whose messages will be renewed, in case its client discards it.
+    pub(crate) fn remember_attempt(&self, poll: &ReceiveRequest, batch: &DeliveryBatch) {
+        if let Some(id) = poll.attempt_id.filter(|_| poll.auto_renew) {
+            self.last_attempts().responded(poll_loop(poll), id, batch.clone(), Instant::now());
+        }
+    }
+
+    /// Releases the messages of the response that a repeated call shows to be discarded. Ordered
+    /// deliveries stay: the call gets them again.
+    pub(crate) fn release_repeated_attempt(self: &Arc<Self>, poll: &ReceiveRequest) {
+        let Some(id) = poll.attempt_id.filter(|_| poll.auto_renew) else { return };
+        let Some(batch) = self.last_attempts().called(&poll_loop(poll), id) else { return };
+        if !self.view.is_repeated(&poll.group, &poll.topic, &poll.client, id) {
+            self.release_batch(batch, ResponseOutcome::UNKNOWN);
+        }
+    }
+
+    pub(crate) fn last_attempts(&self) -> MutexGuard<'_, LastAttempts> {
+        self.last_attempts.lock().expect("no holder panics")
     }
 
     /// Handles an access point's report of the outcomes of responses.
@@ -186,4 +209,8 @@ impl DeliveryOps {
     fn confirmation_cutoffs(&self) -> MutexGuard<'_, ConfirmationCutoffs> {
         self.confirmation_cutoffs.lock().expect("no holder panics")
     }
+}
+
+fn poll_loop(poll: &ReceiveRequest) -> PollLoop {
+    (poll.client.clone(), poll.group.clone(), poll.topic.clone(), poll.queue)
 }

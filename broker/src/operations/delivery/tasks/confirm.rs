@@ -18,8 +18,8 @@ use crate::replica::LOOKUP_TIMEOUT;
 /// A response is confirmed after one to two intervals. By then a broken connection has been
 /// reported, and most messages are acknowledged.
 const INTERVAL: Duration = Duration::from_millis(500);
-/// The same for a client that has sent no request since the response.
-const IDLE_CLIENT_DELAY: Duration = Duration::from_secs(15);
+/// A client that has sent no request for this long after a response may be paused, and discard it.
+const SILENCE: Duration = Duration::from_secs(15);
 /// Covers the rounding of log times, so that a receive call does not count as a later request.
 const ROUNDING: Duration = Duration::from_millis(2);
 const MAX_CONCURRENT: usize = 64;
@@ -31,6 +31,7 @@ pub(crate) async fn run(ops: Arc<DeliveryOps>) {
         tokio::time::sleep(INTERVAL).await;
         let responses = ops.view.read(State::unrenewed_responses);
         ops.receipts().retain(&responses);
+        ops.last_attempts().expire(Instant::now());
         if ops.view.level() >= level::CONFIRMED_DELIVERIES {
             let commands = stream::iter(plan(&ops, responses, applied));
             commands.for_each_concurrent(MAX_CONCURRENT, |it| propose(&ops, it)).await;
@@ -56,11 +57,17 @@ fn command(ops: &DeliveryOps, responses: &[UnrenewedResponse]) -> Option<Confirm
     let UnrenewedResponse { group, topic, client, .. } = responses.first()?.clone();
     let (cutoffs, now) = (ops.cutoffs_of(&client), ops.view.now());
     let idle = ops.clients.registry().last_seen(&client).map(|at| at.elapsed() + ROUNDING);
-    let delay = idle.map_or(IDLE_CLIENT_DELAY, |idle| idle.min(IDLE_CLIENT_DELAY));
+    let (elected, _) = cutoffs;
     let (mut received, mut in_use) = (BTreeSet::new(), BTreeSet::new());
     for response in responses {
+        let age = now.since(response.since);
+        let has_called_since = idle.is_some_and(|idle| idle <= age);
+        // Only the leader that made a response can recognize the repeat of its call.
+        if !has_called_since && age >= SILENCE && response.since < elected {
+            ops.receipts().distrust(response.id);
+        }
         match ops.receipts().assess(response, cutoffs) {
-            Evidence::Intact if now.since(response.since) >= delay => received.insert(response.id),
+            Evidence::Intact if has_called_since => received.insert(response.id),
             Evidence::InUse => in_use.insert(response.id),
             Evidence::Intact | Evidence::None => continue,
         };
