@@ -1,11 +1,12 @@
 //! Queue locks of orderly consumers.
 
+use std::collections::BTreeMap;
 use std::time::Instant;
 
-use proto::Queue;
+use proto::{ClientId, Queue};
 
 use super::ClientOps;
-use crate::machine::{Command, QueueLocks};
+use crate::machine::{Command, QueueLocks, State};
 use crate::replica::Error;
 
 impl ClientOps {
@@ -19,11 +20,16 @@ impl ClientOps {
             self.view.queue_range(&queue.topic, queue.id).is_ok()
                 || self.catalog.is_future_retry_queue(queue)
         });
-        self.replica.propose(&Command::LockQueues(locks.clone()), deadline).await?;
-        let QueueLocks { group, client, mut queues } = locks;
-        self.view
-            .read(|state| queues.retain(|queue| state.lock_holder(&group, queue) == Some(&client)));
-        Ok(queues)
+        let mut held = Vec::new();
+        for locks in self.by_holder_name(locks) {
+            self.replica.propose(&Command::LockQueues(locks.clone()), deadline).await?;
+            let QueueLocks { group, client, mut queues } = locks;
+            self.view.read(|state| {
+                queues.retain(|queue| state.lock_holder(&group, queue) == Some(&client));
+            });
+            held.extend(queues);
+        }
+        Ok(held)
     }
 
     /// Frees those of the queues that the client holds.
@@ -32,6 +38,39 @@ impl ClientOps {
         locks: QueueLocks,
         deadline: Instant,
     ) -> Result<(), Error> {
-        self.replica.propose(&Command::UnlockQueues(locks), deadline).await.map(drop)
+        for locks in self.by_holder_name(locks) {
+            self.replica.propose(&Command::UnlockQueues(locks), deadline).await?;
+        }
+        Ok(())
+    }
+
+    /// Splits a request by the name under which the client holds each queue. A lock keeps the name
+    /// that it was taken under, also when a change of `auth.mode` gives its holder another.
+    fn by_holder_name(&self, QueueLocks { group, client, queues }: QueueLocks) -> Vec<QueueLocks> {
+        let mut parts = BTreeMap::<ClientId, Vec<Queue>>::new();
+        self.view.read(|state| {
+            for queue in queues {
+                let holder = state.lock_holder(&group, &queue);
+                let name =
+                    holder.filter(|it| is_same_client(state, it, &client)).unwrap_or(&client);
+                parts.entry(name.clone()).or_default().push(queue);
+            }
+        });
+        let part = |(client, queues)| QueueLocks { group: group.clone(), client, queues };
+        parts.into_iter().map(part).collect()
+    }
+}
+
+/// Whether one name is `id`, and the other `user:id` as in enforce mode. A name that begins with a
+/// user's is never taken for a bare id, so no user can claim the locks of another.
+fn is_same_client(state: &State, one: &ClientId, other: &ClientId) -> bool {
+    let without_user = |name: &ClientId| {
+        let (user, id) = name.as_str().split_once(':')?;
+        state.users().contains_key(user).then(|| id.to_owned())
+    };
+    match (without_user(one), without_user(other)) {
+        (Some(id), None) => id == other.as_str(),
+        (None, Some(id)) => id == one.as_str(),
+        (Some(_), Some(_)) | (None, None) => false,
     }
 }

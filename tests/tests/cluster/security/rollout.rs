@@ -1,13 +1,18 @@
-//! A running cluster goes from open and plaintext to enforcing and TLS, node by node.
+//! A running cluster goes from open and plaintext to enforcing and TLS, by the steps of security.md.
 
 use std::ffi::OsString;
+use std::net::SocketAddr;
 use std::time::Duration;
 
+use proto::remoting::Frame;
 use raftmq_client::{ClientConfig, Message, Producer, Tls};
+use serde_json::json;
+use tests::classic::Connection;
 use tests::cluster::ELECTION;
-use tests::security::{Secured, credentials};
+use tests::security::{Secured, credentials, secret_key};
 use tests::{Cluster, eventually};
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 
 use super::send;
 
@@ -39,16 +44,8 @@ async fn until_serving(is_ready: impl AsyncFn() -> bool, sent: &watch::Receiver<
     assert!(grown.is_ok_and(|grown| grown.is_ok()), "sends continue");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn security_is_turned_on_node_by_node_without_a_failed_send() {
-    let secured = Secured::lay_out(Cluster::of(3).nameservers(2)).await;
-    let cluster = &secured.cluster;
-    cluster.heal();
-    cluster.topic("orders", 4).await;
-    // An open cluster ignores credentials, and speaks TLS with a certificate of its own.
-    let list: Vec<String> = cluster.nameservers.iter().map(|it| it.address.to_string()).collect();
-    let config = ClientConfig::new(&list.join(";")).expect("addresses");
-    let config = config.credentials(credentials("app")).tls(Tls::Unverified);
+/// Sends until the receiver of its count is dropped.
+async fn start_load(config: ClientConfig) -> (watch::Receiver<u64>, JoinHandle<()>) {
     let producer = Producer::builder(config).topic("orders").build().await.expect("it starts");
     let (count, sent) = watch::channel(0);
     let load = tokio::spawn(async move {
@@ -58,6 +55,56 @@ async fn security_is_turned_on_node_by_node_without_a_failed_send() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     });
+    (sent, load)
+}
+
+/// Whether a user's orderly consumer with this id gets or keeps the lock of a queue.
+async fn locks(access_point: SocketAddr, user: &str, client_id: &str, queue: u32) -> bool {
+    let queues = json!([{ "topic": "orders", "brokerName": "broker-a", "queueId": queue }]);
+    let body = json!({ "consumerGroup": "billing", "clientId": client_id, "mqSet": queues });
+    let mut connection = Connection::open(access_point).await.signing(user, &secret_key(user));
+    let held = eventually("a response", ELECTION, async || {
+        let response = connection.call(Frame::new(41).with_body(body.to_string())).await;
+        if response.code == 0 { Ok(response.body) } else { Err(response.remark) }
+    });
+    String::from_utf8_lossy(&held.await).contains("orders")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_queue_lock_keeps_its_holder_between_audit_and_enforce_mode() {
+    let secured = Secured::start(Cluster::of(1).nameservers(2), &[]).await;
+    secured.admin("updateTopic -t orders -w 2").await;
+    for user in ["app", "other"] {
+        secured.user(user, &["Topic:orders", "Group:billing"]).await;
+    }
+    let (broker, auditing) = (&secured.cluster.nodes[0], &secured.cluster.nameservers[1]);
+    auditing.process().set_extra(secured.settings("audit", &[]));
+    auditing.restart();
+    secured.until_admin_is_known().await;
+    let (audit, enforce) = (auditing.address, broker.addresses.client);
+
+    assert!(locks(audit, "app", "one", 0).await);
+    assert!(locks(enforce, "app", "one", 0).await);
+    assert!(!locks(enforce, "app", "two", 0).await);
+    assert!(locks(audit, "app", "one", 0).await);
+
+    assert!(locks(enforce, "app", "one", 1).await);
+    assert!(locks(audit, "app", "one", 1).await);
+    for claimed in ["one", "app:one"] {
+        assert!(!locks(enforce, "other", claimed, 1).await, "{claimed}");
+    }
+    secured.cluster.no_panics();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn security_is_turned_on_node_by_node_without_a_failed_send() {
+    let secured = Secured::lay_out(Cluster::of(3).nameservers(2)).await;
+    let cluster = &secured.cluster;
+    cluster.heal();
+    cluster.topic("orders", 4).await;
+    let list: Vec<String> = cluster.nameservers.iter().map(|it| it.address.to_string()).collect();
+    let open = ClientConfig::new(&list.join(";")).expect("addresses");
+    let (sent, load) = start_load(open.clone()).await;
 
     roll(cluster, secured.settings("audit", &[]), &sent).await;
     secured.until_admin_is_known().await;
@@ -69,6 +116,10 @@ async fn security_is_turned_on_node_by_node_without_a_failed_send() {
         tests::mqadmin::run(cluster, &list[0], "createUser -u x -p y", ELECTION).await;
     assert!(code == 1 && output.contains("not signed"), "{output}");
     secured.user("app", &["Topic:orders"]).await;
+    drop(sent);
+    load.await.expect("no send failed");
+    let verified = Tls::Roots { pem: std::fs::read(secured.file("ca.pem")).expect("the CA") };
+    let (sent, load) = start_load(open.credentials(credentials("app")).tls(verified)).await;
 
     // A client with sufficient permissions causes no audit entry, even at startup.
     let before = cluster.nameservers[0].process().log().len();
