@@ -1,12 +1,18 @@
-//! The endpoints given to clients: always exactly one address, with the correct scheme. Several
-//! clients fail on more than one.
+//! The endpoints given to clients: one address, with the correct scheme. Most clients fail on more
+//! than one, so only a Java client that was given a list gets it back.
 
 use std::net::{IpAddr, SocketAddr};
 
 use proto::{
     address::{join_address, split_address, strip_brackets},
-    v2::{Address, AddressScheme, Endpoints},
+    v2::{Address, AddressScheme, Endpoints, Language},
 };
+
+use crate::Caller;
+
+/// Maximum addresses of a list, which a route repeats for each queue. A longer one counts as the
+/// address that the client is connected to.
+const LIST_ADDRESSES: usize = 16;
 
 /// The `:authority` that a client sent: the address as it dialled it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,16 +37,38 @@ fn one(host: &str, port: i32) -> Endpoints {
     Endpoints { scheme: scheme.into(), addresses: vec![Address { host: host.to_owned(), port }] }
 }
 
+/// The endpoints by which a client reaches this node. A Java client keeps its whole list, so that it
+/// can go on at the next address when this node stops.
+pub(crate) fn of_caller(
+    caller: &Caller,
+    claimed: Option<&Endpoints>,
+    authority: Option<&DialledAuthority>,
+) -> Endpoints {
+    let is_ip_address = |it: &Address| it.host.parse::<IpAddr>().is_ok() && is_usable(it);
+    let is_list = |endpoints: &&Endpoints| {
+        (2..=LIST_ADDRESSES).contains(&endpoints.addresses.len())
+            && endpoints.addresses.iter().all(is_ip_address)
+    };
+    match claimed.filter(is_list) {
+        Some(list) if caller.language == Language::Java => list.clone(),
+        Some(_) | None => dialled(claimed, authority, caller.local),
+    }
+}
+
+fn is_usable(address: &Address) -> bool {
+    !address.host.is_empty() && (1..=65535).contains(&address.port)
+}
+
 /// The address at which the client reached this node: from its request, else its `:authority`, else
 /// the socket. If the request names several, prefers the one that it is connected to.
-pub(crate) fn dialled(
+fn dialled(
     claimed: Option<&Endpoints>,
     authority: Option<&DialledAuthority>,
     local: SocketAddr,
 ) -> Endpoints {
     let claimed = claimed.and_then(|endpoints| {
         let addresses = &endpoints.addresses;
-        let usable = |a: &&Address| !a.host.is_empty() && (1..=65535).contains(&a.port);
+        let usable = |a: &&Address| is_usable(a);
         let here = |a: &&Address| {
             i32::from(local.port()) == a.port && a.host.parse::<IpAddr>() == Ok(local.ip())
         };
@@ -52,7 +80,7 @@ pub(crate) fn dialled(
         .unwrap_or_else(|| one(&local.ip().to_canonical().to_string(), i32::from(local.port())))
 }
 
-/// `host:port` of the only address.
+/// `host:port` of the first address.
 pub(crate) fn format_address(endpoints: &Endpoints) -> String {
     endpoints.addresses.first().map_or_else(String::new, |a| join_address(&a.host, a.port))
 }
@@ -106,6 +134,17 @@ mod tests {
         );
         let elsewhere = many(&[("10.0.0.7", 1), ("10.0.0.8", 1)]);
         assert_eq!(format_address(&dialled(Some(&elsewhere), None, local())), "10.0.0.7:1");
+    }
+
+    #[test]
+    fn only_java_gets_its_list_back() {
+        let list = many(&[("127.0.0.2", 8081), ("127.0.0.1", 8081)]);
+        let given = |language| {
+            let caller = Caller { language, ..Caller::this_node(std::time::Instant::now()) };
+            of_caller(&caller, Some(&list), None)
+        };
+        assert_eq!(given(Language::Java), list);
+        assert_eq!(given(Language::Python).addresses.len(), 1);
     }
 
     #[test]

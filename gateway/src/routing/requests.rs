@@ -57,7 +57,7 @@ impl AccessPoint {
         let create = caller.scope.topic.is_none()
             && caller.may(&Permission::topic(topic.as_str(), Actions::PUB.or(Actions::SUB)));
         let route = self.topic(caller, &topic, create).await?;
-        let dialled = endpoints::dialled(request.endpoints.as_ref(), authority, caller.local);
+        let dialled = endpoints::of_caller(caller, request.endpoints.as_ref(), authority);
         let read_counts = self.inner.queue_configs.read_counts(&self.inner.forwarder, &route).await;
         let group = |name: &BrokerName| self.directory().group(name);
         let route_context = self.route_context(caller, dialled, request.topic, &group);
@@ -84,7 +84,7 @@ impl AccessPoint {
         // One poll at each broker group covers all lite topics.
         let lite = route.accepts.contains(&proto::v2::MessageType::Lite);
         let fifo = !lite && settings.is_some_and(|settings| settings.fifo);
-        let dialled = endpoints::dialled(request.endpoints.as_ref(), authority, caller.local);
+        let dialled = endpoints::of_caller(caller, request.endpoints.as_ref(), authority);
         let group = |name: &BrokerName| self.directory().group(name);
         let route_context = self.route_context(caller, dialled, request.topic, &group);
         let assignments = match share {

@@ -1,7 +1,7 @@
 //! Builds the routes and assignments that clients are given.
 //!
-//! Every response satisfies the strictest client: one address per broker, broker id 0, queue ids
-//! from 0, no unspecified permission or type, never empty, and a stable order.
+//! Every response satisfies the strictest client: one address per broker (but see `endpoints`),
+//! broker id 0, queue ids from 0, no unspecified permission or type, never empty, and a stable order.
 
 use std::{borrow::Cow, sync::Arc};
 
