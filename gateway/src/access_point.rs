@@ -50,6 +50,8 @@ pub(crate) struct State {
     pub(crate) registry: Registry,
     /// Registered connections of classic clients.
     pub(crate) classic_clients: Arc<AtomicUsize>,
+    /// Each open remoting connection holds a receiver.
+    pub(crate) classic_connections: watch::Sender<()>,
     pub(crate) reports: Arc<DeliveryReports>,
     pub(crate) topics: TopicCache,
     pub(crate) consumer_groups: GroupSettingsCache,
@@ -59,6 +61,8 @@ pub(crate) struct State {
     /// Broker groups that recently failed to respond.
     pub(crate) suspects: Suspects,
     closing: watch::Sender<bool>,
+    /// Changes whenever the clients that are connected now should go to another node.
+    releases: watch::Sender<()>,
 }
 
 impl State {
@@ -76,6 +80,7 @@ impl State {
                 security.authorizer().is_some_and(|it| it.enforces()),
             ),
             classic_clients: Arc::default(),
+            classic_connections: watch::Sender::new(()),
             reports: Arc::new(DeliveryReports::new(config.boot_id)),
             config,
             forwarder: Forwarder {
@@ -92,22 +97,36 @@ impl State {
             turn: AtomicU64::new(0),
             suspects: Suspects::default(),
             closing: watch::Sender::new(false),
+            releases: watch::Sender::new(()),
         }
     }
 
     /// Signals that this node is about to stop.
     pub(crate) fn close(&self) {
         self.closing.send_replace(true);
+        self.release_clients();
     }
 
-    /// Becomes true when this node is about to stop.
-    pub(crate) fn closing(&self) -> watch::Receiver<bool> {
-        self.closing.subscribe()
+    /// Ends the connections of all clients in an orderly way. New connections are served.
+    pub(crate) fn release_clients(&self) {
+        self.releases.send_replace(());
+    }
+
+    /// Returns at the next release of clients after this call, and at once on a node that stops.
+    pub(crate) fn released(&self) -> impl Future<Output = ()> + use<> {
+        let mut releases = self.releases.subscribe();
+        let is_closing = *self.closing.borrow();
+        async move {
+            if !is_closing {
+                // A dropped gateway counts as closed.
+                let _ = releases.changed().await;
+            }
+        }
     }
 
     /// Returns when this node is about to stop, or the gateway is gone.
     pub(crate) fn closed(&self) -> impl Future<Output = ()> + use<> {
-        let mut closing = self.closing();
+        let mut closing = self.closing.subscribe();
         async move { drop(closing.wait_for(|closing| *closing).await) }
     }
 }

@@ -120,6 +120,16 @@ impl<L: Local, D: Directory> Gateway<L, D> {
     }
 }
 
+/// Ends the connections of all clients in an orderly way, so that they dial again.
+pub fn release_clients<L, D>(gateway: &Gateway<L, D>) {
+    gateway.access_point.inner.release_clients();
+}
+
+/// The number of open remoting connections.
+pub fn classic_connections<L, D>(gateway: &Gateway<L, D>) -> usize {
+    gateway.access_point.inner.classic_connections.receiver_count()
+}
+
 /// Not generic, so that the background tasks are compiled in this crate.
 fn start(
     security: &Security,

@@ -61,7 +61,14 @@ pub mod transport;
 /// Items that only RaftMQ's own crates use. They are no interface, and change with any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::process::build_info;
+    pub use crate::{
+        directory::remote::is_known_leaderless,
+        forward::succession::SuccessionClient,
+        gateway::{classic_connections, release_clients},
+        listener::silent::SilentPorts,
+        process::build_info,
+        remoting::latency::{RequestLatencies, measure_requests},
+    };
 }
 
 pub use self::{

@@ -229,6 +229,11 @@ pub trait Local: Send + Sync + 'static {
         false
     }
 
+    /// The id of the topic that has this name on this replica. It is never used again.
+    fn topic_id(&self, _topic: &Topic) -> Option<u32> {
+        None
+    }
+
     /// Tells the leader what this replica has served, so that a tool here sees it. Bounded by the deadline.
     async fn report_pulls(&self, _deadline: Instant) {}
 

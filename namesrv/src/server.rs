@@ -2,7 +2,7 @@
 
 use std::{future::Future, net::SocketAddr, sync::Arc, time::Duration};
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join};
 use gateway::{
     AdminFanout, Gateway, LogLevel, NoLocal, Protected, Security, SecurityError, SharedDirectory,
     capacity::Capacity,
@@ -197,6 +197,7 @@ impl NameServer {
         if let Some(Ok(address)) = classic.map(TcpListener::local_addr) {
             listeners.extend(self.config.remoting.bind_vip(address).await);
         }
+        let classic_closed = remoting.connections_closed();
         let incoming =
             remoting.divert(security.incoming(listeners, self.config.limits.connections));
         let (stopping, stopped) = oneshot::channel::<()>();
@@ -215,8 +216,8 @@ impl NameServer {
         state.close();
         gateway.close();
         drop(stopping);
-        match timeout(SHUTDOWN_TIMEOUT, serve).await {
-            Ok(ended) => ended?,
+        match timeout(SHUTDOWN_TIMEOUT, join(serve, classic_closed)).await {
+            Ok((ended, ())) => ended?,
             Err(_) => {
                 warn!(after = ?SHUTDOWN_TIMEOUT, "requests in progress were aborted by the shutdown");
             }

@@ -202,7 +202,10 @@ async fn run(broker: &Arc<Broker>, request: Request, deadline: Instant) -> Resul
             broker.clients.unlock_queues(locks(broker, &request)?, deadline).await?;
         }
         Operation::Announce(announce) => {
-            response.unknown_access_point = !broker.clients.announce_classic(announce);
+            let refused = broker.clients.announce_classic(announce);
+            response.unknown_access_point = refused.is_none();
+            let client = |connection| classic::Client { connection, ..Default::default() };
+            response.clients = refused.into_iter().flatten().map(client).collect();
         }
         Operation::Watch(boot_id) => {
             match broker.clients.classic_pushes(boot_id, deadline).await? {

@@ -6,3 +6,4 @@ pub(crate) mod grpc;
 mod local_pull;
 mod replica_reads;
 pub(crate) mod status;
+mod succession;

@@ -150,6 +150,11 @@ where
     registry.register(name, help, family);
 }
 
+/// A name as RocketMQ pushes it over OTLP, and as its Prometheus exporter writes it.
+fn in_milliseconds(name: &str) -> [String; 2] {
+    [name.to_owned(), format!("{name}_milliseconds")]
+}
+
 /// Registers a gauge without labels.
 fn plain(registry: &mut Registry, name: &str, help: &str, value: u64) {
     gauge(registry, name, help, once(([("", ""); 0], value)));
@@ -186,7 +191,9 @@ impl BrokerGroupStats {
         let help = "Pending delayed messages";
         gauge(&mut registry, "timing_messages", help, by_topic(&self.timing_messages));
         let help = "Ms by which the next delayed message is late";
-        plain(&mut registry, "timer_dequeue_latency", help, self.timer_late_ms);
+        for name in in_milliseconds("timer_dequeue_latency") {
+            plain(&mut registry, &name, help, self.timer_late_ms);
+        }
         registry
     }
 
@@ -205,7 +212,9 @@ impl BrokerGroupStats {
         let help = "Unconsumed messages";
         gauge(registry, "consumer_lag_messages", help, rows(|lag| lag.ready + lag.in_flight));
         let help = "Age in ms of the oldest unconsumed message";
-        gauge(registry, "consumer_lag_latency", help, rows(|lag| lag.latency_ms));
+        for name in in_milliseconds("consumer_lag_latency") {
+            gauge(registry, &name, help, rows(|lag| lag.latency_ms));
+        }
         let help = "Queues in which an in-flight limit stops new deliveries";
         gauge(registry, "consumer_queues_at_limit", help, rows(|lag| lag.queues_at_limit));
         let help = "Messages delivered and not acknowledged";
@@ -213,7 +222,9 @@ impl BrokerGroupStats {
         let help = "Messages ready for delivery";
         gauge(registry, "consumer_ready_messages", help, rows(|lag| lag.ready));
         let help = "Age in ms of the oldest undelivered message";
-        gauge(registry, "consumer_queueing_latency", help, rows(|lag| lag.queueing_ms));
+        for name in in_milliseconds("consumer_queueing_latency") {
+            gauge(registry, &name, help, rows(|lag| lag.queueing_ms));
+        }
         let counters = Family::<DeadLetterLabels, Counter>::default();
         for ((group, topic), messages) in &self.dead_letters {
             let labels = DeadLetterLabels {
@@ -259,9 +270,13 @@ impl Storage {
         let mut registry = base.registry();
         let medium = Medium { storage_type: "local", storage_medium: "disk" };
         let one = |value| once((medium.clone(), value));
-        gauge(&mut registry, "storage_size", "Bytes of the log on this node", one(self.bytes));
+        for name in ["storage_size", "storage_size_bytes"] {
+            gauge(&mut registry, name, "Bytes of the log on this node", one(self.bytes));
+        }
         let help = "Age in ms of the oldest retained segment";
-        gauge(&mut registry, "storage_message_reserve_time", help, one(self.reserve_ms));
+        for name in in_milliseconds("storage_message_reserve_time") {
+            gauge(&mut registry, &name, help, one(self.reserve_ms));
+        }
         registry
     }
 }

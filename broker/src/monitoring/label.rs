@@ -58,6 +58,22 @@ impl Rpc {
             Rpc::Query => "query",
         }
     }
+
+    /// The request that RocketMQ's proxy makes of this call.
+    pub(super) fn request_code(self) -> &'static str {
+        match self {
+            Rpc::Send => "send_message_v2",
+            Rpc::Receive => "pop_message",
+            Rpc::Ack => "ack_message",
+            Rpc::ChangeInvisible => "change_message_invisibletime",
+            Rpc::ForwardToDeadLetterQueue => "consumer_send_msg_back",
+            Rpc::Pull => "pull_message",
+            Rpc::UpdateOffset => "update_consumer_offset",
+            Rpc::EndTransaction => "end_transaction",
+            Rpc::Recall => "recall_message",
+            Rpc::Query => "query_message",
+        }
+    }
 }
 
 pub(crate) fn count(value: usize) -> u64 {

@@ -523,6 +523,10 @@ impl Metrics {
         Arc::clone(metrics)
     }
 
+    pub(crate) fn request_latencies(&self) -> Arc<gateway::internal::RequestLatencies> {
+        Arc::clone(&self.rocketmq.request_latencies)
+    }
+
     pub(crate) fn add_tier(&self, metrics: Arc<TierMetrics>) {
         self.registry.lock().expect("no holder panics").register_collector(Box::new(metrics));
     }

@@ -1,7 +1,12 @@
 //! Counters and histograms under RocketMQ 5's metric names and labels.
 
-use std::{fmt, sync::Mutex, time::Duration};
+use std::{
+    fmt,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
+use gateway::internal::RequestLatencies;
 use prometheus_client::encoding::{EncodeLabelSet, text};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -11,7 +16,7 @@ use proto::{ConsumerGroup, Timestamp, Topic, v2::MessageType};
 
 use super::detail::Detail;
 use super::gauges::{BrokerGroupStats, Storage, TypeStats};
-use super::label::{NOT_SYSTEM, Name, NodeLabels, OfTopic, Rpc, count};
+use super::label::{GRPC, NOT_SYSTEM, Name, NodeLabels, OfTopic, Rpc, count};
 use super::named_family::{Keep, Named, NamedFamily};
 use super::rates::Tally;
 use crate::machine::Verdict;
@@ -69,6 +74,8 @@ pub(crate) struct Events {
     delays: Histograms<OfTopic>,
     timers_in: NamedFamily<OfTopic, Counter>,
     latency: Family<Call, Histogram>,
+    /// The same under RocketMQ's labels, which the gateway adds the classic requests to.
+    pub(crate) request_latencies: Arc<RequestLatencies>,
 }
 
 const KIB: f64 = 1024.0;
@@ -128,9 +135,13 @@ impl Events {
         let finish_latency = Histograms::new(finish_latency);
         let help = "Seconds from a half message until its transaction was committed";
         registry.register("finish_message_latency", help, finish_latency.clone());
+        // RocketMQ's Prometheus exporter appends a unit to some names. This one counts seconds too.
+        registry.register("finish_message_latency_milliseconds", help, finish_latency.clone());
         let delays = Histograms::new(delays);
         let help = "Requested delay in seconds";
         registry.register("delay_message_latency", help, delays.clone());
+        registry.register("delay_message_latency_seconds", help, delays.clone());
+        let request_latencies = RequestLatencies::register(&mut registry);
         let latency = Family::new_with_constructor(latency as fn() -> Histogram);
         registry.register("rpc_latency", "RPC latency in milliseconds", latency.clone());
         Events {
@@ -148,6 +159,7 @@ impl Events {
             delays,
             timers_in,
             latency,
+            request_latencies,
         }
     }
 
@@ -166,6 +178,10 @@ impl Events {
             is_long_polling: if waits { "true" } else { "false" },
         };
         self.latency.get_or_create(&call).observe(took.as_secs_f64() * 1000.0);
+        // With code 0, the call goes on at another node.
+        if protocol == GRPC && code != 0 {
+            self.request_latencies.record_grpc(rpc.request_code(), code, took);
+        }
     }
 
     pub(crate) fn sent(

@@ -4,10 +4,12 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures::{FutureExt, future::BoxFuture};
 use gateway::{Hops, http_endpoints::HttpEndpoints, internal::build_info};
 use proto::clock::millis;
 use raft::{Health, LogIndex, NodeId, Status};
 use serde_json::json;
+use tokio::sync::watch;
 
 use crate::{machine::base::level, monitoring::Sample, operations::Broker};
 
@@ -17,18 +19,31 @@ pub struct NodeEndpoints {
     broker: Arc<Broker>,
     hops: Hops,
     stopping: AtomicBool,
+    pub(super) handover: Handover,
+}
+
+/// A balancer's request that a stopping node release its clients, before their address moves.
+#[derive(Debug, Default)]
+pub(super) struct Handover {
+    pub(super) requested: watch::Sender<bool>,
+    pub(super) done: watch::Sender<bool>,
 }
 
 impl NodeEndpoints {
     /// Reports on `broker`, and on the calls that its access point forwards.
     pub fn new(broker: Arc<Broker>, hops: Hops) -> Arc<Self> {
-        Arc::new(NodeEndpoints { broker, hops, stopping: AtomicBool::new(false) })
+        let stopping = AtomicBool::new(false);
+        Arc::new(NodeEndpoints { broker, hops, stopping, handover: Handover::default() })
     }
 
     /// Start and end offset of the log on this node; empty before there is a log.
     fn span(&self) -> Range<u64> {
         let span = self.broker.replica.group.log_span();
         span.map_or(0..0, |span| span.start.0..span.end.0)
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        self.stopping.load(Ordering::Relaxed)
     }
 
     /// Marks the node as not ready, so that load balancers send clients elsewhere.
@@ -123,7 +138,7 @@ impl HttpEndpoints for NodeEndpoints {
     }
 
     fn not_ready(&self) -> Option<String> {
-        if self.stopping.load(Ordering::Relaxed) {
+        if self.is_stopping() {
             return Some("stopping".to_owned());
         }
         let status = self.broker.replica.group.status();
@@ -142,6 +157,15 @@ impl HttpEndpoints for NodeEndpoints {
             why.push_str(&format!("; the log has diverged from that of node {node}"));
         }
         Some(why)
+    }
+
+    fn hand_over(&self) -> Option<BoxFuture<'static, ()>> {
+        self.is_stopping().then(|| {
+            self.handover.requested.send_replace(true);
+            let mut done = self.handover.done.subscribe();
+            // An error means that the node has stopped.
+            async move { drop(done.wait_for(|done| *done).await) }.boxed()
+        })
     }
 
     fn status(&self) -> String {

@@ -20,3 +20,4 @@ pub(crate) mod tasks;
 pub(crate) mod threads;
 mod tier;
 mod time_shift;
+mod unready;

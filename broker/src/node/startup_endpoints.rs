@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use futures::future::BoxFuture;
 use gateway::{http_endpoints::HttpEndpoints, internal::build_info};
 use raft::Startup;
 use serde_json::json;
@@ -55,6 +56,10 @@ impl HttpEndpoints for StartupEndpoints {
             Some(node) => node.not_ready(),
             None => Some(format!("starting: {}", self.starting())),
         }
+    }
+
+    fn hand_over(&self) -> Option<BoxFuture<'static, ()>> {
+        self.node.get()?.hand_over()
     }
 
     fn status(&self) -> String {

@@ -176,6 +176,9 @@ gateway::declare_settings! {
         #[serde(with = "humantime_serde")]
         finish_within: Duration = Duration::from_secs(3),
             "On SIGTERM: how long calls in progress may take.";
+        #[serde(with = "humantime_serde")]
+        route_refresh: Duration = Duration::ZERO,
+            "On SIGTERM, without remoting.advertise: keep forwarding for classic clients until this long\nafter the node last led. 35s covers their route refresh, so that no send fails.";
     }
     tracing: TracingConfig {
         filter: String = "info,openraft=error".into(), shared::TRACING_FILTER.doc;

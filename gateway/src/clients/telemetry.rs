@@ -1,10 +1,10 @@
 //! The Telemetry stream of a client: receives its settings, and sends ours and commands.
 //!
 //! Every settings message gets exactly one prompt response. The stream stays open until the client
-//! closes it or this node stops.
+//! closes it or this node releases its clients.
 
 use std::{
-    pin::Pin,
+    pin::{Pin, pin},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -80,7 +80,7 @@ async fn exchange(
     mut inbound: Streaming<TelemetryCommand>,
     outbound: &Outbound,
 ) {
-    let mut closing = inner.closing();
+    let mut released = pin!(inner.released());
     loop {
         let received = tokio::select! {
             received = inbound.message() => received,
@@ -91,7 +91,7 @@ async fn exchange(
                 drop(outbound.try_send(Err(status::denied(&denial))));
                 return;
             }
-            _ = closing.wait_for(|closing| *closing) => return,
+            () = &mut released => return,
         };
         let command = match received {
             Ok(Some(command)) => command,

@@ -1,7 +1,7 @@
 //! The leaders of broker groups and the placement of topics, as used by routing and forwarding.
 
 pub(crate) mod prefetch;
-mod remote;
+pub(crate) mod remote;
 mod shared;
 mod table;
 mod update;

@@ -43,6 +43,7 @@ pub struct RemoteDirectoryConfig {
 #[derive(Debug)]
 pub struct RemoteDirectory {
     inner: Arc<Inner>,
+    name_servers: Vec<String>,
     _watchers: JoinSet<()>,
 }
 
@@ -70,10 +71,10 @@ impl RemoteDirectory {
             connections: watch::Sender::new(0),
         });
         let mut watchers = JoinSet::new();
-        for address in config.name_servers {
+        for address in config.name_servers.iter().cloned() {
             watchers.spawn(watch_name_server(Arc::clone(&inner), address, config.cluster.clone()));
         }
-        Self { inner, _watchers: watchers }
+        Self { inner, name_servers: config.name_servers, _watchers: watchers }
     }
 
     /// Sets this node's view of its own group; call it on every change. The node then needs no
@@ -92,6 +93,15 @@ impl RemoteDirectory {
     pub fn connections(&self) -> watch::Receiver<u64> {
         self.inner.connections.subscribe()
     }
+}
+
+/// Whether every NameServer has said that the group has no leader. One that cannot be reached keeps
+/// its last word, so a node that is cut off does not take its own state for the group's.
+pub fn is_known_leaderless(directory: &RemoteDirectory, group: &BrokerName) -> bool {
+    let table = directory.inner.table.lock().expect("no holder panics");
+    let is_leaderless =
+        |source: &String| table.group_at(source, group).is_some_and(|it| it.leader_id.is_none());
+    !directory.name_servers.is_empty() && directory.name_servers.iter().all(is_leaderless)
 }
 
 impl Inner {

@@ -99,6 +99,11 @@ impl Table {
         self.changed.extend(topics.apply(&mut entry.current.topics));
     }
 
+    /// A group as one source reported it last.
+    pub(super) fn group_at(&self, source: &str, name: &BrokerName) -> Option<&Arc<GroupView>> {
+        self.sources.get(source)?.current.groups.iter().find(|group| group.broker_name == *name)
+    }
+
     /// The merged groups, and when to recompute them even if no source changes.
     pub(super) fn groups(
         &mut self,

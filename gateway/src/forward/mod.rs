@@ -11,4 +11,5 @@ pub(crate) mod read_index;
 pub(crate) mod receive_stream;
 pub(crate) mod retry;
 mod streamed;
+pub(crate) mod succession;
 mod user_sync;

@@ -29,13 +29,7 @@ use tower::{Service, ServiceExt, util::BoxCloneSyncService};
 use tracing::{debug, warn};
 
 use super::{http2, rules, short_path, timeout};
-use crate::{
-    Io,
-    capacity::{
-        Capacity,
-        account::{Account, Accounts},
-    },
-};
+use crate::{Io, access_point::State, capacity::account::Account};
 
 /// Concurrent health checks and watches of one connection. They need no credentials.
 const PUBLIC_CALLS: usize = 8;
@@ -46,7 +40,7 @@ type Call = BoxFuture<'static, ()>;
 /// Serves `incoming` until `shutdown` completes, then waits for the calls in flight.
 pub(super) async fn serve_all(
     service: BoxService,
-    capacity: Arc<Capacity>,
+    state: Arc<State>,
     incoming: BoxStream<'static, io::Result<Io>>,
     shutdown: BoxFuture<'static, ()>,
 ) {
@@ -55,7 +49,7 @@ pub(super) async fn serve_all(
     while let Some(accepted) = incoming.next().await {
         match accepted {
             Ok(io) => {
-                tokio::spawn(serve(service.clone(), io, capacity.accounts(), stop.subscribe()));
+                tokio::spawn(serve(service.clone(), io, Arc::clone(&state), stop.subscribe()));
             }
             Err(error) => debug!(%error, "failed to accept a connection"),
         }
@@ -66,7 +60,10 @@ pub(super) async fn serve_all(
     stop.closed().await;
 }
 
-async fn serve(service: BoxService, io: Io, accounts: Accounts, mut stop: watch::Receiver<()>) {
+async fn serve(service: BoxService, io: Io, state: Arc<State>, mut stop: watch::Receiver<()>) {
+    let accounts = state.capacity.accounts();
+    let released = state.released();
+    drop(state);
     let (info, executor, service) = (io.connect_info(), Executor::default(), Mutex::new(service));
     let public_calls = Arc::new(Semaphore::new(PUBLIC_CALLS));
     let handler = hyper::service::service_fn(|request: Request<Incoming>| {
@@ -88,7 +85,13 @@ async fn serve(service: BoxService, io: Io, accounts: Accounts, mut stop: watch:
     });
     let connection = http2::settings(executor.clone()).serve_connection(TokioIo::new(io), handler);
     let mut connection = Box::pin(connection);
-    let mut stopped = pin!(stop.changed().fuse());
+    let stopped = async {
+        tokio::select! {
+            _ = stop.changed() => {}
+            () = released, if !info.node => {}
+        }
+    };
+    let mut stopped = pin!(stopped.fuse());
     let mut calls = FuturesUnordered::new();
     let ended = poll_fn(|context| {
         if stopped.as_mut().poll(context).is_ready() {

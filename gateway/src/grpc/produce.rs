@@ -50,7 +50,7 @@ impl produce_server::Produce for AccessPoint {
         let sends = sends.take_while(|sends| std::future::ready(sends.is_ok()));
         let results = sends
             .flat_map(|sends| stream::iter(sends.unwrap_or_default().sends))
-            .take_until(self.inner.closed())
+            .take_until(self.inner.released())
             .map(move |one| send(gateway.clone(), caller.clone(), Arc::clone(&shared), one))
             .buffer_unordered(IN_FLIGHT)
             .ready_chunks(FRAME_RESULTS)

@@ -42,6 +42,7 @@ pub(super) fn rule(path: &str) -> Option<Rule> {
             | "raftmq.classic.v1.Operations"
             | "raftmq.hop.v1.ClassicCalls"
             | "raftmq.hop.v1.ReplicaReads"
+            | "raftmq.hop.v1.Succession"
             | "raftmq.forward.v1.Forward",
             _,
         )

@@ -128,8 +128,8 @@ impl Services {
         incoming: BoxStream<'static, io::Result<Io>>,
         shutdown: BoxFuture<'static, ()>,
     ) -> BoxFuture<'static, Result<(), Error>> {
-        let capacity = Arc::clone(&self.access_point.inner.capacity);
-        let arriving = Arriving::new(capacity.requests.bound());
+        let state = Arc::clone(&self.access_point.inner);
+        let arriving = Arriving::new(state.capacity.requests.bound());
         let admission = Admission(self.access_point.inner.authorizer.clone());
         let (reporter, health) = tonic_health::server::health_reporter();
         let Self { routes, names, is_ready, access_point, layers } = self.add_service(health);
@@ -140,7 +140,7 @@ impl Services {
         let limited = MapRequest::new(services, move |request| limits::apply(request, &arriving));
         let admitted = BoxService::new(admission.layer(limited));
         let service = layers.into_iter().fold(admitted, |inner, layer| layer(inner));
-        let serving = connection::serve_all(service, capacity, incoming, shutdown).boxed();
+        let serving = connection::serve_all(service, state, incoming, shutdown).boxed();
         Box::pin(async move {
             tokio::select! {
                 // The status is set before the first call.

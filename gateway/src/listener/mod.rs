@@ -8,6 +8,7 @@ mod descriptors;
 mod proxy_protocol;
 mod refusals;
 mod setup;
+pub(crate) mod silent;
 mod slots;
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};

@@ -42,6 +42,11 @@ pub trait HttpEndpoints: Send + Sync + 'static {
     fn name_servers(&self) -> Option<String> {
         None
     }
+    /// `Some` on a node that is stopping: it releases its clients now, and the future completes
+    /// once their shared address may move.
+    fn hand_over(&self) -> Option<BoxFuture<'static, ()>> {
+        None
+    }
 }
 
 /// Serves plain HTTP until dropped.
@@ -121,6 +126,15 @@ async fn handle(
     request: Request<Incoming>,
     endpoints: Arc<dyn HttpEndpoints>,
 ) -> Response<Full<Bytes>> {
+    if asks_for_handover(&request)
+        && let Some(handover) = endpoints.hand_over()
+    {
+        handover.await;
+        let mut response = Response::new(Full::from("stopping\n"));
+        *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+        response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(TEXT));
+        return response;
+    }
     run_blocking(move || {
         let path = request.uri().path();
         let mut response = respond(request.method(), path, endpoints.as_ref());
@@ -135,6 +149,13 @@ async fn handle(
         response.map(Full::from)
     })
     .await
+}
+
+/// The check of a balancer that cuts or strands the connections of a node that fails it.
+fn asks_for_handover<B>(request: &Request<B>) -> bool {
+    request.method() == Method::GET
+        && matches!(request.uri().path(), "/ready" | "/health")
+        && request.uri().query() == Some("handover")
 }
 
 /// Whether `Accept-Encoding` names gzip with a weight above 0.

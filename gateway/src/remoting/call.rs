@@ -19,7 +19,9 @@ use serde::de::DeserializeOwned;
 use super::{
     config::{RemotingRoute, address_at},
     connection::Connection,
+    latency::Completed,
     permit::Permit,
+    request_code::POP_MESSAGE,
     server::Server,
 };
 use crate::{
@@ -42,6 +44,7 @@ pub(super) struct Call {
     pub(super) caller: Caller,
     /// The request's sequence number on its connection.
     pub(super) sequence: u64,
+    pub(super) received: Instant,
 }
 
 pub(super) fn success() -> Frame {
@@ -180,6 +183,12 @@ impl Call {
 
     /// The request's broker group: the one that it names, else this node's, else the only one.
     pub(super) async fn broker_group(&self) -> Result<BrokerName, Rejection> {
+        let group = self.named_group().await?;
+        self.server.clients.note_group(&self.connection, &group);
+        Ok(group)
+    }
+
+    async fn named_group(&self) -> Result<BrokerName, Rejection> {
         match self.frame.field("bname").or_else(|| self.frame.field("n")) {
             Some(name) if self.frame.field("queueId").is_some() && is_logical(name) => {
                 return self.host_of(name, &self.queue()?).await;
@@ -273,13 +282,20 @@ impl Call {
 
     /// Sends the response, unless the request is one-way.
     pub(super) fn respond(&self, outcome: Outcome) {
-        ReplyTo::of(&self.frame).respond(&self.connection, self.caller.access.as_ref(), outcome);
+        let access = self.caller.access.as_ref();
+        ReplyTo::of(self).respond(&self.server, &self.connection, access, outcome);
+    }
+
+    /// For a request whose successful response is written elsewhere.
+    pub(super) fn record_success(&self) {
+        ReplyTo::of(self).record(&self.server, SUCCESS);
     }
 
     /// Drops the frame of a request that is parsed and authorized.
     pub(super) fn detach(self, permit: Permit, share: Option<Box<PollShare>>) -> DetachedCall {
-        let Self { server, connection, frame, caller, .. } = self;
-        let (access, reply_to) = (caller.access.map(Box::new), ReplyTo::of(&frame));
+        let reply_to = ReplyTo::of(&self);
+        let Self { server, connection, caller, .. } = self;
+        let access = caller.access.map(Box::new);
         DetachedCall { server, connection, access, reply_to, permit, _share: share }
     }
 }
@@ -310,7 +326,12 @@ impl DetachedCall {
 
     /// See [`Call::respond`].
     pub(super) fn respond(&self, outcome: Outcome) {
-        self.reply_to.respond(&self.connection, self.access.as_deref(), outcome);
+        self.reply_to.respond(&self.server, &self.connection, self.access.as_deref(), outcome);
+    }
+
+    /// Marks its latency as that of a long poll.
+    pub(super) fn note_wait(&mut self) {
+        self.reply_to.has_waited = true;
     }
 }
 
@@ -320,15 +341,35 @@ struct ReplyTo {
     opaque: i32,
     serialization: Serialization,
     is_one_way: bool,
+    received: Instant,
+    has_waited: bool,
 }
 
 impl ReplyTo {
-    fn of(request: &Frame) -> Self {
-        let Frame { code, opaque, serialization, .. } = *request;
-        Self { code, opaque, serialization, is_one_way: request.is_one_way() }
+    fn of(call: &Call) -> Self {
+        let Frame { code, opaque, serialization, .. } = call.frame;
+        Self {
+            code,
+            opaque,
+            serialization,
+            is_one_way: call.frame.is_one_way(),
+            received: call.received,
+            has_waited: code == POP_MESSAGE,
+        }
     }
 
-    fn respond(&self, connection: &Connection, access: Option<&Access>, outcome: Outcome) {
+    fn record(&self, server: &Server, response_code: i32) {
+        let Self { code: request_code, received, has_waited, is_one_way, .. } = *self;
+        Completed { request_code, response_code, received, has_waited, is_one_way }.record(server);
+    }
+
+    fn respond(
+        &self,
+        server: &Server,
+        connection: &Connection,
+        access: Option<&Access>,
+        outcome: Outcome,
+    ) {
         // Fails if the request was never authorized, or no longer is.
         let confirmed = outcome.and_then(|response| match access {
             Some(access) => Ok(access.confirm().map(|()| response)?),
@@ -338,6 +379,7 @@ impl ReplyTo {
             tracing::debug!(code = self.code, peer = %connection.peer, ?rejection, "request refused");
             rejection.into()
         });
+        self.record(server, response.code);
         if !self.is_one_way {
             connection.send(response.responding_to(self.opaque, self.serialization));
         }

@@ -28,6 +28,8 @@ use crate::{Caller, auth::Access, capacity::shares::Shares, status::remoting::Re
 
 /// A client times out after this long without a heartbeat, as in RocketMQ.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(120);
+/// Clients send a heartbeat every 30 s.
+const NEXT_HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(35);
 /// How long a heartbeat waits until it is announced to its leaders.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
 /// At most one refused heartbeat is logged in this interval.
@@ -60,6 +62,11 @@ fn filters(client: &Client) -> HashSet<(&str, &str, Option<&FilterExpression>)> 
 #[derive(Debug)]
 pub(super) struct Clients {
     max: usize,
+    /// The broker group that clients come here for. They connect to each of the others by
+    /// themselves, so only this one's leader hears of them. `None` if this node stands for all.
+    own_group: Option<BrokerName>,
+    /// A client has named another group anyway.
+    has_other_groups: watch::Sender<bool>,
     /// The number of entries, for metrics.
     count: Arc<AtomicUsize>,
     table: Mutex<Table>,
@@ -87,14 +94,19 @@ struct Entry {
     /// The caller of the last request that changed or confirmed the entry.
     caller: Caller,
     last_seen: Instant,
+    expires: Instant,
+    /// A leader is at its limit, and does not know this client.
+    is_refused: bool,
     /// In enforce mode, the user whose share of the table it takes.
     user: Option<String>,
 }
 
 impl Clients {
-    pub(super) fn new(max: usize, count: Arc<AtomicUsize>) -> Self {
+    pub(super) fn new(max: usize, own_group: Option<BrokerName>, count: Arc<AtomicUsize>) -> Self {
         Self {
             max,
+            has_other_groups: watch::Sender::new(own_group.is_none()),
+            own_group,
             count,
             table: Mutex::new(Table {
                 entries: HashMap::new(),
@@ -151,7 +163,7 @@ impl Clients {
                 "the registrations at this access point have reached {CLIENTS_BYTES} bytes, or this user's share of them"
             )));
         }
-        let is_changed = before.is_none_or(|entry| entry.client != client);
+        let is_changed = before.is_none_or(|entry| entry.client != client || entry.is_refused);
         if is_changed && before.is_some_and(|it| !filters(&it.client).is_subset(&filters(&client)))
         {
             connection.note_filter_change();
@@ -163,6 +175,8 @@ impl Clients {
             connection: Arc::clone(connection),
             caller: caller.clone(),
             last_seen,
+            expires: last_seen + HEARTBEAT_TIMEOUT,
+            is_refused: false,
             user,
         };
         table.entries.insert(connection.id, entry);
@@ -194,11 +208,38 @@ impl Clients {
         }
     }
 
+    /// For a connection that this node has closed. Go and Java 4 send no heartbeat when they dial
+    /// again, and would lose their queues until the next one.
+    pub(super) fn keep_until_next_heartbeat(&self, connection: u64) {
+        if let Some(entry) = self.lock().entries.get_mut(&connection) {
+            entry.expires = entry.expires.min(Instant::now() + NEXT_HEARTBEAT_TIMEOUT);
+        }
+    }
+
+    /// Notes the broker group of a request, so that its leader hears of the client.
+    pub(super) fn note_group(&self, connection: &Connection, group: &BrokerName) {
+        if self.own_group.as_ref().is_some_and(|own| own != group)
+            && !connection.names_other_groups.swap(true, Ordering::Relaxed)
+        {
+            self.has_other_groups.send_if_modified(|has| !std::mem::replace(has, true));
+            self.note_change(&mut self.lock(), connection.id);
+        }
+    }
+
+    /// Becomes true once the leaders of all broker groups must hear of some client.
+    pub(super) fn has_other_groups(&self) -> watch::Receiver<bool> {
+        self.has_other_groups.subscribe()
+    }
+
+    /// Whether a leader has refused the connection's last heartbeat.
+    pub(super) fn is_refused(&self, connection: u64) -> bool {
+        self.lock().entries.get(&connection).is_some_and(|entry| entry.is_refused)
+    }
+
     /// Removes the clients whose heartbeats have stopped.
     pub(super) fn expire(&self) {
-        let is_late = |(id, entry): (&u64, &Entry)| {
-            (entry.last_seen.elapsed() >= HEARTBEAT_TIMEOUT).then_some(*id)
-        };
+        let now = Instant::now();
+        let is_late = |(id, entry): (&u64, &Entry)| (entry.expires <= now).then_some(*id);
         let late: Vec<u64> = self.lock().entries.iter().filter_map(is_late).collect();
         late.into_iter().for_each(|connection| self.remove(connection));
     }
@@ -287,16 +328,26 @@ impl Clients {
             ids = table.entries.keys().copied().collect();
         }
         let mut announce = Announce { sequence: table.sequence, complete, ..Announce::default() };
+        let is_other = self.own_group.as_ref().is_some_and(|own| own != group);
+        let is_for_group = |entry: &Entry| {
+            !is_other || entry.connection.names_other_groups.load(Ordering::Relaxed)
+        };
         for id in ids {
             match table.entries.get(&id) {
-                Some(entry) => announce.clients.push(entry.client.clone()),
+                Some(entry) if is_for_group(entry) => announce.clients.push(entry.client.clone()),
+                Some(_) => {}
                 None => announce.closed_connections.push(id),
             }
         }
         (announce, *self.version.borrow())
     }
 
-    pub(super) fn set_announced(&self, group: &BrokerName, version: u64) {
+    pub(super) fn set_announced(&self, group: &BrokerName, version: u64, refused: &[Client]) {
+        for client in refused {
+            if let Some(entry) = self.lock().entries.get_mut(&client.connection) {
+                entry.is_refused = true;
+            }
+        }
         self.announced.send_modify(|announced| {
             announced.insert(group.clone(), version);
         });

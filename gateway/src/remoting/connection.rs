@@ -46,6 +46,11 @@ pub(super) struct Cursor {
     pub(super) has_pulled: bool,
     /// Where the last response ended, and the id of its topic.
     pub(super) read: Option<(u64, u32)>,
+    /// The topic that its offsets belong to. Another one that takes the name replaces it only once
+    /// the client has taken an offset in that.
+    pub(super) topic_id: Option<u32>,
+    /// The version of the topic's route at which a leader last confirmed `topic_id`.
+    pub(super) confirmed_route: Option<u64>,
     /// [`Connection::filter_epoch`] at the last pull.
     pub(super) filter_epoch: u32,
     /// The offset that the client was told to continue at since its last pull.
@@ -70,6 +75,18 @@ impl Outgoing {
     }
 }
 
+/// The phases of a connection, in order. See [`super::release`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Phase {
+    Open,
+    /// Long polls end at once.
+    Released,
+    /// Nothing is written until the connection ends.
+    Holding,
+    /// No more requests are read.
+    Closed,
+}
+
 /// The commits and unlocks in progress.
 #[derive(Debug, Default)]
 struct Changes {
@@ -84,10 +101,13 @@ pub(super) struct Connection {
     pub(super) peer: SocketAddr,
     pub(super) local: SocketAddr,
     pub(super) listener: usize,
+    pub(super) is_java: AtomicBool,
     pub(super) follows_go_away: AtomicBool,
+    /// A request has named a broker group other than this node's.
+    pub(super) names_other_groups: AtomicBool,
     outgoing: mpsc::UnboundedSender<Outgoing>,
     unwritten: Arc<Account>,
-    closed: watch::Sender<bool>,
+    phase: watch::Sender<Phase>,
     next_opaque: AtomicI32,
     awaited: Mutex<HashMap<i32, oneshot::Sender<Frame>>>,
     changes: watch::Sender<Changes>,
@@ -135,10 +155,12 @@ impl Connection {
             peer,
             local,
             listener,
+            is_java: AtomicBool::new(false),
             follows_go_away: AtomicBool::new(false),
+            names_other_groups: AtomicBool::new(false),
             outgoing,
             unwritten,
-            closed: watch::Sender::new(false),
+            phase: watch::Sender::new(Phase::Open),
             next_opaque: AtomicI32::new(0),
             awaited: Mutex::default(),
             changes: watch::Sender::default(),
@@ -203,18 +225,23 @@ impl Connection {
         let _ = self.filter_epoch.subscribe().wait_for(|epoch| *epoch != since).await;
     }
 
+    pub(super) fn phase(&self) -> Phase {
+        *self.phase.borrow()
+    }
+
+    pub(super) fn advance(&self, to: Phase) {
+        self.phase.send_modify(|phase| *phase = to.max(*phase));
+    }
+
+    /// Returns in this phase or a later one.
+    pub(super) async fn reached(&self, wanted: Phase) {
+        // Cannot fail: `self` holds the sender.
+        let _ = self.phase.subscribe().wait_for(|phase| *phase >= wanted).await;
+    }
+
     /// Stops reading requests.
     pub(super) fn close(&self) {
-        self.closed.send_replace(true);
-    }
-
-    pub(super) fn is_closed(&self) -> bool {
-        *self.closed.borrow()
-    }
-
-    pub(super) async fn closed(&self) {
-        // Cannot fail: `self` holds the sender.
-        let _ = self.closed.subscribe().wait_for(|closed| *closed).await;
+        self.advance(Phase::Closed);
     }
 
     /// Sends a request to the client and waits for its response.

@@ -12,8 +12,8 @@ use tracing::debug;
 
 use super::{
     admin::{
-        absent, connections, groups, lite, messages, nodes, order_conf, progress, reset, settings,
-        static_topics, topic_lists, topics, users, write_permission,
+        absent, connections, consumption, groups, lite, messages, nodes, order_conf, progress,
+        reset, settings, static_topics, topic_lists, topics, users, write_permission,
     },
     call::{Call, Outcome},
     connection::{Change, Connection},
@@ -77,7 +77,8 @@ impl Dispatcher {
     /// Returns once the request is ordered relative to the others. The request holds `permit` until
     /// it ends.
     pub(super) async fn dispatch(&mut self, header: &Header, body: Bytes, mut permit: Permit) {
-        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        let received = Instant::now();
+        let deadline = received + REQUEST_TIMEOUT;
         let Connection { peer, local, listener, .. } = *self.connection;
         let access = self.authenticate(header, &body).await;
         // The most frequent requests read their fields from the header.
@@ -85,7 +86,8 @@ impl Dispatcher {
         let caller = Caller { peer, local, listener, access, ..Caller::this_node(deadline) };
         self.sequence += 1;
         let (server, connection) = (Arc::clone(&self.server), Arc::clone(&self.connection));
-        let mut call = Call { server, connection, frame, caller, sequence: self.sequence };
+        let mut call =
+            Call { server, connection, frame, caller, sequence: self.sequence, received };
         if let Some(access) = call.caller.access.as_mut().filter(|access| !access.is_known())
             && let Err(denial) = access.authorize(format!("Request{}", call.frame.code), Vec::new())
         {
@@ -209,9 +211,12 @@ async fn administer(call: &mut Call) -> Outcome {
         }
         code::GET_CONSUME_STATS => progress::progress(call).await,
         code::INVOKE_BROKER_TO_RESET_OFFSET => reset::reset(call).await,
+        code::QUERY_CONSUME_TIME_SPAN => consumption::time_spans(call).await,
+        code::QUERY_TOPICS_BY_CONSUMER => consumption::topics(call).await,
+        code::QUERY_SUBSCRIPTION_BY_CONSUMER => connections::subscription(call).await,
         code::QUERY_TOPIC_CONSUME_BY_WHO => progress::consumer_groups(call).await,
         code::GET_SYSTEM_TOPIC_LIST_FROM_NS | code::GET_SYSTEM_TOPIC_LIST_FROM_BROKER => {
-            topic_lists::system_names(call)
+            topic_lists::system_names(call).await
         }
         code::GET_CONSUMER_RUNNING_INFO => connections::running_info(call).await,
         code::CONSUME_MESSAGE_DIRECTLY => messages::consume_directly(call).await,
@@ -275,7 +280,7 @@ fn would_be_misread(request: &Frame, rejection: &Rejection) -> bool {
         }
         // Go takes any response for success, or for an empty group.
         code::CONSUMER_SEND_MSG_BACK | code::GET_CONSUMER_LIST_BY_GROUP => {
-            rejection.is_transient() || !java
+            rejection.is_transient() || request.language == "GO"
         }
         _ => false,
     }

@@ -1,5 +1,5 @@
-//! Announces this access point's classic clients to the leader of each broker group, and relays the
-//! leader's requests to them. Idle until the first such client registers.
+//! Announces this access point's classic clients to the leaders of the broker groups that they use
+//! here, and relays the leaders' requests to them. Idle until the first such client registers.
 
 use std::{
     collections::HashMap,
@@ -33,17 +33,21 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Keeps one link to each broker group, until dropped.
+/// Keeps one link to each such broker group, until dropped.
 pub(super) async fn run_all(server: Arc<Server>) {
     // Cannot fail: the server holds the sender.
     let _ = server.clients.version().wait_for(|version| *version > 0).await;
     let mut changed = server.leaders.view().changed();
+    let mut has_other_groups = server.clients.has_other_groups();
     let mut tasks = JoinSet::new();
     tasks.spawn(follow_users(Arc::clone(&server)));
     let mut links: HashMap<BrokerName, AbortHandle> = HashMap::new();
     loop {
         changed.mark_unchanged();
-        let groups = server.leaders.view().groups();
+        let mut groups = server.leaders.view().groups();
+        if !*has_other_groups.borrow_and_update() {
+            groups.retain(|group| server.leaders.own_group() == Some(group));
+        }
         for (group, link) in links.extract_if(|group, _| !groups.contains(group)) {
             link.abort();
             server.clients.forget(&group);
@@ -54,7 +58,10 @@ pub(super) async fn run_all(server: Arc<Server>) {
         }
         while tasks.try_join_next().is_some() {}
         server.clients.expire();
-        wait(&mut changed, EXPIRY_INTERVAL).await;
+        tokio::select! {
+            _ = wait(&mut changed, EXPIRY_INTERVAL) => {}
+            Ok(()) = has_other_groups.changed() => {}
+        }
     }
 }
 
@@ -103,11 +110,11 @@ impl Link {
     async fn announce(&self, complete: bool) -> Result<bool, Rejection> {
         let (mut announce, version) = self.server.clients.announcement(&self.group, complete);
         announce.boot_id = self.server.leaders.boot_id();
-        let unknown = self.call(Operation::Announce(announce)).await?.unknown_access_point;
-        if !unknown {
-            self.server.clients.set_announced(&self.group, version);
+        let response = self.call(Operation::Announce(announce)).await?;
+        if !response.unknown_access_point {
+            self.server.clients.set_announced(&self.group, version, &response.clients);
         }
-        Ok(unknown)
+        Ok(response.unknown_access_point)
     }
 
     async fn watch(&self) -> Result<(), Rejection> {

@@ -4,6 +4,8 @@
 //! | module | purpose |
 //! |---|---|
 //! | `socket`, `writer` | read and write the frames of a connection |
+//! | `release` | ends a connection so that no request is lost |
+//! | `latency` | measures requests, under RocketMQ's names |
 //! | `permit` | limits the requests in flight |
 //! | `dispatch`, `request_code` | authenticates a request and chooses its handler |
 //! | `sends` | the send path |
@@ -18,11 +20,13 @@ mod compression;
 mod config;
 mod connection;
 mod dispatch;
-mod go_away;
+pub(crate) mod latency;
 mod leaders;
 mod links;
+mod number_keys;
 mod permit;
 mod records;
+mod release;
 mod request_code;
 mod requests;
 mod sends;
@@ -71,14 +75,19 @@ impl Remoting {
         users: Arc<dyn Users>,
     ) -> Self {
         let state = &access_point.inner;
+        let own_group = access_point.local().broker_name();
+        let clients = Clients::new(
+            state.config.clients_max,
+            own_group.filter(|_| config.route == RemotingRoute::Broker).cloned(),
+            Arc::clone(&state.classic_clients),
+        );
         let server = Server {
             config,
             name_server_settings: OnceLock::new(),
             authorizer: state.authorizer.clone(),
             capacity: Arc::clone(&state.capacity),
-            closing: state.closing(),
-            connections: tokio::sync::watch::Sender::new(()),
-            clients: Clients::new(state.config.clients_max, Arc::clone(&state.classic_clients)),
+            latencies: OnceLock::new(),
+            clients,
             untrusted_bytes: Semaphore::new(socket::UNTRUSTED_BYTES),
             leaders: Leaders(access_point.clone()),
             admin,
@@ -97,7 +106,7 @@ impl Remoting {
 
     /// Completes once no remoting connection is open.
     pub fn connections_closed(&self) -> impl Future<Output = ()> + use<> {
-        let connections = self.server.connections.clone();
+        let connections = self.server.leaders.0.inner.classic_connections.clone();
         async move { connections.closed().await }
     }
 

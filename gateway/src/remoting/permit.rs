@@ -1,7 +1,14 @@
 //! Limits the requests in flight, on a connection and on the node. At a limit, a connection is not
 //! read.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 use proto::remoting::FRAME_BYTES;
 use tokio::{
@@ -26,6 +33,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(10);
 /// The requests in flight on one connection.
 pub(super) struct Permits {
     connection: Arc<Semaphore>,
+    issued: AtomicU64,
     pub(super) accounts: Accounts,
 }
 
@@ -37,7 +45,8 @@ pub(super) struct Permit {
 
 impl Permits {
     pub(super) fn new(accounts: Accounts) -> Self {
-        Self { connection: Arc::new(Semaphore::new(CONNECTION_BYTES as usize)), accounts }
+        let connection = Arc::new(Semaphore::new(CONNECTION_BYTES as usize));
+        Self { connection, issued: AtomicU64::new(0), accounts }
     }
 
     /// Waits for room for a request of this size, and for its response.
@@ -51,11 +60,22 @@ impl Permits {
             if self.accounts.responses.is_congested(0) {
                 reason = Overload::Responses;
             } else if let Some(node) = self.accounts.requests.try_charge(bytes) {
+                self.issued.fetch_add(1, Ordering::Relaxed);
                 return Ok(Permit { connection, node });
             }
             sleep(RETRY_DELAY).await;
         }
         Err(io::Error::new(io::ErrorKind::OutOfMemory, reason))
+    }
+
+    /// The number of requests so far.
+    pub(super) fn issued(&self) -> u64 {
+        self.issued.load(Ordering::Relaxed)
+    }
+
+    /// Whether no request is in flight.
+    pub(super) fn is_idle(&self) -> bool {
+        self.connection.available_permits() == CONNECTION_BYTES as usize
     }
 
     /// Returns when no request is in flight.

@@ -1,37 +1,72 @@
-//! Moves clients off a stopping broker without failing a request.
+//! Ends a connection so that its client loses no request, when the node stops or cannot serve.
 //!
-//! After GO_AWAY, a Java client dials the same address again and repeats the request. That helps
-//! only behind a balancer, and other clients would report it as an error.
+//! A request that crosses the close gets no response. Go and Java 4 then wait for its timeout, which
+//! is 30 s for a pull. So the connection closes while the client has nothing to send:
+//!
+//! 1. Every pull gets an error, after which clients pause for a second or more.
+//! 2. All other responses are held back, until each thread that sends is waiting for one.
+//! 3. They are written just before the close, at a moment when no request is in flight.
+//!
+//! Behind a shared address, Java 5.3.2 and later get GO_AWAY instead. They dial again and repeat the
+//! request; other clients would report it as an error.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
 use bytes::Bytes;
 use proto::remoting::{Frame, Header};
+use tokio::time::{sleep, timeout};
 
-use super::{connection::Connection, server::Server};
+use super::{
+    connection::{Connection, Phase},
+    permit::Permits,
+    server::Server,
+};
 use crate::status::remoting::GO_AWAY;
 
 /// The version ordinal of Java 5.3.2, the first to which RocketMQ sends GO_AWAY.
-const MIN_VERSION: i32 = 477;
-/// How long such a client's connection stays open after the node began to close.
-const GRACE_PERIOD: Duration = Duration::from_secs(1);
+const GO_AWAY_VERSION: i32 = 477;
+/// Time for the pulls that follow responses from before the release.
+const PULL_TIME: Duration = Duration::from_millis(100);
+const HOLD_TIME: Duration = Duration::from_millis(150);
+/// A client that sends at intervals is furthest from its next request just after one. This is the
+/// longest wait for that request.
+const ARRIVAL_TIMEOUT: Duration = Duration::from_millis(50);
+/// All of these times add up to less than the shortest pause after a failed pull.
+const IDLE_TIMEOUT: Duration = Duration::from_millis(150);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Responds with GO_AWAY, if the node is closing and the client will repeat the request elsewhere.
+/// Responds with GO_AWAY, if the client is released and will repeat the request elsewhere.
 pub(super) fn redirects(server: &Server, connection: &Connection, header: &Header) -> bool {
-    let follows = header.language == "JAVA" && header.version >= MIN_VERSION;
-    if !follows || !server.is_balanced(connection.listener) {
+    let is_java = header.language == "JAVA";
+    connection.is_java.store(is_java, Ordering::Relaxed);
+    if !is_java || header.version < GO_AWAY_VERSION || !server.is_balanced(connection.listener) {
         return false;
     }
     connection.follows_go_away.store(true, Ordering::Relaxed);
-    *server.closing.borrow()
+    connection.phase() != Phase::Open
         && !header.to_bare_frame(Bytes::new()).is_one_way()
         && connection.send(Frame::new(GO_AWAY).responding_to(header.opaque, header.serialization))
 }
 
-/// Returns when a stopping node must close the connection.
-pub(super) async fn until_closed(server: &Server, connection: &Connection) {
-    server.closed().await;
-    if connection.follows_go_away.load(Ordering::Relaxed) {
-        tokio::time::sleep(GRACE_PERIOD).await;
+/// Returns when the connection should be closed. Its requests must be read meanwhile.
+pub(super) async fn prepare_close(connection: &Connection, permits: &Permits) {
+    connection.advance(Phase::Released);
+    sleep(PULL_TIME).await;
+    if !connection.follows_go_away.load(Ordering::Relaxed) {
+        connection.advance(Phase::Holding);
     }
+    sleep(HOLD_TIME).await;
+    let before = permits.issued();
+    poll_until(ARRIVAL_TIMEOUT, || permits.issued() != before).await;
+    poll_until(IDLE_TIMEOUT, || permits.is_idle()).await;
+}
+
+/// Polls, so that requests pay nothing for a signal that is almost never needed.
+async fn poll_until(within: Duration, condition: impl Fn() -> bool) {
+    let polling = async {
+        while !condition() {
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    let _elapsed = timeout(within, polling).await;
 }

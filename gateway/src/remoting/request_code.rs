@@ -59,6 +59,7 @@ pub(super) const INVOKE_BROKER_TO_RESET_OFFSET: i32 = 222;
 pub(super) const GET_TOPICS_BY_CLUSTER: i32 = 224;
 pub(super) const UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST: i32 = 225;
 pub(super) const QUERY_TOPIC_CONSUME_BY_WHO: i32 = 300;
+pub(super) const QUERY_CONSUME_TIME_SPAN: i32 = 303;
 pub(super) const GET_SYSTEM_TOPIC_LIST_FROM_NS: i32 = 304;
 pub(super) const GET_SYSTEM_TOPIC_LIST_FROM_BROKER: i32 = 305;
 pub(super) const CLEAN_EXPIRED_CONSUMEQUEUE: i32 = 306;
@@ -72,6 +73,8 @@ pub(super) const GET_NAMESRV_CONFIG: i32 = 319;
 pub(super) const ADD_WRITE_PERM_OF_BROKER: i32 = 327;
 pub(super) const GET_ALL_PRODUCER_INFO: i32 = 328;
 pub(super) const DELETE_EXPIRED_COMMITLOG: i32 = 329;
+pub(super) const QUERY_TOPICS_BY_CONSUMER: i32 = 343;
+pub(super) const QUERY_SUBSCRIPTION_BY_CONSUMER: i32 = 345;
 pub(super) const GET_TOPIC_CONFIG: i32 = 351;
 pub(super) const GET_SUBSCRIPTIONGROUP_CONFIG: i32 = 352;
 pub(super) const UPDATE_AND_CREATE_STATIC_TOPIC: i32 = 513;
@@ -101,4 +104,39 @@ pub(super) const PUSH_REPLY_MESSAGE_TO_CLIENT: i32 = 326;
 /// single letters.
 pub(super) fn field_name<'a>(code: i32, long: &'a str, short: &'a str) -> &'a str {
     if matches!(code, SEND_MESSAGE | SEND_REPLY_MESSAGE) { long } else { short }
+}
+
+/// A request of a producer or consumer as RocketMQ's metrics name it. Those of tools share one name.
+pub(super) fn name_of(code: i32) -> &'static str {
+    match code {
+        SEND_MESSAGE => "send_message",
+        SEND_MESSAGE_V2 => "send_message_v2",
+        SEND_BATCH_MESSAGE => "send_batch_message",
+        SEND_REPLY_MESSAGE => "send_reply_message",
+        SEND_REPLY_MESSAGE_V2 => "send_reply_message_v2",
+        PULL_MESSAGE => "pull_message",
+        QUERY_CONSUMER_OFFSET => "query_consumer_offset",
+        UPDATE_CONSUMER_OFFSET => "update_consumer_offset",
+        SEARCH_OFFSET_BY_TIMESTAMP => "search_offset_by_timestamp",
+        GET_MAX_OFFSET => "get_max_offset",
+        GET_MIN_OFFSET => "get_min_offset",
+        HEART_BEAT => "heart_beat",
+        UNREGISTER_CLIENT => "unregister_client",
+        CONSUMER_SEND_MSG_BACK => "consumer_send_msg_back",
+        END_TRANSACTION => "end_transaction",
+        GET_CONSUMER_LIST_BY_GROUP => "get_consumer_list_by_group",
+        LOCK_BATCH_MQ => "lock_batch_mq",
+        UNLOCK_BATCH_MQ => "unlock_batch_mq",
+        CHECK_CLIENT_CONFIG => "check_client_config",
+        GET_ROUTEINFO_BY_TOPIC => "get_routeinfo_by_topic",
+        GET_BROKER_CLUSTER_INFO => "get_broker_cluster_info",
+        LITE_PULL_MESSAGE => "lite_pull_message",
+        RECALL_MESSAGE => "recall_message",
+        QUERY_ASSIGNMENT => "query_assignment",
+        SET_MESSAGE_REQUEST_MODE => "set_message_request_mode",
+        POP_MESSAGE => "pop_message",
+        ACK_MESSAGE => "ack_message",
+        CHANGE_MESSAGE_INVISIBLETIME => "change_message_invisibletime",
+        _ => "other",
+    }
 }

@@ -8,11 +8,12 @@ use proto::{
     remoting::routes::{CLUSTER_SUFFIX, REPLY_SUFFIX},
     users::users_server::Users,
 };
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::Semaphore;
 
 use super::{
     clients::Clients,
     config::{RemotingConfig, address_at},
+    latency::RequestLatencies,
     leaders::Leaders,
 };
 use crate::{auth::Authorizer, capacity::Capacity, layers::Values};
@@ -31,16 +32,14 @@ pub(super) struct Server {
     pub(super) clients: Clients,
     /// Bytes for large frames on connections where no user has signed a request yet.
     pub(super) untrusted_bytes: Semaphore,
-    pub(super) closing: watch::Receiver<bool>,
-    /// Each open connection holds a receiver.
-    pub(super) connections: watch::Sender<()>,
+    /// Only brokers have metrics under RocketMQ's names.
+    pub(super) latencies: OnceLock<Arc<RequestLatencies>>,
 }
 
 impl Server {
     /// Returns when this node is about to stop.
     pub(super) async fn closed(&self) {
-        // A dropped gateway counts as closed.
-        let _ = self.closing.clone().wait_for(|closing| *closing).await;
+        self.leaders.0.inner.closed().await;
     }
 
     /// The address that a broker group advertises in place of its leader's.
@@ -62,9 +61,12 @@ impl Server {
         let exists = |cluster: &str| {
             self.leaders.view().groups().iter().any(|it| self.cluster_of(it) == cluster)
         };
-        let unknown = name.strip_suffix(REPLY_SUFFIX).filter(|cluster| !exists(cluster));
-        match unknown.and_then(|cluster| cluster.strip_suffix(CLUSTER_SUFFIX)) {
-            Some(cluster) if exists(cluster) => format!("{cluster}{REPLY_SUFFIX}"),
+        let Some(cluster) = reply_cluster(name).filter(|cluster| !exists(cluster)) else {
+            return name.to_owned();
+        };
+        let namespace = &name[..name.len() - cluster.len() - REPLY_SUFFIX.len()];
+        match cluster.strip_suffix(CLUSTER_SUFFIX) {
+            Some(cluster) if exists(cluster) => format!("{namespace}{cluster}{REPLY_SUFFIX}"),
             Some(_) | None => name.to_owned(),
         }
     }
@@ -73,4 +75,10 @@ impl Server {
     pub(super) fn cluster_of(&self, group: &BrokerName) -> String {
         self.leaders.view().group(group).map(|view| view.cluster.clone()).unwrap_or_default()
     }
+}
+
+/// The cluster that a reply topic is named after. A client in a namespace puts that before the name.
+pub(super) fn reply_cluster(topic: &str) -> Option<&str> {
+    let name = topic.strip_suffix(REPLY_SUFFIX)?;
+    Some(name.rsplit_once('%').map_or(name, |(_, cluster)| cluster))
 }

@@ -4,7 +4,7 @@ use std::{
     io,
     mem::take,
     net::{Ipv4Addr, SocketAddr},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
@@ -13,19 +13,20 @@ use proto::remoting::{FRAME_BYTES, Header, InvalidFrame};
 use tokio::{
     io::{AsyncRead, AsyncReadExt},
     sync::{mpsc, oneshot},
+    task::coop::unconstrained,
     time::timeout,
 };
 use tonic::transport::server::Connected;
 use tracing::{debug, warn};
 
 use super::{
-    connection::Connection,
+    connection::{Connection, Phase},
     dispatch::Dispatcher,
-    go_away,
     permit::Permits,
+    release,
     sends::lanes::Lanes,
     server::Server,
-    writer::{join, write},
+    writer::{End, join, write},
 };
 use crate::{
     Io,
@@ -47,9 +48,12 @@ pub(super) const UNTRUSTED_BYTES: usize = 2 * FRAME_BYTES;
 /// Timeout for such a frame to get its share and arrive.
 const UNTRUSTED_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Serves a connection until it breaks, sends an invalid frame, or the node stops.
+/// Serves a connection until it breaks, sends an invalid frame, or the node releases it.
 pub(super) async fn serve(server: Arc<Server>, lanes: Arc<Lanes>, mut io: Io) {
-    let (info, _open) = (io.connect_info(), server.connections.subscribe());
+    let state = &server.leaders.0.inner;
+    let _open = state.classic_connections.subscribe();
+    let released = state.released();
+    let info = io.connect_info();
     let known = |address: Option<SocketAddr>| address.unwrap_or((Ipv4Addr::UNSPECIFIED, 0).into());
     let (outgoing, frames) = mpsc::unbounded_channel();
     let addresses = (known(info.peer), known(info.local));
@@ -68,7 +72,16 @@ pub(super) async fn serve(server: Arc<Server>, lanes: Arc<Lanes>, mut io: Io) {
     let (drained, finish) = oneshot::channel();
     let peer = connection.peer;
     let reading = async {
+        let mut is_released = false;
+        let releasing = async {
+            released.await;
+            is_released = true;
+            release::prepare_close(&connection, &permits).await;
+        };
         tokio::select! {
+            // A request that has arrived is read before the connection counts as idle.
+            biased;
+            () = connection.reached(Phase::Closed) => {}
             result = read(&server, lanes, &connection, &permits, reader) => match result {
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                     warn!(%peer, %error, "invalid remoting frame; closing the connection");
@@ -78,20 +91,26 @@ pub(super) async fn serve(server: Arc<Server>, lanes: Arc<Lanes>, mut io: Io) {
                 }
                 result => debug!(%peer, ?result, "remoting connection ended"),
             },
-            () = connection.closed() => {}
-            () = go_away::until_closed(&server, &connection) => {}
+            // Reading may use up the task's budget.
+            () = unconstrained(releasing) => {}
         }
         connection.close();
         // The client's last commits must complete before its departure makes other consumers take
         // over its queues.
         let _elapsed = timeout(DRAIN_TIMEOUT, permits.drained()).await;
-        server.clients.remove(connection.id);
-        let _ = drained.send(());
+        match is_released {
+            true => server.clients.keep_until_next_heartbeat(connection.id),
+            false => server.clients.remove(connection.id),
+        }
+        // Java 4 fails its open requests after a reset, and retries most. After an orderly close it
+        // lets them time out.
+        let resets = is_released && connection.is_java.load(Ordering::Relaxed);
+        let _ = drained.send(if resets { End::Reset } else { End::Shutdown });
     };
     let writing = async {
         let result = tokio::select! {
             biased;
-            result = write(frames, finish, writer) => result,
+            result = write(&connection, frames, finish, writer) => result,
             () = unwritten.stalled() => {
                 warn!(%peer, "{}", Account::STALLED);
                 Err(io::ErrorKind::TimedOut.into())
@@ -100,7 +119,7 @@ pub(super) async fn serve(server: Arc<Server>, lanes: Arc<Lanes>, mut io: Io) {
         connection.close();
         result
     };
-    if join(Box::pin(reading), Box::pin(writing)).await.is_ok() {
+    if matches!(join(Box::pin(reading), Box::pin(writing)).await, Ok(End::Shutdown)) {
         io.reset_on_close(false);
     }
 }
@@ -152,7 +171,7 @@ async fn read(
             connection.responded(header.to_frame(body));
             continue;
         }
-        if go_away::redirects(server, connection, &header) {
+        if release::redirects(server, connection, &header) {
             continue;
         }
         let permit = match permit {

@@ -18,7 +18,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::connection::Outgoing;
+use super::connection::{Connection, Outgoing, Phase};
 
 /// Timeout for writing one frame to a client.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -56,24 +56,44 @@ pub(super) async fn join<T>(
     writing.take_output().expect("it has ended")
 }
 
+/// How a connection ends once everything is written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum End {
+    Shutdown,
+    Reset,
+}
+
 /// Runs until `finish` completes and the queue is empty.
 pub(super) async fn write(
+    connection: &Connection,
     mut queue: mpsc::UnboundedReceiver<Outgoing>,
-    mut finish: oneshot::Receiver<()>,
+    mut finish: oneshot::Receiver<End>,
     mut writer: impl AsyncWrite + Unpin,
-) -> io::Result<()> {
-    let (mut items, mut finishing) = (Vec::new(), false);
+) -> io::Result<End> {
+    let mut items = Vec::new();
+    let mut end = None;
     loop {
-        tokio::select! {
-            _ = queue.recv_many(&mut items, WRITE_ITEMS) => {}
-            _ = &mut finish, if !finishing => {
-                finishing = true;
-                queue.close();
-                continue;
-            }
+        let finished = tokio::select! {
+            _ = queue.recv_many(&mut items, WRITE_ITEMS) => None,
+            finished = &mut finish, if end.is_none() => Some(finished),
         };
+        let finished = match finished {
+            None if end.is_none() && connection.phase() == Phase::Holding => {
+                Some((&mut finish).await)
+            }
+            finished => finished,
+        };
+        if let Some(finished) = finished {
+            end = Some(finished.unwrap_or(End::Shutdown));
+            queue.close();
+            // Whatever was held back goes out in one write.
+            queue.recv_many(&mut items, WRITE_ITEMS).await;
+        }
         if items.is_empty() {
-            return timeout(WRITE_TIMEOUT, writer.shutdown()).await?;
+            if end != Some(End::Reset) {
+                timeout(WRITE_TIMEOUT, writer.shutdown()).await??;
+            }
+            return Ok(end.unwrap_or(End::Shutdown));
         }
         while !items.is_empty() {
             let count = items.iter().take_while(|item| item.bytes() <= LARGE_BYTES).count().max(1);

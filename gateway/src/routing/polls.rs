@@ -1,4 +1,4 @@
-//! Long polls, which end early when this node stops.
+//! Long polls, which end early when this node releases its clients.
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use crate::{
 const FINAL_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl AccessPoint {
-    /// Waits for messages until this node stops, since its server does not wait for every poll to
-    /// end. An empty response must still be accurate, so the poll then makes a final attempt, which
+    /// Waits for messages until this node releases its clients, which does not wait for every poll
+    /// to end. An empty response must still be accurate, so the poll then makes a final attempt, which
     /// `at_once` modifies not to wait.
     pub(crate) async fn poll<O: Operation>(
         &self,
@@ -22,13 +22,10 @@ impl AccessPoint {
         at_once: fn(&mut O::Request),
     ) -> Result<O::Response, Refusal> {
         let forwarder = &self.inner.forwarder;
-        let mut closing = self.inner.closing();
-        let is_closing = *closing.borrow();
-        if !is_closing {
-            tokio::select! {
-                response = forwarder.call_by_ref::<O>(context, &request) => return response,
-                _ = closing.wait_for(|closing| *closing) => {}
-            }
+        tokio::select! {
+            biased;
+            () = self.inner.released() => {}
+            response = forwarder.call_by_ref::<O>(context, &request) => return response,
         }
         at_once(&mut request);
         let context = ForwardContext { hold: FINAL_ATTEMPT_TIMEOUT.min(context.hold), ..*context };

@@ -36,6 +36,40 @@ const INVALID_PARAMETER: i32 = 29;
 pub(crate) const CONSUMER_NOT_ONLINE: i32 = 206;
 pub(crate) const GO_AWAY: i32 = 1500;
 
+/// A response code as RocketMQ's metrics name it.
+pub(crate) fn name_of(code: i32) -> &'static str {
+    const NAMES: [(i32, &str); 18] = [
+        (SUCCESS, "success"),
+        (SYSTEM_ERROR, "system_error"),
+        (SYSTEM_BUSY, "system_busy"),
+        (REQUEST_CODE_NOT_SUPPORTED, "request_code_not_supported"),
+        (MESSAGE_ILLEGAL, "message_illegal"),
+        (SERVICE_NOT_AVAILABLE, "service_not_available"),
+        (NO_PERMISSION, "no_permission"),
+        (TOPIC_NOT_EXIST, "topic_not_exist"),
+        (PULL_NOT_FOUND, "pull_not_found"),
+        (PULL_RETRY_IMMEDIATELY, "pull_retry_immediately"),
+        (PULL_OFFSET_MOVED, "pull_offset_moved"),
+        (QUERY_NOT_FOUND, "query_not_found"),
+        (SUBSCRIPTION_PARSE_FAILED, "subscription_parse_failed"),
+        (SUBSCRIPTION_NOT_EXIST, "subscription_not_exist"),
+        (SUBSCRIPTION_GROUP_NOT_EXIST, "subscription_group_not_exist"),
+        (INVALID_PARAMETER, "invalid_parameter"),
+        (CONSUMER_NOT_ONLINE, "consumer_not_online"),
+        (GO_AWAY, "go_away"),
+    ];
+    NAMES.into_iter().find(|(known, _)| *known == code).map_or("other", |(_, name)| name)
+}
+
+/// The response code that stands for a status code of the gRPC protocol.
+pub(crate) fn of_grpc(code: i32) -> i32 {
+    if code == i32::from(Code::MessageNotFound) {
+        return PULL_NOT_FOUND;
+    }
+    let status = v2::Status { code, message: String::new() };
+    Rejection::check(Some(status)).map_or_else(|rejection| rejection.code, |()| SUCCESS)
+}
+
 /// A response that reports a failure.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Rejection {
@@ -54,6 +88,10 @@ impl Rejection {
 
     pub(crate) fn busy(remark: impl Display) -> Self {
         Self::new(SYSTEM_BUSY, remark)
+    }
+
+    pub(crate) fn unavailable(remark: impl Display) -> Self {
+        Self::new(SERVICE_NOT_AVAILABLE, remark)
     }
 
     /// A generic failure, for which RocketMQ has no better code either.

@@ -273,6 +273,10 @@ impl Local for GrpcAdapter {
         self.broker.offsets.defer_commit(&request.group, &request.queue, offset)
     }
 
+    fn topic_id(&self, topic: &Topic) -> Option<u32> {
+        self.broker.view().read(|state| state.catalog.topics.id(topic)).map(|id| id.0)
+    }
+
     async fn report_pulls(&self, deadline: Instant) {
         let reads = &self.broker.replica.replica_reads;
         if !self.broker.replica.is_leader() && reads.is_fresh() {

@@ -269,9 +269,9 @@ fn announce(broker: &Broker, wire: &proto::session::Client, now: Instant) {
     for conflict in clients.announce(wire, now) {
         warn!(%conflict, "conflicting subscriptions");
     }
-    let (Ok(id), Some(client)) = (wire.client_id.parse::<ClientId>(), clients.get(&wire.client_id))
-    else {
-        return;
+    let Ok(id) = wire.client_id.parse::<ClientId>() else { return };
+    let Some(client) = clients.get(&wire.client_id) else {
+        return broker.clients.warn_of_limit();
     };
     let (Some(group), Some(before)) = (&client.group, before) else { return };
     // Only changes count: clients report a filter minutes after they first use it.

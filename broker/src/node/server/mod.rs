@@ -4,22 +4,22 @@
 //! data; open the state; start consensus, which replays the log from the applied index; then start
 //! the gRPC services. A node serves as soon as it has started, and forwards the requests that it
 //! cannot handle itself.
-//!
-//! Stop: register the last topic changes; transfer leadership; keep forwarding while clients and
-//! other nodes learn of it; end polls and streams; close the log and the state.
+//! The stop is in [`stop`].
 
 pub(crate) mod error;
 mod listeners;
 mod raft_config;
 mod rejoin;
+mod stop;
 
 use std::path::Path;
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use futures::{FutureExt, future::BoxFuture};
 use gateway::directory::RemoteDirectoryConfig;
 use gateway::http_endpoints::{self, HttpEndpoints};
+use gateway::internal::{SilentPorts, SuccessionClient, measure_requests};
 use gateway::remoting::Remoting;
 use gateway::server::Services;
 use gateway::{
@@ -29,6 +29,7 @@ use gateway::{
 use proto::backup_rpc::backup_server::BackupServer;
 use proto::classic::operations_server::OperationsServer;
 use proto::hop_rpc::replica_reads_server::ReplicaReadsServer;
+use proto::hop_rpc::succession_server::SuccessionServer;
 use proto::limits::GRPC_BYTES;
 use proto::operator::OperatorSecret;
 use proto::session::sessions_server::SessionsServer;
@@ -38,15 +39,14 @@ use raftmq_console::Console;
 use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
-use tokio::time::timeout;
 use tracing::{info, warn};
 
-use super::backup::{self, history, startup};
+use super::backup::{history, startup};
 use super::endpoints::NodeEndpoints;
 use super::peer_security::SecuredPlatform;
 use super::registration::{Registration, Reporters};
 use super::startup_endpoints::StartupEndpoints;
-use super::{balance, differences, directory, flush, leadership, rocketmq, time_shift};
+use super::{balance, differences, directory, flush, leadership, rocketmq, time_shift, unready};
 use crate::api::admin::backup::BackupService;
 use crate::api::admin::guard::Guard;
 use crate::api::admin::local::LocalAdmin;
@@ -60,10 +60,12 @@ use crate::monitoring::label::NodeLabels;
 use crate::monitoring::{Metrics, rates};
 use crate::node::tier;
 use crate::operations::broker::cleanup;
+use crate::operations::clients::succession;
 use crate::operations::traffic::samples;
 use crate::operations::users::{UserSync, publish};
 use crate::operations::{Broker, catalog, pull};
 use crate::replica::{PullWaiters, ReceiveWaiters, ReplicaDisk, Settings, Signals, Space, View};
+use crate::settings::config::ShutdownConfig;
 use crate::settings::{Config, EffectiveConfig, Flush, RouteMode};
 use crate::store::data_dir::{self, DataDir};
 use crate::store::{self};
@@ -73,13 +75,6 @@ use raft_config::{raft_config, warn_of_byte_order_mark};
 
 /// Disk space set aside for a snapshot: the state's memtables, and the files that describe them.
 const SNAPSHOT_RESERVE: u64 = 96 << 20;
-/// Timeout of a leadership transfer, after which the other nodes hold an election.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
-/// Timeout for draining and closing the log.
-const LOG_CLOSE_TIMEOUT: Duration = Duration::from_secs(15);
-/// Timeout for aborted calls to release the state store.
-const STORE_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
-const STORE_CLOSE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A running broker.
 #[derive(Debug)]
@@ -97,8 +92,11 @@ pub struct Server {
     damaged: watch::Receiver<bool>,
     _tasks: JoinSet<()>,
     reporters: Reporters,
-    forward_for: Duration,
-    finish_within: Duration,
+    shutdown: ShutdownConfig,
+    /// `None` if the process had no file descriptors for them.
+    silent_ports: Option<SilentPorts>,
+    /// When this node was last the leader, if routes then named it.
+    last_led: watch::Receiver<Option<Instant>>,
     data_dir: DataDir,
 }
 
@@ -301,6 +299,16 @@ impl Server {
             let page = Arc::new(move || endpoints.metrics());
             tasks.spawn(otlp::run(endpoint, config.otlp.interval, node, page).boxed());
         }
+        let successor = SuccessionClient::new(&gateway);
+        tasks.spawn(succession::run(Arc::clone(&broker.clients), successor).boxed());
+        let name = broker.name().clone();
+        tasks.spawn(unready::run(name, Arc::clone(&endpoints), gateway.clone()).boxed());
+        let (led, last_led) = watch::channel(None);
+        let is_shared = |listener| config.remoting.advertised_at(listener).is_some();
+        if !(0..listeners.bound.len()).all(is_shared) {
+            tasks.spawn(stop::record_last_led(broker.role(), led).boxed());
+        }
+        let silent_ports = SilentPorts::of(&listeners.ports).ok();
         let (stop_serving, stopped) = oneshot::channel();
         let serving = serve(
             &config,
@@ -327,8 +335,9 @@ impl Server {
             damaged,
             _tasks: tasks,
             reporters,
-            forward_for: config.shutdown.forward_for,
-            finish_within: config.shutdown.finish_within,
+            shutdown: config.shutdown,
+            silent_ports,
+            last_led,
             data_dir,
         })
     }
@@ -371,76 +380,6 @@ impl Server {
         match self.data_dir.mark_state_corrupt() {
             Ok(()) => ServerError::StateDamaged { path },
             Err(source) => ServerError::RemoveState { path, source },
-        }
-    }
-
-    /// Stops gracefully, in the order that the module documentation gives. Every wait has a
-    /// timeout.
-    pub async fn stop(self) {
-        let Server { broker, gateway, endpoints, registration, mut serving, leadership, .. } = self;
-        let (mut tasks, mut reporters) = (self._tasks, self.reporters);
-        let started = Instant::now();
-        info!("stopping");
-        endpoints.stop();
-        reporters.flush(&broker).await;
-        broker.traffic.record_traffic().await;
-        backup::task::flush(&broker).await;
-        let transferred = transfer_leadership(&broker).await;
-        drop(reporters);
-        registration.unregister().await;
-        if transferred || !broker.role().borrow().is_leader() {
-            tokio::time::sleep(self.forward_for).await;
-        }
-        broker.replica.end_waits();
-        gateway.close();
-        // The server may already have ended.
-        let _ = self.stop_serving.send(());
-        if timeout(self.finish_within, &mut serving).await.is_err() {
-            info!(waited = ?self.finish_within, "closing connections with calls in progress");
-            serving.abort();
-        }
-        if timeout(LOG_CLOSE_TIMEOUT, broker.replica.group.shutdown()).await.is_err() {
-            warn!(waited = ?LOG_CLOSE_TIMEOUT, "the log did not close in time; the next start checks it");
-        }
-        leadership.abort();
-        if let Err(error) = broker.view().flush() {
-            warn!(%error, "state not flushed; the next start replays more");
-        }
-        drop((broker, gateway, endpoints, registration));
-        tasks.shutdown().await;
-        closed(&self.store).await;
-        info!(took = ?started.elapsed(), "stopped");
-    }
-}
-
-/// Waits until the last user of the store is gone, so that it can be opened again.
-async fn closed(store: &Weak<store::Rocks>) {
-    let start = Instant::now();
-    while store.strong_count() > 0 && start.elapsed() < STORE_CLOSE_TIMEOUT {
-        tokio::time::sleep(STORE_CLOSE_POLL_INTERVAL).await;
-    }
-    if store.strong_count() > 0 {
-        warn!(waited = ?STORE_CLOSE_TIMEOUT, "the state is still in use");
-    }
-}
-
-/// Transfers leadership. Returns true if another node is the leader now.
-async fn transfer_leadership(broker: &Broker) -> bool {
-    if !broker.role().borrow().is_leader() || broker.replica.group.status().members.len() < 2 {
-        return false;
-    }
-    match timeout(TRANSFER_TIMEOUT, broker.replica.group.transfer_leader(None)).await {
-        Ok(Ok(leader)) => {
-            info!(%leader, "leadership transferred");
-            true
-        }
-        Ok(Err(error)) => {
-            warn!(%error, "failed to transfer leadership");
-            false
-        }
-        Err(_) => {
-            warn!(waited = ?TRANSFER_TIMEOUT, "leadership transfer timed out");
-            false
         }
     }
 }
@@ -569,6 +508,9 @@ fn serve(
     }
     let remoting =
         Remoting::new(config.remoting.clone(), gateway, Arc::clone(&admin), Arc::clone(&users));
+    measure_requests(&remoting, broker.replica.metrics.request_latencies());
+    let succession = SuccessionServer::new(GrpcAdapter::new(Arc::clone(broker)))
+        .max_decoding_message_size(GRPC_BYTES);
     let classic = OperationsServer::new(GrpcAdapter::new(Arc::clone(broker)))
         .max_decoding_message_size(GRPC_BYTES);
     let replica_reads = ReplicaReadsServer::new(GrpcAdapter::new(Arc::clone(broker)))
@@ -581,6 +523,7 @@ fn serve(
         .add_service(ReplicaService::new(Arc::clone(broker)))
         .add_service(classic)
         .add_service(replica_reads)
+        .add_service(succession)
         .add_service(UserRecordService::server(Arc::clone(broker)))
         .add_service(BackupServer::new(backups))
         .readiness(move || endpoints.not_ready().is_none())

@@ -4,7 +4,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use proto::clock::millis;
 use proto::v2::{ClientType, MessageType};
-use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
+use proto::{ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic};
 
 use super::Broker;
 use crate::machine::dead_letter_topic;
@@ -65,11 +65,18 @@ impl Broker {
         // Each pair's lag, and its queues with unconsumed messages.
         let mut pairs = BTreeMap::<_, (Lag, Vec<_>)>::new();
         for group in groups {
-            for (topic, backlog) in self.view.backlogs(group, None)? {
+            let pull_offsets = self.offsets.pull_offsets(group);
+            for (topic, mut backlog) in self.view.backlogs(group, None)? {
+                // What a classic consumer has pulled and not committed is in flight too.
+                let at = &mut backlog.progress;
+                let pulled_to = pull_offsets.get(&Queue { topic: topic.clone(), id: at.queue });
+                let next = pulled_to.map_or(at.next, |to| at.next.max(at.max.min(*to)));
+                let pulled = (next.0 - at.next.0).min(backlog.ready);
+                at.next = next;
                 let (lag, queues) = pairs.entry((group.clone(), topic)).or_default();
-                lag.ready += backlog.ready;
+                lag.ready += backlog.ready - pulled;
                 lag.queues_at_limit += u64::from(backlog.at_limit);
-                lag.in_flight += backlog.in_flight;
+                lag.in_flight += backlog.in_flight + pulled;
                 queues
                     .extend(Some(backlog.progress).filter(|at| at.committed.min(at.next) < at.max));
             }

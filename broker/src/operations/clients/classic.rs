@@ -25,8 +25,9 @@ const CHECK_ATTEMPTS: usize = 3;
 const CONSUME_MESSAGE_DIRECTLY: i32 = 309;
 
 impl ClientOps {
-    /// Applies an access point's announcement. False if it is partial, and the access point unknown.
-    pub(crate) fn announce_classic(&self, announce: Announce) -> bool {
+    /// Applies an access point's announcement, and returns the connections that are over the limit.
+    /// `None` if it is partial, and the access point unknown.
+    pub(crate) fn announce_classic(&self, announce: Announce) -> Option<Vec<u64>> {
         for client in &announce.clients {
             for member in &client.consumers {
                 for to in &member.subscriptions {
@@ -39,7 +40,12 @@ impl ClientOps {
                 }
             }
         }
-        self.classic.announce(announce, self.replica.settings.clients, Instant::now())
+        let refused =
+            self.classic.announce(announce, self.replica.settings.clients, Instant::now());
+        if refused.as_ref().is_some_and(|refused| !refused.is_empty()) {
+            self.warn_of_limit();
+        }
+        refused
     }
 
     /// The connections of a group's members. A new leader first waits for clients to be announced.

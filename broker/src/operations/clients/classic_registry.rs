@@ -16,6 +16,9 @@ use super::classic_groups::{ConnectionId, Groups, Member};
 /// The clients of an access point that has not called for this long are gone. Above the classic
 /// heartbeat's 30 s, within which they appear at another one.
 const ACCESS_POINT_TIMEOUT: Duration = Duration::from_secs(35);
+/// An access point that has not waited for pushes for this long has stopped. One that runs calls
+/// again at once.
+const STOPPED_AFTER: Duration = Duration::from_millis(500);
 /// Pushes that wait for one access point, and bytes of their messages. More are dropped.
 const OUTBOX_PUSHES: usize = 32_768;
 const OUTBOX_BYTES: usize = 16 << 20;
@@ -24,12 +27,24 @@ const OUTBOX_BYTES: usize = 16 << 20;
 pub(crate) struct ClassicClients {
     table: Mutex<Table>,
     changes: watch::Sender<u64>,
+    /// What [`Self::clear`] has left for the next leader.
+    pub(super) orphans: watch::Sender<Vec<Orphans>>,
+}
+
+/// The clients of an access point that has stopped. They go on at another one, where some register
+/// only with their next heartbeat.
+#[derive(Debug, Clone)]
+pub(crate) struct Orphans {
+    pub(crate) clients: Vec<Client>,
+    pub(crate) remaining: Duration,
 }
 
 #[derive(Debug, Default)]
 struct Table {
     access_points: HashMap<u64, AccessPoint>,
     clients: BTreeMap<ConnectionId, Arc<Client>>,
+    /// The number of connections of each client process. A consumer has one to each replica.
+    processes: HashMap<String, usize>,
     groups: Groups,
     /// By the id of their push.
     awaited: HashMap<u64, oneshot::Sender<Option<Frame>>>,
@@ -38,6 +53,10 @@ struct Table {
 #[derive(Debug)]
 struct AccessPoint {
     last_seen: Instant,
+    /// Its calls that wait for pushes.
+    watches: usize,
+    /// It has cancelled such a call, as it does when it stops, and made none since.
+    has_left: bool,
     sequence: u64,
     outbox: Vec<Push>,
     outbox_bytes: usize,
@@ -59,25 +78,33 @@ impl ClassicClients {
         self.changes.subscribe()
     }
 
-    /// Applies an announcement, up to `max` connections in all. False if it is partial and the
-    /// access point is unknown.
-    pub(crate) fn announce(&self, announce: Announce, max: usize, now: Instant) -> bool {
+    /// Applies an announcement, up to `max` client processes in all, and returns the connections
+    /// that are over that limit. `None` if it is partial and the access point is unknown.
+    pub(crate) fn announce(
+        &self,
+        announce: Announce,
+        max: usize,
+        now: Instant,
+    ) -> Option<Vec<u64>> {
         let Announce { boot_id, sequence, complete, clients, mut closed_connections } = announce;
         let mut table = self.lock();
         if !complete && !table.access_points.contains_key(&boot_id) {
-            return false;
+            return None;
         }
         let access_point = table.access_points.entry(boot_id).or_insert_with(|| AccessPoint {
             last_seen: now,
+            watches: 0,
+            has_left: false,
             sequence,
             outbox: Vec::new(),
             outbox_bytes: 0,
             wake: Arc::default(),
         });
         if sequence < access_point.sequence {
-            return true;
+            return Some(Vec::new());
         }
         (access_point.last_seen, access_point.sequence) = (now, sequence);
+        access_point.has_left = false;
         if complete {
             let open: BTreeSet<u64> = clients.iter().map(|client| client.connection).collect();
             closed_connections = table.connections_of(boot_id);
@@ -87,15 +114,35 @@ impl ClassicClients {
         for connection in closed_connections {
             table.replace((boot_id, connection), None, &mut changed);
         }
+        let mut refused = Vec::new();
         for client in clients {
             let id = (boot_id, client.connection);
-            if table.clients.len() < max || table.clients.contains_key(&id) {
+            if table.processes.len() < max
+                || table.processes.contains_key(process(&client))
+                || table.clients.contains_key(&id)
+            {
                 table.replace(id, Some(client), &mut changed);
+            } else {
+                refused.push(client.connection);
             }
         }
         table.notify(changed);
         self.changes.send_modify(|version| *version += 1);
-        true
+        Some(refused)
+    }
+
+    /// Registers the orphans of the previous leader, as an access point with this id.
+    pub(crate) fn inherit(&self, id: u64, orphans: Orphans, max: usize) {
+        let silent = ACCESS_POINT_TIMEOUT.saturating_sub(orphans.remaining).max(STOPPED_AFTER);
+        let Some(last_seen) = Instant::now().checked_sub(silent) else { return };
+        let announce = Announce {
+            boot_id: id,
+            complete: true,
+            clients: orphans.clients,
+            ..Announce::default()
+        };
+        // A client that is refused here hears of it after its next heartbeat.
+        self.announce(announce, max, last_seen);
     }
 
     /// Forgets the clients of access points that have timed out.
@@ -114,16 +161,32 @@ impl ClassicClients {
         table.notify(changed);
     }
 
-    /// Forgets everything, and wakes the access points that wait.
+    /// Forgets everything, and wakes the access points that wait. They announce their clients to the
+    /// next leader, which the stopped ones cannot.
     pub(crate) fn clear(&self) {
-        for access_point in std::mem::take(&mut *self.lock()).access_points.into_values() {
+        let table = std::mem::take(&mut *self.lock());
+        let mut orphans = Vec::new();
+        for (boot_id, access_point) in &table.access_points {
             access_point.wake.notify_one();
+            let silent = access_point.last_seen.elapsed();
+            let has_stopped = access_point.has_left || silent >= STOPPED_AFTER;
+            if access_point.watches == 0 && has_stopped && silent < ACCESS_POINT_TIMEOUT {
+                let clients = table.clients_of(*boot_id).map(|(_, client)| Client::clone(client));
+                let remaining = ACCESS_POINT_TIMEOUT.saturating_sub(silent);
+                orphans.push(Orphans { clients: clients.collect(), remaining });
+            }
+        }
+        orphans.retain(|orphans| !orphans.clients.is_empty());
+        if !orphans.is_empty() {
+            self.orphans.send_modify(|left| left.append(&mut orphans));
         }
     }
 
     /// The pushes for an access point, once there are any, or none at `until`. `None` if it is
     /// unknown.
     pub(crate) async fn pushes(&self, boot_id: u64, until: Instant) -> Option<Vec<Push>> {
+        self.lock().access_points.get_mut(&boot_id)?.watches += 1;
+        let mut watch = Watch { clients: self, boot_id, is_complete: false };
         loop {
             let wake = {
                 let mut table = self.lock();
@@ -131,6 +194,7 @@ impl ClassicClients {
                 access_point.last_seen = Instant::now();
                 if !access_point.outbox.is_empty() || access_point.last_seen >= until {
                     access_point.outbox_bytes = 0;
+                    watch.is_complete = true;
                     return Some(std::mem::take(&mut access_point.outbox));
                 }
                 Arc::clone(&access_point.wake)
@@ -175,9 +239,9 @@ impl ClassicClients {
         }
     }
 
-    /// Registered connections, which count against `limits.clients`.
+    /// Registered client processes, which count against `limits.clients`.
     pub(crate) fn len(&self) -> usize {
-        self.lock().clients.len()
+        self.lock().processes.len()
     }
 
     /// An access point reports the outcome of a push.
@@ -219,6 +283,29 @@ impl ClassicClients {
     }
 }
 
+/// A call that waits for pushes. It ends early if its access point stops.
+struct Watch<'a> {
+    clients: &'a ClassicClients,
+    boot_id: u64,
+    is_complete: bool,
+}
+
+impl Drop for Watch<'_> {
+    fn drop(&mut self) {
+        if let Some(access_point) = self.clients.lock().access_points.get_mut(&self.boot_id) {
+            // The table may have been cleared meanwhile.
+            access_point.watches = access_point.watches.saturating_sub(1);
+            access_point.has_left = !self.is_complete;
+            access_point.last_seen = Instant::now();
+        }
+    }
+}
+
+/// The id of a client process, with its user's name if that is enforced.
+fn process(client: &Client) -> &str {
+    if client.reply_address.is_empty() { &client.client_id } else { &client.reply_address }
+}
+
 /// A client's registration as a member of a group.
 pub(crate) fn consumer<'a>(client: &'a Client, group: &str) -> Option<&'a Consumer> {
     client.consumers.iter().find(|consumer| consumer.group == group)
@@ -230,8 +317,12 @@ pub(crate) fn broadcasts(member: &Consumer) -> bool {
 }
 
 impl Table {
+    fn clients_of(&self, boot_id: u64) -> impl Iterator<Item = (&ConnectionId, &Arc<Client>)> {
+        self.clients.range((boot_id, 0)..=(boot_id, u64::MAX))
+    }
+
     fn connections_of(&self, boot_id: u64) -> Vec<u64> {
-        self.clients.range((boot_id, 0)..=(boot_id, u64::MAX)).map(|(id, _)| id.1).collect()
+        self.clients_of(boot_id).map(|(id, _)| id.1).collect()
     }
 
     /// Adds to `changed` the groups that the connection joined or left, or in which its topics
@@ -245,6 +336,16 @@ impl Table {
         };
         let (old, new) = (self.clients.remove(&id), new.map(Arc::new));
         let (before, after) = (shape(old.as_deref()), shape(new.as_deref()));
+        if let Some(new) = &new {
+            *self.processes.entry(process(new).to_owned()).or_default() += 1;
+        }
+        if let Some(old) = old.as_deref().map(process) {
+            let connections = self.processes.get_mut(old).expect("it had this connection");
+            *connections -= 1;
+            if *connections == 0 {
+                self.processes.remove(old);
+            }
+        }
         self.groups.replace(id, old.as_deref(), new.as_ref());
         self.clients.extend(new.map(|client| (id, client)));
         changed.extend(before.symmetric_difference(&after).map(|(group, _)| group.clone()));
@@ -294,13 +395,33 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn only_the_clients_of_a_stopped_access_point_are_left_for_the_next_leader() {
+        let all = ClassicClients::default();
+        let earlier = Instant::now().checked_sub(10 * STOPPED_AFTER).unwrap();
+        all.announce(announce(1, 1, true, &[member(1, 5)]), 9, earlier);
+        all.announce(announce(2, 1, true, &[member(2, 5)]), 9, earlier);
+        all.pushes(2, earlier).await;
+        all.clear();
+        let [orphans] = <[_; 1]>::try_from(all.orphans.send_replace(Vec::new())).unwrap();
+        assert_eq!(orphans.clients, [member(1, 5)]);
+
+        let (next, remaining) = (ClassicClients::default(), orphans.remaining);
+        assert!(remaining < ACCESS_POINT_TIMEOUT);
+        next.inherit(7, orphans, 9);
+        next.expire(Instant::now());
+        assert_eq!(next.consumers("g").len(), 1);
+        next.expire(Instant::now() + remaining);
+        assert_eq!((next.consumers("g").len(), next.len()), (0, 0));
+    }
+
+    #[tokio::test]
     async fn members_hear_of_joins_and_departures_but_not_of_new_versions() {
         let (all, now) = (ClassicClients::default(), Instant::now());
         let notified = async |boot_id| all.pushes(boot_id, now).await.map(|pushes| pushes.len());
-        assert!(!all.announce(announce(1, 1, false, &[member(1, 5)]), 9, now));
+        assert!(all.announce(announce(1, 1, false, &[member(1, 5)]), 9, now).is_none());
         assert_eq!(notified(1).await, None);
-        assert!(all.announce(announce(1, 2, true, &[member(1, 5)]), 9, now));
-        assert!(all.announce(announce(2, 1, true, &[member(1, 6)]), 9, now));
+        assert!(all.announce(announce(1, 2, true, &[member(1, 5)]), 9, now).is_some());
+        assert!(all.announce(announce(2, 1, true, &[member(1, 6)]), 9, now).is_some());
         assert_eq!((notified(1).await, notified(2).await), (Some(2), Some(1)));
 
         all.announce(announce(1, 4, false, &[member(1, 7)]), 9, now);

@@ -15,6 +15,7 @@ mod locks;
 mod names;
 pub(crate) mod registry;
 pub(crate) mod release;
+pub(crate) mod succession;
 
 pub(crate) use channels::SessionId;
 pub(crate) use classic_registry::{broadcasts, consumer};
@@ -23,6 +24,7 @@ pub(crate) use names::Names;
 pub(crate) use registry::{CLIENT_TIMEOUT, Client, Conflict, Subscriptions};
 
 use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{Duration, Instant};
 
 use gateway::auth::Authorizer;
 
@@ -36,6 +38,8 @@ use classic_registry::ClassicClients;
 use classic_traffic::ClassicTraffic;
 use current_filters::CurrentFilters;
 use registry::Clients;
+
+const LIMIT_WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(crate) struct ClientOps {
@@ -51,6 +55,7 @@ pub(crate) struct ClientOps {
     pub(crate) filters: FilterCache,
     pub(crate) current_filters: CurrentFilters,
     announce_period: Mutex<AnnouncePeriod>,
+    last_limit_warning: Mutex<Option<Instant>>,
     /// Set at start-up, unless `auth.mode` is off.
     pub(crate) authorizer: OnceLock<Arc<Authorizer>>,
 }
@@ -70,11 +75,25 @@ impl ClientOps {
             filters: FilterCache::default(),
             current_filters: CurrentFilters::default(),
             announce_period: Mutex::default(),
+            last_limit_warning: Mutex::default(),
             authorizer: OnceLock::new(),
             view: replica.view.clone(),
             replica,
             messages,
             catalog,
+        }
+    }
+
+    /// Logs that a client is over `limits.clients`, at most once in [`LIMIT_WARNING_INTERVAL`].
+    pub(crate) fn warn_of_limit(&self) {
+        let mut last = self.last_limit_warning.lock().expect("no holder panics");
+        if last.is_none_or(|at| at.elapsed() >= LIMIT_WARNING_INTERVAL) {
+            *last = Some(Instant::now());
+            tracing::warn!(
+                limit = self.replica.settings.clients,
+                "client not registered: limits.clients reached; it gets no transaction checks, and a \
+                 classic consumer no queues"
+            );
         }
     }
 

@@ -1,4 +1,4 @@
-//! How far classic consumer groups have pulled, for the tools' count of messages in flight. Known
+//! How far classic consumer groups have pulled, for the count of messages in flight. Known
 //! only to the leader, and used for nothing else.
 
 use std::collections::{BTreeMap, HashMap};

@@ -26,39 +26,60 @@ pub(super) const VERSION: i32 = 513;
 /// A client may dump all its threads for its response.
 const RUNNING_INFO_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(in crate::remoting) async fn consumer_connections(call: &mut Call) -> Outcome {
-    let group: ConsumerGroup = call.required("consumerGroup")?;
+/// The members of a consumer group, of both protocols.
+async fn members(call: &mut Call, group: &ConsumerGroup) -> Result<Vec<Client>, Rejection> {
     call.authorize("GetConsumerConnections", [Permission::group(group.as_str(), Actions::GET)])?;
     let broker = call.any_broker_group().await?;
     let mut members = call.at(&broker, Operation::Consumers(group.to_string())).await?.clients;
     let grpc = describe_clients(call, &broker, group.as_str()).await?.clients;
     members.extend(grpc.into_iter().map(as_classic));
-    let consumers = || members.iter().flat_map(|client| &client.consumers);
+    Ok(members)
+}
+
+/// The newest subscription of these members to each topic.
+fn subscriptions(members: &[Client]) -> BTreeMap<&str, Value> {
+    let consumers = members.iter().flat_map(|client| &client.consumers);
+    let mut all: Vec<_> = consumers.flat_map(|consumer| &consumer.subscriptions).collect();
+    all.sort_by_key(|to| to.version);
+    all.into_iter().map(|to| (remoting::topic_name(&to.topic), subscription_data(to))).collect()
+}
+
+fn subscription_data(subscription: &Subscription) -> Value {
+    let filter = subscription.filter.clone().unwrap_or_default();
+    let is_sql = filter.r#type() == FilterType::Sql;
+    let tags = filter.expression.split("||").map(str::trim);
+    let tags: Vec<_> = tags.filter(|tag| !is_sql && !["*", ""].contains(tag)).collect();
+    json!({
+        "topic": remoting::topic_name(&subscription.topic),
+        "subString": filter.expression,
+        "tagsSet": tags,
+        "codeSet": tags.iter().copied().map(java_hash).collect::<Vec<_>>(),
+        "subVersion": subscription.version,
+        "expressionType": if is_sql { "SQL92" } else { "TAG" },
+        "classFilterMode": false,
+    })
+}
+
+/// A consumer group's subscription to one topic, if a member has one.
+pub(in crate::remoting) async fn subscription(call: &mut Call) -> Outcome {
+    let group: ConsumerGroup = call.required("group")?;
+    let members = members(call, &group).await?;
+    let mut body = json!({ "group": group.as_str(), "topic": call.text("topic") });
+    if let Some(data) = subscriptions(&members).remove(call.text("topic")) {
+        body["subscriptionData"] = data;
+    }
+    Ok(json(&body))
+}
+
+pub(in crate::remoting) async fn consumer_connections(call: &mut Call) -> Outcome {
+    let group: ConsumerGroup = call.required("consumerGroup")?;
+    let members = members(call, &group).await?;
     let offline =
         || Rejection::new(CONSUMER_NOT_ONLINE, format!("the consumer group[{group}] not online"));
-    let first = consumers().next().ok_or_else(offline)?;
-    let mut subscriptions: Vec<_> =
-        consumers().flat_map(|consumer| &consumer.subscriptions).collect();
-    subscriptions.sort_by_key(|to| to.version);
-    let subscriptions = subscriptions.into_iter().map(|to| {
-        let (topic, filter) =
-            (remoting::topic_name(&to.topic), to.filter.clone().unwrap_or_default());
-        let is_sql = filter.r#type() == FilterType::Sql;
-        let tags = filter.expression.split("||").map(str::trim);
-        let tags: Vec<_> = tags.filter(|tag| !is_sql && !["*", ""].contains(tag)).collect();
-        let data = json!({
-            "topic": topic,
-            "subString": filter.expression,
-            "tagsSet": tags,
-            "codeSet": tags.iter().copied().map(java_hash).collect::<Vec<_>>(),
-            "subVersion": to.version,
-            "expressionType": if is_sql { "SQL92" } else { "TAG" },
-        });
-        (topic, data)
-    });
+    let first = members.iter().flat_map(|client| &client.consumers).next().ok_or_else(offline)?;
     Ok(json(&json!({
         "connectionSet": connections(&members),
-        "subscriptionTable": subscriptions.collect::<BTreeMap<_, _>>(),
+        "subscriptionTable": subscriptions(&members),
         "consumeType": first.consume_type,
         "messageModel": first.message_model.to_uppercase(),
         "consumeFromWhere": first.consume_from_where,

@@ -76,6 +76,20 @@ pub(super) struct GroupSettings {
 }
 
 impl SubscriptionGroupConfig {
+    /// The lenient parser cannot match the keys of a struct that keeps unknown ones, so capitalized
+    /// keys are changed here.
+    pub(super) fn from_members(members: Map<String, Value>) -> Result<Self, Rejection> {
+        let in_camel_case = |(mut key, value): (String, Value)| {
+            if let Some(first) = key.get_mut(..1) {
+                first.make_ascii_lowercase();
+            }
+            (key, value)
+        };
+        let body = Value::Object(members.into_iter().map(in_camel_case).collect()).to_string();
+        proto::remoting::json::parse(body.as_bytes())
+            .map_err(|error| Rejection::invalid(format!("the body is invalid: {error}")))
+    }
+
     pub(super) fn group(&self) -> &str {
         &self.group_name
     }

@@ -15,7 +15,7 @@ use proto::{
     users::Permission,
 };
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Map, Value, json};
 
 use super::{
     admin, attributes, data_version,
@@ -31,17 +31,19 @@ const PUT: &str = "UpdateAndCreateSubscriptionGroup";
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct GroupList {
-    group_config_list: Vec<SubscriptionGroupConfig>,
+    group_config_list: Vec<Map<String, Value>>,
 }
 
 pub(in crate::remoting) async fn put(call: &mut Call) -> Outcome {
     call.authorize(PUT, [])?;
-    put_all(call, vec![call.body()?]).await
+    put_all(call, vec![SubscriptionGroupConfig::from_members(call.body()?)?]).await
 }
 
 pub(in crate::remoting) async fn put_list(call: &mut Call) -> Outcome {
     call.authorize(PUT, [])?;
-    put_all(call, call.body::<GroupList>()?.group_config_list).await
+    let configs = call.body::<GroupList>()?.group_config_list.into_iter();
+    put_all(call, configs.map(SubscriptionGroupConfig::from_members).collect::<Result<_, _>>()?)
+        .await
 }
 
 /// Creates or updates consumer groups in every broker group of the cluster. Nothing is changed if
@@ -155,9 +157,8 @@ pub(in crate::remoting) async fn all_configs(call: &mut Call) -> Outcome {
         (it.group.clone(), to_json(it, options, attributes))
     };
     let table: BTreeMap<_, _> = groups.iter().map(entry).collect();
-    Ok(json(
-        &json!({ "subscriptionGroupTable": table, "forbiddenTable": {}, "dataVersion": data_version() }),
-    ))
+    let body = json!({ "subscriptionGroupTable": table, "forbiddenTable": {}, "dataVersion": data_version() });
+    Ok(json(&body).with("totalGroupNum", table.len()))
 }
 
 pub(in crate::remoting) async fn config(call: &mut Call) -> Outcome {

@@ -156,6 +156,8 @@ pub(in crate::remoting) async fn client(call: &mut Call) -> Outcome {
         "liteTopicCount": or_none(Some(total).filter(|total| *total > 0)),
         "liteTopicSet": (total > 0).then_some(names),
         "lastAccessTime": or_none(seen),
+        // It is not recorded.
+        "lastConsumeTime": NONE,
     })))
 }
 

@@ -57,7 +57,7 @@ pub(in crate::remoting) async fn topic_stats(call: &mut Call) -> Outcome {
 }
 
 /// It has a route before its first message, and is empty until then.
-async fn retry_queue(call: &mut Call, topic: &Topic) -> Result<QueueInfo, Rejection> {
+pub(super) async fn retry_queue(call: &mut Call, topic: &Topic) -> Result<QueueInfo, Rejection> {
     call.authorize("GetTopicStats", [on_topic(topic, Actions::GET)])?;
     let queue = wire(&Queue { topic: topic.clone(), id: QueueId(0) });
     let bounds = call.at_leader(Operation::Bounds(Bounds { queue, time_ms: None })).await?;
@@ -66,7 +66,7 @@ async fn retry_queue(call: &mut Call, topic: &Topic) -> Result<QueueInfo, Reject
 }
 
 /// The failure of another broker group does not matter.
-async fn queues_here(
+pub(super) async fn queues_here(
     call: &mut Call,
     topic: &Topic,
     broker: &BrokerName,

@@ -40,7 +40,7 @@ pub(in crate::remoting) async fn config(call: &mut Call) -> Outcome {
     // exportMetrics takes this for the number of CPUs, which is its default in RocketMQ.
     let cpus = std::thread::available_parallelism().ok();
     theirs.extend(cpus.map(|cpus| ("clientCallbackExecutorThreads", cpus.to_string())));
-    Ok(success().with_body(properties(&values, &theirs)))
+    Ok(success().with("version", super::data_version()).with_body(properties(&values, &theirs)))
 }
 
 /// A broker stands in for a NameServer, and shows its own settings.

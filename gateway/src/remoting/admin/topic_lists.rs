@@ -20,7 +20,10 @@ use serde_json::{Value, json};
 
 use super::{admin, attributes, data_version, static_topics, topics::queue_configs};
 use crate::{
-    remoting::call::{Call, Outcome, json, on_topic},
+    remoting::{
+        call::{Call, Outcome, json, on_topic},
+        number_keys::json_for,
+    },
     status::Refusal,
 };
 
@@ -43,9 +46,10 @@ pub(in crate::remoting) async fn names(call: &mut Call) -> Outcome {
 }
 
 /// Timers, transactions and offsets are state here, so no topic holds them.
-pub(in crate::remoting) fn system_names(call: &mut Call) -> Outcome {
+pub(in crate::remoting) async fn system_names(call: &mut Call) -> Outcome {
     call.authorize("GetSystemTopicList", [])?;
-    Ok(json(&json!({ "topicList": [] })))
+    let address = call.store_host(&call.any_broker_group().await?);
+    Ok(json(&json!({ "topicList": [], "brokerAddr": address.to_string() })))
 }
 
 pub(in crate::remoting) async fn all_configs(call: &mut Call) -> Outcome {
@@ -65,11 +69,15 @@ pub(in crate::remoting) async fn all_configs(call: &mut Call) -> Outcome {
         Some(((*topic).to_owned(), static_topics::detail(config)?))
     };
     let mappings: BTreeMap<_, _> = queues.iter().filter_map(mapping).collect();
-    Ok(json(&json!({
+    let body = json!({
         "topicConfigTable": table,
         "topicQueueMappingDetailMap": mappings,
+        // RocketMQ fills it only when a broker registers.
+        "topicQueueMappingInfoMap": {},
         "dataVersion": data_version(),
-    })))
+        "mappingDataVersion": data_version(),
+    });
+    Ok(json_for(call, &body).with("totalTopicNum", table.len()))
 }
 
 pub(in crate::remoting) async fn config(call: &mut Call) -> Outcome {
@@ -95,7 +103,7 @@ pub(in crate::remoting) async fn config(call: &mut Call) -> Outcome {
     if let Some(detail) = queues.and_then(static_topics::detail) {
         config["mappingDetail"] = detail;
     }
-    Ok(json(&config))
+    Ok(json_for(call, &config))
 }
 
 fn name(info: &TopicInfo) -> &str {

@@ -128,13 +128,22 @@ impl From<GroupData> for Consumer {
 
 /// Responds once the leader has the heartbeat, since the client asks for the group's members next.
 pub(in crate::remoting) async fn heartbeat(call: &mut Call) -> Outcome {
-    if let Err(rejection) = register(call) {
+    let registered = async {
+        register(call)?;
+        let response = announced(call).await?;
+        if call.server.clients.is_refused(call.connection.id) {
+            return Err(Rejection::busy("too many clients at a leader: limits.clients reached"));
+        }
+        // A client with heartbeat V2 then sends its subscriptions each time, which a new connection
+        // needs.
+        Ok(response.with("IS_SUB_CHANGE", true).with("IS_SUPPORT_HEART_BEAT_V2", false))
+    };
+    let outcome = registered.await;
+    if let Err(rejection) = &outcome {
         // Clients do not report this to their application.
-        call.server.clients.warn_of_refusal(&call.connection, &rejection);
-        return Err(rejection);
+        call.server.clients.warn_of_refusal(&call.connection, rejection);
     }
-    // A client with heartbeat V2 then sends its subscriptions each time, which a new connection needs.
-    Ok(announced(call).await?.with("IS_SUB_CHANGE", true))
+    outcome
 }
 
 fn register(call: &mut Call) -> Result<(), Rejection> {

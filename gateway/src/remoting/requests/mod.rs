@@ -12,4 +12,5 @@ pub(super) mod reply;
 pub(super) mod retry;
 pub(super) mod routes;
 pub(super) mod tickets;
+mod topic_origin;
 pub(super) mod transactions;

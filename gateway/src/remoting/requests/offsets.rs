@@ -8,11 +8,11 @@ use proto::{
     users::Permission,
 };
 
-use super::commit_audit;
+use super::{commit_audit, topic_origin};
 use crate::{
     remoting::{
         call::{Call, Outcome, on_topic, success, wire},
-        connection::Change,
+        connection::{Change, Phase},
     },
     status::remoting::{QUERY_NOT_FOUND, Rejection},
 };
@@ -82,6 +82,7 @@ pub(in crate::remoting) async fn update(call: &mut Call, change: Option<Change>)
     if let Some(change) = &change {
         change.await_turn().await;
     }
+    topic_origin::check(&call.server, &call.connection, &key, offset, call.caller.deadline).await?;
     let has_pulled = call.connection.cursor(&key, |cursor| {
         cursor.stored = None;
         cursor.has_pulled
@@ -117,7 +118,7 @@ async fn store(
         false => stored.offset.is_none_or(|stored| stored > offset),
     };
     if needs_rewind {
-        if is_awaited && call.connection.is_closed() {
+        if is_awaited && call.connection.phase() == Phase::Closed {
             // The client has given up, and may have committed more over another connection.
             return Err(Rejection::failed("the connection closed before the offset went back"));
         }

@@ -27,6 +27,7 @@ use crate::{
     capacity::PollKind,
     remoting::{
         call::{Call, Outcome, on_topic, success},
+        connection::Phase,
         records,
     },
     status::{
@@ -79,7 +80,7 @@ pub(in crate::remoting) async fn pop(call: &mut Call) -> Outcome {
     let messages = tokio::select! {
         denial = call.caller.revoked() => return Err(denial.into()),
         popped = call.at(&broker, Operation::Pop(request)) => popped?.messages,
-        () = call.connection.closed() => Vec::new(),
+        () = call.connection.reached(Phase::Released) => Vec::new(),
     };
     let now = clock::wall_now().0;
     let response = Frame::new(if messages.is_empty() { PULL_NOT_FOUND } else { SUCCESS })

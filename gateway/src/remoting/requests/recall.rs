@@ -4,6 +4,7 @@ use proto::{
     RecallHandle,
     acl::Actions,
     classic::{self, request::Operation},
+    remoting::properties,
 };
 
 use crate::{
@@ -18,5 +19,7 @@ pub(in crate::remoting) async fn recall(call: &mut Call) -> Outcome {
     let handle = handle.map_err(|_| Rejection::invalid("recall handle is invalid"))?;
     let recall = classic::Recall { topic: topic.to_string(), recall_handle: handle.to_string() };
     call.at(&handle.broker, Operation::Recall(recall)).await?;
-    Ok(success().with("msgId", handle.message_id))
+    Ok(success()
+        .with("msgId", handle.message_id)
+        .with(properties::REGION, properties::DEFAULT_REGION))
 }

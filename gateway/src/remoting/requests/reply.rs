@@ -1,6 +1,9 @@
 //! Request-reply: a consumer's reply goes to the producer that waits for it, and is not stored.
 
+use std::time::Instant;
+
 use proto::{
+    BrokerName,
     acl::Actions,
     classic::{self, Relay, request::Operation},
     clock,
@@ -68,7 +71,7 @@ pub(in crate::remoting) async fn reply(call: &mut Call) -> Outcome {
         body,
     });
     let relay = Relay { client_id: to.to_owned(), group: String::new(), request };
-    match call.at(&broker, Operation::Relay(relay)).await?.frame {
+    match push(call, &broker, relay).await? {
         Some(response) if response.code == SUCCESS => Ok(success()
             .with("msgId", Ticket::message_id(host, 0))
             .with(properties::REGION, properties::DEFAULT_REGION)
@@ -79,4 +82,23 @@ pub(in crate::remoting) async fn reply(call: &mut Call) -> Outcome {
             Err(Rejection::failed(format!("failed to push the reply to client {to}")))
         }
     }
+}
+
+/// The client's response. A leader knows only the clients that use its broker group, so the others
+/// are asked too.
+async fn push(
+    call: &Call,
+    first: &BrokerName,
+    relay: Relay,
+) -> Result<Option<classic::Frame>, Rejection> {
+    let leaders = &call.server.leaders;
+    let mut others = leaders.view().groups();
+    others.retain(|group| group != first && leaders.is_available(group));
+    for group in [first].into_iter().chain(&others) {
+        let response = call.at(group, Operation::Relay(relay.clone())).await?.frame;
+        if response.is_some() || Instant::now() >= call.caller.deadline {
+            return Ok(response);
+        }
+    }
+    Ok(None)
 }

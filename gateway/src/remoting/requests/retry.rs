@@ -3,12 +3,12 @@
 use proto::{
     ConsumerGroup,
     acl::Actions,
-    classic::{Locate, SendBack, request::Operation},
+    classic::{SendBack, request::Operation},
     remoting::Ticket,
     users::Permission,
 };
 
-use super::tickets::{authorize_found, locate, not_found};
+use super::tickets::{authorize_found, locate_by_any_id, not_found};
 use crate::{
     remoting::call::{Call, Outcome, on_topic, success, wire},
     status::remoting::Rejection,
@@ -20,9 +20,8 @@ pub(in crate::remoting) async fn send_back(call: &mut Call) -> Outcome {
     call.authorize("SendMessageBack", [member.clone()])?;
     let (broker, ticket) = (call.broker_group().await?, call.required("offset")?);
     // `originTopic` is no help: it names the first topic even for a retried message.
-    let wanted =
-        Locate { ticket, topic: String::new(), message_id: call.text("originMsgId").to_owned() };
-    let Some((queue, Some(offset))) = locate(call, &broker, wanted).await? else {
+    let found = locate_by_any_id(call, &broker, ticket, call.text("originMsgId")).await?;
+    let Some((queue, Some(offset))) = found else {
         let missing = Rejection::invalid("the message has expired, or was never stored here");
         return Err(not_found(call, missing));
     };

@@ -13,7 +13,7 @@ use proto::{
     classic::request::Operation,
     remoting::{
         self,
-        routes::{INHERIT, READ, REPLY_SUFFIX, TEMPLATE_TOPIC, WRITE, perm},
+        routes::{INHERIT, READ, TEMPLATE_TOPIC, WRITE, perm},
     },
 };
 use serde_json::{Value, json};
@@ -21,8 +21,10 @@ use tokio::time::timeout;
 
 use crate::{
     remoting::{
-        call::{Call, Outcome, json, on_topic},
+        call::{Call, Outcome, on_topic},
         config::RemotingRoute,
+        number_keys::json_for,
+        server::reply_cluster,
     },
     status::{
         Refusal,
@@ -96,7 +98,7 @@ pub(in crate::remoting) async fn route(call: &mut Call) -> Outcome {
                 queue_mapping(call.text("topic"), group.as_str(), queues);
         }
     }
-    Ok(json(&route))
+    Ok(json_for(call, &route))
 }
 
 /// A static topic's `TopicQueueMappingInfo` on one broker group.
@@ -124,7 +126,7 @@ pub(in crate::remoting) async fn cluster(call: &mut Call) -> Outcome {
             clusters.entry(call.server.cluster_of(group)).or_default().push(group.as_str());
         }
     }
-    Ok(json(&json!({ "brokerAddrTable": brokers, "clusterAddrTable": clusters })))
+    Ok(json_for(call, &json!({ "brokerAddrTable": brokers, "clusterAddrTable": clusters })))
 }
 
 /// Only the first broker group creates topics on use, so that two groups never create the same
@@ -173,7 +175,7 @@ pub(super) async fn readable_queues(
 
 async fn shares(call: &Call, topic: &Topic) -> Result<Vec<Share>, Rejection> {
     let leaders = &call.server.leaders;
-    let cluster = topic.as_str().strip_suffix(REPLY_SUFFIX);
+    let cluster = reply_cluster(topic.as_str());
     let is_retry = remoting::retrying_group(topic).is_some();
     if is_retry || cluster.is_some() {
         // Clients ask for these before they exist, and would wait 30 s after a miss.
@@ -261,5 +263,10 @@ fn broker_data(call: &Call, group: &BrokerName, may_be_this_node: bool) -> Value
             .retain(|_, address| ![leader, master.as_deref()].contains(&Some(address.as_str())));
         addresses.extend(master.map(|address| (0, address)));
     }
-    json!({ "cluster": call.server.cluster_of(group), "brokerName": group.as_str(), "brokerAddrs": addresses })
+    json!({
+        "cluster": call.server.cluster_of(group),
+        "brokerName": group.as_str(),
+        "brokerAddrs": addresses,
+        "enableActingMaster": false,
+    })
 }

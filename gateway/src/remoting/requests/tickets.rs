@@ -23,6 +23,30 @@ pub(in crate::remoting) async fn locate(
     Ok(Some((Queue { topic: queue.topic.parse()?, id: QueueId(queue.id) }, found.offset)))
 }
 
+/// Like [`locate`], for a client that names the message by its unique key or by an offset id.
+/// RocketMQ goes by the position alone. An offset id need not hold this ticket: a retried message
+/// has had several.
+pub(super) async fn locate_by_any_id(
+    call: &Call,
+    broker: &BrokerName,
+    ticket: u64,
+    id: &str,
+) -> Result<Option<(Queue, Option<u64>)>, Rejection> {
+    let by_key = |key: &str| Locate { ticket, topic: String::new(), message_id: key.to_owned() };
+    // The client may have made up a unique key of the same form.
+    match locate(call, broker, by_key(id)).await? {
+        None if is_offset_id(id) => locate(call, broker, by_key("")).await,
+        found => Ok(found),
+    }
+}
+
+/// An IPv4 or IPv6 address, a port in four bytes, and a ticket, in hexadecimal.
+fn is_offset_id(id: &str) -> bool {
+    matches!(id.len(), 32 | 56)
+        && id.bytes().all(|digit| digit.is_ascii_hexdigit())
+        && id[id.len() - 24..].starts_with("0000")
+}
+
 /// Authorizes a request for the message that was found. Only the audit log names its topic.
 pub(in crate::remoting) fn authorize_found(
     call: &mut Call,

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use proto::{
     acl::Actions,
-    classic::{EndTransaction, Locate, request::Operation},
+    classic::{EndTransaction, request::Operation},
     remoting::Ticket,
 };
 
-use super::tickets::{authorize_found, locate, not_found};
+use super::tickets::{authorize_found, locate_by_any_id, not_found};
 use crate::{
     remoting::call::{Call, Outcome, on_topic, success},
     status::remoting::Rejection,
@@ -27,8 +27,7 @@ pub(in crate::remoting) async fn end(call: &mut Call) -> Outcome {
     }
     call.set_timeout(END_TIMEOUT);
     let (broker, ticket) = (call.broker_group().await?, call.required("commitLogOffset")?);
-    let wanted = Locate { ticket, topic: String::new(), message_id: call.required("msgId")? };
-    let found = locate(call, &broker, wanted).await?;
+    let found = locate_by_any_id(call, &broker, ticket, call.text("msgId")).await?;
     let (Some(Ticket::Half(number)), Some((queue, _))) = (Ticket::from_bits(ticket), found) else {
         return Err(not_found(call, Rejection::invalid("no such transaction, or it has ended")));
     };

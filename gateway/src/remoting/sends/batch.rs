@@ -83,6 +83,7 @@ impl Responses {
         if let Some(Err(denial)) = caller.access.as_ref().map(Access::confirm) {
             return send.call.respond(Err(denial.into()));
         }
+        send.call.record_success();
         if frame.is_one_way() {
             return;
         }

@@ -16,9 +16,10 @@ use super::raw::{Call, GROUP, TOPIC, all_calls};
 use super::{DEADLINE, client, until_sent};
 
 /// Parts of the paths that only nodes may call.
-const NODES: [&str; 9] = [
+const NODES: [&str; 10] = [
     ".ClassicCalls/",
     ".ReplicaReads/",
+    ".Succession/",
     ".Forward/",
     ".Operations/",
     ".Raft/",

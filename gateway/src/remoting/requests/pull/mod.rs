@@ -23,7 +23,10 @@ use self::{
     parked::{PULLS_PER_TURN, ParkedPulls},
     pending::PendingPull,
 };
-use super::members::{check_expression_type, filter};
+use super::{
+    members::{check_expression_type, filter},
+    topic_origin,
+};
 use crate::{
     capacity::{PollKind, PollShare},
     local::pull::ClassicPull,
@@ -170,7 +173,11 @@ async fn to_start(call: &Call, broker: &BrokerName, queue: &Queue) -> Outcome {
 /// See [`crate::Local::defer_commit`].
 fn defer_commit(call: &Call, broker: &BrokerName, pull: &ClassicPull, offset: u64) -> bool {
     let local = call.server.leaders.replica_of(broker);
-    local.is_some_and(|local| local.defer_commit(pull, QueueOffset(offset)))
+    let key = (pull.group.clone(), broker.clone(), pull.queue.clone());
+    local.is_some_and(|local| {
+        topic_origin::is_current(&call.server, &call.connection, &key)
+            && local.defer_commit(pull, QueueOffset(offset))
+    })
 }
 
 /// Commits in the background; the pull neither waits for the commit nor fails with it. This only
@@ -199,10 +206,16 @@ fn start_commit(
     }
     let (group, queue, rewind) = (key.0.to_string(), wire(&key.2), CARRIED_COMMIT);
     let commit = Operation::Commit(classic::Commit { group, queue, offset, rewind });
-    let (server, caller, broker) = (Arc::clone(&call.server), call.caller.clone(), key.1.clone());
+    let server = Arc::clone(&call.server);
+    let connection = Arc::clone(&call.connection);
+    let caller = call.caller.clone();
     tokio::spawn(async move {
         change.await_turn().await;
-        if let Err(rejection) = server.leaders.call(&caller, &broker, commit).await {
+        let committed = async {
+            topic_origin::check(&server, &connection, &key, offset, caller.deadline).await?;
+            server.leaders.call(&caller, &key.1, commit).await
+        };
+        if let Err(rejection) = committed.await {
             tracing::debug!(?rejection, "failed to commit the offset of a pull");
         }
         drop(change);

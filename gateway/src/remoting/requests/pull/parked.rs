@@ -17,7 +17,10 @@ use tokio::{
 };
 
 use super::pending::PendingPull;
-use crate::remoting::{connection::Connection, server::Server};
+use crate::remoting::{
+    connection::{Connection, Phase},
+    server::Server,
+};
 
 /// Pulls that run before other tasks get a turn. One message may wake thousands.
 pub(super) const PULLS_PER_TURN: usize = 16;
@@ -69,6 +72,7 @@ impl ParkedPulls {
 
     async fn run(self, pull: Box<PendingPull>) {
         let Some(mut pull) = pull.run().await else { return };
+        pull.call.note_wait();
         pull.call.permit.park(pull.request.filter_bytes());
         if let Err(SendError(Event::Park(pull))) = self.0.send(Event::Park(pull)) {
             pull.cancel();
@@ -83,7 +87,7 @@ impl ParkedPulls {
     ) {
         let mut parked = BTreeMap::<Key, Box<PendingPull>>::new();
         let (mut serial, mut resumed) = (0, 0);
-        let mut closed = pin!(connection.closed());
+        let mut closed = pin!(connection.reached(Phase::Released));
         let mut users_changed = pin!(next_change_of_users(&server));
         let mut timer = pin!(sleep_until(Instant::now().into()));
         loop {

@@ -1,7 +1,7 @@
 //! A parsed pull, from its first read to its response.
 
 use std::{
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     task::Waker,
     time::{Duration, Instant},
 };
@@ -19,7 +19,7 @@ use crate::{
     remoting::{
         call::{DetachedCall, Outcome, store_host},
         config::RemotingRoute,
-        connection::CursorKey,
+        connection::{CursorKey, Phase},
         records,
         requests::members::filter,
     },
@@ -50,7 +50,7 @@ pub(super) struct PendingPull {
 }
 
 /// A waiting pull takes about 1 KiB, with its names and the broker's part.
-const _: () = assert!(size_of::<PendingPull>() <= 320);
+const _: () = assert!(size_of::<PendingPull>() <= 336);
 
 impl PendingPull {
     /// `commit` is the offset that it carried.
@@ -127,17 +127,18 @@ impl PendingPull {
     /// Responds, or returns the pull if it must wait for messages at this node's broker.
     pub(super) async fn run(mut self: Box<Self>) -> Option<Box<Self>> {
         let connection = Arc::clone(&self.call.connection);
-        if connection.is_congested() {
+        if connection.is_congested() && connection.phase() == Phase::Open {
             self.call.respond(Ok(self.after_congestion().await));
             return None;
         }
         let read = tokio::select! {
             biased;
-            read = self.read() => read,
-            () = connection.closed() => {
-                self.cancel();
-                return None;
-            }
+            read = self.read() => Some(read),
+            () = connection.reached(Phase::Released) => None,
+        };
+        let Some(read) = read.filter(|_| connection.phase() == Phase::Open) else {
+            self.cancel();
+            return None;
         };
         let outcome = match read {
             Ok(pulled)
@@ -180,7 +181,11 @@ impl PendingPull {
 
     /// Responds without messages, because the connection ends.
     pub(super) fn cancel(&self) {
-        self.call.respond(Ok(self.nothing(PULL_NOT_FOUND)));
+        // After any other response the client pulls again at once, and that pull could be lost.
+        self.call.respond(match self.call.connection.follows_go_away.load(Ordering::Relaxed) {
+            true => Ok(self.nothing(PULL_NOT_FOUND)),
+            false => Err(Rejection::unavailable("this node is closing the connection; pull again")),
+        });
     }
 
     /// `None` if the pull must wait at this node's broker, or is outdated.
@@ -204,10 +209,15 @@ impl PendingPull {
                     self.begin_locally();
                     continue;
                 }
-                PullStep::Forward => match Box::pin(self.forward()).await? {
-                    Some(pulled) => pulled,
-                    None => return Ok(None),
-                },
+                PullStep::Forward => {
+                    if self.may_wait {
+                        self.call.note_wait();
+                    }
+                    match Box::pin(self.forward()).await? {
+                        Some(pulled) => pulled,
+                        None => return Ok(None),
+                    }
+                }
             };
             Rejection::check(pulled.response.status.take())?;
             let Response { moved, offset, .. } = pulled.response;
@@ -226,6 +236,9 @@ impl PendingPull {
                 cursor.read = offset.zip(pulled.topic_id);
                 if moved {
                     cursor.told = offset;
+                } else if pulled.topic_id.is_some() && pulled.topic_id != cursor.topic_id {
+                    cursor.topic_id = pulled.topic_id;
+                    cursor.confirmed_route = None;
                 }
             });
             return Ok(Some(pulled));

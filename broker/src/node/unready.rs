@@ -1,0 +1,68 @@
+//! Releases the clients of a node that has lost its broker group.
+//!
+//! A balancer sends such a node no new connections, but most leave the open ones alone. Their
+//! clients would stay with a node that cannot serve them.
+
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use gateway::http_endpoints::HttpEndpoints;
+use gateway::internal::{is_known_leaderless, release_clients};
+use gateway::{Directory, Gateway, RemoteDirectory};
+use proto::BrokerName;
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+use tracing::warn;
+
+use super::endpoints::NodeEndpoints;
+use crate::api::grpc::adapter::GrpcAdapter;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Longer than an election with the default timeouts, and than a balancer takes to notice.
+const RELEASE_AFTER: Duration = Duration::from_secs(7);
+/// NameServers go on naming a leader for up to this long after it has died.
+const STALE_LEADER_TIME: Duration = Duration::from_secs(17);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Runs until the node stops. One that has not been ready yet is left alone: no balancer sends it
+/// clients.
+pub(super) async fn run(
+    group: BrokerName,
+    endpoints: Arc<NodeEndpoints>,
+    gateway: Gateway<GrpcAdapter, Arc<RemoteDirectory>>,
+) {
+    let mut last_ready = None;
+    let mut next_check = Instant::now();
+    while !endpoints.is_stopping() {
+        match (endpoints.not_ready(), last_ready) {
+            (None, _) => {
+                last_ready = Some(Instant::now());
+                next_check = Instant::now() + RELEASE_AFTER;
+            }
+            (Some(reason), Some(last_ready)) if next_check <= Instant::now() => {
+                next_check = Instant::now() + RELEASE_AFTER;
+                if !is_group_down(gateway.directory(), &group, last_ready.elapsed()).await {
+                    warn!(
+                        reason,
+                        "not ready; closing client connections, so that clients find another replica"
+                    );
+                    release_clients(&gateway);
+                }
+            }
+            (Some(_), _) => {}
+        }
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// Whether no replica can serve, so that clients gain nothing by leaving. False if that is unknown.
+async fn is_group_down(directory: &RemoteDirectory, group: &BrokerName, unready: Duration) -> bool {
+    if is_known_leaderless(directory, group) {
+        return true;
+    }
+    let leader = directory.group(group).and_then(|view| view.leader.clone());
+    let Some(leader) = leader.filter(|_| unready < STALE_LEADER_TIME) else { return false };
+    let probe = timeout(PROBE_TIMEOUT, TcpStream::connect(leader)).await;
+    matches!(probe, Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused)
+}

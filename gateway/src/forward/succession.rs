@@ -1,0 +1,71 @@
+//! A previous leader's call to its successor.
+
+use std::{fmt, time::Instant};
+
+use futures::future::BoxFuture;
+use proto::{
+    BrokerName,
+    hop_rpc::{InheritClientsRequest, succession_client},
+};
+use tonic::{Request, Status, metadata::MetadataMap, transport::Channel};
+
+use super::{
+    channels::Lane,
+    forwarder::ForwardContext,
+    operation::Operation,
+    retry::{Failure, Retry},
+};
+use crate::{Caller, Gateway, HOLD, Local, access_point::AccessPoint, status::Refusal};
+
+/// Calls `raftmq.hop.v1.Succession` at a leader.
+pub struct SuccessionClient(AccessPoint);
+
+impl SuccessionClient {
+    /// Finds leaders as this access point does.
+    pub fn new<L, D>(gateway: &Gateway<L, D>) -> Self {
+        Self(gateway.access_point.clone())
+    }
+
+    /// Returns by the deadline. A leader of an older release fails with [`Refusal::Upstream`].
+    pub fn inherit_clients<'a>(
+        &'a self,
+        group: &'a BrokerName,
+        request: InheritClientsRequest,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<(), Refusal>> {
+        Box::pin(async move {
+            let context = ForwardContext {
+                caller: &Caller::this_node(deadline),
+                metadata: &MetadataMap::new(),
+                group,
+                retry: Retry::Idempotent,
+                hold: HOLD,
+                can_reroute: false,
+            };
+            self.0.inner.forwarder.call::<InheritClients>(&context, request).await
+        })
+    }
+}
+
+impl fmt::Debug for SuccessionClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SuccessionClient").finish_non_exhaustive()
+    }
+}
+
+struct InheritClients;
+
+impl Operation for InheritClients {
+    type Request = InheritClientsRequest;
+    type Response = ();
+    const LANE: Lane = Lane::Unary;
+    const IS_FOR_CLIENT: bool = false;
+
+    async fn local(_: &dyn Local, _: &Caller, _: Self::Request) -> Result<(), Failure> {
+        Err(Failure::NotDone { leader: None })
+    }
+
+    async fn remote(channel: Channel, request: Request<Self::Request>) -> Result<(), Status> {
+        succession_client::SuccessionClient::new(channel).inherit_clients(request).await.map(drop)
+    }
+}
