@@ -17,6 +17,7 @@ use crate::{binaries, eventually, installation};
 /// The gRPC address.
 pub const PROXY: &str = "127.0.0.1:8081";
 pub const NAME_SERVER: &str = "127.0.0.1:9876";
+pub const BROKER_ADDRESS: &str = "127.0.0.1:10911";
 const TIMEOUT: Duration = Duration::from_secs(120);
 const BROKER_CONF: &str = "brokerName=broker-a
 brokerIP1=127.0.0.1
@@ -128,6 +129,11 @@ impl RocketMq {
             Self { servers: Vec::new(), class_path, admin: Mutex::new(()), home: Scratch::new() };
         let hostname = fs::read_to_string("/proc/sys/kernel/hostname").expect("a host name");
         this.write("hosts", &format!("127.0.0.1 localhost {hostname}"));
+        // RocketMQ 4 does not start without them.
+        for server in ["namesrv", "broker"] {
+            let silent = r#"<configuration><root level="OFF"/></configuration>"#;
+            this.write(&format!("conf/logback_{server}.xml"), silent);
+        }
         this
     }
 
@@ -183,7 +189,7 @@ impl RocketMq {
     pub async fn mqadmin(&self, command: &str) {
         let _turn = self.admin.lock().await;
         let line =
-            format!("tools.command.MQAdminStartup {command} -n {NAME_SERVER} -b 127.0.0.1:10911");
+            format!("tools.command.MQAdminStartup {command} -n {NAME_SERVER} -b {BROKER_ADDRESS}");
         let mqadmin = self.java(&command.replace(' ', "_"), &line);
         // It takes seconds to exit after its work.
         eventually(command, TIMEOUT, async || {

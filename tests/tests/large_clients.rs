@@ -28,6 +28,9 @@ mod outcomes;
 #[path = "large_clients/remoting.rs"]
 mod remoting;
 
+#[path = "large_clients/wire/mod.rs"]
+mod wire;
+
 #[path = "large_clients/streams.rs"]
 mod streams;
 

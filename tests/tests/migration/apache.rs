@@ -74,12 +74,6 @@ impl Apache {
     pub(crate) async fn start(class_path: String, layout: Layout) -> Self {
         let is_version_4 = class_path.contains("rocketmq-broker-4.");
         let home = RocketMq::lay_out(class_path);
-        for server in ["namesrv", "broker"] {
-            home.write(
-                &format!("conf/logback_{server}.xml"),
-                r#"<configuration><root level="OFF"/></configuration>"#,
-            );
-        }
         let name_servers = join_all(NAME_SERVERS.map(async |address| {
             let port = address.rsplit(':').next().unwrap();
             home.write(port, &format!("listenPort={port}"));

@@ -20,7 +20,7 @@ use crate::outcomes::{assert_listed, parse};
 const FAILS: &str = "fails";
 
 /// RocketMQ's broker reports that it has started even if its first registration failed.
-async fn until_registered() {
+pub(crate) async fn until_registered() {
     let address = rocketmq::NAME_SERVER.parse().expect("an address");
     eventually("RocketMQ's broker is registered", Duration::from_mins(2), async || {
         let cluster_info = classic::Connection::open(address).await.call(Frame::new(106)).await;
