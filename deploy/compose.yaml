@@ -14,8 +14,8 @@ x-server: &server
   image: raftmq
   pull_policy: never
   restart: unless-stopped
-  # Longer than the leadership transfer and the calls in progress take.
-  stop_grace_period: 30s
+  # Longer than the leadership transfer, a route refresh and the calls in progress take.
+  stop_grace_period: 70s
   depends_on:
     init:
       condition: service_completed_successfully
@@ -27,6 +27,8 @@ x-broker: &broker
     RAFTMQ_BROKER_NAME: broker-a
     RAFTMQ_RAFT_PEERS: 1=broker-1:40911,2=broker-2:40911,3=broker-3:40911
     RAFTMQ_RAFT__AUTO_REPLACE: "true"
+    # A leader that stops goes on forwarding until classic clients have asked for the new one.
+    RAFTMQ_SHUTDOWN__ROUTE_REFRESH: 35s
     # The second listener is the host's.
     RAFTMQ_LISTEN: 0.0.0.0:8081,0.0.0.0:9081
     RAFTMQ_METRICS: 0.0.0.0:5557

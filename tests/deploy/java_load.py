@@ -1,4 +1,4 @@
-"""Load from Apache's Java clients with default settings, and an account of its messages."""
+"""Load from Apache's Java and Go clients with default settings, and an account of its messages."""
 
 import json
 import subprocess
@@ -10,7 +10,7 @@ from pathlib import Path
 
 from processes import CACHE, WORK, Command, eventually
 
-CONSUMERS = {"push", "orderly"}
+CONSUMERS = {"push", "orderly", "grpc-push"}
 
 
 def mqadmin(prefix: Command, address: str, security: Path | None) -> Command:
@@ -22,11 +22,12 @@ class Load:
     """The clients of one topic. `prefix` runs a command on their host."""
 
     def __init__(self, prefix: Command, address: str, topic: str, security: Path | None) -> None:
-        self.address, self.topic = address, topic
+        self.prefix, self.address, self.topic = prefix, address, topic
+        self.keys: list[str] = []
         self.java = [*prefix, "java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", f"-Duser.home={WORK / topic}"]
         if security:
-            keys = (security / "admin.yml").read_text().replace(": ", "=").split()
-            self.java += ["-Dtls.enable=true", *(f"-D{key}" for key in keys)]
+            self.keys = (security / "admin.yml").read_text().replace(": ", "=").split()
+            self.java += ["-Dtls.enable=true", *(f"-D{key}" for key in self.keys)]
         self.processes: list[subprocess.Popen[str]] = []
         self.clients: set[str] = set()
         # The time and the body of each message that a client sent or received.
@@ -41,9 +42,20 @@ class Load:
         self.clients.add("grpc")
         return self._start("grpc", ["Client", "produce", "--endpoints", self.address, "--topic", self.topic, "--interval-ms", "25"])
 
+    def grpc_consumer(self) -> "Load":
+        self.clients.add("grpc-push")
+        return self._start("grpc", ["Client", "push", "--endpoints", self.address, "--topic", self.topic, "--group", self.topic])
+
+    def go(self) -> "Load":
+        self.clients.update(["sync", "push"])
+        user = [key.split("=", 1)[1] for key in self.keys]
+        return self._run([*self.prefix, CACHE / "clients/go-load", self.address, *user, self.topic])
+
     def _start(self, build: str, arguments: list[str]) -> "Load":
         built = CACHE / "clients" / build
-        command = [*self.java, "-cp", f"{built}/classes:{built}/dependency/*", *arguments]
+        return self._run([*self.java, "-cp", f"{built}/classes:{built}/dependency/*", *arguments])
+
+    def _run(self, command: Command) -> "Load":
         process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         self.processes.append(process)
         threading.Thread(target=self._read, args=[process], daemon=True).start()
@@ -56,12 +68,14 @@ class Load:
                 match json.loads(line) if line.startswith('{"event"') else line.split():
                     case {"event": "sent", "body": body}:
                         self.done["grpc"].append((time.monotonic(), body))
+                    case {"event": "received", "body": body}:
+                        self.done["grpc-push"].append((time.monotonic(), body))
                     case [_, client, "ok", body, *_]:
                         self.done[client].append((time.monotonic(), body))
                     case {"event": "failed"} | [_, _, "failed", *_]:
                         self.failures.append(f"{time.strftime('%T')} {line}")
 
-    def settle(self) -> None:
+    def settle(self) -> "Load":
         """Waits until every client makes progress, and each consumer has all acknowledged messages."""
         wanted = {client: len(self.done[client]) + 40 for client in self.clients}
         for client, count in wanted.items():
@@ -69,6 +83,7 @@ class Load:
         sent = {body for client in self.clients - CONSUMERS for _, body in self.done[client]}
         for client in self.clients & CONSUMERS:
             eventually(f"{client} of {self.topic} has everything", lambda: sent <= {body for _, body in self.done[client]})
+        return self
 
     def gaps(self, since: float) -> dict[str, float]:
         """Each client's longest pause, in seconds."""

@@ -1,6 +1,7 @@
 """The image and compose.yaml, reached from the host through published ports."""
 
 import json
+import re
 import unittest
 from pathlib import Path
 
@@ -8,12 +9,35 @@ from image import BUILDAH, shipped_image
 from java_load import Load, mqadmin
 from network import Host, Names, forward
 from processes import ARCHIVE, WORK, CommandError, Process, eventually, run
+from rolling_restart import unnoticed
 
 DATA = "/var/lib/raftmq"
 # Java looks up the machine's name.
 ON_HOST = ["unshare", "--uts", "sh", "-ec", 'hostname localhost; exec "$@"', "sh"]
 # The machine's disk usage must not matter.
 ANY_DISK = {"RAFTMQ_LOG__DISK_HIGH": "100", "RAFTMQ_LOG__DISK_FULL": "100"}
+
+
+class Container:
+    """A service of compose.yaml."""
+
+    def __init__(self, name, command, check, stop_grace_period):
+        self.name, self.command, self.check = f"compose-{name}", command, check
+        minutes, seconds = re.fullmatch(r"(?:(\d+)m)?(\d+)s", stop_grace_period).groups(0)
+        self.grace_seconds = 60 * int(minutes) + int(seconds)
+        self.process = Process(self.name, command)
+
+    def until_healthy(self):
+        eventually(f"{self.name} is healthy", lambda: run(*self.check) is not None)
+
+    def restart(self):
+        self.process.terminate()
+        self.process.wait(self.grace_seconds)
+        self.process = Process(self.name, self.command)
+        self.until_healthy()
+
+    def stop(self):
+        self.process.stop()
 
 
 class Containers(unittest.TestCase):
@@ -73,7 +97,7 @@ class Containers(unittest.TestCase):
         command = ["env", *variables, "docker-compose", "-f", ARCHIVE / "deploy/compose.yaml", "config", "--format=json"]
         services = json.loads(run(*command))["services"]
         self.assertEqual(services["init"]["build"], {"context": str(ARCHIVE), "dockerfile": "deploy/Containerfile"})
-        names, volumes, health_checks = Names("compose"), {}, []
+        names, volumes, self.containers = Names("compose"), {}, {}
         hosts = {name: Host(names) for name in services}
         names.set((host.ip, name) for name, host in hosts.items())
         forward({
@@ -90,12 +114,24 @@ class Containers(unittest.TestCase):
             prefix = self.image.enter(hosts[name], mounts, env, service.get("user"), service.get("working_dir"))
             if name == "init":
                 run(*prefix, *service["command"])
-            else:
-                self.addCleanup(Process(f"compose-{name}", [*prefix, *service["command"]]).stop)
-            if "healthcheck" in service:
-                health_checks.append([*prefix, *service["healthcheck"]["test"][1:]])
-        for check in health_checks:
-            eventually("the broker is healthy", lambda: run(*check))
+                continue
+            check = [*prefix, *service["healthcheck"]["test"][1:]] if "healthcheck" in service else ["true"]
+            self.containers[name] = Container(name, [*prefix, *service["command"]], check, service["stop_grace_period"])
+            self.addCleanup(self.containers[name].stop)
+        for container in self.containers.values():
+            container.until_healthy()
+
+    def test_compose_is_restarted_unnoticed(self):
+        self.compose_up()
+        security = ARCHIVE / "deploy/security"
+        address = "127.0.0.1:9876;127.0.0.1:9877"
+        loads = [Load(ON_HOST, address, topic, security) for topic in ["compose-java4", "compose-grpc"]]
+        for load in loads:
+            eventually("the topic is created", lambda: run(*mqadmin([], "localhost:9876", security), "updateTopic", "-t", load.topic))
+            self.addCleanup(load.stop)
+        loads[0].classic("4.9.8", "sync", "async", "selector", "push").settle()
+        loads[1].grpc().settle().grpc_consumer().settle()
+        self.assertEqual(unnoticed("compose", loads, [container.restart for container in self.containers.values()]), [])
 
     def test_compose_gives_a_secured_cluster_and_the_console(self):
         self.compose_up()

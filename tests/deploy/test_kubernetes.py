@@ -16,6 +16,7 @@ from kubelet import DOMAIN, Kubelet
 from manual_blocks import blocks
 from network import GATEWAY, Host, Names
 from processes import ARCHIVE, WORK, CommandError, Process, eventually, run
+from rolling_restart import unnoticed
 
 PAGE = "docs/operations/kubernetes.md"
 SECURITY = ARCHIVE / "security"
@@ -119,10 +120,10 @@ class Kubernetes(unittest.TestCase):
         with self.assertRaisesRegex(CommandError, "add a group instead"):
             upgrade("--set", "groups.broker-a.replicas=1")
 
-    def test_a_rollout_fails_no_send(self):
+    def test_a_rollout_is_not_noticed(self):
         before = list(self.pods.values())
-        with self.under_load():
-            upgrade("--set", "image.tag=next")
+        rollout = [lambda: upgrade("--set", "image.tag=next"), until_rolled_out]
+        self.assertEqual(unnoticed("rollout", self.loads, rollout), [])
         for pod in before:
             self.assertEqual(pod.process.returncode, 0, pod.name)
 

@@ -1,18 +1,15 @@
 """The manual's three machines, each a Debian system in a network namespace."""
 
-import json
 import shutil
 import time
 import unittest
 
-from image import chroot
 from java_load import Load, mqadmin
+from machine import NAMES, Machine
 from manual_blocks import blocks
 from network import Host, Names
-from processes import ARCHIVE, CACHE, WORK, CommandError, eventually, run
+from processes import CommandError, eventually, run
 
-NAMES = [f"mq{number}.example.com" for number in (1, 2, 3)]
-FLOATING = "192.0.2.100"
 NO_IPV6 = """
 #include <errno.h>
 #include <sys/socket.h>
@@ -24,30 +21,6 @@ int socket(int family, int type, int protocol) {
     return -1;
 }
 """
-
-
-class Machine(Host):
-    def __init__(self, names, name):
-        super().__init__(names, name)
-        self.root = WORK / name
-        run("cp", "-a", CACHE / "base", self.root)
-        for part in ["bin", "deploy", "docs"]:
-            shutil.copytree(ARCHIVE / part, self.root / "root" / part)
-        for notice in ["LICENSE", "THIRD-PARTY-NOTICES.txt", "raftmq.cdx.json"]:
-            shutil.copy(ARCHIVE / notice, self.root / "root")
-        shutil.copy("systemctl", self.root / "usr/local/bin")
-
-    def shell(self, script):
-        return run(*chroot(self, self.root, {}), "env", "-C", "/root", "bash", "-ec", script)
-
-    def get(self, port, path):
-        return run("curl", "-fsS", "--max-time", "2", f"http://{self.ip}:{port}{path}")
-
-    def status(self):
-        return json.loads(self.get(5557, "/status"))
-
-    def holds_address(self):
-        return f" {FLOATING}/" in run("ip", "-n", self.namespace, "address")
 
 
 class Machines(unittest.TestCase):
