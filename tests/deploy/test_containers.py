@@ -27,14 +27,11 @@ class Container:
         self.grace_seconds = 60 * int(minutes) + int(seconds)
         self.process = Process(self.name, command)
 
-    def until_healthy(self):
-        eventually(f"{self.name} is healthy", lambda: run(*self.check) is not None)
-
     def restart(self):
         self.process.terminate()
         self.process.wait(self.grace_seconds)
         self.process = Process(self.name, self.command)
-        self.until_healthy()
+        eventually(f"{self.name} is ready", lambda: run(*self.check))
 
     def stop(self):
         self.process.stop()
@@ -97,7 +94,7 @@ class Containers(unittest.TestCase):
         command = ["env", *variables, "docker-compose", "-f", ARCHIVE / "deploy/compose.yaml", "config", "--format=json"]
         services = json.loads(run(*command))["services"]
         self.assertEqual(services["init"]["build"], {"context": str(ARCHIVE), "dockerfile": "deploy/Containerfile"})
-        names, volumes, self.containers = Names("compose"), {}, {}
+        names, volumes, health_checks, self.containers = Names("compose"), {}, [], {}
         hosts = {name: Host(names) for name in services}
         names.set((host.ip, name) for name, host in hosts.items())
         forward({
@@ -115,11 +112,13 @@ class Containers(unittest.TestCase):
             if name == "init":
                 run(*prefix, *service["command"])
                 continue
-            check = [*prefix, *service["healthcheck"]["test"][1:]] if "healthcheck" in service else ["true"]
+            check = ["curl", "-fsS", f"http://{hosts[name].ip}:{5557 if DATA in mounts else 5556}/ready"]
+            if "healthcheck" in service:
+                health_checks.append([*prefix, *service["healthcheck"]["test"][1:]])
             self.containers[name] = Container(name, [*prefix, *service["command"]], check, service["stop_grace_period"])
             self.addCleanup(self.containers[name].stop)
-        for container in self.containers.values():
-            container.until_healthy()
+        for check in health_checks:
+            eventually("the broker is healthy", lambda: run(*check))
 
     def test_compose_is_restarted_unnoticed(self):
         self.compose_up()
