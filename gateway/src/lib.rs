@@ -67,7 +67,10 @@ pub mod internal {
         gateway::{classic_connections, release_clients},
         listener::silent::SilentPorts,
         process::build_info,
-        remoting::latency::{RequestLatencies, measure_requests},
+        remoting::{
+            client_reset::client_reset,
+            latency::{RequestLatencies, measure_requests},
+        },
     };
 }
 

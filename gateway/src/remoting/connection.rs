@@ -51,6 +51,8 @@ pub(super) struct Cursor {
     pub(super) topic_id: Option<u32>,
     /// The version of the topic's route at which a leader last confirmed `topic_id`.
     pub(super) confirmed_route: Option<u64>,
+    /// Commits for a deleted topic since the last pull.
+    pub(super) stale_commits: u8,
     /// [`Connection::filter_epoch`] at the last pull.
     pub(super) filter_epoch: u32,
     /// The offset that the client was told to continue at since its last pull.

@@ -15,6 +15,7 @@
 
 mod admin;
 mod call;
+pub(crate) mod client_reset;
 mod clients;
 mod compression;
 mod config;

@@ -2,18 +2,16 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use gateway::internal::client_reset;
 use proto::classic::push::Content;
 use proto::classic::{Client, Consumer, Frame};
-use proto::remoting::json::{MessageQueue, offset_table};
 use proto::{ConsumerGroup, Queue, QueueId, QueueOffset, Topic, remoting};
-use serde_json::json;
 
 use super::OffsetOps;
 use crate::machine::{QueueReset, ResetTo};
 use crate::operations::clients::{broadcasts, consumer};
 use crate::replica::Error;
 
-const RESET_CONSUMER_CLIENT_OFFSET: i32 = 220;
 /// How long an orderly consumer has to follow a reset by its pulls. Java must not get both at once:
 /// that can freeze its offset.
 const FOLLOW_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -102,24 +100,9 @@ impl OffsetOps {
         topic: &Topic,
         offsets: &[(QueueId, QueueOffset)],
     ) -> Content {
-        let (broker, topic) = (self.replica.name().as_str(), remoting::topic_name(topic.as_str()));
-        let body = if is_cpp(client) {
-            let entry = |(id, to): &(QueueId, QueueOffset)| json!({ "topic": topic, "brokerName": broker, "queueId": id.0, "offset": to.0 });
-            json!({ "offsetTable": offsets.iter().map(entry).collect::<Vec<_>>() }).to_string()
-        } else {
-            offset_table(offsets.iter().map(|(id, to)| {
-                let (broker_name, topic) = (broker.to_owned(), topic.to_owned());
-                (MessageQueue { broker_name, queue_id: id.0, topic }, to.0.into())
-            }))
-        };
-        let fields =
-            [("topic", topic), ("group", group.as_str()), ("timestamp", "0"), ("isForce", "true")];
-        Content::Request(Frame {
-            code: RESET_CONSUMER_CLIENT_OFFSET,
-            remark: String::new(),
-            fields: fields.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
-            body: body.into(),
-        })
+        let remoting::Frame { code, remark, fields, body, .. } =
+            client_reset(&client.language, group, self.replica.name(), topic, offsets);
+        Content::Request(Frame { code, remark, fields: fields.into_iter().collect(), body })
     }
 }
 

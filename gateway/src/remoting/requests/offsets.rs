@@ -82,7 +82,7 @@ pub(in crate::remoting) async fn update(call: &mut Call, change: Option<Change>)
     if let Some(change) = &change {
         change.await_turn().await;
     }
-    topic_origin::check(&call.server, &call.connection, &key, offset, call.caller.deadline).await?;
+    topic_origin::check_commit(call, &key, offset).await?;
     let has_pulled = call.connection.cursor(&key, |cursor| {
         cursor.stored = None;
         cursor.has_pulled

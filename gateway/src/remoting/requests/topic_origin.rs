@@ -4,6 +4,7 @@
 use std::time::Instant;
 
 use proto::{
+    QueueOffset,
     classic::{Query, query::By, request::Operation},
     internal::topic_id_in,
 };
@@ -11,11 +12,17 @@ use proto::{
 use crate::{
     Caller,
     remoting::{
+        call::Call,
+        client_reset::client_reset,
         connection::{Connection, CursorKey},
         server::Server,
     },
     status::remoting::Rejection,
 };
+
+/// Clients commit every 5 s, and repeat a failed pull after 3 s. Java must not get a reset both from
+/// a pull and from a request: that can freeze its offset.
+const COMMITS_UNTIL_STUCK: u8 = 2;
 
 /// Whether this node can tell without a leader that a commit belongs to the topic as it is now.
 pub(super) fn is_current(server: &Server, connection: &Connection, key: &CursorKey) -> bool {
@@ -28,46 +35,86 @@ pub(super) fn is_current(server: &Server, connection: &Connection, key: &CursorK
     }
 }
 
-/// Refuses an offset of a deleted topic.
-pub(super) async fn check(
+/// Refuses an offset of a deleted topic. A consumer with a full buffer does not pull, so it is sent
+/// to the new queue's start by a request: the evidence would be lost if it dialled again.
+pub(super) async fn check_commit(
+    call: &Call,
+    key: &CursorKey,
+    offset: u64,
+) -> Result<(), Rejection> {
+    let Call { server, connection, caller, frame, .. } = call;
+    if !is_stale(server, connection, key, offset, caller.deadline).await? {
+        return Ok(());
+    }
+    let is_stuck = connection.cursor(key, |cursor| {
+        cursor.stale_commits = cursor.stale_commits.saturating_add(1);
+        cursor.stale_commits == COMMITS_UNTIL_STUCK && cursor.told.is_none()
+    });
+    if is_stuck {
+        let (group, broker, queue) = key;
+        let start = [(queue.id, QueueOffset(0))];
+        connection.cursor(key, |cursor| cursor.told = Some(0));
+        connection
+            .send(client_reset(&frame.language, group, broker, &queue.topic, &start).one_way());
+    }
+    Err(refusal(key, offset))
+}
+
+pub(super) fn refusal((_, _, queue): &CursorKey, offset: u64) -> Rejection {
+    Rejection::invalid(format!(
+        "offset {offset} belongs to a deleted topic; pull from the new {} before committing",
+        queue.topic
+    ))
+}
+
+/// Whether an offset belongs to a deleted topic, whose name a topic with messages has taken.
+pub(super) async fn is_stale(
     server: &Server,
     connection: &Connection,
     key: &CursorKey,
     offset: u64,
     deadline: Instant,
-) -> Result<(), Rejection> {
-    if offset == 0 || is_current(server, connection, key) {
-        return Ok(());
+) -> Result<bool, Rejection> {
+    if is_current(server, connection, key) {
+        return Ok(false);
     }
     let (origin, told) = connection.cursor(key, |it| (it.topic_id, it.told));
-    // A pull has sent the client to this offset of the new topic.
+    // The client was sent to this offset of the new topic.
     if told == Some(offset) {
-        return Ok(());
+        return Ok(false);
     }
     let version = route_version(server, key);
-    let (_, broker, queue) = key;
-    let last_consumed = Query {
+    let last_consumed = offset.saturating_sub(1);
+    let mut id = topic_id_at(server, key, last_consumed, deadline).await?;
+    if id.is_none() && last_consumed > 0 {
+        // A new queue may not have grown that far yet.
+        id = topic_id_at(server, key, 0, deadline).await?;
+    }
+    if id == origin {
+        connection.cursor(key, |cursor| cursor.confirmed_route = version);
+    }
+    // Without a message, the offset is beyond the queue's end or passes over nothing.
+    Ok(id.is_some() && id != origin)
+}
+
+/// Asks the leader which topic the message at an offset belongs to.
+async fn topic_id_at(
+    server: &Server,
+    (_, broker, queue): &CursorKey,
+    offset: u64,
+    deadline: Instant,
+) -> Result<Option<u32>, Rejection> {
+    let query = Query {
         topic: queue.topic.to_string(),
-        by: Some(By::Offset(offset - 1)),
+        by: Some(By::Offset(offset)),
         queue_id: queue.id.0,
         from_ms: 0,
         until_ms: u64::MAX,
         max_messages: 1,
     };
     let caller = Caller::this_node(deadline);
-    let found = server.leaders.call(&caller, broker, Operation::Query(last_consumed)).await?;
-    // Without that message, the offset is beyond the queue's end or passes over nothing.
-    let Some(id) = found.messages.first().and_then(|it| topic_id_in(it.ticket)) else {
-        return Ok(());
-    };
-    if origin != Some(id) {
-        return Err(Rejection::invalid(format!(
-            "offset {offset} belongs to a deleted topic; pull from the new {} before committing",
-            queue.topic
-        )));
-    }
-    connection.cursor(key, |cursor| cursor.confirmed_route = version);
-    Ok(())
+    let found = server.leaders.call(&caller, broker, Operation::Query(query)).await?;
+    Ok(found.messages.first().and_then(|it| topic_id_in(it.ticket)))
 }
 
 /// A topic that is created again has another one.

@@ -49,7 +49,7 @@ fn cpp_heartbeat(message_model: u8) -> Frame {
     Frame { language: "CPP".into(), ..Frame::new(34) }.with_body(body.to_string())
 }
 
-async fn next_reset(connection: &mut Connection) -> Frame {
+pub(super) async fn next_reset(connection: &mut Connection) -> Frame {
     let request = async {
         loop {
             let frame = connection.next().await.expect("an open connection");

@@ -212,7 +212,9 @@ fn start_commit(
     tokio::spawn(async move {
         change.await_turn().await;
         let committed = async {
-            topic_origin::check(&server, &connection, &key, offset, caller.deadline).await?;
+            if topic_origin::is_stale(&server, &connection, &key, offset, caller.deadline).await? {
+                return Err(topic_origin::refusal(&key, offset));
+            }
             server.leaders.call(&caller, &key.1, commit).await
         };
         if let Err(rejection) = committed.await {

@@ -65,6 +65,7 @@ impl PendingPull {
         let mut pull =
             Box::new(Self { call, request, broker, may_wait, filter_epoch, local: None });
         let (read, told, last_epoch) = pull.call.connection.cursor(&pull.cursor_key(), |cursor| {
+            cursor.stale_commits = 0;
             cursor.stored.take_if(|stored| commit.is_some_and(|commit| commit != *stored));
             (
                 cursor.read,
