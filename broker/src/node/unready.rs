@@ -7,6 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures::future::join_all;
 use gateway::http_endpoints::HttpEndpoints;
 use gateway::internal::{is_known_leaderless, release_clients};
 use gateway::{Directory, Gateway, RemoteDirectory};
@@ -25,10 +26,16 @@ const RELEASE_AFTER: Duration = Duration::from_secs(7);
 const STALE_LEADER_TIME: Duration = Duration::from_secs(17);
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
+pub(super) struct ThisNode {
+    pub(super) group: BrokerName,
+    pub(super) id: u64,
+    pub(super) name_servers: Vec<String>,
+}
+
 /// Runs until the node stops. One that has not been ready yet is left alone: no balancer sends it
 /// clients.
 pub(super) async fn run(
-    group: BrokerName,
+    node: ThisNode,
     endpoints: Arc<NodeEndpoints>,
     gateway: Gateway<GrpcAdapter, Arc<RemoteDirectory>>,
 ) {
@@ -42,7 +49,7 @@ pub(super) async fn run(
             }
             (Some(reason), Some(last_ready)) if next_check <= Instant::now() => {
                 next_check = Instant::now() + RELEASE_AFTER;
-                if !is_group_down(gateway.directory(), &group, last_ready.elapsed()).await {
+                if !is_group_down(gateway.directory(), &node, last_ready.elapsed()).await {
                     warn!(
                         reason,
                         "not ready; closing client connections, so that clients find another replica"
@@ -57,12 +64,22 @@ pub(super) async fn run(
 }
 
 /// Whether no replica can serve, so that clients gain nothing by leaving. False if that is unknown.
-async fn is_group_down(directory: &RemoteDirectory, group: &BrokerName, unready: Duration) -> bool {
-    if is_known_leaderless(directory, group) {
+async fn is_group_down(directory: &RemoteDirectory, node: &ThisNode, unready: Duration) -> bool {
+    if is_known_leaderless(directory, &node.group) {
         return true;
     }
-    let leader = directory.group(group).and_then(|view| view.leader.clone());
-    let Some(leader) = leader.filter(|_| unready < STALE_LEADER_TIME) else { return false };
-    let probe = timeout(PROBE_TIMEOUT, TcpStream::connect(leader)).await;
-    matches!(probe, Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused)
+    let Some(view) = directory.group(&node.group) else { return false };
+    if view.leader_id == Some(node.id) {
+        // A NameServer that can be reached would have named a successor.
+        let probes = join_all(node.name_servers.iter().map(|address| probe(address))).await;
+        return probes.iter().any(Result::is_ok);
+    }
+    let Some(leader) = view.leader.as_ref().filter(|_| unready < STALE_LEADER_TIME) else {
+        return false;
+    };
+    probe(leader).await.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
+}
+
+async fn probe(address: &str) -> io::Result<()> {
+    timeout(PROBE_TIMEOUT, TcpStream::connect(address)).await?.map(drop)
 }

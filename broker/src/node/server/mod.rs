@@ -301,8 +301,9 @@ impl Server {
         }
         let successor = SuccessionClient::new(&gateway);
         tasks.spawn(succession::run(Arc::clone(&broker.clients), successor).boxed());
-        let name = broker.name().clone();
-        tasks.spawn(unready::run(name, Arc::clone(&endpoints), gateway.clone()).boxed());
+        let (group, name_servers) = (broker.name().clone(), config.namesrv.0.clone());
+        let node = unready::ThisNode { group, id: node_id, name_servers };
+        tasks.spawn(unready::run(node, Arc::clone(&endpoints), gateway.clone()).boxed());
         let (led, last_led) = watch::channel(None);
         let is_shared = |listener| config.remoting.advertised_at(listener).is_some();
         if !(0..listeners.bound.len()).all(is_shared) {

@@ -137,22 +137,34 @@ fn a_follower_that_is_cut_off_lets_its_clients_go() {
     });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn neither_an_election_nor_a_lost_quorum_closes_a_connection() {
+/// A node loses the old leader, and then its last peer, as the new leader or as a follower.
+async fn keeps_its_connection_without_peers(as_leader: bool) {
     let cluster = Cluster::of(3).start().await;
     cluster.topic(TOPIC, 1).await;
     let (leader, status) = cluster.leader().await;
-    let followers = cluster.followers().await;
-    until_ready(&followers[0]).await;
-    let mut client = open_served(followers[0].addresses.client).await;
+    let mut survivors = Vec::new();
+    for follower in cluster.followers().await {
+        until_ready(&follower).await;
+        survivors.push((open_served(follower.addresses.client).await, follower));
+    }
     leader.kill();
-    cluster.leader_after(status.term).await;
+    let successor = cluster.leader_after(status.term).await.0;
+    survivors.sort_by_key(|(_, node)| (node.id == successor.id) == as_leader);
+    let (mut client, _) = survivors.pop().expect("two followers");
     client.ok(of_queue(30)).await;
-    followers[1].kill();
-    throughout("the connection stays open", Duration::from_secs(15), async || {
+    survivors[0].1.kill();
+    throughout("the connection stays open", Duration::from_secs(16), async || {
         client.try_call(Frame::new(106)).await.map(drop).ok_or_else(String::new)
     })
     .await;
     cluster.heal();
     cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn neither_an_election_nor_a_lost_quorum_closes_a_connection() {
+    tokio::join!(
+        keeps_its_connection_without_peers(true),
+        keeps_its_connection_without_peers(false)
+    );
 }
