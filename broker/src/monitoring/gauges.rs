@@ -14,7 +14,7 @@ use prometheus_client::registry::Registry;
 use proto::{ConsumerGroup, Topic};
 
 use super::classic_clients::ClassicCounts;
-use super::label::{GRPC, NOT_SYSTEM, Name, NodeLabels, OfTopic, REMOTING};
+use super::label::{GRPC, NOT_SYSTEM, Name, NodeLabels, OfTopic, REMOTING, is_retry};
 
 /// A consumer group's lag in a topic.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -203,7 +203,7 @@ impl BrokerGroupStats {
                 let labels = Consuming {
                     consumer_group: Name(group.clone()),
                     topic: Name(topic.clone()),
-                    is_retry: "false",
+                    is_retry: is_retry(topic, false),
                     is_system: NOT_SYSTEM,
                 };
                 (labels, value(lag))
@@ -314,6 +314,16 @@ mod tests {
             let line = format!("rocketmq_{name}{{{labels}}} {value}");
             assert!(page.contains(&line), "{line} is missing in\n{page}");
         }
+    }
+
+    #[test]
+    fn the_lag_of_a_retry_topic_is_labelled_as_retries() {
+        let place = ("g".parse().unwrap(), "%RETRY%g".parse().unwrap());
+        let page = page(&BrokerGroupStats {
+            lags: [(place, Lag::default())].into(),
+            ..BrokerGroupStats::default()
+        });
+        assert!(page.contains("topic=\"%RETRY%g\",is_retry=\"true\""), "{page}");
     }
 
     #[test]

@@ -80,6 +80,11 @@ pub(crate) fn count(value: usize) -> u64 {
     u64::try_from(value).unwrap_or(u64::MAX)
 }
 
+/// Value of an `is_retry` label. Classic consumers get their retries from a topic of their own.
+pub(super) fn is_retry(topic: &Topic, is_redelivery: bool) -> &'static str {
+    if is_redelivery || proto::remoting::retrying_group(topic).is_some() { "true" } else { "false" }
+}
+
 /// Value of every `is_system` label: RaftMQ has no system topics or groups.
 pub(super) const NOT_SYSTEM: &str = "false";
 pub(super) const GRPC: &str = "grpc";

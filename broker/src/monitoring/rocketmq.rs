@@ -16,7 +16,7 @@ use proto::{ConsumerGroup, Timestamp, Topic, v2::MessageType};
 
 use super::detail::Detail;
 use super::gauges::{BrokerGroupStats, Storage, TypeStats};
-use super::label::{GRPC, NOT_SYSTEM, Name, NodeLabels, OfTopic, Rpc, count};
+use super::label::{GRPC, NOT_SYSTEM, Name, NodeLabels, OfTopic, Rpc, count, is_retry};
 use super::named_family::{Keep, Named, NamedFamily};
 use super::rates::Tally;
 use crate::machine::Verdict;
@@ -221,7 +221,7 @@ impl Events {
         let outgoing = Outgoing {
             topic: Name(topic.clone()),
             consumer_group: Name(group.clone()),
-            is_retry: if again { "true" } else { "false" },
+            is_retry: is_retry(topic, again),
             is_system: NOT_SYSTEM,
         };
         self.messages_out.get_or_create(&outgoing).inc_by(all.messages);

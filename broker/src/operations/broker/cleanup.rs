@@ -118,7 +118,7 @@ mod tests {
     fn a_deleted_topic_leaves_no_series_and_no_rates() {
         let metrics = with_every_series();
         metrics.remove_unknown(Instant::now(), |_| true, |_| true);
-        assert_eq!(series(&metrics, "topic="), 36);
+        assert_eq!(series(&metrics, "topic="), 54);
         metrics.remove_unknown(Instant::now(), |_| false, |_| true);
         assert_eq!(series(&metrics, "topic="), 0);
         assert_eq!((metrics.rates().topics(), metrics.rates().groups()), (vec![], vec![]));
