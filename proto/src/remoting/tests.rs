@@ -68,9 +68,9 @@ proptest! {
         text in r#"([{}\[\]:,"'\\x\x01 1L]|Code|extFields|isOn|Set){0,60}"#,
     ) {
         let header = read_json(text.as_bytes());
-        let body = super::json::parse::<super::json::MessageQueue>(text.as_bytes());
+        let body = json::parse::<json::MessageQueue>(text.as_bytes());
         if header.is_ok() || body.is_ok() {
-            prop_assert!(super::json::parse::<serde_json::Value>(text.as_bytes()).is_ok());
+            prop_assert!(json::parse::<serde_json::Value>(text.as_bytes()).is_ok());
         }
     }
 

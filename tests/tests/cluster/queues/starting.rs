@@ -48,6 +48,7 @@ async fn a_group_that_reads_a_topic_is_never_new_to_one_of_its_queues() {
 
     // The same holds on a broker group that it has never asked.
     b.send(0..1, 1, "new").await;
+    b.join("CLUSTERING").await;
     let leader = cluster.groups[1].leader().await.0;
     eventually("broker-b counts the group's lag", DRAIN, async || {
         let page = tests::http::get_async(leader.addresses.metrics, "/metrics").await;
