@@ -72,15 +72,24 @@ impl Topic<'_> {
 
     /// The consumers that would miss messages if the side got sends now.
     pub(super) async fn absent_consumers(&self, side: Side) -> Result<Vec<String>> {
-        let brokers: Vec<_> = match side {
-            Side::RaftMq => self.hosts.iter().map(|host| &host.broker_name).collect(),
-            Side::RocketMq => self.sources.iter().map(|source| &source.broker.name).collect(),
-        };
-        let mut absent = Vec::new();
+        let mut absent = self.absent_subscribers(side).await?;
         for (group, fixed) in self.fixed_queues().await? {
-            let unread = brokers.iter().filter(|broker| !fixed.reads_from(broker));
+            let unread = self.brokers(side).into_iter().filter(|broker| !fixed.reads_from(broker));
             absent.extend(unread.map(|broker| fixed.describe(&group, broker)));
         }
+        Ok(absent)
+    }
+
+    fn brokers(&self, side: Side) -> Vec<&String> {
+        match side {
+            Side::RaftMq => self.hosts.iter().map(|host| &host.broker_name).collect(),
+            Side::RocketMq => self.sources.iter().map(|source| &source.broker.name).collect(),
+        }
+    }
+
+    /// Those of them that follow the route, and so come without an operator's help.
+    pub(super) async fn absent_subscribers(&self, side: Side) -> Result<Vec<String>> {
+        let (brokers, mut absent) = (self.brokers(side), Vec::new());
         for group in self.groups().await? {
             let (name, members) = (&group.name, group.members(self.name));
             if side == Side::RaftMq {

@@ -343,6 +343,8 @@ impl Mover<'_> {
             Some(seconds) => {
                 Ok(vec![format!("{seconds} s for clients to refresh their routes and connect")])
             }
+            // A consumer with fixed queues assigns the new ones after the announcement.
+            None if side == Side::RaftMq => self.topic.absent_subscribers(side).await,
             None => self.topic.absent_consumers(side).await,
         }
     }
