@@ -197,14 +197,20 @@ impl Connection {
     ///
     /// # Panics
     /// When it is too large.
-    pub async fn send(&mut self, mut request: Frame) -> i32 {
+    pub async fn send(&mut self, request: Frame) -> i32 {
+        let bytes = self.encode(request);
+        self.write(&bytes).await;
+        self.opaque
+    }
+
+    /// Gives the request the next `opaque`.
+    fn encode(&mut self, mut request: Frame) -> Vec<u8> {
         if let Some(user) = &self.user {
             request = user.sign_frame(request);
         }
         self.opaque += 1;
         request.opaque = self.opaque;
-        self.write(&[&request.encode_head().expect("a frame")[..], &request.body].concat()).await;
-        self.opaque
+        [&request.encode_head().expect("a frame")[..], &request.body].concat()
     }
 
     /// The next frame from the server; `None` if it closes the connection instead.
@@ -222,7 +228,8 @@ impl Connection {
 
     /// The response to a request; `None` if there is none. Other frames are skipped.
     pub async fn try_call(&mut self, request: Frame) -> Option<Frame> {
-        let opaque = self.send(request).await;
+        let (bytes, opaque) = (self.encode(request), self.opaque);
+        self.stream.write_all(&bytes).await.ok()?;
         let response = async {
             loop {
                 let frame = self.next().await?;

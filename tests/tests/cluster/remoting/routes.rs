@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use proto::remoting::Frame;
 use serde_json::{Value, json};
 use tests::classic::Connection;
-use tests::cluster::ELECTION;
+use tests::cluster::{DRAIN, ELECTION};
 use tests::{Cluster, eventually, mqadmin};
 
 use super::{TOPIC, body, heartbeat, open_served, send};
@@ -75,6 +75,19 @@ async fn each_listener_has_its_own_group_address() {
     cluster.finish().await;
 }
 
+/// Repeats a request until it fails; `None` if the connection closes first.
+async fn first_error(connection: &mut Connection, request: Frame) -> Option<i32> {
+    let failed = async {
+        loop {
+            match connection.try_call(request.clone()).await?.code {
+                0 => {}
+                code => return Some(code),
+            }
+        }
+    };
+    tokio::time::timeout(ELECTION, failed).await.expect("the broker stops")
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stopping_broker_behind_a_balancer_sends_go_away_to_clients_that_follow_it() {
     let cluster = Cluster::of(1).set("remoting.advertise", "127.0.0.1:1").start().await;
@@ -85,14 +98,25 @@ async fn a_stopping_broker_behind_a_balancer_sends_go_away_to_clients_that_follo
         (request.language, request.version) = ("JAVA".into(), version);
         request
     };
-    let mut old = Connection::open(node.addresses.client).await;
-    let mut new = open_served(node.addresses.client).await;
-    old.ok(request(409)).await;
-    new.ok(request(477)).await;
-    node.process().terminate();
-    assert!(old.next().await.is_none());
-    assert_eq!(new.call(request(477)).await.code, 1500);
-    assert!(node.exit(ELECTION).await.expect("it exits").success());
+    // A connection is closed a third of a second after its release, which a stalled client misses.
+    eventually("the client gets GO_AWAY", DRAIN, async || {
+        let mut old = open_served(node.addresses.client).await;
+        let mut new = open_served(node.addresses.client).await;
+        old.ok(request(409)).await;
+        new.ok(request(477)).await;
+        node.process().terminate();
+        let codes =
+            tokio::join!(first_error(&mut old, request(409)), first_error(&mut new, request(477)));
+        assert!(node.exit(ELECTION).await.expect("it exits").success());
+        node.start();
+        cluster.leader().await;
+        match codes {
+            (None, Some(1500)) => Ok(()),
+            (None, None) => Err("it was closed first".to_owned()),
+            other => panic!("responses {other:?}"),
+        }
+    })
+    .await;
     cluster.finish().await;
 }
 
