@@ -115,13 +115,17 @@ impl State {
     /// Returns at the next release of clients after this call, and at once on a node that stops.
     pub(crate) fn released(&self) -> impl Future<Output = ()> + use<> {
         let mut releases = self.releases.subscribe();
-        let is_closing = *self.closing.borrow();
+        let is_closing = self.is_closing();
         async move {
             if !is_closing {
                 // A dropped gateway counts as closed.
                 let _ = releases.changed().await;
             }
         }
+    }
+
+    pub(crate) fn is_closing(&self) -> bool {
+        *self.closing.borrow()
     }
 
     /// Returns when this node is about to stop, or the gateway is gone.

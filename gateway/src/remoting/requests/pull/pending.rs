@@ -137,7 +137,10 @@ impl PendingPull {
             read = self.read() => Some(read),
             () = connection.reached(Phase::Released) => None,
         };
-        let Some(read) = read.filter(|_| connection.phase() == Phase::Open) else {
+        // A stop may end the pull's wait before the connection's task has learned of it.
+        let is_open =
+            connection.phase() == Phase::Open && !self.call.server.leaders.0.inner.is_closing();
+        let Some(read) = read.filter(|_| is_open) else {
             self.cancel();
             return None;
         };
