@@ -228,7 +228,8 @@ impl Connection {
 
     /// The response to a request; `None` if there is none. Other frames are skipped.
     pub async fn try_call(&mut self, request: Frame) -> Option<Frame> {
-        let (bytes, opaque) = (self.encode(request), self.opaque);
+        let bytes = self.encode(request);
+        let opaque = self.opaque;
         self.stream.write_all(&bytes).await.ok()?;
         let response = async {
             loop {

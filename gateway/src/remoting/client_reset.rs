@@ -19,13 +19,15 @@ pub fn client_reset(
     topic: &Topic,
     offsets: &[(QueueId, QueueOffset)],
 ) -> Frame {
-    let (broker, topic) = (broker.as_str(), remoting::topic_name(topic.as_str()));
+    let broker = broker.as_str();
+    let topic = remoting::topic_name(topic.as_str());
     let body = if language == "CPP" {
         let entry = |(id, to): &(QueueId, QueueOffset)| json!({ "topic": topic, "brokerName": broker, "queueId": id.0, "offset": to.0 });
         json!({ "offsetTable": offsets.iter().map(entry).collect::<Vec<_>>() }).to_string()
     } else {
         offset_table(offsets.iter().map(|(id, to)| {
-            let (broker_name, topic) = (broker.to_owned(), topic.to_owned());
+            let broker_name = broker.to_owned();
+            let topic = topic.to_owned();
             (MessageQueue { broker_name, queue_id: id.0, topic }, to.0.into())
         }))
     };

@@ -301,8 +301,11 @@ impl Server {
         }
         let successor = SuccessionClient::new(&gateway);
         tasks.spawn(succession::run(Arc::clone(&broker.clients), successor).boxed());
-        let (group, name_servers) = (broker.name().clone(), config.namesrv.0.clone());
-        let node = unready::ThisNode { group, id: node_id, name_servers };
+        let node = unready::ThisNode {
+            group: broker.name().clone(),
+            id: node_id,
+            name_servers: config.namesrv.0.clone(),
+        };
         tasks.spawn(unready::run(node, Arc::clone(&endpoints), gateway.clone()).boxed());
         let (led, last_led) = watch::channel(None);
         let is_shared = |listener| config.remoting.advertised_at(listener).is_some();

@@ -41,7 +41,8 @@ impl Server {
     /// timeout.
     pub async fn stop(self) {
         let Server { broker, gateway, endpoints, registration, mut serving, leadership, .. } = self;
-        let (mut tasks, mut reporters) = (self._tasks, self.reporters);
+        let mut tasks = self._tasks;
+        let mut reporters = self.reporters;
         let started = Instant::now();
         info!("stopping");
         reporters.flush(&broker).await;

@@ -405,7 +405,8 @@ mod tests {
         let [orphans] = <[_; 1]>::try_from(all.orphans.send_replace(Vec::new())).unwrap();
         assert_eq!(orphans.clients, [member(1, 5)]);
 
-        let (next, remaining) = (ClassicClients::default(), orphans.remaining);
+        let next = ClassicClients::default();
+        let remaining = orphans.remaining;
         assert!(remaining < ACCESS_POINT_TIMEOUT);
         next.inherit(7, orphans, 9);
         next.expire(Instant::now());

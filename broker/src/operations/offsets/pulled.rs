@@ -1,4 +1,4 @@
-//! How far classic consumer groups have pulled, for the count of messages in flight. Known
+//! Pull offsets of classic consumer groups, for the count of messages in flight. Known
 //! only to the leader, and used for nothing else.
 
 use std::collections::{BTreeMap, HashMap};

@@ -89,7 +89,8 @@ impl Topic<'_> {
 
     /// Those of them that follow the route, and so come without an operator's help.
     pub(super) async fn absent_subscribers(&self, side: Side) -> Result<Vec<String>> {
-        let (brokers, mut absent) = (self.brokers(side), Vec::new());
+        let brokers = self.brokers(side);
+        let mut absent = Vec::new();
         for group in self.groups().await? {
             let (name, members) = (&group.name, group.members(self.name));
             if side == Side::RaftMq {

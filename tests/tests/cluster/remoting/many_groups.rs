@@ -1,4 +1,4 @@
-//! What a client costs a leader in a cluster of several broker groups.
+//! Client registration and limits in a cluster of several broker groups.
 
 use proto::remoting::Frame;
 use tests::classic::Connection;

@@ -77,7 +77,8 @@ async fn a_queue_lock_keeps_its_holder_between_audit_and_enforce_mode() {
     for user in ["app", "other"] {
         secured.user(user, &["Topic:orders", "Group:billing"]).await;
     }
-    let (broker, auditing) = (&secured.cluster.nodes[0], &secured.cluster.nameservers[1]);
+    let broker = &secured.cluster.nodes[0];
+    let auditing = &secured.cluster.nameservers[1];
     auditing.process().set_extra(secured.settings("audit", &[]));
     auditing.restart();
     secured.until_admin_is_known().await;
