@@ -11,7 +11,11 @@ use std::{
 use futures::Stream;
 use proto::{
     BrokerName, ClientId, ConsumerGroup, Queue, QueueOffset, SendMessageRequest, Topic, admin,
-    classic, remoting::PlainMessage, session::GroupSettings, v2,
+    classic,
+    hop_rpc::{RoundResult, SendBatch},
+    remoting::PlainMessage,
+    session::GroupSettings,
+    v2,
 };
 use tonic::Status;
 
@@ -186,8 +190,26 @@ pub trait Local: Send + Sync + 'static {
         Err(NOT_LEADER)
     }
 
-    /// Whether [`Self::append_plain`] may take a client's messages for a queue, in place of
-    /// [`Self::classic`].
+    /// Whether this node leads, so that [`Self::store_round`] takes the rounds of its own clients.
+    #[doc(hidden)]
+    fn stores_rounds(&self) -> bool {
+        false
+    }
+
+    /// Whether [`Self::store_round`] takes a batch for this queue, and does not leave it out.
+    #[doc(hidden)]
+    fn stores_at_once(&self, _queue: &Queue) -> bool {
+        false
+    }
+
+    /// Proposes a round's batches in the first poll. Those that it leaves unfinished are sent again
+    /// through [`Self::classic`].
+    #[doc(hidden)]
+    async fn store_round(&self, _batches: Vec<SendBatch>, _deadline: Instant) -> RoundResult {
+        RoundResult::default()
+    }
+
+    /// Not called: an implementation outside RaftMQ gets all sends through [`Self::classic`].
     fn accepts_plain(
         &self,
         _queue: &Queue,
@@ -197,8 +219,7 @@ pub trait Local: Send + Sync + 'static {
         false
     }
 
-    /// Stores all messages of each append or none, and returns the offset and the ticket of each.
-    /// After an error they are sent again through [`Self::classic`], which names the cause.
+    /// Not called, like [`Self::accepts_plain`].
     async fn append_plain(
         &self,
         appends: &[PlainAppend<'_>],
@@ -207,8 +228,8 @@ pub trait Local: Send + Sync + 'static {
         vec![Err(NOT_LEADER); appends.len()]
     }
 
-    /// How many unfinished calls of [`Self::append_plain`] another one may follow, and after what
-    /// time. If it is set, the first poll of a call must fix the order of its appends in the log.
+    /// When the replicas are far apart: how many unfinished rounds of sends another one may follow,
+    /// and after what time.
     fn append_pipeline(&self) -> Option<(usize, Duration)> {
         None
     }

@@ -23,6 +23,7 @@ pub mod hop;
 pub mod internal;
 mod legacy;
 pub mod limits;
+mod linger;
 pub mod lite;
 #[doc(hidden)]
 pub mod lookup;

@@ -15,6 +15,7 @@ use proto::classic::{self, Request, Response};
 use proto::hop::CARRIED_COMMIT;
 use proto::{ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic, TransactionId};
 
+use super::classic_sends::{parse_queue as queue, store_batch};
 use super::{grpc::adapter::GrpcAdapter, status};
 use crate::machine::{CommitOffset, QueueLocks, Verdict};
 use crate::monitoring::{REMOTING, Rpc};
@@ -95,13 +96,8 @@ async fn run(broker: &Arc<Broker>, request: Request, deadline: Instant) -> Resul
     let physical = |wire: Option<&classic::Queue>| broker.catalog.physical_queue(queue(wire)?);
     match request.operation.ok_or(Error::Unsupported("this operation of classic clients"))? {
         Operation::Send(sends) => {
-            let (named, target) =
-                (queue(sends.queue.as_ref())?.id, physical(sends.queue.as_ref())?);
-            (response.sends, response.queues) = send(broker, &target, sends, deadline).await?;
-            // The client knows the queue of a static topic by its logical id.
-            for stored in response.queues.iter_mut().filter(|it| it.id == target.id.0) {
-                stored.id = named.0;
-            }
+            let named = queue(sends.queue.as_ref())?;
+            (response.sends, response.queues) = store_batch(broker, named, sends, deadline).await?;
         }
         Operation::Pull(pull) => {
             let left = deadline.saturating_duration_since(Instant::now());
@@ -252,34 +248,6 @@ fn groups_of(broker: &Broker, topic: &Topic) -> Vec<String> {
         groups.extend(client.group.as_ref().map(ToString::to_string));
     }
     groups.into_iter().collect()
-}
-
-/// If one send must be retried at another leader, all are: their nonces prevent duplicates.
-async fn send(
-    broker: &Broker,
-    queue: &Queue,
-    sends: classic::Sends,
-    deadline: Instant,
-) -> Result<(Vec<classic::SendResult>, Vec<classic::Queue>), Error> {
-    let results = broker.send.classic_sends(queue, sends, deadline).await?;
-    let alone = results.len() == 1;
-    let result = |result: Result<(classic::SendResult, QueueId), Error>| match result {
-        Ok((stored, id)) => Ok((stored, classic::Queue { id: id.0, ..Default::default() })),
-        Err(error) => match status::for_client(&error) {
-            Ok(status) => {
-                let refused = classic::SendResult { status: Some(status), ..Default::default() };
-                Ok((refused, classic::Queue::default()))
-            }
-            Err(_) if alone => Err(error),
-            Err(_) => Err(Error::Unknown),
-        },
-    };
-    results.into_iter().map(result).collect()
-}
-
-fn queue(wire: Option<&classic::Queue>) -> Result<Queue, Error> {
-    let (topic, id) = wire.map_or(("", 0), |queue| (queue.topic.as_str(), queue.id));
-    Ok(Queue { topic: topic.parse()?, id: QueueId(id) })
 }
 
 fn wire(queue: &Queue) -> classic::Queue {

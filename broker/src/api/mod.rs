@@ -2,6 +2,7 @@
 
 pub(crate) mod admin;
 mod classic;
+mod classic_sends;
 pub(crate) mod grpc;
 mod local_pull;
 mod replica_reads;

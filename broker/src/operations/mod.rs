@@ -13,7 +13,7 @@ pub(crate) mod pull;
 pub(crate) mod queries;
 mod quotas;
 pub(crate) mod retention;
-mod send;
+pub(crate) mod send;
 pub(crate) mod tier;
 pub(crate) mod timers;
 pub(crate) mod traffic;

@@ -38,11 +38,23 @@ impl Replica {
         parts: Vec<Bytes>,
         deadline: Instant,
     ) -> Result<Outcome, Error> {
-        let (needed, level) = (level_of(parts[0][0]), self.view.level());
+        self.submit_sends(parts, 0, deadline).await
+    }
+
+    /// Like [`Self::submit`], for a command that stores this many requests of producers. Its entry
+    /// may wait briefly for those of other producers.
+    pub(crate) async fn submit_sends(
+        &self,
+        parts: Vec<Bytes>,
+        sends: usize,
+        deadline: Instant,
+    ) -> Result<Outcome, Error> {
+        let needed = level_of(parts[0][0]);
+        let level = self.view.level();
         if needed > level {
             return Err(Error::Level { needed, level });
         }
-        propose(&self.group, &self.settings.fault, parts, deadline).await
+        propose_sends(&self.group, &self.settings.fault, parts, sends, deadline).await
     }
 
     /// `Ok` on a leader whose group has reached a feature level, or does so within
@@ -104,9 +116,20 @@ pub(crate) async fn propose(
     parts: Vec<Bytes>,
     deadline: Instant,
 ) -> Result<Outcome, Error> {
+    propose_sends(group, fault, parts, 0, deadline).await
+}
+
+async fn propose_sends(
+    group: &Group<Outcome>,
+    fault: &Fault,
+    parts: Vec<Bytes>,
+    sends: usize,
+    deadline: Instant,
+) -> Result<Outcome, Error> {
     let tag = parts[0][0];
     fault.before(tag).await;
-    let outcome = group.propose(parts, proposal_deadline(deadline)).await?;
+    let deadline = proposal_deadline(deadline);
+    let outcome = raft::internal::propose_sends(group, parts, sends, deadline).await?;
     fault.after(tag).await;
     match outcome {
         Outcome::Rejected(rejection) => Err(rejection.into()),

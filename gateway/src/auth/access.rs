@@ -2,7 +2,9 @@
 
 use std::{borrow::Cow, fmt, net::IpAddr, pin::Pin, sync::Arc};
 
+use bytes::Bytes;
 use futures::{Stream, StreamExt, future::Either, stream};
+use prost::Message as _;
 use proto::{
     acl, limits,
     users::{Grant, Permission, permission::Kind},
@@ -256,6 +258,10 @@ impl Access {
             .map_or_else(|| vec![Permission::super_user()], <[_]>::to_vec);
         let (source, operation) = (self.source.to_string(), self.operation.to_string());
         Some(Grant { user, key_id, source, operation, permissions })
+    }
+
+    pub(crate) fn encoded_grant(&self) -> Option<Bytes> {
+        Some(self.grant()?.encode_to_vec().into())
     }
 
     /// The user's name as claimed; empty for a node, and without credentials.

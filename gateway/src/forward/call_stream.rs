@@ -24,8 +24,6 @@ use crate::Caller;
 const QUEUED_CALLS: usize = 1024;
 /// Maximum calls in one gRPC message.
 const FRAME_CALLS: usize = 64;
-/// A larger request would delay the others, and gets a unary call.
-const REQUEST_BYTES: usize = 128 << 10;
 /// Delay between attempts to open the stream.
 const REOPEN_AFTER: Duration = Duration::from_secs(1);
 
@@ -38,6 +36,8 @@ pub(super) trait Streamed: 'static {
     /// A request with its caller.
     type Call: Send;
     type Response: Send;
+    /// A larger request would delay the others, and gets a unary call.
+    const REQUEST_BYTES: usize = 128 << 10;
 
     /// `None` if the request needs a unary call.
     fn call(caller: &Caller, group: &BrokerName, request: &Self::Request) -> Option<Self::Call>;
@@ -71,7 +71,7 @@ impl<S: Streamed> CallStream<S> {
         (caller, group): (&Caller, &BrokerName),
         request: &S::Request,
     ) -> Option<Result<S::Response, Status>> {
-        if request.encoded_len() > REQUEST_BYTES {
+        if request.encoded_len() > S::REQUEST_BYTES {
             return None;
         }
         let queue = self.queue(channel)?;

@@ -15,7 +15,7 @@ use tracing::debug;
 
 use super::{
     call_stream::CallStream,
-    streamed::{ClassicCalls, Sends},
+    streamed::{ClassicCalls, Rounds, Sends},
 };
 use crate::transport::Transport;
 
@@ -72,6 +72,7 @@ pub(crate) struct Connection {
     pub(crate) channel: Channel,
     pub(super) sends: CallStream<Sends>,
     pub(super) classic: CallStream<ClassicCalls>,
+    pub(super) rounds: CallStream<Rounds>,
 }
 
 #[derive(Debug, Default)]
@@ -109,6 +110,7 @@ impl Channels {
                 channel,
                 sends: CallStream::default(),
                 classic: CallStream::default(),
+                rounds: CallStream::default(),
             }))
         };
         Box::pin(slot.connection.get_or_try_init(connect)).await.cloned()

@@ -16,6 +16,10 @@ impl Hops {
     }
 
     pub(crate) fn increment(&self) {
-        self.0.fetch_add(1, Ordering::Relaxed);
+        self.add(1);
+    }
+
+    pub(crate) fn add(&self, requests: usize) {
+        self.0.fetch_add(requests as u64, Ordering::Relaxed);
     }
 }

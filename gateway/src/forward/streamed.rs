@@ -3,13 +3,14 @@
 use std::time::Instant;
 
 use bytes::Bytes;
-use futures::{Stream, StreamExt, TryStreamExt};
-use prost::Message as _;
+use futures::{Stream, StreamExt, TryStreamExt, stream};
 use proto::{
     BrokerName, SendMessageRequest, classic,
     clock::millis,
     forward::{self, forward_client::ForwardClient, result::Outcome},
-    hop_rpc::{Call, CallResult, Calls, classic_calls_client::ClassicCallsClient},
+    hop_rpc::{
+        Call, CallResult, Calls, Round, RoundResult, classic_calls_client::ClassicCallsClient,
+    },
     limits::GRPC_BYTES,
     v2::SendMessageResponse,
 };
@@ -93,8 +94,39 @@ impl Streamed for ClassicCalls {
     }
 }
 
+/// The rounds of classic sends.
+pub(super) struct Rounds;
+
+impl Streamed for Rounds {
+    type Request = Round;
+    type Call = Round;
+    type Response = RoundResult;
+    /// Only a round with a message above the default limit is larger.
+    const REQUEST_BYTES: usize = 9 << 20;
+
+    fn call(caller: &Caller, group: &BrokerName, round: &Round) -> Option<Round> {
+        let mut round = round.clone();
+        round.timeout_ms = millis(caller.remaining(Instant::now()));
+        round.broker_name = group.to_string();
+        Some(round)
+    }
+
+    async fn open(
+        channel: Channel,
+        frames: impl Stream<Item = Vec<(u64, Round)>> + Send + 'static,
+    ) -> Result<Results<RoundResult>, Status> {
+        let rounds = frames.flat_map(stream::iter).map(|(id, mut round)| {
+            round.id = id;
+            round
+        });
+        let mut client = ClassicCallsClient::new(channel).max_decoding_message_size(GRPC_BYTES);
+        let results = client.rounds(rounds).await?.into_inner();
+        Ok(results.map_ok(|result| vec![(result.id, Ok(result))]).boxed())
+    }
+}
+
 fn grant(caller: &Caller) -> Option<Bytes> {
-    Some(caller.access.as_ref()?.grant()?.encode_to_vec().into())
+    caller.access.as_ref()?.encoded_grant()
 }
 
 fn status(error: Option<forward::Error>) -> Status {

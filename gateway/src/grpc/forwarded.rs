@@ -13,7 +13,10 @@ use proto::{
     SendMessageRequest,
     forward::{self, Results, Sends, forward_server::Forward, result::Outcome},
     hop,
-    hop_rpc::{Call, CallResult, CallResults, Calls, classic_calls_server::ClassicCalls},
+    hop_rpc::{
+        Call, CallResult, CallResults, Calls, Round, RoundResult,
+        classic_calls_server::ClassicCalls,
+    },
     users::Grant,
 };
 use tonic::{Request, Response, Status, Streaming};
@@ -53,6 +56,14 @@ impl ClassicCalls for AccessPoint {
             Ok(frame)
         });
         Ok(Response::new(frames.boxed()))
+    }
+
+    async fn rounds(
+        &self,
+        request: Request<Streaming<Round>>,
+    ) -> Result<Response<BoxStream<'static, Result<RoundResult, Status>>>, Status> {
+        let results = self.serve_calls(request, |round| vec![round], round)?;
+        Ok(Response::new(results.flat_map(stream::iter).map(Ok).boxed()))
     }
 }
 
@@ -128,6 +139,25 @@ async fn classic(gateway: AccessPoint, node: Caller, call: Call) -> CallResult {
     let mut result = CallResult::default();
     (result.id, result.error, result.response) =
         (id, response.as_ref().err().map(error), response.ok());
+    result
+}
+
+/// What is refused here is left out of the round, and its retry gets the reason.
+async fn round(gateway: AccessPoint, node: Caller, round: Round) -> RoundResult {
+    let Round { id, timeout_ms, broker_name, grants, mut batches, .. } = round;
+    let caller = |grant| gateway.caller_behind(node.clone(), &broker_name, timeout_ms, grant);
+    let mut result = RoundResult::default();
+    if let Ok(Caller { deadline, .. }) = caller(None) {
+        let is_allowed =
+            Vec::from_iter(grants.into_iter().map(|grant| caller(Some(grant)).is_ok()));
+        for batch in &mut batches {
+            if batch.grant.is_some_and(|at| is_allowed.get(at as usize) != Some(&true)) {
+                batch.sends.clear();
+            }
+        }
+        result = gateway.local().store_round(batches, deadline).await;
+    }
+    result.id = id;
     result
 }
 

@@ -10,6 +10,7 @@ use proto::{
     BrokerName, ConsumerGroup, Topic,
     admin::{ListGroupOptionsRequest, QueueConfig},
     classic::{Request, Response, request::Operation},
+    hop_rpc::{Round, RoundResult},
     remoting,
 };
 use tonic::metadata::MetadataMap;
@@ -19,7 +20,10 @@ use crate::{
     access_point::AccessPoint,
     forward::{
         forwarder::ForwardContext,
-        operation::{classic::Classic, group_options::ListGroupOptions},
+        operation::{
+            classic::{Classic, StoreRound},
+            group_options::ListGroupOptions,
+        },
         retry::Retry,
     },
     status::{Refusal, remoting::Rejection},
@@ -115,6 +119,28 @@ impl Leaders {
         operation: Operation,
     ) -> BoxFuture<'a, Result<Response, Rejection>> {
         Box::pin(self.forward(caller, group, operation))
+    }
+
+    /// Sends a round to the node that is known to lead, without waiting for an election. It was
+    /// certainly not stored only after [`Refusal::NoLeader`].
+    pub(super) async fn forward_round(
+        &self,
+        group: &BrokerName,
+        round: Round,
+        deadline: Instant,
+    ) -> Result<RoundResult, Refusal> {
+        let context = ForwardContext {
+            caller: &Caller::this_node(deadline),
+            metadata: &MetadataMap::new(),
+            group,
+            retry: Retry::Idempotent,
+            hold: Duration::ZERO,
+            can_reroute: false,
+        };
+        let forwarder = &self.0.inner.forwarder;
+        let result = Box::pin(forwarder.call::<StoreRound>(&context, Arc::new(round))).await?;
+        forwarder.hops.add(result.batches.iter().map(|batch| batch.sends.len()).sum());
+        Ok(result)
     }
 
     async fn forward(

@@ -120,6 +120,18 @@ impl Rejection {
         self.is_busy() && self.remark.contains("limits.receive_bytes")
     }
 
+    /// Like [`Self::check`], and names the setting behind a limit that a send exceeds.
+    pub(crate) fn check_send(mut status: Option<v2::Status>) -> Result<(), Self> {
+        if let Some(status) = &mut status {
+            if status.code() == Code::MessageBodyTooLarge {
+                status.message += " (remoting.max_message_size)";
+            } else if status.code() == Code::IllegalDeliveryTime {
+                status.message += " (max_delay)";
+            }
+        }
+        Self::check(status)
+    }
+
     /// `Ok` for a status that is absent or OK.
     pub(crate) fn check(status: Option<v2::Status>) -> Result<(), Self> {
         status

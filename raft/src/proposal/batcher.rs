@@ -1,9 +1,10 @@
 //! Batches concurrent proposals, so that many share one entry, one write and one fsync.
 //!
-//! Batching is driven by back-pressure, with no linger time: the commands that arrive while an
-//! entry is in flight form the next one. Only an entry that is at least half full is sent earlier,
-//! because an entry of any size costs every replica a write, an fsync and several wake-ups.
-//! When the quorum is far away, waiting costs more than that, and a [`Pipeline`] admits more entries.
+//! Batching is driven by back-pressure: the commands that arrive while an entry is in flight form
+//! the next one. Only an entry that is at least half full is sent earlier, because an entry of any
+//! size costs every replica a write, an fsync and several wake-ups. For the same reason, an entry
+//! may [`Linger`] for more sends. When the quorum is far away, waiting costs more than that, and a
+//! [`Pipeline`] admits more entries.
 //!
 //! Invariants: commands are dequeued in the order in which they were accepted; entries in flight,
 //! unacknowledged bytes, and committed but unapplied bytes are bounded; every accepted command is
@@ -13,7 +14,10 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
+use proto::internal::linger::{ENOUGH_SENDS, LingerRule, MIN_SENDS};
+use tokio::time::Instant;
 
+use super::linger::Linger;
 use super::pipeline::Pipeline;
 use crate::Limits;
 
@@ -28,7 +32,15 @@ pub(crate) struct QueuedCommand<A> {
     /// The command, as parts to concatenate.
     pub(crate) parts: Vec<Bytes>,
     len: usize,
+    /// The producers' requests that it stores.
+    sends: usize,
     pub(crate) ack: A,
+}
+
+impl<A> QueuedCommand<A> {
+    fn size(&self) -> BatchSize {
+        BatchSize { bytes: self.len, commands: 1, sends: self.sends }
+    }
 }
 
 /// Commands that go into one entry.
@@ -43,6 +55,7 @@ pub(crate) struct CommandBatch<A> {
 pub(crate) struct BatchSize {
     bytes: usize,
     commands: usize,
+    sends: usize,
 }
 
 /// Why a command was not accepted.
@@ -61,12 +74,17 @@ pub(crate) struct Batcher<A> {
     queued_bytes: usize,
     next_ticket: u64,
     /// Accepted but unacknowledged: queued, in flight, or committed and unapplied.
-    unacked: BatchSize,
+    unacked_bytes: usize,
+    unacked_commands: usize,
     entries_in_flight: usize,
     bytes_in_flight: usize,
     pipeline: Pipeline,
     /// The spacing after the last entry has not passed yet.
     is_spacing: bool,
+    linger: Option<Linger>,
+    linger_rule: LingerRule,
+    /// The last committed entry had enough sends for a linger, in it or behind it.
+    pub(super) has_many_sends: bool,
     unapplied_bytes: usize,
     closed: bool,
     /// No quorum has disk space for the entries in flight.
@@ -80,11 +98,15 @@ impl<A> Batcher<A> {
             queue: VecDeque::new(),
             queued_bytes: 0,
             next_ticket: 0,
-            unacked: BatchSize { bytes: 0, commands: 0 },
+            unacked_bytes: 0,
+            unacked_commands: 0,
             entries_in_flight: 0,
             bytes_in_flight: 0,
             pipeline: Pipeline::default(),
             is_spacing: false,
+            linger: None,
+            linger_rule: LingerRule::default(),
+            has_many_sends: false,
             unapplied_bytes: 0,
             closed: false,
             is_quorum_full: false,
@@ -93,7 +115,12 @@ impl<A> Batcher<A> {
 
     /// Accepts or declines a command. A command that exceeds the limit on unacknowledged bytes is
     /// accepted when nothing else is pending, so that it cannot starve.
-    pub(crate) fn offer(&mut self, parts: Vec<Bytes>, ack: A) -> Result<Ticket, Declined> {
+    pub(crate) fn offer(
+        &mut self,
+        parts: Vec<Bytes>,
+        sends: usize,
+        ack: A,
+    ) -> Result<Ticket, Declined> {
         let len: usize = parts.iter().map(Bytes::len).sum();
         if self.closed {
             return Err(Declined::Closed);
@@ -104,17 +131,18 @@ impl<A> Batcher<A> {
         if self.is_quorum_full {
             return Err(Declined::QuorumFull);
         }
-        let full = self.unacked.commands >= self.limits.unacked_commands
-            || self.unacked.bytes + len > self.limits.unacked_bytes;
-        if full && self.unacked.commands > 0 {
+        let full = self.unacked_commands >= self.limits.unacked_commands
+            || self.unacked_bytes + len > self.limits.unacked_bytes;
+        if full && self.unacked_commands > 0 {
             return Err(Declined::Overloaded);
         }
         let ticket = Ticket(self.next_ticket);
         self.next_ticket += 1;
-        self.unacked.bytes += len;
-        self.unacked.commands += 1;
+        self.unacked_bytes += len;
+        self.unacked_commands += 1;
         self.queued_bytes += len;
-        self.queue.push_back(QueuedCommand { ticket, parts, len, ack });
+        self.queue.push_back(QueuedCommand { ticket, parts, len, sends, ack });
+        self.linger.take_if(|linger| linger.arrived(sends));
         Ok(ticket)
     }
 
@@ -123,7 +151,7 @@ impl<A> Batcher<A> {
         let at = self.queue.binary_search_by_key(&ticket, |queued| queued.ticket).ok()?;
         let queued = self.queue.remove(at)?;
         self.queued_bytes -= queued.len;
-        self.release(BatchSize { bytes: queued.len, commands: 1 });
+        self.release(queued.size());
         Some(queued)
     }
 
@@ -131,9 +159,10 @@ impl<A> Batcher<A> {
     pub(crate) fn is_ready(&self) -> bool {
         let room = self.entries_in_flight < self.limits.entries_in_flight
             || self.bytes_in_flight < self.pipeline.window.saturating_mul(self.limits.entry_bytes);
-        let due = self.entries_in_flight == 0
-            || self.queued_bytes >= self.limits.entry_bytes / 2
+        let has_turn = self.entries_in_flight == 0
             || self.entries_in_flight <= self.pipeline.depth && !self.is_spacing;
+        let due =
+            has_turn && self.linger.is_none() || self.queued_bytes >= self.limits.entry_bytes / 2;
         room && due && !self.queue.is_empty() && self.unapplied_bytes < self.limits.apply_lag_bytes
     }
 
@@ -145,13 +174,23 @@ impl<A> Batcher<A> {
         self.pipeline = pipeline;
     }
 
-    /// If set, the time after the last entry at which to call [`Batcher::end_spacing`].
-    pub(crate) fn spacing(&self) -> Option<Duration> {
-        self.is_spacing.then_some(self.pipeline.spacing)
+    /// Whether the submitter must be woken: for an entry, or to time a linger that holds one.
+    pub(crate) fn needs_submitter(&mut self) -> bool {
+        let holding = self.linger.as_mut().filter(|_| !self.queue.is_empty());
+        holding.is_some_and(|linger| !std::mem::replace(&mut linger.is_timed, true))
+            || self.is_ready()
     }
 
-    pub(crate) fn end_spacing(&mut self) {
+    /// If set, the time at which to call [`Batcher::end_delay`].
+    pub(crate) fn delayed_until(&self, last_entry: Instant) -> Option<Instant> {
+        let holding = self.linger.as_ref().filter(|linger| linger.is_timed);
+        let spacing = self.is_spacing.then(|| last_entry + self.pipeline.spacing);
+        holding.map(|linger| linger.until).or(spacing)
+    }
+
+    pub(crate) fn end_delay(&mut self) {
         self.is_spacing = false;
+        self.linger = None;
     }
 
     /// The next entry's commands, if there are any and there is room for an entry.
@@ -165,8 +204,10 @@ impl<A> Batcher<A> {
         self.entries_in_flight += 1;
         self.bytes_in_flight += bytes;
         self.is_spacing = self.pipeline.depth > 0;
+        self.linger = None;
         self.queued_bytes -= bytes;
-        Some(CommandBatch { size: BatchSize { bytes, commands: commands.len() }, commands })
+        let sends = commands.iter().map(|queued| queued.sends).sum();
+        Some(CommandBatch { size: BatchSize { bytes, commands: commands.len(), sends }, commands })
     }
 
     /// How many commands from the head of the queue fit into one entry: at least one.
@@ -179,11 +220,24 @@ impl<A> Batcher<A> {
         self.queue.iter().take_while(fits).count().max(1)
     }
 
-    /// Records that a batch was committed, which frees an in-flight slot.
-    pub(crate) fn committed(&mut self, size: BatchSize) {
+    /// Records that a batch was committed in the time `took`, which frees an in-flight slot.
+    pub(crate) fn committed(&mut self, size: BatchSize, took: Duration) {
         self.entries_in_flight -= 1;
         self.bytes_in_flight -= size.bytes;
         self.unapplied_bytes += size.bytes;
+        self.linger = self.linger_after(size, took);
+    }
+
+    fn linger_after(&mut self, size: BatchSize, took: Duration) -> Option<Linger> {
+        let mut queued = self.queue.iter().take(ENOUGH_SENDS).map(|queued| queued.sends);
+        let waiting = queued.clone().sum();
+        self.has_many_sends = size.sends + waiting >= MIN_SENDS;
+        let is_alone = self.entries_in_flight == 0 && self.pipeline.depth == 0;
+        let is_small = size.bytes < self.limits.entry_bytes / 2;
+        if !(self.has_many_sends && is_alone && is_small && queued.all(|sends| sends > 0)) {
+            return None;
+        }
+        Linger::after(&mut self.linger_rule, size.sends, took, waiting)
     }
 
     /// Records that a committed batch was applied and acknowledged.
@@ -200,8 +254,8 @@ impl<A> Batcher<A> {
     }
 
     fn release(&mut self, size: BatchSize) {
-        self.unacked.bytes -= size.bytes;
-        self.unacked.commands -= size.commands;
+        self.unacked_bytes -= size.bytes;
+        self.unacked_commands -= size.commands;
     }
 
     /// Removes and returns all queued commands.
@@ -209,7 +263,7 @@ impl<A> Batcher<A> {
         let drained: Vec<_> = self.queue.drain(..).collect();
         self.queued_bytes = 0;
         for queued in &drained {
-            self.release(BatchSize { bytes: queued.len, commands: 1 });
+            self.release(queued.size());
         }
         drained
     }
@@ -221,7 +275,7 @@ impl<A> Batcher<A> {
 
     /// Whether no command is unacknowledged.
     pub(crate) fn is_idle(&self) -> bool {
-        self.unacked.commands == 0
+        self.unacked_commands == 0
     }
 }
 
@@ -248,7 +302,7 @@ mod tests {
     fn holding(lens: &[usize]) -> Batcher<usize> {
         let mut batcher = Batcher::new(limits());
         for (number, len) in lens.iter().enumerate() {
-            batcher.offer(command(*len), number).unwrap();
+            batcher.offer(command(*len), 0, number).unwrap();
         }
         batcher
     }
@@ -275,10 +329,10 @@ mod tests {
     fn what_arrives_while_entries_are_in_flight_makes_up_the_next() {
         let mut batcher = holding(&[1]);
         let first = batcher.next().unwrap();
-        batcher.offer(command(1), 2).unwrap();
-        batcher.offer(command(1), 3).unwrap();
+        batcher.offer(command(1), 0, 2).unwrap();
+        batcher.offer(command(1), 0, 3).unwrap();
         assert!(batcher.next().is_none(), "an entry is in flight");
-        batcher.committed(first.size);
+        batcher.committed(first.size, Duration::ZERO);
         assert_eq!(acks(&batcher.next().unwrap()), [2, 3]);
     }
 
@@ -286,10 +340,55 @@ mod tests {
     fn only_a_large_entry_follows_one_in_flight() {
         let mut batcher = Batcher::new(Limits { entries_in_flight: 3, ..limits() });
         let mut leaves_after = |len| {
-            batcher.offer(command(len), 0).unwrap();
+            batcher.offer(command(len), 0, 0).unwrap();
             batcher.next().is_some()
         };
         assert_eq!([1, 1, 4, 5, 9].map(&mut leaves_after), [true, false, true, true, false]);
+    }
+
+    /// A batcher that has just committed an entry of `sends`, with `waiting` behind it.
+    fn after_commit(sends: usize, waiting: &[usize]) -> Batcher<usize> {
+        let mut batcher = Batcher::new(Limits::default());
+        batcher.offer(command(1), sends, 0).unwrap();
+        let entry = batcher.next().unwrap();
+        for sends in waiting {
+            batcher.offer(command(1), *sends, 0).unwrap();
+        }
+        batcher.committed(entry.size, Duration::from_millis(1));
+        batcher
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_entry_waits_for_most_of_the_producers_that_were_acknowledged() {
+        let mut batcher = after_commit(16, &[1]);
+        let mut is_ready_after = |sends| {
+            batcher.offer(command(1), sends, 0).unwrap();
+            batcher.is_ready()
+        };
+        assert_eq!([5, 5, 5].map(&mut is_ready_after), [false, false, true]);
+        assert_eq!(batcher.next().unwrap().size.sends, 16);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_linger_is_bounded_and_delays_only_sends() {
+        let now = Instant::now();
+        let mut batcher = after_commit(16, &[1]);
+        assert_eq!([(); 2].map(|()| batcher.needs_submitter()), [true, false]);
+        assert_eq!(batcher.delayed_until(now), Some(now + Duration::from_millis(3)));
+        batcher.end_delay();
+        assert!(batcher.is_ready());
+
+        assert!(after_commit(4, &[1]).is_ready(), "few producers");
+        assert!(after_commit(16, &[64]).is_ready(), "enough sends");
+        assert!(after_commit(16, &[1, 0]).is_ready(), "another command waits");
+        let mut batcher = after_commit(16, &[1]);
+        batcher.offer(command(1), 0, 0).unwrap();
+        assert!(batcher.is_ready(), "another command arrives");
+
+        let mut batcher = after_commit(16, &[]);
+        tokio::time::advance(Duration::from_millis(3)).await;
+        batcher.offer(command(1), 1, 0).unwrap();
+        assert!(batcher.is_ready(), "a send arrives late");
     }
 
     /// How many commands of `len` bytes leave as entries while none is committed.
@@ -298,9 +397,9 @@ mod tests {
         batcher.set_pipeline(Pipeline::for_round_trip(Duration::from_micros(round_trip_us)));
         let leaves = |_: &usize| {
             if spaced {
-                batcher.end_spacing();
+                batcher.end_delay();
             }
-            batcher.offer(command(len), 0).unwrap();
+            batcher.offer(command(len), 0, 0).unwrap();
             batcher.next().is_some()
         };
         (0..100).take_while(leaves).count()
@@ -318,7 +417,7 @@ mod tests {
     fn entries_wait_while_too_much_is_committed_and_not_applied() {
         let mut batcher = holding(&[20, 1]);
         let large = batcher.next().unwrap();
-        batcher.committed(large.size);
+        batcher.committed(large.size, Duration::ZERO);
         assert!(batcher.next().is_none());
         batcher.applied(large.size);
         assert_eq!(acks(&batcher.next().unwrap()), [1]);
@@ -327,26 +426,26 @@ mod tests {
     #[test]
     fn too_many_bytes_or_commands_are_overload_until_some_are_answered() {
         let mut batcher = holding(&[30, 30]);
-        assert_eq!(batcher.offer(command(1), 2), Err(Declined::Overloaded));
+        assert_eq!(batcher.offer(command(1), 0, 2), Err(Declined::Overloaded));
         let load = batcher.next().unwrap();
         batcher.abandoned(load.size);
-        assert!(batcher.offer(command(1), 2).is_ok());
+        assert!(batcher.offer(command(1), 0, 2).is_ok());
 
         let mut batcher = holding(&[0; 8]);
-        assert_eq!(batcher.offer(command(0), 9), Err(Declined::Overloaded));
+        assert_eq!(batcher.offer(command(0), 0, 9), Err(Declined::Overloaded));
     }
 
     #[test]
     fn a_command_beyond_the_byte_bound_is_accepted_when_it_is_alone() {
         let mut batcher = Batcher::new(Limits { unacked_bytes: 10, ..limits() });
-        assert!(batcher.offer(command(40), 0).is_ok());
-        assert_eq!(batcher.offer(command(1), 1), Err(Declined::Overloaded));
+        assert!(batcher.offer(command(40), 0, 0).is_ok());
+        assert_eq!(batcher.offer(command(1), 0, 1), Err(Declined::Overloaded));
     }
 
     #[test]
     fn a_command_that_can_never_fit_is_rejected() {
         let mut batcher = holding(&[]);
-        assert_eq!(batcher.offer(command(51), 0), Err(Declined::TooLarge { bytes: 51 }));
+        assert_eq!(batcher.offer(command(51), 0, 0), Err(Declined::TooLarge { bytes: 51 }));
     }
 
     #[test]
@@ -368,7 +467,7 @@ mod tests {
         let drained: Vec<usize> = batcher.drain().iter().map(|queued| queued.ack).collect();
         assert_eq!(drained, [1, 2]);
         assert!(!batcher.is_idle());
-        batcher.committed(load.size);
+        batcher.committed(load.size, Duration::ZERO);
         batcher.applied(load.size);
         assert!(batcher.is_idle());
     }
@@ -377,7 +476,7 @@ mod tests {
     fn a_closed_batcher_finishes_what_it_accepted() {
         let mut batcher = holding(&[1]);
         batcher.close();
-        assert_eq!(batcher.offer(command(1), 1), Err(Declined::Closed));
+        assert_eq!(batcher.offer(command(1), 0, 1), Err(Declined::Closed));
         assert_eq!(acks(&batcher.next().unwrap()), [0]);
     }
 }

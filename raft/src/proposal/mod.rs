@@ -5,6 +5,7 @@
 
 pub(crate) mod batch;
 pub(crate) mod batcher;
+mod linger;
 mod pipeline;
 
 use std::cell::Cell;
@@ -60,9 +61,10 @@ impl Proposals {
     /// Changes the batcher, and wakes the submitter if that leaves a batch ready.
     fn update<T>(&self, change: impl FnOnce(&mut Batcher<Ack>) -> T) -> T {
         let mut batcher = self.batcher();
-        let (result, is_ready) = (change(&mut batcher), batcher.is_ready());
+        let result = change(&mut batcher);
+        let wakes = TOGETHER.get() != self.address() && batcher.needs_submitter();
         drop(batcher);
-        if is_ready && TOGETHER.get() != self.address() {
+        if wakes {
             self.progress.notify_one();
         }
         result
@@ -80,16 +82,17 @@ impl Proposals {
         std::ptr::from_ref(self).addr()
     }
 
-    /// Proposes one command and awaits its outcome.
+    /// Proposes one command, which stores the requests of `sends` producers, and awaits its outcome.
     pub(crate) async fn propose(
         &self,
         parts: Vec<Bytes>,
+        sends: usize,
         deadline: Instant,
     ) -> Result<AnyOutcome, ProposeError> {
         let early_deadline = Instant::now() + Duration::from_millis(300);
         let deadline = if Bug::B26.is_injected() { deadline.min(early_deadline) } else { deadline };
         let (ack, outcome) = oneshot::channel();
-        let ticket = self.update(|batcher| batcher.offer(parts, ack));
+        let ticket = self.update(|batcher| batcher.offer(parts, sends, ack));
         let ticket = ticket.map_err(|declined| self.error(declined))?;
         match tokio::time::timeout_at(deadline, outcome).await {
             Ok(Ok(outcome)) => outcome,
@@ -141,11 +144,15 @@ impl Proposals {
 
     /// Waits until a batch may be ready. `last_entry` is the time at which the last one left.
     async fn changed(&self, last_entry: Instant) {
-        let spacing = self.batcher().spacing();
-        let Some(spacing) = spacing else { return self.progress.notified().await };
-        if tokio::time::timeout_at(last_entry + spacing, self.progress.notified()).await.is_err() {
-            self.batcher().end_spacing();
+        let until = self.batcher().delayed_until(last_entry);
+        let Some(until) = until else { return self.progress.notified().await };
+        if tokio::time::timeout_at(until, self.progress.notified()).await.is_err() {
+            self.batcher().end_delay();
         }
+    }
+
+    pub(crate) fn has_many_sends(&self) -> bool {
+        self.batcher().has_many_sends
     }
 
     /// Declines new proposals.
@@ -233,6 +240,7 @@ impl Submitter {
         let entry = Arc::new(InFlightEntry {
             proposals: self.proposals.clone(),
             size: load.size,
+            sent_at: Instant::now(),
             stage: Mutex::new(Stage::Sent(claim)),
         });
         let acks: Vec<Ack> = load.commands.into_iter().map(|command| command.ack).collect();
@@ -253,6 +261,7 @@ impl Submitter {
 struct InFlightEntry {
     proposals: Arc<Proposals>,
     size: BatchSize,
+    sent_at: Instant,
     stage: Mutex<Stage>,
 }
 
@@ -269,7 +278,7 @@ impl InFlightEntry {
         let mut stage = self.stage.lock().expect("no holder panics");
         if matches!(*stage, Stage::Sent(_)) {
             *stage = Stage::Committed;
-            self.proposals.update(|batcher| batcher.committed(self.size));
+            self.proposals.update(|batcher| batcher.committed(self.size, self.sent_at.elapsed()));
         }
     }
 

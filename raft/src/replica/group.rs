@@ -169,8 +169,21 @@ impl<O: Send + 'static> Group<O> {
     /// `deadline` the error is `Overloaded` if the command was not yet proposed, otherwise
     /// `Unknown`.
     pub async fn propose(&self, parts: Vec<Bytes>, deadline: Instant) -> Result<O, ProposeError> {
+        self.propose_counted(parts, 0, deadline).await
+    }
+
+    pub(super) async fn propose_counted(
+        &self,
+        parts: Vec<Bytes>,
+        sends: usize,
+        deadline: Instant,
+    ) -> Result<O, ProposeError> {
         self.inner.check_leader()?;
-        self.inner.proposals.propose(parts, deadline.into()).await.map(self.outcome)
+        self.inner.proposals.propose(parts, sends, deadline.into()).await.map(self.outcome)
+    }
+
+    pub(super) fn proposals(&self) -> &Proposals {
+        &self.inner.proposals
     }
 
     /// Runs `proposals`. The commands that it proposes in one poll can share an entry, whereas an

@@ -13,6 +13,7 @@ pub(crate) mod local;
 pub(crate) mod open;
 pub(crate) mod peers;
 mod placement;
+pub(crate) mod sends;
 pub(crate) mod services;
 mod serving;
 pub(crate) mod shared;

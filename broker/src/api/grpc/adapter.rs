@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gateway::capacity::Capacity;
-use gateway::local::PlainAppend;
 use gateway::local::pull::{ClassicPull, LocalPull};
 use gateway::{Caller, LeaderError, Local, PullStream, ReceiveStream, TopicRoute};
 use proto::admin::{
     ListGroupOptionsRequest, ListGroupOptionsResponse, ListQueueConfigsRequest,
     ListQueueConfigsResponse,
 };
+use proto::hop_rpc::{RoundResult, SendBatch};
 use proto::session::GroupSettings;
 use proto::v2::{
     AckMessageRequest, AckMessageResponse, ChangeInvisibleDurationRequest,
@@ -28,8 +28,8 @@ use tracing::error;
 
 use crate::api::admin::queues;
 use crate::api::local_pull::BrokerPull;
-use crate::api::status;
-use crate::monitoring::{REMOTING, Rpc};
+use crate::api::{classic_sends, status};
+use crate::monitoring::Rpc;
 use crate::operations::{Broker, route};
 use crate::replica::{Error, ErrorOutcome, LOOKUP_TIMEOUT};
 
@@ -229,35 +229,20 @@ impl Local for GrpcAdapter {
         self.run_classic(caller, request).await
     }
 
-    fn accepts_plain(
-        &self,
-        queue: &Queue,
-        client_id: &dyn Fn() -> String,
-        largest_body: usize,
-    ) -> bool {
-        self.broker.send.accepts_plain(queue, client_id, largest_body)
+    fn stores_rounds(&self) -> bool {
+        self.broker.replica.is_leader()
+    }
+
+    fn stores_at_once(&self, queue: &Queue) -> bool {
+        classic_sends::stores_at_once(&self.broker, queue)
+    }
+
+    async fn store_round(&self, batches: Vec<SendBatch>, deadline: Instant) -> RoundResult {
+        classic_sends::store_round(&self.broker, batches, deadline).await
     }
 
     fn append_pipeline(&self) -> Option<(usize, Duration)> {
         self.broker.replica.group.pipeline()
-    }
-
-    async fn append_plain(
-        &self,
-        appends: &[PlainAppend<'_>],
-        deadline: Instant,
-    ) -> Vec<Result<Vec<(QueueOffset, u64)>, LeaderError>> {
-        let start = Instant::now();
-        let results = self.broker.send.append_plain(appends, deadline).await;
-        let (ok, took) = (status::ok().code, start.elapsed());
-        for _ in results.iter().flatten() {
-            self.broker.replica.metrics.call_completed(REMOTING, Rpc::Send, ok, took);
-        }
-        let outcome = |error: Error| match error.outcome() {
-            ErrorOutcome::Unknown => LeaderError::Unknown,
-            ErrorOutcome::Rejected | ErrorOutcome::NotDone => LeaderError::NotDone,
-        };
-        results.into_iter().map(|result| result.map_err(outcome)).collect()
     }
 
     fn begin_classic_pull(

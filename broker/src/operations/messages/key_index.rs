@@ -19,8 +19,13 @@ pub(crate) fn hashes(system: Option<&SystemProperties>) -> Vec<u64> {
 /// The index hash of a message id. Ids share the key index, so this must differ from the hash of an
 /// equal key.
 pub(crate) fn id_hash(message_id: &str) -> u64 {
+    mark_as_id(tag_hash(message_id))
+}
+
+/// Turns the tag hash of a message id into its [`id_hash`].
+pub(crate) fn mark_as_id(hash: u64) -> u64 {
     const MARK: u64 = 0x6964_0000_0000_6964;
-    tag_hash(message_id) ^ MARK
+    hash ^ MARK
 }
 
 /// Replaces the hashes beyond [`NewMessage::MAX_KEYS`] with [`MORE_KEYS`], and keeps the id's.

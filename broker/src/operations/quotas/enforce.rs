@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use proto::{ClientId, Topic, v2};
+use proto::{ClientId, Topic};
 
 use super::{QuotaOps, buckets::Load};
 use crate::{machine::QuotaTarget, replica::Error};
@@ -29,20 +29,23 @@ impl QuotaOps {
         self.buckets.charge(&quotas, load, Instant::now());
     }
 
-    /// Charges the messages to the quotas of the topic and the client.
+    /// Charges messages with bodies of these lengths to the quotas of the topic and the client.
     pub(crate) fn charge_send(
         &self,
         client: Option<&ClientId>,
         topic: &Topic,
-        messages: &[v2::Message],
+        bodies: impl ExactSizeIterator<Item = usize>,
     ) -> Result<(), Error> {
         let topic = QuotaTarget::Topic(topic.clone());
         let quotas = match client {
             Some(client) => self.view.quotas_of([topic, QuotaTarget::Client(client.clone())]),
             None => self.view.quotas_of([topic]),
         };
-        let bytes = messages.iter().map(|message| message.body.len() as u64).sum();
-        let load = Load { messages: messages.len() as u64, bytes };
+        if quotas.is_empty() {
+            return Ok(());
+        }
+        let messages = bodies.len() as u64;
+        let load = Load { messages, bytes: bodies.map(|bytes| bytes as u64).sum() };
         self.buckets.take(&quotas, load, Instant::now()).map_err(Error::QuotaExceeded)
     }
 }

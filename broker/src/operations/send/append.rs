@@ -73,7 +73,7 @@ impl SendOps {
             None if has_many_keys => Command::AppendManyKeys(AppendManyKeys(append)).encode(),
             None => Command::Append(append).encode(),
         };
-        match self.replica.submit(parts, deadline).await? {
+        match self.replica.submit_sends(parts, 1, deadline).await? {
             Outcome::Appended { messages, .. } => placed.extend(messages),
             other => unexpected(&other),
         }

@@ -3,7 +3,6 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures::future::join_all;
 use prost::Message as _;
 use proto::message::{self, Rules};
 use proto::remoting::{self, Ticket, properties};
@@ -19,31 +18,31 @@ use crate::operations::messages::Sent;
 use crate::replica::{ClassicSettings, Error, LiteError};
 
 /// The prefix of RocketMQ's light message queues.
-pub(super) const LMQ_PREFIX: &str = "%LMQ%";
+const LMQ_PREFIX: &str = "%LMQ%";
+
+/// A queue that takes sends, and the settings of its topic.
+pub(crate) struct Destination {
+    pub(crate) queue: Queue,
+    config: TopicConfig,
+}
 
 impl SendOps {
-    /// Proposes independent sends in order. Each is stored atomically, in the queue that is returned
-    /// with its result.
-    pub(crate) async fn classic_sends(
+    /// Like [`Self::destination`], but waits for a topic that this node does not know. If
+    /// `create_queues` is not 0, a missing topic is created with at most so many queues.
+    pub(crate) async fn find_destination(
         &self,
         queue: &Queue,
-        sends: classic::Sends,
+        create_queues: u32,
         deadline: Instant,
-    ) -> Result<Vec<Result<(classic::SendResult, QueueId), Error>>, Error> {
+    ) -> Result<Destination, Error> {
         let topic = &queue.topic;
-        if topic.as_str().starts_with(LMQ_PREFIX) {
-            return Err(Error::Unsupported("LMQ (a topic that starts with %LMQ%)"));
-        }
+        self.check_classic_topic(topic)?;
         // As in RocketMQ, tools probe a broker through the topic that has its name.
         let is_probe = topic.as_str() == self.replica.name().as_str();
         let create =
-            if is_probe { 1 } else { sends.create_queues.min(self.catalog.auto_create_queues()) };
+            if is_probe { 1 } else { create_queues.min(self.catalog.auto_create_queues()) };
         self.clients.classic_traffic.sent();
         if remoting::retrying_group(topic).is_some() {
-            // Routes list a retry queue on every broker group, also on one that was just retired.
-            if self.view.read(State::has_lost_all_topics) {
-                return Err(Error::NotWritable(topic.clone()));
-            }
             self.dead_letters.ensure_retry_topic(topic, deadline).await?;
         } else if create > 0
             && !topic.is_dead_letters()
@@ -51,19 +50,36 @@ impl SendOps {
         {
             self.catalog.create_on_use(topic, create, deadline).await?;
         }
-        let mut config = self.catalog.existing_topic(topic, deadline).await?;
+        self.catalog.existing_topic(topic, deadline).await?;
+        self.destination(queue)
+    }
+
+    /// Where the sends to a physical queue go, by this node's current state.
+    pub(crate) fn destination(&self, queue: &Queue) -> Result<Destination, Error> {
+        let topic = &queue.topic;
+        self.check_classic_topic(topic)?;
+        let mut config =
+            self.view.topic(topic).ok_or_else(|| Error::TopicNotFound(topic.clone()))?;
         check_writable(topic, &config)?;
         if config.accepts == [MessageType::Lite] {
             return Err(LiteError::LiteTopic(topic.clone()).into());
         }
-        let queue = &match queue.id.0 < config.queues {
+        let queue = match queue.id.0 < config.queues {
             true => queue.clone(),
             false => self.queue_for_stale_route(queue, &mut config)?,
         };
-        let client = sends.client_id.parse().ok();
-        // Nothing in `classic_send` waits before it proposes, and they are first polled in order.
-        let each = |send| self.classic_send(client.as_ref(), (queue, &config), send, deadline);
-        Ok(self.replica.group.together(join_all(sends.sends.into_iter().map(each))).await)
+        Ok(Destination { queue, config })
+    }
+
+    fn check_classic_topic(&self, topic: &Topic) -> Result<(), Error> {
+        if topic.as_str().starts_with(LMQ_PREFIX) {
+            return Err(Error::Unsupported("LMQ (a topic that starts with %LMQ%)"));
+        }
+        // Routes list a retry queue on every broker group, also on one that was just retired.
+        if remoting::retrying_group(topic).is_some() && self.view.read(State::has_lost_all_topics) {
+            return Err(Error::NotWritable(topic.clone()));
+        }
+        Ok(())
     }
 
     /// Redirects a send to a closed queue: it stays there while the queue is still read, and
@@ -90,10 +106,11 @@ impl SendOps {
         Ok(Queue { topic, id: QueueId(queue.id.0 % queues.counts.read.max(1)) })
     }
 
-    async fn classic_send(
+    /// Decodes, checks and stores one send. It waits for nothing before it proposes.
+    pub(super) async fn classic_send(
         &self,
         client: Option<&ClientId>,
-        (queue, config): (&Queue, &TopicConfig),
+        Destination { queue, config }: &Destination,
         send: classic::Send,
         deadline: Instant,
     ) -> Result<(classic::SendResult, QueueId), Error> {
@@ -129,7 +146,7 @@ impl SendOps {
         message::check_classic(&messages, topic, &rules, now)?;
         let id = queue_of_priority(config, &messages)?.unwrap_or(queue.id);
         let queue = &Queue { topic: topic.clone(), id };
-        self.quotas.charge_send(client, topic, &messages)?;
+        self.quotas.charge_send(client, topic, messages.iter().map(|it| it.body.len()))?;
         let mut new = new_messages(topic, &messages, encoded, &send.nonce);
 
         let mut sender = None;

@@ -63,7 +63,7 @@ impl SendOps {
             None => priority_queue(&config, &messages)?
                 .unwrap_or_else(|| self.queue_for(language, &topic, &messages, config.queues)),
         };
-        self.quotas.charge_send(client, &topic, &messages)?;
+        self.quotas.charge_send(client, &topic, messages.iter().map(|it| it.body.len()))?;
         let new: Vec<NewMessage> = messages
             .iter()
             .zip(request.messages)

@@ -5,6 +5,10 @@ mod classic;
 mod classic_properties;
 mod grpc;
 mod plain;
+mod round;
+
+pub(crate) use classic::Destination;
+pub(crate) use round::{QueueSends, SendOutcome};
 
 use std::sync::Arc;
 

@@ -35,7 +35,7 @@ impl TimerOps {
             Command::AppendDelayed(AppendDelayed { topic: topic.clone(), queue, messages: new });
         let parts = command.encode();
         drop(command);
-        let accepted = match self.replica.submit(parts, deadline).await? {
+        let accepted = match self.replica.submit_sends(parts, 1, deadline).await? {
             Outcome::Delayed { messages, .. } => messages,
             other => unexpected(&other),
         };

@@ -38,7 +38,7 @@ impl TransactionOps {
         });
         let parts = command.encode();
         drop(command);
-        let number = match self.replica.submit(parts, deadline).await? {
+        let number = match self.replica.submit_sends(parts, 1, deadline).await? {
             Outcome::HalfAppended { transaction, .. } => transaction,
             other => unexpected(&other),
         };

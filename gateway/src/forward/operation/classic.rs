@@ -1,5 +1,7 @@
 //! The operations of classic clients.
 
+use std::{sync::Arc, time::Duration};
+
 use proto::{
     BrokerName,
     classic::{
@@ -7,6 +9,8 @@ use proto::{
         operations_client::OperationsClient,
         request::Operation::{Pop, Pull},
     },
+    hop,
+    hop_rpc::{Round, RoundResult},
     limits::GRPC_BYTES,
 };
 use tonic::{Status, transport::Channel};
@@ -30,8 +34,7 @@ impl<const BULK: bool> Operation for Classic<BULK> {
     type Response = Response;
     const LANE: Lane = if BULK { Lane::Streams } else { Lane::Unary };
     /// Leaders end an empty pull 100 ms before the deadline; that response must get through.
-    const MARGIN: std::time::Duration =
-        std::time::Duration::from_millis(if BULK { 30 } else { 150 });
+    const MARGIN: Duration = Duration::from_millis(if BULK { 30 } else { 150 });
 
     fn polling_full(request: &Request) -> Option<impl FnOnce() -> Response> {
         let refusal = || Response { status: Some(Overload::Polls.into()), ..Response::default() };
@@ -68,5 +71,35 @@ impl<const BULK: bool> Operation for Classic<BULK> {
     ) -> Result<Response, Status> {
         let mut client = OperationsClient::new(channel).max_decoding_message_size(GRPC_BYTES);
         Ok(client.call(request).await?.into_inner())
+    }
+}
+
+/// A round of sends for a leader on another node. Rounds travel only over their stream.
+#[derive(Debug)]
+pub(crate) struct StoreRound;
+
+impl Operation for StoreRound {
+    type Request = Arc<Round>;
+    type Response = RoundResult;
+    const LANE: Lane = Lane::Unary;
+    /// Its sends are counted instead.
+    const IS_FOR_CLIENT: bool = false;
+    /// A round's deadline leaves time for its responses already.
+    const MARGIN: Duration = Duration::ZERO;
+
+    async fn local(_: &dyn Local, _: &Caller, _: Arc<Round>) -> Result<RoundResult, Failure> {
+        Err(Failure::NotDone { leader: None })
+    }
+
+    async fn streamed(
+        connection: &Connection,
+        caller_and_group: (&Caller, &BrokerName),
+        round: &Arc<Round>,
+    ) -> Option<Result<RoundResult, Status>> {
+        connection.rounds.call(&connection.channel, caller_and_group, round).await
+    }
+
+    async fn remote(_: Channel, _: tonic::Request<Arc<Round>>) -> Result<RoundResult, Status> {
+        Err(hop::not_applied("the stream of rounds is not open", None))
     }
 }

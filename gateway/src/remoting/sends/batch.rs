@@ -1,25 +1,17 @@
-//! The sends of one lane that are stored together, and their responses.
+//! The sends of one lane that are stored together.
 
-use std::{fmt::Write as _, net::SocketAddr, sync::Arc};
+use std::time::Duration;
 
-use proto::{
-    BrokerName, Queue, QueueId,
-    remoting::{Frame, Ticket, properties},
-};
+use proto::{BrokerName, Queue};
 
 use super::prepare::Prepared;
 use crate::{
-    auth::Access,
-    remoting::{
-        call::{Call, success},
-        connection::Connection,
-        permit::Permit,
-    },
-    status::remoting::Rejection,
+    remoting::{call::Call, permit::Permit},
+    status::{Refusal, remoting::Rejection},
 };
 
-/// A typical response, to size the buffer.
-const RESPONSE_BYTES: usize = 300;
+/// The part of a send's timeout that is kept for its response.
+pub(super) const RESPONSE_MARGIN: Duration = Duration::from_millis(150);
 
 /// The sends of one connection to one queue, which keep their order.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -27,7 +19,7 @@ pub(super) struct Lane {
     pub(super) connection: u64,
     pub(super) group: BrokerName,
     pub(super) queue: Queue,
-    /// A call to a leader carries the permissions of one user.
+    /// A batch carries the permissions of one user to the leader.
     pub(super) user: String,
 }
 
@@ -39,7 +31,7 @@ pub(super) struct PendingSend {
 
 pub(super) struct Batch {
     pub(super) lane: Lane,
-    /// Its position among the lane's batches in rounds; 0 if it was in none.
+    /// Its position among the lane's batches.
     pub(super) sequence: u64,
     /// At least one.
     #[expect(clippy::vec_box, reason = "a send is large, and was boxed to move through its lane")]
@@ -49,74 +41,15 @@ pub(super) struct Batch {
     pub(super) maybe_stored: bool,
 }
 
-/// Where a send was stored.
-pub(super) struct Receipt<'a> {
-    pub(super) queue: QueueId,
-    pub(super) offset: u64,
-    pub(super) tickets: &'a [u64],
-    pub(super) recall_handle: Option<&'a str>,
-}
-
-/// The responses to the stored sends of one connection, in one buffer.
-pub(super) struct Responses {
-    connection: Arc<Connection>,
-    host: SocketAddr,
-    template: Frame,
-    scratch: String,
-    encoded: Vec<u8>,
-}
-
-impl Responses {
-    pub(super) fn new(batch: &Batch) -> Self {
-        let call = &batch.sends[0].call;
-        Self {
-            connection: Arc::clone(&call.connection),
-            host: call.store_host(&batch.lane.group),
-            template: success().responding_to(0, call.frame.serialization),
-            scratch: String::with_capacity(80),
-            encoded: Vec::with_capacity(batch.sends.len() * RESPONSE_BYTES),
-        }
+impl Batch {
+    /// The call of the oldest send.
+    pub(super) fn first_call(&self) -> &Call {
+        &self.sends[0].call
     }
 
-    pub(super) fn push(&mut self, send: &PendingSend, receipt: &Receipt<'_>) {
-        let Call { frame, caller, .. } = &send.call;
-        if let Some(Err(denial)) = caller.access.as_ref().map(Access::confirm) {
-            return send.call.respond(Err(denial.into()));
-        }
-        send.call.record_success();
-        if frame.is_one_way() {
-            return;
-        }
-        let text = &mut self.scratch;
-        text.clear();
-        // Writing to a string cannot fail.
-        let _ = write!(text, "{},{}", receipt.queue.0, receipt.offset);
-        for bits in receipt.tickets {
-            text.push(',');
-            Ticket::push_message_id(text, self.host, *bits);
-        }
-        let mut parts = text.splitn(3, ',');
-        let mut fields = [
-            (properties::REGION, properties::DEFAULT_REGION),
-            (properties::TRACE_ON, "true"),
-            ("queueId", parts.next().unwrap_or_default()),
-            ("queueOffset", parts.next().unwrap_or_default()),
-            ("msgId", parts.next().unwrap_or_default()),
-            ("transactionId", send.prepared.content.id().unwrap_or_default()),
-            ("recallHandle", receipt.recall_handle.unwrap_or_default()),
-        ];
-        // Absent fields go to the end, and are left out.
-        fields.sort_by_key(|(_, value)| value.is_empty());
-        let present = &fields[..fields.partition_point(|(_, value)| !value.is_empty())];
-        (self.template.opaque, self.template.serialization) = (frame.opaque, frame.serialization);
-        if let Err(too_large) = self.template.append_head(present, &mut self.encoded) {
-            send.call.respond(Err(Rejection::failed(too_large)));
-        }
-    }
-
-    pub(super) fn send(self) {
-        if !self.encoded.is_empty() {
-            self.connection.send_encoded(self.encoded);
-        }
+    pub(super) fn refuse(&self, send: &PendingSend, rejection: Rejection) {
+        // Any other error would say that the message was not stored.
+        let lost = || Refusal::Lost { group: self.lane.group.clone() }.into();
+        send.call.respond(Err(if self.maybe_stored { lost() } else { rejection }));
     }
 }

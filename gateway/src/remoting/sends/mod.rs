@@ -1,11 +1,13 @@
-//! The send path. `prepare` translates a request, and `lanes` orders and batches the sends. A batch
-//! is stored by `direct` if it is plain and this node leads, and by `forward` in every other case.
+//! The send path. `prepare` translates a request, and `lanes` orders the sends and gathers them into
+//! rounds. `round` takes each round to the leader, here or on another node, which proposes the rounds
+//! of all access points together. A batch that its round leaves unfinished goes to `retry`.
 
 mod batch;
 pub(super) mod cancel;
-mod direct;
-mod forward;
 mod in_flight;
 pub(super) mod lanes;
 mod linger;
 pub(super) mod prepare;
+mod responses;
+mod retry;
+mod round;

@@ -6,10 +6,12 @@ use proto::{
     BrokerName, Queue, QueueId, Timestamp, Topic,
     acl::Actions,
     classic, clock,
+    hop_rpc::{PlainSummary, RoundSend},
     remoting::{
         self, Header, PlainEncoder, PlainMessage, properties, routes::TEMPLATE_TOPIC,
         send::Envelope,
     },
+    tag_hash,
     v2::MessageType,
 };
 
@@ -44,13 +46,6 @@ pub(super) enum Content {
 }
 
 impl Content {
-    pub(super) fn plain(&self) -> Option<&PlainMessage> {
-        match self {
-            Self::Plain(message) => Some(message),
-            Self::Other { .. } => None,
-        }
-    }
-
     /// The id of the message or batch, which RocketMQ returns for every send.
     pub(super) fn id(&self) -> Option<&str> {
         match self {
@@ -71,6 +66,19 @@ impl Content {
             Self::Plain(message) => wire_send(message.nonce, vec![message.bytes.clone()], None),
             Self::Other { send, .. } => send.clone(),
         }
+    }
+
+    pub(super) fn to_round_send(&self) -> RoundSend {
+        let mut send = RoundSend::default();
+        send.send = Some(self.to_wire());
+        if let Self::Plain(message) = self {
+            let summary = send.plain.insert(PlainSummary::default());
+            summary.body_bytes = message.body_len as u64;
+            summary.tag_hash = message.tag_hash;
+            summary.key_hashes.clone_from(&message.key_hashes);
+            summary.id_hash = tag_hash(message.id());
+        }
+        send
     }
 }
 

@@ -21,6 +21,7 @@ mod recreated_topics;
 mod releases;
 mod replica_reads;
 mod retries;
+mod rounds;
 mod routes;
 mod sends;
 mod slow_clients;

@@ -11,7 +11,7 @@ use tests::{Cluster, eventually};
 use super::{TOPIC, of_queue, open_served, send};
 
 /// Sends without waiting, and returns the responses in the order of the requests.
-async fn pipeline(connection: &mut Connection, requests: Vec<Frame>) -> Vec<Frame> {
+pub(super) async fn pipeline(connection: &mut Connection, requests: Vec<Frame>) -> Vec<Frame> {
     let mut responses = Vec::new();
     for request in &requests {
         connection.send(request.clone()).await;
@@ -23,11 +23,11 @@ async fn pipeline(connection: &mut Connection, requests: Vec<Frame>) -> Vec<Fram
     responses
 }
 
-fn offset(response: &Frame) -> Option<u64> {
+pub(super) fn offset(response: &Frame) -> Option<u64> {
     response.field("queueOffset").map(|offset| offset.parse().expect("a number"))
 }
 
-async fn stored(connection: &mut Connection, queue: usize) -> u64 {
+pub(super) async fn stored(connection: &mut Connection, queue: usize) -> u64 {
     let end = connection.ok(of_queue(30).with("queueId", queue)).await;
     end.fields["offset"].parse().expect("a number")
 }

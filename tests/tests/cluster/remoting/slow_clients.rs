@@ -15,7 +15,8 @@ use tokio::time::timeout;
 use super::compression::receive_request;
 use super::messages::records;
 use super::pulls::{connect, long_poll, next_response, started, until_waiting};
-use super::{TOPIC, pull, send, until_served};
+use super::sends::pipeline;
+use super::{TOPIC, open_served, pull, send, until_served};
 
 const MIB: u64 = 1 << 20;
 const UNWRITTEN: &str = "raftmq_receive_bytes_in_progress";
@@ -149,6 +150,42 @@ async fn a_burst_of_sends_while_nothing_commits_stays_within_the_limit() {
     others().for_each(|it| it.resume());
     assert!(growth < 128, "{growth} MiB");
     cluster.finish().await;
+}
+
+/// Each send has a lane of its own, and so a retry of its own when its round has failed.
+async fn small_sends_of_many_producers_stay_within_the_limit(at_leader: bool) {
+    const PRODUCERS: usize = 100;
+    const QUEUES: u32 = 256;
+    /// Five times `limits.send_bytes`, as in the manual's sum.
+    const LIMIT_MIB: u64 = 320;
+    let cluster = Cluster::of(3).start().await;
+    cluster.topic(TOPIC, QUEUES).await;
+    let leader = cluster.leader().await.0;
+    let node = if at_leader { leader } else { cluster.followers().await.remove(0) };
+    let producers = (0..PRODUCERS).map(|_| open_served(node.addresses.client));
+    let mut producers = join_all(producers).await;
+    let before = node.peak_memory().unwrap();
+    let others = || cluster.nodes.iter().filter(|it| it.id != node.id);
+    others().for_each(|it| it.pause());
+    let requests = Vec::from_iter((0..QUEUES).map(|queue| send(TOPIC, "x").with("e", queue)));
+    let bursts = producers.iter_mut().map(|producer| pipeline(producer, requests.clone()));
+    let responses = join_all(bursts).await.concat();
+    let growth = (node.peak_memory().unwrap() - before) / MIB;
+    others().for_each(|it| it.resume());
+    assert!(responses.iter().all(|response| response.code != 0), "acknowledged without a quorum");
+    println!("{} sends took {growth} MiB", responses.len());
+    assert!(growth < LIMIT_MIB, "{growth} MiB");
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_producers_at_a_leader_that_commits_nothing_stay_within_the_limit() {
+    small_sends_of_many_producers_stay_within_the_limit(true).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_producers_at_a_follower_without_a_leader_stay_within_the_limit() {
+    small_sends_of_many_producers_stay_within_the_limit(false).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
