@@ -3,6 +3,7 @@
 //! openraft follows each commit with an append request that has no entries, and a follower applies
 //! whenever its commit index moves. Here the index moves once an interval, with the next entries if
 //! there are any, so a busy follower gets one message an entry and applies many entries at once.
+//! A follower of a quiet broker group learns of each commit without delay.
 
 use std::time::Duration;
 
@@ -30,6 +31,9 @@ impl Pacer {
     fn admit(&mut self, mut request: Append, now: Instant) -> Option<Append> {
         self.notice = None;
         match (self.sent, request.entries.last()) {
+            (Some((commit, until)), None) if commit != request.leader_commit && until <= now => {
+                self.sent = Some((request.leader_commit, now + COMMIT_INTERVAL));
+            }
             (Some(_), None) => {
                 self.notice = Some(request);
                 return None;
@@ -119,6 +123,18 @@ mod tests {
         assert_eq!(sent((3, 2, 3), later), Some((3, 2, 2)));
         assert_eq!(pacer.flush(later).as_ref().map(shape), Some((5, 0, 3)));
         assert!(pacer.flush(later).is_none());
+    }
+
+    #[test]
+    fn a_commit_after_a_quiet_interval_is_sent_at_once() {
+        let mut pacer = Pacer::default();
+        let start = Instant::now();
+        let later = start + COMMIT_INTERVAL;
+        let mut sent = |asked, now| pacer.admit(request(asked), now).as_ref().map(shape);
+        assert_eq!(sent((0, 1, 0), start), Some((0, 1, 0)));
+        assert_eq!(sent((1, 0, 1), later), Some((1, 0, 1)));
+        assert_eq!(sent((1, 1, 1), later), Some((1, 1, 1)));
+        assert_eq!(sent((2, 0, 2), later), None);
     }
 
     #[tokio::test]
