@@ -28,12 +28,18 @@ pub(crate) struct TierOps {
     replica: Arc<Replica>,
     view: View,
     tier: Arc<Tier>,
+    just_read_back: offload::JustReadBack,
 }
 
 impl TierOps {
     /// `None` without `tier.url`.
     pub(super) fn new(replica: Arc<Replica>) -> Option<Self> {
-        Some(Self { tier: replica.view.tier.clone()?, view: replica.view.clone(), replica })
+        Some(Self {
+            tier: replica.view.tier.clone()?,
+            view: replica.view.clone(),
+            just_read_back: offload::JustReadBack::default(),
+            replica,
+        })
     }
 
     /// False if the command is stale, as after an expiry or the deletion of its topic.

@@ -1,6 +1,10 @@
 //! Removes uploaded messages from the replicas, after a last verification of their object.
 
+use std::sync::{Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
 use futures::{FutureExt, StreamExt, stream};
+use proto::clock::millis;
 
 use super::{CONCURRENT_OBJECTS, OBJECTS_PER_ROUND, TierOps};
 use crate::machine::Command;
@@ -8,6 +12,31 @@ use crate::machine::tier::Object;
 use crate::monitoring::tier::Activity;
 use crate::replica::{Error, error::store};
 use crate::store::TopicId;
+use crate::tier::name::ObjectName;
+
+/// For this time, the read-back of an upload counts as the last verification.
+const READ_BACK_VALIDITY: Duration = Duration::from_secs(5);
+
+/// The objects that were read back within [`READ_BACK_VALIDITY`].
+#[derive(Debug, Default)]
+pub(super) struct JustReadBack(Mutex<Vec<(ObjectName, Instant)>>);
+
+impl JustReadBack {
+    fn insert(&self, object: &Object) {
+        self.current().push((ObjectName::of(object), Instant::now()));
+    }
+
+    fn contains(&self, object: &Object) -> bool {
+        let name = ObjectName::of(object);
+        self.current().iter().any(|(known, _)| *known == name)
+    }
+
+    fn current(&self) -> MutexGuard<'_, Vec<(ObjectName, Instant)>> {
+        let mut objects = self.0.lock().expect("no holder panics");
+        objects.retain(|(_, read_at)| read_at.elapsed() < READ_BACK_VALIDITY);
+        objects
+    }
+}
 
 impl TierOps {
     /// The next objects of a topic that are due to be offloaded.
@@ -26,6 +55,14 @@ impl TierOps {
             }
             Ok(due)
         })
+    }
+
+    /// Spares an object that was just read back a second download, if its offload follows at once.
+    pub(super) fn note_read_back(&self, object: &Object) {
+        let due = object.record.last_time.saturating_add(self.tier.local_time_ms());
+        if due < self.view.now().0 + millis(READ_BACK_VALIDITY) || self.is_pressed(object) {
+            self.just_read_back.insert(object);
+        }
     }
 
     fn is_pressed(&self, object: &Object) -> bool {
@@ -51,8 +88,9 @@ impl TierOps {
         let has_more = objects.len() == OBJECTS_PER_ROUND;
         let checks = stream::iter(objects).map(|object| {
             async move {
-                let is_intact =
-                    self.cannot_wait(&object) || self.tier.verify(&object, false).await?.is_none();
+                let is_intact = self.cannot_wait(&object)
+                    || self.just_read_back.contains(&object)
+                    || self.tier.verify(&object, false).await?.is_none();
                 Ok::<_, Error>((object, is_intact))
             }
             .boxed()

@@ -92,6 +92,7 @@ impl TierOps {
             self.discard(ObjectName::of(&object)).await;
             return Err(error.into());
         }
+        self.note_read_back(&object);
         Ok(Some(object))
     }
 

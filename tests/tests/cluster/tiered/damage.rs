@@ -4,7 +4,9 @@ use std::fs;
 use std::path::Path;
 
 use proto::admin::DamagedObject;
+use tests::cluster::CATCH_UP;
 use tests::damage::flip;
+use tests::eventually;
 
 use super::steps::{
     BROKER, HOUR, POLL, QUEUES, TOPIC, assert_all, assert_read_failed, message, pull,
@@ -106,5 +108,28 @@ async fn an_object_that_is_damaged_before_the_offload_is_uploaded_again() {
     flip(&object, 1000);
     store.holds(site.offload(132).await.objects).await;
     site.replays(0..132).await;
+    site.cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_object_whose_offload_follows_its_upload_is_downloaded_once() {
+    let (_store, site) = start(1, &[]).await;
+    let counter = async |name| site.cluster.nodes[0].metric(name).await.unwrap();
+    let unverified = async || {
+        counter("raftmq_tier_uploaded_bytes_total").await
+            - counter("raftmq_tier_verified_bytes_total").await
+    };
+    let mut sent = 0;
+    // On a busy machine, the read-back may be too old by the time of the offload.
+    eventually("an object is verified once", CATCH_UP, async || {
+        let before = unverified().await;
+        site.send(sent..sent + 40).await;
+        sent += 40;
+        site.offload(sent).await;
+        let again = before - unverified().await;
+        if again == 0.0 { Ok(()) } else { Err(format!("{again} bytes were downloaded again")) }
+    })
+    .await;
+    site.replays(0..sent).await;
     site.cluster.finish().await;
 }
