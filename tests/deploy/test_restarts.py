@@ -12,6 +12,8 @@ from processes import ARCHIVE, Process, eventually, run
 from rolling_restart import unnoticed
 
 BALANCER = "mq.example.com"
+# The ports of haproxy.cfg that prefer each machine.
+LEADER_PORTS = [10921, 10931, 10941]
 # The Go client has no TLS.
 WITHOUT_TLS = 's/^mode = "required"/mode = "optional"/'
 
@@ -27,12 +29,13 @@ class Restarts(unittest.TestCase):
         self.security = self.machines[0].root / "root/security"
         for machine in self.machines[1:]:
             shutil.copytree(self.security, machine.root / "root/security")
-        for machine in self.machines:
+        for machine, port in zip(self.machines, LEADER_PORTS):
             self.addCleanup(machine.remove)
             self.addCleanup(machine.kill_all)
             machine.shell(f"sed -i '{WITHOUT_TLS}' deploy/broker.toml deploy/namesrv.toml")
             if advertise:
                 machine.shell(f"sed -i 's/{FLOATING}:8081/{advertise}/' deploy/broker.toml")
+                machine.shell(f"sed -i 's/^# leader_advertise = .*/leader_advertise = \"{BALANCER}:{port}\"/' deploy/broker.toml")
             machine.shell(install if floating else install.replace(f" --floating {FLOATING}", ""))
         eventually("the group has formed", lambda: "leader" in self.machines[0].shell(check))
 

@@ -78,6 +78,8 @@ gateway::declare_settings! {
     auth: AuthConfig;
     remoting: RemotingConfig;
     classic in remoting: ClassicConfig {
+        leader_advertise: String = "" => |text| Ok(text.trim().to_owned()),
+            "Routes give this address in place of remoting.advertise while this replica leads: a balancer's\nport that prefers this replica, and falls back to the others. It has the same form.";
         delay_levels: DelayLevels = DelayLevels::DEFAULT => str::parse,
             "The delay of each level, for classic producers and the retries of classic consumers. Units:\ns, m, h and d. Set it on every replica.";
         max_message_size: usize = "4MiB" => parse_size,

@@ -83,9 +83,13 @@ impl EffectiveConfig {
         self.config.log.retention_paused
     }
 
-    /// The group's address for classic clients, or one for each listener; may be empty.
+    /// The group's address for classic clients while this replica leads, or one for each listener;
+    /// may be empty.
     pub(crate) fn remoting_address(&self) -> &str {
-        self.config.remoting.group_address().unwrap_or_default()
+        match self.config.classic.leader_advertise.as_str() {
+            "" => self.config.remoting.group_address().unwrap_or_default(),
+            own => own,
+        }
     }
 
     /// The value of `workers`.

@@ -31,6 +31,7 @@ impl Config {
         self.check_bounds()?;
         server_config::check_otlp(&self.otlp.endpoint, self.otlp.interval)?;
         self.remoting.validate_for(self.listen.0.len())?;
+        self.check_leader_advertise()?;
         self.security().validate()?;
         self.disk_fault().map_err(|why| invalid("fault.disk", &self.fault.disk, why))?;
         self.bug().map_err(|why| invalid("fault.bug", &self.fault.bug, why))?;
@@ -46,6 +47,25 @@ impl Config {
             return Err(invalid("fault.time_shift", &self.fault.time_shift, why.to_owned()));
         }
         self.hold().map(drop).map_err(|why| invalid("fault.hold", &self.fault.hold, why))
+    }
+
+    /// Only the listeners that have a shared address can have one for the leader.
+    fn check_leader_advertise(&self) -> Result<(), ConfigError> {
+        let value = &self.classic.leader_advertise;
+        if value.is_empty() {
+            return Ok(());
+        }
+        let refuse = |why: &str| Err(invalid("remoting.leader_advertise", value, why.to_owned()));
+        let Some(shared) = self.remoting.group_address() else {
+            return refuse("needs remoting.advertise, and remoting.route = broker");
+        };
+        let gaps = |list: &str| Vec::from_iter(list.split(',').map(|it| it.trim().is_empty()));
+        let mut own = self.remoting.clone();
+        own.advertise.clone_from(value);
+        if own.validate().is_err() || gaps(value) != gaps(shared) {
+            return refuse("expected one HOST:PORT for each address of remoting.advertise");
+        }
+        Ok(())
     }
 
     fn check_identity(&self) -> Result<(), ConfigError> {
@@ -300,6 +320,21 @@ mod tests {
     fn a_node_belongs_to_its_own_list_of_peers() {
         let config = Config { node_id: 9, ..Config::dev() };
         assert!(refused(&config).contains("node_id = \"9\""));
+    }
+
+    #[test]
+    fn a_leader_address_needs_a_shared_address_of_the_same_form() {
+        let with = |shared: &str, own: &str| {
+            let mut config = Config::dev();
+            config.remoting.advertise = shared.into();
+            config.classic.leader_advertise = own.into();
+            config
+        };
+        assert!(with("mq:10911", "mq:10921").validate().is_ok());
+        assert!(refused(&with("", "mq:10921")).contains("needs remoting.advertise"));
+        for own in ["10921", "mq:10921,mq:10922", ","] {
+            assert!(refused(&with("mq:10911", own)).contains("one HOST:PORT for each"), "{own}");
+        }
     }
 
     #[test]

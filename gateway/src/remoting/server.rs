@@ -46,7 +46,8 @@ impl Server {
     pub(super) fn group_address(&self, group: &BrokerName, listener: usize) -> Option<String> {
         let own = self.config.group_address().filter(|_| self.leaders.own_group() == Some(group));
         let at = |list: &str| address_at(list, listener).map(str::to_owned);
-        own.map_or_else(|| at(&self.leaders.view().remoting_address(group)?), at)
+        // The leader may have registered an address that prefers it.
+        self.leaders.view().remoting_address(group).as_deref().or(own).and_then(at)
     }
 
     /// Whether clients of this listener know this broker's group by one address for all replicas.

@@ -120,13 +120,15 @@ async fn a_dead_leader_fails_no_send_through_an_access_point() {
 }
 
 /// Debian's HAProxy with the shipped configuration.
-fn start_haproxy(cluster: &Cluster, bind: SocketAddr) -> Process {
+fn start_haproxy(cluster: &Cluster, bind: SocketAddr, preferring: &[SocketAddr]) -> Process {
     let file = binaries::repository().join("deploy/haproxy.cfg");
     let arguments = vec!["-db".into(), "-f".into(), file.into()];
     let log = cluster.scratch.path().join("haproxy.log");
     let mut haproxy = Process::new("haproxy".into(), "/usr/sbin/haproxy".into(), arguments, log);
     let mut environment = vec!["env".to_owned(), format!("BIND={bind}")];
-    for Node { id, addresses, .. } in cluster.nodes.iter().map(AsRef::as_ref) {
+    for (node, bind) in cluster.nodes.iter().zip(preferring) {
+        let Node { id, addresses, .. } = &**node;
+        environment.push(format!("BIND_MQ{id}={bind}"));
         environment.push(format!("MQ{id}={}", addresses.client));
         environment.push(format!("MQ{id}_METRICS_PORT={}", addresses.metrics.port()));
     }
@@ -137,17 +139,28 @@ fn start_haproxy(cluster: &Cluster, bind: SocketAddr) -> Process {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_resume_behind_haproxy_without_a_route_refresh() {
-    let balancer = Host::reserve().free_port();
-    let cluster = three_replicas().set("remoting.advertise", &balancer.to_string()).start().await;
-    let _haproxy = start_haproxy(&cluster, balancer);
+    let host = Host::reserve();
+    let balancer = host.free_port();
+    let preferring = [(); 3].map(|()| host.free_port());
+    let cluster = three_replicas().set("remoting.advertise", &balancer.to_string()).lay_out().await;
+    for (node, address) in cluster.nodes.iter().zip(preferring) {
+        node.process().set_extra(vec![format!("--set=remoting.leader_advertise={address}").into()]);
+    }
+    cluster.heal();
+    let _haproxy = start_haproxy(&cluster, balancer, &preferring);
     eventually("HAProxy listens", ELECTION, async || {
         tokio::net::TcpStream::connect(balancer).await.map_err(|error| error.to_string())
     })
     .await;
     let mut run = Run::start(&cluster).await;
+    let leader = cluster.leader().await.0;
+    let leaders_port = preferring[cluster.nodes.iter().position(|it| it.id == leader.id).unwrap()];
     let brokers = Connection::open(cluster.nameservers[1].address).await.ok(Frame::new(106)).await;
     let brokers: Value = serde_json::from_slice(&brokers.body).expect("JSON");
-    assert_eq!(brokers["brokerAddrTable"]["broker-a"]["brokerAddrs"]["0"], balancer.to_string());
+    assert_eq!(
+        brokers["brokerAddrTable"]["broker-a"]["brokerAddrs"]["0"],
+        leaders_port.to_string()
+    );
     // Clients keep the routes that they have.
     cluster.nameservers[1].kill();
     kill_leaders(&cluster, &mut run).await;

@@ -57,6 +57,36 @@ async fn id_0_is_the_address_that_the_group_advertises() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn id_0_follows_the_leader_to_the_port_that_prefers_it() {
+    // Nothing connects to these.
+    let preferring = |id: u64| format!("127.0.0.1:109{}1", id + 1);
+    let cluster = Cluster::of(3).set("remoting.advertise", "127.0.0.1:10911").lay_out().await;
+    for node in &cluster.nodes {
+        let setting = format!("--set=remoting.leader_advertise={}", preferring(node.id));
+        node.process().set_extra(vec![setting.into()]);
+    }
+    cluster.heal();
+    cluster.topic(TOPIC, 1).await;
+    let name_server = cluster.nameservers[0].address.to_string();
+    for node in &cluster.nodes {
+        let transfer = format!("transferLeader -b {} -i {}", cluster.broker_name, node.id);
+        eventually("leadership moves", ELECTION, async || {
+            if cluster.leader().await.0.id == node.id {
+                return Ok(());
+            }
+            Err(mqadmin::run(&cluster, &name_server, &transfer, mqadmin::SOON).await.1)
+        })
+        .await;
+        for at in cluster.access_points() {
+            until_route(at, "/brokerDatas/0/brokerAddrs/0", &preferring(node.id).into()).await;
+        }
+    }
+    let (_, listing) = mqadmin::run(&cluster, &name_server, "clusterList", mqadmin::SOON).await;
+    assert!(listing.contains("broker-a") && !listing.contains("advertise"), "{listing}");
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn each_listener_has_its_own_group_address() {
     let cluster =
         Cluster::of(1).set("remoting.advertise", "127.0.0.1:1,127.0.0.1:2").lay_out().await;
