@@ -40,6 +40,7 @@ class Sample:
     usage: Usage
     peak_mib: float
     heap_mib: int | None
+    log_entries: int = 0
 
 
 class Client(Protocol):

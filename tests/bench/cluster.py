@@ -39,6 +39,8 @@ class Cluster:
         self.replicas: list[int] = []
         # Raises `Failed` until the first leader leads again, where the client cannot see to that.
         self.restore_leader: Callable[[], None] = lambda: None
+        # The entries in the replicated log so far, where the system tells.
+        self.log_entries: Callable[[], int] = lambda: 0
         self._first_port = next(_first_ports)
         self._processes: list[subprocess.Popen[str]] = []
         self._latest: dict[str, tuple[subprocess.Popen[str], Sequence[object]]] = {}

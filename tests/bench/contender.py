@@ -64,14 +64,16 @@ class Contender:
             # A drain leaves the last tenth: by then some queues are empty.
             most = messages * 9 // 10 if load.backlog == BATCH else messages
             return _command(load, topic, seconds, most)
-        if load not in self._topics or load.kind == "round-trip":
+        if load not in self._topics or load.kind in ("round-trip", "trickle"):
             self._topics[load] = self._new_topic(load)
         # Batches would fill the disk.
         most = backlog // 3 if load == BATCH else UNLIMITED
         return _command(load, self._topics[load], seconds, most)
 
     def measure(self, load: Load, command: Command) -> Sample:
+        entries = self.cluster.log_entries()
         sample = self.client.measure(command)
+        sample = replace(sample, log_entries=self.cluster.log_entries() - entries)
         while load.backlog == BATCH and (left := command.seconds - sample.seconds) > 0:
             more = self.client.measure(replace(command, seconds=max(left, MIN_PASS_SECONDS)))
             sample = replace(

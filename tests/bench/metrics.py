@@ -40,6 +40,10 @@ def server_over_client(sample: Sample) -> float:
     return sample.usage.server_cpu / sample.usage.client_cpu
 
 
+def per_entry(sample: Sample) -> float:
+    return sample.messages / sample.log_entries if sample.log_entries else 0
+
+
 def written(sample: Sample) -> float:
     return sample.usage.bytes_per_replica / sample.messages / BODY_BYTES
 

@@ -19,6 +19,9 @@ class Ratio:
 
 _classic = partial(Case, "classic", "raftmq-remoting")
 _spread = partial(Case, "classic", "raftmq-spread")
+_follower = partial(Case, "classic", "raftmq-follower")
+_haproxy = partial(Case, "shipped", "raftmq-haproxy")
+_service = partial(Case, "shipped", "raftmq-service")
 _binary = partial(Case, "binary", "raftmq-binary")
 _frames = partial(Case, "sharing", "raftmq-frames")
 _java = partial(Case, "java", "raftmq-java")
@@ -45,7 +48,28 @@ def _peak(title: str, case: Case) -> Ratio:
     return Ratio(f"peak memory of a broker, {title}, MiB", metrics.peak_mib, case)
 
 
+_SHIPPED_LOADS = {
+    "single": "async sends",
+    "sync": "sync sends, 16 threads",
+    "pull-default": "drain, default settings",
+    "pull": "drain, 256 a pull",
+}
+
 HEADLINE = (
+    *(
+        _over(f"TLS and users, {placement}, {title}", case(load), "rocketmq-secure")
+        for placement, case in (("behind HAProxy", _haproxy), ("spread", _service))
+        for load, title in _SHIPPED_LOADS.items()
+    ),
+    *(
+        Ratio(
+            f"{_SHIPPED_LOADS[load]}: servers' CPU time, secure at a follower over open at the leader",
+            metrics.server_us,
+            _follower(load),
+            _classic(load),
+        )
+        for load in ("single", "sync")
+    ),
     _over("classic async sends", _classic("single"), "rocketmq"),
     _over("classic async sends", _classic("single"), "nats-fsync"),
     _over("classic sync sends, 16 threads", _classic("sync"), "rocketmq"),
@@ -56,10 +80,6 @@ HEADLINE = (
     _core("classic sync sends, 16 threads", "sync"),
     _over("classic drain, default settings", _classic("pull-default"), "rocketmq"),
     _over("classic drain, 256 a pull", _classic("pull"), "rocketmq"),
-    _over("spread clients, async sends", _spread("single"), "rocketmq"),
-    _over("spread clients, sync sends, 16 threads", _spread("sync"), "rocketmq"),
-    _over("spread clients, drain, default settings", _spread("pull-default"), "rocketmq"),
-    _over("spread clients, drain, 256 a pull", _spread("pull"), "rocketmq"),
     Ratio(
         "one topic among 32: bytes read per body byte delivered",
         metrics.read,
@@ -110,6 +130,19 @@ HEADLINE = (
 )
 
 FURTHER = (
+    _over("spread clients, async sends", _spread("single"), "rocketmq"),
+    _over("spread clients, sync sends, 16 threads", _spread("sync"), "rocketmq"),
+    _over("spread clients, drain, default settings", _spread("pull-default"), "rocketmq"),
+    _over("spread clients, drain, 256 a pull", _spread("pull"), "rocketmq"),
+    *(
+        Ratio(
+            f"sync sends in an entry, {title} over plain ones at the leader",
+            metrics.per_entry,
+            case,
+            _classic("sync"),
+        )
+        for title, case in (("keyed", _classic("sync-keyed")), ("spread", _spread("sync")))
+    ),
     _over("classic async sends across zones", _ZONES, "nats-zones"),
     Ratio(
         "classic async sends across zones: p99 over nats-zones",

@@ -95,6 +95,7 @@ def _row(case: Case, samples: Sequence[Sample]) -> dict[str, str]:
         "servers us": cell(metrics.server_us),
         "leader us": cell(metrics.leader_us),
         "raft-core %": cell(metrics.core_percent),
+        "in an entry": cell(metrics.per_entry, not load.backlog),
         "client us": cell(metrics.client_us),
         "JIT %": f"{100 * _compiler_share(samples):.0f}",
         "other %": f"{100 * other:.0f}",

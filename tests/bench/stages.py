@@ -32,8 +32,13 @@ class Stage:
 
 FRAMES = ("raftmq-frames", "rocketmq-frames")
 STAGES = {
+    "shipped": Stage(
+        "As shipped: classic Java clients with TLS and users",
+        ("raftmq-haproxy", "rocketmq-secure", "raftmq-service"),
+    ),
     "classic": Stage(
-        "Classic Java client", ("raftmq-remoting", "rocketmq", "raftmq-spread", "nats-fsync")
+        "Classic Java client",
+        ("raftmq-remoting", "rocketmq", "raftmq-spread", "raftmq-follower", "nats-fsync"),
     ),
     "binary": Stage("Classic Java client, binary headers", ("raftmq-binary", "rocketmq-binary")),
     "zones": Stage(f"Classic Java client, {ZONES}", ("raftmq-zones", "nats-zones")),

@@ -8,14 +8,17 @@ import install
 from client import Loop, Process
 from cluster import NAME_SERVER, REPLICAS, Cluster
 from contender import Contender as Contender
+from security import CLIENT_FLAGS
 
 PEER_LOADS = ("single", "latency", "round-trip", "batch", "receive", "pull")
-CLASSIC_LOADS = ("single", "sync", "latency", "round-trip", "batch", "pull-default", "pull")
+SHIPPED_LOADS = ("single", "sync", "pull-default", "pull")
+CLASSIC_LOADS = (*SHIPPED_LOADS, "sync-keyed", "latency", "trickle", "round-trip", "batch")
 ZONE_LOADS = ("single", "latency")
 ZONE_ROUND_TRIP_MS = 2
 ZONES = f"{ZONE_ROUND_TRIP_MS} ms between replicas"
 # In addresses, the use of a relay's port.
 RELAY = 5
+SHIPPED = "three classic Java clients with TLS and a user"
 SCANS = ("scan", "scan-shared", "scan-tag", "scan-cold")
 MANY_CLIENTS = ("paced", "groups", "one-connection", "connections")
 
@@ -81,6 +84,12 @@ class Remoting:
 CLASSIC = Remoting("classic Java client, JSON headers", "RemotingLoop", "JSON", CLASSIC_LOADS)
 BINARY = Remoting("classic Java client, binary headers", "RemotingLoop", "ROCKETMQ", CLASSIC_LOADS)
 FRAMES = Remoting("bare classic requests", "FrameLoop", "JSON", (*SCANS, *MANY_CLIENTS, "idle"))
+
+
+def connect_securely(cluster: Cluster, context: Context, *nodes: int) -> Contender:
+    """A classic client that asks each of `nodes` for its routes."""
+    addresses = ",".join(map(cluster.address, (NAME_SERVER, *nodes)))
+    return context.java(cluster, addresses, CLASSIC.main, CLASSIC.encoding_flag, *CLIENT_FLAGS)
 
 
 def install_java_clients(work: Path) -> None:

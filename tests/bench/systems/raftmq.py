@@ -1,28 +1,41 @@
 """RaftMQ with default settings, under each of its clients, and the echo server."""
 
 import re
+import urllib.request
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 
 from client import Loop, MqBench, Process, run_tool
 from cluster import NAME_SERVER, REPLICAS, Cluster, Failed
+from security import SecurityFiles
 
 from . import (
     BINARY,
     CLASSIC,
     FRAMES,
     PEER_LOADS,
+    SHIPPED,
+    SHIPPED_LOADS,
     ZONE_LOADS,
     ZONES,
     Contender,
     Context,
     Remoting,
     System,
+    connect_securely,
     install_java_clients,
 )
 
 RAFT = 1
 METRICS = 2
+# HAProxy's port that prefers a replica; with NAME_SERVER, the one for all replicas.
+BALANCER = 6
+HAPROXY_FILE = Path(__file__).resolve().parents[3] / "deploy/haproxy.cfg"
+LAST_INDEX = re.compile(r"^raftmq_raft_last_index\S* (\d+)", re.MULTILINE)
+SCRAPE_TIMEOUT_SECONDS = 10
+ACCESS_POINT_ROUTES = "--set=remoting.route=access-point"
 ELECTED = re.compile(r" role=leader term=(\d+)")
 # As for RocketMQ. A default consumer still asks for 32.
 LARGE_PULLS = "--set=remoting.max_pull_messages=256"
@@ -30,11 +43,17 @@ DURABILITY = "two of three replicas have fsynced their one log"
 
 
 def start_servers(
-    cluster: Cluster, context: Context, *settings: str, dialled: int = RAFT, metrics: bool = False
+    cluster: Cluster,
+    context: Context,
+    *settings: str,
+    dialled: int = RAFT,
+    security: SecurityFiles | None = None,
+    own_settings: Callable[[int], Sequence[str]] = lambda _node: (),
 ) -> None:
     binaries = context.servers
     name_server = cluster.address(NAME_SERVER)
-    cluster.start_server("namesrv", [binaries / "namesrv", "--listen", name_server])
+    secured = security.name_server_flags() if security else []
+    cluster.start_server("namesrv", [binaries / "namesrv", "--listen", name_server, *secured])
     peers = ",".join(f"{node + 1}={cluster.address(node, dialled)}" for node in REPLICAS)
     for node in REPLICAS:
         flags = {
@@ -45,21 +64,35 @@ def start_servers(
             "namesrv": name_server,
             "listen": cluster.address(node),
             "data-dir": cluster.directory / f"node{node}",
+            "metrics": cluster.address(node, METRICS),
         }
-        if metrics:
-            flags["metrics"] = cluster.address(node, METRICS)
         arguments = [f"--{flag}={value}" for flag, value in flags.items()]
-        cluster.start_replica(f"node{node}", [binaries / "broker", *arguments, *settings])
+        arguments += [*settings, *own_settings(node), *(security.broker_flags() if security else [])]
+        cluster.start_replica(f"node{node}", [binaries / "broker", *arguments])
     cluster.until(lambda: _leader(cluster))
-    cluster.restore_leader = partial(make_leader, cluster, context, leader_node(cluster))
+    leader = leader_node(cluster)
+    tool_flags = security.tool_flags() if security else []
+    cluster.restore_leader = partial(make_leader, cluster, context, leader, *tool_flags)
 
 
-def make_leader(cluster: Cluster, context: Context, node: int) -> None:
+def make_leader(cluster: Cluster, context: Context, node: int, *tool_flags: str) -> None:
     """Raises `Failed` until this replica leads."""
     if leader_node(cluster) != node:
         arguments = ["-n", cluster.address(NAME_SERVER), "-b", "broker-a", "-i", node + 1]
-        run_tool(cluster, context.binaries / "mqadmin", "transferLeader", *arguments)
+        run_tool(cluster, context.binaries / "mqadmin", "transferLeader", *arguments, *tool_flags)
         raise Failed("leadership had moved")
+
+
+def _count_entries(cluster: Cluster) -> None:
+    """Lets the loads report their sends in an entry."""
+
+    def last_index() -> int:
+        url = f"http://{cluster.address(leader_node(cluster), METRICS)}/metrics"
+        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with direct.open(url, timeout=SCRAPE_TIMEOUT_SECONDS) as page:
+            return int(LAST_INDEX.findall(page.read().decode())[0])
+
+    cluster.log_entries = last_index
 
 
 def _leader(cluster: Cluster) -> str:
@@ -116,15 +149,53 @@ def _echo(cluster: Cluster, context: Context) -> Contender:
 def _remoting(client: Remoting) -> System:
     def start(cluster: Cluster, context: Context) -> Contender:
         start_servers(cluster, context, LARGE_PULLS)
+        _count_entries(cluster)
         return client.connect(cluster, context)
 
     return System(f"{client.title}; {DURABILITY}", client.loads, start, install_java_clients)
 
 
 def _spread(cluster: Cluster, context: Context) -> Contender:
-    start_servers(cluster, context, LARGE_PULLS, "--set=remoting.route=access-point")
+    start_servers(cluster, context, LARGE_PULLS, ACCESS_POINT_ROUTES)
+    _count_entries(cluster)
     nodes = ",".join(map(cluster.address, (NAME_SERVER, *REPLICAS)))
     return context.java(cluster, nodes, CLASSIC.main, CLASSIC.encoding_flag)
+
+
+def _secure(cluster: Cluster, context: Context, *, at_follower: bool = False) -> Contender:
+    security = SecurityFiles.create(cluster, context.binaries)
+    start_servers(cluster, context, LARGE_PULLS, ACCESS_POINT_ROUTES, security=security)
+    _count_entries(cluster)
+    follower = (leader_node(cluster) + 1) % len(REPLICAS)
+    return connect_securely(cluster, context, *([follower] if at_follower else REPLICAS))
+
+
+def _haproxy(cluster: Cluster, context: Context) -> Contender:
+    # A baseline may be older than the setting.
+    settings = run_tool(cluster, context.servers / "broker", "--dev", "--print-config")
+
+    def leader_address(node: int) -> list[str]:
+        flag = f"--set=remoting.leader_advertise={cluster.address(node, BALANCER)}"
+        return [flag] if "leader_advertise" in settings else []
+
+    shared = cluster.address(NAME_SERVER, BALANCER)
+    start_servers(
+        cluster,
+        context,
+        LARGE_PULLS,
+        f"--set=remoting.advertise={shared}",
+        security=SecurityFiles.create(cluster, context.binaries),
+        own_settings=leader_address,
+    )
+    _count_entries(cluster)
+    environment = [f"BIND={shared}"]
+    for node in REPLICAS:
+        name = f"MQ{node + 1}"
+        environment.append(f"{name}={cluster.address(node)}")
+        environment.append(f"{name}_METRICS_PORT={cluster.port(node, METRICS)}")
+        environment.append(f"BIND_{name}={cluster.address(node, BALANCER)}")
+    cluster.start_server("haproxy", ["env", *environment, "haproxy", "-db", "-f", HAPROXY_FILE])
+    return connect_securely(cluster, context, *(NAME_SERVER for _ in REPLICAS))
 
 
 def _zones(cluster: Cluster, context: Context) -> Contender:
@@ -133,13 +204,31 @@ def _zones(cluster: Cluster, context: Context) -> Contender:
 
 
 SYSTEMS = {
+    "raftmq-haproxy": System(
+        f"{SHIPPED}, behind the shipped HAProxy file; {DURABILITY}",
+        SHIPPED_LOADS,
+        _haproxy,
+        install_java_clients,
+    ),
+    "raftmq-service": System(
+        f"{SHIPPED}, one at each replica; {DURABILITY}",
+        SHIPPED_LOADS,
+        _secure,
+        install_java_clients,
+    ),
+    "raftmq-follower": System(
+        f"a classic Java client with TLS and a user, at a follower; {DURABILITY}",
+        ("single", "sync", "trickle"),
+        partial(_secure, at_follower=True),
+        install_java_clients,
+    ),
     "raftmq-zones": System(
         f"{CLASSIC.title}, {ZONES}; {DURABILITY}", ZONE_LOADS, _zones, install_java_clients
     ),
     "raftmq-remoting": _remoting(CLASSIC),
     "raftmq-spread": System(
         f"{CLASSIC.title}, one at each replica; {DURABILITY}",
-        ("single", "sync", "pull-default", "pull"),
+        SHIPPED_LOADS,
         _spread,
         install_java_clients,
     ),

@@ -1,12 +1,26 @@
 """Apache RocketMQ in controller mode with SYNC_FLUSH, the controller inside the NameServer."""
 
 import functools
+import json
 from pathlib import Path
 
 import install
 from cluster import HOST, NAME_SERVER, REPLICAS, Cluster
+from security import OPERATOR, OPERATOR_SECRET, SecurityFiles
 
-from . import BINARY, CLASSIC, FRAMES, Contender, Context, Remoting, System, install_java_clients
+from . import (
+    BINARY,
+    CLASSIC,
+    FRAMES,
+    SHIPPED,
+    SHIPPED_LOADS,
+    Contender,
+    Context,
+    Remoting,
+    System,
+    connect_securely,
+    install_java_clients,
+)
 
 CONTROLLER = 1
 REPLICATION = 1
@@ -23,6 +37,21 @@ TIMEOUTS = {
     "clientChannelMaxIdleTimeSeconds": DAY_SECONDS,
     "clientCloseSocketIfTimeout": "false",
 }
+DURABILITY = "the master has fsynced, and one slave has it in memory"
+ACL = {
+    "authenticationEnabled": "true",
+    "authorizationEnabled": "true",
+    "authenticationMetadataProvider": (
+        "org.apache.rocketmq.auth.authentication.provider.LocalAuthenticationMetadataProvider"
+    ),
+    "authorizationMetadataProvider": (
+        "org.apache.rocketmq.auth.authorization.provider.LocalAuthorizationMetadataProvider"
+    ),
+    "initAuthenticationUser": json.dumps({"username": OPERATOR, "password": OPERATOR_SECRET}),
+    "innerClientAuthenticationCredentials": json.dumps(
+        {"accessKey": OPERATOR, "secretKey": OPERATOR_SECRET}
+    ),
+}
 
 
 def _install(work: Path) -> None:
@@ -31,9 +60,28 @@ def _install(work: Path) -> None:
 
 
 def _start(client: Remoting, cluster: Cluster, context: Context) -> Contender:
+    _start_servers(cluster, context, [client.encoding_flag], {})
+    return client.connect(cluster, context)
+
+
+def _start_secure(cluster: Cluster, context: Context) -> Contender:
+    """Only clients use TLS: RocketMQ cannot encrypt its replication."""
+    files = SecurityFiles.create(cluster, context.binaries)
+    tls = [
+        "-Dtls.test.mode.enable=false",
+        f"-Dtls.server.certPath={files.certificate}",
+        f"-Dtls.server.keyPath={files.key}",
+    ]
+    _start_servers(cluster, context, [CLASSIC.encoding_flag, *tls], ACL)
+    return connect_securely(cluster, context, *(NAME_SERVER for _ in REPLICAS))
+
+
+def _start_servers(
+    cluster: Cluster, context: Context, properties: list[str], broker_settings: dict[str, str]
+) -> None:
     def command(name: str, flags: str, main: str, settings: dict[str, object]) -> list[object]:
         java = cluster.java(name, install.class_path("rocketmq", context.work))
-        java.append(client.encoding_flag)
+        java += properties
         file = cluster.properties(f"{name}.conf", {"bindAddress": HOST, **TIMEOUTS, **settings})
         home = f"ROCKETMQ_HOME={cluster.directory}"
         return ["env", home, *java, *flags.split(), f"org.apache.rocketmq.{main}", "-c", file]
@@ -44,12 +92,10 @@ def _start(client: Remoting, cluster: Cluster, context: Context) -> Contender:
     cluster.await_line("namesrv", "boot success")
     for node in REPLICAS:
         name, flags = f"node{node}", "-Xms1g -Xmx2g -XX:+UseG1GC"
-        cluster.start_replica(
-            name, command(name, flags, "broker.BrokerStartup", _broker(cluster, node))
-        )
+        settings = {**_broker(cluster, node), **broker_settings}
+        cluster.start_replica(name, command(name, flags, "broker.BrokerStartup", settings))
     for node in REPLICAS:
         cluster.await_line(f"node{node}", "boot success")
-    return client.connect(cluster, context)
 
 
 def _name_server(cluster: Cluster) -> dict[str, object]:
@@ -93,7 +139,7 @@ def _broker(cluster: Cluster, node: int) -> dict[str, object]:
 
 SYSTEMS = {
     name: System(
-        f"{client.title}; the master has fsynced, and one slave has it in memory",
+        f"{client.title}; {DURABILITY}",
         client.loads,
         functools.partial(_start, client),
         _install,
@@ -104,3 +150,6 @@ SYSTEMS = {
         ("rocketmq-frames", FRAMES),
     )
 }
+SYSTEMS["rocketmq-secure"] = System(
+    f"{SHIPPED}; {DURABILITY}", SHIPPED_LOADS, _start_secure, _install
+)

@@ -18,7 +18,7 @@ HTTP_TIMEOUT_SECONDS = 10
 
 class Group:
     def __init__(self, cluster: Cluster, context: Context, *settings: str) -> None:
-        raftmq.start_servers(cluster, context, *(f"--set={it}" for it in settings), metrics=True)
+        raftmq.start_servers(cluster, context, *(f"--set={it}" for it in settings))
         self.cluster, self.context = cluster, context
         self.acknowledged = 0
         self._classic = CLASSIC.connect(cluster, context).client

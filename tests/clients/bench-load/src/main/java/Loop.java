@@ -4,6 +4,7 @@ import java.io.PrintStream;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.HashMap;
+import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
@@ -27,6 +28,7 @@ abstract class Loop {
   private static final long TIMEOUT_NANOS = TimeUnit.SECONDS.toNanos(30);
   /** Sends pause while the consumer is this many messages behind. */
   private static final int MAX_LAG = 4096;
+  private static final int TRICKLE_PAUSE_MS = 100;
   private static final PrintStream OUT = System.out;
 
   interface Factory {
@@ -68,7 +70,8 @@ abstract class Loop {
   String run(Command command) throws Exception {
     return switch (command.kind()) {
       case "produce" -> produce(command);
-      case "sync" -> produceSync(command);
+      case "sync", "sync-keyed" -> produceSync(command);
+      case "trickle" -> trickle(command);
       case "round-trip" -> roundTrip(command);
       case "receive", "pull", "pull-default" -> drain(command);
       default -> throw new IllegalArgumentException("unknown load " + command.kind());
@@ -233,6 +236,30 @@ abstract class Loop {
       String result = end(received.get() - first, began);
       sender.acquire(command.inFlight());
       return result;
+    } finally {
+      consumer.close();
+    }
+  }
+
+  /** The latency is the time from a send to its delivery. */
+  private String trickle(Command command) throws Exception {
+    var arrivals = new LinkedBlockingQueue<Long>();
+    var latencies = new Latencies();
+    AutoCloseable consumer = consume(command, count -> arrivals.add(System.nanoTime()));
+    try {
+      // The creation of the topic has sent a message. The consumer's other pulls begin meanwhile.
+      await(() -> !arrivals.isEmpty());
+      Thread.sleep(10 * TRICKLE_PAUSE_MS);
+      arrivals.clear();
+      long began = begin();
+      while (isWithin(began, command.seconds())) {
+        long sent = System.nanoTime();
+        sendSync(command.topic(), command.body());
+        await(() -> !arrivals.isEmpty());
+        latencies.record(arrivals.take() - sent);
+        Thread.sleep(TRICKLE_PAUSE_MS);
+      }
+      return end(latencies.count(), began) + latencies.json();
     } finally {
       consumer.close();
     }

@@ -1,4 +1,5 @@
 import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
 import org.apache.rocketmq.common.TopicConfig;
 import org.apache.rocketmq.common.constant.PermName;
@@ -10,7 +11,7 @@ final class RemotingAdmin {
   /** By NameServer. Outlives a disconnect. */
   private static final Map<String, String> FIRST_LEADERS = new HashMap<>();
 
-  private final DefaultMQAdminExt admin = new DefaultMQAdminExt(TIMEOUT_MS);
+  private final DefaultMQAdminExt admin = new DefaultMQAdminExt(Users.operator(), TIMEOUT_MS);
 
   RemotingAdmin(String nameServer) throws Exception {
     admin.setNamesrvAddr(nameServer);
@@ -37,5 +38,16 @@ final class RemotingAdmin {
   void createTopic(String topic, int queues) throws Exception {
     int permission = PermName.PERM_READ | PermName.PERM_WRITE;
     admin.createAndUpdateTopicConfig(leader(), new TopicConfig(topic, queues, queues, permission));
+    if (Users.ENABLED) {
+      permitLoads(leader());
+    }
+  }
+
+  private void permitLoads(String broker) throws Exception {
+    if (admin.listUser(broker, null).stream().noneMatch(user -> user.getUsername().equals(Users.LOAD_USER))) {
+      admin.createUser(broker, Users.LOAD_USER, Users.LOAD_SECRET, "Normal");
+    }
+    var resources = List.of("Topic:topic-*", "Topic:TBW102", "Group:group-*");
+    admin.createAcl(broker, "User:" + Users.LOAD_USER, resources, List.of("Pub", "Sub"), List.of(), "Allow");
   }
 }

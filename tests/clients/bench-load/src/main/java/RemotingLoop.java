@@ -1,5 +1,6 @@
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicLong;
@@ -17,10 +18,11 @@ import org.apache.rocketmq.client.producer.SendResult;
 import org.apache.rocketmq.client.producer.SendStatus;
 import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
+import org.apache.rocketmq.common.message.MessageConst;
 import org.apache.rocketmq.common.message.MessageQueue;
 
 /**
- * The benchmark loads over the classic client. The address is the NameServer's. If access points
+ * The benchmark loads over the classic client. The address is the NameServer's. If more addresses
  * follow it after commas, each gets a producer and a consumer of its own.
  */
 final class RemotingLoop extends Loop {
@@ -30,19 +32,28 @@ final class RemotingLoop extends Loop {
   private static final int TIMEOUT_MS = 20_000;
   /** A starting consumer can skip the heartbeat with its subscription, and stalls until the next. */
   private static final int HEARTBEAT_MS = 1000;
+  /**
+   * RocketMQ adds these to single messages but not to batches, and RaftMQ to all. With them, a
+   * backlog that is written in batches gives the consumers of both the records of single sends.
+   */
+  private static final Map<String, String> BROKER_PROPERTIES =
+      Map.of("CLUSTER", "DefaultCluster", "MSG_REGION", "DefaultRegion", "TRACE_ON", "true");
 
   private final List<DefaultMQProducer> producers = new ArrayList<>();
   private final AtomicInteger sends = new AtomicInteger();
+  /** As in an application, a thread that blocks always uses the same producer. */
+  private final ThreadLocal<DefaultMQProducer> ownProducer = ThreadLocal.withInitial(this::nextProducer);
   /** When the current load's consumer first got its queues, and its first message; 0 until then. */
   private final AtomicLong assigned = new AtomicLong();
   private final AtomicLong firstMessage = new AtomicLong();
   private final RemotingAdmin admin;
+  private volatile boolean isKeyed;
 
   private RemotingLoop(String address) throws Exception {
     var nodes = List.of(address.split(","));
     admin = new RemotingAdmin(nodes.get(0));
     for (String node : nodes.size() == 1 ? nodes : nodes.subList(1, nodes.size())) {
-      var producer = new DefaultMQProducer("bench");
+      var producer = new DefaultMQProducer("bench", Users.load());
       producer.setNamesrvAddr(node);
       producer.setSendMsgTimeout(TIMEOUT_MS);
       producer.start();
@@ -62,6 +73,7 @@ final class RemotingLoop extends Loop {
   String run(Command command) throws Exception {
     assigned.set(0);
     firstMessage.set(0);
+    isKeyed = command.kind().equals("sync-keyed");
     String result = super.run(command);
     return assigned.get() == 0 ? result : result + ",\"first_seconds\":" + (firstMessage.get() - assigned.get()) / 1e9;
   }
@@ -86,7 +98,9 @@ final class RemotingLoop extends Loop {
     }
     var batch = new ArrayList<Message>();
     for (int i = 0; i < count; i++) {
-      batch.add(new Message(topic, body));
+      var message = new Message(topic, body);
+      message.getProperties().putAll(BROKER_PROPERTIES);
+      batch.add(message);
     }
     nextProducer().send(batch, callback);
   }
@@ -120,7 +134,7 @@ final class RemotingLoop extends Loop {
   }
 
   private DefaultMQPushConsumer newConsumer(Command command, String group, int member) throws Exception {
-    var consumer = new DefaultMQPushConsumer(group);
+    var consumer = new DefaultMQPushConsumer(group, Users.load());
     consumer.setNamesrvAddr(producers.get(member).getNamesrvAddr());
     consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
     consumer.subscribe(command.topic(), "*");
@@ -170,7 +184,11 @@ final class RemotingLoop extends Loop {
 
   @Override
   void sendSync(String topic, byte[] body) throws Exception {
-    SendStatus status = nextProducer().send(new Message(topic, body)).getSendStatus();
+    var message = new Message(topic, body);
+    if (isKeyed) {
+      message.getProperties().put(MessageConst.PROPERTY_SHARDING_KEY, Thread.currentThread().getName());
+    }
+    SendStatus status = ownProducer.get().send(message).getSendStatus();
     if (status != SendStatus.SEND_OK) {
       throw new IllegalStateException(status.name());
     }
