@@ -96,11 +96,13 @@ fn serve(args: &Args) -> anyhow::Result<()> {
     let runtimes = Runtimes::new(core.handle().clone(), control.handle().clone());
     let apply = start_threads("raft-apply", 1)?;
     let runtimes = runtimes.with_apply(apply.handle().clone());
+    let send = start_threads("raft-send", 1)?;
+    let runtimes = raft::internal::with_send_runtime(runtimes, send.handle().clone());
     let shutdown_requested = Arc::new(AtomicBool::new(false));
     let auto_replaces = effective.auto_replaces();
     let ended = workers.block_on(run(runtimes, effective, log, &shutdown_requested));
     // Drops the tasks that still use the store, which must be closed before the process exits.
-    for runtime in [workers, control, core, apply] {
+    for runtime in [workers, control, core, apply, send] {
         runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     }
     match ended {

@@ -62,6 +62,7 @@ pub mod internal {
     pub use crate::clock::shift_log_time;
     pub use crate::replica::group::convert_outcomes;
     pub use crate::replica::sends::{has_many_sends, propose_sends};
+    pub use crate::runtimes::with_send_runtime;
 }
 
 pub use commitlog::position::{LogId, LogIndex, LogOffset, Term};

@@ -9,6 +9,7 @@ pub struct Runtimes {
     pub(crate) core: Handle,
     pub(crate) control: Handle,
     pub(crate) apply: Option<Handle>,
+    pub(crate) send: Option<Handle>,
 }
 
 impl Runtimes {
@@ -18,7 +19,7 @@ impl Runtimes {
     /// Each should be a multi-thread runtime with one worker: on a current-thread runtime, disk I/O
     /// runs inline. Shut `core` down last.
     pub fn new(core: Handle, control: Handle) -> Runtimes {
-        Runtimes { core, control, apply: None }
+        Runtimes { core, control, apply: None, send: None }
     }
 
     /// Has the leader apply large entries on `apply`, while `core` replicates the next ones. Shut it
@@ -35,6 +36,13 @@ impl Runtimes {
     pub fn current() -> Runtimes {
         Runtimes::new(Handle::current(), Handle::current())
     }
+}
+
+/// Has the leader encrypt and write large entries to its followers on `send`. Shut it down after
+/// `core`.
+#[must_use]
+pub fn with_send_runtime(runtimes: Runtimes, send: Handle) -> Runtimes {
+    Runtimes { send: Some(send), ..runtimes }
 }
 
 /// Runs `work`, and so the tasks that it spawns, on `runtime`. Dropping the future cancels it.

@@ -27,6 +27,7 @@ use openraft::raft::{
 use openraft::{OptionalSend, RPCTypes};
 use proto::internal::raft_metadata::PINNED;
 use proto::raft_rpc as rpc;
+use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout};
 use tonic::{Code, Status};
@@ -72,6 +73,8 @@ pub(crate) struct Factory {
     /// Snapshot transfer rate in bytes per second.
     pub(crate) snapshot_rate: u64,
     pub(crate) stats: Arc<MaintenanceCounters>,
+    /// See [`crate::runtimes::with_send_runtime`].
+    pub(crate) send_runtime: Option<Handle>,
 }
 
 impl Factory {
@@ -284,7 +287,8 @@ impl Client {
             if let Some(frames) = frames.map_err(|error| Status::unavailable(error.to_string()))? {
                 // An older release cannot be pinged over frames.
                 let lost = self.shared.presence.clone().lost(self.target);
-                return Ok(frames.append(requests.boxed(), ping).take_until(lost).boxed());
+                let runtime = self.shared.send_runtime.clone();
+                return Ok(frames.append(requests.boxed(), ping, runtime).take_until(lost).boxed());
             }
             let response = link.bulk().append(link.request(Method::Append, requests)).await?;
             Ok(response.into_inner().map_ok(Some).boxed())

@@ -105,6 +105,7 @@ pub(crate) async fn open<S: StateMachine>(
         segment_size: config.segment_size,
         snapshot_rate: config.snapshot_rate,
         stats: shared.stats.clone(),
+        send_runtime: shared.send.clone(),
     };
     let settings = Arc::new(raft_config(config, voters, suspect.is_some())?);
     let starting = RaftNode::new(config.node_id.0, settings, factory, log_store, machine)

@@ -30,6 +30,7 @@ pub(crate) struct Shared {
     /// The runtime of every step of an entry.
     pub core: Handle,
     pub(crate) apply: Option<Handle>,
+    pub(crate) send: Option<Handle>,
     /// The runtime that started the replica, and waits for reads.
     pub callers: Handle,
     pub local: Arc<LocalNode>,
@@ -89,6 +90,7 @@ impl Shared {
         Shared {
             core: runtimes.core,
             apply: runtimes.apply,
+            send: runtimes.send,
             callers,
             links,
             reserve: Arc::new(Reserve::new(config.data_dir.clone())),

@@ -3,20 +3,27 @@
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
-use futures::StreamExt;
 use futures::stream::BoxStream;
+use futures::{FutureExt, StreamExt};
 use proto::raft_rpc as rpc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
+use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tonic::Status;
 
 use super::codec::{self, AppendReply, FrameReader, Opening, SMALL_FRAME_BYTES};
 use crate::connections::{Connection, Purpose};
 use crate::network::links::Link;
+use crate::runtimes::run_on;
+
+/// Fewer bytes are written sooner than another thread is woken.
+const OFFLOAD_BYTES: usize = 64 << 10;
+
+type Writer = WriteHalf<Box<dyn Connection>>;
 
 pub(crate) struct FrameClient {
     reader: FrameReader<ReadHalf<Box<dyn Connection>>>,
-    writer: WriteHalf<Box<dyn Connection>>,
+    writer: Writer,
 }
 
 impl FrameClient {
@@ -55,11 +62,13 @@ impl FrameClient {
     }
 
     /// Sends `requests` while the returned responses are polled, in the caller's task. `None` is a
-    /// progress notice; after the first one, `ping` may be notified to ask for another.
+    /// progress notice; after the first one, `ping` may be notified to ask for another. Large requests
+    /// are written on `runtime`.
     pub(crate) fn append(
         self,
         mut requests: BoxStream<'static, rpc::AppendRequest>,
         ping: Arc<Notify>,
+        runtime: Option<Handle>,
     ) -> BoxStream<'static, Result<Option<rpc::AppendResponse>, Status>> {
         let FrameClient { reader, mut writer } = self;
         let sending = async move {
@@ -70,7 +79,18 @@ impl FrameClient {
                     () = ping.notified() => Some(rpc::AppendRequest::default()),
                 };
                 let Some(request) = request else { break };
-                if codec::write_append(&mut writer, request).await.is_err() {
+                let bytes: usize = request.records.iter().map(|record| record.body.len()).sum();
+                let written;
+                (writer, written) = match runtime.as_ref().filter(|_| bytes >= OFFLOAD_BYTES) {
+                    None => write_append(writer, request).await,
+                    Some(runtime) => {
+                        let writing = write_append(writer, request).map(Ok);
+                        // The node stops.
+                        let Ok(returned) = run_on(runtime, writing).await else { return };
+                        returned
+                    }
+                };
+                if written.is_err() {
                     break;
                 }
             }
@@ -81,4 +101,10 @@ impl FrameClient {
         let replies = reader.into_stream(SMALL_FRAME_BYTES);
         replies.map(|reply| reply.and_then(AppendReply::into_result)).take_until(sending).boxed()
     }
+}
+
+/// Owns the writer meanwhile, so that it can run in another task.
+async fn write_append(mut writer: Writer, request: rpc::AppendRequest) -> (Writer, io::Result<()>) {
+    let written = codec::write_append(&mut writer, request).await;
+    (writer, written)
 }
