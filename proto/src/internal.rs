@@ -13,7 +13,7 @@ pub mod differences {
     pub use crate::differences::{describe, find, nodes};
 }
 
-/// When a batch of sends waits for the producers that the previous one has just acknowledged.
+/// The limits within which a batch of sends waits for the producers that the previous one has just acknowledged.
 pub mod linger {
-    pub use crate::linger::{ENOUGH_SENDS, LingerRule, MAX_WAIT, MIN_SENDS};
+    pub use crate::linger::{ENOUGH_SENDS, MAX_WAIT, MIN_SENDS};
 }

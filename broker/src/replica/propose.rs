@@ -41,7 +41,7 @@ impl Replica {
         self.submit_sends(parts, 0, deadline).await
     }
 
-    /// Like [`Self::submit`], for a command that stores this many requests of producers. Its entry
+    /// Like [`Self::submit`], for a command that stores this many classic sends. Its entry
     /// may wait briefly for those of other producers.
     pub(crate) async fn submit_sends(
         &self,

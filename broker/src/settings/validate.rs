@@ -60,10 +60,12 @@ impl Config {
             return refuse("needs remoting.advertise, and remoting.route = broker");
         };
         let gaps = |list: &str| Vec::from_iter(list.split(',').map(|it| it.trim().is_empty()));
-        let mut own = self.remoting.clone();
-        own.advertise.clone_from(value);
-        if own.validate().is_err() || gaps(value) != gaps(shared) {
+        if gaps(value) != gaps(shared) {
             return refuse("expected one HOST:PORT for each address of remoting.advertise");
+        }
+        let mut addresses = value.split(',').map(str::trim).filter(|it| !it.is_empty());
+        if !addresses.all(is_dialable) {
+            return refuse("expected HOST:PORT, at which clients reach the balancer");
         }
         Ok(())
     }
@@ -301,6 +303,17 @@ impl Config {
     }
 }
 
+/// Whether this is a port with a host name, or with an IP address that is no wildcard.
+fn is_dialable(address: &str) -> bool {
+    if let Ok(socket) = address.parse::<SocketAddr>() {
+        return socket.port() != 0 && !socket.ip().is_unspecified();
+    }
+    let is_name = |host: &str| {
+        !host.is_empty() && host.chars().all(|it| it.is_ascii_alphanumeric() || "._-".contains(it))
+    };
+    proto::address::split_address(address).is_some_and(|(host, port)| port != 0 && is_name(host))
+}
+
 fn invalid(key: &'static str, value: &str, why: String) -> ConfigError {
     ConfigError::Invalid { key, value: value.to_owned(), why }
 }
@@ -332,8 +345,10 @@ mod tests {
         };
         assert!(with("mq:10911", "mq:10921").validate().is_ok());
         assert!(refused(&with("", "mq:10921")).contains("needs remoting.advertise"));
-        for own in ["10921", "mq:10921,mq:10922", ","] {
-            assert!(refused(&with("mq:10911", own)).contains("one HOST:PORT for each"), "{own}");
+        assert!(with("[::1]:10911", "[::1]:10921").validate().is_ok());
+        assert!(refused(&with("mq:10911", "mq:10921,mq:10922")).contains("one HOST:PORT for each"));
+        for own in ["10921", "mq:0", "http://mq:10921", "0.0.0.0:10921", "a:1;b:2", "m q:1"] {
+            assert!(refused(&with("mq:10911", own)).contains("expected HOST:PORT"), "{own}");
         }
     }
 

@@ -185,6 +185,11 @@ impl Access {
         self.check().or_else(|denial| self.deny(denial))
     }
 
+    /// Whether the request has been through [`Self::authorize`], which has reported any denial.
+    pub(crate) fn was_authorized(&self) -> bool {
+        self.permissions.is_some()
+    }
+
     /// Whether the request was authorized, and no user has changed since.
     pub(crate) fn is_current(&self) -> bool {
         !self.enforced

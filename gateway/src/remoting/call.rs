@@ -21,7 +21,7 @@ use super::{
     connection::Connection,
     latency::Completed,
     permit::Permit,
-    request_code::POP_MESSAGE,
+    request_code::{self as code, POP_MESSAGE},
     server::Server,
 };
 use crate::{
@@ -34,6 +34,15 @@ use crate::{
 
 /// Maximum bytes of a JSON request body.
 const JSON_BYTES: usize = 1 << 20;
+/// The changes whose responses have fields.
+const RECEIPTS: [i32; 6] = [
+    code::SEND_MESSAGE,
+    code::SEND_MESSAGE_V2,
+    code::SEND_REPLY_MESSAGE,
+    code::SEND_REPLY_MESSAGE_V2,
+    code::RECALL_MESSAGE,
+    code::CHANGE_MESSAGE_INVISIBLETIME,
+];
 
 pub(super) type Outcome = Result<Frame, Rejection>;
 
@@ -363,6 +372,11 @@ impl ReplyTo {
         Completed { request_code, response_code, received, has_waited, is_one_way }.record(server);
     }
 
+    /// Whether the response only acknowledges a change.
+    fn is_receipt(&self, response: &Frame) -> bool {
+        response.body.is_empty() && response.fields.is_empty() || RECEIPTS.contains(&self.code)
+    }
+
     fn respond(
         &self,
         server: &Server,
@@ -370,8 +384,10 @@ impl ReplyTo {
         access: Option<&Access>,
         outcome: Outcome,
     ) {
-        // Fails if the request was never authorized, or no longer is.
+        // Fails if the request was never authorized. Data is also withheld once the permission is
+        // revoked, but a change that was made must not be reported as refused.
         let confirmed = outcome.and_then(|response| match access {
+            Some(access) if access.was_authorized() && self.is_receipt(&response) => Ok(response),
             Some(access) => Ok(access.confirm().map(|()| response)?),
             None => Ok(response),
         });

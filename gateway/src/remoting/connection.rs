@@ -105,6 +105,8 @@ pub(super) struct Connection {
     pub(super) listener: usize,
     pub(super) is_java: AtomicBool,
     pub(super) follows_go_away: AtomicBool,
+    /// There was a send since the last heartbeat.
+    pub(super) has_sent: AtomicBool,
     /// A request has named a broker group other than this node's.
     pub(super) names_other_groups: AtomicBool,
     outgoing: mpsc::UnboundedSender<Outgoing>,
@@ -159,6 +161,7 @@ impl Connection {
             listener,
             is_java: AtomicBool::new(false),
             follows_go_away: AtomicBool::new(false),
+            has_sent: AtomicBool::new(false),
             names_other_groups: AtomicBool::new(false),
             outgoing,
             unwritten,

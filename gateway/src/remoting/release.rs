@@ -19,6 +19,8 @@ use tokio::time::{sleep, timeout};
 use super::{
     connection::{Connection, Phase},
     permit::Permits,
+    request_code::HEART_BEAT,
+    sends::prepare,
     server::Server,
 };
 use crate::status::remoting::GO_AWAY;
@@ -35,7 +37,7 @@ const ARRIVAL_TIMEOUT: Duration = Duration::from_millis(50);
 const IDLE_TIMEOUT: Duration = Duration::from_millis(150);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Responds with GO_AWAY, if the client is released and will repeat the request elsewhere.
+/// Responds with GO_AWAY, if the client should dial again and will then repeat the request.
 pub(super) fn redirects(server: &Server, connection: &Connection, header: &Header) -> bool {
     let is_java = header.language == "JAVA";
     connection.is_java.store(is_java, Ordering::Relaxed);
@@ -43,9 +45,22 @@ pub(super) fn redirects(server: &Server, connection: &Connection, header: &Heade
         return false;
     }
     connection.follows_go_away.store(true, Ordering::Relaxed);
-    connection.phase() != Phase::Open
+    (connection.phase() != Phase::Open || has_missed_the_leader(server, connection, header))
         && !header.to_bare_frame(Bytes::new()).is_one_way()
         && connection.send(Frame::new(GO_AWAY).responding_to(header.opaque, header.serialization))
+}
+
+/// A balancer's port leads to a follower while the replica that it prefers is down. If that replica
+/// returns and leads, the route does not change, so the client would stay here. It is asked at a
+/// heartbeat, whose repetition reorders nothing.
+fn has_missed_the_leader(server: &Server, connection: &Connection, header: &Header) -> bool {
+    if prepare::CODES.contains(&header.code) {
+        connection.has_sent.store(true, Ordering::Relaxed);
+    }
+    // Consumers also send heartbeats to the followers' own addresses.
+    header.code == HEART_BEAT
+        && connection.has_sent.swap(false, Ordering::Relaxed)
+        && server.steers_to_another_replica()
 }
 
 /// Returns when the connection should be closed. Its requests must be read meanwhile.

@@ -56,6 +56,14 @@ impl Server {
         list.is_some_and(|list| address_at(list, listener).is_some())
     }
 
+    /// Whether this replica follows a leader that has registered an address of its own.
+    pub(super) fn steers_to_another_replica(&self) -> bool {
+        let own = self.leaders.own_group();
+        let registered = own.and_then(|group| self.leaders.view().remoting_address(group));
+        registered.is_some_and(|address| Some(address.as_str()) != self.config.group_address())
+            && !self.leaders.0.local().stores_rounds()
+    }
+
     /// A cluster that has joined RocketMQ has a second name for its reply topic. Returns the first one
     /// for it, which policies use, and any other name unchanged.
     pub(super) fn canonical_topic(&self, name: &str) -> String {

@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use proto::internal::linger::{ENOUGH_SENDS, LingerRule, MIN_SENDS};
+use proto::internal::linger::{ENOUGH_SENDS, MIN_SENDS};
 use tokio::time::Instant;
 
 use super::linger::Linger;
@@ -39,7 +39,7 @@ pub(crate) struct QueuedCommand<A> {
 
 impl<A> QueuedCommand<A> {
     fn size(&self) -> BatchSize {
-        BatchSize { bytes: self.len, commands: 1, sends: self.sends }
+        BatchSize { bytes: self.len, commands: 1, sends: self.sends, rounds: 0 }
     }
 }
 
@@ -56,6 +56,7 @@ pub(crate) struct BatchSize {
     bytes: usize,
     commands: usize,
     sends: usize,
+    rounds: usize,
 }
 
 /// Why a command was not accepted.
@@ -72,6 +73,8 @@ pub(crate) struct Batcher<A> {
     limits: Limits,
     queue: VecDeque<QueuedCommand<A>>,
     queued_bytes: usize,
+    /// The rounds of sends since the last entry.
+    queued_rounds: usize,
     next_ticket: u64,
     /// Accepted but unacknowledged: queued, in flight, or committed and unapplied.
     unacked_bytes: usize,
@@ -82,7 +85,6 @@ pub(crate) struct Batcher<A> {
     /// The spacing after the last entry has not passed yet.
     is_spacing: bool,
     linger: Option<Linger>,
-    linger_rule: LingerRule,
     /// The last committed entry had enough sends for a linger, in it or behind it.
     pub(super) has_many_sends: bool,
     unapplied_bytes: usize,
@@ -97,6 +99,7 @@ impl<A> Batcher<A> {
             limits,
             queue: VecDeque::new(),
             queued_bytes: 0,
+            queued_rounds: 0,
             next_ticket: 0,
             unacked_bytes: 0,
             unacked_commands: 0,
@@ -105,7 +108,6 @@ impl<A> Batcher<A> {
             pipeline: Pipeline::default(),
             is_spacing: false,
             linger: None,
-            linger_rule: LingerRule::default(),
             has_many_sends: false,
             unapplied_bytes: 0,
             closed: false,
@@ -142,8 +144,16 @@ impl<A> Batcher<A> {
         self.unacked_commands += 1;
         self.queued_bytes += len;
         self.queue.push_back(QueuedCommand { ticket, parts, len, sends, ack });
-        self.linger.take_if(|linger| linger.arrived(sends));
+        self.linger.take_if(|linger| linger.command_arrived(sends));
         Ok(ticket)
+    }
+
+    /// Records that the last commands were offered together. If they are sends, that is a round.
+    pub(crate) fn end_round(&mut self) {
+        if self.queue.back().is_some_and(|last| last.sends > 0) {
+            self.queued_rounds += 1;
+            self.linger.take_if(Linger::round_arrived);
+        }
     }
 
     /// Removes a command that is still queued.
@@ -207,7 +217,9 @@ impl<A> Batcher<A> {
         self.linger = None;
         self.queued_bytes -= bytes;
         let sends = commands.iter().map(|queued| queued.sends).sum();
-        Some(CommandBatch { size: BatchSize { bytes, commands: commands.len(), sends }, commands })
+        let rounds = std::mem::take(&mut self.queued_rounds);
+        let size = BatchSize { bytes, commands: commands.len(), sends, rounds };
+        Some(CommandBatch { size, commands })
     }
 
     /// How many commands from the head of the queue fit into one entry: at least one.
@@ -237,7 +249,7 @@ impl<A> Batcher<A> {
         if !(self.has_many_sends && is_alone && is_small && queued.all(|sends| sends > 0)) {
             return None;
         }
-        Linger::after(&mut self.linger_rule, size.sends, took, waiting)
+        Linger::after(size.rounds, took, waiting)
     }
 
     /// Records that a committed batch was applied and acknowledged.
@@ -262,6 +274,7 @@ impl<A> Batcher<A> {
     pub(crate) fn drain(&mut self) -> Vec<QueuedCommand<A>> {
         let drained: Vec<_> = self.queue.drain(..).collect();
         self.queued_bytes = 0;
+        self.queued_rounds = 0;
         for queued in &drained {
             self.release(queued.size());
         }
@@ -346,49 +359,60 @@ mod tests {
         assert_eq!([1, 1, 4, 5, 9].map(&mut leaves_after), [true, false, true, true, false]);
     }
 
-    /// A batcher that has just committed an entry of `sends`, with `waiting` behind it.
-    fn after_commit(sends: usize, waiting: &[usize]) -> Batcher<usize> {
-        let mut batcher = Batcher::new(Limits::default());
+    fn offer_round(batcher: &mut Batcher<usize>, sends: usize) {
         batcher.offer(command(1), sends, 0).unwrap();
+        batcher.end_round();
+    }
+
+    /// A batcher that has just committed an entry with rounds of these sizes, with others behind it.
+    fn after_commit(rounds: &[usize], waiting: &[usize]) -> Batcher<usize> {
+        let mut batcher = Batcher::new(Limits::default());
+        for sends in rounds {
+            offer_round(&mut batcher, *sends);
+        }
         let entry = batcher.next().unwrap();
         for sends in waiting {
-            batcher.offer(command(1), *sends, 0).unwrap();
+            offer_round(&mut batcher, *sends);
         }
         batcher.committed(entry.size, Duration::from_millis(1));
         batcher
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_entry_waits_for_most_of_the_producers_that_were_acknowledged() {
-        let mut batcher = after_commit(16, &[1]);
+    async fn an_entry_waits_for_as_many_rounds_as_the_last_one_had() {
+        let mut batcher = after_commit(&[5, 5], &[6]);
         let mut is_ready_after = |sends| {
-            batcher.offer(command(1), sends, 0).unwrap();
+            offer_round(&mut batcher, sends);
             batcher.is_ready()
         };
-        assert_eq!([5, 5, 5].map(&mut is_ready_after), [false, false, true]);
+        assert_eq!([5, 5].map(&mut is_ready_after), [false, true]);
         assert_eq!(batcher.next().unwrap().size.sends, 16);
+
+        let mut batcher = after_commit(&[16], &[]);
+        offer_round(&mut batcher, 1);
+        assert!(batcher.is_ready(), "the only access point has nothing more");
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_linger_is_bounded_and_delays_only_sends() {
         let now = Instant::now();
-        let mut batcher = after_commit(16, &[1]);
+        let mut batcher = after_commit(&[8, 8], &[1]);
         assert_eq!([(); 2].map(|()| batcher.needs_submitter()), [true, false]);
         assert_eq!(batcher.delayed_until(now), Some(now + Duration::from_millis(3)));
         batcher.end_delay();
         assert!(batcher.is_ready());
 
-        assert!(after_commit(4, &[1]).is_ready(), "few producers");
-        assert!(after_commit(16, &[64]).is_ready(), "enough sends");
-        assert!(after_commit(16, &[1, 0]).is_ready(), "another command waits");
-        let mut batcher = after_commit(16, &[1]);
+        assert!(after_commit(&[2, 2], &[1]).is_ready(), "few producers");
+        assert!(after_commit(&[8, 8], &[64]).is_ready(), "enough sends");
+        assert!(after_commit(&[8, 8], &[1, 0]).is_ready(), "another command waits");
+        let mut batcher = after_commit(&[8, 8], &[1]);
         batcher.offer(command(1), 0, 0).unwrap();
         assert!(batcher.is_ready(), "another command arrives");
 
-        let mut batcher = after_commit(16, &[]);
+        let mut batcher = after_commit(&[8, 8], &[]);
         tokio::time::advance(Duration::from_millis(3)).await;
-        batcher.offer(command(1), 1, 0).unwrap();
-        assert!(batcher.is_ready(), "a send arrives late");
+        offer_round(&mut batcher, 1);
+        assert!(batcher.is_ready(), "a round arrives late");
     }
 
     /// How many commands of `len` bytes leave as entries while none is committed.

@@ -75,7 +75,8 @@ impl Proposals {
         let outer = TOGETHER.replace(self.address());
         let result = propose();
         TOGETHER.set(outer);
-        self.update(|_| result)
+        self.update(Batcher::end_round);
+        result
     }
 
     fn address(&self) -> usize {

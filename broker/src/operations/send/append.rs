@@ -28,13 +28,15 @@ impl SendOps {
         self.send_budget.take(bytes).ok_or(Error::Overloaded(Bound::SendBytes))
     }
 
-    /// Proposes validated messages with the command for their type.
+    /// Proposes validated messages with the command for their type. `sends` is that of
+    /// [`Replica::submit_sends`](crate::replica::Replica::submit_sends).
     pub(crate) async fn append(
         &self,
         client: Option<&ClientId>,
         (topic, queue): (Topic, QueueId),
         messages: Vec<v2::Message>,
         mut new: Vec<NewMessage>,
+        sends: usize,
         deadline: Instant,
     ) -> Result<Vec<Sent>, Error> {
         let bytes = new.iter().map(|new| new.bytes.len()).sum();
@@ -52,13 +54,25 @@ impl SendOps {
             assert_eq!(new.len(), 1, "a transactional message was checked to be alone");
             let new = new.remove(0);
             // The rarer paths are boxed, so that the future of every send stays small.
-            let sent =
-                self.transactions.send_half(client, (topic, queue), &messages[0], new, deadline);
+            let sent = self.transactions.send_half(
+                client,
+                (topic, queue),
+                &messages[0],
+                new,
+                sends,
+                deadline,
+            );
             return Ok(vec![Box::pin(sent).await?]);
         }
         if messages.iter().any(|message| message::message_type(message) == MessageType::Delay) {
-            return Box::pin(self.timers.send_delayed((topic, queue), messages, new, deadline))
-                .await;
+            return Box::pin(self.timers.send_delayed(
+                (topic, queue),
+                messages,
+                new,
+                sends,
+                deadline,
+            ))
+            .await;
         }
         let mut placed = match Bug::B27.is_injected() && new.len() > 1 {
             true => Box::pin(append_first(self, (&topic, queue), &mut new, deadline)).await?,
@@ -73,7 +87,7 @@ impl SendOps {
             None if has_many_keys => Command::AppendManyKeys(AppendManyKeys(append)).encode(),
             None => Command::Append(append).encode(),
         };
-        match self.replica.submit_sends(parts, 1, deadline).await? {
+        match self.replica.submit_sends(parts, sends, deadline).await? {
             Outcome::Appended { messages, .. } => placed.extend(messages),
             other => unexpected(&other),
         }

@@ -159,7 +159,7 @@ impl SendOps {
             return Ok((classic::SendResult { tickets: vec![ticket], ..Default::default() }, id));
         }
         let (place, dedupe) = ((topic.clone(), id), new[0].dedupe);
-        let mut sent = self.append(sender.as_ref(), place, messages, new, deadline).await?;
+        let mut sent = self.append(sender.as_ref(), place, messages, new, 1, deadline).await?;
         if let (Some(handle), Some(dedupe)) = (&mut sent[0].recall, dedupe) {
             let timer = TimerId { due: handle.due, number: handle.number };
             let due = self.view.read(|state| state.first_due(dedupe, timer, timer.due.since(now)));

@@ -73,7 +73,8 @@ impl SendOps {
         if system.is_some_and(|it| it.orphaned_transaction_recovery_duration.is_none()) {
             self.extend_immunity(&mut messages[0]);
         }
-        self.append(client, (topic, queue), messages, new, deadline).await
+        // No access point can tell whether a gRPC producer blocks, so its send never lingers.
+        self.append(client, (topic, queue), messages, new, 0, deadline).await
     }
 
     /// The queue of a message group, chosen among the topic's queues in all broker groups. The

@@ -23,6 +23,7 @@ impl TimerOps {
         (topic, queue): (Topic, QueueId),
         messages: Vec<v2::Message>,
         new: Vec<NewMessage>,
+        sends: usize,
         deadline: Instant,
     ) -> Result<Vec<Sent>, Error> {
         let delayed = |(wire, message): (&v2::Message, NewMessage)| DelayedMessage {
@@ -35,7 +36,7 @@ impl TimerOps {
             Command::AppendDelayed(AppendDelayed { topic: topic.clone(), queue, messages: new });
         let parts = command.encode();
         drop(command);
-        let accepted = match self.replica.submit_sends(parts, 1, deadline).await? {
+        let accepted = match self.replica.submit_sends(parts, sends, deadline).await? {
             Outcome::Delayed { messages, .. } => messages,
             other => unexpected(&other),
         };

@@ -19,6 +19,7 @@ impl TransactionOps {
         (topic, queue): (Topic, QueueId),
         message: &v2::Message,
         new: NewMessage,
+        sends: usize,
         deadline: Instant,
     ) -> Result<Sent, Error> {
         // Transaction checks need a client to be sent to.
@@ -38,7 +39,7 @@ impl TransactionOps {
         });
         let parts = command.encode();
         drop(command);
-        let number = match self.replica.submit_sends(parts, 1, deadline).await? {
+        let number = match self.replica.submit_sends(parts, sends, deadline).await? {
             Outcome::HalfAppended { transaction, .. } => transaction,
             other => unexpected(&other),
         };

@@ -9,7 +9,6 @@ use proto::{
 
 use super::batch::{Batch, PendingSend};
 use crate::{
-    auth::Access,
     remoting::{call::success, connection::Connection},
     status::remoting::Rejection,
 };
@@ -50,12 +49,9 @@ impl Responses {
         if let Err(rejection) = Rejection::check_send(result.status.take()) {
             return batch.refuse(send, rejection);
         }
-        let call = &send.call;
-        if let Some(Err(denial)) = call.caller.access.as_ref().map(Access::confirm) {
-            return call.respond(Err(denial.into()));
-        }
-        call.record_success();
-        if !call.frame.is_one_way() {
+        // It is stored, so it succeeds even if its user has lost the permission since.
+        send.call.record_success();
+        if !send.call.frame.is_one_way() {
             self.encode(send, queue_id, result);
         }
     }

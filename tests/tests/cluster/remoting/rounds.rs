@@ -13,14 +13,15 @@ use proto::users::{Grant, Permission};
 use proto::{Timestamp, acl::Actions};
 use tests::classic::Connection;
 use tests::cluster::ELECTION;
-use tests::security::Secured;
+use tests::security::{Secured, secret_key};
 use tests::{Cluster, eventually, mqadmin};
 use tonic::transport::Endpoint;
 
 use super::sends::{offset, pipeline, stored};
-use super::{TOPIC, open_served, send};
+use super::{TOPIC, open_served, send, until_served};
 
 const SYSTEM_BUSY: i32 = 2;
+const NO_PERMISSION: i32 = 16;
 const TOPIC_NOT_EXIST: i32 = 17;
 
 fn with_properties(properties: &str) -> Frame {
@@ -114,6 +115,25 @@ async fn a_quota_refuses_only_its_own_sends_of_a_round() {
     let mut observer = Connection::open(cluster.nameservers[0].address).await;
     assert_eq!(stored(&mut observer, 0).await, admitted);
     cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stored_send_succeeds_although_its_user_was_disabled_before_the_response() {
+    let secured = Secured::start(Cluster::of(1).set("fault.hold", "after Append 5s"), &[]).await;
+    let node = &secured.cluster.nodes[0];
+    secured.admin(&format!("updateTopic -t {TOPIC} -w 1")).await;
+    secured.user("shop", &["Topic:orders", "Group:billing"]).await;
+    let producer = Connection::open(node.addresses.client).await;
+    let mut producer = producer.signing("shop", &secret_key("shop"));
+    until_served(&mut producer).await;
+
+    producer.send(send(TOPIC, "x")).await;
+    node.says(0, "held by fault.hold").await;
+    secured.admin("updateUser -u shop -s disable").await;
+    let response = producer.next().await.expect("a response");
+    assert_eq!(offset(&response), Some(0), "{response:?}");
+    assert_eq!(producer.call(send(TOPIC, "x")).await.code, NO_PERMISSION);
+    secured.cluster.finish().await;
 }
 
 fn batch(grant: Option<u32>) -> SendBatch {

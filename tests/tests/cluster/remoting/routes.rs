@@ -56,10 +56,12 @@ async fn id_0_is_the_address_that_the_group_advertises() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn id_0_follows_the_leader_to_the_port_that_prefers_it() {
-    // Nothing connects to these.
-    let preferring = |id: u64| format!("127.0.0.1:109{}1", id + 1);
+/// A balancer's port that prefers this node. Nothing connects to it.
+fn preferring(node_id: u64) -> String {
+    format!("127.0.0.1:109{}1", node_id + 1)
+}
+
+async fn steered_cluster() -> Cluster {
     let cluster = Cluster::of(3).set("remoting.advertise", "127.0.0.1:10911").lay_out().await;
     for node in &cluster.nodes {
         let setting = format!("--set=remoting.leader_advertise={}", preferring(node.id));
@@ -67,6 +69,38 @@ async fn id_0_follows_the_leader_to_the_port_that_prefers_it() {
     }
     cluster.heal();
     cluster.topic(TOPIC, 1).await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_steered_producer_at_a_follower_gets_go_away_at_its_heartbeat() {
+    const GO_AWAY: i32 = 1500;
+    let cluster = steered_cluster().await;
+    let leader = cluster.leader().await.0;
+    let follower = cluster.followers().await.remove(0);
+    let leaders_port = preferring(leader.id).into();
+    until_route(follower.addresses.client, "/brokerDatas/0/brokerAddrs/0", &leaders_port).await;
+    let heartbeat_code = async |address, version, has_sent| {
+        let of_java = |request| Frame { language: "JAVA".into(), version, ..request };
+        let mut client = open_served(address).await;
+        if has_sent {
+            client.ok(of_java(send(TOPIC, "x"))).await;
+        }
+        let code = client.call(of_java(heartbeat("shop"))).await.code;
+        client.ok(of_java(heartbeat("shop"))).await;
+        client.ok(of_java(send(TOPIC, "x"))).await;
+        code
+    };
+    assert_eq!(heartbeat_code(follower.addresses.client, 477, true).await, GO_AWAY);
+    assert_eq!(heartbeat_code(follower.addresses.client, 477, false).await, 0, "only a consumer");
+    assert_eq!(heartbeat_code(follower.addresses.client, 409, true).await, 0, "an older client");
+    assert_eq!(heartbeat_code(leader.addresses.client, 477, true).await, 0, "at the leader");
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn id_0_follows_the_leader_to_the_port_that_prefers_it() {
+    let cluster = steered_cluster().await;
     let name_server = cluster.nameservers[0].address.to_string();
     for node in &cluster.nodes {
         let transfer = format!("transferLeader -b {} -i {}", cluster.broker_name, node.id);

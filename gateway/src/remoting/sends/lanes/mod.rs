@@ -13,12 +13,12 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
-use proto::{BrokerName, internal::linger::LingerRule};
+use proto::BrokerName;
 
 use super::{
     batch::{Batch, Lane, PendingSend},
     in_flight::InFlight,
-    linger::Linger,
+    linger::{Linger, Trial},
     prepare::Prepared,
 };
 use crate::{
@@ -60,7 +60,7 @@ struct Schedule {
     arrived: usize,
     arrived_bytes: usize,
     linger: Option<Linger>,
-    linger_rule: LingerRule,
+    trial: Trial,
     /// The lanes that wait for a retry, and the tasks that run those.
     failed: VecDeque<Lane>,
     retry_tasks: usize,

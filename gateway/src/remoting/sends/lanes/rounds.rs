@@ -91,7 +91,10 @@ impl Lanes {
             if !is_worthwhile || schedule.tasks > 1 || bytes >= LARGE_ROUND_BYTES {
                 return;
             }
-            let linger = Linger::after(&mut schedule.linger_rule, sends, took, schedule.arrived);
+            if !schedule.trial.allows_linger(sends, schedule.arrived) {
+                return;
+            }
+            let linger = Linger::after(sends, took, schedule.arrived);
             let Some((linger, wait)) = linger else { return };
             schedule.linger = Some(linger);
             wait
