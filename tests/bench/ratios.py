@@ -63,7 +63,7 @@ HEADLINE = (
     ),
     *(
         Ratio(
-            f"{_SHIPPED_LOADS[load]}: servers' CPU time, secure at a follower over open at the leader",
+            f"{_SHIPPED_LOADS[load]}: servers' CPU, secure at a follower over open at the leader",
             metrics.server_us,
             _follower(load),
             _classic(load),

@@ -67,7 +67,8 @@ def start_servers(
             "metrics": cluster.address(node, METRICS),
         }
         arguments = [f"--{flag}={value}" for flag, value in flags.items()]
-        arguments += [*settings, *own_settings(node), *(security.broker_flags() if security else [])]
+        arguments += [*settings, *own_settings(node)]
+        arguments += security.broker_flags() if security else []
         cluster.start_replica(f"node{node}", [binaries / "broker", *arguments])
     cluster.until(lambda: _leader(cluster))
     leader = leader_node(cluster)
