@@ -177,7 +177,7 @@ async fn the_leader_leaves_out_the_batches_of_a_user_that_it_does_not_know() {
     };
     let mut round = Round::default();
     round.timeout_ms = 10_000;
-    round.broker_name = secured.cluster.broker_name.to_string();
+    round.broker_name = secured.cluster.broker_name.clone();
     round.grants = vec![deleted.encode_to_vec().into()];
     round.batches = vec![batch(Some(0)), batch(None), batch(Some(1))];
     eventually("only the node's own batch is stored", ELECTION, async || {
