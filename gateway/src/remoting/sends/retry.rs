@@ -66,7 +66,8 @@ async fn call_leader(sends: &[Box<PendingSend>]) -> Result<Response, Rejection> 
 
 /// A send may create its topic only if no broker group has it, and only in the first group.
 async fn may_create(PendingSend { call, prepared, .. }: &PendingSend) -> bool {
-    let (leaders, topic) = (&call.server.leaders, &prepared.queue.topic);
+    let leaders = &call.server.leaders;
+    let topic = &prepared.queue.topic;
     prepared.create_queues > 0
         && remoting::retrying_group(topic).is_none()
         && matches!(leaders.find_topic(&call.caller, topic).await, Err(Refusal::TopicNotFound(_)))

@@ -102,7 +102,7 @@ impl Lanes {
         wait.await;
     }
 
-    /// Completes a round that is under way, and leaves the next one to another task. That round may
+    /// Completes a round that is in flight, and leaves the next one to another task. That round may
     /// take the next batches of `lanes`.
     async fn overlap(
         self: &Arc<Self>,
