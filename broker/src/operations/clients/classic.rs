@@ -91,10 +91,11 @@ impl ClientOps {
             });
         }
         self.await_announcements().await?;
-        let connections = self.classic.find(|client| match relay.group.as_str() {
+        let mut connections = self.classic.find(|client| match relay.group.as_str() {
             "" => client.reply_address == relay.client_id,
             group => client.client_id == relay.client_id && consumer(client, group).is_some(),
         });
+        connections.sort_by_cached_key(|(id, _)| !self.classic.is_reachable(*id));
         let until = deadline.checked_sub(2 * RESPONSE_RESERVE).unwrap_or(deadline);
         for (connection, _) in connections {
             let request = Content::Request(relay.request.clone().unwrap_or_default());
@@ -106,9 +107,9 @@ impl ClientOps {
         Ok(None)
     }
 
-    /// The members of a producer group that may publish to a topic, in random order. Any client can
-    /// claim a producer group. Those whose user is not known here come last; their access point
-    /// decides.
+    /// The reachable members of a producer group that may publish to a topic, in random order. Any
+    /// client can claim a producer group. Those whose user is not known here come last; their access
+    /// point decides.
     fn classic_producers(&self, group: &str, topic: &Topic) -> Vec<ConnectionId> {
         let permission = Permission::topic(topic.as_str(), Actions::PUB);
         let may_publish = |client: &Client| {
@@ -118,7 +119,7 @@ impl ClientOps {
         let members =
             self.classic.find(|client| client.producer_groups.iter().any(|it| it == group));
         let mut members: Vec<_> = members.iter().map(|(id, it)| (*id, may_publish(it))).collect();
-        members.retain(|(_, may)| *may != Some(false));
+        members.retain(|(id, may)| *may != Some(false) && self.classic.is_reachable(*id));
         members.shuffle(&mut rand::rng());
         members.sort_by_key(|(_, may)| may.is_none());
         members.into_iter().map(|(id, _)| id).collect()

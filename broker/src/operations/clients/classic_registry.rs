@@ -63,6 +63,12 @@ struct AccessPoint {
     wake: Arc<Notify>,
 }
 
+impl AccessPoint {
+    fn has_stopped(&self) -> bool {
+        self.watches == 0 && (self.has_left || self.last_seen.elapsed() >= STOPPED_AFTER)
+    }
+}
+
 impl ClassicClients {
     fn lock(&self) -> MutexGuard<'_, Table> {
         self.table.lock().expect("no holder panics")
@@ -169,8 +175,7 @@ impl ClassicClients {
         for (boot_id, access_point) in &table.access_points {
             access_point.wake.notify_one();
             let silent = access_point.last_seen.elapsed();
-            let has_stopped = access_point.has_left || silent >= STOPPED_AFTER;
-            if access_point.watches == 0 && has_stopped && silent < ACCESS_POINT_TIMEOUT {
+            if access_point.has_stopped() && silent < ACCESS_POINT_TIMEOUT {
                 let clients = table.clients_of(*boot_id).map(|(_, client)| Client::clone(client));
                 let remaining = ACCESS_POINT_TIMEOUT.saturating_sub(silent);
                 orphans.push(Orphans { clients: clients.collect(), remaining });
@@ -202,6 +207,12 @@ impl ClassicClients {
             // The next iteration notices a timeout.
             let _ = timeout_at(until.into(), wake.notified()).await;
         }
+    }
+
+    /// Whether the access point of a connection takes pushes. The clients of one that has stopped
+    /// stay registered for a while, and a request to them would only time out.
+    pub(super) fn is_reachable(&self, (boot_id, _): ConnectionId) -> bool {
+        self.lock().access_points.get(&boot_id).is_some_and(|it| !it.has_stopped())
     }
 
     /// Sends a push to a client and waits for the outcome. `None` if it did not arrive in time.

@@ -67,8 +67,8 @@ impl TransactionOps {
             }
             (orphan, outcome)
         };
-        let outcomes: Vec<_> =
-            stream::iter(orphans).map(check_transactions).buffered(MAX_CONCURRENT).collect().await;
+        let checks = stream::iter(orphans).map(check_transactions);
+        let outcomes: Vec<_> = checks.buffer_unordered(MAX_CONCURRENT).collect().await;
         let mut asked = CheckResult::default();
         let mut checked = Vec::new();
         for (orphan, outcome) in outcomes {

@@ -3,12 +3,16 @@
 use std::collections::BTreeSet;
 
 use proto::remoting::Frame;
-use tests::Cluster;
+use serde_json::json;
 use tests::classic::Connection;
 use tests::cluster::CATCH_UP;
+use tests::{Cluster, eventually};
 
 use super::messages::{connect, send_with};
-use super::{body, open_served, send};
+use super::{TOPIC, body, open_served, send};
+
+const HEARTBEAT: i32 = 34;
+const GET_PRODUCER_CONNECTION_LIST: i32 = 204;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_absent_producer_group_does_not_delay_the_checks_of_another() {
@@ -37,6 +41,54 @@ async fn an_absent_producer_group_does_not_delay_the_checks_of_another() {
     }
     assert_eq!(Vec::from_iter(checked), ["0", "1", "2", "3", "4"]);
     cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn producers_at_a_killed_access_point_do_not_delay_checks() {
+    const GONE: usize = 40;
+    const TRANSACTIONS: usize = 30;
+    let plan = Cluster::of(3).set("transaction.timeout", "1s");
+    let cluster = plan.set("transaction.check_interval", "1s").start().await;
+    cluster.topic(TOPIC, 1).await;
+    let follower = cluster.followers().await.remove(0);
+    let mut live = open_served(cluster.leader().await.0.addresses.client).await;
+    let mut gone = Vec::new();
+    for id in 0..GONE {
+        let heartbeat = json!({
+            "clientID": format!("gone-{id}"),
+            "producerDataSet": [{ "groupName": "tellers" }],
+        });
+        let mut producer = open_served(follower.addresses.client).await;
+        producer.ok(Frame::new(HEARTBEAT).with_body(heartbeat.to_string())).await;
+        gone.push(producer);
+    }
+    eventually("the leader knows the producers", CATCH_UP, async || {
+        let known = registered_producers(&mut live).await;
+        if known == GONE { Ok(()) } else { Err(format!("it knows {known}")) }
+    })
+    .await;
+
+    follower.kill();
+    for id in 0..TRANSACTIONS {
+        live.ok(send_with(&format!("TRAN_MSG=true;PGROUP=tellers;UNIQ_KEY={id}"))).await;
+    }
+    let mut checked = BTreeSet::new();
+    while checked.len() < TRANSACTIONS {
+        let check = tokio::time::timeout(2 * CATCH_UP, live.next()).await.expect("a check");
+        checked.insert(check.expect("an open connection").fields["msgId"].clone());
+    }
+    let known = registered_producers(&mut live).await;
+    assert!(known > GONE, "the checks waited until the other producers had expired");
+    cluster.finish().await;
+}
+
+async fn registered_producers(connection: &mut Connection) -> usize {
+    let request = Frame::new(GET_PRODUCER_CONNECTION_LIST).with("producerGroup", "tellers");
+    let response = connection.call(request).await;
+    if response.code != 0 {
+        return 0;
+    }
+    body(&response)["connectionSet"].as_array().map_or(0, Vec::len)
 }
 
 #[tokio::test(flavor = "multi_thread")]
