@@ -14,6 +14,10 @@ pub enum Error {
     Store { action: &'static str, url: String, reason: String },
     #[error("{url} is missing")]
     Missing { url: String },
+    /// The store denies an object, but does not show that it has the others: it may be in an
+    /// outage, or may have lost everything.
+    #[error("failed to read {url}: {reason}")]
+    Unconfirmed { url: String, reason: String },
     #[error("{url} is corrupt: {problem}")]
     Corrupt { url: String, problem: String },
     #[error("failed to access {path}: {cause}")]
@@ -27,6 +31,11 @@ impl Error {
     /// Whether an object is missing or corrupt.
     pub fn is_damage(&self) -> bool {
         matches!(self, Error::Missing { .. } | Error::Corrupt { .. })
+    }
+
+    /// Whether the store failed, so that a later attempt may succeed.
+    pub(crate) fn is_outage(&self) -> bool {
+        matches!(self, Error::Store { .. } | Error::Unconfirmed { .. })
     }
 
     pub(crate) fn file(path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Error {

@@ -18,7 +18,7 @@ mod upload;
 /// Items that only RaftMQ's own crates use. They are no interface, and change with any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::store::url::canonical_url;
+    pub use crate::store::{list_objects, put_standard, url::canonical_url};
 }
 
 pub use error::Error;

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     error::Error,
-    format::{End, Generation, HEAD, HEAD_KIND, Head, MANIFEST_KIND, MANIFESTS, Manifest},
+    format::{End, Generation, HEAD, HEAD_KIND, Head, LOG, MANIFEST_KIND, MANIFESTS, Manifest},
     store::{Store, checksum},
     time::format_time,
 };
@@ -19,6 +19,8 @@ pub(super) const PARALLEL_READS: usize = 4;
 /// How long a download waits out a failing store.
 const READ_RETRY_PERIOD: Duration = Duration::from_mins(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The highest `backup.interval`.
+const MAX_INTERVAL: Duration = Duration::from_mins(1);
 /// How much longer than its interval a leader may take to rewrite the head.
 const UPLOAD_ALLOWANCE: Duration = Duration::from_secs(3);
 
@@ -32,19 +34,45 @@ pub struct Backup {
     pub(crate) head: Head,
     /// Why `head` had to be rebuilt from the manifests.
     pub(crate) head_damage: Option<String>,
+    /// The store refuses its head. Then `head` has only the time of the last write, as both its
+    /// start and its end.
+    pub(crate) is_unreadable: bool,
 }
 
 impl Backup {
-    pub(super) async fn open(parent: &Store, id: String) -> Result<Backup, Error> {
-        let store = parent.child(&id);
-        let (head, head_damage) = match store.get_message(HEAD, HEAD_KIND).await {
-            Ok(head) => (head, None),
-            Err(error) if error.is_damage() => {
-                (rebuild_head(&store).await?, Some(error.to_string()))
-            }
-            Err(error) => return Err(error),
+    /// `None` for the empty directories that some stores keep after a deletion.
+    pub(super) async fn open(parent: &Store, id: String) -> Result<Option<Backup>, Error> {
+        let mut backup = Backup {
+            parent: parent.clone(),
+            store: parent.child(&id),
+            id,
+            head: Head::default(),
+            head_damage: None,
+            is_unreadable: false,
         };
-        Ok(Backup { id, parent: parent.clone(), store, head, head_damage })
+        let store = &backup.store;
+        let error = match store.get_message(HEAD, HEAD_KIND).await {
+            Ok(head) => return Ok(Some(Backup { head, ..backup })),
+            Err(error) => error,
+        };
+        if let Error::Store { .. } = error
+            && let Some(Timestamp(written)) = store.modified(HEAD).await?
+        {
+            backup.head.started = written;
+            backup.head.end.time = written;
+            backup.is_unreadable = true;
+        } else if error.is_damage() {
+            backup.head = rebuild_head(store).await?;
+            if backup.generations() == 0 && store.list(LOG).try_next().await?.is_none() {
+                return Ok(None);
+            }
+        } else if error.is_outage() && store.list("").try_next().await?.is_none() {
+            return Ok(None);
+        } else {
+            return Err(error);
+        }
+        backup.head_damage = Some(error.to_string());
+        Ok(Some(backup))
     }
 
     /// The name of its directory in the store.
@@ -78,10 +106,10 @@ impl Backup {
     /// # Errors
     /// The store fails.
     pub async fn is_live(&self) -> Result<bool, Error> {
-        if self.head_damage.is_some() {
-            return Ok(false);
-        }
         let age = wall_now().since(Timestamp(self.head.end.time));
+        if self.head_damage.is_some() {
+            return Ok(self.is_unreadable && age < MAX_INTERVAL + UPLOAD_ALLOWANCE);
+        }
         let wait =
             (Duration::from_millis(self.head.interval) + UPLOAD_ALLOWANCE).saturating_sub(age);
         // A leader that is catching up reports an old time, but rewrites the head without a pause.
@@ -100,6 +128,14 @@ impl Backup {
         self.head.bases.iter().map(|base| base.id.as_str())
     }
 
+    /// Fails with the store's error if it refuses the head.
+    pub(crate) fn require_readable(&self) -> Result<(), Error> {
+        match self.head_damage.as_ref().filter(|_| self.is_unreadable) {
+            Some(error) => Err(Error::Refused(error.clone())),
+            None => Ok(()),
+        }
+    }
+
     /// The directory of its manifests and state files.
     pub(super) fn snapshots(&self) -> Store {
         self.parent.child(self.needs().next().unwrap_or(&self.id))
@@ -111,7 +147,9 @@ pub(super) async fn read_object(store: &Store, name: &str) -> Result<Bytes, Erro
     let deadline = Instant::now() + READ_RETRY_PERIOD;
     loop {
         match store.get(name).await {
-            Err(Error::Store { .. }) if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
+            Err(error) if error.is_outage() && Instant::now() < deadline => {
+                sleep(POLL_INTERVAL).await;
+            }
             result => return result,
         }
     }
@@ -131,6 +169,7 @@ impl fmt::Display for Backup {
             .map(|it| format!("{} to {}", format_time(*it.start()), format_time(*it.end())))
             .collect();
         match ranges.is_empty() {
+            true if self.is_unreadable => write!(f, "{} (unreadable)", self.id),
             true => write!(f, "{} (no restore point)", self.id),
             false => write!(f, "{} ({})", self.id, ranges.join(", ")),
         }

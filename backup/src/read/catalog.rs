@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use futures::TryStreamExt;
 use prost::Message as _;
 use proto::{Timestamp, raft_rpc::Membership};
 
@@ -35,12 +34,7 @@ async fn list_in(parent: &Store) -> Result<Vec<Backup>, Error> {
         if group_of(&id).is_none() {
             continue;
         }
-        let backup = Backup::open(parent, id).await?;
-        // Some stores keep the empty directories of a deleted backup.
-        let is_deleted = backup.damage().is_some()
-            && backup.generations() == 0
-            && backup.store.list(LOG).try_next().await?.is_none();
-        backups.extend((!is_deleted).then_some(backup));
+        backups.extend(Backup::open(parent, id).await?);
     }
     backups.sort_by_key(|backup| backup.head.started);
     Ok(backups)
@@ -63,16 +57,25 @@ pub async fn choose(
     }
     let (mut all, mut members) = (String::new(), BTreeMap::new());
     for backup in &backups {
-        let addresses = backup.members().await?;
+        let addresses = backup.members().await;
         let unused = if backup.head.unused { "; no message since its restore" } else { "" };
         all += &format!("\n  {backup} at {}{unused}", addresses.join(","));
+        if let Err(error) = backup.require_readable() {
+            all += &format!("; {error}");
+        }
         members.insert(backup.id.clone(), addresses);
     }
     // Its broker group has all of the old one, took its place, and has stored messages since.
     let replaces = |new: &Backup, old: &Backup| {
-        new.head.predecessors.contains(&Predecessor { id: old.id.clone(), time: old.head.end.time })
-            && members[&new.id].iter().any(|address| members[&old.id].contains(address))
-            && !new.head.unused
+        let took_its_place = if old.is_unreadable {
+            new.head.predecessors.iter().any(|it| it.id == old.id)
+                && old.head.end.time <= new.head.started
+        } else {
+            let end = Predecessor { id: old.id.clone(), time: old.head.end.time };
+            new.head.predecessors.contains(&end)
+                && members[&new.id].iter().any(|address| members[&old.id].contains(address))
+        };
+        took_its_place && !new.head.unused
     };
     backups.retain(|backup| match (id, backup.head.generations.first()) {
         (Some(id), _) => backup.id == id,
@@ -83,7 +86,7 @@ pub async fn choose(
     let replaced: Vec<_> = replaced.map(|backup| backup.id.clone()).collect();
     backups.retain(|backup| !replaced.contains(&backup.id));
     match backups.len() {
-        1 => Ok(backups.remove(0)),
+        1 => backups[0].require_readable().map(|()| backups.remove(0)),
         0 => Err(Error::Refused(format!("no backup at {url} matches; it has:{all}"))),
         _ => Err(Error::Refused(format!(
             "{url} has backups with different histories, and a later one may be that of a drill; \
@@ -94,14 +97,14 @@ pub async fn choose(
 
 impl Backup {
     /// The Raft addresses of its broker group, as far as they are known.
-    async fn members(&self) -> Result<Vec<String>, Error> {
+    async fn members(&self) -> Vec<String> {
         let newest = self.head.generations.last().filter(|_| self.head.members.is_empty());
-        let Some(newest) = newest else { return Ok(self.head.members.clone()) };
-        let membership = match read_manifest(&self.store, &newest.manifest_name()).await {
-            Err(error) if error.is_damage() => return Ok(Vec::new()),
-            manifest => Membership::decode(manifest?.snapshot.membership).unwrap_or_default(),
+        let Some(newest) = newest else { return self.head.members.clone() };
+        let Ok(manifest) = read_manifest(&self.store, &newest.manifest_name()).await else {
+            return Vec::new();
         };
-        Ok(membership.nodes.into_iter().map(|node| node.raft_addr).collect())
+        let membership = Membership::decode(manifest.snapshot.membership).unwrap_or_default();
+        membership.nodes.into_iter().map(|node| node.raft_addr).collect()
     }
 
     /// Deletes all its objects. An interrupted deletion can be repeated.
@@ -121,6 +124,10 @@ impl Backup {
                 other.id
             )));
         }
+        // A later backup may need this one, and only its head tells.
+        let mut later =
+            others.iter().filter(|it| it.id != id && self.head.end.time < it.head.end.time);
+        later.try_for_each(Backup::require_readable)?;
         let emptied = Head { generations: Vec::new(), bases: Vec::new(), ..self.head };
         self.store.put_message(HEAD, HEAD_KIND, &emptied).await?;
         for dir in [MANIFESTS, STATE, LOG] {

@@ -136,6 +136,7 @@ impl Backup {
         target: &mut dyn DownloadTarget,
         salvages: bool,
     ) -> Result<Downloaded, Error> {
+        self.require_readable()?;
         let mut damage = Vec::from_iter(self.head_damage.clone());
         if !damage.is_empty() && !options.allow_partial {
             let (url, problem) = (self.store.url(""), damage.remove(0));
@@ -344,7 +345,10 @@ impl Download<'_> {
         let len = piece.chunk.as_ref().map_or(0, |chunk| chunk.end - chunk.start);
         let mut object = match error {
             Error::Corrupt { .. } => {
-                read_object(&self.backup.store_of(piece), &piece.name()).await?
+                match read_object(&self.backup.store_of(piece), &piece.name()).await {
+                    Err(error) if error.is_damage() => Bytes::new(),
+                    object => object?,
+                }
             }
             _ => Bytes::new(),
         };

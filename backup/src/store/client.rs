@@ -1,6 +1,7 @@
 //! Timeouts that follow the speed of the link, and checksums for the buckets that demand them.
 
 use std::{
+    error::Error as _,
     ops::Range,
     sync::{
         Mutex,
@@ -9,16 +10,16 @@ use std::{
     time::Duration,
 };
 
-use bytes::{Bytes, BytesMut};
 use futures::{
     StreamExt, TryStreamExt,
     future::select,
     stream::{self, BoxStream},
 };
 use object_store::{
-    Error, GetOptions, GetResult, ObjectStore, ObjectStoreExt, PutPayload, Result,
-    path::Path as Key,
+    Error, GetOptions, GetResult, ObjectStore, ObjectStoreExt, PutOptions, PutPayload, Result,
+    RetryError, path::Path as Key,
 };
+use reqwest::StatusCode;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::describe;
@@ -49,12 +50,23 @@ pub(super) struct Remote {
     /// Object Lock needs a checksum header, which costs CPU and which other stores may refuse.
     with_checksums: Box<dyn ObjectStore>,
     needs_checksums: AtomicBool,
+    /// Shows how a single request fails.
+    pub(super) without_retries: Box<dyn ObjectStore>,
 }
 
 impl Remote {
-    pub(super) fn new(timeout: Duration, with_checksums: Box<dyn ObjectStore>) -> Self {
-        let time_per_mib = Mutex::new(MIN_TIME_PER_MIB);
-        Remote { timeout, time_per_mib, with_checksums, needs_checksums: AtomicBool::new(false) }
+    pub(super) fn new(
+        timeout: Duration,
+        with_checksums: Box<dyn ObjectStore>,
+        without_retries: Box<dyn ObjectStore>,
+    ) -> Self {
+        Remote {
+            timeout,
+            time_per_mib: Mutex::new(MIN_TIME_PER_MIB),
+            with_checksums,
+            needs_checksums: AtomicBool::new(false),
+            without_retries,
+        }
     }
 }
 
@@ -75,8 +87,8 @@ impl Client {
         .boxed()
     }
 
-    pub(super) async fn get(&self, key: &Key) -> Result<Bytes> {
-        self.body(self.bounded(self.objects.get(key)).await?).await
+    pub(super) async fn get(&self, key: &Key) -> Result<GetResult> {
+        self.bounded(self.objects.get(key)).await
     }
 
     /// `None` if the object ends before the range does. A late request gets a second one beside it,
@@ -95,24 +107,15 @@ impl Client {
         let response = self.bounded(async {
             match select(first, second).await.factor_first().0 {
                 Ok(response) => Ok(Some(response).filter(|it| it.range == range)),
-                Err(error @ Error::NotFound { .. }) => Err(error),
-                Err(_) if self.objects.head(key).await?.size < range.end => Ok(None),
+                Err(error) if may_be_out_of_range(&error) => match self.objects.head(key).await {
+                    Ok(object) if object.size < range.end => Ok(None),
+                    // The response to a HEAD has no error code.
+                    Ok(_) | Err(_) => Err(error),
+                },
                 Err(error) => Err(error),
             }
         });
         response.await
-    }
-
-    pub(super) async fn body(&self, response: GetResult) -> Result<Bytes> {
-        /// The most memory that is reserved for an announced length.
-        const MAX_RESERVED: usize = 64 << 20;
-        if self.remote.is_none() {
-            return response.bytes().await;
-        }
-        let len = usize::try_from(response.range.end - response.range.start).unwrap_or(0);
-        let mut body = BytesMut::with_capacity(len.min(MAX_RESERVED));
-        self.visit_body(response, &mut |chunk| body.extend_from_slice(chunk)).await?;
-        Ok(body.freeze())
     }
 
     pub(super) async fn visit_body(
@@ -133,7 +136,12 @@ impl Client {
 
     /// An upload shows no progress. So one that is late is repeated with more time, if the store
     /// responds to a small request.
-    pub(super) async fn put(&self, key: &Key, payload: PutPayload) -> Result<()> {
+    pub(super) async fn put(
+        &self,
+        key: &Key,
+        payload: PutPayload,
+        options: PutOptions,
+    ) -> Result<()> {
         let Some(remote) = &self.remote else {
             return self.objects.put(key, payload).await.map(drop);
         };
@@ -143,7 +151,8 @@ impl Client {
         let mut limit = max.min(FIRST_ATTEMPT + time_per_mib().mul_f64(mib));
         loop {
             let began = Instant::now();
-            if let Ok(result) = timeout(limit, self.put_once(remote, key, &payload)).await {
+            if let Ok(result) = timeout(limit, self.put_once(remote, key, &payload, &options)).await
+            {
                 if result.is_ok() && payload.content_length() >= MIN_SAMPLE_BYTES {
                     *time_per_mib() = (SLACK * began.elapsed()).div_f64(mib).max(MIN_TIME_PER_MIB);
                 }
@@ -157,14 +166,20 @@ impl Client {
         }
     }
 
-    async fn put_once(&self, remote: &Remote, key: &Key, payload: &PutPayload) -> Result<()> {
+    async fn put_once(
+        &self,
+        remote: &Remote,
+        key: &Key,
+        payload: &PutPayload,
+        options: &PutOptions,
+    ) -> Result<()> {
         if !remote.needs_checksums.load(Ordering::Relaxed) {
-            match self.objects.put(key, payload.clone()).await {
+            match self.objects.put_opts(key, payload.clone(), options.clone()).await {
                 Err(error) if demands_checksum(&error) => {}
                 result => return result.map(drop),
             }
         }
-        remote.with_checksums.put(key, payload.clone()).await?;
+        remote.with_checksums.put_opts(key, payload.clone(), options.clone()).await?;
         remote.needs_checksums.store(true, Ordering::Relaxed);
         Ok(())
     }
@@ -181,8 +196,20 @@ fn demands_checksum(error: &Error) -> bool {
     ["content-md5", "checksum", "object lock"].iter().any(|word| text.contains(word))
 }
 
+/// Whether a failed read may have asked for bytes beyond the object's end.
+fn may_be_out_of_range(error: &Error) -> bool {
+    let mut causes = std::iter::successors(error.source(), |&cause| cause.source());
+    match causes.find_map(|cause| cause.downcast_ref::<RetryError>()) {
+        Some(request) => request.status() == Some(StatusCode::RANGE_NOT_SATISFIABLE),
+        None => !matches!(error, Error::NotFound { .. }),
+    }
+}
+
 fn unless_missing(error: Error) -> Result<()> {
-    if matches!(error, Error::NotFound { .. }) { Ok(()) } else { Err(error) }
+    match &error {
+        Error::NotFound { .. } if !describe(&error).contains("<Code>NoSuchBucket<") => Ok(()),
+        _ => Err(error),
+    }
 }
 
 fn timed_out(limit: Duration) -> Error {

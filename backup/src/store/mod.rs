@@ -2,6 +2,8 @@
 
 pub(crate) mod checksum;
 mod client;
+mod credentials;
+mod evidence;
 mod s3;
 pub(crate) mod url;
 
@@ -13,11 +15,16 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use futures::{StreamExt, TryStreamExt, stream::BoxStream};
-use object_store::{GetResult, PutPayload, local::LocalFileSystem, path::Path as Key};
+use object_store::{
+    Attribute, GetResult, PutOptions, PutPayload, local::LocalFileSystem, path::Path as Key,
+};
 use prost::Message;
-use proto::framed::{InvalidFile, Kind};
+use proto::{
+    Timestamp,
+    framed::{InvalidFile, Kind},
+};
 
 use crate::error::{Error, describe};
 use client::Client;
@@ -25,6 +32,8 @@ use url::StoreUrl;
 
 /// Longer error texts of the store, such as a proxy's HTML page, are cut.
 const MAX_REASON_CHARS: usize = 400;
+/// The most memory that is reserved for an announced length.
+const MAX_RESERVED_BYTES: usize = 64 << 20;
 
 /// A prefix in a store. Cheap to clone.
 #[derive(Clone)]
@@ -33,6 +42,10 @@ pub struct Store {
     /// `None` for the file system.
     bucket: Option<String>,
     prefix: Key,
+    /// The directory of the broker name, once the prefix is within it.
+    broker: Option<Key>,
+    /// For objects with data.
+    storage_class: Option<String>,
 }
 
 /// Leaves out the client, which holds credentials.
@@ -66,6 +79,8 @@ impl Store {
             client: Arc::new(client),
             bucket: url.bucket.clone(),
             prefix: url.prefix.clone(),
+            broker: None,
+            storage_class: url.option("storage_class").map(str::to_owned),
         })
     }
 
@@ -80,7 +95,14 @@ impl Store {
     /// The prefix `name` below this one.
     #[must_use]
     pub fn child(&self, name: &str) -> Store {
-        Store { prefix: self.key(name), ..self.clone() }
+        let prefix = self.key(name);
+        let broker = self.broker.clone().or_else(|| Some(prefix.clone()));
+        Store { prefix, broker, ..self.clone() }
+    }
+
+    /// The directory whose objects show that the store works.
+    fn scope(&self) -> &Key {
+        self.broker.as_ref().unwrap_or(&self.prefix)
     }
 
     fn key(&self, name: &str) -> Key {
@@ -103,7 +125,7 @@ impl Store {
         kind: Kind,
         message: &impl Message,
     ) -> Result<(), Error> {
-        self.put(name, kind.encode(message).into()).await
+        put_standard(self, name, kind.encode(message).into()).await
     }
 
     pub(crate) async fn get_message<M: Message + Default>(
@@ -134,19 +156,26 @@ impl Store {
     }
 
     async fn put(&self, name: &str, payload: PutPayload) -> Result<(), Error> {
-        let put = self.client.put(&self.key(name), payload).await;
+        let mut options = PutOptions::default();
+        if let Some(class) = &self.storage_class {
+            options.attributes.insert(Attribute::StorageClass, class.clone().into());
+        }
+        let put = self.client.put(&self.key(name), payload, options).await;
         put.map_err(|error| self.failed("write", name, &error))
     }
 
     /// Reads an object without verifying it.
     pub async fn get(&self, name: &str) -> Result<Bytes, Error> {
-        self.client.get(&self.key(name)).await.map_err(|error| self.unreadable(name, &error))
+        match self.client.get(&self.key(name)).await {
+            Ok(response) => self.body(name, response).await,
+            Err(error) => Err(Box::pin(self.refused(name, &error)).await),
+        }
     }
 
     /// Reads a part of an object, which is corrupt if it ends earlier.
     pub async fn get_range(&self, name: &str, range: Range<u64>) -> Result<Bytes, Error> {
         let response = self.request_range(name, range).await?;
-        self.client.body(response).await.map_err(|error| self.unreadable(name, &error))
+        self.body(name, response).await
     }
 
     /// Like [`Self::get_range`], but passes the bytes to `visit` as they arrive.
@@ -157,19 +186,40 @@ impl Store {
         visit: &mut (dyn FnMut(&[u8]) + Send),
     ) -> Result<(), Error> {
         let response = self.request_range(name, range).await?;
-        self.client.visit_body(response, visit).await.map_err(|error| self.unreadable(name, &error))
+        self.visit_body(name, response, visit).await
     }
 
     async fn request_range(&self, name: &str, range: Range<u64>) -> Result<GetResult, Error> {
-        let read = self.client.get_range(&self.key(name), range).await;
-        read.map_err(|error| self.unreadable(name, &error))?
-            .ok_or_else(|| self.corrupt(name, "it is truncated"))
+        match self.client.get_range(&self.key(name), range).await {
+            Ok(response) => response.ok_or_else(|| self.corrupt(name, "it is truncated")),
+            Err(error) => Err(Box::pin(self.refused(name, &error)).await),
+        }
     }
 
-    fn unreadable(&self, name: &str, error: &object_store::Error) -> Error {
-        match error {
-            object_store::Error::NotFound { .. } => Error::Missing { url: self.url(name) },
-            error => self.failed("read", name, error),
+    async fn body(&self, name: &str, response: GetResult) -> Result<Bytes, Error> {
+        if self.bucket.is_none() {
+            return response.bytes().await.map_err(|error| self.failed("read", name, &error));
+        }
+        let len = usize::try_from(response.range.end - response.range.start).unwrap_or(0);
+        let mut body = BytesMut::with_capacity(len.min(MAX_RESERVED_BYTES));
+        self.visit_body(name, response, &mut |chunk| body.extend_from_slice(chunk)).await?;
+        Ok(body.freeze())
+    }
+
+    async fn visit_body(
+        &self,
+        name: &str,
+        response: GetResult,
+        visit: &mut (dyn FnMut(&[u8]) + Send),
+    ) -> Result<(), Error> {
+        let mut position = response.range.start;
+        let mut advance = |chunk: &[u8]| {
+            position += chunk.len() as u64;
+            visit(chunk);
+        };
+        match self.client.visit_body(response, &mut advance).await {
+            Ok(()) => Ok(()),
+            Err(error) => Err(Box::pin(self.interrupted(name, position, &error)).await),
         }
     }
 
@@ -208,6 +258,16 @@ impl Store {
         Ok(prefixes.iter().filter_map(Key::filename).map(str::to_owned).collect())
     }
 
+    /// When an object directly below this prefix was written, by the store's clock. It needs no
+    /// right to read the object.
+    pub(crate) async fn modified(&self, name: &str) -> Result<Option<Timestamp>, Error> {
+        let listed =
+            self.client.bounded(self.client.objects.list_with_delimiter(Some(&self.prefix))).await;
+        let objects = listed.map_err(|error| self.failed("list", "", &error))?.objects;
+        let found = objects.iter().find(|it| it.location.filename() == Some(name));
+        Ok(found.map(|it| Timestamp(it.last_modified.timestamp_millis().try_into().unwrap_or(0))))
+    }
+
     /// Deletes objects. A missing one is no error.
     pub async fn delete(&self, names: &[String]) -> Result<(), Error> {
         let deleted = self.client.delete(names.iter().map(|name| self.key(name)).collect()).await;
@@ -238,17 +298,35 @@ impl Store {
     }
 
     fn failed(&self, action: &'static str, name: &str, error: &object_store::Error) -> Error {
-        let text = describe(error);
-        // The rest of S3's XML repeats the request, its session token included.
-        let element = |tag: &str| Some(text.split_once(tag)?.1.split_once('<')?.0);
-        let reason = match element("<Code>") {
-            Some(code @ ("ExpiredToken" | "SecurityTokenExpired")) => format!(
-                "{code}: the session token has expired. AWS_SESSION_TOKEN is read only at the \
-                 start; a web identity, a container role and credentials=instance are renewed"
-            ),
-            Some(code) => format!("{code}: {}", element("<Message>").unwrap_or("no message")),
-            None => text.chars().take(MAX_REASON_CHARS).collect(),
-        };
-        Error::Store { action, url: self.url(name), reason }
+        Error::Store { action, url: self.url(name), reason: reason(error) }
+    }
+}
+
+/// Stores a small object that is overwritten often. Other storage classes bill a minimum time for
+/// each version, so it gets the standard one.
+pub async fn put_standard(store: &Store, name: &str, data: Bytes) -> Result<(), Error> {
+    Store { storage_class: None, ..store.clone() }.put_bytes(name, data).await
+}
+
+/// The names, `dir` included, and sizes of the objects in `dir`, in any order.
+pub fn list_objects<'a>(
+    store: &'a Store,
+    dir: &'a str,
+) -> BoxStream<'a, Result<(String, u64), Error>> {
+    store.list(dir)
+}
+
+/// The store's own error code and message, if it sent them.
+fn reason(error: &object_store::Error) -> String {
+    let text = describe(error);
+    // The rest of S3's XML repeats the request, its session token included.
+    let element = |tag: &str| Some(text.split_once(tag)?.1.split_once('<')?.0);
+    match element("<Code>") {
+        Some(code @ ("ExpiredToken" | "SecurityTokenExpired")) => format!(
+            "{code}: the session token has expired. AWS_SESSION_TOKEN is read only at the start; \
+             a web identity, a container role and credentials=instance are renewed"
+        ),
+        Some(code) => format!("{code}: {}", element("<Message>").unwrap_or("no message")),
+        None => text.chars().take(MAX_REASON_CHARS).collect(),
     }
 }

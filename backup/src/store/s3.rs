@@ -1,6 +1,6 @@
 //! Configures the S3 client from a URL's options and the `AWS_*` variables.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use object_store::{
     BackoffConfig, Certificate, ClientConfigKey, ClientOptions, RetryConfig,
@@ -9,6 +9,7 @@ use object_store::{
 
 use super::{
     client::{Client, POOL_IDLE_TIMEOUT, Remote},
+    credentials::KeptCredentials,
     url::{StoreUrl, parse_endpoint},
 };
 use crate::error::describe;
@@ -30,6 +31,8 @@ const CREDENTIALS: [&[&str]; 4] = [
     &["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"],
     &["AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"],
 ];
+/// The other variables that belong to a key.
+const SESSION: [&str; 3] = ["AWS_SESSION_TOKEN", "AWS_TOKEN", "AWS_ROLE_SESSION_NAME"];
 /// Retries of one request.
 const RETRY: RetryConfig = RetryConfig {
     backoff: BackoffConfig {
@@ -46,11 +49,8 @@ pub(super) fn configure(
     bucket: &str,
     environment: impl Iterator<Item = (String, String)>,
 ) -> Result<AmazonS3Builder, String> {
-    // Secrets made from files often end with a newline.
-    let mut variables: BTreeMap<String, String> = environment
-        .map(|(name, value)| (name, value.trim().to_owned()))
-        .filter(|(name, value)| name.starts_with("AWS_") && !value.is_empty())
-        .collect();
+    let prefix = url.option("env_prefix").unwrap_or_default();
+    let mut variables = variables(environment, prefix);
     for (option, name) in OVERRIDES {
         variables.extend(url.option(option).map(|value| (name.to_owned(), value.to_owned())));
     }
@@ -58,12 +58,22 @@ pub(super) fn configure(
     if url.option("credentials") == Some("instance") {
         variables.retain(|name, _| !CREDENTIALS.concat().contains(&name.as_str()));
     } else if !CREDENTIALS.iter().any(|names| has_all(&variables, names)) {
-        return Err("no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or add \
-                    credentials=instance to the URL to use the instance metadata service"
-            .into());
+        return Err(format!(
+            "no credentials: set {prefix}AWS_ACCESS_KEY_ID and {prefix}AWS_SECRET_ACCESS_KEY, or \
+             add credentials=instance to the URL to use the instance metadata service"
+        ));
     }
 
     let names = [ENDPOINT, "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
+    // The library knows only the hosts outside China.
+    let region = variables.get("AWS_REGION").or(variables.get("AWS_DEFAULT_REGION"));
+    if let Some(region) = region.filter(|it| it.starts_with("cn-north")).cloned() {
+        let host = |service| format!("https://{service}.{region}.amazonaws.com.cn");
+        variables.entry("AWS_ENDPOINT_URL_STS".to_owned()).or_insert_with(|| host("sts"));
+        if !names.iter().any(|name| variables.contains_key(*name)) {
+            variables.insert(ENDPOINT.to_owned(), host("s3"));
+        }
+    }
     let endpoint = names.into_iter().find_map(|name| variables.get(name));
     let endpoint = endpoint.map(|text| parse_endpoint(text)).transpose()?;
     let is_plaintext = endpoint.as_ref().is_some_and(|endpoint| endpoint.scheme() == "http");
@@ -109,8 +119,34 @@ pub(super) fn build(builder: AmazonS3Builder) -> Result<Client, String> {
     let builder = builder.with_config(TIMEOUT, "1day");
     let build =
         |builder: AmazonS3Builder| builder.build().map(Box::new).map_err(|it| describe(&it));
+    let issuer = Arc::clone(build(builder.clone())?.credentials());
+    let builder = builder.with_credentials(Arc::new(KeptCredentials::new(issuer)));
     let with_checksums = build(builder.clone().with_checksum_algorithm(Checksum::SHA256))?;
-    Ok(Client { objects: build(builder)?, remote: Some(Remote::new(timeout, with_checksums)) })
+    let without_retries =
+        build(builder.clone().with_retry(RetryConfig { max_retries: 0, ..RETRY }))?;
+    let remote = Remote::new(timeout, with_checksums, without_retries);
+    Ok(Client { objects: build(builder)?, remote: Some(remote) })
+}
+
+/// The `AWS_*` variables. Those that begin with `prefix` override them, and alone supply the key.
+fn variables(
+    environment: impl Iterator<Item = (String, String)>,
+    prefix: &str,
+) -> BTreeMap<String, String> {
+    // Secrets made from files often end with a newline.
+    let mut plain: BTreeMap<String, String> = environment
+        .map(|(name, value)| (name, value.trim().to_owned()))
+        .filter(|(_, value)| !value.is_empty())
+        .collect();
+    let own: Vec<_> = plain
+        .iter()
+        .filter_map(|(name, value)| Some((name.strip_prefix(prefix)?.to_owned(), value.clone())))
+        .collect();
+    let keys = CREDENTIALS.concat();
+    plain.retain(|name, _| !keys.contains(&name.as_str()) && !SESSION.contains(&name.as_str()));
+    plain.extend(own);
+    plain.retain(|name, _| name.starts_with("AWS_"));
+    plain
 }
 
 fn has_all(variables: &BTreeMap<String, String>, names: &[&str]) -> bool {
@@ -191,7 +227,7 @@ mod tests {
             }
             silent
         });
-        let read = async || client.body(client.get_range(&"k".into(), 0..1).await?.unwrap()).await;
+        let read = async || client.get_range(&"k".into(), 0..1).await?.unwrap().bytes().await;
         try_join_all((0..POOLED).map(|_| read())).await.unwrap();
         read().await.is_ok()
     }
@@ -209,6 +245,40 @@ mod tests {
         }
         let builder = configured("s3://b?credentials=instance", KEYS).unwrap();
         assert_eq!(builder.get_config_value(&ConfigKey::AccessKeyId), None);
+    }
+
+    #[test]
+    fn a_prefix_selects_another_key() {
+        let shared = format!("{KEYS} AWS_SESSION_TOKEN=t AWS_REGION=r");
+        let error = configured("s3://b?env_prefix=TIER_", &shared).unwrap_err();
+        assert!(error.contains("set TIER_AWS_ACCESS_KEY_ID"), "{error}");
+        let both = format!("{shared} TIER_AWS_ACCESS_KEY_ID=b TIER_AWS_SECRET_ACCESS_KEY=u");
+        let values = |url| {
+            let builder = configured(url, &both).unwrap();
+            [ConfigKey::AccessKeyId, ConfigKey::Token, ConfigKey::Region]
+                .map(|key| builder.get_config_value(&key).unwrap_or_default())
+        };
+        assert_eq!(values("s3://b?env_prefix=TIER_"), ["b", "", "r"]);
+        assert_eq!(values("s3://b"), ["a", "t", "r"]);
+    }
+
+    #[test]
+    fn the_regions_of_china_have_their_own_hosts() {
+        let hosts = |url| {
+            let builder = configured(url, KEYS).unwrap();
+            [ConfigKey::S3Endpoint, ConfigKey::StsEndpoint]
+                .map(|key| builder.get_config_value(&key).unwrap_or_default())
+        };
+        let sts = "https://sts.cn-northwest-1.amazonaws.com.cn";
+        assert_eq!(
+            hosts("s3://b?region=cn-northwest-1&addressing=virtual"),
+            ["https://b.s3.cn-northwest-1.amazonaws.com.cn", sts]
+        );
+        assert_eq!(
+            hosts("s3://b?region=cn-northwest-1&endpoint=https://s.test"),
+            ["https://s.test", sts]
+        );
+        assert_eq!(hosts("s3://b?region=eu-west-1"), ["", ""]);
     }
 
     #[test]

@@ -11,13 +11,26 @@ use object_store::path::Path as Key;
 use reqwest::Url;
 
 /// The options of an `s3://` URL, with their values if those are a fixed set.
-const OPTIONS: [(&str, &[&str]); 6] = [
+const OPTIONS: [(&str, &[&str]); 8] = [
     ("endpoint", &[]),
     ("region", &[]),
     ("addressing", &["path", "virtual"]),
     ("encryption", &["AES256", "aws:kms", "aws:kms:dsse"]),
     ("kms_key_id", &[]),
     ("credentials", &["environment", "instance"]),
+    ("env_prefix", &[]),
+    ("storage_class", STORAGE_CLASSES),
+];
+/// Those whose objects can be read at once.
+const STORAGE_CLASSES: &[&str] = &[
+    "STANDARD",
+    "STANDARD_IA",
+    "ONEZONE_IA",
+    "INTELLIGENT_TIERING",
+    "GLACIER_IR",
+    "REDUCED_REDUNDANCY",
+    "NEARLINE",
+    "COLDLINE",
 ];
 const EXPECTED: &str = "expected s3://BUCKET/PREFIX or file:///PATH";
 const NO_KEYS: &str = "a URL takes no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
@@ -100,6 +113,9 @@ impl FromStr for StoreUrl {
         if url.option("kms_key_id").is_some() && !uses_kms {
             return Err("kms_key_id needs encryption=aws:kms".into());
         }
+        if url.option("env_prefix").is_some() && url.option("credentials") == Some("instance") {
+            return Err("env_prefix and credentials=instance exclude each other".into());
+        }
         Ok(url)
     }
 }
@@ -146,6 +162,8 @@ mod tests {
             ("s3://b?endpoint=minio:9000", "https://"),
             ("s3://b?sse=AES256", "unknown option sse"),
             ("s3://b?encryption=yes", "AES256 or"),
+            ("s3://b?storage_class=DEEP_ARCHIVE", "STANDARD_IA or"),
+            ("s3://b?env_prefix=T_&credentials=instance", "exclude"),
             ("s3://b?kms_key_id=k", "needs encryption"),
             ("s3://b?region=a&region=b", "one value"),
             ("file:///b?encryption=AES256", "no options"),

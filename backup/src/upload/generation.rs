@@ -68,10 +68,11 @@ impl Session<'_> {
         {
             return true;
         }
-        // Notices an emptied bucket.
+        // Notices an emptied bucket, and a store that refuses reads.
         let manifest = read_manifest(&self.store, &newest.manifest_name()).await;
-        let damage = manifest.err().filter(Error::is_damage);
-        damage.is_some_and(|error| self.status.record::<()>(Task::Generation, Err(error)).is_none())
+        let is_damaged = manifest.as_ref().is_err_and(Error::is_damage);
+        self.status.record(Task::Generation, manifest);
+        is_damaged
     }
 
     async fn upload_generation(&self) -> Result<(), Error> {

@@ -17,6 +17,7 @@ pub(super) async fn own_backup(
 ) -> Result<(String, Head), Error> {
     let group = leader.group_id().to_string();
     let (mut own, mut predecessors, mut diverged) = (Vec::new(), Vec::new(), Vec::new());
+    let mut unreadable = Vec::new();
     for backup in &backups {
         let end = backup.head.end;
         let is_in_log = leader.has(end.entry).await?;
@@ -24,7 +25,9 @@ pub(super) async fn own_backup(
         // An earlier restore of the same point ended before this one began.
         let is_earlier = leader.restored_at().is_some_and(|it| (1..it.0).contains(&end.time));
         let is_same_group = group_of(&backup.id) == Some(&group);
-        if is_same_group && (is_in_log || is_purged) {
+        if backup.is_unreadable {
+            unreadable.extend((is_same_group && !is_earlier).then_some(backup));
+        } else if is_same_group && (is_in_log || is_purged) {
             own.push(((is_in_log, end.time), backup));
         } else if is_in_log {
             predecessors.push(Predecessor { id: backup.id.clone(), time: end.time });
@@ -33,7 +36,11 @@ pub(super) async fn own_backup(
             diverged.push(backup.id.clone());
         }
     }
-    if let Some((_, backup)) = own.into_iter().max_by_key(|(rank, _)| *rank) {
+    let own = own.into_iter().max_by_key(|(rank, _)| *rank).map(|(_, backup)| backup);
+    // One that was written later may be the backup that this log continues.
+    unreadable.retain(|it| own.is_none_or(|own| own.head.end.time < it.head.end.time));
+    unreadable.into_iter().try_for_each(Backup::require_readable)?;
+    if let Some(backup) = own {
         if let Some(error) = backup.damage() {
             tracing::warn!(%error, "rebuilding the backup's head from its manifests");
         }
@@ -54,7 +61,14 @@ pub(super) async fn own_backup(
 async fn inherit(leader: &Leader, backups: &[Backup], head: &mut Head) -> Result<(), Error> {
     for backup in backups {
         let from = head.end.entry.end.max(leader.span().start);
-        let Some(entry) = last_common_entry(leader, backup, from).await? else { continue };
+        let entry = match last_common_entry(leader, backup, from).await {
+            Err(error @ Error::Store { .. }) => {
+                tracing::warn!(%error, "an earlier backup is unreadable; the new one does not use it");
+                None
+            }
+            entry => entry?,
+        };
+        let Some(entry) = entry else { continue };
         let reaches = |it: &&Generation| {
             (it.entry.end..=backup.head.end_of(it).entry.end).contains(&entry.end)
         };

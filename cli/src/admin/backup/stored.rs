@@ -210,8 +210,9 @@ impl Scope {
 fn with_damage(report: Report, damage: &[String]) -> Report {
     match damage.is_empty() {
         true => report,
-        false => {
-            damage.iter().fold(report, Report::line).failing("a backup is incomplete or corrupt")
-        }
+        false => damage
+            .iter()
+            .fold(report, Report::line)
+            .failing("a backup is unreadable, incomplete or corrupt"),
     }
 }

@@ -3,7 +3,7 @@
 mod command;
 mod corruption;
 mod history;
-mod mock_store;
+pub(crate) mod mock_store;
 mod objects;
 mod restores;
 pub(crate) mod site;

@@ -61,6 +61,41 @@ fn google() {
     on_loopback_only("continuous_backup::stores::google", test);
 }
 
+#[test]
+fn a_backup_goes_on_when_its_predecessor_becomes_unreadable() {
+    const NAME: &str =
+        "continuous_backup::stores::a_backup_goes_on_when_its_predecessor_becomes_unreadable";
+    on_loopback_only(NAME, async {
+        let bucket = serve(Vendor::Alibaba).await;
+        let url = format!("s3://backups/mq?endpoint=http://{ADDRESS}");
+        let site = Site::start(Cluster::of(1).set("backup.interval", "1s"), &url, &[]).await;
+        assert_eq!(site.cluster.producer("orders").send(50, 8).await, 50);
+        let old = id_of(&site.backed_up().await).to_owned();
+        site.lose_all_disks();
+        site.restore("").await;
+        let new = id_of(&site.backed_up().await).to_owned();
+        site.independent().await;
+
+        let retired = old.clone();
+        bucket.lock().unwrap().rule = Some(Box::new(move |request| {
+            let is_refused = request.method == "GET" && request.uri.path().contains(&retired);
+            is_refused.then_some((400, "KMS.DisabledException"))
+        }));
+        site.nodes()[0].restart();
+        assert_eq!(site.cluster.producer("orders").send(50, 8).await, 50);
+        let (time, digest) = site.moment().await;
+        let restore = async || site.try_restore(&format!("--backup-id {new} --until {time}")).await;
+        assert_has(&eventually("the backup goes on", TIMEOUT, restore).await, &digest);
+        assert_has(&site.run("mqadmin", "listBackups").await.unwrap_err(), "KMS.DisabledException");
+        let refused = site.try_restore(&format!("--backup-id {old}")).await.unwrap_err();
+        assert_has(&refused, "KMS.DisabledException");
+
+        site.lose_all_disks();
+        assert_has(&site.restore("").await, &new);
+        site.cluster.finish_with_everything_received("orders", &["billing"]).await;
+    });
+}
+
 /// A full chunk takes longer than the timeout, in both directions.
 #[test]
 fn a_slow_link_carries_a_backlog_once() {
