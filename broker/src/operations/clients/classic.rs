@@ -126,24 +126,24 @@ impl ClientOps {
     }
 
     /// Sends a transaction check to a member of the message's producer group. False if none took it.
-    pub(crate) async fn check_classic(&self, orphan: &Transaction, group: &str) -> bool {
+    pub(crate) async fn check_classic(
+        &self,
+        orphan: &Transaction,
+        group: &str,
+    ) -> Result<bool, Error> {
         let producers = self.classic_producers(group, &orphan.topic);
         if producers.is_empty() {
-            return false;
+            return Ok(false);
         }
-        let Ok(message) = self.messages.half_as_sent(orphan).inspect_err(|error| {
-            tracing::error!(%error, transaction = orphan.number, "half message cannot be read");
-        }) else {
-            return false;
-        };
+        let message = self.messages.half_as_sent(orphan)?;
         let stored = Stored { message, ticket: Ticket::Half(orphan.number).to_bits() };
         for connection in producers.into_iter().take(CHECK_ATTEMPTS) {
             let (check, until) = (Content::Check(stored.clone()), Instant::now() + CHECK_TIMEOUT);
             if self.classic.request_client(connection, check, until).await.is_some() {
-                return true;
+                return Ok(true);
             }
         }
-        false
+        Ok(false)
     }
 
     /// Refuses the pull of a push consumer if its group broadcasts, and may not.

@@ -35,6 +35,8 @@ pub enum CheckFailure {
     Nobody,
     /// The known producers are unreachable: none accepted the check.
     Deaf,
+    /// The half message cannot be read, which says nothing about the sender's other ones.
+    Unreadable,
 }
 
 impl TransactionOps {
@@ -52,12 +54,10 @@ impl TransactionOps {
                 return (orphan, Err(CheckFailure::Deaf));
             }
             let outcome = match proto::remoting::producer_group(&orphan.client) {
-                Some(group) => self
-                    .clients
-                    .check_classic(&orphan, group)
-                    .await
-                    .then_some(())
-                    .ok_or(CheckFailure::Deaf),
+                Some(group) => match self.clients.check_classic(&orphan, group).await {
+                    Ok(is_sent) => is_sent.then_some(()).ok_or(CheckFailure::Deaf),
+                    Err(error) => Err(unreadable(&orphan, &error)),
+                },
                 None => {
                     self.check_one(&orphan, &candidates(&orphan, &producers[&orphan.topic])).await
                 }
@@ -114,10 +114,8 @@ impl TransactionOps {
         if candidates.is_empty() {
             return Err(CheckFailure::Nobody);
         }
-        let check_command = self.check_command(orphan).map_err(|error| {
-            tracing::error!(%error, transaction = orphan.number, "half message cannot be read");
-            CheckFailure::Deaf
-        })?;
+        let check_command =
+            self.check_command(orphan).map_err(|error| unreadable(orphan, &error))?;
         for client in candidates {
             if self.clients.client_channels.deliver(client, &check_command).await {
                 debug!(transaction = orphan.number, %client, checks = orphan.checks, "checked");
@@ -167,6 +165,11 @@ impl TransactionOps {
             other => unexpected(&other),
         }
     }
+}
+
+fn unreadable(orphan: &Transaction, error: &Error) -> CheckFailure {
+    tracing::error!(%error, transaction = orphan.number, "half message cannot be read");
+    CheckFailure::Unreadable
 }
 
 fn seen(orphan: &Transaction) -> Orphan {
