@@ -92,6 +92,8 @@ tier:
 restore:
   # As backup.url, or file:///PATH of a backup directory in each pod.
   from: ""
+  # `from` is tier.url, and the topics are rebuilt from its objects alone.
+  fromTier: false
   # Such as "2026-01-02T10:00:00Z". Empty: the latest restore point.
   until: ""
   # By broker name, where `mqadmin listBackups` shows several.

@@ -62,7 +62,7 @@ pub mod transport;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::{
-        directory::remote::is_known_leaderless,
+        directory::{remote::is_known_leaderless, table::REBUILT_VERSION},
         forward::succession::SuccessionClient,
         gateway::{classic_connections, release_clients},
         listener::silent::SilentPorts,

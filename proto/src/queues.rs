@@ -58,6 +58,9 @@ pub fn is_internal(topic: &Topic) -> bool {
 }
 
 impl TopicOptions {
+    /// The feature level that `local_time_ms` needs.
+    pub const LOCAL_TIME_LEVEL: u32 = 9;
+
     /// These options with those that are present in `changes`. Defaults are left out, so that equal
     /// options have one encoding.
     #[must_use]
@@ -73,6 +76,7 @@ impl TopicOptions {
             write_wiped: pick(changes.write_wiped, self.write_wiped),
             static_queues: pick(changes.static_queues, self.static_queues),
             migration: pick(changes.migration, self.migration),
+            local_time_ms: pick(changes.local_time_ms, self.local_time_ms),
         }
     }
 }

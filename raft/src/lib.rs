@@ -59,6 +59,7 @@ mod state_machine;
 /// Items that only RaftMQ's own crates use. They are no interface, and change with any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::backup::from_commands::{CommandLog, stage_commands};
     pub use crate::clock::shift_log_time;
     pub use crate::replica::group::convert_outcomes;
     pub use crate::replica::sends::{has_many_sends, propose_sends};

@@ -1,7 +1,7 @@
 //! S3-compatible servers, which `.ci/object-stores` installs. They have fixed ports, and belong in
 //! a network namespace with nothing but loopback.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tokio::process::Command;
@@ -21,7 +21,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct ObjectStore {
     pub process: Process,
     endpoint: String,
-    _scratch: Scratch,
+    scratch: Scratch,
 }
 
 impl ObjectStore {
@@ -59,11 +59,16 @@ impl ObjectStore {
         let prefix = [&["env", "-C", &dir][..], &WITH_KEYS, &[&home], environment].concat();
         process.set_prefix(prefix.into_iter().map(str::to_owned).collect());
         process.start();
-        let store = Self { process, endpoint: format!("{scheme}://{ADDRESS}"), _scratch: scratch };
+        let store = Self { process, endpoint: format!("{scheme}://{ADDRESS}"), scratch };
         let create =
             async || store.curl("", &["-XPUT"]).await.map_err(|why| why + &store.process.tail());
         eventually("the bucket is created", START_TIMEOUT, create).await;
         store
+    }
+
+    /// The directory in which MinIO keeps an object, whose key begins with a slash.
+    pub fn directory_of(&self, key: &str) -> PathBuf {
+        self.scratch.path().join(format!("data/backups{key}"))
     }
 
     /// A signed request for `path` below the bucket, by another client than the one under test.

@@ -13,10 +13,19 @@ use prometheus_client::metrics::{MetricType, counter::Counter};
 pub(crate) enum Activity {
     Check,
     Open,
+    /// A follower's write, while the leader's are missing.
+    Probe,
+    Read,
     Upload,
     Offload,
     Delete,
     Sweep,
+}
+
+impl Activity {
+    pub(crate) fn is_of_followers(self) -> bool {
+        matches!(self, Self::Check | Self::Probe | Self::Read)
+    }
 }
 
 #[derive(Debug, Default)]
@@ -36,6 +45,8 @@ pub(crate) struct TierStatus {
     pub(crate) problems: BTreeMap<Activity, String>,
     pub(crate) cache_bytes: u64,
     pub(crate) damaged_objects: u64,
+    /// The directories of the broker groups for which dropped objects are kept.
+    pub(crate) readers: Vec<String>,
     /// `None` on a follower.
     pub(crate) totals: Option<TierTotals>,
 }
@@ -66,8 +77,12 @@ impl TierMetrics {
         problems.extend(error.map(|error| (activity, error)));
     }
 
+    /// A failed check explains all other errors; otherwise each is listed.
     pub(crate) fn problem(&self) -> String {
-        self.status().problems.values().next().cloned().unwrap_or_default()
+        let problems = &self.status().problems;
+        let mut all: Vec<&str> = problems.values().map(String::as_str).collect();
+        all.dedup();
+        problems.get(&Activity::Check).cloned().unwrap_or_else(|| all.join("; "))
     }
 
     /// Rows of `brokerStatus`.

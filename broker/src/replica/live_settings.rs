@@ -43,7 +43,7 @@ impl Replica {
         let effective = self.settings.book.overridden(&self.view.live_settings());
         self.replica_reads.set_mode(effective.config.read.mode);
         if let Some(tier) = &self.view.tier {
-            tier.set_local_time(effective.config.tier.local_time);
+            tier.set_live_settings(&effective.config);
         }
         for (key, why) in &effective.refused {
             warn!(key, %why, "a replicated setting conflicts with this node's settings, and is ignored here");

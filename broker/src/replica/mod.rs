@@ -146,7 +146,7 @@ impl Replica {
     ) -> Self {
         let merged = settings.book.overridden(&view.live_settings());
         if let Some(tier) = &view.tier {
-            tier.set_local_time(merged.config.tier.local_time);
+            tier.set_live_settings(&merged.config);
         }
         Self {
             disk: Disk::new(settings.disk),

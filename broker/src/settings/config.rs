@@ -230,14 +230,18 @@ gateway::declare_settings! {
             "Turns on tiered storage in s3://BUCKET/PREFIX or file:///PATH, which then holds the only copy of\nold messages. Credentials come from the AWS_* variables. Set it on every replica.";
         local_time: Duration = "6h" => |text| parse::duration(text, SECOND..=10 * YEAR),
             "With tier.url: how long messages stay on the replicas; at least 1s. Topics that are retained\nlonger are tiered.";
+        upload_rate: u64 = "0" => parse::upload_rate,
+            "With tier.url: bytes per second that the leader uploads, such as 20MiB; 0 is unlimited. Below the\nrate of sends, the disks fill.";
         cache_size: usize = "64MiB" => parse::cache_size,
             "With tier.url: memory for messages that were read from the store; at least 16MiB.";
         allow_missing: bool = "false" => parse_bool,
-            "Accept a changed tier.url whose copy of the store lacks some objects; those count as damaged.\nRemove it afterwards.";
+            "Accept a store at tier.url that lacks some or all of the objects; those count as damaged.\nRemove it afterwards.";
     }
     restore: RestoreConfig {
         from: Option<StoreUrl> = "" => |text| parse::optional(text, str::parse),
             "A broker group without data restores the backup at this URL as `broker restore` does, once all\nits nodes have started empty. Remove it afterwards.";
+        from_tier: bool = "false" => parse_bool,
+            "With restore.from: that URL is tier.url, and the topics are rebuilt from its objects alone.";
         until: Option<Timestamp> = "" => |text| parse::optional(text, parse_time),
             "With restore.from: the time to restore, such as 2026-01-02T10:00:00Z. Empty: the latest.";
         backup_id: Option<String> = "" => |text| parse::optional(text, |id| Ok(id.to_owned())),
@@ -266,6 +270,7 @@ pub(super) const LIVE: &[&str] = &[
     "transaction.check_max",
     "transaction.max_age",
     "tier.local_time",
+    "tier.upload_rate",
 ];
 
 /// Settings that are listed only when they differ from their defaults.

@@ -36,6 +36,12 @@ pub(super) fn cache_size(text: &str) -> Result<usize, String> {
         .ok_or_else(|| "expected at least 16MiB".to_owned())
 }
 
+pub(super) fn upload_rate(text: &str) -> Result<u64, String> {
+    Some(parse_size(text)?)
+        .filter(|rate| *rate == 0 || *rate >= 64 << 10)
+        .ok_or_else(|| "expected 0, or at least 64KiB".to_owned())
+}
+
 pub(super) fn addresses(text: &str) -> Result<Vec<String>, String> {
     let addresses = text.split([',', ';']).map(str::trim).filter(|it| !it.is_empty());
     addresses.map(|address| check_address(address).map(|()| address.to_owned())).collect()

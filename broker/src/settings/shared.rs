@@ -67,6 +67,7 @@ impl Config {
             ("rocketmq.namesrv", Vec::from_iter(name_servers).join(",")),
             ("rocketmq.user", self.rocketmq.user.clone()),
             ("tier.local_time", duration(self.tier.local_time)),
+            ("tier.upload_rate", format_size(self.tier.upload_rate)),
             ("tier.url", url(self.tier.url.as_ref())),
         ];
         let values = self.flat();

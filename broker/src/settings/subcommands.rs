@@ -68,6 +68,10 @@ pub struct Restore {
 // A restore point of a continuous backup. A doc comment would replace the command's help.
 #[derive(Debug, Clone, Default, PartialEq, clap::Args)]
 pub(crate) struct Selection {
+    /// Without a backup: rebuild the topics from the objects of tiered storage. --from is then the
+    /// value of tier.url, and --backup-id one of its directories.
+    #[arg(long)]
+    pub(crate) from_tier: bool,
     /// Leave out everything after this time, such as 2026-01-02T10:00:00Z [default: the latest].
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     pub(crate) until: Option<Timestamp>,

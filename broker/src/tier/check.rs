@@ -3,11 +3,15 @@
 use std::sync::atomic::Ordering;
 
 use futures::{StreamExt, stream};
+use proto::Timestamp;
+use raftmq_backup::Error;
 use tokio::time::timeout;
 
 use super::format::Part;
-use super::{Tier, TierError, owner};
+use super::owner::{self, Owner};
+use super::{Tier, TierError};
 use crate::machine::tier::ObjectId;
+use crate::machine::tier::keys::TierHeader;
 use crate::monitoring::tier::Activity;
 
 /// The objects that a check reads, besides the first and the last of each topic.
@@ -15,9 +19,10 @@ const SAMPLE: u64 = 1024;
 const CONCURRENT_READS: usize = 32;
 
 impl Tier {
-    /// Whether the last check found a store that lacks the objects.
-    pub(crate) fn is_wrong_store(&self) -> bool {
-        self.is_wrong_store.load(Ordering::Relaxed)
+    /// Whether the store has denied that it has the objects, and no check has passed since. That may
+    /// be an outage, another store, or their loss.
+    pub(crate) fn denies_objects(&self) -> bool {
+        self.denies_objects.load(Ordering::Relaxed)
     }
 
     /// Whether the state records this replica's `tier.url`.
@@ -39,50 +44,75 @@ impl Tier {
         if header.url == self.url || objects == 0 {
             return Ok(());
         }
+        if self.allow_missing {
+            return Ok(self.store.directories().await.map(drop)?);
+        }
         // After a crash or an absence, the stored state may name objects that were deleted since.
         // The running replica checks again.
         let is_ahead =
-            |it: owner::Owner| retired < it.retired || it.url == self.url && time.0 < it.time_ms;
+            |it: Owner| retired < it.retired || it.url == self.url && time.0 < it.time_ms;
         if let Some(directory) = header.last_directory()
-            && self.owner(directory).await.is_ok_and(|it| self.allow_missing || is_ahead(it))
+            && self.owner(directory).await.is_ok_and(is_ahead)
         {
             return Ok(());
         }
         self.check_objects().await
     }
 
-    pub(crate) async fn check_as_follower(&self) {
-        // The result is in the metrics.
-        let _ = self.check_store(false).await;
-    }
-
     /// Must succeed before anything is written or deleted.
     pub(crate) async fn check_as_leader(&self) -> Result<(), TierError> {
-        self.check_store(true).await
+        self.check_store(true).await.map(drop)
     }
 
-    /// Takes one request while the URL is the recorded one and the directory has its `OWNER`.
-    async fn check_store(&self, is_leader: bool) -> Result<(), TierError> {
+    /// Returns when this broker group last wrote its `OWNER`.
+    pub(super) async fn check_store(
+        &self,
+        is_leader: bool,
+    ) -> Result<Option<Timestamp>, TierError> {
         let header = self.state.read().tier.header.clone();
-        let is_owner = is_leader && header.directory.is_some();
-        let result = match header.last_directory() {
-            Some(directory) => match timeout(owner::INTERVAL, self.owner(directory)).await {
-                Err(_) => Err(TierError::timed_out()),
-                // A sweep would take the objects that it does not know for orphans.
-                Ok(Ok(it))
-                    if is_owner && it.uploads > self.state.read().tier.header.next_serial =>
-                {
-                    Err(self.outdated(directory))
-                }
-                Ok(Ok(_)) if header.url == self.url || self.allow_missing => Ok(()),
-                Ok(Err(error)) if !error.is_damage() => Err(error.into()),
-                Ok(_) => self.check_objects().await,
-            },
-            None => self.check_objects().await,
-        };
-        self.is_wrong_store.fetch_and(result.is_err(), Ordering::Relaxed);
+        let reached = self.reach_objects(&header).await;
+        self.note_reads(reached.is_ok());
+        self.denies_objects.fetch_and(reached.is_err(), Ordering::Relaxed);
+        let result = reached.and_then(|owner| match header.directory.zip(owner) {
+            // A sweep would take the objects that it does not know for orphans.
+            Some((directory, owner))
+                if is_leader && owner.uploads > self.state.read().tier.header.next_serial =>
+            {
+                Err(self.outdated(directory))
+            }
+            own => Ok(own.map(|(_, owner)| Timestamp(owner.time_ms))),
+        });
         self.metrics.report(Activity::Check, result.as_ref().err().map(ToString::to_string));
         result
+    }
+
+    /// Returns the `OWNER` of the latest directory. Takes one request while the URL is the recorded
+    /// one and that object can be read.
+    async fn reach_objects(&self, header: &TierHeader) -> Result<Option<Owner>, TierError> {
+        let Some(directory) = header.last_directory() else { return Ok(None) };
+        let read = timeout(owner::INTERVAL, self.owner(directory)).await;
+        let is_recorded = header.url == self.url;
+        let owner = match read.map_err(|_| TierError::timed_out())? {
+            Ok(owner) if is_recorded => return Ok(Some(owner)),
+            Ok(owner) => Some(owner),
+            Err(error) if denies(&error) => {
+                self.denies_objects.store(true, Ordering::Relaxed);
+                // An empty store can be listed, and one in an outage cannot.
+                self.store.directories().await?;
+                // The outage may have ended just now.
+                self.owner(directory).await.ok()
+            }
+            // New uploads need nothing that a predecessor wrote.
+            Err(_) if header.directory.is_none() && is_recorded => {
+                self.store.directories().await?;
+                return Ok(None);
+            }
+            Err(error) => return Err(error.into()),
+        };
+        if !self.allow_missing {
+            self.check_objects().await?;
+        }
+        Ok(owner)
     }
 
     fn outdated(&self, directory: u64) -> TierError {
@@ -102,7 +132,7 @@ impl Tier {
                 let recorded = &self.state.read().tier.header.url;
                 TierError(format!(
                     "tier.url does not reach the objects that were stored at {recorded}: {error}. \
-                     If a copy of the store lacks objects for good, set tier.allow_missing"
+                     If the store has lost them for good, set tier.allow_missing"
                 ))
             })?;
         }
@@ -115,7 +145,7 @@ impl Tier {
         let Err(error) = self.get_part(&object, Part::index_of(&object.record)).await else {
             return Ok(());
         };
-        self.is_wrong_store.fetch_or(error.is_damage(), Ordering::Relaxed);
+        self.denies_objects.fetch_or(denies(&error), Ordering::Relaxed);
         Err(error.into())
     }
 
@@ -136,4 +166,8 @@ impl Tier {
         }
         sample
     }
+}
+
+fn denies(error: &Error) -> bool {
+    error.is_damage() || matches!(error, Error::Unconfirmed { .. })
 }

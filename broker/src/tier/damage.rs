@@ -1,11 +1,12 @@
 //! Verifies objects, and remembers those that are missing or corrupt.
 
+use futures::{FutureExt, StreamExt, stream};
 use proto::admin::{DamagedObject, OffsetRange};
 use raftmq_backup::Error;
 
 use super::format::{BlockInfo, Index, Part, Verifier};
 use super::name::ObjectName;
-use super::{Tier, TierError, lock};
+use super::{Tier, TierError, lock, owner};
 use crate::machine::tier::{Object, ObjectRecord};
 
 pub(super) const BAD_CHECKSUM: &str = "its checksum does not match";
@@ -13,6 +14,8 @@ pub(super) const BAD_CHECKSUM: &str = "its checksum does not match";
 const MAX_DAMAGED: usize = 1024;
 /// Maximum ranges in the text of an error.
 const MAX_LISTED: usize = 16;
+/// Parts of one object that are read at a time.
+const CONCURRENT_PARTS: usize = 16;
 
 impl TierError {
     pub(crate) fn damaged(DamagedObject { problem, topic, ranges, .. }: &DamagedObject) -> Self {
@@ -26,7 +29,8 @@ impl TierError {
 }
 
 impl Tier {
-    /// Reads a recorded object past the cache, or with `quick` its index. Returns its damage.
+    /// Reads a recorded object past the cache, or with `quick` its index. Returns its damage, or
+    /// that the store refuses it alone. Fails if the store is down.
     pub(crate) async fn verify(
         &self,
         object: &Object,
@@ -45,11 +49,18 @@ impl Tier {
             };
             damage
         };
+        let damage = self.describe_damage(object, &error, &blocks);
         if error.is_damage() {
-            Ok(Some(self.record_damage(object, &error, &blocks)))
-        } else {
-            Err(error.into())
+            self.remember_damage(object, &damage);
+            return Ok(Some(damage));
         }
+        self.note_read(object, Part::index_of(&object.record), Some(&error));
+        if self.serves_owner().await { Ok(Some(damage)) } else { Err(error.into()) }
+    }
+
+    async fn serves_owner(&self) -> bool {
+        let Some(directory) = self.state.read().tier.header.last_directory() else { return false };
+        matches!(tokio::time::timeout(owner::INTERVAL, self.owner(directory)).await, Ok(Ok(_)))
     }
 
     /// Checks that the store returns an object that was just uploaded.
@@ -63,7 +74,10 @@ impl Tier {
         let (all, mut verifier) = (0..record.size.into(), Verifier::new(record));
         let unreadable = |error| (error, Index::lost(record).blocks);
         let read = self.store.visit_range(&name, all.clone(), &mut |it| verifier.update(it)).await;
-        self.counted(read).map_err(unreadable)?;
+        match self.counted(read) {
+            Err(Error::Corrupt { .. }) => return self.compare_parts(object).boxed().await,
+            read => read.map_err(unreadable)?,
+        }
         self.metrics.verified_bytes.inc_by(record.size.into());
         if verifier.is_intact() {
             return Ok(());
@@ -74,7 +88,32 @@ impl Tier {
             .map_or(Ok(()), |blocks| Err((self.store.corrupt(&name, BAD_CHECKSUM), blocks)))
     }
 
-    pub(super) fn record_damage(
+    /// Reads each part by itself, for an object that the store does not deliver as a whole.
+    async fn compare_parts(&self, object: &Object) -> Result<(), (Error, Vec<BlockInfo>)> {
+        let unreadable = |error| (error, Index::lost(&object.record).blocks);
+        let index =
+            self.get_part(object, Part::index_of(&object.record)).await.map_err(unreadable)?;
+        let Some(index) = Index::parse(&index) else { return Ok(()) };
+        let blocks = index.blocks.iter().map(|it| (it.part, Some(*it)));
+        let parts: Vec<_> = blocks.chain(index.pages.iter().map(|it| (it.part, None))).collect();
+        let reads = stream::iter(parts).map(|(part, block)| {
+            self.get_part(object, part).map(move |it| (it.err(), block)).boxed()
+        });
+        let mut reads = reads.buffered(CONCURRENT_PARTS);
+        let mut found: Option<(Error, Vec<BlockInfo>)> = None;
+        while let Some((error, block)) = reads.next().await {
+            match error {
+                Some(error @ Error::Corrupt { .. }) => {
+                    found.get_or_insert((error, Vec::new())).1.extend(block);
+                }
+                Some(error) => return Err(unreadable(error)),
+                None => {}
+            }
+        }
+        found.map_or(Ok(()), Err)
+    }
+
+    pub(super) fn describe_damage(
         &self,
         object: &Object,
         error: &Error,
@@ -82,7 +121,8 @@ impl Tier {
     ) -> DamagedObject {
         let mut damage = DamagedObject::default();
         damage.name = format!("{}/{}", self.broker_name, ObjectName::of(object));
-        (damage.problem, damage.skipped) = (error.to_string(), object.record.skipped);
+        damage.problem = error.to_string();
+        damage.is_unavailable = !error.is_damage();
         // A missing object takes all its messages along, whichever were being read.
         let all =
             matches!(error, Error::Missing { .. }).then(|| Index::lost(&object.record).blocks);
@@ -95,25 +135,27 @@ impl Tier {
             range.last_offset = run[run.len() - 1].offsets().end.0 - 1;
             damage.ranges.push(range);
         }
-        {
-            let state = self.state.read();
-            let topic = state.catalog.topics.find_id(object.id.topic);
-            damage.topic.extend(topic.map(|it| it.name().as_str()));
-            damage.is_local = state.tier.cold(object.id.topic).end <= object.id.number;
-        }
+        damage.skipped = error.is_damage() && object.record.has_skipped(&damage.ranges);
+        let state = self.state.read();
+        let topic = state.catalog.topics.find_id(object.id.topic);
+        damage.topic.extend(topic.map(|it| it.name().as_str()));
+        damage.is_local = state.tier.cold(object.id.topic).end <= object.id.number;
+        damage
+    }
+
+    pub(super) fn remember_damage(&self, object: &Object, damage: &DamagedObject) {
         let mut known = lock(&self.damaged);
         if known.len() >= MAX_DAMAGED {
             known.retain(|_, it| !it.skipped);
         }
         if known.len() < MAX_DAMAGED
-            && known.insert(object.id, damage.clone()).is_none()
+            && known.insert(object.id, damage.clone()).is_none_or(|it| it.skipped)
             && !damage.skipped
         {
             let effect =
                 if damage.is_local { "it will be uploaded again" } else { "its consumers wait" };
-            tracing::error!(error = %TierError::damaged(&damage), "a tiered object is unreadable; {effect}");
+            tracing::error!(error = %TierError::damaged(damage), "a tiered object is unreadable; {effect}");
         }
-        damage
     }
 
     pub(crate) fn is_damaged(&self, object: &Object) -> bool {
@@ -126,7 +168,7 @@ impl Tier {
         for (id, mut damage) in known {
             let object = self.state.read().tier.live_object(id).ok().flatten();
             if let Some(object) = object.filter(|it| names(&damage, it)) {
-                damage.skipped = object.record.skipped;
+                damage.skipped = object.record.has_skipped(&damage.ranges);
                 lock(&self.damaged).entry(id).and_modify(|it| it.skipped = damage.skipped);
                 current.push((object, damage));
             } else {

@@ -17,7 +17,7 @@ const INDEX: Kind = Kind { magic: *b"RMQT", version: 1 };
 /// The size of a block, unless one message is larger.
 pub(super) const BLOCK_BYTES: u32 = 256 << 10;
 /// Length 4, tag hash 8, time 8.
-const MESSAGE_HEADER: usize = 20;
+pub(super) const MESSAGE_HEADER: usize = 20;
 /// Hash 8, ordinal 4.
 const KEY_BYTES: usize = 12;
 const KEYS_PER_PAGE: usize = 1024;
@@ -102,7 +102,7 @@ pub(super) fn ordinals(page: &[u8], hash: u64) -> impl Iterator<Item = u32> {
 pub(super) struct Index {
     /// For a reader that lacks the state.
     #[prost(string, tag = "1")]
-    topic: String,
+    pub(super) topic: String,
     #[prost(message, repeated, tag = "2")]
     pub(super) blocks: Vec<BlockInfo>,
     #[prost(message, repeated, tag = "3")]

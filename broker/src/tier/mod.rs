@@ -2,9 +2,11 @@
 //!
 //! Requests run on a runtime of their own, and never under the lock of the state.
 
+mod access;
 mod cache;
 mod check;
 mod damage;
+mod failures;
 pub(crate) mod format;
 #[cfg(test)]
 mod format_test;
@@ -12,12 +14,14 @@ pub(crate) mod name;
 pub(crate) mod owner;
 mod read;
 mod read_ahead;
-mod search;
+pub(crate) mod readers;
+pub(crate) mod rebuild;
+pub(crate) mod search;
+mod upload_rate;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Duration;
 
 use futures::FutureExt;
 use proto::Timestamp;
@@ -30,7 +34,7 @@ use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 use crate::machine::SharedState;
 use crate::machine::queues::EntryKey;
 use crate::machine::tier::ObjectId;
-use crate::monitoring::tier::TierMetrics;
+use crate::monitoring::tier::{Activity, TierMetrics};
 use crate::settings::Config;
 use crate::store;
 use cache::Cache;
@@ -93,8 +97,12 @@ pub(crate) struct Tier {
     reads: Semaphore,
     transfers: Semaphore,
     damaged: Mutex<BTreeMap<ObjectId, DamagedObject>>,
-    /// The store responds, but is not the one that holds the objects.
-    is_wrong_store: AtomicBool,
+    failures: Mutex<failures::Failures>,
+    access: Mutex<access::Access>,
+    lapsed: Mutex<readers::Lapsed>,
+    /// See [`Self::denies_objects`].
+    denies_objects: AtomicBool,
+    pub(crate) upload_rate: upload_rate::UploadRate,
     local_time_ms: AtomicU64,
     /// See [`Self::pressure`].
     pressure: AtomicU64,
@@ -123,7 +131,11 @@ impl Tier {
             reads: Semaphore::new(read::MAX_READS as usize),
             transfers: Semaphore::new(TRANSFER_BYTES as usize),
             damaged: Mutex::default(),
-            is_wrong_store: AtomicBool::new(false),
+            failures: Mutex::default(),
+            access: Mutex::default(),
+            lapsed: Mutex::default(),
+            denies_objects: AtomicBool::new(false),
+            upload_rate: upload_rate::UploadRate::default(),
             local_time_ms: AtomicU64::new(millis(config.tier.local_time)),
             pressure: AtomicU64::new(0),
         })
@@ -134,8 +146,9 @@ impl Tier {
         self.local_time_ms.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn set_local_time(&self, time: Duration) {
-        self.local_time_ms.store(millis(time), Ordering::Relaxed);
+    pub(crate) fn set_live_settings(&self, config: &Config) {
+        self.local_time_ms.store(millis(config.tier.local_time), Ordering::Relaxed);
+        self.upload_rate.set(config.tier.upload_rate);
     }
 
     /// Messages before this time must leave the replicas early, to make room.
@@ -185,7 +198,10 @@ impl Tier {
     /// Counts a client's wait for the store that timed out. The request itself may still succeed.
     pub(crate) fn read_timed_out(&self) -> TierError {
         self.metrics.read_timeouts.inc();
-        TierError::timed_out()
+        match self.metrics.status().problems.get(&Activity::Read) {
+            Some(problem) => TierError(format!("{}; earlier, {problem}", TierError::timed_out())),
+            None => TierError::timed_out(),
+        }
     }
 
     /// Counts a read or write in the metrics.

@@ -16,10 +16,10 @@ pub(super) fn parse_directory(name: &str) -> Option<u64> {
 /// `DIRECTORY/TOPIC-NUMBER-TERM-NONCE.tier`. No two uploads have the same name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ObjectName {
-    directory: u64,
+    pub(super) directory: u64,
     pub(crate) id: ObjectId,
     pub(crate) term: u64,
-    nonce: u64,
+    pub(super) nonce: u64,
 }
 
 impl ObjectName {

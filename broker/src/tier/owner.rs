@@ -1,8 +1,12 @@
 //! The `OWNER` object of a directory, which shows that its broker group is running.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
+use bytes::Bytes;
 use proto::Timestamp;
+use raftmq_backup::{Store, internal::put_standard};
 use serde::{Deserialize, Serialize};
 
 use super::name::{directory_name, parse_directory};
@@ -12,7 +16,7 @@ use crate::machine::tier::keys::TierHeader;
 /// The time between two writes by the leader.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(10);
 /// A broker group that has not written for this long counts as stopped.
-const TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Owner {
@@ -24,18 +28,35 @@ pub(super) struct Owner {
     pub(super) uploads: u64,
     /// Those of them that were dropped or replaced.
     pub(super) retired: u64,
+    /// It may delete in the inherited directories.
+    #[serde(default)]
+    pub(super) adopted: bool,
+    /// The objects there that must stay: their numbers, by topic id. Without it, all must.
+    #[serde(default)]
+    pub(super) reads: Option<BTreeMap<u32, Range<u64>>>,
+}
+
+impl Owner {
+    /// Oldest first.
+    pub(super) fn inherited(&self) -> impl Iterator<Item = u64> {
+        self.inherited.iter().filter_map(|name| parse_directory(name))
+    }
 }
 
 pub(super) fn name(directory: u64) -> String {
     format!("{}/OWNER", directory_name(directory))
 }
 
+/// Fails as damaged if it is missing or corrupt.
+pub(super) async fn read(store: &Store, directory: u64) -> Result<Owner, raftmq_backup::Error> {
+    let bytes = store.get(&name(directory)).await?;
+    serde_json::from_slice(&bytes)
+        .map_err(|error| store.corrupt(&name(directory), error.to_string()))
+}
+
 impl Tier {
-    /// Fails as damaged if it is missing or corrupt.
     pub(super) async fn owner(&self, directory: u64) -> Result<Owner, raftmq_backup::Error> {
-        let bytes = self.counted(self.store.get(&name(directory)).await)?;
-        serde_json::from_slice(&bytes)
-            .map_err(|error| self.store.corrupt(&name(directory), error.to_string()))
+        self.counted(read(&self.store, directory).await)
     }
 
     pub(crate) async fn write_owner(
@@ -43,20 +64,39 @@ impl Tier {
         directory: u64,
         now: Timestamp,
     ) -> Result<(), TierError> {
-        let store = self.store.clone();
-        gateway::run_blocking(move || store.create_private()).await?;
-        let owner = {
+        let (owner, is_reader) = {
             let tier = &self.state.read().tier;
-            Owner {
+            let header = &tier.header;
+            let is_reader = !header.inherited.is_empty() && header.adopted.is_none();
+            let read = tier.topics.iter().filter(|(_, it)| is_reader && !it.live().is_empty());
+            let owner = Owner {
                 time_ms: now.0,
                 url: self.url.clone(),
-                inherited: tier.header.inherited.iter().copied().map(directory_name).collect(),
-                uploads: tier.header.next_serial,
+                inherited: header.inherited.iter().copied().map(directory_name).collect(),
+                uploads: header.next_serial,
                 retired: tier.retired_objects(),
-            }
+                adopted: header.adopted.is_some(),
+                reads: Some(read.map(|(topic, it)| (topic.0, it.live())).collect()),
+            };
+            (owner, is_reader)
         };
         let json = serde_json::to_vec(&owner).expect("it has only numbers and strings");
-        Ok(self.counted(self.store.put_bytes(&name(directory), json.into()).await)?)
+        let result = self.put_marker(&name(directory), json.into()).await;
+        self.note_writes(result.is_ok());
+        result.map_err(|error| match is_reader {
+            true => TierError(format!(
+                "{error}. Until it is written, the broker group that this one was restored from may \
+                 delete objects that this one reads"
+            )),
+            false => error,
+        })
+    }
+
+    /// Writes a small object that has no messages.
+    pub(super) async fn put_marker(&self, name: &str, data: Bytes) -> Result<(), TierError> {
+        let store = self.store.clone();
+        gateway::run_blocking(move || store.create_private()).await?;
+        Ok(self.counted(put_standard(&self.store, name, data).await)?)
     }
 
     /// Fails if another running broker group reads an inherited directory, or if the owner of one

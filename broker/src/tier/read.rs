@@ -118,7 +118,7 @@ impl Tier {
         })
     }
 
-    /// Reads a part that these blocks need. `None` if it is damaged, and the object was skipped.
+    /// Reads a part that these blocks need. `None` if it is damaged, and they were skipped.
     pub(super) async fn read_part(
         &self,
         object: &Object,
@@ -128,22 +128,30 @@ impl Tier {
         let turn = self.reads.acquire_many(part.len.div_ceil(BLOCK_BYTES).min(MAX_READS / 4));
         let _turn =
             tokio::time::timeout(QUEUE_TIMEOUT, turn).await.map_err(|_| TierError::timed_out())?;
-        match self.get_part(object, part).await {
+        let result = match self.get_part(object, part).await {
             Ok(bytes) => {
                 self.metrics.fetched_bytes.inc_by(part.len.into());
                 Ok(Some(bytes))
             }
             Err(error) if error.is_damage() => {
-                let damage = self.record_damage(object, &error, blocks);
-                if object.record.skipped { Ok(None) } else { Err(TierError::damaged(&damage)) }
+                let damage = self.describe_damage(object, &error, blocks);
+                // A skipped block must not hide other damage of its object.
+                if !damage.skipped || !self.is_damaged(object) {
+                    self.remember_damage(object, &damage);
+                }
+                if damage.skipped { Ok(None) } else { Err(TierError::damaged(&damage)) }
             }
             Err(error) => Err(error.into()),
-        }
+        };
+        self.set_failing(object.id, blocks, result.is_err());
+        result
     }
 
     pub(super) async fn get_part(&self, object: &Object, part: Part) -> Result<Bytes, Error> {
         let name = ObjectName::of(object).to_string();
-        let bytes = self.counted(self.store.get_range(&name, part.range()).await)?;
+        let bytes = self.counted(self.store.get_range(&name, part.range()).await);
+        self.note_read(object, part, bytes.as_ref().err());
+        let bytes = bytes?;
         if part.matches(&bytes) { Ok(bytes) } else { Err(self.store.corrupt(&name, BAD_CHECKSUM)) }
     }
 }

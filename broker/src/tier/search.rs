@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Instant;
 
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use proto::{QueueId, Timestamp};
 
 use super::format::ordinals;
@@ -15,63 +15,98 @@ use crate::store::TopicId;
 
 /// Maximum objects that one search examines, newest first.
 const MAX_OBJECTS: u64 = 1024;
+/// Objects that it examines before those, from a likely time on.
+const LIKELY_OBJECTS: u64 = 32;
 const CONCURRENT_OBJECTS: usize = 32;
 const CONCURRENT_BLOCKS: usize = 8;
+
+#[derive(Debug)]
+pub(crate) struct Search {
+    pub(crate) topic: TopicId,
+    pub(crate) hash: u64,
+    pub(crate) times: Range<Timestamp>,
+    /// Only objects with a lower number are examined.
+    pub(crate) below: u64,
+    /// The message is likely to have entered its queue soon after this time.
+    pub(crate) likely: Option<Timestamp>,
+    /// It stops after the object with which it has this many matches.
+    pub(crate) enough: usize,
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Matches {
     pub(crate) found: Vec<(QueueId, QueueEntry)>,
-    /// A limit of time or objects ended the search.
-    pub(crate) is_partial: bool,
+    /// The objects that were read.
+    pub(crate) examined: u64,
+    /// The `below` that continues the search; `None` after the oldest object.
+    pub(crate) next: Option<u64>,
     /// An object could not be examined.
     pub(crate) failure: Option<TierError>,
 }
 
 impl Tier {
-    /// Stops after the object with which it has `enough` matches, or at `until`.
+    /// Stops at `until`, or after [`MAX_OBJECTS`].
     pub(crate) async fn search(
         self: &Arc<Self>,
-        (topic, hash): (TopicId, u64),
-        times: Range<Timestamp>,
-        enough: usize,
+        search: &Search,
         until: Instant,
     ) -> Result<Matches, TierError> {
-        let numbers = {
-            let tier = &self.state.read().tier;
-            let first =
-                tier.partition_point(topic, tier.cold(topic), |it| it.last_time < times.start.0)?;
-            first..tier.partition_point(topic, first..tier.cold(topic).end, |it| {
-                it.first_time < times.end.0
-            })?
-        };
-        let newest =
-            (numbers.end.saturating_sub(MAX_OBJECTS).max(numbers.start)..numbers.end).rev();
-        let lookups = newest
-            .map(|number| self.run(Arc::clone(self).look_up(ObjectId { topic, number }, hash)));
+        let Search { topic, hash, .. } = *search;
+        let (numbers, likely) = self.numbers_to_search(search)?;
+        let newest = numbers.end.saturating_sub(MAX_OBJECTS).max(numbers.start)..numbers.end;
+        let order = likely.map(|it| (it, false)).chain(newest.rev().map(|it| (it, true)));
+        let lookups = order.map(|(number, is_in_order)| {
+            let lookup = self.run(Arc::clone(self).look_up(ObjectId { topic, number }, hash));
+            lookup.map(move |result| (result, is_in_order.then_some(number)))
+        });
         let mut lookups = stream::iter(lookups).buffered(CONCURRENT_OBJECTS);
-        let (mut matches, mut examined) = (Matches::default(), 0);
-        let search = async {
-            while matches.found.len() < enough
-                && let Some(lookup) = lookups.next().await
+        let mut matches = Matches::default();
+        let mut below = numbers.end;
+        let examine = async {
+            while matches.found.len() < search.enough
+                && let Some((lookup, reached)) = lookups.next().await
             {
                 let found = match lookup {
                     Ok(Some((object, ordinals))) => self.entries_at(&object, &ordinals).await,
                     other => other.map(|_| Vec::new()),
                 };
                 match found {
-                    Ok(found) => matches
-                        .found
-                        .extend(found.into_iter().filter(|it| times.contains(&it.1.visible))),
+                    Ok(mut found) => {
+                        found.retain(|(_, entry)| search.times.contains(&entry.visible));
+                        matches.found.append(&mut found);
+                        matches.examined += 1;
+                    }
                     Err(error) => matches.failure = Some(error),
                 }
-                examined += 1;
+                below = reached.unwrap_or(below);
             }
         };
-        if tokio::time::timeout_at(until.into(), search).await.is_err() && examined == 0 {
-            matches.failure = Some(TierError::timed_out());
+        if tokio::time::timeout_at(until.into(), examine).await.is_err() && below == numbers.end {
+            matches.failure.get_or_insert_with(|| self.read_timed_out());
         }
-        matches.is_partial = matches.found.len() < enough && examined < numbers.end - numbers.start;
+        matches.next = (numbers.start < below).then_some(below);
         Ok(matches)
+    }
+
+    /// The objects of the time range, and those of them that are examined first.
+    fn numbers_to_search(&self, search: &Search) -> Result<(Range<u64>, Range<u64>), TierError> {
+        let Search { topic, times, .. } = search;
+        let tier = &self.state.read().tier;
+        let cold = tier.cold(*topic);
+        let start =
+            tier.partition_point(*topic, cold.clone(), |it| it.last_time < times.start.0)?;
+        let end =
+            tier.partition_point(*topic, start..cold.end, |it| it.first_time < times.end.0)?;
+        let end = end.min(search.below).max(start);
+        // The newest objects are examined at once anyway.
+        let older = start..end.saturating_sub(CONCURRENT_OBJECTS as u64).max(start);
+        let likely = match search.likely {
+            Some(time) => {
+                tier.partition_point(*topic, older.clone(), |it| it.last_time < time.0)?
+            }
+            None => older.end,
+        };
+        Ok((start..end, likely..older.end.min(likely + LIKELY_OBJECTS)))
     }
 
     /// The ascending ordinals of an object's messages with this hash, if it has any.

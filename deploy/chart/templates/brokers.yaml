@@ -57,6 +57,7 @@
   "tier.local_time" ($.Values.tier).localTime
   "tier.cache_size" ($.Values.tier).cacheSize
   "restore.from" $restore.from
+  "restore.from_tier" $restore.fromTier
   "restore.until" $restore.until
   "restore.backup_id" (get $backupIds $group)
   "restore.lost_nodes" (get $lostNodes $group)

@@ -10,6 +10,8 @@ use proto::{
     queues::is_internal,
 };
 
+use crate::directory::table::REBUILT_VERSION;
+
 /// The leaders' responses to one call, split into successes and failures.
 pub(super) struct Responses<T> {
     pub(super) succeeded: Vec<T>,
@@ -91,9 +93,9 @@ fn newer_topic(a: &TopicInfo, b: &TopicInfo) -> TopicInfo {
     let kept = if b.retention_version > a.retention_version { b } else { a };
     (newer.retention_ms, newer.retention_bytes) = (kept.retention_ms, kept.retention_bytes);
     newer.retention_version = kept.retention_version;
-    // Each broker group creates its retry and dead-letter topics by itself.
+    // Each broker group creates its retry and dead-letter topics, and rebuilds topics, by itself.
     let name = newer.config.as_ref().and_then(|config| config.topic.parse().ok());
-    if name.is_some_and(|name| is_internal(&name)) {
+    if name.is_some_and(|name| is_internal(&name)) || newer.version == REBUILT_VERSION {
         for place in a.placement.iter().chain(&b.placement) {
             if newer.placement.iter().all(|known| known.broker_name != place.broker_name) {
                 newer.placement.push(place.clone());

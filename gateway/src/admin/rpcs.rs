@@ -25,10 +25,11 @@ use proto::{
         RaftStatusResponse, RedriveDeadLettersRequest, RedriveDeadLettersResponse,
         ResendDeadLettersRequest, ResendDeadLettersResponse, ResetOffsetsRequest,
         ResetOffsetsResponse, ResolveTransactionRequest, ResolveTransactionResponse,
-        SkipTierObjectRequest, SkipTierObjectResponse, TierStatusRequest, TierStatusResponse,
-        TrackMessageRequest, TrackMessageResponse, TrackRetriesRequest, TrackRetriesResponse,
-        TransferLeaderRequest, TransferLeaderResponse, UpdateTopicRequest, UpdateTopicResponse,
-        VerifyTierRequest, VerifyTierResponse, admin_server::Admin,
+        SearchTierRequest, SearchTierResponse, SkipTierObjectRequest, SkipTierObjectResponse,
+        TierStatusRequest, TierStatusResponse, TrackMessageRequest, TrackMessageResponse,
+        TrackRetriesRequest, TrackRetriesResponse, TransferLeaderRequest, TransferLeaderResponse,
+        UpdateTopicRequest, UpdateTopicResponse, VerifyTierRequest, VerifyTierResponse,
+        admin_server::Admin,
     },
 };
 use tonic::{Request, Response, Status};
@@ -528,6 +529,17 @@ impl Admin for Fanout {
         let broker = request.get_ref().broker_name.clone();
         let call = self.call_newer::<calls::VerifyTier>(&caller, &broker, request.into_inner());
         respond!(VerifyTierResponse, call.await)
+    }
+
+    async fn search_tier(
+        &self,
+        request: Request<SearchTierRequest>,
+    ) -> Result<Response<SearchTierResponse>, Status> {
+        let caller = caller(&request);
+        let request = request.into_inner();
+        let broker = request.query.as_ref().map(|it| it.broker_name.clone()).unwrap_or_default();
+        let call = self.call_newer::<calls::SearchTier>(&caller, &broker, request);
+        respond!(SearchTierResponse, call.await)
     }
 
     async fn skip_tier_object(

@@ -25,6 +25,7 @@ use super::{
 };
 use crate::{
     Caller, TopicRoute,
+    directory::table::REBUILT_VERSION,
     forward::{
         operation::{DescribeTopic, TopicQuery, queues::QueueConfigs},
         retry::Retry,
@@ -54,6 +55,10 @@ struct Layout {
     hosts: Hosts,
     /// The hosts below [`queues::LEVEL`], which store only the route.
     below_level: Vec<BrokerName>,
+    /// The hosts whose leader would drop a local time.
+    without_local_time: Vec<BrokerName>,
+    /// The local time on a current host, which new hosts get too.
+    local_time_ms: Option<u64>,
     /// Changes of the options, by host.
     options: BTreeMap<BrokerName, TopicOptions>,
 }
@@ -119,6 +124,13 @@ impl Layout {
         };
         self.below_level.iter().find(lacks)
     }
+
+    /// A host that is to get a local time, and cannot store it.
+    fn lacks_local_time(&self) -> Option<&BrokerName> {
+        let gets_one =
+            |name: &&BrokerName| self.options.get(*name).is_some_and(|it| it.local_time_ms() > 0);
+        self.without_local_time.iter().find(gets_one)
+    }
 }
 
 fn parse(topic: &str) -> Result<Topic, Error> {
@@ -163,8 +175,9 @@ impl Fanout {
         let is_unreachable = |host: &BrokerName| {
             versions.0.iter().any(|(name, response)| name == host && response.is_err())
         };
-        // As in routes, a dead-letter topic's placement is the union of all versions.
-        if !routes.iter().any(|(_, route)| route.topic.is_dead_letters()) {
+        // As in routes, the placement of a dead-letter or rebuilt topic is the union of all versions.
+        let is_rebuilt = routes.last().is_some_and(|(_, route)| route.version == REBUILT_VERSION);
+        if !is_rebuilt && !routes.iter().any(|(_, route)| route.topic.is_dead_letters()) {
             routes = BTreeMap::from_iter(routes).into_iter().collect();
         }
         let mut placement = BTreeMap::new();
@@ -271,15 +284,28 @@ impl Fanout {
 
         let mut layout = self.layout(caller, topic.clone(), before, &names).await?;
         layout.options = chosen.iter().map(|name| (name.clone(), options.clone())).collect();
+        let new = versions.new_among(&names);
+        for (_, options) in layout.options.iter_mut().filter(|(name, _)| new.contains(name)) {
+            options.local_time_ms = options.local_time_ms.or(layout.local_time_ms);
+        }
         let mut edited = layout.hosts.clone();
         edited.edit(&chosen, edit);
         if edited.0.values().all(|counts| counts.write == 0) {
             return Err(rejected(format!("{topic} would have no writable broker")));
         }
-        if layout.lacks_level_for(&edited).is_some() {
+        if layout.lacks_level_for(&edited).is_some() || layout.lacks_local_time().is_some() {
             tokio::time::sleep(LEVEL_TIMEOUT).await;
-            layout.below_level =
-                self.layout(caller, topic.clone(), before, &names).await?.below_level;
+            let later = self.layout(caller, topic.clone(), before, &names).await?;
+            layout.below_level = later.below_level;
+            layout.without_local_time = later.without_local_time;
+        }
+        if let Some(name) = layout.lacks_local_time() {
+            let message = format!(
+                "nothing was changed anywhere: a topic's own local time needs feature level {}; \
+                 upgrade all replicas of {name}",
+                TopicOptions::LOCAL_TIME_LEVEL
+            );
+            return Err(Error { fate: Fate::NotDone.into(), message });
         }
         if let Some(name) = layout.lacks_level_for(&edited) {
             let message = format!(
@@ -292,7 +318,6 @@ impl Fanout {
         layout.hosts = edited;
         layout.accepts = accepts.unwrap_or(layout.accepts);
 
-        let new = versions.new_among(&names);
         if groups.len() > 1 {
             self.copy_settings(caller, &groups, &new).await?;
         }
@@ -324,6 +349,8 @@ impl Fanout {
             accepts,
             hosts: Hosts::default(),
             below_level: Vec::new(),
+            without_local_time: Vec::new(),
+            local_time_ms: None,
             options: BTreeMap::new(),
         };
         for (name, response) in
@@ -334,6 +361,11 @@ impl Fanout {
             if response.feature_level < queues::LEVEL {
                 layout.below_level.push(name.clone());
             }
+            if response.feature_level < TopicOptions::LOCAL_TIME_LEVEL {
+                layout.without_local_time.push(name.clone());
+            }
+            let options = response.queues.first().and_then(|it| it.options.as_ref());
+            layout.local_time_ms = layout.local_time_ms.or(options.and_then(|it| it.local_time_ms));
             let placed = route.and_then(|route| {
                 let (_, write) = route.placement.iter().find(|(host, _)| *host == name)?;
                 Some(Counts::plain(*write, route.permission))

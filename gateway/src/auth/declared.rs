@@ -83,6 +83,9 @@ declare! {
         Some(By::Key(_) | By::MessageId(_)) => [Permission::topic(&r.topic, SUB.or(GET))],
         _ => [Permission::topic(&r.topic, GET)],
     };
+    admin::SearchTierRequest, "SearchTier", |r| {
+        [Permission::topic(r.query.as_ref().map_or("", |it| &it.topic), SUB.or(GET))]
+    };
     admin::TrackMessageRequest, "TrackMessage", |r| [Permission::topic(&r.topic, GET)];
     admin::TrackRetriesRequest, "TrackRetries", |r| [Permission::topic(&r.topic, GET)];
     admin::BrowseMessagesRequest, "BrowseMessages", |r| [Permission::topic(&r.topic, GET)];

@@ -3,7 +3,7 @@
 pub(crate) mod prefetch;
 pub(crate) mod remote;
 mod shared;
-mod table;
+pub(crate) mod table;
 mod update;
 mod wire;
 

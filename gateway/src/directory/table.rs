@@ -18,6 +18,10 @@ use super::{GroupView, MemberView, TopicChanges, TopicRoute, TopicUpdate};
 /// nothing until the brokers' next heartbeat.
 pub(super) const WARM_UP: Duration = Duration::from_secs(15);
 
+/// The version of a topic that a broker group has rebuilt from its tiered objects. It is above that
+/// of a topic created on use, and below any administrator's.
+pub const REBUILT_VERSION: u64 = 2;
+
 /// Orders claims about a group's leader. The greater one wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Claim {
@@ -136,7 +140,8 @@ impl Table {
 }
 
 /// The highest version of each topic; the later one on a tie. Each broker group creates its
-/// dead-letter topics by itself, so their placement is the union of all versions.
+/// dead-letter topics and rebuilds topics by itself, so their placement is the union of all
+/// versions.
 pub fn merge_topics<'a>(
     routes: impl IntoIterator<Item = &'a Arc<TopicRoute>>,
 ) -> HashMap<Topic, Arc<TopicRoute>> {
@@ -148,7 +153,7 @@ pub fn merge_topics<'a>(
         };
         let (newer, older) =
             if known.version <= route.version { (route, &*known) } else { (&*known, route) };
-        *known = match route.topic.is_dead_letters() {
+        *known = match route.topic.is_dead_letters() || newer.version == REBUILT_VERSION {
             true => merge_placements(newer, older),
             false => Arc::clone(newer),
         };

@@ -1,6 +1,7 @@
 //! Online backup of a replica: a snapshot of the state and the log up to it, read in chunks while
 //! the replica runs.
 
+pub(crate) mod from_commands;
 pub(crate) mod replay;
 pub(crate) mod restore;
 pub(crate) mod snapshot_files;

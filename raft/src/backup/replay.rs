@@ -47,7 +47,7 @@ pub fn replay_restored<S: StateMachine>(
 }
 
 /// `highest` is the highest node id of the memberships so far.
-fn entry(frame: commitlog::Frame, highest: &mut u64) -> Result<Entry, ApplyError> {
+pub(super) fn entry(frame: commitlog::Frame, highest: &mut u64) -> Result<Entry, ApplyError> {
     let commitlog::Record { log_id, kind, stamp, body, .. } = frame.record;
     let payload = match kind {
         Kind::Blank => Payload::Blank,

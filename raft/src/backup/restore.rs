@@ -95,9 +95,17 @@ pub(super) fn open_log(
     group: GroupId,
     segment_size: u64,
 ) -> Result<CommitLog, RestoreError> {
+    open_log_at(&config.data_dir.join(LOG_DIR), config, group, segment_size)
+}
+
+pub(super) fn open_log_at(
+    path: &Path,
+    config: &Config,
+    group: GroupId,
+    segment_size: u64,
+) -> Result<CommitLog, RestoreError> {
     let settings = log_config(&Config { segment_size, ..config.clone() })?;
-    let path = config.data_dir.join(LOG_DIR);
-    let disk = FileDisk::new(&path).map_err(failed("create", &path))?;
+    let disk = FileDisk::new(path).map_err(failed("create", path))?;
     let identity =
         LogIdentity { node_id: config.node_id.0, group_id: Some(group), boot_id: config.boot_id };
     Ok(CommitLog::open(settings, disk, identity)?.0)
@@ -381,17 +389,7 @@ impl Target<'_> {
         let last = self.log_last();
         let frames = log.reader().frames(last.index..last.index.next(), 0)?;
         let stamp = frames.first().map_or(0, |frame| frame.record.stamp);
-        let peers = &self.config.peers;
-        let nodes: BTreeMap<u64, Node> = peers
-            .iter()
-            .map(|(id, addr)| {
-                let (raft_addr, client_addr) = (addr.clone(), String::new());
-                (id.0, Node { raft_addr, client_addr })
-            })
-            .collect();
-        let voters: BTreeSet<u64> = nodes.keys().copied().collect();
-        let members = Membership::new(vec![voters], nodes)
-            .map_err(|invalid| Error::Consensus { reason: invalid.to_string() })?;
+        let members = members_of(self.config)?;
         let (mut records, mut log_id) = (Vec::new(), LogId { index: last.index.next(), ..last });
         if !self.commands.is_empty() {
             let body = batch::encode(self.commands.iter().map(Vec::as_slice));
@@ -402,10 +400,19 @@ impl Target<'_> {
         records.push(Record::new(log_id, Kind::Membership, stamp, membership::encode(&members)));
         wait(|done| log.append(records, done))?;
         log.set_committed(log_id.index);
-        let lowest = peers.keys().next().copied().unwrap_or(NodeId(0));
+        let lowest = self.config.peers.keys().next().copied().unwrap_or(NodeId(0));
         let voted = RaftVote::new_committed(log_id.term.0, lowest.0);
         wait(|done| log.save_vote(vote::encode(&voted), done))
     }
+}
+
+/// All peers, as voters.
+pub(super) fn members_of(config: &Config) -> Result<Membership, Error> {
+    let node = |addr: &String| Node { raft_addr: addr.clone(), client_addr: String::new() };
+    let nodes: BTreeMap<u64, Node> = config.peers.iter().map(|(id, at)| (id.0, node(at))).collect();
+    let voters: BTreeSet<u64> = nodes.keys().copied().collect();
+    Membership::new(vec![voters], nodes)
+        .map_err(|invalid| Error::Consensus { reason: invalid.to_string() })
 }
 
 fn extent(segment: &Segment) -> Extent {
@@ -414,7 +421,7 @@ fn extent(segment: &Segment) -> Extent {
 }
 
 /// Queues an operation for the log's thread, and waits for it.
-fn wait(
+pub(super) fn wait(
     queue: impl FnOnce(commitlog::Done) -> Result<(), commitlog::Error>,
 ) -> Result<(), RestoreError> {
     let (sender, done) = mpsc::channel();

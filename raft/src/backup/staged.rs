@@ -36,7 +36,7 @@ pub fn restore(
 /// A restore whose files the caller puts into the data directory, so that they are not copied again.
 #[derive(Debug)]
 pub struct StagedRestore<'a> {
-    config: &'a Config,
+    pub(super) config: &'a Config,
     is_resumable: bool,
 }
 
@@ -197,7 +197,7 @@ fn require_empty(dir: &Path) -> Result<(), RestoreError> {
     Err(RestoreError::NotEmpty { path: dir.to_owned(), found })
 }
 
-fn clear(dir: &Path, except: &[&str]) -> Result<(), RestoreError> {
+pub(super) fn clear(dir: &Path, except: &[&str]) -> Result<(), RestoreError> {
     list(dir, except)?.iter().try_for_each(|path| remove(path).map_err(failed("remove", path)))
 }
 

@@ -1,5 +1,6 @@
 //! Tiered storage against real servers that fail, hang and respond late.
 
+#[macro_use]
 #[path = "../cluster/tiered/steps.rs"]
 mod steps;
 
@@ -178,6 +179,44 @@ fn an_outage_fills_the_disk_and_evicts_nothing() {
         proxy.mode.send_replace(Mode::Pass);
         site.send(count..count + 20).await;
         finish(site, &store, count + 20).await;
+    });
+}
+
+/// Flips a bit in the first MiB of an object of several, on MinIO's disk.
+async fn rot(store: &ObjectStore, number: usize) {
+    let mut keys = keys(store).await;
+    keys.retain(|key| key.ends_with(".tier"));
+    let entries = std::fs::read_dir(store.directory_of(&keys[number])).unwrap();
+    let mut parts = entries.map(|entry| entry.unwrap().path().join("part.1"));
+    tests::damage::flip(&parts.find(|it| it.exists()).unwrap(), 1000);
+}
+
+#[test]
+fn minio_with_a_flipped_bit() {
+    on_loopback_only("tiered::minio_with_a_flipped_bit", async {
+        let store = ObjectStore::minio(None).await;
+        let site = Site::start(plan(1, &format!("{URL}?endpoint=http://{ADDRESS}")), "", &[]).await;
+        // A full object is uploaded at once, and replaced before its offload.
+        site.send_all((0..132).map(|n| message(n, 256 << 10))).await;
+        site.until("an object is recorded", |it| it.topics[0].objects > 0).await;
+        rot(&store, 0).await;
+        let objects = site.offload(132).await.objects;
+        assert_eq!(site.verify().await, Ok(Vec::new()));
+        eventually("the replaced object is deleted", CATCH_UP, async || {
+            let count = keys(&store).await.iter().filter(|it| it.ends_with(".tier")).count() as u64;
+            (count == objects).then_some(()).ok_or(format!("{count} objects"))
+        })
+        .await;
+
+        rot(&store, 0).await;
+        let [damaged] = site.verify().await.unwrap().try_into().unwrap();
+        assert_has(&damaged.problem, "breaks off");
+        let skipped = call!(site.skip_tier_object(SkipTierObjectRequest { name: damaged.name }));
+        let [lost] = skipped.unwrap().object.unwrap().ranges.try_into().unwrap();
+        assert!(lost.queue_id == 0 && lost.last_offset < 5, "{lost:?}");
+        let rest = (0..132).filter(|n| n % 4 != 0 || n / 4 > lost.last_offset);
+        site.receives("billing", rest, 1).await;
+        site.cluster.finish().await;
     });
 }
 

@@ -109,7 +109,8 @@ mod tests {
     ];
 
     /// Calls of these services that need no token: they only read, or do what any consumer can.
-    const OPEN: [&str; 35] = [
+    const OPEN: [&str; 36] = [
+        "SearchTier",
         "DescribeReplicas",
         "TierStatus",
         "VerifyTier",

@@ -87,6 +87,7 @@ pub(super) fn describe(broker: &Broker) -> DescribeReplicasResponse {
     replica.node_id = broker.replica.group.status().node_id.0;
     replica.build = Some(build);
     replica.settings = settings.map(|(key, value)| (key.to_owned(), value)).collect();
+    replica.reaches_tier = broker.view.tier.as_ref().is_some_and(|tier| tier.is_usable());
     let mut group = ReplicaComparison::default();
     group.broker_name = broker.name().to_string();
     group.replicas.push(replica);

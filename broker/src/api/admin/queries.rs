@@ -6,8 +6,9 @@ use proto::admin::{
     BrowseMessagesRequest, BrowseMessagesResponse, BrowsedMessage, ListTimersRequest,
     ListTimersResponse, MessageTrack, QueryMessagesRequest, QueryMessagesResponse, QueueProgress,
     QueueReset, ResendDeadLettersRequest, ResendDeadLettersResponse, ResetOffsetsRequest,
-    ResetOffsetsResponse, StoredMessage, Timer, TimerPlace, TimerStretch, TrackMessageRequest,
-    TrackMessageResponse, TrackRetriesRequest, TrackRetriesResponse, Transaction, message_track,
+    ResetOffsetsResponse, SearchTierRequest, SearchTierResponse, StoredMessage, Timer, TimerPlace,
+    TimerStretch, TrackMessageRequest, TrackMessageResponse, TrackRetriesRequest,
+    TrackRetriesResponse, Transaction, message_track,
 };
 use proto::{BrokerName, ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic};
 
@@ -50,29 +51,31 @@ impl LocalAdmin {
         &self,
         request: QueryMessagesRequest,
     ) -> Result<QueryMessagesResponse, Error> {
-        let why = "must say which messages";
-        let reading = reading(request.reading());
-        let question = match request.by {
-            Some(By::MessageId(id)) => MessageQuery::Id(id),
-            Some(By::Key(key)) => MessageQuery::Key(key),
-            Some(By::Place(at)) => {
-                MessageQuery::Offset(QueueId(at.queue_id), QueueOffset(at.offset))
-            }
-            Some(By::Any(choice)) => MessageQuery::Any(choice.queue_id.map(QueueId)),
-            None => return Err(Error::BadSetting { field: "by", why }),
-        };
-        let query = Query {
-            topic: request.topic.parse()?,
-            question,
-            from: Timestamp(request.from_ms),
-            until: end(request.until_ms),
-            most: most(request.max),
-            reading,
-        };
-        let result = self.broker().queries.query(&query, deadline()).await?;
+        let result = self.broker().queries.query(&parse_query(request)?, deadline()).await?;
         let name = self.broker().name();
         let messages = result.found.into_iter().map(|found| stored(name, found)).collect();
         Ok(QueryMessagesResponse { error: None, messages, truncated: result.truncated })
+    }
+
+    pub(super) async fn search_objects(
+        &self,
+        request: SearchTierRequest,
+    ) -> Result<SearchTierResponse, Error> {
+        let query = parse_query(request.query.unwrap_or_default())?;
+        let why = "is not from an earlier response";
+        let below = match request.cursor.as_str() {
+            "" => u64::MAX,
+            cursor => cursor.parse().map_err(|_| Error::BadSetting { field: "cursor", why })?,
+        };
+        let page = self.broker().queries.search_tier(&query, below, deadline()).await?;
+        let name = self.broker().name();
+        let mut response = SearchTierResponse::default();
+        response.messages.extend(page.result.found.into_iter().map(|found| stored(name, found)));
+        response.truncated = page.result.truncated;
+        response.objects = page.objects;
+        response.problem.extend(page.failure.map(|it| Error::from(it).to_string()));
+        response.next.extend(page.next.map(|it| it.to_string()));
+        Ok(response)
     }
 
     pub(super) async fn browse(
@@ -200,6 +203,25 @@ fn reading(wire: WireReading) -> Option<ReadConsistency> {
         WireReading::Latest => Some(ReadConsistency::Latest),
         WireReading::Applied => Some(ReadConsistency::Applied),
     }
+}
+
+fn parse_query(request: QueryMessagesRequest) -> Result<Query, Error> {
+    let reading = reading(request.reading());
+    let question = match request.by {
+        Some(By::MessageId(id)) => MessageQuery::Id(id),
+        Some(By::Key(key)) => MessageQuery::Key(key),
+        Some(By::Place(at)) => MessageQuery::Offset(QueueId(at.queue_id), QueueOffset(at.offset)),
+        Some(By::Any(choice)) => MessageQuery::Any(choice.queue_id.map(QueueId)),
+        None => return Err(Error::BadSetting { field: "by", why: "must say which messages" }),
+    };
+    Ok(Query {
+        topic: request.topic.parse()?,
+        question,
+        from: Timestamp(request.from_ms),
+        until: end(request.until_ms),
+        most: most(request.max),
+        reading,
+    })
 }
 
 /// 0 means no upper bound.

@@ -27,11 +27,11 @@ use proto::admin::{
     QueryMessagesRequest, QueryMessagesResponse, QueueInfo, RaftStatusRequest, RaftStatusResponse,
     RedriveDeadLettersRequest, RedriveDeadLettersResponse, ResendDeadLettersRequest,
     ResendDeadLettersResponse, ResetOffsetsRequest, ResetOffsetsResponse,
-    ResolveTransactionRequest, ResolveTransactionResponse, SkipTierObjectRequest,
-    SkipTierObjectResponse, TierStatusRequest, TierStatusResponse, TrackMessageRequest,
-    TrackMessageResponse, TrackRetriesRequest, TrackRetriesResponse, TransferLeaderRequest,
-    TransferLeaderResponse, UpdateTopicRequest, UpdateTopicResponse, VerifyTierRequest,
-    VerifyTierResponse,
+    ResolveTransactionRequest, ResolveTransactionResponse, SearchTierRequest, SearchTierResponse,
+    SkipTierObjectRequest, SkipTierObjectResponse, TierStatusRequest, TierStatusResponse,
+    TrackMessageRequest, TrackMessageResponse, TrackRetriesRequest, TrackRetriesResponse,
+    TransferLeaderRequest, TransferLeaderResponse, UpdateTopicRequest, UpdateTopicResponse,
+    VerifyTierRequest, VerifyTierResponse,
 };
 use proto::v2::Code;
 use proto::{ConsumerGroup, Topic, TransactionId};
@@ -541,6 +541,14 @@ impl Admin for LocalAdmin {
     ) -> Result<Response<VerifyTierResponse>, Status> {
         self.leading()?;
         respond!(VerifyTierResponse, tier::verify(&self.broker, request.into_inner()).await)
+    }
+
+    async fn search_tier(
+        &self,
+        request: Request<SearchTierRequest>,
+    ) -> Result<Response<SearchTierResponse>, Status> {
+        self.leading()?;
+        respond!(SearchTierResponse, self.search_objects(request.into_inner()).await)
     }
 
     async fn skip_tier_object(

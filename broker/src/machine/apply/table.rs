@@ -21,7 +21,7 @@ use crate::machine::dead_letters::{
     AppendDeadLetter, DeadLetter, DeadLetterExpired, MoveRetries, Redrive, RedriveToGroup,
     ResendDeadLetters, SendBack,
 };
-use crate::machine::history::EndHistory;
+use crate::machine::history::{EndHistory, RebuildTopic};
 use crate::machine::lite::LiteCommand;
 use crate::machine::locks::QueueLocks;
 use crate::machine::offsets::{CommitOffset, FollowReset, ResetOffsets};
@@ -32,7 +32,7 @@ use crate::machine::state::State;
 use crate::machine::subscriptions::{
     Ack, ChangeInvisible, ConfirmDeliveries, Release, Renew, Requeue,
 };
-use crate::machine::tier::{AdoptObjects, ForgetObjects, Object, ObjectId, OpenTier};
+use crate::machine::tier::{AdoptObjects, ForgetObjects, Object, ObjectId, OpenTier, SkipBlocks};
 use crate::machine::timers::{AppendDelayed, Fire, Recall};
 use crate::machine::traffic::RecordTraffic;
 use crate::machine::transactions::{
@@ -192,6 +192,9 @@ commands! {
         AdoptObjects(AdoptObjects): tag 175, level 8 => s.tier_applier().adopt(c);
         WithMessage(Box<WithMessage>): tag 176, level 8 =>
             s.dead_letter_applier().with_message(at, *c)?;
+        SkipBlocks(SkipBlocks): tag 180, level 9 => s.tier_applier().skip_blocks(c)?;
+        RebuildTopic(RebuildTopic): tag 181, level 9 => s.rebuild_topic(c);
+        AttachObject(Object): tag 182, level 9 => s.attach_object(c);
     }
 }
 

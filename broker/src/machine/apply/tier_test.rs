@@ -2,18 +2,21 @@
 
 use std::ops::{ControlFlow, Range};
 
+use proto::admin::OffsetRange;
 use proto::{QueueId, QueueOffset, Timestamp};
 
 use super::script::{Script, config, group, handle, message, put_topic, topic};
 use super::table::Command;
 use crate::machine::Rejection;
 use crate::machine::dead_letters::{FailureCommand, WithMessage};
+use crate::machine::history::RebuildTopic;
 use crate::machine::tier::keys::dropped_before;
 use crate::machine::tier::{
-    AdoptObjects, Dropped, ForgetObjects, Object, ObjectId, ObjectRecord, OpenTier,
+    AdoptObjects, Dropped, ForgetObjects, Object, ObjectId, ObjectRecord, OpenTier, SkipBlocks,
+    SkippedBlocks,
 };
 use crate::machine::{
-    DeadLetter, DeleteTopic, EndHistory, Expire, Handle, Outcome, dead_letter_topic,
+    DeadLetter, DeleteTopic, EndHistory, Expire, Handle, Outcome, PutTopic, dead_letter_topic,
 };
 use crate::store::{Family, Kv, TopicId};
 
@@ -72,6 +75,56 @@ fn records(script: &Script) -> Vec<String> {
     found
 }
 
+fn skip_blocks(id: ObjectId, first: u64, last: u64) -> Command {
+    Command::SkipBlocks(SkipBlocks {
+        id,
+        blocks: SkippedBlocks { ranges: vec![offsets(first, last)] },
+    })
+}
+
+fn offsets(first: u64, last: u64) -> OffsetRange {
+    let mut range = OffsetRange::default();
+    range.first_offset = first;
+    range.last_offset = last;
+    range
+}
+
+fn rebuild_topic(first: ObjectId, start: u64) -> Command {
+    let put = PutTopic { topic: topic(), config: config(1, 1), create_only: true };
+    Command::RebuildTopic(RebuildTopic { put, first, starts: vec![start] })
+}
+
+#[test]
+fn skips_add_up_and_cover_only_their_messages() {
+    let mut script = tiered();
+    let id = id(&script, 1);
+    script.execute_all(vec![skip_blocks(id, 4, 4), skip_blocks(id, 3, 3)]);
+    let record = script.restarted().state.tier.object(id.topic, 1).unwrap().record;
+    assert!(record.has_skipped(&[offsets(3, 4)]));
+    assert!(!record.has_skipped(&[offsets(3, 5)]));
+}
+
+#[test]
+fn a_rebuilt_topic_has_its_id_and_offsets_and_goes_on() {
+    let mut script = Script::new();
+    let first = ObjectId { topic: TopicId(7), number: 4 };
+    assert_eq!(script.execute(rebuild_topic(first, 10)), Outcome::Done);
+    for (number, offsets, is_next) in [(4, 10..13, true), (5, 14..15, false), (5, 13..15, true)] {
+        let attach = Command::AttachObject(object(&script, number, offsets));
+        assert_eq!(script.execute(attach) == Outcome::Done, is_next);
+    }
+    script.appends(0, &[message("new")]);
+    let late = Command::AttachObject(object(&script, 6, 16..17));
+    assert!(matches!(script.execute(late), Outcome::Rejected(_)));
+    let state = script.restarted().state;
+    assert_eq!(
+        state.topic(&topic()).unwrap().offsets(QUEUE),
+        Some(QueueOffset(10)..QueueOffset(16))
+    );
+    let object = |at| state.object_of(&topic(), QUEUE, QueueOffset(at)).unwrap().map(|it| it.id);
+    assert_eq!([12, 15].map(object), [Some(first), None]);
+}
+
 #[test]
 fn an_offload_frees_the_log_and_keeps_the_offsets() {
     let state = tiered().state;
@@ -124,7 +177,7 @@ fn a_deleted_topic_leaves_no_record() {
     script.execute(Command::DeleteTopic(DeleteTopic { topic: topic() }));
     script.execute(put_topic("orders", config(1, 2)));
     assert!(is_rejected(&mut script, late));
-    let dropped = dropped_before(&*script.kv(), Timestamp(81), 9).unwrap()[0];
+    let dropped = dropped_before(&*script.kv(), Timestamp(81), 9, |_| true).unwrap()[0];
     script.execute(Command::ForgetObjects(ForgetObjects { dropped, below: 2 }));
     assert_eq!(records(&script).len(), 1, "only the header");
 }
@@ -177,6 +230,7 @@ fn golden_commands() {
         counts: vec![12],
         serial: 13,
         skipped: true,
+        skipped_blocks: None,
     };
     let handle = Handle { queue: QueueId(3), offset: QueueOffset(4), delivery: 5 };
     let letter = DeadLetter { group: "g".parse().unwrap(), topic: "t".parse().unwrap(), handle };
@@ -200,6 +254,19 @@ fn golden_commands() {
         ),
         (Command::SkipObject(id), "ae 00000001 0000000000000002"),
         (Command::AdoptObjects(AdoptObjects), "af"),
+        (skip_blocks(id, 4, 5), "b4 00000001 0000000000000002 06 0a04 1004 1805"),
+        (
+            rebuild_topic(id, 3),
+            "b5 0006 6f7264657273 01 00000001 04 0101 0001 0008 62726f6b65722d61 00000001 \
+             0000000000000001 00000001 0000000000000002 0001 0000000000000003",
+        ),
+        (
+            Command::AttachObject(Object {
+                id,
+                record: ObjectRecord { size: 9, ..ObjectRecord::default() },
+            }),
+            "b6 00000001 0000000000000002 02 2009",
+        ),
         (
             Command::WithMessage(Box::new(WithMessage {
                 command,

@@ -58,6 +58,9 @@ pub(crate) const TIERED_STORAGE: u32 = 8;
 /// From this level on, every replica reads tickets that hold the whole topic id.
 pub(crate) const WIDE_TICKETS: u32 = 9;
 
+/// From this level on, a skip names its blocks, and topics can be rebuilt from tiered objects.
+pub(crate) const TIER_RECOVERY: u32 = 9;
+
 /// Raises the group's feature level, unless it is already that high. Returns `Done`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RaiseLevel {

@@ -61,6 +61,12 @@ impl Catalog {
         id
     }
 
+    /// Makes `next` the id of the next topic. It must not be lower than that is now.
+    pub(crate) fn skip_topic_ids(&mut self, core: &mut Core, next: TopicId) {
+        self.topics.set_next_id(next);
+        self.write_next_ids(core);
+    }
+
     /// Gives wide tickets to the future topics that need them.
     pub(crate) fn begin_wide_tickets(&mut self, core: &mut Core) {
         let first = self.topics.next_id().max(TopicId(WideTicket::FIRST_TOPIC_ID));

@@ -276,6 +276,10 @@ impl Topics {
         self.next
     }
 
+    pub(super) fn set_next_id(&mut self, next: TopicId) {
+        self.next = next;
+    }
+
     /// Total queues of all topics, including those that are no longer readable.
     pub(crate) fn queues(&self) -> u32 {
         self.queues

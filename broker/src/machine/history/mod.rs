@@ -2,5 +2,7 @@
 
 mod apply;
 pub(crate) mod commands;
+mod rebuild;
 
 pub(crate) use commands::EndHistory;
+pub(crate) use rebuild::RebuildTopic;

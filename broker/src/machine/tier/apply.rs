@@ -2,7 +2,7 @@
 
 use prost::Message;
 
-use super::commands::{AdoptObjects, ForgetObjects, OpenTier};
+use super::commands::{AdoptObjects, ForgetObjects, OpenTier, SkipBlocks};
 use super::keys::{self, Dropped, TieredTopic};
 use super::object::{Object, ObjectId, ObjectRecord};
 use super::state::TierState;
@@ -107,15 +107,66 @@ impl TierApplier<'_> {
     }
 
     pub(crate) fn skip_object(&mut self, id: ObjectId) -> Result<Outcome, store::Error> {
+        self.change_offloaded(id, |record| record.skipped = true)
+    }
+
+    pub(crate) fn skip_blocks(&mut self, c: SkipBlocks) -> Result<Outcome, store::Error> {
+        self.change_offloaded(c.id, |record| {
+            let skipped = &mut record.skipped_blocks.get_or_insert_default().ranges;
+            for range in c.blocks.ranges {
+                if !skipped.contains(&range) {
+                    skipped.push(range);
+                }
+            }
+        })
+    }
+
+    fn change_offloaded(
+        &mut self,
+        id: ObjectId,
+        change: impl FnOnce(&mut ObjectRecord),
+    ) -> Result<Outcome, store::Error> {
         let topic = self.topic(id.topic);
         if !topic.cold().contains(&id.number) {
             return Ok(stale(topic.offloaded));
         }
         let mut object = self.tier.object(id.topic, id.number)?;
-        object.record.skipped = true;
+        change(&mut object.record);
         self.core.unflushed.request_flush();
         self.put_record(topic, object);
         Ok(Outcome::Done)
+    }
+
+    /// Makes `first` the next object of a rebuilt topic, whose queues begin at these offsets.
+    pub(crate) fn begin_at(&mut self, first: ObjectId, starts: Vec<u64>) {
+        let number = first.number;
+        self.catalog.topics.get_mut(first.topic).offloaded_to.clone_from(&starts);
+        let topic = TieredTopic {
+            forgotten: number,
+            first: number,
+            offloaded: number,
+            next: number,
+            offloaded_to: starts.clone(),
+            uploaded_to: starts,
+            ..TieredTopic::default()
+        };
+        self.put_topic(first.topic, topic);
+    }
+
+    /// Records the next object of a rebuilt topic, as an offloaded one.
+    pub(crate) fn attach(&mut self, mut object: Object) {
+        let mut topic = self.topic(object.id.topic);
+        topic.next += 1;
+        topic.offloaded = topic.next;
+        topic.size += u64::from(object.record.size);
+        topic.offloaded_bytes += u64::from(object.record.message_bytes);
+        topic.uploaded_to = object.record.ends();
+        topic.offloaded_to = object.record.ends();
+        self.catalog.topics.get_mut(object.id.topic).offloaded_to = object.record.ends();
+        object.record.serial = self.tier.header.next_serial;
+        self.tier.header.next_serial += 1;
+        self.put_header();
+        self.put_record(topic, object);
     }
 
     pub(crate) fn forget_objects(&mut self, c: &ForgetObjects) -> Outcome {

@@ -5,7 +5,7 @@ use prost::Message;
 use proto::Timestamp;
 
 use super::keys::Dropped;
-use super::object::{Object, ObjectId, ObjectRecord};
+use super::object::{Object, ObjectId, ObjectRecord, SkippedBlocks};
 use crate::machine::base::codec::text;
 use crate::machine::base::{DecodeError, Encoding, Input};
 use crate::store::TopicId;
@@ -74,6 +74,26 @@ impl Encoding for ForgetObjects {
     fn decode(input: &mut Input) -> Result<Self, DecodeError> {
         let dropped = Dropped { time: Timestamp(input.u64()?), end: ObjectId::decode(input)? };
         Ok(Self { dropped, below: input.u64()? })
+    }
+}
+
+/// Gives up some messages of an offloaded object, besides those of earlier skips.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct SkipBlocks {
+    pub(crate) id: ObjectId,
+    pub(crate) blocks: SkippedBlocks,
+}
+
+impl Encoding for SkipBlocks {
+    fn encode(&self, out: &mut BytesMut) {
+        self.id.encode(out);
+        out.put_slice(&self.blocks.encode_length_delimited_to_vec());
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        let id = ObjectId::decode(input)?;
+        let blocks = SkippedBlocks::decode_length_delimited(&mut input.0);
+        Ok(Self { id, blocks: blocks.map_err(|_| DecodeError::Short)? })
     }
 }
 

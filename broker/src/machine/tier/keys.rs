@@ -137,11 +137,12 @@ pub(super) fn get_object(kv: &dyn Kv, id: ObjectId) -> Result<ObjectRecord, Erro
     decode(&key, &value.ok_or_else(|| corrupt(RECORD, "an object has no record", &key))?)
 }
 
-/// The oldest drops before a time.
+/// The oldest drops before a time that `is_wanted` accepts.
 pub(crate) fn dropped_before(
     kv: &dyn Kv,
     time: Timestamp,
     limit: usize,
+    mut is_wanted: impl FnMut(Dropped) -> bool,
 ) -> Result<Vec<Dropped>, Error> {
     let below = dropped_key(Dropped { time, end: ObjectId { topic: TopicId(0), number: 0 } });
     let mut found = Vec::new();
@@ -149,7 +150,7 @@ pub(crate) fn dropped_before(
         let mut key = fields(key, 20)?;
         let time = Timestamp(key.get_u64());
         let end = ObjectId { topic: TopicId(key.get_u32()), number: key.get_u64() };
-        found.push(Dropped { time, end });
+        found.extend(Some(Dropped { time, end }).filter(|it| is_wanted(*it)));
         Ok(if found.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
     })?;
     Ok(found)

@@ -7,7 +7,7 @@ mod object;
 mod state;
 
 pub(crate) use apply::TierApplier;
-pub(crate) use commands::{AdoptObjects, ForgetObjects, OpenTier};
+pub(crate) use commands::{AdoptObjects, ForgetObjects, OpenTier, SkipBlocks};
 pub(crate) use keys::{Dropped, TieredTopic};
-pub(crate) use object::{Object, ObjectId, ObjectRecord};
+pub(crate) use object::{Object, ObjectId, ObjectRecord, SkippedBlocks};
 pub(crate) use state::TierState;

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use proto::admin::OffsetRange;
 use proto::{QueueId, QueueOffset};
 
 use crate::store::TopicId;
@@ -53,9 +54,32 @@ pub(crate) struct ObjectRecord {
     /// Unique within the broker group. Assigned when the record is committed.
     #[prost(uint64, tag = "13")]
     pub(crate) serial: u64,
-    /// An operator has given up its unreadable messages.
+    /// An operator has given up every message of it that cannot be read.
     #[prost(bool, tag = "14")]
     pub(crate) skipped: bool,
+    /// An operator has given up these messages, and the keys that cannot be read.
+    #[prost(message, optional, tag = "15")]
+    pub(crate) skipped_blocks: Option<SkippedBlocks>,
+}
+
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct SkippedBlocks {
+    #[prost(message, repeated, tag = "1")]
+    pub(crate) ranges: Vec<OffsetRange>,
+}
+
+impl SkippedBlocks {
+    /// Whether they include these offsets of a queue.
+    pub(crate) fn cover(&self, queue: u32, mut offsets: Range<u64>) -> bool {
+        while !offsets.is_empty() {
+            let holds_start = |it: &&OffsetRange| {
+                it.queue_id == queue && (it.first_offset..=it.last_offset).contains(&offsets.start)
+            };
+            let Some(range) = self.ranges.iter().find(holds_start) else { return false };
+            offsets.start = range.last_offset.saturating_add(1);
+        }
+        true
+    }
 }
 
 impl ObjectRecord {
@@ -72,6 +96,14 @@ impl ObjectRecord {
     /// The range of every queue, including the empty ones.
     pub(crate) fn ranges(&self) -> impl Iterator<Item = (QueueId, Range<QueueOffset>)> {
         (0..).map(QueueId).take(self.starts.len()).map(|queue| (queue, self.range(queue)))
+    }
+
+    /// Whether an operator has given up all these messages.
+    pub(crate) fn has_skipped(&self, ranges: &[OffsetRange]) -> bool {
+        let covers = |blocks: &SkippedBlocks| {
+            ranges.iter().all(|it| blocks.cover(it.queue_id, it.first_offset..it.last_offset + 1))
+        };
+        self.skipped || self.skipped_blocks.as_ref().is_some_and(covers)
     }
 
     pub(crate) fn ends(&self) -> Vec<u64> {

@@ -7,26 +7,27 @@ use proto::{ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic};
 use crate::machine::base::Rejection;
 use crate::machine::dead_letters::commands::DEAD_LETTER_QUEUE as QUEUE;
 use crate::machine::dead_letters::{DeadLetterExpired, Redrive};
-use crate::machine::queues::Retry;
+use crate::machine::queues::{EntryKey, Retry};
 use crate::machine::state::State;
 use crate::machine::subscriptions::{Delivery, Handle, InFlightKey};
 use crate::store;
 
 impl State {
-    /// One command of up to `limit` handles for each subscription that has such messages, either
-    /// `offloaded` or local ones.
+    /// One command of up to `limit` handles for each subscription that has such messages.
+    /// `is_wanted` gets the key of an offloaded message, and `None` for a local one.
     pub(crate) fn expired_deliveries(
         &self,
         now: Timestamp,
         limit: usize,
-        offloaded: bool,
+        is_wanted: impl Fn(Option<EntryKey>) -> bool,
     ) -> Vec<DeadLetterExpired> {
         let commands = self.subscriptions.due(now).filter_map(|((group, topic), subscription)| {
             let handles: Vec<_> = subscription
                 .in_flight
                 .ended_from_attempt(self.catalog.groups.config(group).max_attempts, now)
                 .filter(|&(queue, offset, record)| {
-                    self.catalog.topics.get(topic).is_offloaded(queue, offset) == offloaded
+                    let is_offloaded = self.catalog.topics.get(topic).is_offloaded(queue, offset);
+                    is_wanted(is_offloaded.then_some((topic, queue, offset)))
                         && self.subscriptions.is_expired(
                             &self.catalog,
                             &InFlightKey { group, topic, queue, offset },

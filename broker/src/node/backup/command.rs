@@ -6,7 +6,8 @@ use std::time::Instant;
 use anyhow::Context as _;
 use raft::{NodeId, StagedRestore};
 
-use super::restore::{Note, RestoreJob};
+use super::progress::Note;
+use super::restore::RestoreJob;
 use crate::machine::Frontier;
 use crate::settings::subcommands::Restore;
 use crate::settings::{self, EffectiveConfig, Size};
@@ -70,9 +71,14 @@ impl Restore {
             own.join.0.is_empty(),
             "a restore creates a group: replace join by raft_peers"
         );
-        let url = own.restore.from.as_ref().or(own.backup.url.as_ref());
+        let selection = self.selection.or_settings(&config);
+        let (key, url) = match selection.from_tier {
+            true => ("tier.url", &own.tier.url),
+            false => ("backup.url", &own.backup.url),
+        };
+        let url = own.restore.from.as_ref().or(url.as_ref());
         let from = self.from.or(url.map(|url| url.to_string().into()));
-        let from = from.context("give --from, or set restore.from or backup.url")?;
+        let from = from.with_context(|| format!("give --from, or set restore.from or {key}"))?;
         let data_dir = DataDir::lock(&own.data_dir)?;
         anyhow::ensure!(
             !has_state(&data_dir) || StagedRestore::is_interrupted(&data_dir.raft())?,
@@ -95,13 +101,7 @@ impl Restore {
                 .cloned();
             raft.node_id = raft::founder_id(&raft).unwrap_or(raft.node_id);
         }
-        Ok(RestoreJob {
-            from,
-            selection: self.selection.or_settings(&config),
-            config,
-            raft,
-            data_dir,
-        })
+        Ok(RestoreJob { from, selection, config, raft, data_dir })
     }
 }
 

@@ -2,7 +2,9 @@
 
 pub(crate) mod command;
 pub(crate) mod findings;
+mod from_tier;
 pub(crate) mod history;
+mod progress;
 pub(crate) mod restore;
 pub(crate) mod space;
 pub(crate) mod startup;

@@ -1,22 +1,23 @@
-//! Restores a continuous backup or a backup directory as one replica of a new group.
+//! Restores a continuous backup, a backup directory or tiered objects as one replica of a new group.
 
 use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use bytes::Bytes;
 use proto::backup as layout;
 use proto::backup_rpc::{File, Manifest};
 use proto::clock::wall_now;
-use raft::{LogOffset, RestoreStep, RestoreSummary, StagedRestore};
+use raft::internal::{CommandLog, stage_commands};
+use raft::{LogOffset, RestoreSummary, StagedRestore};
 use raftmq_backup::{
     DownloadOptions, DownloadSize, DownloadTarget, Downloaded, Error, Store, StoreUrl, format_time,
 };
 
-use super::{findings, space};
+use super::progress::{Note, Progress};
+use super::{findings, from_tier, space};
 use crate::machine::base::level::{self, RaiseLevel};
 use crate::machine::{Command, EndHistory, Machine};
 use crate::settings::EffectiveConfig;
@@ -24,25 +25,17 @@ use crate::settings::subcommands::Selection;
 use crate::store::data_dir::{self, DataDir};
 use crate::store::{Rocks, RocksConfig};
 
-/// Interval between progress lines of one phase.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
-
 impl Selection {
     /// Completes the flags with the settings.
     pub(super) fn or_settings(self, config: &EffectiveConfig) -> Self {
         let restore = &config.config.restore;
         Selection {
+            from_tier: self.from_tier || restore.from_tier,
             until: self.until.or(restore.until),
             backup_id: self.backup_id.or(restore.backup_id.clone()),
             allow_partial: self.allow_partial || restore.allow_partial,
         }
     }
-}
-
-/// A line for the operator.
-pub(super) enum Note {
-    Progress(String),
-    Warning(String),
 }
 
 /// The restore of one replica.
@@ -62,7 +55,7 @@ impl RestoreJob {
         data_dir::make_private(&self.config.config.data_dir)?;
         let staged = StagedRestore::resume(&self.raft)?;
         self.data_dir.remove_state().context("clear the state")?;
-        match self.build(&staged, &mut Progress { print, phase: "", at: Instant::now() }) {
+        match self.build(&staged, &mut Progress::new(print)) {
             Ok(restored) => Ok(staged.commit(restored)?),
             Err(error) => {
                 // Its failure matters less than the first.
@@ -73,6 +66,9 @@ impl RestoreJob {
     }
 
     fn build(&self, staged: &StagedRestore<'_>, progress: &mut Progress) -> Result<RestoreSummary> {
+        if self.selection.from_tier {
+            return self.rebuild(staged, progress);
+        }
         if self.from.join(layout::MANIFEST).is_file() {
             return self.copy_directory(&self.from, staged, progress);
         }
@@ -86,6 +82,39 @@ impl RestoreJob {
         damage.into_iter().map(Note::Warning).for_each(progress.print);
         let restored = staged.assemble(manifest, &commands(&lost), &mut |it| progress.step(it))?;
         self.replay(restored, &lost, progress).context("replay the log")
+    }
+
+    fn rebuild(
+        &self,
+        staged: &StagedRestore<'_>,
+        progress: &mut Progress,
+    ) -> Result<RestoreSummary> {
+        let url = StoreUrl::or_path(&self.from).map_err(anyhow::Error::msg)?;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let plan =
+            runtime.block_on(from_tier::plan(&url, &self.raft, &self.selection, progress))?;
+        let contents = CommandLog {
+            commands: plan.commands.iter().map(Command::encode).collect(),
+            stamp: plan.time.0,
+            segment_size: self.config.config.log.segment_size.0,
+        };
+        let manifest =
+            stage_commands(staged, &contents, &mut self.machine(contents.segment_size)?)?;
+        self.data_dir.remove_state().context("clear the state")?;
+        let restored = staged.assemble(manifest, &commands(&[]), &mut |it| progress.step(it))?;
+        let restored = self.replay(restored, &[], progress).context("replay the log")?;
+        let objects = self.machine(contents.segment_size)?.state().read().tier.live_objects();
+        ensure!(
+            objects == plan.objects,
+            "only {objects} of {} objects fit a broker group",
+            plan.objects
+        );
+        Ok(restored)
+    }
+
+    fn machine(&self, segment_size: u64) -> Result<Machine> {
+        let rocks = Arc::new(Rocks::open(&RocksConfig::new(self.data_dir.state()))?);
+        Ok(Machine::open(rocks, segment_size, |_effects| {})?)
     }
 
     fn copy_directory(
@@ -117,7 +146,7 @@ impl RestoreJob {
         dir: &Path,
         progress: &mut Progress,
     ) -> Result<Downloaded> {
-        let Selection { until, backup_id, allow_partial } = &self.selection;
+        let Selection { until, backup_id, allow_partial, .. } = &self.selection;
         let (store, name) = (Store::open(url)?, &self.raft.broker_name);
         let backup = raftmq_backup::choose(&store, name, backup_id.as_deref(), *until).await?;
         (progress.print)(Note::Progress(format!("restoring backup {backup}")));
@@ -146,8 +175,7 @@ impl RestoreJob {
         lost: &[Range<LogOffset>],
         progress: &mut Progress,
     ) -> Result<RestoreSummary> {
-        let rocks = Arc::new(Rocks::open(&RocksConfig::new(self.data_dir.state()))?);
-        let mut machine = Machine::open(rocks, restored.segment_size, |_effects| {})?;
+        let mut machine = self.machine(restored.segment_size)?;
         let mut report = |done, total| progress.show("replaying", done, total, "entries");
         raft::replay_restored(&self.raft, &restored, &mut machine, &mut report)?;
         let shared = machine.state();
@@ -155,7 +183,9 @@ impl RestoreJob {
         let state = shared.read();
         let mut warnings = findings::lost_messages(&state, lost)?;
         warnings.extend(findings::expiring_messages(&state, &self.config, wall_now())?);
-        warnings.extend(findings::outdated_objects(&state, &self.config, wall_now()));
+        if !self.selection.from_tier {
+            warnings.extend(findings::outdated_objects(&state, &self.config, wall_now()));
+        }
         warnings.extend(space::eviction_warning(&self.data_dir, &self.config.config));
         warnings.into_iter().map(Note::Warning).for_each(progress.print);
         let (time, digest) = (format_time(state.log_time()), state.digest());
@@ -217,32 +247,6 @@ impl DownloadTarget for Target<'_> {
         match (error.is_corruption(), format!("{:#}", anyhow!(error))) {
             (true, text) => Ok(Some(text)),
             (false, text) => Err(Error::Replica(text)),
-        }
-    }
-}
-
-struct Progress {
-    print: fn(Note),
-    phase: &'static str,
-    at: Instant,
-}
-
-impl Progress {
-    fn step(&mut self, step: RestoreStep) {
-        match step {
-            RestoreStep::Checking { done, total } => self.bytes("checking", done, total),
-            RestoreStep::Copying { done, total } => self.bytes("copying", done, total),
-        }
-    }
-
-    fn bytes(&mut self, phase: &'static str, done: u64, total: u64) {
-        self.show(phase, done >> 20, total.div_ceil(1 << 20), "MiB");
-    }
-
-    fn show(&mut self, phase: &'static str, done: u64, total: u64, unit: &str) {
-        if phase != self.phase || self.at.elapsed() >= PROGRESS_INTERVAL {
-            (self.phase, self.at) = (phase, Instant::now());
-            (self.print)(Note::Progress(format!("{phase}: {done} of {total} {unit}")));
         }
     }
 }

@@ -1,17 +1,25 @@
-//! Before a broker group bootstraps: restores it if asked to, and refuses to hide an existing backup.
+//! Before a broker group bootstraps: restores it if asked to, and refuses to hide an existing backup
+//! or tiered history.
 
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use raft::{EmptyNode, NodeId, StagedRestore};
 use raftmq_backup::{Store, StoreUrl};
 use tokio::sync::oneshot;
 
-use super::restore::{Note, RestoreJob};
+use super::progress::Note;
+use super::restore::RestoreJob;
 use super::task::BackupTask;
 use crate::{
-    settings::EffectiveConfig, settings::subcommands::Selection, store::data_dir::DataDir,
+    settings::{EffectiveConfig, Size, subcommands::Selection},
+    store::data_dir::DataDir,
+    tier::rebuild::history,
 };
+
+/// How long a new broker group waits for the store of `tier.url` before it starts without it.
+const TIER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the uploader, if `backup.url` is set. A node with data starts without contacting the store.
 pub(crate) async fn prepare(
@@ -31,23 +39,29 @@ pub(crate) async fn prepare(
         from.is_some() || !StagedRestore::is_interrupted(&data_dir.raft()).unwrap_or(false),
         "a restore into this directory has not finished: run it again, or empty the directory"
     );
-    if url.is_none() && from.is_none() {
+    if url.is_none() && from.is_none() && config.tier.url.is_none() {
         return Ok(None);
     }
     let store = url.as_ref().map(Store::open).transpose().context("backup.url")?;
     let founder = raft::bootstrap_node_id(raft).await?;
-    match (founder.map(|node_id| raft::Config { node_id, ..raft.clone() }), from, url) {
-        (Some(raft), Some(from), _) => {
+    match (founder.map(|node_id| raft::Config { node_id, ..raft.clone() }), from) {
+        (Some(raft), Some(from)) => {
             let (from, config) = (from.to_string().into(), effective.clone());
             let job = RestoreJob { from, selection, config, raft, data_dir: data_dir.try_clone()? };
             Box::pin(restore_if_all_empty(job, &lost)).await.context("restore.from")?;
         }
-        (Some(founder), None, Some(url)) => {
-            let check = require_no_backup(&url, &founder, dir);
-            raft.startup.during("looking for an existing backup", check).await?;
+        (Some(founder), None) => {
+            if let Some(url) = &url {
+                let check = require_no_backup(url, &founder, dir);
+                raft.startup.during("looking for an existing backup", check).await?;
+            }
+            if let Some(url) = &config.tier.url {
+                let check = Box::pin(require_no_history(url, &founder, dir));
+                raft.startup.during("looking for tiered objects", check).await?;
+            }
         }
-        (None, Some(_), _) => skip_restore(data_dir)?,
-        (_, None, _) => {}
+        (None, Some(_)) => skip_restore(data_dir)?,
+        (None, None) => {}
     }
     store.map(BackupTask::new).transpose().context("start the backup's thread")
 }
@@ -95,7 +109,7 @@ async fn restore_now(job: RestoreJob) -> Result<()> {
 }
 
 async fn require_no_backup(url: &StoreUrl, raft: &raft::Config, data_dir: &Path) -> Result<()> {
-    let (name, node) = (&raft.broker_name, raft.node_id);
+    let name = &raft.broker_name;
     // A client of its own, so that the uploader inherits no connection of this runtime.
     let backups = raftmq_backup::list(&Store::open(url)?, name).await.with_context(|| {
         format!("{name} has no data, and does not start until backup.url shows that it has no backup either")
@@ -105,14 +119,52 @@ async fn require_no_backup(url: &StoreUrl, raft: &raft::Config, data_dir: &Path)
     if found.is_empty() {
         return Ok(());
     }
-    let peers: Vec<String> = raft.peers.iter().map(|(id, at)| format!("{id}={at}")).collect();
     bail!(
         "neither this node nor a reachable peer has the data of {name}, but backup.url has its \
          backup:\n  {}\n\
          If another replica has data, start it first. Otherwise set restore.from, or run on each node:\n  \
-         broker restore --from '{url}' --broker-name {name} --node-id {node} --data-dir '{}' --raft-peers {}\n\
+         {}\n\
          To start empty instead, change backup.url or run mqadmin deleteBackup",
         found.join("\n  "),
+        restore_command(url, raft, data_dir),
+    )
+}
+
+async fn require_no_history(url: &StoreUrl, raft: &raft::Config, data_dir: &Path) -> Result<()> {
+    let name = &raft.broker_name;
+    let store = Store::open(url).context("tier.url")?.child(name);
+    let listed = tokio::time::timeout(TIER_TIMEOUT, history::list(&store)).await;
+    let histories = match listed.context("timed out").and_then(|result| Ok(result?)) {
+        Ok(histories) if histories.is_empty() => return Ok(()),
+        Ok(histories) => histories,
+        Err(error) => {
+            tracing::warn!(
+                %error,
+                "{name} starts empty, and cannot see whether tier.url has a history of its name"
+            );
+            return Ok(());
+        }
+    };
+    bail!(
+        "neither this node nor a reachable peer has the data of {name}, but tier.url has a history \
+         of that name in {}:{}\n\
+         If another replica has data, start it first. If there is a backup, restore that. Otherwise \
+         rebuild the topics from the objects, on each node:\n  \
+         {} --from-tier --set log.segment_size={}\n\
+         To start empty instead, change the prefix of tier.url, or remove those directories",
+        store.url(""),
+        history::describe(&histories),
+        restore_command(url, raft, data_dir),
+        Size(raft.segment_size),
+    )
+}
+
+fn restore_command(url: &StoreUrl, raft: &raft::Config, data_dir: &Path) -> String {
+    let peers: Vec<String> = raft.peers.iter().map(|(id, at)| format!("{id}={at}")).collect();
+    format!(
+        "broker restore --from '{url}' --broker-name {} --node-id {} --data-dir '{}' --raft-peers {}",
+        raft.broker_name,
+        raft.node_id,
         data_dir.display(),
         peers.join(","),
     )

@@ -279,6 +279,7 @@ impl Server {
         }
         let admin = || AdminFanout::with_transport(transport.clone(), Arc::clone(&directory));
         tasks.spawn(differences::run(Arc::clone(&broker), admin()).boxed());
+        tasks.spawn(tier::avoid_leading(Arc::clone(&broker), admin()).boxed());
         let operator = history::Operator { admin: admin(), secret };
         tasks.spawn(history::run(Arc::clone(&broker), Arc::clone(&directory), operator).boxed());
         tasks.spawn(
@@ -460,7 +461,7 @@ fn watch_disk(broker: Arc<Broker>, data_dir: &DataDir) -> impl Future<Output = (
     async move {
         let replicas = |own: Space| {
             broker.replica.group.set_disk(raft::DiskSpace { total: own.total, free: own.free });
-            let is_unfit = broker.replica.disk().is_full_at(own) || broker.view.lacks_objects();
+            let is_unfit = broker.replica.disk().is_full_at(own) || tier::is_unfit(&broker);
             broker.replica.group.set_fit_to_lead(!is_unfit);
             let reported = broker.replica.group.disks().into_iter();
             reported

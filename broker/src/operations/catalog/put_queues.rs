@@ -25,6 +25,10 @@ impl CatalogOps {
         let TopicSpec { topic, create_only, .. } = spec;
         let (write, permission) = (config.queues, config.permission);
         let plain = QueueCounts { read: write.max(1), write, permission };
+        if options.local_time_ms() > 0 {
+            check_local_time(&topic, options.local_time_ms())?;
+            self.replica.await_level(TopicOptions::LOCAL_TIME_LEVEL).await?;
+        }
         let options = self.changed_topic_options(&topic, options)?;
         let is_plain = options.is_none() && counts.is_none_or(|counts| counts == plain);
 
@@ -100,6 +104,17 @@ impl CatalogOps {
         let add = Command::AddSubscriptions(AddSubscriptions(subscriptions));
         self.replica.submit(add.encode(), deadline).await.map(drop)
     }
+}
+
+fn check_local_time(topic: &Topic, ms: u64) -> Result<(), Error> {
+    let why = match ms {
+        _ if queues::is_internal(topic) => {
+            "cannot be set: retries and dead letters always stay local"
+        }
+        ..1000 => "must be at least 1s",
+        _ => return Ok(()),
+    };
+    Err(Error::BadSetting { field: "local time", why })
 }
 
 fn is_new(outcome: &Outcome) -> bool {

@@ -28,8 +28,9 @@ pub(crate) async fn run(ops: Arc<DeadLetterOps>) {
 /// Returns whether messages may be left.
 async fn round(ops: &DeadLetterOps) -> bool {
     let now = ops.view.now();
-    let commands =
-        ops.view.read(|state| state.expired_deliveries(now, MESSAGES_PER_COMMAND, false));
+    let commands = ops
+        .view
+        .read(|state| state.expired_deliveries(now, MESSAGES_PER_COMMAND, |key| key.is_none()));
     let proposals = stream::iter(commands).map(|command| async move {
         let full = command.handles.len() == MESSAGES_PER_COMMAND;
         let command = Command::DeadLetterExpired(command);
@@ -51,8 +52,16 @@ pub(crate) async fn run_offloaded(ops: Arc<DeadLetterOps>) {
         }
         let (now, deadline) = (ops.view.now(), Instant::now() + PROPOSAL_TIMEOUT);
         let mut moves = Vec::new();
+        // Messages whose last read has failed come last, so that they hold up no others.
+        let expired = |failing: bool| {
+            let is_wanted = |key| ops.view.is_failing(key) == failing;
+            ops.view.read(|state| {
+                state
+                    .expired_deliveries(now, MESSAGES_PER_COMMAND, |key| key.is_some_and(is_wanted))
+            })
+        };
         for DeadLetterExpired { group, topic, handles } in
-            ops.view.read(|state| state.expired_deliveries(now, MESSAGES_PER_COMMAND, true))
+            expired(false).into_iter().chain(expired(true))
         {
             for handle in handles {
                 let one = DeadLetterExpired {

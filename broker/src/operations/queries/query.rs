@@ -187,7 +187,7 @@ impl QueryOps {
         Ok((found, false))
     }
 
-    async fn read_result(
+    pub(super) async fn read_result(
         &self,
         query: &Query,
         candidates: Vec<(QueueId, QueueEntry)>,

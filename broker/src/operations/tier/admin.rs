@@ -9,8 +9,9 @@ use proto::admin::{DamagedObject, VerifyTierRequest, VerifyTierResponse};
 
 use super::{PROPOSAL_TIMEOUT, TierOps};
 use crate::machine::Command;
+use crate::machine::base::level;
 use crate::machine::tier::keys::TierHeader;
-use crate::machine::tier::{AdoptObjects, Object, ObjectId};
+use crate::machine::tier::{AdoptObjects, Object, ObjectId, SkipBlocks, SkippedBlocks};
 use crate::replica::{Error, error::store};
 use crate::store::TopicId;
 use crate::tier::TierError;
@@ -95,11 +96,26 @@ impl TierOps {
         let object = object.filter(|it| ObjectName::of(it) == name);
         let object = object
             .ok_or(refuse("this broker group retains no message in an object of that name"))?;
-        let mut damage = self.damage_of(object, false).await?.ok_or(refuse("it is intact"))?;
+        let mut damage =
+            self.damage_of(object.clone(), false).await?.ok_or(refuse("it is intact"))?;
         if damage.is_local {
             return Err(refuse("the replicas still have its messages, and upload them again"));
         }
-        self.commit(Command::SkipObject(name.id)).await?;
+        if damage.is_unavailable {
+            return Err(refuse(
+                "the store refuses to read it, so it may be intact; see mqadmin tierStatus. If it \
+                 will never be readable again, delete it from the store first",
+            ));
+        }
+        let blocks = SkippedBlocks { ranges: damage.ranges.clone() };
+        let is_whole =
+            object.record.ranges().all(|(queue, it)| blocks.cover(queue.0, it.start.0..it.end.0));
+        // Replicas of earlier releases know only the first.
+        let skip = match is_whole || self.view.level() < level::TIER_RECOVERY {
+            true => Command::SkipObject(name.id),
+            false => Command::SkipBlocks(SkipBlocks { id: name.id, blocks }),
+        };
+        self.commit(skip).await?;
         tracing::warn!(object = %TierError::damaged(&damage), "an operator has given up the unreadable messages of an object");
         damage.skipped = true;
         Ok(damage)

@@ -1,4 +1,7 @@
-//! Deletes dropped objects once no restore needs them, and orphans: uploads without a record.
+//! Deletes dropped objects once no restore and no reader needs them, and orphans: uploads without a
+//! record.
+
+use std::collections::BTreeSet;
 
 use proto::Timestamp;
 use proto::clock::millis;
@@ -10,9 +13,19 @@ use crate::machine::{Command, State};
 use crate::replica::{Error, error::store};
 use crate::tier::TierError;
 use crate::tier::name::{ObjectName, directory_name};
+use crate::tier::readers::Reader;
 
 /// Maximum drops handled per round.
 const DROPS_PER_ROUND: usize = 256;
+
+/// The result of a round of deletions.
+pub(super) enum Deleted {
+    /// More may be due.
+    Some,
+    NoneDue,
+    /// Other broker groups still read all objects that are due.
+    AllRead,
+}
 
 impl TierOps {
     /// No restore goes back before this time. A backup that is stuck keeps its last restore point.
@@ -35,24 +48,58 @@ impl TierOps {
         Ok(header.inherited)
     }
 
-    /// Returns whether more may be due.
-    pub(super) async fn delete_dropped(&self) -> Result<bool, Error> {
-        let Some(own) = self.directory() else { return Ok(false) };
-        let before = self.oldest_restorable();
-        let drops =
-            self.view.read(|state| dropped_before(&*state.store(), before, DROPS_PER_ROUND));
-        let drops = drops.map_err(|error| store(&error))?;
-        if drops.is_empty() {
-            return Ok(false);
+    pub(super) async fn delete_dropped(&self) -> Result<Deleted, Error> {
+        let Some(own) = self.directory() else { return Ok(Deleted::NoneDue) };
+        if self.due_drops(&[], 1)?.0.is_empty() {
+            self.report_readers(Vec::new());
+            return Ok(Deleted::NoneDue);
         }
         self.tier.check_as_leader().await?;
+        let header = self.view.read(|state| state.tier.header.clone());
+        let keep = self.replica.settings.book.config.backup.keep;
+        let readers = self.tier.readers(&header, self.view.now(), keep).await?;
+        let (drops, waited_for) = self.due_drops(&readers, DROPS_PER_ROUND)?;
+        self.report_readers(waited_for);
+        if drops.is_empty() {
+            return Ok(Deleted::AllRead);
+        }
         // The sweep reports the error, and later deletes the objects that are only forgotten here.
         let mut directories = self.adopted_directories().await.unwrap_or_default();
         directories.push(own);
         for dropped in drops {
             self.delete_some(dropped, &directories).await?;
         }
-        Ok(true)
+        Ok(Deleted::Some)
+    }
+
+    /// The oldest drops that no restore and no reader needs, and the readers that need others.
+    fn due_drops(
+        &self,
+        readers: &[Reader],
+        limit: usize,
+    ) -> Result<(Vec<Dropped>, Vec<String>), Error> {
+        let before = self.oldest_restorable();
+        let mut waited_for = BTreeSet::new();
+        let drops = self.view.read(|state| {
+            dropped_before(&*state.store(), before, limit, |Dropped { end, .. }| {
+                let first = state.tier.topics.get(&end.topic).map_or(end.number, |it| it.forgotten);
+                let reader = readers.iter().find(|it| it.needs(end.topic, &(first..end.number)));
+                waited_for.extend(reader.map(|it| &it.url));
+                reader.is_none()
+            })
+        });
+        Ok((drops.map_err(|error| store(&error))?, waited_for.into_iter().cloned().collect()))
+    }
+
+    fn report_readers(&self, readers: Vec<String>) {
+        let known = &mut self.tier.metrics.status().readers;
+        for reader in readers.iter().filter(|it| !known.contains(it)) {
+            tracing::info!(
+                reader,
+                "dropped objects are kept, because a restored broker group reads them"
+            );
+        }
+        *known = readers;
     }
 
     async fn delete_some(&self, dropped: Dropped, directories: &[u64]) -> Result<(), Error> {

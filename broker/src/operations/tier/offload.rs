@@ -41,7 +41,7 @@ impl JustReadBack {
 impl TierOps {
     /// The next objects of a topic that are due to be offloaded.
     pub(super) fn due_offloads(&self, topic: TopicId) -> Result<Vec<Object>, Error> {
-        let until = self.view.now().0.saturating_sub(self.tier.local_time_ms());
+        let until = self.view.now().0.saturating_sub(self.local_time_ms(topic));
         self.view.read(|state| {
             let mut due = Vec::new();
             for number in
@@ -59,10 +59,16 @@ impl TierOps {
 
     /// Spares an object that was just read back a second download, if its offload follows at once.
     pub(super) fn note_read_back(&self, object: &Object) {
-        let due = object.record.last_time.saturating_add(self.tier.local_time_ms());
+        let due = object.record.last_time.saturating_add(self.local_time_ms(object.id.topic));
         if due < self.view.now().0 + millis(READ_BACK_VALIDITY) || self.is_pressed(object) {
             self.just_read_back.insert(object);
         }
+    }
+
+    fn local_time_ms(&self, topic: TopicId) -> u64 {
+        let name =
+            self.view.read(|state| Some(state.catalog.topics.find_id(topic)?.name().clone()));
+        name.map_or(u64::MAX, |name| self.view.local_time_ms(&name))
     }
 
     fn is_pressed(&self, object: &Object) -> bool {
@@ -75,7 +81,7 @@ impl TierOps {
         self.is_pressed(object)
             && self.is_store_down()
             && self.tier.is_recorded_url()
-            && !self.tier.is_wrong_store()
+            && !self.tier.denies_objects()
             && !self.tier.is_damaged(object)
     }
 
@@ -88,16 +94,23 @@ impl TierOps {
         let has_more = objects.len() == OBJECTS_PER_ROUND;
         let checks = stream::iter(objects).map(|object| {
             async move {
-                let is_intact = self.cannot_wait(&object)
-                    || self.just_read_back.contains(&object)
-                    || self.tier.verify(&object, false).await?.is_none();
-                Ok::<_, Error>((object, is_intact))
+                let damage =
+                    match self.cannot_wait(&object) || self.just_read_back.contains(&object) {
+                        true => None,
+                        false => self.tier.verify(&object, false).await?,
+                    };
+                Ok::<_, Error>((object, damage))
             }
             .boxed()
         });
         let mut checks = checks.buffered(CONCURRENT_OBJECTS);
-        while let Some((object, is_intact)) = checks.next().await.transpose()? {
-            if !is_intact || !self.commit(Command::Offload(object.id)).await? {
+        while let Some((object, damage)) = checks.next().await.transpose()? {
+            // The upload task replaces a damaged one.
+            if damage.as_ref().is_some_and(|it| it.is_unavailable) {
+                drop(checks);
+                return self.upload_again(object).await.map(|()| false);
+            }
+            if damage.is_some() || !self.commit(Command::Offload(object.id)).await? {
                 return Ok(false);
             }
         }

@@ -17,11 +17,13 @@ fn retention_ms(replica: &Replica, topic: &Topic) -> Option<u64> {
 pub(super) fn pending(replica: &Replica, topic: &Topic) -> Result<Option<Pending>, Error> {
     let (view, ms) = (&replica.view, retention_ms(replica, topic));
     // A topic that is no longer uploaded cannot be evicted while it has objects.
-    let tier = view.tier.as_ref().filter(|tier| {
+    let is_uploaded = view.tier.as_ref().is_some_and(|tier| {
         view.uploads(topic, ms) || tier.pressure().0 > 0 && view.is_tiered(topic, ms)
     });
-    let Some(tier) = tier else { return Ok(None) };
-    let policy = Policy::new(ms, view.retention(topic).bytes, tier.local_time_ms());
+    if !is_uploaded {
+        return Ok(None);
+    }
+    let policy = Policy::new(ms, view.retention(topic).bytes, view.local_time_ms(topic));
     view.read(|state| Pending::of(state, topic, policy)).map_err(|error| store(&error))
 }
 
@@ -29,6 +31,7 @@ pub(crate) fn of_topic(replica: &Replica, topic: &Topic) -> Result<TopicTierStat
     let (view, mut status) = (&replica.view, TopicTierStatus::default());
     (status.topic, status.uploads) =
         (topic.to_string(), view.uploads(topic, retention_ms(replica, topic)));
+    status.local_time_ms = view.own_local_time_ms(topic).unwrap_or(0);
     if let Some(pending) = pending(replica, topic)? {
         status.pending_messages = pending.messages();
         status.upload_lag_ms = millis(view.now().since(pending.due()));
@@ -65,6 +68,7 @@ pub(crate) fn of_group(
     if let Some(tier) = &view.tier {
         (status.url, status.local_time_ms) = (tier.url.clone(), tier.local_time_ms());
         status.problem = tier.metrics.problem();
+        status.readers.clone_from(&tier.metrics.status().readers);
         status.damaged.extend(tier.damaged().into_iter().map(|(_, damage)| damage));
         status.damaged.retain(|it| only.is_none_or(|only| only.as_str() == it.topic));
     } else if view.lacks_objects() {

@@ -10,6 +10,7 @@ use gateway::run_blocking;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use super::delete::Deleted;
 use super::{CONCURRENT_TOPICS, TierOps, status};
 use crate::machine::Command;
 use crate::machine::base::level;
@@ -41,7 +42,7 @@ pub(crate) fn lead(ops: &Arc<TierOps>, tasks: &mut JoinSet<()>) {
         (Activity::Open, |ops| open(ops).boxed()),
         (Activity::Upload, |ops| upload(ops).boxed()),
         (Activity::Offload, |ops| offload(ops).boxed()),
-        (Activity::Delete, |ops| async { Ok(pause(ops, ops.delete_dropped().await?)) }.boxed()),
+        (Activity::Delete, |ops| delete(ops).boxed()),
         (Activity::Sweep, |ops| sweep(ops).boxed()),
     ];
     for (activity, round) in rounds {
@@ -53,6 +54,7 @@ pub(crate) fn lead(ops: &Arc<TierOps>, tasks: &mut JoinSet<()>) {
 pub(crate) fn watch(ops: &Arc<TierOps>, tasks: &mut JoinSet<()>) {
     tasks.spawn_on(check_store(Arc::clone(ops)).boxed(), &ops.tier.runtime);
     tasks.spawn_on(recheck_damaged(Arc::clone(ops)).boxed(), &ops.tier.runtime);
+    tasks.spawn_on(retry_refused(Arc::clone(ops)).boxed(), &ops.tier.runtime);
     tasks.spawn_on(evict_unused(Arc::clone(ops)).boxed(), &ops.tier.runtime);
     tasks.spawn_on(measure(Arc::clone(ops)).boxed(), &ops.tier.runtime);
 }
@@ -151,6 +153,14 @@ async fn run_all(
     Ok(pause(ops, has_more?))
 }
 
+async fn delete(ops: &TierOps) -> Result<Duration, Error> {
+    Ok(match ops.delete_dropped().await? {
+        Deleted::Some => pause(ops, true),
+        Deleted::NoneDue => pause(ops, false),
+        Deleted::AllRead => owner::INTERVAL,
+    })
+}
+
 async fn sweep(ops: &TierOps) -> Result<Duration, Error> {
     let Some(directory) = ops.directory() else { return Ok(INTERVAL) };
     // Also keeps the wait for a store that hangs out of the measured time.
@@ -164,7 +174,7 @@ async fn sweep(ops: &TierOps) -> Result<Duration, Error> {
 async fn check_store(ops: Arc<TierOps>) {
     loop {
         if !ops.replica.is_leader() {
-            ops.tier.check_as_follower().await;
+            ops.tier.check_as_follower(ops.view.now()).await;
         }
         sleep(owner::INTERVAL).await;
     }
@@ -173,12 +183,20 @@ async fn check_store(ops: Arc<TierOps>) {
 /// Notices that a damaged object was put back.
 async fn recheck_damaged(ops: Arc<TierOps>) {
     loop {
-        for (object, _) in ops.tier.damaged() {
-            if !object.record.skipped && ops.tier.verify(&object, false).await != Ok(None) {
+        for (object, damage) in ops.tier.damaged() {
+            if !damage.skipped && ops.tier.verify(&object, false).await != Ok(None) {
                 sleep(RECHECK_INTERVAL).await;
             }
         }
         sleep(RECHECK_INTERVAL).await;
+    }
+}
+
+/// Notices that the store serves an object again that no consumer asks for.
+async fn retry_refused(ops: Arc<TierOps>) {
+    loop {
+        sleep(RECHECK_INTERVAL).await;
+        ops.tier.retry_refused_reads().await;
     }
 }
 
@@ -204,7 +222,10 @@ fn update_gauges(ops: &TierOps) {
     let cache_bytes = ops.tier.cache_bytes();
     let mut gauges = ops.tier.metrics.status();
     (gauges.damaged_objects, gauges.cache_bytes) = (damaged, cache_bytes);
-    gauges.problems.retain(|activity, _| group.is_some() || *activity == Activity::Check);
+    gauges.problems.retain(|activity, _| match group {
+        Some(_) => *activity != Activity::Probe,
+        None => activity.is_of_followers(),
+    });
     gauges.totals = group.map(|group| TierTotals {
         lag_seconds: group.topics.iter().map(|it| it.upload_lag_ms).max().unwrap_or(0) / 1000,
         objects: group.topics.iter().map(|it| it.objects).sum(),

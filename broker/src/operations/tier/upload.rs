@@ -77,6 +77,7 @@ impl TierOps {
     /// `None` if the plan is outdated.
     async fn upload(&self, topic: &Topic, mut object: Object) -> Result<Option<Object>, Error> {
         let Some(directory) = self.directory() else { return Ok(None) };
+        self.tier.upload_rate.admit(object.record.message_bytes).await;
         let record = &mut object.record;
         (record.directory, record.term, record.nonce) =
             (directory, self.replica.role.borrow().term.0, rand::random());

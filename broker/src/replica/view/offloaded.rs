@@ -61,12 +61,20 @@ impl View {
         self.tier.as_ref().ok_or_else(TierError::not_configured)
     }
 
+    /// The time that a topic has set in place of `tier.local_time`.
+    pub(crate) fn own_local_time_ms(&self, topic: &Topic) -> Option<u64> {
+        self.read(|state| state.catalog.options_of_topic(topic)?.local_time_ms)
+    }
+
+    /// How long a topic's messages stay on the replicas; `u64::MAX` if they never leave.
+    pub(crate) fn local_time_ms(&self, topic: &Topic) -> u64 {
+        let tier = self.tier.as_ref().filter(|_| !proto::queues::is_internal(topic));
+        tier.map_or(u64::MAX, |tier| self.own_local_time_ms(topic).unwrap_or(tier.local_time_ms()))
+    }
+
     /// Whether new messages of a topic with this retention time are uploaded; `None` is unlimited.
     pub(crate) fn uploads(&self, topic: &Topic, retention_ms: Option<u64>) -> bool {
-        self.tier.as_ref().is_some_and(|tier| {
-            !proto::queues::is_internal(topic)
-                && retention_ms.is_none_or(|ms| ms > tier.local_time_ms())
-        })
+        retention_ms.unwrap_or(u64::MAX) > self.local_time_ms(topic)
     }
 
     /// Whether a shortage of space offloads the topic's messages instead of evicting them.
@@ -78,9 +86,14 @@ impl View {
     /// Whether objects are recorded that this replica's settings do not reach.
     pub(crate) fn lacks_objects(&self) -> bool {
         match &self.tier {
-            Some(tier) => tier.is_wrong_store(),
+            Some(tier) => tier.denies_objects() && !tier.is_recorded_url(),
             None => self.read(|state| state.tier.live_objects() > 0),
         }
+    }
+
+    /// See [`Tier::is_failing`].
+    pub(crate) fn is_failing(&self, key: EntryKey) -> bool {
+        self.tier.as_ref().is_some_and(|tier| tier.is_failing(key))
     }
 
     /// Brings the block of an offloaded message into the cache, where it stays while it is held.

@@ -16,8 +16,8 @@ use raftmq_client::{
 };
 use serde_json::{Value, json};
 
-use super::query::{is_tier_failure, query};
 use super::send_message::failure;
+use super::{query::query, tier_search::is_tier_failure};
 use crate::{
     admin::{session::Session, topics::route, ui::time::TimeArg},
     failure::Failure,

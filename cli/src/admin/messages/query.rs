@@ -12,7 +12,7 @@ use proto::{
 };
 use serde_json::{Value, json};
 
-use super::tracks;
+use super::{tier_search::Found, tracks};
 use crate::{
     admin::{
         session::Session,
@@ -88,21 +88,27 @@ impl ById {
             Some(topic) => (vec![topic.to_string()], format!("topic {topic}")),
             None => (topic::names(session).await?, "no topic".to_owned()),
         };
-        let (mut found, mut incomplete, mut failed) = (Vec::new(), Vec::new(), Vec::new());
+        let mut results = Vec::new();
         for some in topics.chunks(MAX_CONCURRENT_QUERIES) {
-            let responses = join_all(some.iter().map(|topic| self.search(session, topic))).await;
-            for (topic, response) in some.iter().zip(responses) {
-                match response {
-                    Ok(response) => {
-                        incomplete.extend(response.truncated.then_some(topic.as_str()));
-                        found.extend(response.messages.into_iter().map(|it| (topic.clone(), it)));
-                    }
-                    Err(Failure::NotDone(why)) if is_tier_failure(&why) => {
-                        failed.push(format!("topic {topic} was not fully searched: {why}"));
-                    }
-                    Err(failure) => return Err(failure.into()),
-                }
+            for response in join_all(some.iter().map(|it| query(session, self.request(it)))).await {
+                results.push(Found::of(response)?);
             }
+        }
+        // All objects of a topic are searched only while the id is found nowhere else.
+        let mut is_found = results.iter().any(|it| !it.response.messages.is_empty());
+        let mut found = Vec::new();
+        let mut incomplete = Vec::new();
+        let mut failed = Vec::new();
+        for (topic, mut result) in topics.iter().zip(results) {
+            if !is_found {
+                result.complete(session, &self.request(topic), 1).await;
+                is_found = !result.response.messages.is_empty();
+            }
+            let Found { response, problem } = result;
+            failed
+                .extend(problem.map(|why| format!("topic {topic} was not fully searched: {why}")));
+            incomplete.extend(response.truncated.then_some(topic.as_str()));
+            found.extend(response.messages.into_iter().map(|it| (topic.clone(), it)));
         }
         if found.is_empty() && !failed.is_empty() {
             return Err(Failure::NotDone(failed.swap_remove(0)).into());
@@ -117,20 +123,14 @@ impl ById {
         Ok(failed.into_iter().fold(details(session, &found, none).await?, Report::line))
     }
 
-    /// Searches one topic.
-    async fn search(
-        &self,
-        session: &Session,
-        topic: &str,
-    ) -> Result<QueryMessagesResponse, Failure> {
-        let request = QueryMessagesRequest {
+    fn request(&self, topic: &str) -> QueryMessagesRequest {
+        QueryMessagesRequest {
             topic: topic.to_owned(),
             by: Some(By::MessageId(self.id.clone())),
             max: DEFAULT_LIMIT,
             reading: self.read_options.reading(),
             ..self.times.request()
-        };
-        query(session, request).await
+        }
     }
 }
 
@@ -225,8 +225,15 @@ pub struct ByKey {
 impl ByKey {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let request = self.range.request(&self.topic, By::Key(self.key));
-        let found = query(session, request).await?;
-        Ok(list(&found, &found.messages, false))
+        let mut found = Found::of(query(session, request.clone()).await)?;
+        found.complete(session, &request, request.max.max(1) as usize).await;
+        let Found { response, problem } = found;
+        let report = list(&response, &response.messages, false);
+        match problem {
+            Some(why) if response.messages.is_empty() => Err(Failure::NotDone(why).into()),
+            Some(why) => Ok(report.line(format!("the topic was not fully searched: {why}"))),
+            None => Ok(report),
+        }
     }
 }
 
@@ -269,11 +276,6 @@ impl Print {
         let messages: Vec<_> = found.messages.iter().filter(wanted).cloned().collect();
         Ok(list(&found, &messages, self.body))
     }
-}
-
-/// Whether a broker failed to read offloaded messages.
-pub(super) fn is_tier_failure(why: &str) -> bool {
-    why.contains("tiered storage:")
 }
 
 pub(super) async fn query(

@@ -1,9 +1,24 @@
-//! A missing or corrupt object, as text and as JSON.
+//! A missing or corrupt object: its skip, its text and its JSON.
 
-use proto::admin::DamagedObject;
+use proto::admin::{DamagedObject, SkipTierObjectRequest};
 use serde_json::{Value, json};
 
-use crate::output::Report;
+use crate::{admin::session::Session, failure::Failure, output::Report};
+
+/// Returns the messages that were given up.
+pub(super) async fn skip(
+    session: &Session,
+    broker: &str,
+    name: &str,
+) -> Result<DamagedObject, Failure> {
+    let mut request = SkipTierObjectRequest::default();
+    broker.clone_into(&mut request.broker_name);
+    name.clone_into(&mut request.name);
+    let response =
+        session.call_long(request, |mut c, r| async move { c.skip_tier_object(r).await }).await?;
+    Failure::of(response.error)?;
+    Ok(response.object.unwrap_or_default())
+}
 
 pub(super) fn json(object: &DamagedObject) -> Value {
     let ranges = object.ranges.iter().map(|it| {
@@ -16,6 +31,7 @@ pub(super) fn json(object: &DamagedObject) -> Value {
         "problem": object.problem,
         "skipped": object.skipped,
         "local": object.is_local,
+        "unavailable": object.is_unavailable,
     })
 }
 
@@ -29,6 +45,9 @@ pub(super) fn describe(report: Report, object: &DamagedObject) -> Report {
     report.line(match (object.skipped, object.is_local) {
         (true, _) => "  skipped: consumers pass over these messages",
         (_, true) => "  the replicas still have these messages, and upload them again",
+        _ if object.is_unavailable => {
+            "  the store refuses it, so it may be intact; consumers wait here"
+        }
         _ => "  consumers stop here: put an intact copy back, or run skipTierObject",
     })
 }

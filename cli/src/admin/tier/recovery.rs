@@ -2,10 +2,10 @@
 
 use anyhow::Result;
 use clap::Args;
-use proto::admin::{AdoptTierObjectsRequest, SkipTierObjectRequest};
+use proto::admin::AdoptTierObjectsRequest;
 use serde_json::json;
 
-use super::damage;
+use super::{damage, skip_missing};
 use crate::{
     admin::{
         session::{Session, nodes::BrokerArg},
@@ -20,24 +20,24 @@ pub(crate) struct Skip {
     #[command(flatten)]
     of: BrokerArg,
     /// The object's name as verifyTier shows it, or its URL.
-    #[arg(long = "object", value_name = "NAME")]
-    object: String,
+    #[arg(long = "object", value_name = "NAME", required_unless_present = "all_missing")]
+    object: Option<String>,
+    /// Every object that verifyTier --quick finds missing or truncated, as after the loss of a bucket.
+    #[arg(long = "allMissing", conflicts_with = "object")]
+    all_missing: bool,
     #[command(flatten)]
     confirmation: Confirmation,
 }
 
 impl Skip {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
-        let (broker, name) = (self.of.broker.to_string(), self.object);
+        let broker = self.of.broker.to_string();
+        let Some(name) = self.object.filter(|_| !self.all_missing) else {
+            return skip_missing::run(session, &broker, &self.confirmation).await;
+        };
         self.confirmation
             .get(&format!("let all consumers skip the unreadable messages of {name}"))?;
-        let mut request = SkipTierObjectRequest::default();
-        (request.broker_name, request.name) = (broker.clone(), name);
-        let response = session
-            .call_long(request, |mut c, r| async move { c.skip_tier_object(r).await })
-            .await?;
-        Failure::of(response.error)?;
-        let object = response.object.unwrap_or_default();
+        let object = damage::skip(session, &broker, &name).await?;
         let report = Report::new(json!({ "broker": broker, "object": damage::json(&object) }));
         Ok(damage::describe(report, &object))
     }

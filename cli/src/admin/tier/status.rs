@@ -58,6 +58,7 @@ fn to_json(broker: &str, status: &TierStatusResponse) -> Value {
         json!({
             "topic": it.topic,
             "uploads": it.uploads,
+            "local_time_ms": it.local_time_ms,
             "local_bytes": it.local_bytes,
             "objects": it.objects,
             "tiered_bytes": it.tiered_bytes,
@@ -74,6 +75,7 @@ fn to_json(broker: &str, status: &TierStatusResponse) -> Value {
         "problem": status.problem,
         "topics": topics.collect::<Value>(),
         "dropped_objects": status.dropped_objects,
+        "readers": status.readers,
         "has_inherited_objects": status.has_inherited_objects,
         "damaged": status.damaged.iter().map(damage::json).collect::<Value>(),
     })
@@ -95,6 +97,9 @@ fn describe(report: Report, broker: &str, status: &TierStatusResponse) -> Report
     if status.dropped_objects > 0 {
         report = report.line(format!("objects that await deletion: {}", status.dropped_objects));
     }
+    for reader in &status.readers {
+        report = report.line(format!("they are kept for the restored broker group of {reader}"));
+    }
     if status.has_inherited_objects {
         report =
             report.line("objects from before the restore are not deleted until adoptTierObjects");
@@ -111,6 +116,7 @@ fn topic_rows(status: &TierStatusResponse) -> Rows {
         "offloaded messages",
         "not uploaded",
         "upload lag",
+        "local time",
     ]);
     for it in &status.topics {
         rows.push([
@@ -121,6 +127,11 @@ fn topic_rows(status: &TierStatusResponse) -> Rows {
             it.offloaded_messages.to_string(),
             it.pending_messages.to_string(),
             if it.uploads { format!("{} s", it.upload_lag_ms / 1000) } else { "no uploads".into() },
+            match it.local_time_ms {
+                0 => "default".into(),
+                u64::MAX => "forever".into(),
+                ms => in_words(ms),
+            },
         ]);
     }
     rows

@@ -33,7 +33,11 @@ impl Verify {
         let counter = progress::counter("objects verified");
         for broker in brokers {
             let mut total = VerifyTierResponse::default();
-            let result = self.verify(session, &broker, &mut total, &counter).await;
+            let mut request = VerifyTierRequest::default();
+            request.broker_name.clone_from(&broker);
+            request.topic = self.selection.topic();
+            request.quick = self.quick;
+            let result = verify(session, request, &mut total, &counter).await;
             json.push(json!({
                 "broker": broker,
                 "complete": result.is_ok(),
@@ -42,13 +46,14 @@ impl Verify {
                 "messages": total.messages,
                 "damaged": total.damaged.iter().map(damage::json).collect::<Value>(),
             }));
-            let note = if result.is_ok() { "" } else { " (incomplete)" };
+            let unavailable = total.damaged.iter().filter(|it| it.is_unavailable).count();
+            let note = if result.is_ok() && unavailable == 0 { "" } else { " (incomplete)" };
             rows.push([
                 broker.clone(),
                 total.objects.to_string(),
                 HumanBytes(total.bytes).to_string(),
                 total.messages.to_string(),
-                format!("{}{note}", total.damaged.len()),
+                format!("{}{note}", total.damaged.len() - unavailable),
             ]);
             damaged.extend(total.damaged);
             if let Err(failure) = result {
@@ -58,37 +63,35 @@ impl Verify {
         counter.finish_and_clear();
         let report = Report::new(json!({ "brokers": json, "errors": errors.json() })).rows(rows);
         let report = damaged.iter().fold(report, damage::describe);
-        Ok(errors.add_to(match damaged.iter().filter(|it| !it.skipped).count() {
-            0 => report,
+        let unavailable = damaged.iter().filter(|it| it.is_unavailable).count();
+        Ok(errors.add_to(match damaged.iter().filter(|it| !it.skipped).count() - unavailable {
+            0 if unavailable == 0 => report,
+            0 => report.not_done(format!("objects that the store refuses: {unavailable}")),
             count => report.failing(format!("missing or corrupt objects: {count}")),
         }))
     }
+}
 
-    /// Adds each page to `total`, so that an error loses no finding.
-    async fn verify(
-        &self,
-        session: &Session,
-        broker: &str,
-        total: &mut VerifyTierResponse,
-        counter: &ProgressBar,
-    ) -> Result<(), Failure> {
-        let mut request = VerifyTierRequest::default();
-        (request.broker_name, request.topic) = (broker.to_owned(), self.selection.topic());
-        request.quick = self.quick;
-        loop {
-            let page = session
-                .call_long(request.clone(), |mut c, r| async move { c.verify_tier(r).await })
-                .await?;
-            Failure::of(page.error)?;
-            counter.inc(page.objects);
-            total.objects += page.objects;
-            total.bytes += page.bytes;
-            total.messages += page.messages;
-            total.damaged.extend(page.damaged);
-            if page.next.is_empty() {
-                return Ok(());
-            }
-            request.cursor = page.next;
+/// Adds each page to `total`, so that an error loses no finding.
+pub(super) async fn verify(
+    session: &Session,
+    mut request: VerifyTierRequest,
+    total: &mut VerifyTierResponse,
+    counter: &ProgressBar,
+) -> Result<(), Failure> {
+    loop {
+        let page = session
+            .call_long(request.clone(), |mut c, r| async move { c.verify_tier(r).await })
+            .await?;
+        Failure::of(page.error)?;
+        counter.inc(page.objects);
+        total.objects += page.objects;
+        total.bytes += page.bytes;
+        total.messages += page.messages;
+        total.damaged.extend(page.damaged);
+        if page.next.is_empty() {
+            return Ok(());
         }
+        request.cursor = page.next;
     }
 }

@@ -2,6 +2,7 @@
 
 pub(super) mod allocate;
 pub(super) mod lite;
+mod local_time;
 pub(super) mod queue_counts;
 pub(super) mod retention;
 pub(super) mod route;

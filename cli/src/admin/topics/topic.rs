@@ -16,7 +16,7 @@ use proto::{
 use serde_json::{Value, json};
 
 use super::{
-    attributes, lite, queue_counts,
+    attributes, lite, local_time, queue_counts,
     retention::{self, Preview},
 };
 use crate::{
@@ -67,6 +67,10 @@ pub struct Update {
     /// Retention size on each broker, such as 10GiB; 0 is unlimited [default for a new topic: 0].
     #[arg(long = "retentionBytes", value_parser = parse_size::<u64>)]
     retention_bytes: Option<u64>,
+    /// With tiered storage: how long messages stay on the replicas, such as 1h. `forever` keeps the
+    /// topic local, and 0 uses the brokers' tier.local_time [default for a new topic: 0].
+    #[arg(long = "localTime", value_name = "TIME", value_parser = local_time::parse)]
+    local_time_ms: Option<u64>,
     #[command(flatten)]
     confirmation: Confirmation,
 }
@@ -86,17 +90,23 @@ impl Update {
         let retention = self.retention(&changes, old.as_ref())?;
         let lite = lite_attributes.as_ref().map(|it| TopicAttributes::parse(&it.values));
         let expiration_s = lite.transpose()?.map(|it| it.expiration_s);
-        let limits =
+        let mut limits =
             self.confirm_limits(session, old.as_ref(), retention.as_ref(), expiration_s).await?;
         let mut request = UpdateTopicRequest::default();
         (request.topic, request.broker_names) = (self.topic.to_string(), broker_names);
         (request.read_queues, request.write_queues) = (self.read_queues, self.write_queues);
         request.permission = self.permission.map(|_| config.permission);
         request.accepts.clone_from(&config.accepts);
+        request.options = self.local_time_ms.map(local_time::options);
+        let chosen = request.broker_names.clone();
         let (topic, queues) = queue_counts::update(session, request, config).await?;
         lite::put(session, lite_attributes).await?;
         if let Some(retention) = &retention {
             change::change(session, Change::PutRetention(retention.clone())).await?;
+        }
+        if let Some(ms) = self.local_time_ms {
+            local_time::check(session, &self.topic, &chosen, ms).await?;
+            limits.push(local_time::describe(ms));
         }
         let kept = retention.unwrap_or_else(|| retention_of(old.as_ref()));
         let done = if old.is_some() { "updated" } else { "created" };
@@ -253,6 +263,7 @@ impl UpdatePermission {
             ordered: None,
             retention_ms: None,
             retention_bytes: None,
+            local_time_ms: None,
             confirmation: Confirmation::default(),
         };
         update.run(session).await

@@ -1,6 +1,8 @@
 //! Missing and corrupt objects.
 
+use std::collections::BTreeSet;
 use std::fs;
+use std::ops::Range;
 use std::path::Path;
 
 use proto::admin::DamagedObject;
@@ -9,7 +11,7 @@ use tests::damage::flip;
 use tests::eventually;
 
 use super::steps::{
-    BROKER, HOUR, POLL, QUEUES, TOPIC, assert_all, assert_read_failed, message, pull,
+    BROKER, HOUR, POLL, QUEUES, TOPIC, assert_all, assert_read_failed, message, number, pull,
 };
 use super::{Site, assert_has, start};
 use crate::remoting::{self, open_served};
@@ -80,6 +82,55 @@ async fn skipping_a_corrupt_object_loses_only_the_corrupt_block() {
     let object = store.objects().remove(0);
     flip(&object, 1000);
     assert!(blocks_until_skipped(&site, &object, "is corrupt", 40).await <= 4);
+    site.cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_skip_covers_only_the_blocks_that_it_named() {
+    let (store, site) = start(1, &[]).await;
+    site.send_all((0..40).map(|n| message(n, 64 << 10))).await;
+    site.offload(40).await;
+    let object = store.objects().remove(0);
+    flip(&object, 1000);
+    assert_eq!(skip(&site, &object).await.unwrap().ranges.len(), 1);
+
+    fs::remove_file(&object).unwrap();
+    let rpc = site.rpc().await;
+    assert_has(&pull(&rpc, 1, 0).await.unwrap_err().to_string(), "is missing");
+    site.until("it is reported anew", |it| it.damaged.iter().any(|it| !it.skipped)).await;
+    assert!(skip(&site, &object).await.unwrap().skipped);
+    let passes = async || pull(&rpc, 1, 0).await.map_err(|it| it.to_string());
+    assert!(!eventually("consumers pass over it", CATCH_UP, passes).await.contains(&1));
+    site.cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unreadable_redeliveries_hold_up_no_others() {
+    let (store, site) = start(1, &[("limits.invisible_min", "1s")]).await;
+    site.send(0..100).await;
+    site.offload(100).await;
+    let lost = store.objects();
+    let mut consumer = site.cluster.consumer("billing", TOPIC);
+    let mut receive = async |numbers: Range<u64>, invisible| {
+        let mut missing = BTreeSet::from_iter(numbers);
+        eventually("the messages arrive", CATCH_UP, async || {
+            for it in consumer.receive(32, invisible, POLL).await.map_err(|it| it.to_string())? {
+                missing.remove(&number(&it.raw.body));
+            }
+            missing.is_empty().then_some(()).ok_or(format!("missing: {missing:?}"))
+        })
+        .await;
+    };
+    receive(0..100, POLL).await;
+    site.send(100..120).await;
+    site.offload(120).await;
+    receive(100..120, 2 * POLL).await;
+
+    lost.iter().for_each(|object| fs::remove_file(object).unwrap());
+    site.nodes()[0].restart();
+    site.send(120..140).await;
+    site.offload(140).await;
+    receive(100..140, HOUR).await;
     site.cluster.finish().await;
 }
 

@@ -5,7 +5,9 @@ mod steps;
 
 mod damage;
 mod expiry;
+mod misleading_store;
 mod reads;
+mod remedies;
 mod replicas;
 mod restores;
 mod retries;
@@ -18,9 +20,9 @@ use std::process::Command;
 use proto::admin::change_request::Change;
 use steps::{BROKER, TOPIC, plan};
 use tests::cluster::CATCH_UP;
-use tests::eventually;
 use tests::node::Node;
 use tests::scratch::Scratch;
+use tests::{eventually, mqadmin};
 
 use crate::continuous_backup::site::{Site, assert_has};
 
@@ -90,6 +92,13 @@ impl Site {
             self.offload(end).await;
         }
         self.send(80..120).await;
+    }
+
+    /// Runs `mqadmin`, and returns the output of its success or failure.
+    async fn mqadmin(&self, line: &str) -> Result<String, String> {
+        let endpoint = self.cluster.nameservers[0].address.to_string();
+        let (code, output) = mqadmin::run(&self.cluster, &endpoint, line, mqadmin::TIMEOUT).await;
+        if code == 0 { Ok(output) } else { Err(output) }
     }
 
     async fn delete_topic(&self) {

@@ -10,7 +10,7 @@ use tests::eventually;
 use tests::producer::id_of;
 
 use super::steps::{BROKER, POLL, QUEUES, TOPIC, assert_all, number, pulls};
-use super::{Site, start};
+use super::{Site, assert_has, start};
 use crate::delivery::push_request;
 use crate::remoting::messages::records;
 use crate::remoting::pop::pop;
@@ -184,5 +184,39 @@ async fn queries_and_browsing_find_every_message() {
         })
         .await;
     }
+    site.cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_search_of_the_objects_continues_where_it_stopped() {
+    let (store, site) = start(1, &[]).await;
+    for end in [5, 10, 15] {
+        site.send(end - 5..end).await;
+        site.offload(end).await;
+    }
+    let query = admin::QueryMessagesRequest {
+        topic: TOPIC.into(),
+        by: Some(By::Key("k2".into())),
+        max: 1,
+        ..Default::default()
+    };
+    let mut found = Vec::new();
+    let mut cursor = String::new();
+    for _ in 0..3 {
+        let page = call!(
+            site.search_tier(SearchTierRequest { query: Some(query.clone()), cursor: cursor })
+        );
+        let page = page.unwrap();
+        found.extend(page.messages.into_iter().map(|it| number(&it.message.unwrap().body)));
+        cursor = page.next;
+    }
+    assert_eq!(found, [12, 7, 2]);
+
+    site.nodes()[0].stop().await;
+    std::fs::remove_file(store.objects().pop().unwrap()).unwrap();
+    site.nodes()[0].start();
+    site.retains(TOPIC, 15).await;
+    let output = site.mqadmin("queryMsgByKey -t orders -k k0").await.unwrap();
+    assert_has(&output, "not fully searched");
     site.cluster.finish().await;
 }

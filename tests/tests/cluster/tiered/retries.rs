@@ -67,6 +67,29 @@ async fn messages_are_retried_dead_lettered_and_redriven() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn unreadable_messages_hold_up_no_other_dead_letters() {
+    /// More than one round of the dead-letter task takes.
+    const LOST: u64 = 520;
+    let (store, site) = start(1, &[]).await;
+    group(&site.cluster, GROUP, false, 1).await;
+    site.send(0..LOST).await;
+    site.offload(LOST).await;
+    let objects = store.objects();
+    let unreadable = site.receives(GROUP, 0..LOST, 1).await;
+    site.send(LOST..LOST + 8).await;
+    site.offload(LOST + 8).await;
+    let readable = site.receives(GROUP, LOST..LOST + 8, 1).await;
+    objects.iter().for_each(|object| std::fs::remove_file(object).unwrap());
+    site.nodes()[0].restart();
+    site.retains(TOPIC, LOST + 8).await;
+
+    release(&site, &unreadable).await;
+    release(&site, &readable).await;
+    has_dead_letters(&site, (LOST..LOST + 8).collect()).await;
+    site.cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn message_groups_keep_their_order_through_retries_and_dead_letters() {
     let (_store, site) = start(1, &[]).await;
     site.cluster.topic_of(TOPIC, 1, MessageType::Fifo).await;

@@ -1,7 +1,7 @@
-//! `tier.url` is added, changed and removed.
+//! `tier.url` is added, changed and removed, and topics have their own local time.
 
-use super::steps::TOPIC;
-use super::{Store, assert_has, copy_directory, start};
+use super::steps::{TOPIC, plan};
+use super::{Site, Store, assert_has, copy_directory, start};
 use crate::continuous_backup::set;
 use crate::continuous_backup::site::failed_start;
 
@@ -89,5 +89,46 @@ async fn a_replica_without_the_url_does_not_stay_leader() {
     site.transfer_to(&without).await;
     assert_ne!(site.cluster.leader_after(term + 1).await.0.id, without.id);
     site.replays(0..120).await;
+    site.cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_has_its_own_local_time_or_stays_local() {
+    let (store, site) = start(1, &[]).await;
+    site.mqadmin("updateTopic -t orders --localTime 1s").await.unwrap();
+    site.send(0..40).await;
+    site.until("it is offloaded", |it| it.topics[0].offloaded_messages == 40).await;
+    let objects = store.objects().len();
+
+    assert_has(
+        &site.mqadmin("updateTopic -t orders --localTime 5").await.unwrap_err(),
+        "--localTime",
+    );
+    site.mqadmin("updateTopic -t orders --localTime forever").await.unwrap();
+    site.mqadmin("updateTopic -t orders --retentionMs forever").await.unwrap();
+    site.set_local_time(1).await;
+    site.send(40..80).await;
+    // A later message of another topic shows that the uploads have had their turn.
+    site.mqadmin("sendMessage -t traffic -p later").await.unwrap();
+    store.holds(objects as u64 + 1).await;
+    let status = site.until("it stays local", |it| !it.topics[0].uploads).await;
+    assert_eq!(
+        (status.topics[0].objects, status.topics[0].offloaded_messages),
+        (objects as u64, 40)
+    );
+
+    site.mqadmin("updateTopic -t orders --localTime 0").await.unwrap();
+    site.until("it follows the default", |it| it.topics[0].offloaded_messages == 80).await;
+    site.replays(0..80).await;
+    site.cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_host_of_a_topic_gets_its_local_time() {
+    let store = Store::new();
+    let site = Site::start(plan(1, &store.url()).groups(2), "", &[]).await;
+    site.mqadmin("updateTopic -t audit -b broker-a --localTime 90m").await.unwrap();
+    site.mqadmin("updateTopic -t audit -b broker-b -w 2").await.unwrap();
+    assert_has(&site.mqadmin("tierStatus -t audit -b broker-b").await.unwrap(), "90 minutes");
     site.cluster.finish().await;
 }

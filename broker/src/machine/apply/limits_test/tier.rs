@@ -1,12 +1,19 @@
 //! Generates the commands of tiered storage.
 
 use proto::QueueId;
+use proto::admin::OffsetRange;
 
 use super::commands::Generator;
+use crate::machine::PutTopic;
+use crate::machine::apply::script::config;
 use crate::machine::apply::table::Command;
 use crate::machine::dead_letters::{FailureCommand, WithMessage};
+use crate::machine::history::RebuildTopic;
 use crate::machine::tier::keys::dropped_before;
-use crate::machine::tier::{AdoptObjects, ForgetObjects, Object, ObjectId, ObjectRecord, OpenTier};
+use crate::machine::tier::{
+    AdoptObjects, ForgetObjects, Object, ObjectId, ObjectRecord, OpenTier, SkipBlocks,
+    SkippedBlocks,
+};
 use crate::store::TopicId;
 
 impl Generator<'_> {
@@ -20,8 +27,38 @@ impl Generator<'_> {
             });
         };
         let objects = tier.topics.get(&topic).cloned().unwrap_or_default();
-        let dropped = dropped_before(&*self.state.store(), self.state.log_time(), 1).unwrap().pop();
-        match (self.below(16), dropped) {
+        let dropped =
+            dropped_before(&*self.state.store(), self.state.log_time(), 1, |_| true).unwrap().pop();
+        match (self.below(19), dropped) {
+            (16, _) => {
+                let mut range = OffsetRange::default();
+                range.last_offset = self.u64(1);
+                let id = ObjectId { topic, number: self.u64(objects.first) };
+                return Command::SkipBlocks(SkipBlocks {
+                    id,
+                    blocks: SkippedBlocks { ranges: vec![range] },
+                });
+            }
+            (17, _) => {
+                let put = PutTopic { topic: name, config: config(1, 1), create_only: true };
+                let topic = TopicId(self.state.catalog.topics.next_id().0 + 2);
+                let first = ObjectId { topic, number: self.u64(3) };
+                return Command::RebuildTopic(RebuildTopic {
+                    put,
+                    first,
+                    starts: vec![self.u64(5)],
+                });
+            }
+            (18, _) => {
+                let counts = objects.offloaded_to.iter().map(|_| self.u32(2)).collect();
+                let record = ObjectRecord {
+                    starts: objects.offloaded_to,
+                    counts,
+                    ..ObjectRecord::default()
+                };
+                let id = ObjectId { topic, number: self.u64(objects.next) };
+                return Command::AttachObject(Object { id, record });
+            }
             (0, _) => return Command::AdoptObjects(AdoptObjects),
             (1, _) => {
                 return Command::SkipObject(ObjectId { topic, number: self.u64(objects.first) });

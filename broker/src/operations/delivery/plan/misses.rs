@@ -15,6 +15,8 @@ pub(crate) struct Misses(Mutex<Missed>);
 pub(crate) struct Missed {
     /// Messages whose blocks are not cached.
     pub(crate) keys: Vec<EntryKey>,
+    /// The same for those whose last read has failed. They take no place from the others.
+    pub(crate) failing: Vec<EntryKey>,
     /// The plan met offloaded messages, so it may have ended before the available ones did.
     pub(crate) is_partial: bool,
     /// The store has failed this call, so lower priorities no longer wait for higher ones.
@@ -29,16 +31,24 @@ impl Misses {
     pub(crate) fn clear(&mut self) {
         let missed = self.0.get_mut().expect("no holder panics");
         missed.keys.clear();
+        missed.failing.clear();
         missed.is_partial = false;
     }
 
-    /// One message of a queue is enough, so that a damaged object leaves room for other queues.
-    pub(crate) fn add(&self, key: EntryKey) {
+    /// One message of a queue is enough, which leaves room for other queues.
+    pub(crate) fn add(&self, key: EntryKey, is_failing: bool) {
         let mut missed = self.lock();
         missed.is_partial = true;
-        if missed.keys.len() < MAX_MISSES && missed.keys.iter().all(|it| it.1 != key.1) {
-            missed.keys.push(key);
+        let keys = if is_failing { &mut missed.failing } else { &mut missed.keys };
+        if keys.len() < MAX_MISSES && keys.iter().all(|it| it.1 != key.1) {
+            keys.push(key);
         }
+    }
+
+    /// The messages whose blocks are to be fetched.
+    pub(crate) fn all(&self) -> Vec<EntryKey> {
+        let missed = self.lock();
+        [&missed.keys[..], &missed.failing].concat()
     }
 
     pub(super) fn blocks_lower_priorities(&self) -> bool {

@@ -17,6 +17,9 @@ use crate::replica::Error;
 use crate::replica::view::offloaded::scan_queue;
 use crate::tier::Tier;
 
+/// Maximum due messages that one plan passes because they cannot be read.
+const MAX_UNREADABLE: usize = 1 << 16;
+
 /// A scan that finds fewer bytes in the cache asks for the next block.
 const MIN_CACHED_BYTES: u64 = 1 << 20;
 
@@ -89,9 +92,19 @@ impl Queues for QueueView<'_> {
 
 impl OrderedQueues for QueueView<'_> {
     fn ready(&self, now: Timestamp, most: usize, by_priority: bool) -> Vec<DueDelivery> {
-        match by_priority {
-            true => self.state.due_by_priority(self.group, self.topic, now, most),
-            false => self.state.due_in_served(self.group, self.topic, now, most),
+        let mut limit = most;
+        loop {
+            let mut due = match by_priority {
+                true => self.state.due_by_priority(self.group, self.topic, now, limit),
+                false => self.state.due_in_served(self.group, self.topic, now, limit),
+            };
+            let found = due.len();
+            due.retain(|due| !self.is_unreadable(due));
+            if due.len() >= most || found < limit || limit >= MAX_UNREADABLE {
+                due.truncate(most);
+                return due;
+            }
+            limit *= 8;
         }
     }
 
@@ -126,11 +139,20 @@ impl QueueView<'_> {
     ) -> Result<Vec<QueueEntry>, Error> {
         match scan_queue((self.state, self.tier), (self.topic, queue), from, most) {
             Err(Error::NotCached(key)) => {
-                self.skipped.misses.add(key);
+                self.skipped.misses.add(key, self.tier.is_some_and(|tier| tier.is_failing(key)));
                 Ok(Vec::new())
             }
             found => found,
         }
+    }
+
+    /// Whether the message's last read has failed. It is then fetched again, and other redeliveries
+    /// pass it meanwhile.
+    fn is_unreadable(&self, due: &DueDelivery) -> bool {
+        let Some(tier) = self.tier else { return false };
+        let key = self.state.offloaded(self.topic, due.queue, due.offset);
+        let key = key.filter(|key| tier.is_failing(*key) && tier.cached(*key).is_none());
+        key.inspect(|key| self.skipped.misses.add(*key, true)).is_some()
     }
 
     fn held(&self, due: &DueDelivery) -> Result<Option<BlockMessage>, Error> {

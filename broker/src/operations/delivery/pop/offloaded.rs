@@ -37,7 +37,8 @@ impl DeliveryOps {
         (misses, wait): (&Misses, &mut TierWait),
         woken: impl Future,
     ) -> Result<bool, Error> {
-        let (keys, now) = (misses.lock().keys.clone(), Instant::now());
+        let keys = misses.all();
+        let now = Instant::now();
         if keys.is_empty() {
             let _ = timeout_at(poll.wait_until.min(now + RESCAN_INTERVAL).into(), woken).await;
             return Ok(Instant::now() < poll.wait_until);

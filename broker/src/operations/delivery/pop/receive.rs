@@ -249,12 +249,12 @@ impl DeliveryOps {
             false => self.try_take_unordered(poll, subscription, skipped).await,
         };
         if let Err(Error::NotCached(key)) = found {
-            skipped.misses.add(key);
+            skipped.misses.add(key, self.view.is_failing(key));
             return Ok(None);
         }
         // Otherwise a steady flow of other messages would keep these from being fetched.
         if let Some(tier) = &self.view.tier {
-            skipped.misses.lock().keys.iter().for_each(|key| tier.prefetch(*key));
+            skipped.misses.all().into_iter().for_each(|key| tier.prefetch(key));
         }
         found
     }

@@ -1,0 +1,99 @@
+//! Continues a query by id or key through all tiered objects of its time range.
+
+use proto::admin::{QueryMessagesRequest, QueryMessagesResponse, SearchTierRequest, StoredMessage};
+
+use crate::{
+    admin::{session::Session, topics::topic, ui::progress},
+    failure::Failure,
+};
+
+/// The matches of a query, and why there may be more.
+#[derive(Default)]
+pub(super) struct Found {
+    pub(super) response: QueryMessagesResponse,
+    /// An object or a broker group that could not be searched.
+    pub(super) problem: Option<String>,
+}
+
+/// Whether a broker failed to read offloaded messages.
+pub(super) fn is_tier_failure(why: &str) -> bool {
+    why.contains("tiered storage:")
+}
+
+impl Found {
+    /// A failure of tiered storage leaves the search incomplete; any other ends it.
+    pub(super) fn of(result: Result<QueryMessagesResponse, Failure>) -> Result<Self, Failure> {
+        match result {
+            Ok(response) => Ok(Self { response, problem: None }),
+            Err(Failure::NotDone(why)) if is_tier_failure(&why) => {
+                let response = QueryMessagesResponse { truncated: true, ..Default::default() };
+                Ok(Self { response, problem: Some(why) })
+            }
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// If the brokers stopped early, searches on until there are `enough` matches.
+    pub(super) async fn complete(
+        &mut self,
+        session: &Session,
+        query: &QueryMessagesRequest,
+        enough: usize,
+    ) {
+        if !self.response.truncated || self.response.messages.len() >= enough {
+            return;
+        }
+        let Ok(name) = query.topic.parse() else { return };
+        let Ok(Some(info)) = topic::find(session, &name).await else { return };
+        let first_problem = self.problem.take();
+        let counter = progress::counter("objects searched");
+        let mut has_more = false;
+        for host in info.placement {
+            let mut request = SearchTierRequest::default();
+            request.query =
+                Some(QueryMessagesRequest { broker_name: host.broker_name, ..query.clone() });
+            let mut matches = 0;
+            loop {
+                let call =
+                    session.call(request.clone(), |mut c, r| async move { c.search_tier(r).await });
+                let page =
+                    call.await.and_then(|mut page| Failure::of(page.error.take()).map(|()| page));
+                let page = match page {
+                    Ok(page) => page,
+                    Err(Failure::Rejected(why) | Failure::NotDone(why) | Failure::Unknown(why)) => {
+                        self.problem = Some(why);
+                        break;
+                    }
+                };
+                counter.inc(page.objects);
+                matches += page.messages.len();
+                self.response.messages.extend(page.messages);
+                if !page.problem.is_empty() {
+                    self.problem = Some(page.problem);
+                }
+                if page.next.is_empty() || matches >= enough {
+                    has_more |= !page.next.is_empty() || page.truncated;
+                    break;
+                }
+                request.cursor = page.next;
+            }
+        }
+        // Without objects, the brokers stopped for another reason.
+        if counter.position() == 0 {
+            has_more = true;
+            self.problem = self.problem.take().or(first_problem);
+        }
+        counter.finish_and_clear();
+        let messages = &mut self.response.messages;
+        let place =
+            |it: &StoredMessage| (it.stored_ms, it.broker_name.clone(), it.queue_id, it.offset);
+        messages.sort_by_key(|it| std::cmp::Reverse(place(it)));
+        messages.dedup_by_key(|it| place(it));
+        let max = query.max as usize;
+        let is_cut = max > 0 && messages.len() > max;
+        self.response.truncated = has_more || is_cut || self.problem.is_some();
+        if is_cut {
+            messages.truncate(max);
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! skipTierObject --allMissing.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use anyhow::Result;
+use futures::{StreamExt, stream};
+use proto::admin::{DamagedObject, VerifyTierRequest, VerifyTierResponse};
+use serde_json::{Value, json};
+
+use super::{
+    damage::{self, skip},
+    selection::Errors,
+    verify::verify,
+};
+use crate::{
+    admin::{
+        session::Session,
+        ui::{confirmation::Confirmation, progress},
+    },
+    output::{Report, Rows},
+};
+
+const CONCURRENT_SKIPS: usize = 16;
+
+/// Offsets by topic and queue, ascending. Adjacent ranges are joined.
+struct Messages(BTreeMap<(String, u32), Vec<RangeInclusive<u64>>>);
+
+impl Messages {
+    /// `objects` are in the order of their numbers.
+    fn of(objects: &[DamagedObject]) -> Self {
+        let mut queues: BTreeMap<_, Vec<RangeInclusive<u64>>> = BTreeMap::new();
+        for object in objects {
+            for range in &object.ranges {
+                let ranges = queues.entry((object.topic.clone(), range.queue_id)).or_default();
+                let before = ranges.pop_if(|last| *last.end() + 1 == range.first_offset);
+                let first = before.map_or(range.first_offset, |it| *it.start());
+                ranges.push(first..=range.last_offset);
+            }
+        }
+        Self(queues)
+    }
+
+    fn count(&self) -> u64 {
+        self.0.values().flatten().map(|it| it.end() + 1 - it.start()).sum()
+    }
+
+    fn topics(&self) -> String {
+        let mut topics: Vec<&str> = self.0.keys().map(|(topic, _)| topic.as_str()).collect();
+        topics.dedup();
+        topics.join(", ")
+    }
+
+    fn rows(&self) -> Rows {
+        let mut rows = Rows::new(["topic", "queue", "first offset", "last offset"]);
+        for ((topic, queue), ranges) in &self.0 {
+            for range in ranges {
+                let (first, last) = range.clone().into_inner();
+                rows.push([topic.clone(), queue.to_string(), first.to_string(), last.to_string()]);
+            }
+        }
+        rows
+    }
+}
+
+pub(super) async fn run(
+    session: &Session,
+    broker: &str,
+    confirmation: &Confirmation,
+) -> Result<Report> {
+    let mut request = VerifyTierRequest::default();
+    broker.clone_into(&mut request.broker_name);
+    request.quick = true;
+    let mut found = VerifyTierResponse::default();
+    let counter = progress::counter("objects verified");
+    verify(session, request, &mut found, &counter).await?;
+    counter.finish_and_clear();
+    let unavailable: Vec<_> = found.damaged.extract_if(.., |it| it.is_unavailable).collect();
+    found.damaged.retain(|it| !it.skipped && !it.is_local);
+    if !found.damaged.is_empty() {
+        let lost = Messages::of(&found.damaged);
+        confirmation.get(&format!(
+            "give up {} messages of {} in {} objects",
+            lost.count(),
+            lost.topics(),
+            found.damaged.len()
+        ))?;
+    }
+
+    let counter = progress::counter("objects skipped");
+    let skips = stream::iter(&found.damaged).map(|it| skip(session, broker, &it.name));
+    let mut skips = skips.buffered(CONCURRENT_SKIPS);
+    let mut skipped = Vec::new();
+    let mut errors = Errors::default();
+    let mut failure = None;
+    while let Some(result) = skips.next().await {
+        match result {
+            Ok(object) => skipped.push(object),
+            Err(error) => failure = Some(error),
+        }
+        counter.inc(1);
+    }
+    counter.finish_and_clear();
+    failure.into_iter().for_each(|failure| errors.push(broker, failure));
+
+    let lost = Messages::of(&skipped);
+    let mut report = Report::new(json!({
+        "broker": broker,
+        "messages": lost.count(),
+        "objects": skipped.iter().map(damage::json).collect::<Value>(),
+        "unavailable": unavailable.iter().map(damage::json).collect::<Value>(),
+        "errors": errors.json(),
+    }));
+    report = report.line(format!(
+        "{broker}: gave up {} messages in {} objects",
+        lost.count(),
+        skipped.len()
+    ));
+    if !skipped.is_empty() {
+        report = report.rows(lost.rows());
+    }
+    report = unavailable.iter().fold(report, damage::describe);
+    if !unavailable.is_empty() {
+        report = report.not_done(format!("objects that the store refuses: {}", unavailable.len()));
+    }
+    Ok(errors.add_to(report))
+}
