@@ -196,10 +196,19 @@ fn demands_checksum(error: &Error) -> bool {
     ["content-md5", "checksum", "object lock"].iter().any(|word| text.contains(word))
 }
 
+/// The HTTP status of a failed request, if it got a response.
+pub(super) fn status(error: &Error) -> Option<StatusCode> {
+    request_error(error)?.status()
+}
+
+fn request_error(error: &Error) -> Option<&RetryError> {
+    let mut causes = std::iter::successors(error.source(), |&cause| cause.source());
+    causes.find_map(|cause| cause.downcast_ref())
+}
+
 /// Whether a failed read may have asked for bytes beyond the object's end.
 fn may_be_out_of_range(error: &Error) -> bool {
-    let mut causes = std::iter::successors(error.source(), |&cause| cause.source());
-    match causes.find_map(|cause| cause.downcast_ref::<RetryError>()) {
+    match request_error(error) {
         Some(request) => request.status() == Some(StatusCode::RANGE_NOT_SATISFIABLE),
         None => !matches!(error, Error::NotFound { .. }),
     }

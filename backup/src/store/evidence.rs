@@ -10,7 +10,7 @@ use futures::{StreamExt, TryStreamExt, stream::BoxStream};
 use object_store::{GetOptions, ObjectMeta, path::Path as Key};
 use tokio::time::timeout;
 
-use super::{Store, reason};
+use super::{Store, client::status, reason};
 use crate::error::Error;
 
 /// Maximum names that are compared with that of a missing object.
@@ -36,8 +36,12 @@ enum Probe {
 }
 
 impl Store {
-    /// The error for a request that the store did not accept.
-    pub(super) async fn refused(&self, name: &str, error: &object_store::Error) -> Error {
+    /// The error for a request, from the byte `at` on, that the store did not accept.
+    pub(super) async fn refused(&self, name: &str, at: u64, error: &object_store::Error) -> Error {
+        // MinIO refuses a corrupt object like this, and breaks off only a read of a range.
+        if status(error).is_some_and(|it| it.is_server_error()) {
+            return self.interrupted(name, at, error).await;
+        }
         if !matches!(error, object_store::Error::NotFound { .. }) {
             return self.failed("read", name, error);
         }

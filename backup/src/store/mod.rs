@@ -168,7 +168,7 @@ impl Store {
     pub async fn get(&self, name: &str) -> Result<Bytes, Error> {
         match self.client.get(&self.key(name)).await {
             Ok(response) => self.body(name, response).await,
-            Err(error) => Err(Box::pin(self.refused(name, &error)).await),
+            Err(error) => Err(Box::pin(self.refused(name, 0, &error)).await),
         }
     }
 
@@ -190,9 +190,9 @@ impl Store {
     }
 
     async fn request_range(&self, name: &str, range: Range<u64>) -> Result<GetResult, Error> {
-        match self.client.get_range(&self.key(name), range).await {
+        match self.client.get_range(&self.key(name), range.clone()).await {
             Ok(response) => response.ok_or_else(|| self.corrupt(name, "it is truncated")),
-            Err(error) => Err(Box::pin(self.refused(name, &error)).await),
+            Err(error) => Err(Box::pin(self.refused(name, range.start, &error)).await),
         }
     }
 

@@ -231,3 +231,27 @@ fn minio_with_wrong_credentials() {
         finish(site).await;
     });
 }
+
+#[test]
+fn minio_with_a_flipped_bit() {
+    on_loopback_only("minio_with_a_flipped_bit", async {
+        let store = ObjectStore::minio(None).await;
+        let url = format!("{URL}?endpoint=http://{ADDRESS}");
+        let site = Site::start(Cluster::of(1).set("backup.interval", "1s"), &url, &[]).await;
+        site.backed_up().await;
+        let before = keys(&store).await;
+        send(&site, 1).await;
+        site.backed_up().await;
+        site.lose_all_disks();
+        // MinIO keeps a small object within its metadata.
+        let new = keys(&store).await.into_iter().filter(|it| !before.contains(it));
+        let files = new.map(|key| store.directory_of(&key).join("xl.meta"));
+        let chunk = files.max_by_key(|it| fs::metadata(it).unwrap().len()).unwrap();
+        tests::damage::flip(&chunk, 30_000);
+
+        assert_has(&site.run("mqadmin", "verifyBackup").await.unwrap_err(), "is corrupt");
+        assert_has(&site.try_restore("").await.unwrap_err(), "--allow-partial");
+        assert_has(&site.try_restore("--allow-partial").await.unwrap(), "is corrupt");
+        site.cluster.no_panics();
+    });
+}
