@@ -35,8 +35,6 @@ pub enum CheckFailure {
     Nobody,
     /// The known producers are unreachable: none accepted the check.
     Deaf,
-    /// The half message cannot be read, which says nothing about the sender's other ones.
-    Unreadable,
 }
 
 impl TransactionOps {
@@ -54,12 +52,20 @@ impl TransactionOps {
                 return (orphan, Err(CheckFailure::Deaf));
             }
             let outcome = match proto::remoting::producer_group(&orphan.client) {
-                Some(group) => match self.clients.check_classic(&orphan, group).await {
-                    Ok(is_sent) => is_sent.then_some(()).ok_or(CheckFailure::Deaf),
-                    Err(error) => Err(unreadable(&orphan, &error)),
-                },
+                Some(group) => {
+                    let is_sent = self.clients.check_classic(&orphan, group).await;
+                    is_sent.map(|is_sent| is_sent.then_some(()).ok_or(CheckFailure::Deaf))
+                }
                 None => {
                     self.check_one(&orphan, &candidates(&orphan, &producers[&orphan.topic])).await
+                }
+            };
+            let outcome = match outcome {
+                Ok(outcome) => outcome,
+                // The sender's other transactions are still checked.
+                Err(error) => {
+                    tracing::error!(%error, transaction = orphan.number, "half message cannot be read");
+                    return (orphan, Err(CheckFailure::Deaf));
                 }
             };
             if outcome == Err(CheckFailure::Deaf) {
@@ -106,23 +112,23 @@ impl TransactionOps {
         producers
     }
 
+    /// The outer error is that of reading the half message.
     async fn check_one(
         &self,
         orphan: &Transaction,
         candidates: &[ClientId],
-    ) -> Result<(), CheckFailure> {
+    ) -> Result<Result<(), CheckFailure>, Error> {
         if candidates.is_empty() {
-            return Err(CheckFailure::Nobody);
+            return Ok(Err(CheckFailure::Nobody));
         }
-        let check_command =
-            self.check_command(orphan).map_err(|error| unreadable(orphan, &error))?;
+        let check_command = self.check_command(orphan)?;
         for client in candidates {
             if self.clients.client_channels.deliver(client, &check_command).await {
                 debug!(transaction = orphan.number, %client, checks = orphan.checks, "checked");
-                return Ok(());
+                return Ok(Ok(()));
             }
         }
-        Err(CheckFailure::Deaf)
+        Ok(Err(CheckFailure::Deaf))
     }
 
     /// Builds the check command. The message has the form that a consumer would get, because
@@ -165,11 +171,6 @@ impl TransactionOps {
             other => unexpected(&other),
         }
     }
-}
-
-fn unreadable(orphan: &Transaction, error: &Error) -> CheckFailure {
-    tracing::error!(%error, transaction = orphan.number, "half message cannot be read");
-    CheckFailure::Unreadable
 }
 
 fn seen(orphan: &Transaction) -> Orphan {

@@ -124,7 +124,7 @@ impl Backoffs {
         let Some(failure) = failure else { return };
         let backoff = match failure {
             CheckFailure::Nobody => NO_PRODUCER_BACKOFF,
-            CheckFailure::Deaf | CheckFailure::Unreadable => UNREACHABLE_BACKOFF,
+            CheckFailure::Deaf => UNREACHABLE_BACKOFF,
         };
         self.0.insert(recipients(sender), (failure, Instant::now() + backoff));
     }
