@@ -34,6 +34,9 @@ pub(super) struct Owner {
     /// The objects there that must stay: their numbers, by topic id. Without it, all must.
     #[serde(default)]
     pub(super) reads: Option<BTreeMap<u32, Range<u64>>>,
+    /// By topic id: the objects below this number await their deletion.
+    #[serde(default)]
+    pub(super) dropped: BTreeMap<u32, u64>,
 }
 
 impl Owner {
@@ -69,6 +72,7 @@ impl Tier {
             let header = &tier.header;
             let is_reader = !header.inherited.is_empty() && header.adopted.is_none();
             let read = tier.topics.iter().filter(|(_, it)| is_reader && !it.live().is_empty());
+            let dropped = tier.topics.iter().filter(|(_, it)| it.forgotten < it.first);
             let owner = Owner {
                 time_ms: now.0,
                 url: self.url.clone(),
@@ -77,6 +81,7 @@ impl Tier {
                 retired: tier.retired_objects(),
                 adopted: header.adopted.is_some(),
                 reads: Some(read.map(|(topic, it)| (topic.0, it.live())).collect()),
+                dropped: dropped.map(|(topic, it)| (topic.0, it.first)).collect(),
             };
             (owner, is_reader)
         };

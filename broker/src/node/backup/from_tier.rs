@@ -17,8 +17,8 @@ use crate::tier::rebuild::{self, RebuiltTopic, history};
 const NOT_IN_OBJECTS: &str = "objects hold only messages. These do not come back: messages that \
     were not uploaded yet, topics without objects, consumer groups and their offsets, retries, dead \
     letters, delayed and half messages, users, and settings. Each topic now accepts all message \
-    types and is kept forever. Expired messages and deleted topics whose objects were still in the \
-    store are back. See docs/operations/tier-failures.md#rebuilding-from-the-objects";
+    types and is kept forever. One that was deleted shortly before may be back: check the list. \
+    See docs/operations/tier-failures.md#rebuilding-from-the-objects";
 
 /// The state of a rebuilt broker group, as commands.
 pub(super) struct Plan {
@@ -44,7 +44,7 @@ pub(super) async fn plan(
          stop that group, or restore a single replica"
     );
     let mut report = |done, total| progress.show("reading indexes", done, total, "objects");
-    let rebuilt = rebuild::rebuild(&store, &history.directories, &mut report).await?;
+    let rebuilt = rebuild::rebuild(&store, &history, &mut report).await?;
     ensure!(
         selection.allow_partial || rebuilt.damage.is_empty(),
         "objects are missing or corrupt; nothing was restored. --allow-partial \
@@ -52,7 +52,11 @@ pub(super) async fn plan(
         rebuilt.damage.join("\n  ")
     );
     rebuilt.damage.into_iter().map(Note::Warning).for_each(progress.print);
-    ensure!(!rebuilt.topics.is_empty(), "no object at {} can be read", store.url(""));
+    ensure!(
+        !rebuilt.topics.is_empty(),
+        "no object at {} is both retained and readable",
+        store.url("")
+    );
 
     let broker: BrokerName = raft.broker_name.parse()?;
     let commands = vec![Command::RaiseLevel(RaiseLevel { level: level::TIER_RECOVERY })];

@@ -10,7 +10,8 @@ use futures::future::join_all;
 use gateway::{AdminFanout, Directory, RemoteDirectory};
 use proto::admin::admin_server::Admin;
 use proto::admin::{
-    self, ListQueueConfigsRequest, ListTopicsRequest, QueueConfig, TopicInfo, UpdateTopicRequest,
+    self, ListQueueConfigsRequest, ListTopicsRequest, QueueConfig, TopicInfo, TopicOptions,
+    UpdateTopicRequest,
 };
 use proto::clock::wall_now;
 use proto::operator::{OperatorSecret, TOKEN_HEADER};
@@ -153,6 +154,14 @@ fn repair(
     (update.topic, update.broker_names) = (config.topic.clone(), vec![own.to_owned()]);
     if current(own) < Some(newest.version) {
         (update.write_queues, update.permission) = (Some(placed.queues), Some(config.permission));
+        let mut hosts = newest
+            .placement
+            .iter()
+            .filter_map(|it| configs.get(&(&*config.topic, &*it.broker_name)));
+        if let Some(host) = hosts.find(|it| it.version == newest.version) {
+            let local_time_ms = host.options.as_ref().map_or(0, TopicOptions::local_time_ms);
+            update.options.get_or_insert_default().local_time_ms = Some(local_time_ms);
+        }
         return Some(update);
     }
     let is_missing = newest.placement.iter().any(|host| current(&host.broker_name).is_none());

@@ -8,6 +8,7 @@ use proto::{Timestamp, clock::wall_now};
 use raftmq_backup::internal::list_objects;
 use raftmq_backup::{Error, Store, format_time};
 
+use crate::machine::tier::ObjectId;
 use crate::tier::name::{ObjectName, directory_name, parse_directory};
 use crate::tier::owner::{self, Owner};
 
@@ -21,6 +22,8 @@ pub(crate) struct History {
     pub(crate) directories: Vec<u64>,
     /// When it last wrote `OWNER`; `None` if that is missing or corrupt.
     last_seen: Option<Timestamp>,
+    /// See [`Owner::dropped`].
+    dropped: BTreeMap<u32, u64>,
 }
 
 impl std::fmt::Display for History {
@@ -40,6 +43,11 @@ impl std::fmt::Display for History {
 impl History {
     fn own(&self) -> u64 {
         *self.directories.last().expect("it has its own")
+    }
+
+    /// Whether the object's messages had expired, or its topic was deleted.
+    pub(super) fn has_dropped(&self, id: ObjectId) -> bool {
+        self.dropped.get(&id.topic.0).is_some_and(|first| id.number < *first)
     }
 
     /// Whether its broker group still runs. Waits until its next write is overdue.
@@ -82,7 +90,8 @@ pub(crate) async fn list(store: &Store) -> Result<Vec<History>, Error> {
         if has_adopted || with_objects.contains(directory) {
             directories.push(*directory);
             let last_seen = owner.as_ref().map(|it| Timestamp(it.time_ms));
-            histories.push(History { directories, last_seen });
+            let dropped = owner.as_ref().map(|it| it.dropped.clone()).unwrap_or_default();
+            histories.push(History { directories, last_seen, dropped });
         }
     }
     histories.sort_by_key(|it| it.last_seen);

@@ -19,6 +19,7 @@ use raftmq_backup::{Error, Store};
 use super::name::{ObjectName, directory_name};
 use crate::machine::tier::Object;
 use crate::store::TopicId;
+use history::History;
 use summary::Summary;
 
 const CONCURRENT_READS: usize = 32;
@@ -38,22 +39,23 @@ pub(crate) struct Rebuilt {
     pub(crate) damage: Vec<String>,
 }
 
-/// Reads the objects of these directories, oldest first. Reports the objects read, and their total.
+/// Reads the objects that a history retained. Reports the objects read, and their total.
 pub(crate) async fn rebuild(
     store: &Store,
-    directories: &[u64],
+    history: &History,
     on_progress: &mut dyn FnMut(u64, u64),
 ) -> Result<Rebuilt, Error> {
     let mut listed = Vec::new();
-    for (age, directory) in directories.iter().enumerate() {
+    for (rank, directory) in history.directories.iter().enumerate() {
         let directory = directory_name(*directory);
         let mut objects: Vec<_> = list_objects(store, &directory).try_collect().await?;
         // Every replica must get the same result.
         objects.sort();
         listed.extend(
-            objects.iter().filter_map(|(name, size)| Some((ObjectName::parse(name)?, *size, age))),
+            objects.iter().filter_map(|(name, size)| Some((ObjectName::parse(name)?, *size, rank))),
         );
     }
+    listed.retain(|(name, ..)| !history.has_dropped(name.id));
     let total = listed.len() as u64;
     let reads =
         stream::iter(listed).map(|(name, size, rank)| Summary::read(store, name, size, rank));

@@ -178,3 +178,30 @@ async fn a_topic_that_two_broker_groups_rebuild_is_routed_to_both() {
     eventually("a change keeps both", TIMEOUT, has_both).await;
     site.cluster.finish().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rebuild_leaves_out_a_deleted_topic_and_gets_the_local_time_of_another_group() {
+    let store = Store::new();
+    let plan = plan(1, &store.url()).groups(2).set("backup.keep", "1h");
+    let mut site = Site::start(plan, "", &[]).await;
+    site.url = store.url();
+    let mut classic = open_served(site.nodes()[0].addresses.client).await;
+    for (topic, objects) in [(TOPIC, 1), ("traffic", 2)] {
+        site.mqadmin(&format!("updateTopic -t {topic} --localTime 2s")).await.unwrap();
+        classic.ok(send(topic, "x").with("n", BROKER)).await;
+        store.holds(objects).await;
+    }
+    eventually("both objects are recorded", CATCH_UP, async || {
+        let status = call!(site.tier_status(TierStatusRequest { broker_name: BROKER.into() }))?;
+        status.topics.iter().all(|it| it.objects == 1).then_some(()).ok_or(format!("{status:?}"))
+    })
+    .await;
+    site.mqadmin("deleteTopic -t traffic --yes").await.unwrap();
+    store.owner_counts("retired", 1).await;
+
+    site.lose_all_disks();
+    let output = site.restore(REBUILD).await;
+    assert!(output.contains("topic orders") && !output.contains("topic traffic"), "{output}");
+    site.until("it has the local time", |it| it.topics[0].local_time_ms == 2000).await;
+    site.cluster.finish().await;
+}
