@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use futures::FutureExt;
 use object_store::{
     CredentialProvider, Result,
     aws::{AwsCredential, AwsCredentialProvider},
@@ -81,13 +82,18 @@ impl CredentialProvider for KeptCredentials {
     type Credential = AwsCredential;
 
     async fn get_credential(&self) -> Result<Arc<AwsCredential>> {
-        let renewal = Arc::clone(&self.0).renew();
+        let mut renewal = Arc::clone(&self.0).renew().boxed();
         let Some((key, must_renew)) = self.0.current() else { return renewal.await };
-        // As a task, so that it goes on after the wait.
-        if must_renew && let Ok(Ok(Ok(new))) = timeout(RENEWAL_WAIT, tokio::spawn(renewal)).await {
-            return Ok(new);
+        if !must_renew {
+            return Ok(key);
         }
-        Ok(key)
+        let renewed = match (&mut renewal).now_or_never() {
+            // The library had a key, as it nearly always has.
+            Some(result) => Some(result),
+            // As a task, so that it goes on after the wait.
+            None => timeout(RENEWAL_WAIT, tokio::spawn(renewal)).await.ok().and_then(Result::ok),
+        };
+        Ok(renewed.and_then(Result::ok).unwrap_or(key))
     }
 }
 

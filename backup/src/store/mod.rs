@@ -18,7 +18,8 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use futures::{StreamExt, TryStreamExt, stream::BoxStream};
 use object_store::{
-    Attribute, GetResult, PutOptions, PutPayload, local::LocalFileSystem, path::Path as Key,
+    Attribute, GetResult, ListResult, PutOptions, PutPayload, local::LocalFileSystem,
+    path::Path as Key,
 };
 use prost::Message;
 use proto::{
@@ -252,20 +253,22 @@ impl Store {
 
     /// The names of the directories directly below this prefix.
     pub async fn directories(&self) -> Result<Vec<String>, Error> {
-        let listed =
-            self.client.bounded(self.client.objects.list_with_delimiter(Some(&self.prefix))).await;
-        let prefixes = listed.map_err(|error| self.failed("list", "", &error))?.common_prefixes;
+        let prefixes = self.children().await?.common_prefixes;
         Ok(prefixes.iter().filter_map(Key::filename).map(str::to_owned).collect())
     }
 
     /// When an object directly below this prefix was written, by the store's clock. It needs no
     /// right to read the object.
     pub(crate) async fn modified(&self, name: &str) -> Result<Option<Timestamp>, Error> {
-        let listed =
-            self.client.bounded(self.client.objects.list_with_delimiter(Some(&self.prefix))).await;
-        let objects = listed.map_err(|error| self.failed("list", "", &error))?.objects;
+        let objects = self.children().await?.objects;
         let found = objects.iter().find(|it| it.location.filename() == Some(name));
         Ok(found.map(|it| Timestamp(it.last_modified.timestamp_millis().try_into().unwrap_or(0))))
+    }
+
+    async fn children(&self) -> Result<ListResult, Error> {
+        let listed =
+            self.client.bounded(self.client.objects.list_with_delimiter(Some(&self.prefix))).await;
+        listed.map_err(|error| self.failed("list", "", &error))
     }
 
     /// Deletes objects. A missing one is no error.

@@ -28,7 +28,7 @@ const ID_EPOCH_MS: u64 = 1_609_459_200_000;
 const ID_CLOCK_SKEW: Duration = Duration::from_secs(10);
 
 /// One step of a search through the tiered objects.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct TierPage {
     pub(crate) result: QueryResult,
     pub(crate) objects: u64,

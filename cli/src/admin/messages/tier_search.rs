@@ -8,7 +8,6 @@ use crate::{
 };
 
 /// The matches of a query, and why there may be more.
-#[derive(Default)]
 pub(super) struct Found {
     pub(super) response: QueryMessagesResponse,
     /// An object or a broker group that could not be searched.

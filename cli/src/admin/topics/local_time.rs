@@ -2,10 +2,11 @@
 
 use proto::{Topic, admin::TopicOptions, clock::millis, units::parse_duration};
 
-use super::{queue_counts, retention::in_words};
+use super::{
+    queue_counts,
+    retention::{FOREVER, in_words},
+};
 use crate::{admin::session::Session, failure::Failure};
-
-const FOREVER: u64 = u64::MAX;
 
 pub(super) fn parse(text: &str) -> Result<u64, String> {
     match text {

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// The retention time of messages that never expire.
-const FOREVER: u64 = u64::MAX;
+pub(super) const FOREVER: u64 = u64::MAX;
 /// Maximum number of topics that a warning names.
 const TOPICS_SHOWN: usize = 5;
 
