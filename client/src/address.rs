@@ -67,7 +67,7 @@ impl FromStr for Address {
 /// Parses a list of addresses separated by `;`, as in RocketMQ, or by `,`.
 pub(crate) fn list(text: &str) -> Result<Vec<Address>, ConfigError> {
     let mut found = Vec::new();
-    for one in text.split([';', ',']).map(str::trim).filter(|one| !one.is_empty()) {
+    for one in proto::address::split_list(text).filter(|one| !one.is_empty()) {
         let address = one.parse()?;
         if !found.contains(&address) {
             found.push(address);

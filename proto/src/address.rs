@@ -17,6 +17,13 @@ pub fn check_address(text: &str) -> Result<(), String> {
     split_address(text).map(drop).ok_or_else(|| format!("{text:?} is not HOST:PORT"))
 }
 
+/// Splits a list of addresses at commas and semicolons, also at the full-width ones that Chinese
+/// input methods type.
+#[doc(hidden)]
+pub fn split_list(text: &str) -> impl Iterator<Item = &str> {
+    text.split([',', ';', '，', '；']).map(str::trim)
+}
+
 /// Joins a host and a port, with brackets around an IPv6 host.
 pub fn join_address(host: &str, port: impl std::fmt::Display) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }

@@ -25,6 +25,8 @@ const MAX_AGE: Duration = Duration::from_millis(250);
 pub const PREFETCH_INTERVAL: Duration = Duration::from_secs(30);
 /// The wait for one address of a name before the next is tried too.
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+/// A lookup that has taken longer counts as failed in [`unresolved`].
+const OVERDUE_AFTER: Duration = Duration::from_secs(1);
 /// Beyond this, the name with the oldest lookup is forgotten.
 const MAX_NAMES: usize = 4096;
 
@@ -121,6 +123,18 @@ pub fn prefetch(address: &str) {
     if let Some(host) = host_name(address) {
         look_up(host, PREFETCH_INTERVAL);
     }
+}
+
+/// Each name that has never resolved, with the reason.
+pub fn unresolved() -> Vec<String> {
+    let names = NAMES.lock().expect("no holder panics");
+    let describe = |(host, name): (&String, &watch::Sender<Name>)| {
+        let name = name.borrow();
+        let is_overdue = name.started.is_some_and(|at| at.elapsed() > OVERDUE_AFTER);
+        let reason = name.error.as_deref().or(is_overdue.then_some("no response"))?;
+        name.addresses.is_empty().then(|| format!("{host} ({reason})"))
+    };
+    names.iter().filter_map(describe).collect()
 }
 
 fn host_name(address: &str) -> Option<&str> {

@@ -86,6 +86,15 @@ fn not_ready_reason(status: &Status, health: &Health, caught_up: bool) -> Option
     }
 }
 
+/// The ending of a reason for not being ready, if there are host names that do not resolve.
+pub(super) fn dns_failures() -> String {
+    let names = proto::net::unresolved();
+    match names.is_empty() {
+        true => String::new(),
+        false => format!("; DNS does not resolve {}", names.join(", ")),
+    }
+}
+
 /// An older member at this node's address. Until it is removed, the group tolerates one failure less.
 fn predecessor(status: &Status) -> Option<NodeId> {
     let own = status.members.iter().find(|member| member.node_id == status.node_id)?;
@@ -156,7 +165,7 @@ impl HttpEndpoints for NodeEndpoints {
         for node in diverged {
             why.push_str(&format!("; the log has diverged from that of node {node}"));
         }
-        Some(why)
+        Some(why + &dns_failures())
     }
 
     fn hand_over(&self) -> Option<BoxFuture<'static, ()>> {

@@ -54,7 +54,9 @@ impl HttpEndpoints for StartupEndpoints {
     fn not_ready(&self) -> Option<String> {
         match self.node.get() {
             Some(node) => node.not_ready(),
-            None => Some(format!("starting: {}", self.starting())),
+            None => {
+                Some(format!("starting: {}{}", self.starting(), super::endpoints::dns_failures()))
+            }
         }
     }
 

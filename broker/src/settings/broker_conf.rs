@@ -158,7 +158,11 @@ impl Translation {
 
     pub(super) fn mapped_keys(&mut self) -> Result<(), LayerError> {
         for mapping in self.dialect.mappings() {
-            let Some(entry) = self.file.take(mapping.theirs) else { continue };
+            let entry = match mapping.theirs {
+                "namesrvAddr" => self.take_without_comment(mapping.theirs),
+                key => self.file.take(key),
+            };
+            let Some(entry) = entry else { continue };
             if entry.value.contains(" #") {
                 self.warnings.push(about(&entry, "# starts a comment only at the start of a line"));
             }
@@ -169,6 +173,18 @@ impl Translation {
             }
         }
         Ok(())
+    }
+
+    /// Takes an address. In a properties file `#` is part of the value, but no address has one.
+    fn take_without_comment(&mut self, key: &str) -> Option<Assignment> {
+        let mut entry = self.file.take(key)?;
+        if let Some((address, _)) = entry.value.split_once('#') {
+            let address = address.trim().to_owned();
+            let advice = format!("read as {address:?}; move the comment to a line of its own");
+            self.warnings.push(about(&entry, &advice));
+            entry.value = address;
+        }
+        Some(entry)
     }
 
     fn durability(&mut self) -> Result<(), LayerError> {
@@ -205,7 +221,8 @@ impl Translation {
     pub(super) fn metrics(&mut self) -> Result<(), LayerError> {
         let Some(exporter) = self.file.take("metricsExporterType") else { return Ok(()) };
         if exporter.value.eq_ignore_ascii_case("PROM") {
-            let host = self.file.take("metricsPromExporterHost").map(|entry| entry.value);
+            let host =
+                self.take_without_comment("metricsPromExporterHost").map(|entry| entry.value);
             let port = self.port("metricsPromExporterPort", DEFAULT_METRICS_PORT)?;
             self.set("metrics", address(host.as_deref().unwrap_or(ALL_INTERFACES), port));
         } else if !exporter.value.eq_ignore_ascii_case("DISABLE") {
@@ -291,8 +308,8 @@ impl Translation {
                 ports.push(port);
             }
         }
-        let bind = self.file.take("bindAddress").map(|entry| entry.value);
-        let host = self.file.take("brokerIP1").map(|entry| entry.value);
+        let bind = self.take_without_comment("bindAddress").map(|entry| entry.value);
+        let host = self.take_without_comment("brokerIP1").map(|entry| entry.value);
         // As in RocketMQ, it only advertises: behind a port mapping, it is often a loopback address.
         let bind = bind.or_else(|| host.as_deref().map(|host| all_interfaces(host).to_owned()));
         let host = host.or(peer_host).or(proxy.host);

@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use gateway::layers::{Properties, path_flag};
-use proto::BrokerName;
+use proto::{BrokerName, address::split_list};
 
 use super::{
     broker_conf::{DEFAULT_METRICS_PORT, DEFAULT_PORT, address},
@@ -160,9 +160,9 @@ impl Convert {
         let mut text = line("dLegerPeers", &peers.join(";")) + &line("namesrvAddr", &name_servers);
         text += &match old.take("namesrvAddr") {
             Some(entry) => {
-                let is_ours = |old: &str| name_servers.split([',', ';']).any(|it| it == old.trim());
+                let is_ours = |old: &str| split_list(&name_servers).any(|it| it == old);
                 ensure!(
-                    !entry.value.split([',', ';']).any(is_ours),
+                    !split_list(&entry.value).any(is_ours),
                     "RocketMQ's NameServers are at {}; give RaftMQ's other addresses with --namesrv",
                     entry.value
                 );

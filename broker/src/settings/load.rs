@@ -14,7 +14,7 @@ use gateway::{
 use super::{
     Args, Config, ConfigError, EffectiveConfig,
     broker_conf::{self, ProxyListeners, Translation},
-    default_dir, proxy_json,
+    default_dir, doubtful, proxy_json,
     units::dledger_id,
 };
 
@@ -70,6 +70,8 @@ fn resolve(
             }
         }
     }
+    warnings.extend(doubtful::replace_zero_sizes(&mut config, &origins));
+    warnings.extend(doubtful::joining_dev(&config, &origins));
     let texts = config.texts();
     warnings.extend(files.into_iter().flat_map(|file| file.into_warnings(&texts)));
     if config.dev {
@@ -252,6 +254,40 @@ mod tests {
             let config = load(&args(&list), []).expect("good settings");
             assert_eq!(config.rocketmq.namesrv, ["a:1", "b:2"]);
         }
+    }
+
+    #[test]
+    fn a_comment_and_full_width_punctuation_stay_out_of_addresses() {
+        let mut file = tempfile::NamedTempFile::new().expect("a file");
+        write!(file, "brokerName=b\nbrokerIP1=10.0.0.1 #public\nnamesrvAddr=a:1；b:2 # both")
+            .expect("write");
+        let list = ["--config", file.path().to_str().expect("a path")];
+        let (loaded, warnings) = load_layers(&args(&list), []).expect("good settings");
+        assert_eq!(loaded.config.advertise.0, ["10.0.0.1:10911"]);
+        assert_eq!(loaded.config.namesrv.0, ["a:1", "b:2"]);
+        let named = |key| warnings.iter().any(|it| it.contains(key) && it.contains("comment"));
+        assert!(named("brokerIP1") && named("namesrvAddr"), "{warnings:?}");
+    }
+
+    #[test]
+    fn a_size_limit_of_zero_keeps_its_default_and_is_named() {
+        for key in ["limits.send_bytes", "limits.receive_bytes", "remoting.max_message_size"] {
+            let list = ["--dev", "--set", &format!("{key}=0")];
+            let (loaded, warnings) = load_layers(&args(&list), []).expect("good settings");
+            assert_eq!(loaded.config.flat(), Config::dev().flat());
+            assert_eq!(loaded.config.classic.max_message_size, 4 << 20);
+            assert!(warnings.iter().any(|it| it.starts_with(key)), "{warnings:?}");
+        }
+    }
+
+    #[test]
+    fn dev_says_that_it_joins_the_cluster_of_a_variable() {
+        let warnings = |address| {
+            let environment = variables(&[("NAMESRV_ADDR", address)]);
+            load_layers(&args(&["--dev"]), environment).expect("good settings").1
+        };
+        assert!(warnings("prod:9876")[0].contains("prod:9876 (set in NAMESRV_ADDR)"));
+        assert_eq!(warnings("localhost:9876"), [""; 0]);
     }
 
     #[test]

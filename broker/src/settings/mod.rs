@@ -9,6 +9,7 @@ mod broker_conf;
 pub(crate) mod config;
 mod convert;
 mod default_dir;
+mod doubtful;
 mod effective;
 mod error;
 pub(crate) mod fault;

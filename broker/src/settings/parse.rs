@@ -3,7 +3,11 @@
 use std::{ops::RangeInclusive, time::Duration};
 
 use humantime_serde::re::humantime::{format_duration, parse_duration};
-use proto::{address::check_address, limits::PULL_BATCH, units::parse_size};
+use proto::{
+    address::{check_address, split_list},
+    limits::PULL_BATCH,
+    units::parse_size,
+};
 use raft::NodeId;
 
 use super::{Reads, RequestMode};
@@ -43,7 +47,7 @@ pub(super) fn upload_rate(text: &str) -> Result<u64, String> {
 }
 
 pub(super) fn addresses(text: &str) -> Result<Vec<String>, String> {
-    let addresses = text.split([',', ';']).map(str::trim).filter(|it| !it.is_empty());
+    let addresses = split_list(text).filter(|it| !it.is_empty());
     addresses.map(|address| check_address(address).map(|()| address.to_owned())).collect()
 }
 

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, fmt, str::FromStr};
 
 use proto::{
     address::check_address,
+    address::split_list,
     units::{format_size, parse_size},
 };
 use serde::{Deserialize, Serialize};
@@ -63,7 +64,7 @@ impl FromStr for Addresses {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let mut found: Vec<String> = Vec::new();
-        for address in text.split([',', ';']).map(str::trim).filter(|part| !part.is_empty()) {
+        for address in split_list(text).filter(|part| !part.is_empty()) {
             check_address(address)?;
             if !found.iter().any(|known| known == address) {
                 found.push(address.to_owned());
@@ -107,7 +108,7 @@ impl FromStr for PerListener {
         if text.trim().is_empty() {
             return Ok(PerListener::default());
         }
-        let addresses = text.split([',', ';']).map(str::trim);
+        let addresses = split_list(text);
         addresses
             .map(|at| check_address(at).map(|()| at.to_owned()))
             .collect::<Result<_, _>>()
@@ -153,7 +154,7 @@ impl FromStr for Peers {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let mut peers = BTreeMap::new();
-        for part in text.split([',', ';']).map(str::trim).filter(|part| !part.is_empty()) {
+        for part in split_list(text).filter(|part| !part.is_empty()) {
             let dledger = || part.split_once('-').filter(|(id, _)| dledger_id(id).is_some());
             let Some((id, address)) = part.split_once('=').or_else(dledger) else {
                 return Err(format!("peer {part:?} is not ID=HOST:PORT or n0-HOST:PORT"));

@@ -13,7 +13,8 @@ use tonic::Status;
 use tracing::info;
 
 /// The crates that the level applies to.
-const OWN_CRATES: [&str; 7] = ["broker", "cli", "commitlog", "gateway", "namesrv", "proto", "raft"];
+pub(super) const OWN_CRATES: [&str; 7] =
+    ["broker", "cli", "commitlog", "gateway", "namesrv", "proto", "raft"];
 
 /// Replaces the process's log filter with the given directives.
 type Reload = dyn Fn(&str) -> Result<(), String> + Send + Sync;

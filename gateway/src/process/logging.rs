@@ -3,10 +3,22 @@
 use std::io::{self, Write};
 
 use proto::text::escaped;
+use tracing::{level_filters::LevelFilter, warn};
 use tracing_subscriber::{EnvFilter, filter::ParseError, reload};
 
-use super::log_level::LogLevel;
+use super::log_level::{LogLevel, OWN_CRATES};
 use crate::audit;
+
+/// What other logging libraries call a level, and its name here.
+const LEVEL_ALIASES: [(&str, &str); 7] = [
+    ("fatal", "error"),
+    ("critical", "error"),
+    ("severe", "error"),
+    ("warning", "warn"),
+    ("information", "info"),
+    ("verbose", "debug"),
+    ("all", "trace"),
+];
 
 /// Starts the process's log, as text or JSON, and returns the handle that changes its level.
 ///
@@ -29,12 +41,36 @@ pub fn start(filter: &str, json: bool) -> Result<LogLevel, ParseError> {
         level = reloadable(filter, lines.reload_handle());
         lines.init();
     }
+    if let Some(word) = misspelled_level(filter) {
+        warn!(
+            "tracing.filter = {filter:?}: {word:?} is not a level, so it is read as a crate's \
+             name, and the rest of the log is off. The levels are error, warn, info, debug and trace"
+        );
+    }
     Ok(level)
 }
 
-/// The audit log stays on at any level, unless the filter names it.
+/// Replaces the alias of a level in one directive.
+fn without_alias(directive: &str) -> String {
+    let (target, level) = directive.split_at(directive.rfind('=').map_or(0, |at| at + 1));
+    let alias = LEVEL_ALIASES.iter().find(|(alias, _)| alias.eq_ignore_ascii_case(level.trim()));
+    format!("{target}{}", alias.map_or(level, |(_, name)| name))
+}
+
+/// A word that is neither a level nor one of our crates, in a filter without a general level.
+fn misspelled_level(filter: &str) -> Option<String> {
+    let is_word = |it: &String| !it.is_empty() && !it.contains(['=', ':', '[']);
+    let words: Vec<String> = filter.split(',').map(without_alias).filter(is_word).collect();
+    if words.iter().any(|word| word.parse::<LevelFilter>().is_ok()) {
+        return None;
+    }
+    words.into_iter().find(|word| !OWN_CRATES.contains(&word.as_str()))
+}
+
+/// The audit log and this module's warning stay on at any level, unless the filter names them.
 fn with_audit(directives: &str) -> Result<EnvFilter, ParseError> {
-    EnvFilter::try_new(format!("{}=info,{directives}", audit::TARGET))
+    let directives = directives.split(',').map(without_alias).collect::<Vec<_>>().join(",");
+    EnvFilter::try_new(format!("{}=info,{}=warn,{directives}", audit::TARGET, module_path!()))
 }
 
 fn reloadable<S: 'static>(filter: &str, handle: reload::Handle<EnvFilter, S>) -> LogLevel {
@@ -62,6 +98,16 @@ impl<W: Write> Write for OneLine<W> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_alias_of_a_level_is_read_and_another_word_is_named() {
+        let read = |filter| with_audit(filter).unwrap().to_string();
+        assert_eq!(read("WARNING,raft=verbose"), read("warn,raft=debug"));
+        assert_eq!(misspelled_level("inof").as_deref(), Some("inof"));
+        for filter in ["warning", "info,openraft", "broker", "raft=debug", ""] {
+            assert_eq!(misspelled_level(filter), None, "{filter}");
+        }
+    }
 
     #[test]
     fn an_event_stays_one_line() {

@@ -11,7 +11,7 @@ pub(crate) mod settings;
 use gateway::{
     RouteMode, SecurityConfig, auth::InvalidSetting, layers::LayerError, otlp, server_config,
 };
-use proto::address::split_address;
+use proto::address::{split_address, split_list};
 
 pub use self::{args::Args, settings::Settings};
 #[doc(hidden)]
@@ -123,12 +123,12 @@ impl Settings {
 
     /// All NameServers of the cluster; only this one if `addresses` is empty.
     pub(crate) fn address_list(&self) -> Vec<String> {
-        let listed = self.addresses.split([';', ',']).map(str::trim).filter(|a| !a.is_empty());
+        let listed = split_list(&self.addresses).filter(|a| !a.is_empty());
         let list: Vec<String> = listed.map(str::to_owned).collect();
         if list.is_empty() { vec![self.listeners()[0].to_owned()] } else { list }
     }
 }
 
 pub(crate) fn listeners(listen: &str) -> Vec<&str> {
-    listen.split([',', ';']).map(str::trim).collect()
+    split_list(listen).collect()
 }

@@ -16,7 +16,7 @@ pub fn path_flag() -> impl TypedValueParser<Value = PathBuf> {
 }
 
 impl Layers {
-    /// Expands a leading `~` in paths; see [`proto::home::expand`].
+    /// Expands the home directory in paths; see [`proto::home::expand`].
     ///
     /// # Errors
     /// A path cannot be expanded.
@@ -30,6 +30,13 @@ impl Layers {
                 let found = std::path::absolute(&path).unwrap_or(written);
                 self.warnings.push(format!(
                     "{key}: ~ is not expanded, because {} holds data. Write that path instead",
+                    found.display()
+                ));
+            } else if path.to_string_lossy().contains("${") || path.starts_with("$HOME") {
+                let found = std::path::absolute(&path).unwrap_or(written);
+                self.warnings.push(format!(
+                    "{key}: a variable is not expanded, so the path is {}. Only a leading \
+                     ${{user.home}} or $HOME is expanded, unless the path as written holds data",
                     found.display()
                 ));
             }
