@@ -8,6 +8,23 @@ pub mod build_info {
     pub use crate::build_info::{FEATURE_LEVEL, current, describe, set_commit, version_text};
 }
 
+/// The rules of imported messages.
+pub mod import {
+    pub use crate::import::{MESSAGES, check};
+}
+
+/// The specifications of topics and consumer groups.
+pub mod spec {
+    pub use crate::spec::{
+        changes::{group_change, table_change},
+        differences::{differences, group_settings, topic_settings},
+        group::{DEFAULT_ATTEMPTS, DEFAULT_BACKOFF_MS, InvalidSpec, POP, PULL, StoredGroup},
+        listing::{Catalog, LEVEL},
+        topic::{StoredTopic, attribute_changes, changed_attributes, explicit, validate_topic},
+        values::{FOREVER, format_duration, permission_word, type_names},
+    };
+}
+
 /// The differences between replicas.
 pub mod differences {
     pub use crate::differences::{describe, find, nodes};

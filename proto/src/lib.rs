@@ -19,6 +19,7 @@ pub mod framed;
 pub mod header;
 pub mod home;
 pub mod hop;
+mod import;
 #[doc(hidden)]
 pub mod internal;
 mod legacy;
@@ -41,6 +42,7 @@ pub mod receipt_handle;
 pub mod remoting;
 mod responses;
 mod send_message;
+mod spec;
 pub mod text;
 pub mod topic_attributes;
 pub mod transaction_id;

@@ -47,6 +47,7 @@ pub(crate) use catalog::commands::retention::{PutRetention, Retention};
 pub(crate) use catalog::commands::settings::{
     PutLiveSetting, PutSetting, Setting, SettingKey, SettingKind,
 };
+pub(crate) use catalog::commands::spec::{PutGroupSpec, PutTopicSpec, Route, Versioned};
 pub(crate) use catalog::commands::topics::{
     AddSubscriptions, DeleteTopic, PutQueues, PutTopic, QueueCounts, RemoveDrainedTopic,
     RetireTopic, Subscribe, TopicConfig,

@@ -2,6 +2,7 @@
 
 mod backup;
 mod balance;
+mod catch_up;
 mod differences;
 pub(crate) mod directory;
 pub(crate) mod endpoints;

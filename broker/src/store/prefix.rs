@@ -56,6 +56,7 @@ prefixes! {
     SETTING = 0x44, "setting";
     LIVE_SETTING = 0x45, "live-setting";
     USER = 0x46, "user";
+    TOMBSTONE = 0x47, "tombstone";
     LITE_TOPIC = 0x48, "lite-topic";
     LITE_NEXT_QUEUE = 0x49, "lite-next-queue";
     LITE_SUBSCRIPTION = 0x4a, "lite-subscription";
@@ -63,6 +64,7 @@ prefixes! {
     GROUP_ATTRIBUTES = 0x4c, "group-attributes";
     TOPIC_OPTIONS = 0x4d, "topic-options";
     GROUP_OPTIONS = 0x4e, "group-options";
+    OTHER_HOSTS = 0x4f, "other-hosts";
     TRAFFIC = 0x50, "traffic";
     LEVEL = 0x5f, "level";
     TIER = 0x60, "tier";

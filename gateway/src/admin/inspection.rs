@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proto::admin::{
     BrowseMessagesRequest, BrowseMessagesResponse, BrowsedMessage, Error, ListStatsRequest,
     ListStatsResponse, MessageCursor, PreviewRetentionRequest, PreviewRetentionResponse,
-    TrafficSample,
+    ScanMessagesRequest, ScanMessagesResponse, TrafficSample,
 };
 
 use super::{Fanout, calls, fanout::chosen, merge::Responses};
@@ -73,7 +73,29 @@ impl Fanout {
         let pages = Responses::of(pages, |page| page.error.take());
         // A partial page would look complete.
         pages.error().map_or(Ok(()), Err)?;
-        Ok(merge_pages(pages.succeeded, max.min(PAGE_MESSAGES)))
+        let pages = pages.succeeded.into_iter().map(|page| (page.messages, page.next));
+        let mut merged = BrowseMessagesResponse::default();
+        (merged.messages, merged.next) = merge_pages(pages, max.min(PAGE_MESSAGES), false);
+        Ok(merged)
+    }
+
+    /// Without a `max`, a page has up to [`PAGE_MESSAGES`] of each broker group.
+    pub(super) async fn scan(
+        &self,
+        caller: &Caller,
+        request: ScanMessagesRequest,
+    ) -> Result<ScanMessagesResponse, Error> {
+        let query = request.query.clone().unwrap_or_default();
+        let max = if query.max == 0 { usize::MAX } else { query.max as usize };
+        let oldest_first = request.oldest_first;
+        let owners = self.owners(caller, &query.topic, &query.broker_name).await?;
+        let pages = self.call_each_newer::<calls::ScanMessages>(caller, owners, request).await;
+        let pages = Responses::of(pages, |page| page.error.take());
+        pages.error().map_or(Ok(()), Err)?;
+        let pages = pages.succeeded.into_iter().map(|page| (page.messages, page.next));
+        let mut merged = ScanMessagesResponse::default();
+        (merged.messages, merged.next) = merge_pages(pages, max, oldest_first);
+        Ok(merged)
     }
 }
 
@@ -100,58 +122,74 @@ fn cursor(position: Position) -> MessageCursor {
     it
 }
 
+/// Messages, and where the next page begins.
+type Page = (Vec<BrowsedMessage>, Option<MessageCursor>);
+
 /// Ends where the first scan stopped: that broker group may have matches before the others' next.
-fn merge_pages(pages: Vec<BrowseMessagesResponse>, max: usize) -> BrowseMessagesResponse {
-    let (mut all, mut stop) = (BTreeMap::<Position, (usize, BrowsedMessage)>::new(), None);
-    for page in pages {
-        stop = stop.max(page.next.map(|it| (it.stored_ms, it.broker_name, it.queue_id, it.offset)));
-        for message in page.messages {
+fn merge_pages(pages: impl Iterator<Item = Page>, max: usize, oldest_first: bool) -> Page {
+    let order = |a: &Position, b: &Position| if oldest_first { a.cmp(b) } else { b.cmp(a) };
+    let mut all = Vec::new();
+    let mut stops = Vec::new();
+    for (messages, next) in pages {
+        stops.extend(next.map(|it| (it.stored_ms, it.broker_name, it.queue_id, it.offset)));
+        for message in messages {
             let Some(it) = &message.stored else { continue };
             let position = (it.stored_ms, it.broker_name.clone(), it.queue_id, it.offset);
-            all.insert(position, (it.message.as_ref().map_or(0, |it| it.body.len()), message));
+            all.push((position, it.message.as_ref().map_or(0, |it| it.body.len()), message));
         }
     }
-    all.retain(|position, _| Some(position) >= stop.as_ref());
-    let (mut merged, mut bytes) = (BrowseMessagesResponse::default(), 0);
-    while let Some((position, (size, message))) = all.pop_last() {
-        merged.messages.push(message);
+    let mut stop = stops.into_iter().min_by(order);
+    all.retain(|(position, ..)| stop.as_ref().is_none_or(|stop| order(position, stop).is_le()));
+    all.sort_by(|a, b| order(&a.0, &b.0));
+
+    let count = all.len();
+    let mut merged = Vec::new();
+    let mut bytes = 0;
+    for (position, size, message) in all {
+        merged.push(message);
         bytes += size;
-        if (merged.messages.len() == max || bytes >= PAGE_BYTES) && !all.is_empty() {
+        if (merged.len() == max || bytes >= PAGE_BYTES) && merged.len() < count {
             stop = Some(position);
             break;
         }
     }
-    merged.next = stop.map(cursor);
-    merged
+    (merged, stop.map(cursor))
 }
-
 #[cfg(test)]
 mod tests {
     use proto::admin::StoredMessage;
 
     use super::*;
 
-    fn page(broker: &str, times: &[u64], next: Option<u64>) -> BrowseMessagesResponse {
-        let mut page = BrowseMessagesResponse::default();
+    fn page(broker: &str, times: &[u64], next: Option<u64>) -> Page {
+        let mut messages = Vec::new();
         for &stored_ms in times {
             let (mut message, broker_name) = (BrowsedMessage::default(), broker.to_owned());
             message.stored = Some(StoredMessage { broker_name, stored_ms, ..Default::default() });
-            page.messages.push(message);
+            messages.push(message);
         }
-        page.next = next.map(|time| cursor((time, broker.into(), 0, 0)));
-        page
+        (messages, next.map(|time| cursor((time, broker.into(), 0, 0))))
+    }
+
+    fn times(pages: [Page; 2], max: usize, oldest_first: bool) -> (Vec<u64>, Option<u64>) {
+        let (messages, next) = merge_pages(pages.into_iter(), max, oldest_first);
+        let times = messages.into_iter().map(|it| it.stored.unwrap().stored_ms);
+        (times.collect(), next.map(|it| it.stored_ms))
     }
 
     #[test]
     fn a_page_ends_at_its_size_or_where_the_first_scan_stopped() {
-        let merged = |next, max| {
-            let page = merge_pages(vec![page("a", &[9, 3], None), page("b", &[7], next)], max);
-            let times = page.messages.into_iter().map(|it| it.stored.unwrap().stored_ms);
-            (times.collect::<Vec<_>>(), page.next.map(|it| it.stored_ms))
-        };
+        let merged =
+            |next, max| times([page("a", &[9, 3], None), page("b", &[7], next)], max, false);
         assert_eq!(merged(None, 3), (vec![9, 7, 3], None));
         assert_eq!(merged(None, 2), (vec![9, 7], Some(7)));
         assert_eq!(merged(Some(5), 3), (vec![9, 7], Some(5)));
         assert_eq!(merged(Some(7), 3), (vec![9, 7], Some(7)));
+    }
+
+    #[test]
+    fn an_ascending_page_ends_where_the_earliest_scan_stopped() {
+        let pages = [page("a", &[3, 9], Some(9)), page("b", &[4], Some(5))];
+        assert_eq!(times(pages, 9, true), (vec![3, 4], Some(5)));
     }
 }

@@ -3,15 +3,14 @@
 use std::collections::BTreeMap;
 
 use proto::{
-    BrokerName, Topic,
     admin::{
-        Attributes, Error, LimitedKind, ListAttributesRequest, ListAttributesResponse,
-        ListLiteTopicsRequest, ListLiteTopicsResponse, PutAttributesRequest,
+        Error, ListAttributesRequest, ListAttributesResponse, ListLiteTopicsRequest,
+        ListLiteTopicsResponse,
     },
     limits::LITE_TOPICS_LISTED,
 };
 
-use super::{Fanout, calls, merge::Responses, settings::next_version};
+use super::{Fanout, calls, merge::Responses};
 use crate::Caller;
 
 impl Fanout {
@@ -30,46 +29,6 @@ impl Fanout {
         let newest: BTreeMap<_, _> =
             all.into_iter().map(|it| ((it.kind, it.name.clone()), it)).collect();
         Ok(ListAttributesResponse { error, attributes: newest.into_values().collect() })
-    }
-
-    /// Writes a consumer group's attributes to every broker group, and a topic's to its hosts.
-    pub(super) async fn set_attributes(
-        &self,
-        caller: &Caller,
-        mut attributes: Attributes,
-    ) -> Result<(), Error> {
-        let request =
-            ListAttributesRequest { kind: attributes.kind, name: attributes.name.clone() };
-        let known = self.attributes(caller, request).await?.attributes;
-        attributes.version = next_version(known.iter().map(|it| it.version).max().unwrap_or(0));
-        let everywhere = attributes.kind() == LimitedKind::Group;
-        let request = PutAttributesRequest { attributes: Some(attributes) };
-        let responses =
-            self.call_all::<calls::PutAttributes>(caller, request, |a| a.error.take()).await?;
-        let error = if everywhere { responses.error() } else { responses.error_unless_known() };
-        error.map_or(Ok(()), Err)
-    }
-
-    /// Copies the attributes of a topic and of all consumer groups to the topic's new hosts.
-    pub(super) async fn copy_attributes(
-        &self,
-        caller: &Caller,
-        topic: &Topic,
-        to: &[BrokerName],
-    ) -> Result<(), Error> {
-        // Broker groups of an older release have none, and fail this call.
-        let all = self.attributes(caller, ListAttributesRequest::default()).await?.attributes;
-        for attributes in all {
-            if attributes.kind() == LimitedKind::Group || attributes.name == topic.as_str() {
-                let request = PutAttributesRequest { attributes: Some(attributes) };
-                let responses =
-                    self.call_each::<calls::PutAttributes>(caller, to.to_vec(), request).await;
-                Responses::of(responses, |response| response.error.take())
-                    .error()
-                    .map_or(Ok(()), Err)?;
-            }
-        }
-        Ok(())
     }
 
     pub(super) async fn lite_topics(

@@ -45,7 +45,18 @@ impl Fanout {
         let [group] = &chosen(&self.groups(caller).await?, named.as_slice())?[..] else {
             return Err(rejected("there are several broker groups; name one".to_owned()));
         };
-        let response = self.call::<IfKnown<O>>(caller, group, Retry::Idempotent, request).await?;
+        self.call_newer_at::<O>(caller, group, Retry::Idempotent, request).await
+    }
+
+    /// Like [`Self::call`]. A leader that lacks the call rejects it.
+    pub(super) async fn call_newer_at<O: Operation>(
+        &self,
+        caller: &Caller,
+        group: &BrokerName,
+        retry: Retry,
+        request: O::Request,
+    ) -> Result<O::Response, Error> {
+        let response = self.call::<IfKnown<O>>(caller, group, retry, request).await?;
         response.ok_or_else(|| rejected(format!("{group}: {TOO_OLD}")))
     }
 
@@ -62,7 +73,8 @@ impl Fanout {
     }
 }
 
-struct IfKnown<O>(PhantomData<O>);
+/// Its response is `None` if the leader lacks the call.
+pub(super) struct IfKnown<O>(PhantomData<O>);
 
 impl<O: Operation> Operation for IfKnown<O> {
     type Request = O::Request;

@@ -69,6 +69,20 @@ fn filter(response: &mut dyn Any, access: &Access) {
     let sees_group = |name: &str| access.may(&Permission::group(name, VISIBLE));
     if let Some(list) = response.downcast_mut::<admin::ListTopicsResponse>() {
         list.topics.retain(|info| info.config.as_ref().is_some_and(|it| sees_topic(&it.topic)));
+    } else if let Some(list) = response.downcast_mut::<admin::ListSpecsResponse>() {
+        list.topics.retain(|spec| sees_topic(&spec.topic));
+        list.groups.retain(|spec| sees_group(&spec.group));
+        if let Some(it) = &mut list.listing {
+            it.topics.retain(|info| info.config.as_ref().is_some_and(|it| sees_topic(&it.topic)));
+            it.queues.retain(|config| sees_topic(&config.topic));
+            it.other_hosts.retain(|topic, _| sees_topic(topic));
+            it.groups.retain(|config| sees_group(&config.group));
+            it.options.retain(|options| sees_group(&options.group));
+            it.attributes.retain(|attributes| match attributes.kind() {
+                admin::LimitedKind::Topic => sees_topic(&attributes.name),
+                _ => sees_group(&attributes.name),
+            });
+        }
     } else if let Some(list) = response.downcast_mut::<admin::ListQueueConfigsResponse>() {
         list.queues.retain(|config| sees_topic(&config.topic));
     } else if let Some(list) = response.downcast_mut::<admin::ListGroupsResponse>() {

@@ -4,32 +4,35 @@ use proto::{
     BrokerName,
     admin::{
         AddSubscriptionsRequest, AddSubscriptionsResponse, AdoptTierObjectsRequest,
-        AdoptTierObjectsResponse, BrokerStatsRequest, BrokerStatsResponse, BrowseMessagesRequest,
-        BrowseMessagesResponse, ChangeMembershipRequest, ChangeMembershipResponse, ChangeRequest,
-        ChangeResponse, ClusterStatusRequest, ClusterStatusResponse, DescribeClientsRequest,
+        AdoptTierObjectsResponse, AlterSpecRequest, AlterSpecResponse, BrokerStatsRequest,
+        BrokerStatsResponse, BrowseMessagesRequest, BrowseMessagesResponse,
+        ChangeMembershipRequest, ChangeMembershipResponse, ChangeRequest, ChangeResponse,
+        ClusterStatusRequest, ClusterStatusResponse, DescribeClientsRequest,
         DescribeClientsResponse, DescribeReplicasRequest, DescribeReplicasResponse,
         DescribeTopicRequest, DescribeTopicResponse, DigestRequest, DigestResponse, DrainRequest,
         DrainResponse, GetConfigRequest, GetConfigResponse, GetTrafficRequest, GetTrafficResponse,
-        GroupProgressRequest, GroupProgressResponse, GroupStatus, ListAttributesRequest,
-        ListAttributesResponse, ListConnectionsRequest, ListConnectionsResponse,
-        ListGroupOptionsRequest, ListGroupOptionsResponse, ListGroupsRequest, ListGroupsResponse,
-        ListInFlightRequest, ListInFlightResponse, ListLiteTopicsRequest, ListLiteTopicsResponse,
-        ListPendingRequest, ListPendingResponse, ListQueueConfigsRequest, ListQueueConfigsResponse,
-        ListQuotasRequest, ListQuotasResponse, ListStatsRequest, ListStatsResponse,
-        ListTimersRequest, ListTimersResponse, ListTopicsRequest, ListTopicsResponse,
-        ListTransactionsRequest, ListTransactionsResponse, MakeSnapshotRequest,
+        GroupProgressRequest, GroupProgressResponse, GroupStatus, ImportMessagesRequest,
+        ImportMessagesResponse, ListAttributesRequest, ListAttributesResponse,
+        ListConnectionsRequest, ListConnectionsResponse, ListGroupOptionsRequest,
+        ListGroupOptionsResponse, ListGroupsRequest, ListGroupsResponse, ListInFlightRequest,
+        ListInFlightResponse, ListLiteTopicsRequest, ListLiteTopicsResponse, ListPendingRequest,
+        ListPendingResponse, ListQueueConfigsRequest, ListQueueConfigsResponse, ListQuotasRequest,
+        ListQuotasResponse, ListSpecsRequest, ListSpecsResponse, ListStatsRequest,
+        ListStatsResponse, ListTimersRequest, ListTimersResponse, ListTopicsRequest,
+        ListTopicsResponse, ListTransactionsRequest, ListTransactionsResponse, MakeSnapshotRequest,
         MakeSnapshotResponse, NodeStatus, PreviewRetentionRequest, PreviewRetentionResponse,
-        PutAttributesRequest, PutAttributesResponse, PutGroupOptionsRequest,
-        PutGroupOptionsResponse, PutGroupRequest, PutGroupResponse, PutTopicRequest,
-        PutTopicResponse, QueryMessagesRequest, QueryMessagesResponse, RaftStatusRequest,
-        RaftStatusResponse, RedriveDeadLettersRequest, RedriveDeadLettersResponse,
-        ResendDeadLettersRequest, ResendDeadLettersResponse, ResetOffsetsRequest,
-        ResetOffsetsResponse, ResolveTransactionRequest, ResolveTransactionResponse,
-        SearchTierRequest, SearchTierResponse, SkipTierObjectRequest, SkipTierObjectResponse,
-        TierStatusRequest, TierStatusResponse, TrackMessageRequest, TrackMessageResponse,
-        TrackRetriesRequest, TrackRetriesResponse, TransferLeaderRequest, TransferLeaderResponse,
-        UpdateTopicRequest, UpdateTopicResponse, VerifyTierRequest, VerifyTierResponse,
-        admin_server::Admin,
+        PurgeMessagesRequest, PurgeMessagesResponse, PutAttributesRequest, PutAttributesResponse,
+        PutGroupOptionsRequest, PutGroupOptionsResponse, PutGroupRequest, PutGroupResponse,
+        PutTopicRequest, PutTopicResponse, QueryMessagesRequest, QueryMessagesResponse,
+        RaftStatusRequest, RaftStatusResponse, ReadPendingRequest, ReadPendingResponse,
+        RedriveDeadLettersRequest, RedriveDeadLettersResponse, ResendDeadLettersRequest,
+        ResendDeadLettersResponse, ResendMessageRequest, ResendMessageResponse,
+        ResetOffsetsRequest, ResetOffsetsResponse, ResolveTransactionRequest,
+        ResolveTransactionResponse, ScanMessagesRequest, ScanMessagesResponse, SearchTierRequest,
+        SearchTierResponse, SkipTierObjectRequest, SkipTierObjectResponse, TierStatusRequest,
+        TierStatusResponse, TrackMessageRequest, TrackMessageResponse, TrackRetriesRequest,
+        TrackRetriesResponse, TransferLeaderRequest, TransferLeaderResponse, UpdateTopicRequest,
+        UpdateTopicResponse, VerifyTierRequest, VerifyTierResponse, admin_server::Admin,
     },
 };
 use tonic::{Request, Response, Status};
@@ -157,7 +160,8 @@ impl Admin for Fanout {
         request: Request<PutGroupRequest>,
     ) -> Result<Response<PutGroupResponse>, Status> {
         let caller = caller(&request);
-        let put = self.put_group_everywhere(&caller, request.into_inner()).await;
+        let config = request.into_inner().config.unwrap_or_default();
+        let put = self.set_group_config(&caller, config).await;
         Ok(Response::new(PutGroupResponse { error: put.err() }))
     }
 
@@ -434,6 +438,64 @@ impl Admin for Fanout {
     ) -> Result<Response<BrowseMessagesResponse>, Status> {
         let caller = caller(&request);
         respond!(BrowseMessagesResponse, self.browse(&caller, request.into_inner()).await)
+    }
+
+    async fn alter_spec(
+        &self,
+        request: Request<AlterSpecRequest>,
+    ) -> Result<Response<AlterSpecResponse>, Status> {
+        let caller = caller(&request);
+        respond!(AlterSpecResponse, self.alter(&caller, request.into_inner()).await)
+    }
+
+    async fn list_specs(
+        &self,
+        request: Request<ListSpecsRequest>,
+    ) -> Result<Response<ListSpecsResponse>, Status> {
+        let caller = caller(&request);
+        respond!(ListSpecsResponse, self.specs(&caller, request.into_inner()).await)
+    }
+
+    async fn scan_messages(
+        &self,
+        request: Request<ScanMessagesRequest>,
+    ) -> Result<Response<ScanMessagesResponse>, Status> {
+        let caller = caller(&request);
+        respond!(ScanMessagesResponse, self.scan(&caller, request.into_inner()).await)
+    }
+
+    async fn import_messages(
+        &self,
+        request: Request<ImportMessagesRequest>,
+    ) -> Result<Response<ImportMessagesResponse>, Status> {
+        let caller = caller(&request);
+        respond!(ImportMessagesResponse, self.import(&caller, request.into_inner()).await)
+    }
+
+    async fn resend_message(
+        &self,
+        request: Request<ResendMessageRequest>,
+    ) -> Result<Response<ResendMessageResponse>, Status> {
+        let caller = caller(&request);
+        respond!(ResendMessageResponse, self.resend(&caller, request.into_inner()).await)
+    }
+
+    async fn purge_messages(
+        &self,
+        request: Request<PurgeMessagesRequest>,
+    ) -> Result<Response<PurgeMessagesResponse>, Status> {
+        let caller = caller(&request);
+        respond!(PurgeMessagesResponse, self.purge(&caller, request.into_inner()).await)
+    }
+
+    async fn read_pending(
+        &self,
+        request: Request<ReadPendingRequest>,
+    ) -> Result<Response<ReadPendingResponse>, Status> {
+        let caller = caller(&request);
+        let broker = request.get_ref().broker_name.clone();
+        let call = self.call_newer::<calls::ReadPending>(&caller, &broker, request.into_inner());
+        respond!(ReadPendingResponse, call.await)
     }
 
     async fn track_retries(

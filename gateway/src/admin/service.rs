@@ -5,16 +5,18 @@ use std::{
     marker::PhantomData,
     panic::{RefUnwindSafe, UnwindSafe},
     sync::Arc,
+    time::{Duration, Instant},
 };
 
 use proto::{
     BrokerName,
     admin::{self, admin_server::Admin},
+    internal::spec::Catalog,
     users::{self, users_server::Users},
 };
 
 use super::{Fanout, audit::Audited};
-use crate::{Directory, delegate::delegate, transport::Transport};
+use crate::{Caller, Directory, delegate::delegate, transport::Transport};
 
 /// Implements `raftmq.admin.v1.Admin` and `raftmq.users.v1.Users` by calling the leaders of the
 /// broker groups. It needs no local broker.
@@ -45,6 +47,20 @@ impl<D: Directory> AdminFanout<D> {
         group: tonic::Request<BrokerName>,
     ) -> Result<(), admin::Error> {
         self.inner.copy_all_settings(&group).await
+    }
+
+    /// The specifications that one broker group stores.
+    ///
+    /// # Errors
+    /// Its leader did not respond in time.
+    #[doc(hidden)]
+    pub async fn catalog_of(
+        &self,
+        group: &BrokerName,
+        request: admin::ListSpecsRequest,
+        timeout: Duration,
+    ) -> Result<Catalog, admin::Error> {
+        self.inner.catalog(&Caller::this_node(Instant::now() + timeout), group, &request).await
     }
 }
 

@@ -89,7 +89,17 @@ declare! {
     admin::TrackMessageRequest, "TrackMessage", |r| [Permission::topic(&r.topic, GET)];
     admin::TrackRetriesRequest, "TrackRetries", |r| [Permission::topic(&r.topic, GET)];
     admin::BrowseMessagesRequest, "BrowseMessages", |r| [Permission::topic(&r.topic, GET)];
-    // Also filtered.
+    admin::ScanMessagesRequest, "ScanMessages",
+        |r| [Permission::topic(r.query.as_ref().map_or("", |it| &it.topic), GET)];
+    admin::ReadPendingRequest, "ReadPending", |r| [Permission::topic(&r.topic, GET)];
+    // It does no more than a producer.
+    admin::ImportMessagesRequest, "ImportMessages", |r| [Permission::topic(&r.topic, PUB)];
+    // These two are also filtered.
+    admin::ListSpecsRequest, "ListSpecs", |r| {
+        let topic = (!r.topic.is_empty()).then(|| Permission::topic(&r.topic, GET.or(PUT)));
+        let group = (!r.group.is_empty()).then(|| Permission::group(&r.group, GET.or(PUT)));
+        topic.into_iter().chain(group)
+    };
     admin::ListStatsRequest, "ListStats", |r| {
         let topic = (!r.topic.is_empty()).then(|| Permission::topic(&r.topic, GET.or(PUT)));
         let group = (!r.group.is_empty()).then(|| Permission::group(&r.group, GET));
@@ -139,6 +149,10 @@ declare! {
 
 declare! {
     changes: true,
+    admin::AlterSpecRequest, "AlterSpec", |r| alter_spec(r);
+    admin::ResendMessageRequest, "ResendMessage",
+        |r| [Permission::group(&r.group, UPDATE), Permission::topic(&r.topic, SUB.or(GET))];
+    admin::PurgeMessagesRequest, "PurgeMessages", |r| [Permission::topic(&r.topic, DELETE)];
     admin::PutTopicRequest, "PutTopic",
         |r| [Permission::topic(r.config.as_ref().map_or("", |config| &config.topic), PUT)];
     admin::UpdateTopicRequest, "UpdateTopic", |r| [Permission::topic(&r.topic, PUT)];
@@ -178,6 +192,21 @@ fn named(kind: LimitedKind, name: &str, actions: Actions) -> Permission {
         LimitedKind::Group => Permission::group(name, actions),
         LimitedKind::Client | LimitedKind::Unspecified => Permission::cluster(actions),
     }
+}
+
+/// Those of the released RPCs that change the same parts.
+fn alter_spec(request: &admin::AlterSpecRequest) -> Vec<Permission> {
+    let topic = request.topic.iter().map(|it| {
+        let has_retention = it.retention_ms.is_some() || it.retention_bytes.is_some();
+        Permission::topic(&it.topic, if has_retention { UPDATE } else { PUT })
+    });
+    let group = request
+        .group
+        .iter()
+        .map(|it| Permission::group(&it.group, if it.enabled.is_some() { UPDATE } else { PUT }));
+    // Only nodes send parts, and a forwarded request has the permissions of the client's.
+    let parts = request.parts.iter().map(|_| Permission::super_user());
+    topic.chain(group).chain(parts).collect()
 }
 
 fn change(change: Option<&Change>) -> Permission {

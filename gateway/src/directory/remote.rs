@@ -54,6 +54,8 @@ struct Inner {
     shared: SharedDirectory,
     /// Counts connections to NameServers; see [`RemoteDirectory::connections`].
     connections: watch::Sender<u64>,
+    /// See [`RemoteDirectory::start_for_dev`].
+    needs_registration: bool,
 }
 
 impl RemoteDirectory {
@@ -64,7 +66,23 @@ impl RemoteDirectory {
 
     /// Like [`Self::start`], but connects through `transport`.
     pub fn start_with_transport(transport: Transport, config: RemoteDirectoryConfig) -> Self {
+        Self::watch(transport, config, false)
+    }
+
+    /// Like [`Self::start_with_transport`], but uses a NameServer's routes only once it lists the
+    /// node's own group. A test broker that a cluster has refused then sends nothing into it.
+    #[doc(hidden)]
+    pub fn start_for_dev(transport: Transport, config: RemoteDirectoryConfig) -> Self {
+        Self::watch(transport, config, true)
+    }
+
+    fn watch(
+        transport: Transport,
+        config: RemoteDirectoryConfig,
+        needs_registration: bool,
+    ) -> Self {
         let inner = Arc::new(Inner {
+            needs_registration,
             transport,
             table: Mutex::default(),
             shared: SharedDirectory::default(),
@@ -111,6 +129,14 @@ impl Inner {
         let (groups, refresh_at) = table.groups(Instant::now());
         self.shared.publish_changes(groups, table.take_changes());
         refresh_at
+    }
+
+    fn lists_own_group(&self, snapshot: &SnapshotResponse) -> bool {
+        let table = self.table.lock().expect("no holder panics");
+        snapshot.groups.iter().any(|listed| {
+            let own = listed.broker_name.parse().ok().and_then(|name| table.group_at(OWN, &name));
+            own.is_some_and(|own| !own.group_id.is_empty() && own.group_id == listed.group_id)
+        })
     }
 
     fn apply_snapshot(&self, source: &str, snapshot: &SnapshotResponse) -> Option<Instant> {
@@ -175,11 +201,21 @@ async fn watch_once(inner: &Inner, address: &str, cluster: &str) -> Result<(), S
     inner.connections.send_modify(|count| *count += 1);
     let mut last_version = None;
     let mut refresh: Option<Instant> = None;
+    let mut has_skipped = false;
     loop {
         let wake = refresh.map_or(IDLE_TIMEOUT, |at| {
             at.saturating_duration_since(Instant::now()).min(IDLE_TIMEOUT)
         });
         match timeout(wake, stream.message()).await {
+            Ok(Ok(Some(snapshot)))
+                if inner.needs_registration
+                    && last_version.is_none()
+                    && !inner.lists_own_group(&snapshot) =>
+            {
+                has_skipped = true;
+            }
+            // Only the first snapshot of a stream has all topics.
+            Ok(Ok(Some(_))) if has_skipped => return Ok(()),
             Ok(Ok(Some(snapshot))) => {
                 // A repeated version is only a keep-alive.
                 if last_version != Some(snapshot.version) {

@@ -14,6 +14,7 @@ use prost::Message as _;
 use prost_types::{DescriptorProto, FileDescriptorSet};
 use proto::{
     forward::forward_server::ForwardServer,
+    internal::import,
     limits::{ACK_ENTRIES, GRPC_BYTES, MESSAGES_PER_SEND, USER_PROPERTIES},
     produce::produce_server::ProduceServer,
     v2::messaging_service_server::MessagingServiceServer,
@@ -45,7 +46,9 @@ fn limit(method: &str) -> Limit {
         "AckMessage" => (6 * MIB, 4 * ACK_ENTRIES),
         "SyncLiteSubscription" => (2 * MIB, 32_768),
         "Telemetry" => (MIB, 16_384),
-        "ChangeUser" | "AddSubscriptions" | "PutTopic" | "UpdateTopic" | "Take" => {
+        "ImportMessages" => (24 * MIB, 4 * import::MESSAGES),
+        "ReadPending" => (MIB / 2, 4096),
+        "AlterSpec" | "ChangeUser" | "AddSubscriptions" | "PutTopic" | "UpdateTopic" | "Take" => {
             (4 * MIB, 262_144)
         }
         _ => (MIB / 4, 1024),

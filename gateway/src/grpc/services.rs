@@ -74,7 +74,7 @@ impl Services {
             .add_service(limits::produce_server(access_point.clone()))
             .add_service(OfficialAdmin::new(Arc::clone(&admin), log).into_service())
             .add_service(UsersServer::from_arc(users))
-            .add_service(AdminServer::from_arc(admin));
+            .add_service(AdminServer::from_arc(admin).max_decoding_message_size(GRPC_BYTES));
         if access_point.local().broker_name().is_some() {
             let classic = ClassicCallsServer::new(access_point.clone());
             services = services

@@ -8,9 +8,14 @@ use crate::TopicRoute;
 /// The queue that keeps a message group's order, among all broker groups of the topic. The same on
 /// every node while the topic's placement is unchanged.
 pub fn fifo_queue<'a>(route: &'a TopicRoute, message_group: &str) -> (&'a BrokerName, QueueId) {
+    nth_queue(route, fnv1a(message_group.as_bytes()))
+}
+
+/// Counts through the writable queues of all broker groups, and wraps around.
+pub(crate) fn nth_queue(route: &TopicRoute, nth: u64) -> (&BrokerName, QueueId) {
     let queues: u64 = route.placement.iter().map(|(_, queues)| u64::from(*queues)).sum();
     assert!(queues > 0, "topic {} has no queues", route.topic);
-    let mut nth = fnv1a(message_group.as_bytes()) % queues;
+    let mut nth = nth % queues;
     for (name, queues) in &route.placement {
         let queues = u64::from(*queues);
         if nth < queues {

@@ -85,13 +85,16 @@ mod tests {
     use super::*;
 
     /// The calls that the release guards.
-    const GUARDED: [&str; 20] = [
+    const GUARDED: [&str; 23] = [
         "/raftmq.admin.v1.Admin/SkipTierObject",
         "/raftmq.admin.v1.Admin/AdoptTierObjects",
         "/raftmq.admin.v1.Admin/ResendDeadLetters",
         "/raftmq.admin.v1.Admin/PutGroupOptions",
         "/raftmq.admin.v1.Admin/UpdateTopic",
         "/raftmq.admin.v1.Admin/PutAttributes",
+        "/raftmq.admin.v1.Admin/AlterSpec",
+        "/raftmq.admin.v1.Admin/ResendMessage",
+        "/raftmq.admin.v1.Admin/PurgeMessages",
         "/raftmq.admin.v1.Admin/PutTopic",
         "/raftmq.admin.v1.Admin/PutGroup",
         "/raftmq.admin.v1.Admin/RedriveDeadLetters",
@@ -108,8 +111,12 @@ mod tests {
         "/apache.rocketmq.v2.Admin/ResetGroupOffset",
     ];
 
-    /// Calls of these services that need no token: they only read, or do what any consumer can.
-    const OPEN: [&str; 36] = [
+    /// Calls of these services that need no token: they only read, or do what any client can.
+    const OPEN: [&str; 40] = [
+        "ListSpecs",
+        "ScanMessages",
+        "ImportMessages",
+        "ReadPending",
         "SearchTier",
         "DescribeReplicas",
         "TierStatus",

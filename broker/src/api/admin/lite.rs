@@ -40,19 +40,21 @@ pub(super) async fn list_attributes(
 ) -> Result<Vec<admin::Attributes>, Error> {
     broker.replica.catch_up(deadline()).await?;
     let all: Vec<_> = broker.view().read(|state| state.attributes().collect());
-    let all = all.into_iter().map(|(version, attributes)| {
-        let (kind, name, values) = match attributes {
-            Attributes::Topic(topic, values) => {
-                (LimitedKind::Topic, topic.to_string(), values.to_map())
-            }
-            Attributes::Group(group, values) => {
-                (LimitedKind::Group, group.to_string(), values.to_map())
-            }
-        };
-        admin::Attributes { kind: kind.into(), name, values, version }
-    });
+    let all = all.into_iter().map(|(version, attributes)| to_wire(version, attributes));
     let every = request.kind() == LimitedKind::Unspecified;
     Ok(all.filter(|it| every || it.kind == request.kind && it.name == request.name).collect())
+}
+
+pub(super) fn to_wire(version: u64, attributes: Attributes) -> admin::Attributes {
+    let (kind, name, values) = match attributes {
+        Attributes::Topic(topic, values) => {
+            (LimitedKind::Topic, topic.to_string(), values.to_map())
+        }
+        Attributes::Group(group, values) => {
+            (LimitedKind::Group, group.to_string(), values.to_map())
+        }
+    };
+    admin::Attributes { kind: kind.into(), name, values, version }
 }
 
 /// With a `subscriber`, lists subscriptions: see [`proto::scope::Scope`].

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use proto::{Topic, admin::Error as WireError, admin::error::Fate as WireFate};
+use proto::{admin::Error as WireError, admin::error::Fate as WireFate};
 use tonic::Status;
 
 use crate::api::grpc::adapter::leader_error;
 use crate::api::status;
-use crate::machine::{self, SettingKey, SettingKind};
 use crate::operations::Broker;
 use crate::replica::{Error, ErrorOutcome};
 
@@ -32,16 +31,6 @@ impl LocalAdmin {
 
     pub(super) fn broker(&self) -> &Arc<Broker> {
         &self.broker
-    }
-
-    /// A topic's retention setting and its version.
-    pub(super) fn retention(&self, topic: &Topic) -> (machine::Retention, u64) {
-        let version = self.version(SettingKind::Retention, topic.as_str());
-        (self.broker.view().retention(topic), version)
-    }
-
-    pub(super) fn version(&self, kind: SettingKind, name: &str) -> u64 {
-        self.broker.view().setting_version(&SettingKey { kind, name: name.to_owned() })
     }
 
     /// The status for a call during which this node lost leadership.

@@ -5,9 +5,9 @@ use std::time::Instant;
 use proto::admin::error::Fate;
 use proto::admin::{
     self, BrokerStatsResponse, ConfigEntry, DescribeReplicasResponse, Error as WireError,
-    GetConfigResponse, GroupFlow, InFlight, ListInFlightRequest, ListInFlightResponse,
-    MakeSnapshotRequest, MakeSnapshotResponse, ReplicaComparison, ReplicaInfo, RuntimeEntry,
-    TopicFlow,
+    GetConfigResponse, GroupFlow, GroupStatus, InFlight, ListInFlightRequest, ListInFlightResponse,
+    MakeSnapshotRequest, MakeSnapshotResponse, NodeStatus, ReplicaComparison, ReplicaInfo,
+    RuntimeEntry, TopicFlow,
 };
 use proto::clock::millis;
 use proto::internal::build_info;
@@ -17,7 +17,7 @@ use super::local::{LocalAdmin, deadline};
 use crate::machine::base::level;
 use crate::machine::{InFlightAt, Series};
 use crate::monitoring::rates::Flow;
-use crate::operations::Broker;
+use crate::operations::{Broker, catalog};
 use crate::replica::Error;
 use crate::settings::Entry;
 
@@ -124,6 +124,28 @@ pub(super) async fn make_snapshot(
 }
 
 impl LocalAdmin {
+    /// The broker group as this node sees it, with the client addresses of this listener.
+    pub(super) fn status(&self, listener: usize) -> GroupStatus {
+        let status = self.broker.replica.group.status();
+        let member = |member: &raft::Member| NodeStatus {
+            node_id: member.node_id.0,
+            raft_address: member.raft_addr.clone(),
+            client_address: catalog::member(member).address_at(listener).to_owned(),
+            voter: member.voter,
+        };
+        let health = self.broker.replica.group.health().borrow().clone();
+        GroupStatus {
+            down_node_ids: health.down.iter().map(|node| node.0).collect(),
+            cluster: self.cluster.clone(),
+            broker_name: self.broker.name().to_string(),
+            group_id: status.group_id.map(|id| id.to_string()).unwrap_or_default(),
+            term: status.term.0,
+            leader_id: status.leader.filter(|_| !health.quorum_lost).map_or(0, |node| node.0),
+            members: status.members.iter().map(member).collect(),
+            flush: self.flush.to_owned(),
+        }
+    }
+
     pub(super) async fn in_flight(
         &self,
         request: ListInFlightRequest,

@@ -3,18 +3,20 @@
 use proto::admin::query_messages_request::{By, Reading as WireReading};
 use proto::admin::reset_offsets_request::To;
 use proto::admin::{
-    BrowseMessagesRequest, BrowseMessagesResponse, BrowsedMessage, ListTimersRequest,
-    ListTimersResponse, MessageTrack, QueryMessagesRequest, QueryMessagesResponse, QueueProgress,
-    QueueReset, ResendDeadLettersRequest, ResendDeadLettersResponse, ResetOffsetsRequest,
-    ResetOffsetsResponse, SearchTierRequest, SearchTierResponse, StoredMessage, Timer, TimerPlace,
-    TimerStretch, TrackMessageRequest, TrackMessageResponse, TrackRetriesRequest,
-    TrackRetriesResponse, Transaction, message_track,
+    ListTimersRequest, ListTimersResponse, ListTransactionsRequest, ListTransactionsResponse,
+    MessageTrack, QueryMessagesRequest, QueryMessagesResponse, QueueProgress, QueueReset,
+    ResendDeadLettersRequest, ResendDeadLettersResponse, ResetOffsetsRequest, ResetOffsetsResponse,
+    SearchTierRequest, SearchTierResponse, StoredMessage, Timer, TimerPlace, TimerStretch,
+    TrackMessageRequest, TrackMessageResponse, TrackRetriesRequest, TrackRetriesResponse,
+    Transaction, message_track,
 };
-use proto::{BrokerName, ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic};
+use proto::{
+    BrokerName, ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic, TransactionId,
+};
 
 use super::local::{LocalAdmin, deadline};
 use crate::machine::{self, Backlog, Consumption, TimerId};
-use crate::operations::queries::{Browse, Found, Track};
+use crate::operations::queries::{Found, Track};
 use crate::operations::timers::{ListedTimer, TimerSpan};
 use crate::operations::transactions::ListedTransaction;
 use crate::operations::{MessageQuery, OffsetSpec, Query};
@@ -78,37 +80,6 @@ impl LocalAdmin {
         Ok(response)
     }
 
-    pub(super) async fn browse(
-        &self,
-        request: BrowseMessagesRequest,
-    ) -> Result<BrowseMessagesResponse, Error> {
-        let (broker, topic) = (self.broker(), request.topic.parse::<Topic>()?);
-        let given = |text: String| Some(text).filter(|it| !it.is_empty());
-        let id = given(request.message_id).map(MessageQuery::Id);
-        let browse = Browse {
-            topic: topic.clone(),
-            queue: request.queue_id.map(QueueId),
-            stored: Timestamp(request.from_ms)..end(request.until_ms),
-            tags: request.tags.parse()?,
-            body: request.body,
-            identifiers: id.into_iter().chain(given(request.key).map(MessageQuery::Key)).collect(),
-            before: request.before,
-            max: most(request.max),
-        };
-        let page = broker.queries.browse(browse, deadline()).await?;
-        let mut response = BrowseMessagesResponse::default();
-        response.next = page.next;
-        for found in page.found {
-            let queue = Queue { topic: topic.clone(), id: found.queue };
-            let mut message = BrowsedMessage::default();
-            message.dead_letter =
-                broker.dead_letters.dead_letter_info(&queue, found.entry.offset)?;
-            message.stored = Some(stored(broker.name(), found));
-            response.messages.push(message);
-        }
-        Ok(response)
-    }
-
     pub(super) async fn retries(
         &self,
         request: TrackRetriesRequest,
@@ -152,6 +123,22 @@ impl LocalAdmin {
         Ok(ListTimersResponse { error: None, stretches: vec![stretch] })
     }
 
+    pub(super) async fn transactions(
+        &self,
+        request: ListTransactionsRequest,
+    ) -> Result<ListTransactionsResponse, Error> {
+        let ListTransactionsRequest { topic, parked_only, after } = request;
+        let topic = (!topic.is_empty()).then(|| topic.parse::<Topic>()).transpose()?;
+        let after = match after.as_str() {
+            "" => 0,
+            id => id.parse::<TransactionId>()?.number,
+        };
+        let ops = &self.broker().transactions;
+        let found = ops.list_transactions(topic.as_ref(), parked_only, after, deadline()).await?;
+        let transactions = found.into_iter().map(transaction_to).collect();
+        Ok(ListTransactionsResponse { error: None, transactions })
+    }
+
     pub(super) async fn track(
         &self,
         request: TrackMessageRequest,
@@ -181,7 +168,7 @@ pub(super) fn progress(name: &BrokerName, topic: &Topic, backlog: &Backlog) -> Q
     }
 }
 
-pub(super) fn transaction_to(listed: ListedTransaction) -> Transaction {
+fn transaction_to(listed: ListedTransaction) -> Transaction {
     let ListedTransaction { id, transaction, message } = listed;
     let system = message.and_then(|message| message.system_properties);
     Transaction {
@@ -225,12 +212,12 @@ fn parse_query(request: QueryMessagesRequest) -> Result<Query, Error> {
 }
 
 /// 0 means no upper bound.
-fn end(until_ms: u64) -> Timestamp {
+pub(super) fn end(until_ms: u64) -> Timestamp {
     Timestamp(if until_ms == 0 { u64::MAX } else { until_ms })
 }
 
 /// 0 means that the caller sets no limit.
-fn most(max: u32) -> usize {
+pub(super) fn most(max: u32) -> usize {
     if max == 0 { usize::MAX } else { max as usize }
 }
 
@@ -256,7 +243,7 @@ fn queue_reset(name: &BrokerName, reset: &machine::QueueReset) -> QueueReset {
     }
 }
 
-fn stored(name: &BrokerName, found: Found) -> StoredMessage {
+pub(super) fn stored(name: &BrokerName, found: Found) -> StoredMessage {
     StoredMessage {
         broker_name: name.to_string(),
         queue_id: found.queue.0,

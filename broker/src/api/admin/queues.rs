@@ -7,9 +7,9 @@ use proto::admin::{
     Subscription, UpdateTopicRequest,
 };
 use proto::v2::Permission;
-use proto::{Timestamp, Topic};
+use proto::{BrokerName, Timestamp, Topic};
 
-use crate::machine::{QueueCounts, Subscribe, TopicState};
+use crate::machine::{QueueCounts, State, Subscribe, TopicState};
 use crate::operations::Broker;
 use crate::replica::Error;
 
@@ -45,12 +45,7 @@ pub(crate) async fn list(
             }
         }
         let to_wire = |topic: &TopicState| {
-            let (config, mut wire) = (topic.queue_config(), QueueConfig::default());
-            (wire.topic, wire.broker_name) = (topic.name().to_string(), broker.name().to_string());
-            (wire.read_queues, wire.write_queues) = (config.counts.read, config.counts.write);
-            wire.permission = config.counts.permission.into();
-            (wire.last_write_queues, wire.version) = (config.last_write, topic.config().version);
-            wire.options = state.catalog.options_of_topic(topic.name()).cloned();
+            let mut wire = queue_config(state, broker.name(), topic);
             wire.subscriptions = subscriptions.remove(topic.name()).unwrap_or_default();
             wire
         };
@@ -61,6 +56,20 @@ pub(crate) async fn list(
         response.feature_level = state.level();
     });
     Ok(response)
+}
+
+pub(super) fn queue_config(state: &State, own: &BrokerName, topic: &TopicState) -> QueueConfig {
+    let config = topic.queue_config();
+    let mut wire = QueueConfig::default();
+    wire.topic = topic.name().to_string();
+    wire.broker_name = own.to_string();
+    wire.read_queues = config.counts.read;
+    wire.write_queues = config.counts.write;
+    wire.permission = config.counts.permission.into();
+    wire.last_write_queues = config.last_write;
+    wire.version = topic.config().version;
+    wire.options = state.catalog.options_of_topic(topic.name()).cloned();
+    wire
 }
 
 pub(super) async fn add_subscriptions(

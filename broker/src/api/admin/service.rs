@@ -7,45 +7,46 @@ use proto::admin::admin_server::Admin;
 use proto::admin::error::Fate as WireFate;
 use proto::admin::{
     AddSubscriptionsRequest, AddSubscriptionsResponse, AdoptTierObjectsRequest,
-    AdoptTierObjectsResponse, BrokerStatsRequest, BrokerStatsResponse, BrowseMessagesRequest,
-    BrowseMessagesResponse, ChangeMembershipRequest, ChangeMembershipResponse, ChangeRequest,
-    ChangeResponse, ClusterStatusRequest, ClusterStatusResponse, DescribeClientsRequest,
-    DescribeClientsResponse, DescribeReplicasRequest, DescribeReplicasResponse,
-    DescribeTopicRequest, DescribeTopicResponse, DigestRequest, DigestResponse, DrainRequest,
-    DrainResponse, Error as WireError, ExponentialBackoff, GetConfigRequest, GetConfigResponse,
-    GetTrafficRequest, GetTrafficResponse, GroupConfig, GroupProgressRequest,
-    GroupProgressResponse, GroupStatus, ListAttributesRequest, ListAttributesResponse,
-    ListConnectionsRequest, ListConnectionsResponse, ListGroupOptionsRequest,
-    ListGroupOptionsResponse, ListGroupsRequest, ListGroupsResponse, ListInFlightRequest,
-    ListInFlightResponse, ListLiteTopicsRequest, ListLiteTopicsResponse, ListPendingRequest,
-    ListPendingResponse, ListQueueConfigsRequest, ListQueueConfigsResponse, ListQuotasRequest,
-    ListQuotasResponse, ListStatsRequest, ListStatsResponse, ListTimersRequest, ListTimersResponse,
-    ListTopicsRequest, ListTopicsResponse, ListTransactionsRequest, ListTransactionsResponse,
-    MakeSnapshotRequest, MakeSnapshotResponse, NodeStatus, PreviewRetentionRequest,
-    PreviewRetentionResponse, PutAttributesRequest, PutAttributesResponse, PutGroupOptionsRequest,
+    AdoptTierObjectsResponse, AlterSpecRequest, AlterSpecResponse, BrokerStatsRequest,
+    BrokerStatsResponse, BrowseMessagesRequest, BrowseMessagesResponse, ChangeMembershipRequest,
+    ChangeMembershipResponse, ChangeRequest, ChangeResponse, ClusterStatusRequest,
+    ClusterStatusResponse, DescribeClientsRequest, DescribeClientsResponse,
+    DescribeReplicasRequest, DescribeReplicasResponse, DescribeTopicRequest, DescribeTopicResponse,
+    DigestRequest, DigestResponse, DrainRequest, DrainResponse, Error as WireError,
+    GetConfigRequest, GetConfigResponse, GetTrafficRequest, GetTrafficResponse,
+    GroupProgressRequest, GroupProgressResponse, ImportMessagesRequest, ImportMessagesResponse,
+    ListAttributesRequest, ListAttributesResponse, ListConnectionsRequest, ListConnectionsResponse,
+    ListGroupOptionsRequest, ListGroupOptionsResponse, ListGroupsRequest, ListGroupsResponse,
+    ListInFlightRequest, ListInFlightResponse, ListLiteTopicsRequest, ListLiteTopicsResponse,
+    ListPendingRequest, ListPendingResponse, ListQueueConfigsRequest, ListQueueConfigsResponse,
+    ListQuotasRequest, ListQuotasResponse, ListSpecsRequest, ListSpecsResponse, ListStatsRequest,
+    ListStatsResponse, ListTimersRequest, ListTimersResponse, ListTopicsRequest,
+    ListTopicsResponse, ListTransactionsRequest, ListTransactionsResponse, MakeSnapshotRequest,
+    MakeSnapshotResponse, PreviewRetentionRequest, PreviewRetentionResponse, PurgeMessagesRequest,
+    PurgeMessagesResponse, PutAttributesRequest, PutAttributesResponse, PutGroupOptionsRequest,
     PutGroupOptionsResponse, PutGroupRequest, PutGroupResponse, PutTopicRequest, PutTopicResponse,
     QueryMessagesRequest, QueryMessagesResponse, QueueInfo, RaftStatusRequest, RaftStatusResponse,
-    RedriveDeadLettersRequest, RedriveDeadLettersResponse, ResendDeadLettersRequest,
-    ResendDeadLettersResponse, ResetOffsetsRequest, ResetOffsetsResponse,
-    ResolveTransactionRequest, ResolveTransactionResponse, SearchTierRequest, SearchTierResponse,
-    SkipTierObjectRequest, SkipTierObjectResponse, TierStatusRequest, TierStatusResponse,
-    TrackMessageRequest, TrackMessageResponse, TrackRetriesRequest, TrackRetriesResponse,
-    TransferLeaderRequest, TransferLeaderResponse, UpdateTopicRequest, UpdateTopicResponse,
-    VerifyTierRequest, VerifyTierResponse,
+    ReadPendingRequest, ReadPendingResponse, RedriveDeadLettersRequest, RedriveDeadLettersResponse,
+    ResendDeadLettersRequest, ResendDeadLettersResponse, ResendMessageRequest,
+    ResendMessageResponse, ResetOffsetsRequest, ResetOffsetsResponse, ResolveTransactionRequest,
+    ResolveTransactionResponse, ScanMessagesRequest, ScanMessagesResponse, SearchTierRequest,
+    SearchTierResponse, SkipTierObjectRequest, SkipTierObjectResponse, TierStatusRequest,
+    TierStatusResponse, TrackMessageRequest, TrackMessageResponse, TrackRetriesRequest,
+    TrackRetriesResponse, TransferLeaderRequest, TransferLeaderResponse, UpdateTopicRequest,
+    UpdateTopicResponse, VerifyTierRequest, VerifyTierResponse,
 };
 use proto::v2::Code;
-use proto::{ConsumerGroup, Topic, TransactionId};
+use proto::{ConsumerGroup, Topic};
 use raft::NodeId;
 use tonic::{Request, Response, Status};
 
 use super::local::{LocalAdmin, deadline, to_wire_error};
-use super::queries::{self, transaction_to};
-use super::tier;
 use super::topics::{placement_to, spec_of, topic_info};
 use super::{changes, connections, lite, membership, monitoring, node, queues, stats};
-use crate::machine::{self, SettingKey, SettingKind};
+use super::{groups, messages, queries, specs, tier};
+use crate::machine::{self, SettingKey};
 use crate::monitoring::Rpc;
-use crate::operations::catalog::{self, GroupSpec, topics};
+use crate::operations::catalog::topics;
 
 /// Puts an error into the `error` field of the response.
 macro_rules! respond {
@@ -145,7 +146,9 @@ impl Admin for LocalAdmin {
                 error: None,
                 topics: topics
                     .iter()
-                    .map(|(topic, config)| topic_info(topic, config, self.retention(topic)))
+                    .map(|(topic, config)| {
+                        self.broker.view().read(|it| topic_info(it, topic, config))
+                    })
                     .collect(),
             },
             Err(error) => {
@@ -170,7 +173,7 @@ impl Admin for LocalAdmin {
             };
             Ok(DescribeTopicResponse {
                 error: None,
-                topic: Some(topic_info(&topic, &config, self.retention(&topic))),
+                topic: Some(self.broker.view().read(|it| topic_info(it, &topic, &config))),
                 queues: queues.into_iter().map(queue).collect(),
             })
         };
@@ -183,14 +186,7 @@ impl Admin for LocalAdmin {
     ) -> Result<Response<PutGroupResponse>, Status> {
         self.leading()?;
         let outcome = async {
-            let config = request.into_inner().config.unwrap_or_default();
-            let spec = GroupSpec {
-                group: config.group.parse()?,
-                fifo: config.fifo,
-                max_attempts: config.max_attempts,
-                backoff: backoff(config.backoff_ms, config.exponential_backoff),
-                version: config.version,
-            };
+            let spec = groups::spec_of(request.into_inner().config.unwrap_or_default())?;
             self.broker.catalog.put_group(spec, deadline()).await
         };
         let error = outcome.await.err().as_ref().map(to_wire_error).transpose()?;
@@ -202,24 +198,8 @@ impl Admin for LocalAdmin {
         request: Request<ListGroupsRequest>,
     ) -> Result<Response<ListGroupsResponse>, Status> {
         self.leading()?;
-        let group = |(group, config): (ConsumerGroup, machine::GroupConfig)| {
-            let (backoff_ms, exponential_backoff) = match config.backoff {
-                machine::Backoff::Customized { steps_ms } => (steps_ms, None),
-                machine::Backoff::Exponential { initial_ms, max_ms, multiplier } => {
-                    (vec![], Some(ExponentialBackoff { initial_ms, max_ms, multiplier }))
-                }
-            };
-            GroupConfig {
-                disabled: !self.broker.view().is_enabled(&group),
-                version: self.version(SettingKind::Group, group.as_str()),
-                switch_version: self.version(SettingKind::Switch, group.as_str()),
-                group: group.to_string(),
-                fifo: config.fifo,
-                max_attempts: config.max_attempts,
-                backoff_ms,
-                exponential_backoff,
-            }
-        };
+        let group =
+            |(group, config)| self.broker.view().read(|it| groups::to_wire(it, &group, config));
         let groups = match Caller::of(&request).scope.group {
             Some(only) => {
                 self.broker.catalog.find_group(only, deadline()).await.map(Vec::from_iter)
@@ -342,28 +322,7 @@ impl Admin for LocalAdmin {
         request: Request<ListTransactionsRequest>,
     ) -> Result<Response<ListTransactionsResponse>, Status> {
         self.leading()?;
-        let outcome = async {
-            let ListTransactionsRequest { topic, parked_only, after } = request.into_inner();
-            let topic = (!topic.is_empty()).then(|| topic.parse::<Topic>()).transpose()?;
-            let after = match after.as_str() {
-                "" => 0,
-                id => id.parse::<TransactionId>()?.number,
-            };
-            self.broker
-                .transactions
-                .list_transactions(topic.as_ref(), parked_only, after, deadline())
-                .await
-        };
-        Ok(Response::new(match outcome.await {
-            Ok(found) => ListTransactionsResponse {
-                error: None,
-                transactions: found.into_iter().map(transaction_to).collect(),
-            },
-            Err(error) => ListTransactionsResponse {
-                error: Some(to_wire_error(&error)?),
-                ..Default::default()
-            },
-        }))
+        respond!(ListTransactionsResponse, self.transactions(request.into_inner()).await)
     }
 
     async fn resolve_transaction(
@@ -386,25 +345,7 @@ impl Admin for LocalAdmin {
         &self,
         request: Request<ClusterStatusRequest>,
     ) -> Result<Response<ClusterStatusResponse>, Status> {
-        let listener = Caller::of(&request).listener;
-        let status = self.broker.replica.group.status();
-        let member = |member: &raft::Member| NodeStatus {
-            node_id: member.node_id.0,
-            raft_address: member.raft_addr.clone(),
-            client_address: catalog::member(member).address_at(listener).to_owned(),
-            voter: member.voter,
-        };
-        let health = self.broker.replica.group.health().borrow().clone();
-        let group = GroupStatus {
-            down_node_ids: health.down.iter().map(|node| node.0).collect(),
-            cluster: self.cluster.clone(),
-            broker_name: self.broker.name().to_string(),
-            group_id: status.group_id.map(|id| id.to_string()).unwrap_or_default(),
-            term: status.term.0,
-            leader_id: status.leader.filter(|_| !health.quorum_lost).map_or(0, |node| node.0),
-            members: status.members.iter().map(member).collect(),
-            flush: self.flush.to_owned(),
-        };
+        let group = self.status(Caller::of(&request).listener);
         Ok(Response::new(ClusterStatusResponse { error: None, groups: vec![group] }))
     }
 
@@ -572,7 +513,66 @@ impl Admin for LocalAdmin {
         request: Request<BrowseMessagesRequest>,
     ) -> Result<Response<BrowseMessagesResponse>, Status> {
         self.leading()?;
-        respond!(BrowseMessagesResponse, self.browse(request.into_inner()).await)
+        respond!(BrowseMessagesResponse, messages::browse(&self.broker, request.into_inner()).await)
+    }
+
+    async fn scan_messages(
+        &self,
+        request: Request<ScanMessagesRequest>,
+    ) -> Result<Response<ScanMessagesResponse>, Status> {
+        self.leading()?;
+        respond!(ScanMessagesResponse, messages::scan(&self.broker, request.into_inner()).await)
+    }
+
+    async fn import_messages(
+        &self,
+        request: Request<ImportMessagesRequest>,
+    ) -> Result<Response<ImportMessagesResponse>, Status> {
+        self.leading()?;
+        respond!(ImportMessagesResponse, messages::import(&self.broker, request.into_inner()).await)
+    }
+
+    async fn resend_message(
+        &self,
+        request: Request<ResendMessageRequest>,
+    ) -> Result<Response<ResendMessageResponse>, Status> {
+        self.leading()?;
+        respond!(ResendMessageResponse, messages::resend(&self.broker, request.into_inner()).await)
+    }
+
+    async fn purge_messages(
+        &self,
+        request: Request<PurgeMessagesRequest>,
+    ) -> Result<Response<PurgeMessagesResponse>, Status> {
+        self.leading()?;
+        respond!(PurgeMessagesResponse, messages::purge(&self.broker, request.into_inner()).await)
+    }
+
+    async fn read_pending(
+        &self,
+        request: Request<ReadPendingRequest>,
+    ) -> Result<Response<ReadPendingResponse>, Status> {
+        self.leading()?;
+        respond!(
+            ReadPendingResponse,
+            messages::read_pending(&self.broker, request.into_inner()).await
+        )
+    }
+
+    async fn alter_spec(
+        &self,
+        request: Request<AlterSpecRequest>,
+    ) -> Result<Response<AlterSpecResponse>, Status> {
+        self.leading()?;
+        respond!(AlterSpecResponse, specs::alter(&self.broker, request.into_inner()).await)
+    }
+
+    async fn list_specs(
+        &self,
+        request: Request<ListSpecsRequest>,
+    ) -> Result<Response<ListSpecsResponse>, Status> {
+        self.leading()?;
+        respond!(ListSpecsResponse, specs::respond(&self.broker, request.into_inner()).await)
     }
 
     async fn track_retries(
@@ -670,19 +670,5 @@ impl Admin for LocalAdmin {
                 TransferLeaderResponse { error, leader_id: 0 }
             }
         }))
-    }
-}
-
-/// The backoff policy of a request, if it has one.
-fn backoff(
-    steps_ms: Vec<u64>,
-    exponential: Option<ExponentialBackoff>,
-) -> Option<machine::Backoff> {
-    match exponential {
-        Some(ExponentialBackoff { initial_ms, max_ms, multiplier }) => {
-            Some(machine::Backoff::Exponential { initial_ms, max_ms, multiplier })
-        }
-        None if steps_ms.is_empty() => None,
-        None => Some(machine::Backoff::Customized { steps_ms }),
     }
 }

@@ -4,7 +4,8 @@ use proto::admin::{Placement, PutTopicRequest, TopicConfig, TopicInfo};
 use proto::v2::{MessageType, Permission};
 use proto::{BrokerName, Topic};
 
-use crate::{machine, operations::TopicSpec, replica::Error};
+use crate::machine::{self, SettingKind, State, TopicState};
+use crate::{operations::TopicSpec, replica::Error};
 
 fn placement_of(wire: &[Placement]) -> Result<Vec<(BrokerName, u32)>, Error> {
     wire.iter().map(|part| Ok((part.broker_name.parse()?, part.queues))).collect()
@@ -36,11 +37,8 @@ pub(super) fn spec_of(request: PutTopicRequest) -> Result<TopicSpec, Error> {
     })
 }
 
-pub(super) fn topic_info(
-    topic: &Topic,
-    config: &machine::TopicConfig,
-    (retention, retention_version): (machine::Retention, u64),
-) -> TopicInfo {
+pub(super) fn topic_info(state: &State, topic: &Topic, config: &machine::TopicConfig) -> TopicInfo {
+    let retention = state.topic(topic).map(TopicState::retention).unwrap_or_default();
     TopicInfo {
         config: Some(TopicConfig {
             topic: topic.to_string(),
@@ -52,6 +50,6 @@ pub(super) fn topic_info(
         version: config.version,
         retention_ms: retention.ms,
         retention_bytes: retention.bytes,
-        retention_version,
+        retention_version: state.catalog.version_of(SettingKind::Retention, topic.as_str()),
     }
 }

@@ -13,13 +13,13 @@ use crate::machine::base::level::{LEVEL, RaiseLevel};
 use crate::machine::base::{ApplyContext, DecodeError, Encoding, Input, Outcome};
 use crate::machine::catalog::{
     AddSubscriptions, CloseQueues, DeleteGroup, DeleteTopic, PutGroup, PutGroupOptions,
-    PutLiveSetting, PutQueues, PutQuota, PutRetention, PutSetting, PutTopic, PutTopicOptions,
-    RemoveDrainedTopic, RetireTopic, SwitchGroup,
+    PutGroupSpec, PutLiveSetting, PutQueues, PutQuota, PutRetention, PutSetting, PutTopic,
+    PutTopicOptions, PutTopicSpec, RemoveDrainedTopic, RetireTopic, SwitchGroup,
 };
 use crate::machine::dead_letters::WithMessage;
 use crate::machine::dead_letters::{
     AppendDeadLetter, DeadLetter, DeadLetterExpired, MoveRetries, Redrive, RedriveToGroup,
-    ResendDeadLetters, SendBack,
+    ResendDeadLetters, ResendMessage, SendBack,
 };
 use crate::machine::history::{EndHistory, RebuildTopic};
 use crate::machine::lite::LiteCommand;
@@ -195,6 +195,12 @@ commands! {
         SkipBlocks(SkipBlocks): tag 180, level 9 => s.tier_applier().skip_blocks(c)?;
         RebuildTopic(RebuildTopic): tag 181, level 9 => s.rebuild_topic(c);
         AttachObject(Object): tag 182, level 9 => s.attach_object(c);
+        PutTopicSpec(Box<PutTopicSpec>): tag 183, level 9 =>
+            s.catalog.put_topic_spec(&mut s.core, *c).unwrap_or_else(Outcome::Rejected);
+        PutGroupSpec(Box<PutGroupSpec>): tag 184, level 9 =>
+            s.catalog.put_group_spec(&mut s.core, *c).unwrap_or_else(Outcome::Rejected);
+        ResendMessage(ResendMessage): tag 185, level 9 =>
+            s.dead_letter_applier().resend_message(at, &c)?;
     }
 }
 

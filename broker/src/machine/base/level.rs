@@ -61,6 +61,12 @@ pub(crate) const WIDE_TICKETS: u32 = 9;
 /// From this level on, a skip names its blocks, and topics can be rebuilt from tiered objects.
 pub(crate) const TIER_RECOVERY: u32 = 9;
 
+/// From this level on, a specification is stored with one command, and a deletion leaves a tombstone.
+pub(crate) const SPECS: u32 = proto::internal::spec::LEVEL;
+
+/// From this level on, any stored message can be resent to one consumer group.
+pub(crate) const RESENT_MESSAGES: u32 = 9;
+
 /// Raises the group's feature level, unless it is already that high. Returns `Done`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RaiseLevel {

@@ -15,11 +15,15 @@ mod options;
 mod options_test;
 mod put_group;
 mod put_queues;
+mod put_spec;
 mod put_topic;
 #[cfg(test)]
 mod queues_test;
 mod quotas;
 mod settings;
+#[cfg(test)]
+mod spec_test;
+mod tombstones;
 pub(crate) mod topics;
 
 pub(crate) use commands::attributes::Attributes;
@@ -28,6 +32,7 @@ pub(crate) use commands::options::{PutGroupOptions, PutTopicOptions};
 pub(crate) use commands::quotas::{PutQuota, Quota, QuotaTarget};
 pub(crate) use commands::retention::PutRetention;
 pub(crate) use commands::settings::{PutLiveSetting, PutSetting, SettingKind};
+pub(crate) use commands::spec::{PutGroupSpec, PutTopicSpec};
 pub(crate) use commands::topics::{
     AddSubscriptions, CloseQueues, DeleteTopic, PutQueues, PutTopic, RemoveDrainedTopic,
     RetireTopic, Subscribe, TopicConfig,
@@ -41,9 +46,10 @@ use changes::ChangedTopics;
 use groups::ConsumerGroups;
 use lite_registry::Registry;
 use live_settings::LiveSettings;
-use option_table::{GroupTable, TopicTable};
+use option_table::{GroupTable, HostsTable, TopicTable};
 use quotas::Quotas;
 use settings::SettingVersions;
+use tombstones::Tombstones;
 
 #[derive(Debug)]
 pub(crate) struct Catalog {
@@ -56,6 +62,8 @@ pub(crate) struct Catalog {
     pub(crate) groups: ConsumerGroups,
     pub(crate) topic_options: TopicTable,
     pub(crate) group_options: GroupTable,
+    pub(crate) other_hosts: HostsTable,
+    pub(crate) tombstones: Tombstones,
     pub(crate) lite: Registry,
     pub(crate) quotas: Quotas,
     pub(crate) settings: SettingVersions,
@@ -73,6 +81,8 @@ impl Catalog {
             groups: ConsumerGroups::load(kv, next.group)?,
             topic_options: TopicTable::load(kv)?,
             group_options: GroupTable::load(kv)?,
+            other_hosts: HostsTable::load(kv)?,
+            tombstones: Tombstones::load(kv)?,
             lite: Registry::load(kv)?,
             quotas: Quotas::load(kv)?,
             settings: SettingVersions::load(kv)?,

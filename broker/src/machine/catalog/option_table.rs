@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use prost::Message;
-use proto::admin::{GroupOptions, TopicOptions};
+use proto::admin::{GroupOptions, OtherHosts, TopicOptions};
 
 use super::keys;
 use crate::machine::base::DigestHasher;
@@ -11,6 +11,7 @@ use crate::store::{self, Batch, Kv};
 
 pub(crate) type TopicTable = Table<TopicOptions, { store::prefix::TOPIC_OPTIONS }>;
 pub(crate) type GroupTable = Table<GroupOptions, { store::prefix::GROUP_OPTIONS }>;
+pub(crate) type HostsTable = Table<OtherHosts, { store::prefix::OTHER_HOSTS }>;
 
 /// By topic or group id: the stored bytes, and their decoded form.
 #[derive(Debug)]

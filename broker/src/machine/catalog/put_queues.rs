@@ -2,7 +2,8 @@
 
 use proto::{QueueId, QueueOffset, Topic, v2};
 
-use super::{Catalog, commands::topics::PutQueues, keys, keys::queue_config::QueueConfig};
+use super::commands::topics::{PutQueues, QueueCounts, TopicConfig};
+use super::{Catalog, keys, keys::queue_config::QueueConfig};
 use crate::machine::base::{Core, Outcome, Rejection};
 use crate::store::TopicId;
 
@@ -13,25 +14,11 @@ impl Catalog {
         c: PutQueues,
     ) -> Result<Outcome, Rejection> {
         let PutQueues { topic: name, config, counts } = c;
-        let (version, known) = (config.version, self.topics.find(&name));
-        match known {
-            Some((_, topic))
-                if (topic.config(), topic.queue_config().counts) == (&config, counts) =>
-            {
-                return Ok(Outcome::TopicPut { created: false, version });
-            }
-            Some((_, topic)) if version <= topic.config().version => {
-                return Err(Rejection::StaleVersion { current: topic.config().version });
-            }
-            None if self.topics.len() >= core.limits.topics as usize => {
-                return Err(Rejection::TooManyTopics { max: core.limits.topics });
-            }
-            Some(_) | None => {}
-        }
-        let needed = counts.read.max(counts.write).max(config.queues).max(1) as usize;
-        let added = needed.saturating_sub(known.map_or(0, |(_, topic)| topic.heads().len()));
-        if added > core.limits.queues.saturating_sub(self.topics.queues()) as usize {
-            return Err(Rejection::TooManyQueues { max: core.limits.queues });
+        self.check_queues(core, &name, &config, counts)?;
+        let version = config.version;
+        let known = self.topics.find(&name);
+        if known.is_some_and(|(_, topic)| topic.config().version == version) {
+            return Ok(Outcome::TopicPut { created: false, version });
         }
 
         let (now, created) = (core.stamp, known.is_none());
@@ -57,6 +44,35 @@ impl Catalog {
         keys::topic_metadata::put(&mut core.batch, id, self.topics.get(id).metadata());
         self.topic_changed(core, name);
         Ok(Outcome::TopicPut { created, version })
+    }
+
+    /// Checks that `PutQueues` is a repetition, or is newer and within the limits.
+    pub(super) fn check_queues(
+        &self,
+        core: &Core,
+        name: &Topic,
+        config: &TopicConfig,
+        counts: QueueCounts,
+    ) -> Result<(), Rejection> {
+        let known = self.topic(name);
+        match known {
+            Some(topic) if (topic.config(), topic.queue_config().counts) == (config, counts) => {
+                return Ok(());
+            }
+            Some(topic) if config.version <= topic.config().version => {
+                return Err(Rejection::StaleVersion { current: topic.config().version });
+            }
+            None if self.topics.len() >= core.limits.topics as usize => {
+                return Err(Rejection::TooManyTopics { max: core.limits.topics });
+            }
+            Some(_) | None => {}
+        }
+        let needed = counts.read.max(counts.write).max(config.queues).max(1) as usize;
+        let added = needed.saturating_sub(known.map_or(0, |topic| topic.heads().len()));
+        if added > core.limits.queues.saturating_sub(self.topics.queues()) as usize {
+            return Err(Rejection::TooManyQueues { max: core.limits.queues });
+        }
+        Ok(())
     }
 
     /// Checks that the queue is writable. Returns the topic id and the queue's end offset.

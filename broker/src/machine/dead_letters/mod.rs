@@ -9,6 +9,7 @@ mod move_retries;
 mod records;
 mod redrive;
 mod resend;
+mod resend_message;
 mod send_back;
 mod with_message;
 
@@ -16,6 +17,7 @@ pub(crate) use commands::{
     AppendDeadLetter, DeadLetter, DeadLetterExpired, MoveRetries, Redrive, RedriveToGroup,
     ResendDeadLetters, SendBack,
 };
+pub(crate) use resend_message::ResendMessage;
 pub(crate) use with_message::{FailureCommand, WithMessage};
 
 use std::{collections::BTreeMap, sync::Arc};

@@ -4,7 +4,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use commitlog::position::LogOffset;
 
-use super::{DeadLetter, DeadLetterApplier, DeadLetterExpired, SendBack};
+use super::{DeadLetter, DeadLetterApplier, DeadLetterExpired, ResendMessage, SendBack};
 use crate::machine::base::{ApplyContext, DecodeError, Encoding, Input, Outcome};
 use crate::machine::queues::{EntryKey, QueueEntry};
 use crate::store::{self, TopicId};
@@ -25,6 +25,8 @@ pub(crate) enum FailureCommand {
     DeadLetter(DeadLetter),
     Expired(DeadLetterExpired),
     SendBack(SendBack),
+    /// Needs a higher feature level than [`WithMessage`].
+    Resend(ResendMessage),
 }
 
 impl Encoding for Box<WithMessage> {
@@ -37,6 +39,7 @@ impl Encoding for Box<WithMessage> {
             FailureCommand::DeadLetter(command) => put(out, 0, command),
             FailureCommand::Expired(command) => put(out, 1, command),
             FailureCommand::SendBack(command) => put(out, 2, command),
+            FailureCommand::Resend(command) => put(out, 3, command),
         }
         let (topic, queue, offset) = self.entry;
         out.put_u32(topic.0);
@@ -51,6 +54,7 @@ impl Encoding for Box<WithMessage> {
             0 => FailureCommand::DeadLetter(DeadLetter::decode(input)?),
             1 => FailureCommand::Expired(DeadLetterExpired::decode(input)?),
             2 => FailureCommand::SendBack(SendBack::decode(input)?),
+            3 => FailureCommand::Resend(ResendMessage::decode(input)?),
             value => return Err(DecodeError::UnknownValue { field: "command", value }),
         };
         let entry = (TopicId(input.u32()?), input.queue()?, input.offset()?);
@@ -82,6 +86,7 @@ impl DeadLetterApplier<'_> {
             FailureCommand::DeadLetter(command) => self.dead_letter(at, &command),
             FailureCommand::Expired(command) => self.dead_letter_expired(at, &command),
             FailureCommand::SendBack(command) => self.send_back(at, command),
+            FailureCommand::Resend(command) => self.resend_message(at, &command),
         }
     }
 

@@ -16,6 +16,7 @@ impl State {
         let Some(id) = self.catalog.groups.id(&c.group) else {
             return Outcome::Rejected(Rejection::GroupNotFound);
         };
+        self.catalog.add_group_tombstone(&mut self.core, &c.group);
         let topics: Vec<_> = self.subscriptions.of_group(id).map(|(topic, _)| topic).collect();
         for topic in topics {
             self.subscriptions.end(id, topic);
@@ -56,6 +57,7 @@ impl State {
     }
 
     fn reset_group_settings(&mut self, id: ConsumerGroupId, group: ConsumerGroup) {
+        self.catalog.add_group_tombstone(&mut self.core, &group);
         for kind in [SettingKind::Group, SettingKind::Switch] {
             self.catalog.remove_setting_version(&mut self.core, kind, group.to_string());
         }

@@ -11,6 +11,7 @@ impl State {
         let Some(id) = self.catalog.topics.id(&c.topic) else {
             return Outcome::Rejected(Rejection::TopicNotFound);
         };
+        self.catalog.add_topic_tombstone(&mut self.core, &c.topic);
         for group in self.subscriptions.groups_of(id) {
             self.subscriptions.end(group, id);
             purge::subscription(&mut self.core.batch, group, id);
@@ -37,6 +38,7 @@ impl State {
         self.restore_points.retain(|(topic, _), _| *topic != id);
         self.catalog.lite.topics.remove(&id);
         self.catalog.topic_options.remove(&mut self.core.batch, id.0);
+        self.catalog.other_hosts.remove(&mut self.core.batch, id.0);
         self.catalog.topics.remove(id);
         self.tier_applier().drop_all(id);
         purge::topic(&mut self.core.batch, id);

@@ -1,7 +1,7 @@
 //! The commands of feature level 5: lite topics, and the attributes of topics and consumer groups.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use proto::lite::{GroupAttributes, LiteTopic, TopicAttributes};
+use proto::lite::LiteTopic;
 use proto::{ClientId, ConsumerGroup, InvalidName, NameKind, QueueId, Timestamp, Topic};
 
 use crate::machine::base::codec::{count_u16, text};
@@ -195,23 +195,5 @@ impl Input {
             (value, _) => return Err(DecodeError::UnknownValue { field: "action", value }),
         };
         Ok(SyncLite { group, topic, client, action, lite_topics: self.list(3, Self::lite_topic)? })
-    }
-
-    pub(crate) fn attributes(&mut self) -> Result<Attributes, DecodeError> {
-        if !self.flag("kind")? {
-            let topic = self.name("topic")?;
-            let attributes = TopicAttributes { expiration_s: self.u32()?, quota: self.u32()? };
-            return Ok(Attributes::Topic(topic, attributes));
-        }
-        let group = self.name("consumer group")?;
-        let attributes = GroupAttributes {
-            bind_topic: self.flag("bound")?.then(|| self.name("topic")).transpose()?,
-            exclusive: self.flag("exclusive")?,
-            reset_on_takeover: self.flag("reset on takeover")?,
-            reset_on_unsubscribe: self.flag("reset on unsubscribe")?,
-            client_quota: self.u32()?,
-            priority_factor: self.u32()?,
-        };
-        Ok(Attributes::Group(group, attributes))
     }
 }

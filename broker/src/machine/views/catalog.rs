@@ -6,7 +6,9 @@ use proto::{ConsumerGroup, QueueId, QueueOffset, Topic, users::Record};
 
 use crate::machine::base::Rejection;
 use crate::machine::catalog::commands::settings::SettingKey;
-use crate::machine::catalog::{Attributes, GroupConfig, Quota, QuotaTarget, TopicState};
+use crate::machine::catalog::{
+    Attributes, GroupConfig, PutGroupSpec, PutTopicSpec, Quota, QuotaTarget, TopicState,
+};
 use crate::machine::queues::QueueEntry;
 use crate::machine::state::State;
 use crate::store;
@@ -136,5 +138,15 @@ impl State {
     /// A topic has at least one, and keeps all that it ever had.
     pub(crate) fn check_queue_limit(&self, topic: &Topic, queues: u32) -> Result<(), Rejection> {
         self.catalog.check_queue_limit(&self.core, topic, queues)
+    }
+
+    /// The command with the parts that it would store now.
+    pub(crate) fn check_topic_spec(&self, put: PutTopicSpec) -> Result<PutTopicSpec, Rejection> {
+        self.catalog.check_topic_spec(&self.core, put)
+    }
+
+    /// The command with the parts that it would store now.
+    pub(crate) fn check_group_spec(&self, put: PutGroupSpec) -> Result<PutGroupSpec, Rejection> {
+        self.catalog.check_group_spec(&self.core, put)
     }
 }

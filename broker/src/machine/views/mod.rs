@@ -9,6 +9,7 @@ mod messages;
 pub(crate) mod offsets;
 mod repeated_timers;
 pub(crate) mod retention;
+mod stamps;
 mod tickets;
 mod tier;
 pub(crate) mod timers;

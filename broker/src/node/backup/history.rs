@@ -1,5 +1,5 @@
-//! After a restore, brings the topics and settings that this broker group shares with others back
-//! into agreement.
+//! After a restore, begins the new history, gives the other broker groups the topics whose deletion
+//! it undid, and takes their quotas. `node/catch_up.rs` takes their topics and consumer groups.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,8 +10,7 @@ use futures::future::join_all;
 use gateway::{AdminFanout, Directory, RemoteDirectory};
 use proto::admin::admin_server::Admin;
 use proto::admin::{
-    self, ListQueueConfigsRequest, ListTopicsRequest, QueueConfig, TopicInfo, TopicOptions,
-    UpdateTopicRequest,
+    self, ListQueueConfigsRequest, ListTopicsRequest, TopicInfo, UpdateTopicRequest,
 };
 use proto::clock::wall_now;
 use proto::operator::{OperatorSecret, TOKEN_HEADER};
@@ -19,8 +18,8 @@ use proto::{Timestamp, Topic, queues};
 use tonic::Request;
 use tracing::{debug, info, warn};
 
-use crate::machine::{Command, Mark, Retention, SettingKey, SettingKind};
-use crate::operations::{Broker, retention_time};
+use crate::machine::{Command, Mark};
+use crate::operations::Broker;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
@@ -47,7 +46,7 @@ impl Operator {
 
     async fn update(&self, update: &UpdateTopicRequest) -> Result<()> {
         check(self.admin.update_topic(self.request(update.clone())).await?.into_inner().error)?;
-        info!(topic = update.topic, "restored topic updated from the other broker groups");
+        info!(topic = update.topic, "restored topic created on its other broker groups");
         Ok(())
     }
 }
@@ -98,72 +97,34 @@ async fn reconcile(
     let topics = admin.list_topics(operator.request(ListTopicsRequest {})).await?.into_inner();
     let request = operator.request(ListQueueConfigsRequest::default());
     let configs = admin.list_queue_configs(request).await?.into_inner();
+    // A broker group that is not listed may be unreachable.
     let mut result = check(topics.error).and(check(configs.error));
-    let by_host = configs.queues.iter().map(|it| ((&*it.topic, &*it.broker_name), it)).collect();
-    let old = topics.topics.iter().filter(|topic| topic.version < began.0);
-    let due = old.filter_map(|it| repair(it, broker.name().as_str(), &by_host, result.is_ok()));
+    let versions = configs.queues.iter().map(|it| ((&*it.topic, &*it.broker_name), it.version));
+    let versions = versions.collect();
+    let old = topics.topics.iter().filter(|topic| result.is_ok() && topic.version < began.0);
+    let due = old.filter_map(|it| undelete(it, broker.name().as_str(), &versions));
     let before = std::mem::replace(suspected, due.collect());
     let confirmed: Vec<_> = suspected.iter().filter(|update| before.contains(update)).collect();
     for updates in confirmed.chunks(PARALLEL_UPDATES) {
         let updates: Vec<_> = updates.iter().map(|update| operator.update(update)).collect();
         result = join_all(updates).await.into_iter().fold(result, Result::and);
     }
-    for topic in &topics.topics {
-        result = result.and(adopt_retention(broker, topic).await);
-    }
     result.and(check(admin.copy_settings_to(operator.request(broker.name().clone())).await.err()))
 }
 
-/// Takes a newer retention, unless it is shorter: that may be the mistake that the restore undoes.
-async fn adopt_retention(broker: &Broker, newest: &TopicInfo) -> Result<()> {
-    let name = newest.config.as_ref().map(|config| config.topic.clone()).unwrap_or_default();
-    let (topic, view, version) = (name.parse()?, broker.view(), newest.retention_version);
-    let key = SettingKey { kind: SettingKind::Retention, name };
-    if version <= view.setting_version(&key) || view.topic(&topic).is_none() {
-        return Ok(());
-    }
-    let own = view.retention(&topic);
-    let theirs = Retention { ms: newest.retention_ms, bytes: newest.retention_bytes };
-    let time =
-        |ms| retention_time(&broker.replica.tunables().retention, &topic, ms).unwrap_or(u64::MAX);
-    let size = |bytes| if bytes == 0 { u64::MAX } else { bytes };
-    if time(theirs.ms) < time(own.ms) || size(theirs.bytes) < size(own.bytes) {
-        warn!(%topic, "other broker groups have a shorter retention; set the right one with mqadmin updateTopic");
-        return Ok(());
-    }
-    Ok(broker
-        .catalog
-        .put_retention(topic, theirs, version, Instant::now() + PROPOSAL_TIMEOUT)
-        .await?)
-}
-
-/// The update that gives every host the newest version of a topic, unless they have it. A host
-/// that is not listed may be unreachable, unless `is_complete`.
-fn repair(
+/// The update that gives a topic of this broker group to the hosts that lack it.
+fn undelete(
     newest: &TopicInfo,
     own: &str,
-    configs: &BTreeMap<(&str, &str), &QueueConfig>,
-    is_complete: bool,
+    versions: &BTreeMap<(&str, &str), u64>,
 ) -> Option<UpdateTopicRequest> {
-    let config = newest.config.as_ref()?;
+    let name = &newest.config.as_ref()?.topic;
     // Each broker group creates these by itself.
-    config.topic.parse::<Topic>().ok().filter(|topic| !queues::is_internal(topic))?;
-    let placed = newest.placement.iter().find(|host| host.broker_name == own)?;
-    let current = |host: &str| configs.get(&(&*config.topic, host)).map(|it| it.version);
-    let mut update = UpdateTopicRequest::default();
-    (update.topic, update.broker_names) = (config.topic.clone(), vec![own.to_owned()]);
-    if current(own) < Some(newest.version) {
-        (update.write_queues, update.permission) = (Some(placed.queues), Some(config.permission));
-        let mut hosts = newest
-            .placement
-            .iter()
-            .filter_map(|it| configs.get(&(&*config.topic, &*it.broker_name)));
-        if let Some(host) = hosts.find(|it| it.version == newest.version) {
-            let local_time_ms = host.options.as_ref().map_or(0, TopicOptions::local_time_ms);
-            update.options.get_or_insert_default().local_time_ms = Some(local_time_ms);
-        }
-        return Some(update);
-    }
+    name.parse::<Topic>().ok().filter(|topic| !queues::is_internal(topic))?;
+    let current = |host: &str| versions.get(&(name.as_str(), host)).copied();
     let is_missing = newest.placement.iter().any(|host| current(&host.broker_name).is_none());
-    (is_complete && is_missing).then_some(update)
+    let mut update = UpdateTopicRequest::default();
+    update.topic.clone_from(name);
+    update.broker_names = vec![own.to_owned()];
+    (is_missing && current(own) == Some(newest.version)).then_some(update)
 }

@@ -46,7 +46,9 @@ use super::endpoints::NodeEndpoints;
 use super::peer_security::SecuredPlatform;
 use super::registration::{Registration, Reporters};
 use super::startup_endpoints::StartupEndpoints;
-use super::{balance, differences, directory, flush, leadership, rocketmq, time_shift, unready};
+use super::{
+    balance, catch_up, differences, directory, flush, leadership, rocketmq, time_shift, unready,
+};
 use crate::api::admin::backup::BackupService;
 use crate::api::admin::guard::Guard;
 use crate::api::admin::local::LocalAdmin;
@@ -227,7 +229,11 @@ impl Server {
         let broker = Broker::assemble(settings, group, view, waiting, metrics);
         broker.replica.metrics.add_capacity(&broker.replica.capacity);
 
-        let directory = Arc::new(RemoteDirectory::start_with_transport(
+        let start_directory = match config.dev {
+            true => RemoteDirectory::start_for_dev,
+            false => RemoteDirectory::start_with_transport,
+        };
+        let directory = Arc::new(start_directory(
             transport.clone(),
             RemoteDirectoryConfig {
                 name_servers: config.namesrv.0.clone(),
@@ -280,6 +286,7 @@ impl Server {
         let admin = || AdminFanout::with_transport(transport.clone(), Arc::clone(&directory));
         tasks.spawn(differences::run(Arc::clone(&broker), admin()).boxed());
         tasks.spawn(tier::avoid_leading(Arc::clone(&broker), admin()).boxed());
+        tasks.spawn(catch_up::run(Arc::clone(&broker), Arc::clone(&directory), admin()).boxed());
         let operator = history::Operator { admin: admin(), secret };
         tasks.spawn(history::run(Arc::clone(&broker), Arc::clone(&directory), operator).boxed());
         tasks.spawn(

@@ -72,22 +72,30 @@ pub struct GroupSpec {
     pub version: u64,
 }
 
+impl GroupSpec {
+    /// Validates the settings, and fills in the defaults.
+    pub(crate) fn config(&self) -> Result<GroupConfig, Error> {
+        if self.max_attempts > MAX_ATTEMPTS {
+            let why = "must be at most 1000";
+            return Err(Error::BadSetting { field: "max_attempts", why });
+        }
+        self.backoff.as_ref().map_or(Ok(()), check_backoff)?;
+        let default = GroupConfig::default();
+        let is_default = self.max_attempts == 0;
+        Ok(GroupConfig {
+            fifo: self.fifo,
+            max_attempts: if is_default { default.max_attempts } else { self.max_attempts },
+            backoff: self.backoff.clone().unwrap_or(default.backoff),
+        })
+    }
+}
+
 impl CatalogOps {
     /// Creates or changes a consumer group.
     pub(crate) async fn put_group(&self, spec: GroupSpec, deadline: Instant) -> Result<(), Error> {
         self.replica.leading()?;
-        if spec.max_attempts > MAX_ATTEMPTS {
-            let why = "must be at most 1000";
-            return Err(Error::BadSetting { field: "max_attempts", why });
-        }
-        spec.backoff.as_ref().map_or(Ok(()), check_backoff)?;
-        let GroupSpec { group, fifo, max_attempts, backoff, version } = spec;
-        let default = GroupConfig::default();
-        let config = GroupConfig {
-            fifo,
-            max_attempts: if max_attempts == 0 { default.max_attempts } else { max_attempts },
-            backoff: backoff.unwrap_or(default.backoff),
-        };
+        let config = spec.config()?;
+        let GroupSpec { group, version, .. } = spec;
         let put = Setting::Group(PutGroup { group: group.clone(), config });
         self.set(version, put, deadline).await?;
         tracing::info!(%group, "consumer group set");

@@ -6,12 +6,15 @@ mod options;
 mod put_queues;
 pub(crate) mod routes;
 mod settings;
+mod specs;
 pub(crate) mod task;
 pub(crate) mod topics;
 
 pub(crate) use find_topic::AUTO_CREATED_VERSION;
 pub(crate) use groups::GroupSpec;
+pub(crate) use options::encode_options;
 pub(crate) use routes::{member, route};
+pub(crate) use specs::PutSpec;
 
 use std::sync::Arc;
 

@@ -24,7 +24,7 @@ impl CatalogOps {
         let old =
             self.view.read(|it| it.catalog.options_of_topic(topic).cloned()).unwrap_or_default();
         let new = old.clone().changed(changes);
-        (new != old).then(|| encode(&new)).transpose()
+        (new != old).then(|| encode_options(&new)).transpose()
     }
 
     pub(crate) async fn put_group_options(
@@ -36,7 +36,8 @@ impl CatalogOps {
         self.replica
             .await_level(if has_modes { level::REQUEST_MODES } else { queues::LEVEL })
             .await?;
-        let put = PutGroupOptions { group: options.group.parse()?, options: encode(options)? };
+        let put =
+            PutGroupOptions { group: options.group.parse()?, options: encode_options(options)? };
         self.replica.propose(&Command::PutGroupOptions(put), deadline).await?;
         tracing::info!(?options, "consumer group options set");
         Ok(())
@@ -104,7 +105,7 @@ impl CatalogOps {
     }
 }
 
-fn encode(options: &impl prost::Message) -> Result<Bytes, Error> {
+pub(crate) fn encode_options(options: &impl prost::Message) -> Result<Bytes, Error> {
     if options.encoded_len() > OPTIONS_BYTES {
         return Err(Error::BadSetting { field: "options", why: "must be at most 16 KiB" });
     }

@@ -24,7 +24,7 @@ impl CatalogOps {
         let config = self.topic_config(&spec)?;
         let TopicSpec { topic, create_only, .. } = spec;
         let (write, permission) = (config.queues, config.permission);
-        let plain = QueueCounts { read: write.max(1), write, permission };
+        let plain = QueueCounts::plain(write, permission);
         if options.local_time_ms() > 0 {
             check_local_time(&topic, options.local_time_ms())?;
             self.replica.await_level(TopicOptions::LOCAL_TIME_LEVEL).await?;

@@ -31,12 +31,14 @@ impl DeadLetterOps {
             FailureCommand::DeadLetter(it) => (&it.topic, it.handle.queue, it.handle.offset),
             FailureCommand::Expired(it) => (&it.topic, it.handles[0].queue, it.handles[0].offset),
             FailureCommand::SendBack(it) => (&it.topic, it.queue, it.offset),
+            FailureCommand::Resend(it) => (&it.topic, it.queue, it.offset),
         };
         let Some(entry) = self.view.read(|state| state.offloaded(topic, queue, offset)) else {
             return Ok(match command {
                 FailureCommand::DeadLetter(it) => Command::DeadLetter(it),
                 FailureCommand::Expired(it) => Command::DeadLetterExpired(it),
                 FailureCommand::SendBack(it) => Command::SendBack(it),
+                FailureCommand::Resend(it) => Command::ResendMessage(it),
             });
         };
         let block = self.view.require_tier()?.cached(entry).ok_or(Error::NotCached(entry))?;

@@ -1,10 +1,12 @@
-//! Describes and resends individual dead letters.
+//! Describes individual dead letters, and resends them and other messages.
 
 use std::time::Instant;
 
-use proto::{ConsumerGroup, Queue, QueueOffset, Topic, admin::DeadLetterInfo};
+use proto::{ConsumerGroup, Queue, QueueOffset, Topic, admin::DeadLetterInfo, queues};
 
 use super::DeadLetterOps;
+use crate::machine::base::level;
+use crate::machine::dead_letters::{FailureCommand, ResendMessage};
 use crate::machine::{Command, Outcome, ResendDeadLetters, dead_letter_topic};
 use crate::replica::error::store;
 use crate::replica::{Error, unexpected};
@@ -41,6 +43,33 @@ impl DeadLetterOps {
             }
             other => unexpected(&other),
         }
+    }
+
+    /// Delivers a stored message again, to one of its topic's consumer groups.
+    pub(crate) async fn resend_message(
+        &self,
+        resend: ResendMessage,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let ResendMessage { group, topic, queue, offset } = resend.clone();
+        if queues::is_internal(&topic) {
+            let why = "holds retries or dead letters; use ResendDeadLetters for the latter";
+            return Err(Error::BadSetting { field: "topic", why });
+        }
+        self.replica.await_level(level::RESENT_MESSAGES).await?;
+        self.catalog.existing_topic(&topic, deadline).await?;
+        self.replica.catch_up(deadline).await?;
+        let is_reader = self.view.read(|state| {
+            state.subscribed_since(&group, &topic).is_some()
+                || state.bound_topic(&group) == Some(&topic)
+        });
+        if !is_reader {
+            let why = "has never consumed this topic, and so would not get the message";
+            return Err(Error::BadSetting { field: "consumer group", why });
+        }
+        self.propose_failure(FailureCommand::Resend(resend), deadline).await?;
+        tracing::info!(%group, %topic, %queue, %offset, "message resent");
+        Ok(())
     }
 
     /// `None` unless the entry is a retained dead letter.

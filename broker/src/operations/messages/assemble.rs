@@ -1,6 +1,7 @@
 //! Builds the message that a consumer receives from the stored one.
 
 use bytes::Bytes;
+use commitlog::position::LogOffset;
 use gateway::remoting::Compression;
 use md5::{Digest, Md5};
 use prost::Message as _;
@@ -175,6 +176,24 @@ impl MessageOps {
         decoded.map_err(|error| Error::unreadable(entry.position, entry.len, &error))
     }
 
+    /// A half or delayed message for operators, with its body decompressed.
+    pub(crate) fn unqueued(
+        &self,
+        topic: &Topic,
+        position: LogOffset,
+        len: u32,
+    ) -> Result<v2::Message, Error> {
+        let stored = self.view.read_bytes(position, len)?;
+        let show = || {
+            let message = EncodedMessage::read(&stored)?;
+            let body = if message.is_gzip() { Body::AsSent } else { Body::Decompressed };
+            let size = &mut ResponseSize::unlimited();
+            let packed = pack(&message, topic, Default::default(), (crc32, body), size)?;
+            Ok(v2::Message::decode(packed.ok_or(Malformed)?.bytes)?)
+        };
+        show().map_err(|error: Malformed| Error::unreadable(position, len, &error))
+    }
+
     /// A half message, which is in no queue, as sent to its producer in a transaction check.
     pub(crate) fn half(
         &self,
@@ -231,6 +250,12 @@ impl MessageOps {
             ..Default::default()
         }
     }
+}
+
+pub(crate) fn split_classic_part(message: classic::Message) -> (v2::Message, classic::Classic) {
+    let classic::Message { topic, user_properties, system_properties, body, classic } = message;
+    let system_properties = system_properties.map(Box::new);
+    (v2::Message { topic, user_properties, system_properties, body }, classic.unwrap_or_default())
 }
 
 /// The only digest that all official clients support. It is the largest cost of a delivery.

@@ -7,7 +7,7 @@ pub(crate) mod key_index;
 pub(crate) mod request;
 mod retries;
 
-pub(crate) use assemble::{Body, Packed};
+pub(crate) use assemble::{Body, Packed, split_classic_part};
 pub(crate) use filter::Prefilter;
 pub(crate) use key_index::{MORE_KEYS, id_hash};
 pub(crate) use request::{PROPOSAL_RESERVE, Pull, ReceiveRequest, Sent, id_of};

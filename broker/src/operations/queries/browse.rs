@@ -1,4 +1,4 @@
-//! Pages through the messages of a topic, the latest first, with filters that have no index.
+//! Pages through the messages of a topic by time, with filters that have no index.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -7,14 +7,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gateway::{remoting::gunzip, run_blocking};
+use prost::Message as _;
 use proto::admin::MessageCursor;
+use proto::classic::{self, Classic};
 use proto::v2::{self, Encoding};
-use proto::{QueueId, QueueOffset, TagFilter, Timestamp, Topic};
+use proto::{Filter, QueueId, QueueOffset, TagFilter, Timestamp, Topic};
 use tokio::{sync::Semaphore, time::timeout_at};
 
 use super::QueryOps;
 use super::query::{Found, MAX_RESULTS, MessageQuery, RESPONSE_BYTES};
 use crate::machine::QueueEntry;
+use crate::operations::messages::{Body, split_classic_part};
 use crate::replica::{Error, ResponseSize, View};
 
 /// A scan stops after this long, and returns where to continue.
@@ -32,23 +35,27 @@ pub(crate) struct Browse {
     pub(crate) queue: Option<QueueId>,
     pub(crate) stored: Range<Timestamp>,
     pub(crate) tags: TagFilter,
+    pub(crate) sql: Option<Filter>,
     /// Text that the body contains.
     pub(crate) body: String,
     /// The id and the key that a message has.
     pub(crate) identifiers: Vec<MessageQuery>,
-    pub(crate) before: Option<MessageCursor>,
+    pub(crate) oldest_first: bool,
+    /// Where the previous page ended.
+    pub(crate) cursor: Option<MessageCursor>,
     pub(crate) max: usize,
 }
 
 #[derive(Default)]
 pub(crate) struct Page {
-    pub(crate) found: Vec<Found>,
+    pub(crate) found: Vec<(Found, Classic)>,
     pub(crate) next: Option<MessageCursor>,
 }
 
 impl Browse {
     fn is_filtered(&self) -> bool {
         !(self.tags.is_all() && self.body.is_empty() && self.identifiers.is_empty())
+            || self.sql.is_some()
     }
 
     fn matches(&self, message: &v2::Message) -> bool {
@@ -64,21 +71,47 @@ impl Browse {
     }
 }
 
-/// Reads a range of a queue from its end.
-struct ReverseReader {
+/// Reads a range of a queue from one of its ends.
+struct Reader {
     queue: QueueId,
     unread: Range<QueueOffset>,
+    /// The next entry is the last.
     buffer: Vec<QueueEntry>,
 }
 
-impl ReverseReader {
-    fn next(&mut self, view: &View, topic: &Topic) -> Result<Option<QueueEntry>, Error> {
-        if self.buffer.is_empty() {
-            self.buffer = view
-                .fetching_blocking(|| view.last_entries((topic, self.queue), &self.unread, STEP))?;
-            self.unread.end = self.buffer.first().map_or(self.unread.start, |entry| entry.offset);
+impl Reader {
+    fn next(&mut self, view: &View, request: &Browse) -> Result<Option<QueueEntry>, Error> {
+        match self.buffer.is_empty() {
+            true if request.oldest_first => self.read_first(view, &request.topic)?,
+            true => self.read_last(view, &request.topic)?,
+            false => {}
         }
         Ok(self.buffer.pop())
+    }
+
+    fn read_last(&mut self, view: &View, topic: &Topic) -> Result<(), Error> {
+        self.buffer =
+            view.fetching_blocking(|| view.last_entries((topic, self.queue), &self.unread, STEP))?;
+        self.unread.end = self.buffer.first().map_or(self.unread.start, |entry| entry.offset);
+        Ok(())
+    }
+
+    fn read_first(&mut self, view: &View, topic: &Topic) -> Result<(), Error> {
+        while self.buffer.is_empty() && !self.unread.is_empty() {
+            let Range { start, end } = self.unread;
+            let count = usize::try_from(STEP.min(end.0 - start.0)).expect("at most a step");
+            view.read_ahead(topic, self.queue, start);
+            let (held, entries) =
+                view.fetching_blocking(|| view.queue_entries(topic, self.queue, start, count))?;
+            self.unread.start = match entries.last() {
+                Some(last) => last.offset.next(),
+                // The first ones have expired meanwhile.
+                None if start < held.start => held.start,
+                None => end,
+            };
+            self.buffer.extend(entries.into_iter().rev());
+        }
+        Ok(())
     }
 }
 
@@ -107,29 +140,31 @@ impl QueryOps {
     }
 
     fn scan_page(&self, request: &Browse, time: Duration) -> Result<Page, Error> {
-        let (view, topic, hashes) = (&self.view, &request.topic, request.tags.hashes());
-        // The latest unexamined entry of each queue.
+        let view = &self.view;
+        let hashes = request.tags.hashes();
+        // The next unexamined entry of each queue.
         let mut heads = BTreeMap::new();
-        let advance = |mut reader: ReverseReader| {
-            let entry = reader.next(view, topic)?;
+        let advance = |mut reader: Reader| {
+            let entry = reader.next(view, request)?;
             Ok::<_, Error>(entry.map(|entry| ((entry.visible, reader.queue), (entry, reader))))
         };
         for queue in self.queues_to_browse(request)? {
             let unread = self.range_to_browse(request, queue)?;
-            heads.extend(advance(ReverseReader { queue, unread, buffer: Vec::new() })?);
+            heads.extend(advance(Reader { queue, unread, buffer: Vec::new() })?);
         }
         let (mut page, mut bytes, until) = (Page::default(), 0, Instant::now() + time);
-        while let Some(((_, queue), (entry, reader))) = heads.pop_last() {
+        while let Some(((_, queue), (entry, reader))) =
+            if request.oldest_first { heads.pop_first() } else { heads.pop_last() }
+        {
             heads.extend(advance(reader)?);
             let mut size = ResponseSize::unlimited();
             if hashes.as_ref().is_none_or(|hashes| hashes.contains(&entry.tag_hash))
-                && let Some(message) = view.fetching_blocking(|| {
-                    self.messages.decoded_message(topic, queue, &entry, &mut size)
-                })?
+                && let Some((message, classic)) =
+                    view.fetching_blocking(|| self.read(request, queue, &entry, &mut size))?
                 && request.matches(&message)
             {
                 bytes += size.bytes();
-                page.found.push(Found { queue, entry, message });
+                page.found.push((Found { queue, entry, message }, classic));
             }
             let is_full =
                 page.found.len() >= request.max.min(MAX_RESULTS) || bytes >= RESPONSE_BYTES;
@@ -142,6 +177,22 @@ impl QueryOps {
             }
         }
         Ok(page)
+    }
+
+    /// `None` if the message is no longer retained, or fails the SQL filter.
+    fn read(
+        &self,
+        request: &Browse,
+        queue: QueueId,
+        entry: &QueueEntry,
+        size: &mut ResponseSize,
+    ) -> Result<Option<(v2::Message, Classic)>, Error> {
+        let filter = request.sql.as_ref().unwrap_or(&Filter::Tags(TagFilter::ALL));
+        let topic = &request.topic;
+        let packed = self.messages.stored(topic, queue, entry, filter, Body::Decompressed, size)?;
+        let decoded = packed.map(|packed| classic::Message::decode(packed.bytes)).transpose();
+        let decoded = decoded.map_err(|it| Error::unreadable(entry.position, entry.len, &it))?;
+        Ok(decoded.map(split_classic_part))
     }
 
     fn queues_to_browse(&self, request: &Browse) -> Result<Vec<QueueId>, Error> {
@@ -165,16 +216,18 @@ impl QueryOps {
         queue: QueueId,
     ) -> Result<Range<QueueOffset>, Error> {
         let at = |time| self.view.seek_blocking(&request.topic, queue, time);
-        let mut end = at(request.stored.end)?;
-        if let Some(cursor) = &request.before {
-            let order = (self.replica.name().as_str(), queue.0)
-                .cmp(&(&cursor.broker_name, cursor.queue_id));
-            end = end.min(match order {
-                Ordering::Less => at(Timestamp(cursor.stored_ms.saturating_add(1)))?,
-                Ordering::Equal => QueueOffset(cursor.offset),
-                Ordering::Greater => at(Timestamp(cursor.stored_ms))?,
-            });
-        }
-        Ok(at(request.stored.start)?..end)
+        let Range { start, end } = at(request.stored.start)?..at(request.stored.end)?;
+        let Some(cursor) = &request.cursor else { return Ok(start..end) };
+        let order =
+            (self.replica.name().as_str(), queue.0).cmp(&(&cursor.broker_name, cursor.queue_id));
+        // The first offset after those that are on the older side of the cursor.
+        let boundary = match order {
+            Ordering::Less => at(Timestamp(cursor.stored_ms.saturating_add(1)))?,
+            Ordering::Equal => {
+                QueueOffset(cursor.offset.saturating_add(request.oldest_first.into()))
+            }
+            Ordering::Greater => at(Timestamp(cursor.stored_ms))?,
+        };
+        Ok(if request.oldest_first { start.max(boundary)..end } else { start..end.min(boundary) })
     }
 }

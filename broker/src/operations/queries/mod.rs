@@ -4,11 +4,14 @@ mod browse;
 mod by_key;
 mod classic;
 mod consumed_at;
+mod known_ids;
+mod pending;
 pub(crate) mod query;
 mod retries;
 mod search;
 
 pub(crate) use browse::Browse;
+pub(crate) use pending::Pending;
 pub(crate) use query::{Found, Track};
 
 use std::sync::Arc;

@@ -8,6 +8,7 @@ mod lite;
 mod orphans;
 mod pressure;
 mod preview;
+mod purge;
 mod relocate;
 pub(crate) mod rules;
 pub(crate) mod task;

@@ -14,7 +14,7 @@ use super::append::{check_writable, new_message, priority_queue};
 use super::classic_properties::{drop_excluded_priority, refuse_unsupported};
 use crate::machine::base::level;
 use crate::machine::{Append, NewMessage, State, TimerId, TopicConfig};
-use crate::operations::messages::Sent;
+use crate::operations::messages::{Sent, split_classic_part};
 use crate::replica::{ClassicSettings, Error, LiteError};
 
 /// The prefix of RocketMQ's light message queues.
@@ -137,7 +137,7 @@ impl SendOps {
             }
             self.check_stored_size(bytes.len())?;
         }
-        let mut messages: Vec<_> = decoded.into_iter().map(without_classic_part).collect();
+        let mut messages: Vec<_> = decoded.into_iter().map(|it| split_classic_part(it).0).collect();
         // `schedule` has checked the delays.
         let rules = Rules {
             max_body: self.replica.classic_settings.max_message_size,
@@ -170,7 +170,7 @@ impl SendOps {
     }
 
     /// Refuses a message that some leader of the group could not relocate.
-    fn check_stored_size(&self, bytes: usize) -> Result<(), Error> {
+    pub(super) fn check_stored_size(&self, bytes: usize) -> Result<(), Error> {
         let (max, needed) = (self.replica.classic_settings.max_stored, level::CLASSIC_SETTINGS);
         if bytes > max {
             return Err(Error::TooLarge { bytes, max });
@@ -207,11 +207,6 @@ fn decode(encoded: &[Bytes]) -> Result<Vec<classic::Message>, InvalidMessage> {
         (found, max) if found > max => Err(InvalidMessage::TooManyMessages { found, max }),
         _ => encoded.iter().enumerate().map(decode).collect(),
     }
-}
-
-fn without_classic_part(message: classic::Message) -> v2::Message {
-    let classic::Message { topic, user_properties, system_properties, body, .. } = message;
-    v2::Message { topic, user_properties, system_properties: system_properties.map(Box::new), body }
 }
 
 /// As in RocketMQ, the priority of a single message chooses its queue in a topic of any type.

@@ -4,6 +4,7 @@ mod append;
 mod classic;
 mod classic_properties;
 mod grpc;
+mod import;
 mod plain;
 mod round;
 

@@ -59,10 +59,16 @@ impl Change {
     }
 }
 
+impl From<Change> for Vec<Change> {
+    fn from(change: Change) -> Self {
+        vec![change]
+    }
+}
+
 /// Defines a function for each row, and the macro `if_audited`.
 macro_rules! changes {
     ($d:tt $($rpc:ident($it:ident: $request:ident) => $change:expr;)*) => {
-        $(pub(super) fn $rpc($it: &admin::$request) -> Change { $change })*
+        $(pub(super) fn $rpc($it: &admin::$request) -> Vec<Change> { $change.into() })*
 
         /// Expands to the first block for an RPC that has a row, and else to the second.
         macro_rules! if_audited {
@@ -74,6 +80,16 @@ macro_rules! changes {
 }
 
 changes! { $
+    alter_spec(r: AlterSpecRequest) => {
+        let topic = r.topic.iter().flat_map(topic_changes);
+        let changes = topic.chain(r.group.iter().flat_map(group_changes));
+        changes.filter(|_| !r.dry_run).collect::<Vec<_>>()
+    };
+    resend_message(r: ResendMessageRequest) => Change::group("ResendMessage", Subject::Task, &r.group);
+    purge_messages(r: PurgeMessagesRequest) => {
+        let change = Change::new("PurgeMessages", Subject::Task, "Topic", &r.topic);
+        Vec::from_iter(Some(change).filter(|_| !r.dry_run))
+    };
     put_topic(r: PutTopicRequest) =>
         Change::topic("PutTopic", r.config.as_ref().map_or("", |it| &it.topic));
     update_topic(r: UpdateTopicRequest) => Change::topic("UpdateTopic", &r.topic);
@@ -114,6 +130,41 @@ changes! { $
         Change::broker("SkipTierObject", Subject::Task, &r.broker_name);
     adopt_tier_objects(r: AdoptTierObjectsRequest) =>
         Change::broker("AdoptTierObjects", Subject::Task, &r.broker_name);
+}
+
+/// Each part has the action of the released RPC that changes it, on which alerts may depend.
+fn topic_changes(spec: &admin::TopicSpec) -> Vec<Change> {
+    let name = &spec.topic;
+    let mut changes = Vec::new();
+    if !spec.attributes.is_empty() {
+        let subject = Subject::Attributes(LimitedKind::Topic);
+        changes.push(Change::new("PutAttributes", subject, "Topic", name));
+    }
+    if spec.retention_ms.is_some() || spec.retention_bytes.is_some() {
+        changes.push(Change::topic("PutRetention", name));
+    }
+    if changes.is_empty() || !spec.hosts.is_empty() || !spec.accepts.is_empty() {
+        changes.insert(0, Change::topic("UpdateTopic", name));
+    }
+    changes
+}
+
+fn group_changes(spec: &admin::GroupSpec) -> Vec<Change> {
+    let flags = [spec.broadcast_disabled, spec.retries_disabled, spec.notify_disabled];
+    let has_options = flags.iter().any(Option::is_some)
+        || spec.informational.is_some()
+        || !spec.request_modes.is_empty();
+    let has_attributes = !spec.attributes.is_empty();
+    let has_config = spec.fifo.is_some() || spec.max_attempts.is_some() || spec.backoff.is_some();
+    let has_others = has_options || has_attributes || spec.enabled.is_some();
+    let parts = [
+        (has_options, "PutGroupOptions", Subject::GroupOptions),
+        (has_config || !has_others, "PutGroup", Subject::Group),
+        (has_attributes, "PutAttributes", Subject::Attributes(LimitedKind::Group)),
+        (spec.enabled.is_some(), "SwitchGroup", Subject::Group),
+    ];
+    let named = parts.into_iter().filter(|(is_named, ..)| *is_named);
+    named.map(|(_, action, subject)| Change::group(action, subject, &spec.group)).collect()
 }
 
 fn one_change(change: Option<&change_request::Change>) -> Change {

@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use futures::future::join_all;
 use proto::{
     admin::{self, Error, admin_server::Admin},
     hop,
@@ -44,14 +45,14 @@ macro_rules! audited {
                     let (metadata, extensions, message) = request.into_parts();
                     let mut head = Request::from_parts(metadata, extensions, ());
                     Box::pin(async move {
-                        let change = changes::$rpc(&message);
+                        let changes = changes::$rpc(&message);
                         let asked = to_json(stringify!($request), &message);
-                        let running = self.begin(&mut head, stringify!($name), change, asked).await;
+                        let running = self.begin_all(&mut head, stringify!($name), changes, asked).await;
                         let result = self.admin.$rpc(head.map(|()| message)).await;
                         let response = result.as_ref().map(|it| {
                             (it.get_ref().error.as_ref(), to_json(stringify!($response), it.get_ref()))
                         });
-                        self.end(running, response).await;
+                        self.end_all(running, response).await;
                         result
                     })
                 } else {
@@ -75,9 +76,30 @@ struct Running {
 }
 
 impl Audited<'_> {
-    async fn begin(
+    async fn begin_all(
         self,
         head: &mut Request<()>,
+        operation: &'static str,
+        changes: Vec<Change>,
+        request: Value,
+    ) -> Vec<Running> {
+        let caller = Caller::of(head);
+        let begins = changes.into_iter().map(|it| self.begin(head, operation, it, request.clone()));
+        let running = join_all(begins.collect::<Vec<_>>()).await;
+        // The reads count against the caller's timeout.
+        head.set_timeout(caller.remaining(Instant::now()));
+        running
+    }
+
+    async fn end_all(self, all: Vec<Running>, response: Result<(Option<&Error>, Value), &Status>) {
+        let ends = all.into_iter().map(|running| self.end(running, response.clone()));
+        // The records are logged as they are dropped, and so in their order.
+        drop(join_all(ends.collect::<Vec<_>>()).await);
+    }
+
+    async fn begin(
+        self,
+        head: &Request<()>,
         operation: &'static str,
         change: Change,
         mut request: Value,
@@ -87,8 +109,6 @@ impl Audited<'_> {
             Subject::Offsets | Subject::Task => None,
             _ => Some(values::read(self.fanout, &caller, &change).await),
         };
-        // The read counts against the caller's timeout.
-        head.set_timeout(caller.remaining(Instant::now()));
         // No live setting is a secret, but the value of any other key may be one.
         let by_group = old.as_ref().and_then(Value::as_object);
         if let Some(value) = request.pointer_mut("/put_live_setting/value")
@@ -102,11 +122,18 @@ impl Audited<'_> {
         Running { caller, change, record }
     }
 
-    async fn end(self, running: Running, response: Result<(Option<&Error>, Value), &Status>) {
+    async fn end(
+        self,
+        running: Running,
+        response: Result<(Option<&Error>, Value), &Status>,
+    ) -> Record {
         let Running { caller, change, mut record } = running;
         let (error, response) = match response {
             Ok(response) => response,
-            Err(status) => return record.end_with_status(status),
+            Err(status) => {
+                record.end_with_status(status);
+                return record;
+            }
         };
         record.end(error);
         match change.subject {
@@ -122,6 +149,7 @@ impl Audited<'_> {
             // Also after an error, since some broker groups may have applied the change.
             _ => record.new = Some(values::read(self.fanout, &caller, &change).await),
         }
+        record
     }
 }
 

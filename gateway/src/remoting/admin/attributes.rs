@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, HashMap};
 
 use proto::{
     acl::Actions,
-    admin::{Attributes, LimitedKind, ListAttributesRequest, PutAttributesRequest},
-    lite::{self, AttributeMap, GroupAttributes, TopicAttributes},
+    admin::{LimitedKind, ListAttributesRequest},
+    lite::AttributeMap,
     users::Permission,
 };
 
@@ -58,31 +58,4 @@ pub(super) async fn all(
         }
     }
     Ok(found)
-}
-
-/// The validated attributes after `changes`; `None` if there is no change.
-pub(super) async fn edited(
-    call: &mut Call,
-    kind: LimitedKind,
-    name: &str,
-    changes: &[String],
-) -> Result<Option<Attributes>, Rejection> {
-    if changes.is_empty() {
-        return Ok(None);
-    }
-    let mut values = get(call, kind, name).await?;
-    lite::edit(&mut values, changes.iter().map(String::as_str)).map_err(Rejection::invalid)?;
-    match kind {
-        LimitedKind::Topic => TopicAttributes::parse(&values).map(drop),
-        _ => GroupAttributes::parse(&values).map(drop),
-    }
-    .map_err(Rejection::invalid)?;
-    Ok(Some(Attributes { kind: kind.into(), name: name.to_owned(), values, version: 0 }))
-}
-
-pub(super) async fn put(call: &mut Call, attributes: Option<Attributes>) -> Result<(), Rejection> {
-    if attributes.is_some() {
-        admin!(call, admin.put_attributes, PutAttributesRequest { attributes });
-    }
-    Ok(())
 }

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use proto::{
     ConsumerGroup,
-    admin::{ExponentialBackoff, GroupConfig, GroupOptions},
+    admin::{ExponentialBackoff, GroupConfig, GroupOptions, GroupSpec, RetryBackoff},
+    internal::spec::attribute_changes,
     lite::AttributeMap,
 };
 use serde::Deserialize;
@@ -68,13 +69,6 @@ struct Customized {
     next: Option<Vec<u64>>,
 }
 
-/// Everything that one `SubscriptionGroupConfig` sets.
-pub(super) struct GroupSettings {
-    pub(super) config: GroupConfig,
-    pub(super) options: GroupOptions,
-    pub(super) attribute_changes: Vec<String>,
-}
-
 impl SubscriptionGroupConfig {
     /// The lenient parser cannot match the keys of a struct that keeps unknown ones, so capitalized
     /// keys are changed here.
@@ -95,7 +89,7 @@ impl SubscriptionGroupConfig {
     }
 
     /// As in RocketMQ, it replaces all fields, and edits the attributes.
-    pub(super) fn parse(mut self, before: &GroupOptions) -> Result<GroupSettings, Rejection> {
+    pub(super) fn parse(mut self, before: &GroupSpec) -> Result<GroupSpec, Rejection> {
         let group = self.group_name.parse::<ConsumerGroup>()?.to_string();
         let retries = self.retry_max_times.map_or(Ok(RETRIES), u32::try_from);
         let retries =
@@ -106,25 +100,21 @@ impl SubscriptionGroupConfig {
                 "retryQueueNums={retry_queues} is not supported: a retry topic has one queue on each broker"
             )));
         }
-        let mut config = GroupConfig {
-            group: group.clone(),
-            fifo: self.consume_message_orderly.unwrap_or_default(),
-            max_attempts: retries + 1,
-            disabled: self.consume_enable == Some(false),
-            ..GroupConfig::default()
-        };
-        if let Some(policy) = self.group_retry_policy {
-            policy.apply(&mut config)?;
-        }
+        let mut change = GroupSpec::default();
+        change.group = group;
+        change.fifo = Some(self.consume_message_orderly.unwrap_or_default());
+        change.max_attempts = Some(retries + 1);
+        change.backoff =
+            Some(self.group_retry_policy.map_or(Ok(Default::default()), RetryPolicy::backoff)?);
 
         let mut stored = Map::new();
         for (name, default) in informational() {
             let value = self.rest.remove(name).filter(|it| !it.is_null() && *it != default);
             stored.extend(value.map(|value| (name.to_owned(), value)));
         }
-        let mut max_events = stored_fields(before).remove(MAX_EVENTS);
-        let mut attribute_changes = super::attributes::changes(self.attributes);
-        attribute_changes.retain(|change| match change[1..].strip_prefix(MAX_EVENTS) {
+        let mut max_events = stored_fields(before.informational()).remove(MAX_EVENTS);
+        let mut attributes = super::attributes::changes(self.attributes);
+        attributes.retain(|change| match change[1..].strip_prefix(MAX_EVENTS) {
             Some(rest) if rest.is_empty() || rest.starts_with('=') => {
                 max_events = rest.strip_prefix('=').map(Value::from);
                 false
@@ -133,37 +123,43 @@ impl SubscriptionGroupConfig {
         });
         stored.extend(max_events.map(|value| (MAX_EVENTS.to_owned(), value)));
 
-        let mut options = GroupOptions::default();
-        options.group = group;
-        options.pop_topics.clone_from(&before.pop_topics);
-        options.pull_topics.clone_from(&before.pull_topics);
-        options.broadcast_disabled = self.consume_broadcast_enable == Some(false);
-        options.notify_disabled = self.notify_consumer_ids_changed_enable == Some(false);
-        options.retries_disabled = retry_queues <= 0;
-        if !stored.is_empty() {
-            options.informational = Value::Object(stored).to_string();
-        }
-        Ok(GroupSettings { config, options, attribute_changes })
+        change.attributes = attribute_changes(&attributes).map_err(Rejection::invalid)?;
+
+        // These are named only if they change: the switch needs a further permission, and the others
+        // a higher feature level.
+        let changed = |new: bool, old: bool| (new != old).then_some(new);
+        change.enabled = changed(self.consume_enable != Some(false), before.enabled());
+        change.broadcast_disabled =
+            changed(self.consume_broadcast_enable == Some(false), before.broadcast_disabled());
+        change.notify_disabled = changed(
+            self.notify_consumer_ids_changed_enable == Some(false),
+            before.notify_disabled(),
+        );
+        change.retries_disabled = changed(retry_queues <= 0, before.retries_disabled());
+        let text =
+            if stored.is_empty() { String::new() } else { Value::Object(stored).to_string() };
+        change.informational = Some(text).filter(|text| text != before.informational());
+        Ok(change)
     }
 }
 
 impl RetryPolicy {
     /// A type without its parameters is the default policy.
-    fn apply(self, config: &mut GroupConfig) -> Result<(), Rejection> {
+    fn backoff(self) -> Result<RetryBackoff, Rejection> {
+        let mut backoff = RetryBackoff::default();
         match self.r#type.as_deref().unwrap_or("CUSTOMIZED") {
             "CUSTOMIZED" => match self.customized_retry_policy.and_then(|policy| policy.next) {
                 Some(next) if next.is_empty() => {
                     return Err(Rejection::invalid("groupRetryPolicy must have a step"));
                 }
-                next => config.backoff_ms = next.unwrap_or_default(),
+                next => backoff.steps_ms = next.unwrap_or_default(),
             },
             "EXPONENTIAL" => {
-                config.exponential_backoff =
-                    self.exponential_retry_policy.map(|it| ExponentialBackoff {
-                        initial_ms: it.initial.unwrap_or(EXPONENTIAL.initial_ms),
-                        max_ms: it.max.unwrap_or(EXPONENTIAL.max_ms),
-                        multiplier: it.multiplier.unwrap_or(EXPONENTIAL.multiplier),
-                    });
+                backoff.exponential = self.exponential_retry_policy.map(|it| ExponentialBackoff {
+                    initial_ms: it.initial.unwrap_or(EXPONENTIAL.initial_ms),
+                    max_ms: it.max.unwrap_or(EXPONENTIAL.max_ms),
+                    multiplier: it.multiplier.unwrap_or(EXPONENTIAL.multiplier),
+                });
             }
             other => {
                 return Err(Rejection::invalid(format!(
@@ -171,12 +167,12 @@ impl RetryPolicy {
                 )));
             }
         }
-        Ok(())
+        Ok(backoff)
     }
 }
 
-fn stored_fields(options: &GroupOptions) -> Map<String, Value> {
-    serde_json::from_str(&options.informational).unwrap_or_default()
+fn stored_fields(informational: &str) -> Map<String, Value> {
+    serde_json::from_str(informational).unwrap_or_default()
 }
 
 pub(super) fn to_json(
@@ -204,7 +200,7 @@ pub(super) fn to_json(
         "groupRetryPolicy": policy,
         "attributes": attributes,
     });
-    let mut stored = stored_fields(options);
+    let mut stored = stored_fields(&options.informational);
     for (name, default) in informational() {
         match stored.remove(name).unwrap_or(default) {
             Value::Null => {}

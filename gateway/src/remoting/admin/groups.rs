@@ -6,10 +6,11 @@ use proto::{
     ConsumerGroup,
     acl::Actions,
     admin::{
-        Attributes, ChangeRequest, GroupConfig, GroupOptions, LimitedKind, ListGroupOptionsRequest,
-        ListGroupsRequest, PutGroupOptionsRequest, PutGroupRequest, SwitchGroup,
+        AlterSpecRequest, ChangeRequest, GroupConfig, GroupOptions, GroupSpec, LimitedKind,
+        ListGroupOptionsRequest, ListGroupsRequest, ListSpecsRequest, PutGroupOptionsRequest,
         change_request::Change,
     },
+    internal::spec::StoredGroup,
     lite::AttributeMap,
     remoting::{self, json::constant},
     users::Permission,
@@ -18,8 +19,8 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::{
-    admin, attributes, data_version,
-    group_config::{GroupSettings, SubscriptionGroupConfig, to_json},
+    admin, alter_all, attributes, data_version,
+    group_config::{SubscriptionGroupConfig, to_json},
 };
 use crate::{
     remoting::call::{Call, Outcome, json, success},
@@ -53,46 +54,27 @@ async fn put_all(call: &mut Call, groups: Vec<SubscriptionGroupConfig>) -> Outco
         Permission::group(it.group(), Actions::CREATE.or(Actions::UPDATE))
     };
     call.authorize(PUT, groups.iter().map(put))?;
-    let (mut parsed, mut known) = (Vec::new(), options(call, "").await?);
+    let mut list = ListSpecsRequest::default();
+    match &groups[..] {
+        [only] => list.group = only.group().parse::<ConsumerGroup>()?.to_string(),
+        _ => list.all_groups = true,
+    }
+    let known = admin!(call, admin.list_specs, list).groups;
+    let known: HashMap<_, _> = known.iter().map(|it| (it.group.as_str(), it)).collect();
+    let mut changes = Vec::new();
     for group in groups {
-        let mut before = known.remove(group.group()).unwrap_or_default();
-        let settings = group.parse(&before)?;
-        let (name, changes) = (&settings.config.group, &settings.attribute_changes);
-        let attributes = attributes::edited(call, LimitedKind::Group, name, changes).await?;
-        (before.group, before.version) = (name.clone(), 0);
-        parsed.push((settings, before, attributes));
+        let defaults = StoredGroup::new(group.group()).spec();
+        let before = known.get(group.group()).copied().unwrap_or(&defaults);
+        changes.push(alter(group.parse(before)?));
     }
-    let disabled: Vec<_> = list(call).await?.into_iter().filter(|it| it.disabled).collect();
-    for (settings, before, attributes) in parsed {
-        let was_disabled = disabled.iter().any(|it| it.group == settings.config.group);
-        write(call, settings, (&before, was_disabled), attributes).await?;
-    }
+    alter_all(call, changes).await?;
     Ok(success())
 }
 
-async fn write(
-    call: &mut Call,
-    GroupSettings { config, options, .. }: GroupSettings,
-    (options_before, was_disabled): (&GroupOptions, bool),
-    attributes: Option<Attributes>,
-) -> Result<(), Rejection> {
-    let switch = SwitchGroup { group: config.group.clone(), enabled: !config.disabled, version: 0 };
-    admin!(call, admin.put_group, PutGroupRequest { config: Some(config) });
-    if switch.enabled == was_disabled {
-        admin!(call, admin.change, ChangeRequest { change: Some(Change::SwitchGroup(switch)) });
-    }
-    attributes::put(call, attributes).await?;
-    if options != *options_before {
-        put_options(call, options).await?;
-    }
-    Ok(())
-}
-
-async fn put_options(call: &mut Call, options: GroupOptions) -> Result<(), Rejection> {
-    let mut request = PutGroupOptionsRequest::default();
-    request.options = Some(options);
-    admin!(call, admin.put_group_options, request);
-    Ok(())
+fn alter(change: GroupSpec) -> AlterSpecRequest {
+    let mut request = AlterSpecRequest::default();
+    request.group = Some(change);
+    request
 }
 
 #[derive(Deserialize)]
@@ -114,17 +96,14 @@ pub(in crate::remoting) async fn set_request_mode(call: &mut Call) -> Outcome {
         return Err(Rejection::new(NO_PERMISSION, "a retry topic is always pulled"));
     }
     let mode = constant(&request.mode, &["PULL", "POP"]);
-    let pops = mode.ok_or_else(|| Rejection::invalid("the mode must be PULL or POP"))? == "POP";
-    let name = group.as_str();
-    let mut changed = options(call, name).await?.remove(name).unwrap_or_default();
+    let mode = mode.ok_or_else(|| Rejection::invalid("the mode must be PULL or POP"))?;
     call.server.leaders.find_topic(&call.caller, &topic).await?;
-    name.clone_into(&mut changed.group);
-    for (topics, is_chosen) in [(&mut changed.pop_topics, pops), (&mut changed.pull_topics, !pops)]
-    {
-        topics.retain(|it| it != topic.as_str());
-        topics.extend(is_chosen.then(|| topic.to_string()));
-    }
-    put_options(call, changed).await?;
+    let name = group.as_str();
+    let mut change = GroupSpec::default();
+    name.clone_into(&mut change.group);
+    change.request_modes.insert(topic.to_string(), mode.to_owned());
+    admin!(call, admin.alter_spec, alter(change));
+    let pops = mode == "POP";
     // A leader of an earlier release drops the fields.
     if remoting::is_pop_mode(options(call, name).await?.get(name), &topic, !pops) != pops {
         return Err(Rejection::failed("the mode was not stored: it needs feature level 7"));
@@ -141,7 +120,9 @@ pub(in crate::remoting) async fn delete(call: &mut Call) -> Outcome {
     } else {
         let mut options = GroupOptions::default();
         (options.group, options.deleted) = (group, true);
-        put_options(call, options).await?;
+        let mut request = PutGroupOptionsRequest::default();
+        request.options = Some(options);
+        admin!(call, admin.put_group_options, request);
     }
     Ok(success())
 }

@@ -25,6 +25,7 @@ pub(super) mod write_permission;
 use std::time::Duration;
 
 use proto::{
+    admin::AlterSpecRequest,
     remoting::{self, json::MessageQueue},
     scope::Scope,
 };
@@ -66,6 +67,19 @@ async fn request<T>(call: &mut Call, message: T) -> Result<Request<T>, Rejection
         scope.write(request.metadata_mut());
     }
     Ok(request)
+}
+
+/// Makes the changes in order. If there are several, all are checked first.
+async fn alter_all(call: &mut Call, changes: Vec<AlterSpecRequest>) -> Result<(), Rejection> {
+    for change in changes.iter().filter(|_| changes.len() > 1) {
+        let mut check = change.clone();
+        check.dry_run = true;
+        admin!(call, admin.alter_spec, check);
+    }
+    for change in changes {
+        admin!(call, admin.alter_spec, change);
+    }
+    Ok(())
 }
 
 /// RocketMQ's version of a table, which tools compare between the pages of a listing.

@@ -19,7 +19,13 @@ pub(in crate::remoting) async fn reset(call: &mut Call) -> Outcome {
     let to = if queue_id.is_some() && call.optional::<i64>("offset")?.is_some_and(|it| it != -1) {
         To::Offset(call.required("offset")?)
     } else {
-        u64::try_from(call.required::<i64>("timestamp")?).map_or(To::End(true), To::TimeMs)
+        let time = u64::try_from(call.required::<i64>("timestamp")?).ok();
+        if let Some(meant) = time.and_then(mistaken_time) {
+            return Err(Rejection::invalid(format!(
+                "the timestamp looks like {meant}, but must be milliseconds since 1970; nothing was reset"
+            )));
+        }
+        time.map_or(To::End(true), To::TimeMs)
     };
     let request = ResetOffsetsRequest {
         group: call.required("group")?,
@@ -45,6 +51,16 @@ pub(in crate::remoting) async fn reset(call: &mut Call) -> Outcome {
         (message_queue(topic.as_str(), it.broker_name, it.queue_id), it.to_offset.into())
     });
     Ok(success().with_body(offset_table(entries)))
+}
+
+/// What a number that is no plausible time in milliseconds probably is. Read as one, it would skip
+/// or replay everything.
+fn mistaken_time(number: u64) -> Option<&'static str> {
+    match number {
+        1_000_000_000..10_000_000_000 => Some("seconds"),
+        19_700_101_000_000..22_000_101_000_000 => Some("yyyyMMddHHmmss"),
+        _ => None,
+    }
 }
 
 async fn reset_queues(

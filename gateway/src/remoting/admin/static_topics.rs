@@ -69,7 +69,7 @@ pub(in crate::remoting) async fn put(call: &mut Call) -> Outcome {
         ));
     }
 
-    let hosts = queue_configs(call, &update.request.topic).await?;
+    let hosts = queue_configs(call, &update.topic).await?;
     let here = hosts.into_iter().find(|host| host.broker_name == broker.as_str());
     // Tools send an empty mapping to the other brokers of the cluster.
     if here.is_none() && new.logical_ids.is_empty() {
@@ -85,8 +85,8 @@ pub(in crate::remoting) async fn put(call: &mut Call) -> Outcome {
             old.epoch
         )));
     }
-    update.request.options.get_or_insert_default().static_queues = Some(new);
-    topics::write(call, update).await?;
+    update.hosts[0].options.get_or_insert_default().static_queues = Some(new);
+    topics::write(call, vec![update]).await?;
     Ok(success())
 }
 

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use proto::{
     acl::Actions,
     admin::{
-        Attributes, ChangeRequest, DescribeTopicRequest, LimitedKind, ListQueueConfigsRequest,
-        QueueConfig, Retention, RetireTopic, TopicOptions, UpdateTopicRequest,
-        change_request::Change,
+        AlterSpecRequest, ChangeRequest, ListQueueConfigsRequest, QueueConfig, RetireTopic,
+        TopicHost, TopicOptions, TopicSpec, UpdateTopicRequest, change_request::Change,
     },
+    internal::spec::{attribute_changes, validate_topic},
     queues::{self, can_read, can_write},
     remoting::{
         self,
@@ -18,7 +18,7 @@ use proto::{
 };
 use serde::Deserialize;
 
-use super::{admin, attributes};
+use super::{admin, alter_all, attributes};
 use crate::{
     remoting::call::{Call, Outcome, on_topic, success},
     status::{Refusal, remoting::Rejection},
@@ -47,17 +47,9 @@ struct TopicList {
     topic_config_list: Vec<TopicConfig>,
 }
 
-/// A validated change of one topic.
-pub(super) struct Update {
-    pub(super) request: UpdateTopicRequest,
-    retention_ms: Option<u64>,
-    attributes: Option<Attributes>,
-}
-
 pub(in crate::remoting) async fn put(call: &mut Call) -> Outcome {
-    if let Some(update) = from_header(call).await? {
-        write(call, update).await?;
-    }
+    let change = from_header(call).await?;
+    write(call, Vec::from_iter(change)).await?;
     Ok(success())
 }
 
@@ -70,14 +62,12 @@ pub(in crate::remoting) async fn put_list(call: &mut Call) -> Outcome {
         let changes = attributes::changes(config.attributes.take()).join(",");
         updates.extend(validate(call, config, &changes).await?);
     }
-    for update in updates {
-        write(call, update).await?;
-    }
+    write(call, updates).await?;
     Ok(success())
 }
 
 /// The change in the header of a request; `None` if there is nothing to do.
-pub(super) async fn from_header(call: &mut Call) -> Result<Option<Update>, Rejection> {
+pub(super) async fn from_header(call: &mut Call) -> Result<Option<TopicSpec>, Rejection> {
     call.authorize("UpdateAndCreateTopic", [])?;
     let config = TopicConfig {
         topic_name: call.text("topic").to_owned(),
@@ -97,7 +87,7 @@ async fn validate(
     call: &mut Call,
     config: TopicConfig,
     changes: &str,
-) -> Result<Option<Update>, Rejection> {
+) -> Result<Option<TopicSpec>, Rejection> {
     let topic = remoting::topic(&config.topic_name)?;
     let permission = on_topic(&topic, Actions::CREATE.or(Actions::UPDATE));
     call.authorize("UpdateAndCreateTopic", [permission])?;
@@ -139,30 +129,29 @@ async fn validate(
             known => known?.accepts.clone(),
         },
     };
-    let mut request = UpdateTopicRequest::default();
-    request.topic = topic.to_string();
-    request.broker_names = vec![call.broker_group().await?.to_string()];
-    (request.read_queues, request.write_queues) = (config.read_queue_nums, Some(write));
-    request.permission = Some(queues::permission(bits & READ != 0, bits & WRITE != 0).into());
-    request.accepts = accepts.into_iter().map(Into::into).collect();
-    request.options = Some(options);
-    let attributes =
-        attributes::edited(call, LimitedKind::Topic, topic.as_str(), &changes.lite).await?;
-    Ok(Some(Update { request, retention_ms: changes.retention_ms, attributes }))
+    let mut host = TopicHost::default();
+    host.broker_name = call.broker_group().await?.to_string();
+    host.read_queues = config.read_queue_nums;
+    host.write_queues = Some(write);
+    host.permission = Some(queues::permission(bits & READ != 0, bits & WRITE != 0).into());
+    host.options = Some(options);
+    let mut change = TopicSpec::default();
+    change.topic = topic.to_string();
+    change.accepts = accepts.into_iter().map(Into::into).collect();
+    change.retention_ms = changes.retention_ms;
+    change.attributes = attribute_changes(&changes.lite).map_err(Rejection::invalid)?;
+    change.hosts = vec![host];
+    validate_topic(&change).map_err(Rejection::invalid)?;
+    Ok(Some(change))
 }
 
-pub(super) async fn write(call: &mut Call, update: Update) -> Result<(), Rejection> {
-    let topic = update.request.topic.clone();
-    admin!(call, admin.update_topic, update.request);
-    attributes::put(call, update.attributes).await?;
-    if let Some(ms) = update.retention_ms {
-        let info =
-            admin!(call, admin.describe_topic, DescribeTopicRequest { topic: topic.clone() });
-        let bytes = info.topic.unwrap_or_default().retention_bytes;
-        let change = Some(Change::PutRetention(Retention { topic, ms, bytes, version: 0 }));
-        admin!(call, admin.change, ChangeRequest { change });
-    }
-    Ok(())
+pub(super) async fn write(call: &mut Call, changes: Vec<TopicSpec>) -> Result<(), Rejection> {
+    let request = |change| {
+        let mut request = AlterSpecRequest::default();
+        request.topic = Some(change);
+        request
+    };
+    alter_all(call, changes.into_iter().map(request).collect()).await
 }
 
 /// Deletes a topic with its messages on this broker group. Other groups keep theirs.

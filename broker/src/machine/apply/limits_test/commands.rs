@@ -125,7 +125,7 @@ impl Generator<'_> {
         name(self.one_of(TOPICS))
     }
 
-    fn group(&mut self) -> ConsumerGroup {
+    pub(super) fn group(&mut self) -> ConsumerGroup {
         name(self.one_of(GROUPS))
     }
 
@@ -137,7 +137,7 @@ impl Generator<'_> {
         name(self.one_of(["k", "l", "m", "n"]))
     }
 
-    fn queue(&mut self, topic: &Topic) -> QueueId {
+    pub(super) fn queue(&mut self, topic: &Topic) -> QueueId {
         if self.one_in(20) {
             return self.one_of([
                 QueueId(3),
@@ -150,7 +150,7 @@ impl Generator<'_> {
         self.any(known.flat_map(|topic| topic.queues_from(QueueId(0)))).unwrap_or(QueueId(0))
     }
 
-    fn offset(&mut self, topic: &Topic, queue: QueueId) -> QueueOffset {
+    pub(super) fn offset(&mut self, topic: &Topic, queue: QueueId) -> QueueOffset {
         let held = self.state.topic(topic).and_then(|it| it.offsets(queue)).unwrap_or_default();
         let usual = self.random.random_range(held.start.0..=held.end.0);
         QueueOffset(self.u64(usual))
@@ -165,7 +165,7 @@ impl Generator<'_> {
         }
     }
 
-    fn topic_config(&mut self, queues: u32) -> TopicConfig {
+    pub(super) fn topic_config(&mut self, queues: u32) -> TopicConfig {
         TopicConfig {
             queues,
             permission: if self.one_in(12) { Permission::Read } else { Permission::ReadWrite },
@@ -175,7 +175,7 @@ impl Generator<'_> {
         }
     }
 
-    fn put_group(&mut self, group: ConsumerGroup) -> PutGroup {
+    pub(super) fn put_group(&mut self, group: ConsumerGroup) -> PutGroup {
         let fifo = (group.as_str() == "fifo") != self.one_in(6);
         let config = GroupConfig { fifo, max_attempts: self.below(3), ..GroupConfig::default() };
         PutGroup { group, config }
@@ -211,7 +211,8 @@ impl Generator<'_> {
     }
 
     pub(crate) fn command(&mut self) -> Encoded {
-        match self.random.random_range(0..23) {
+        match self.random.random_range(0..24) {
+            23 => self.with_message(Self::specs).encode(),
             0..4 => self.with_message(Self::send).encode(),
             4..8 => self.pop().encode(),
             8..11 => self.with_message(Self::in_flight).encode(),

@@ -5,6 +5,7 @@
 //! the same outcomes and digests as one that does not. `STATE_LOGS=100000` runs more logs.
 
 mod commands;
+mod specs;
 mod tier;
 
 use std::{collections::BTreeSet, panic::catch_unwind, sync::Arc};

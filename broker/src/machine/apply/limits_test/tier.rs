@@ -114,6 +114,9 @@ impl Generator<'_> {
             Command::SendBack(it) => {
                 (it.topic.clone(), (it.queue, it.offset), FailureCommand::SendBack(it))
             }
+            Command::ResendMessage(it) => {
+                (it.topic.clone(), (it.queue, it.offset), FailureCommand::Resend(it))
+            }
             _ => return plain,
         };
         let Some(entry) = self.state.offloaded(&topic, queue, offset) else { return plain };

@@ -21,21 +21,29 @@ pub(crate) fn encode_attributes(out: &mut BytesMut, version: u64, attributes: &A
         Attributes::Topic(topic, attributes) => {
             out.put_u8(0);
             text(out, topic.as_str());
-            out.put_u32(attributes.expiration_s);
-            out.put_u32(attributes.quota);
+            encode_topic_attributes(out, *attributes);
         }
         Attributes::Group(group, attributes) => {
             out.put_u8(1);
             text(out, group.as_str());
-            out.put_u8(attributes.bind_topic.is_some().into());
-            attributes.bind_topic.iter().for_each(|topic| text(out, topic.as_str()));
-            out.put_u8(attributes.exclusive.into());
-            out.put_u8(attributes.reset_on_takeover.into());
-            out.put_u8(attributes.reset_on_unsubscribe.into());
-            out.put_u32(attributes.client_quota);
-            out.put_u32(attributes.priority_factor);
+            encode_group_attributes(out, attributes);
         }
     }
+}
+
+pub(super) fn encode_topic_attributes(out: &mut BytesMut, attributes: TopicAttributes) {
+    out.put_u32(attributes.expiration_s);
+    out.put_u32(attributes.quota);
+}
+
+pub(super) fn encode_group_attributes(out: &mut BytesMut, attributes: &GroupAttributes) {
+    out.put_u8(attributes.bind_topic.is_some().into());
+    attributes.bind_topic.iter().for_each(|topic| text(out, topic.as_str()));
+    out.put_u8(attributes.exclusive.into());
+    out.put_u8(attributes.reset_on_takeover.into());
+    out.put_u8(attributes.reset_on_unsubscribe.into());
+    out.put_u32(attributes.client_quota);
+    out.put_u32(attributes.priority_factor);
 }
 
 /// Decodes the output of [`encode_attributes`].
@@ -43,4 +51,28 @@ pub(crate) fn decode_attributes(bytes: Bytes) -> Result<(u64, Attributes), Decod
     let mut input = Input(bytes);
     let attributes = (input.u64()?, input.attributes()?);
     input.end(attributes)
+}
+
+impl Input {
+    pub(crate) fn attributes(&mut self) -> Result<Attributes, DecodeError> {
+        Ok(match self.flag("kind")? {
+            false => Attributes::Topic(self.name("topic")?, self.topic_attributes()?),
+            true => Attributes::Group(self.name("consumer group")?, self.group_attributes()?),
+        })
+    }
+
+    pub(super) fn topic_attributes(&mut self) -> Result<TopicAttributes, DecodeError> {
+        Ok(TopicAttributes { expiration_s: self.u32()?, quota: self.u32()? })
+    }
+
+    pub(super) fn group_attributes(&mut self) -> Result<GroupAttributes, DecodeError> {
+        Ok(GroupAttributes {
+            bind_topic: self.flag("bound")?.then(|| self.name("topic")).transpose()?,
+            exclusive: self.flag("exclusive")?,
+            reset_on_takeover: self.flag("reset on takeover")?,
+            reset_on_unsubscribe: self.flag("reset on unsubscribe")?,
+            client_quota: self.u32()?,
+            priority_factor: self.u32()?,
+        })
+    }
 }

@@ -107,7 +107,7 @@ pub(crate) fn decode_group_config(bytes: Bytes) -> Result<GroupConfig, DecodeErr
 }
 
 impl Input {
-    fn group_config(&mut self) -> Result<GroupConfig, DecodeError> {
+    pub(super) fn group_config(&mut self) -> Result<GroupConfig, DecodeError> {
         let fifo = self.flag("fifo")?;
         let max_attempts = self.u32()?;
         Ok(GroupConfig { fifo, max_attempts, backoff: self.backoff()? })

@@ -6,4 +6,5 @@ pub(crate) mod options;
 pub(crate) mod quotas;
 pub(crate) mod retention;
 pub(crate) mod settings;
+pub(crate) mod spec;
 pub(crate) mod topics;

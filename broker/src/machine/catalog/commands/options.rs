@@ -51,12 +51,12 @@ impl Encoding for PutGroupOptions {
     }
 }
 
-fn encode_options(out: &mut BytesMut, options: &[u8]) {
+pub(super) fn encode_options(out: &mut BytesMut, options: &[u8]) {
     out.put_u16(count_u16(options.len()));
     out.put_slice(options);
 }
 
-fn decode_options(input: &mut Input) -> Result<Bytes, DecodeError> {
+pub(super) fn decode_options(input: &mut Input) -> Result<Bytes, DecodeError> {
     let len = input.0.try_get_u16()?;
     input.take(len.into())
 }

@@ -86,7 +86,11 @@ impl Input {
             .map_err(|_| DecodeError::UnknownValue { field: "permission", value })
     }
 
-    fn topic_config(&mut self) -> Result<TopicConfig, DecodeError> {
+    pub(super) fn counts(&mut self) -> Result<QueueCounts, DecodeError> {
+        Ok(QueueCounts { read: self.u32()?, write: self.u32()?, permission: self.permission()? })
+    }
+
+    pub(super) fn topic_config(&mut self) -> Result<TopicConfig, DecodeError> {
         let (queues, permission) = (self.u32()?, self.permission()?);
         let accepts = (0..self.u8()?).map(|_| self.message_type()).collect::<Result<_, _>>()?;
         let placement = self.list(6, |i| Ok((i.name("broker name")?, i.u32()?)))?;
@@ -165,6 +169,19 @@ pub(crate) struct QueueCounts {
     pub(crate) permission: Permission,
 }
 
+impl QueueCounts {
+    /// The counts that a route implies by itself.
+    pub(crate) fn plain(write: u32, permission: Permission) -> Self {
+        Self { read: write.max(1), write, permission }
+    }
+}
+
+pub(super) fn encode_counts(out: &mut BytesMut, counts: QueueCounts) {
+    out.put_u32(counts.read);
+    out.put_u32(counts.write);
+    out.put_u8(enum_byte(counts.permission.into()));
+}
+
 /// Creates or changes a topic like `PutTopic`, but never removes a queue. Returns `TopicPut`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PutQueues {
@@ -178,15 +195,12 @@ impl Encoding for PutQueues {
     fn encode(&self, out: &mut BytesMut) {
         text(out, self.topic.as_str());
         encode_topic_config(out, &self.config);
-        out.put_u32(self.counts.read);
-        out.put_u32(self.counts.write);
-        out.put_u8(enum_byte(self.counts.permission.into()));
+        encode_counts(out, self.counts);
     }
 
     fn decode(input: &mut Input) -> Result<Self, DecodeError> {
         let (topic, config) = (input.name("topic")?, input.topic_config()?);
-        let (read, write, permission) = (input.u32()?, input.u32()?, input.permission()?);
-        Ok(Self { topic, config, counts: QueueCounts { read, write, permission } })
+        Ok(Self { topic, config, counts: input.counts()? })
     }
 }
 

@@ -9,6 +9,7 @@ pub(crate) mod queue_config;
 pub(crate) mod queue_head;
 pub(crate) mod quota;
 pub(crate) mod setting;
+pub(crate) mod tombstone;
 pub(crate) mod topic;
 pub(crate) mod topic_metadata;
 pub(crate) mod wide_tickets;

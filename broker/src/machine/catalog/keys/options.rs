@@ -3,6 +3,7 @@
 //! ```text
 //! key    4d | topic id 4              value  TopicOptions
 //! key    4e | consumer group id 4     value  GroupOptions
+//! key    4f | topic id 4              value  OtherHosts
 //! ```
 
 use std::ops::ControlFlow;

@@ -1,0 +1,139 @@
+//! The admin RPCs that scan, import, resend and purge messages, and read pending ones.
+
+use std::sync::Arc;
+
+use proto::admin::{
+    BrowseMessagesRequest, BrowseMessagesResponse, BrowsedMessage, ImportMessagesRequest,
+    ImportMessagesResponse, PendingMessage, PurgeMessagesRequest, PurgeMessagesResponse,
+    ReadPendingRequest, ReadPendingResponse, ResendMessageRequest, ResendMessageResponse,
+    ScanMessagesRequest, ScanMessagesResponse,
+};
+use proto::{Filter, Queue, QueueId, QueueOffset, Timestamp, Topic, TransactionId};
+
+use super::local::deadline;
+use super::queries::{end, most, stored};
+use crate::machine::TimerId;
+use crate::machine::dead_letters::ResendMessage;
+use crate::operations::queries::{Browse, Pending};
+use crate::operations::{Broker, MessageQuery};
+use crate::replica::Error;
+
+pub(super) async fn browse(
+    broker: &Broker,
+    request: BrowseMessagesRequest,
+) -> Result<BrowseMessagesResponse, Error> {
+    let mut newest_first = ScanMessagesRequest::default();
+    newest_first.query = Some(request);
+    let page = scan(broker, newest_first).await?;
+    let mut response = BrowseMessagesResponse::default();
+    response.messages = page.messages;
+    response.next = page.next;
+    Ok(response)
+}
+
+pub(super) async fn scan(
+    broker: &Broker,
+    request: ScanMessagesRequest,
+) -> Result<ScanMessagesResponse, Error> {
+    let query = request.query.unwrap_or_default();
+    let topic: Topic = query.topic.parse()?;
+    let given = |text: String| Some(text).filter(|it| !it.is_empty());
+    let id = given(query.message_id).map(MessageQuery::Id);
+    let sql = given(request.sql).map(|sql| sql.parse());
+    let browse = Browse {
+        topic: topic.clone(),
+        queue: query.queue_id.map(QueueId),
+        stored: Timestamp(query.from_ms)..end(query.until_ms),
+        tags: query.tags.parse()?,
+        sql: sql.transpose()?.map(|expression| Filter::Sql(Arc::new(expression))),
+        body: query.body,
+        identifiers: id.into_iter().chain(given(query.key).map(MessageQuery::Key)).collect(),
+        oldest_first: request.oldest_first,
+        cursor: query.before,
+        max: most(query.max),
+    };
+    let page = broker.queries.browse(browse, deadline()).await?;
+    let mut response = ScanMessagesResponse::default();
+    response.next = page.next;
+    for (found, classic) in page.found {
+        let queue = Queue { topic: topic.clone(), id: found.queue };
+        let mut message = BrowsedMessage::default();
+        message.dead_letter = broker.dead_letters.dead_letter_info(&queue, found.entry.offset)?;
+        message.stored = Some(stored(broker.name(), found));
+        message.flag = classic.flag;
+        message.reserved_properties = classic.properties;
+        response.messages.push(message);
+    }
+    Ok(response)
+}
+
+pub(super) async fn import(
+    broker: &Broker,
+    request: ImportMessagesRequest,
+) -> Result<ImportMessagesResponse, Error> {
+    let topic: Topic = request.topic.parse()?;
+    let import = broker.send.check_import(&topic, request.messages, deadline()).await?;
+    let mut response = ImportMessagesResponse::default();
+    if request.dry_run {
+        response.known = broker.queries.known_ids(topic.clone(), import.ids(), deadline()).await?;
+        response.has_offloaded = broker.view().read(|state| {
+            state.catalog.topics.id(&topic).is_some_and(|id| !state.tier.cold(id).is_empty())
+        });
+    } else {
+        response.stored = broker.send.import(&topic, import, &request.nonce, deadline()).await?;
+    }
+    Ok(response)
+}
+
+pub(super) async fn resend(
+    broker: &Broker,
+    request: ResendMessageRequest,
+) -> Result<ResendMessageResponse, Error> {
+    let resend = ResendMessage {
+        group: request.group.parse()?,
+        topic: request.topic.parse()?,
+        queue: QueueId(request.queue_id),
+        offset: QueueOffset(request.offset),
+    };
+    broker.dead_letters.resend_message(resend, deadline()).await?;
+    Ok(ResendMessageResponse::default())
+}
+
+pub(super) async fn purge(
+    broker: &Broker,
+    request: PurgeMessagesRequest,
+) -> Result<PurgeMessagesResponse, Error> {
+    let topic: Topic = request.topic.parse()?;
+    let before = Timestamp(request.before_ms);
+    broker.retention.purge(&topic, before, request.dry_run, deadline()).await
+}
+
+pub(super) async fn read_pending(
+    broker: &Broker,
+    request: ReadPendingRequest,
+) -> Result<ReadPendingResponse, Error> {
+    let mut wanted = Vec::new();
+    for id in &request.transaction_ids {
+        let id: TransactionId = id.parse()?;
+        if id.broker != *broker.name() {
+            return Err(Error::ForeignTransaction("broker"));
+        }
+        wanted.push(Pending::Half(id.number));
+    }
+    wanted.extend(request.timers.iter().map(|place| {
+        Pending::Timer(TimerId { due: Timestamp(place.due_ms), number: place.number })
+    }));
+    let topic = request.topic.parse()?;
+    let max_body = most(request.max_body_bytes);
+    let found = broker.queries.read_pending(topic, wanted, max_body, deadline()).await?;
+    let mut response = ReadPendingResponse::default();
+    for found in found {
+        let mut pending = PendingMessage::default();
+        if let Some((message, body_bytes)) = found {
+            pending.message = Some(message);
+            pending.body_bytes = body_bytes.try_into().unwrap_or(u32::MAX);
+        }
+        response.messages.push(pending);
+    }
+    Ok(response)
+}

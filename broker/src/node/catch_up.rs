@@ -1,0 +1,187 @@
+//! Takes the parts of specifications that are newer in another broker group of the cluster, so that
+//! this one catches up after it missed a change or was restored.
+//!
+//! The leader polls each other leader. The response is empty while that one's stamp is unchanged. A
+//! part is stored once two polls in a row have found it, because a change may still be on its way
+//! here. Deletions are not copied.
+
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, anyhow};
+use futures::{StreamExt as _, stream};
+use gateway::{AdminFanout, Directory, RemoteDirectory};
+use proto::admin::{ListSpecsRequest, SpecParts};
+use proto::internal::spec::{Catalog, StoredGroup, StoredTopic};
+use proto::lite::TopicAttributes;
+use proto::{BrokerName, Topic, queues};
+use tracing::{debug, warn};
+
+use crate::api::admin::specs;
+use crate::machine::base::level;
+use crate::operations::{Broker, retention_time};
+
+const INTERVAL: Duration = Duration::from_secs(2);
+/// The interval grows with the broker groups, and with the size of a comparison.
+const PAUSE_PER_PEER: Duration = Duration::from_millis(100);
+const PAUSE_PER_NAME: Duration = Duration::from_micros(200);
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+const CONCURRENT_PROPOSALS: usize = 32;
+
+/// What this leader knows of another.
+#[derive(Default)]
+struct Peer {
+    /// Its stamp when it last had nothing newer.
+    stamp: Option<u64>,
+    /// What the last poll found, by topic and consumer group.
+    suspected: BTreeMap<(String, String), SpecParts>,
+}
+
+struct Task {
+    broker: Arc<Broker>,
+    admin: AdminFanout<Arc<RemoteDirectory>>,
+    /// The topics whose shorter retention was reported.
+    reported: HashSet<Topic>,
+}
+
+/// Runs until dropped, and works while this node leads.
+pub(crate) async fn run(
+    broker: Arc<Broker>,
+    directory: Arc<RemoteDirectory>,
+    admin: AdminFanout<Arc<RemoteDirectory>>,
+) {
+    let mut task = Task { broker, admin, reported: HashSet::new() };
+    let mut peers = BTreeMap::<BrokerName, Peer>::new();
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        let names = task.peers(&directory);
+        peers.retain(|name, _| names.contains(name));
+        for name in names {
+            let pause = match task.poll(&name, peers.entry(name.clone()).or_default()).await {
+                Ok(compared) => PAUSE_PER_PEER + PAUSE_PER_NAME.mul_f64(compared as f64),
+                Err(error) => {
+                    warn!(peer = %name, %error, "failed to store a topic or consumer group that is newer in another broker group; will retry");
+                    RETRY_INTERVAL
+                }
+            };
+            tokio::time::sleep(pause).await;
+        }
+    }
+}
+
+impl Task {
+    /// The other broker groups of this cluster that have a leader; none unless this node leads.
+    fn peers(&self, directory: &RemoteDirectory) -> Vec<BrokerName> {
+        let replica = &self.broker.replica;
+        if replica.leading().is_err() || replica.view.level() < level::SPECS {
+            return Vec::new();
+        }
+        let cluster = &replica.settings.book.config.cluster;
+        let mut names = directory.groups();
+        names.retain(|name| {
+            let group = directory.group(name).filter(|_| name != replica.name());
+            group.is_some_and(|group| group.cluster == *cluster && group.leader.is_some())
+        });
+        names
+    }
+
+    /// Returns the number of names that it compared.
+    async fn poll(&mut self, name: &BrokerName, peer: &mut Peer) -> Result<usize> {
+        let mut request = ListSpecsRequest::default();
+        request.all_topics = true;
+        request.all_groups = true;
+        let everything = request.clone();
+        request.placed_on = self.broker.name().to_string();
+        request.known_stamp = peer.stamp;
+        let theirs = match self.admin.catalog_of(name, request, CALL_TIMEOUT).await {
+            Ok(theirs) if theirs.stamp.is_some() && theirs.stamp == peer.stamp => return Ok(0),
+            Ok(theirs) => theirs,
+            Err(error) => {
+                debug!(peer = %name, error = error.message, "failed to list specifications");
+                return Ok(0);
+            }
+        };
+        // This fails only if the node no longer leads.
+        let Ok(own) = specs::list(&self.broker, &everything).await else { return Ok(0) };
+        let own = Catalog::from(own);
+
+        let before = std::mem::take(&mut peer.suspected);
+        let mut confirmed = Vec::new();
+        let mut result = Ok(());
+        for mut parts in self.newer_parts(name, &theirs, &own) {
+            parts.is_copy = true;
+            let key = (parts.topic.clone(), parts.group.clone());
+            let checked = specs::command(&self.broker, parts.clone());
+            match checked.and_then(|put| self.broker.catalog.check_spec(put)) {
+                Ok(None) => {}
+                Ok(Some(put)) if before.get(&key) == Some(&parts) => confirmed.push(put),
+                Ok(Some(_)) => drop(peer.suspected.insert(key, parts)),
+                Err(error) => result = Err(anyhow!("{}{}: {error}", key.0, key.1)),
+            }
+        }
+        let catalog = &self.broker.catalog;
+        let put = |put| catalog.put_spec(put, Instant::now() + CALL_TIMEOUT);
+        let mut puts = stream::iter(confirmed).map(put).buffer_unordered(CONCURRENT_PROPOSALS);
+        while let Some(outcome) = puts.next().await {
+            result = result.and(outcome.map_err(Into::into));
+        }
+        peer.stamp = theirs.stamp.filter(|_| result.is_ok() && peer.suspected.is_empty());
+        result.map(|()| theirs.topics.len() + theirs.groups.len())
+    }
+
+    fn newer_parts(
+        &mut self,
+        peer: &BrokerName,
+        theirs: &Catalog,
+        own: &Catalog,
+    ) -> Vec<SpecParts> {
+        let broker = Arc::clone(&self.broker);
+        let mut all = Vec::new();
+        for (name, newer) in &theirs.topics {
+            let Some(topic) = name.parse().ok().filter(|it| !queues::is_internal(it)) else {
+                continue;
+            };
+            let known = own.topics.get(name);
+            let mut parts = newer.parts_for(broker.name().as_str(), known, peer.as_str());
+            if let Some(known) = known {
+                self.keep_restored_messages(&topic, known, &mut parts);
+            }
+            all.push(parts);
+        }
+        for (name, newer) in &theirs.groups {
+            all.push(match own.groups.get(name) {
+                Some(known) => newer.parts_newer_than(known),
+                None => newer.parts_newer_than(&StoredGroup::new(name)),
+            });
+        }
+        all.retain(|parts| !parts.is_empty());
+        all
+    }
+
+    /// Leaves out a shorter retention or lite expiration that was set before this broker group was
+    /// restored. It may be the mistake that the restore undoes.
+    fn keep_restored_messages(&mut self, topic: &Topic, own: &StoredTopic, parts: &mut SpecParts) {
+        let history = self.broker.view().read(|state| state.queues.history().map(|it| it.began));
+        let Some(began) = history else { return };
+        let is_older = |version: u64| began.is_none_or(|began| version < began.0);
+        let settings = self.broker.replica.tunables().retention;
+        let time = |ms| retention_time(&settings, topic, ms).unwrap_or(u64::MAX);
+        let limit = |value: u64| if value == 0 { u64::MAX } else { value };
+        let expiration =
+            |values| limit(TopicAttributes::parse(values).unwrap_or_default().expiration_s.into());
+
+        let kept = own.retention();
+        let retention = parts.retention.take_if(|new| {
+            is_older(new.version)
+                && (time(new.ms) < time(kept.ms) || limit(new.bytes) < limit(kept.bytes))
+        });
+        let kept = own.attributes.as_ref().map_or(u64::MAX, |it| expiration(&it.values));
+        let is_shorter = parts.attributes.as_ref().is_some_and(|it| expiration(&it.values) < kept);
+        let attributes = parts.attributes.take_if(|new| is_shorter && is_older(new.version));
+        if (retention.is_some() || attributes.is_some()) && self.reported.insert(topic.clone()) {
+            warn!(%topic, "other broker groups have a shorter retention; set the right one with mqadmin updateTopic");
+        }
+    }
+}

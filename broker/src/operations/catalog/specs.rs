@@ -1,0 +1,75 @@
+//! Stores several parts of a specification with one command.
+
+use std::time::Instant;
+
+use bytes::Bytes;
+use prost::Message as _;
+use proto::admin::{OtherHosts, TopicOptions};
+
+use super::{CatalogOps, topics::TopicSpec};
+use crate::machine::base::level;
+use crate::machine::{Command, PutGroupSpec, PutTopicSpec, QueueCounts, Route};
+use crate::replica::Error;
+
+/// A larger description of a topic's other hosts is not stored. One of them that misses the change
+/// then takes its queue count from the placement, and keeps its options.
+const OTHER_HOSTS_BYTES: usize = u16::MAX as usize;
+
+/// The command for a topic or a consumer group.
+#[derive(Debug, Clone)]
+pub(crate) enum PutSpec {
+    Topic(PutTopicSpec),
+    Group(PutGroupSpec),
+}
+
+impl CatalogOps {
+    /// Validates a topic's route. `options` are changes.
+    pub(crate) fn route_part(
+        &self,
+        spec: &TopicSpec,
+        counts: QueueCounts,
+        options: TopicOptions,
+        other_hosts: Option<&OtherHosts>,
+    ) -> Result<Route, Error> {
+        let other_hosts = other_hosts.filter(|it| it.encoded_len() <= OTHER_HOSTS_BYTES);
+        Ok(Route {
+            config: self.topic_config(spec)?,
+            counts,
+            options: self.changed_topic_options(&spec.topic, options)?,
+            other_hosts: other_hosts.map_or(Bytes::new(), |it| it.encode_to_vec().into()),
+        })
+    }
+
+    /// The command with the parts that it would store now; `None` if there are none.
+    pub(crate) fn check_spec(&self, put: PutSpec) -> Result<Option<PutSpec>, Error> {
+        Ok(match put {
+            PutSpec::Topic(put) => {
+                let put = self.view.read(|state| state.check_topic_spec(put))?;
+                (!put.is_empty()).then_some(PutSpec::Topic(put))
+            }
+            PutSpec::Group(put) => {
+                let put = self.view.read(|state| state.check_group_spec(put))?;
+                (!put.is_empty()).then_some(PutSpec::Group(put))
+            }
+        })
+    }
+
+    pub(crate) async fn put_spec(&self, put: PutSpec, deadline: Instant) -> Result<(), Error> {
+        self.replica.await_level(level::SPECS).await?;
+        match put {
+            PutSpec::Topic(put) => {
+                let topic = put.topic.clone();
+                let is_copy = put.is_copy;
+                self.replica.administer(&Command::PutTopicSpec(put.into()), deadline).await?;
+                tracing::info!(%topic, is_copy, "topic set");
+            }
+            PutSpec::Group(put) => {
+                let group = put.group.clone();
+                let is_copy = put.is_copy;
+                self.replica.administer(&Command::PutGroupSpec(put.into()), deadline).await?;
+                tracing::info!(%group, is_copy, "consumer group set");
+            }
+        }
+        Ok(())
+    }
+}

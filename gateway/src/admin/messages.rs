@@ -1,0 +1,131 @@
+//! Imports, resends and purges messages at the broker groups of their topic.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use prost::Message as _;
+use proto::{
+    BrokerName, Topic,
+    admin::{
+        Error, ImportMessagesRequest, ImportMessagesResponse, ImportedMessage,
+        PurgeMessagesRequest, PurgeMessagesResponse, ResendMessageRequest, ResendMessageResponse,
+    },
+    classic, clock,
+    queues::can_write,
+    tag_hash,
+};
+
+use super::{Fanout, calls, fanout::rejected, merge::Responses};
+use crate::{
+    Caller, TopicRoute, fifo_queue, forward::retry::Retry, routing::placement::nth_queue,
+    status::Refusal,
+};
+
+/// How far the clock of an operator's machine may be ahead.
+const CLOCK_SKEW: Duration = Duration::from_secs(60);
+
+impl Fanout {
+    pub(super) async fn import(
+        &self,
+        caller: &Caller,
+        mut request: ImportMessagesRequest,
+    ) -> Result<ImportMessagesResponse, Error> {
+        let topic: Topic = request.topic.parse().map_err(|it| Refusal::from(it).to_admin())?;
+        let versions = self.versions(caller, &self.groups(caller).await?, &topic).await;
+        let route = versions.newest()?.ok_or_else(|| Refusal::TopicNotFound(topic).to_admin())?;
+        if !can_write(route.permission) || route.placement.iter().all(|(_, queues)| *queues == 0) {
+            return Err(rejected(format!("topic {} is not writable", route.topic)));
+        }
+        for (position, message) in (0..).zip(&mut request.messages) {
+            message.position = position;
+            place(message, route)?;
+        }
+
+        let mut response = ImportMessagesResponse::default();
+        let hosts: Vec<_> = route.placement.iter().map(|(name, _)| name.clone()).collect();
+        if request.dry_run || request.skip_known {
+            // After a change of the placement, any host may have a message.
+            let mut check = request.clone();
+            check.dry_run = true;
+            let parts = self.call_each_newer::<calls::ImportMessages>(caller, hosts.clone(), check);
+            let parts = Responses::of(parts.await, |part| part.error.take());
+            parts.error().map_or(Ok(()), Err)?;
+            response.has_offloaded = parts.succeeded.iter().any(|part| part.has_offloaded);
+            response.known = parts.succeeded.into_iter().flat_map(|part| part.known).collect();
+            response.known.sort_unstable();
+            response.known.dedup();
+        }
+        if request.dry_run {
+            return Ok(response);
+        }
+        let mut messages = std::mem::take(&mut request.messages);
+        messages.retain(|message| response.known.binary_search(&message.position).is_err());
+        let calls = hosts.into_iter().filter_map(|host| {
+            let mut part = request.clone();
+            part.messages.extend(messages.extract_if(.., |it| it.broker_name == host.as_str()));
+            // The nonce makes a retry safe.
+            (!part.messages.is_empty())
+                .then(|| self.call_each_newer::<calls::ImportMessages>(caller, vec![host], part))
+        });
+        let parts = join_all(calls.collect::<Vec<_>>()).await.into_iter().flatten().collect();
+        let parts = Responses::of(parts, |part| part.error.take());
+        response.error = parts.error();
+        response.stored = parts.succeeded.iter().map(|part| part.stored).sum();
+        Ok(response)
+    }
+
+    pub(super) async fn resend(
+        &self,
+        caller: &Caller,
+        request: ResendMessageRequest,
+    ) -> Result<ResendMessageResponse, Error> {
+        let [host] = &self.owners(caller, &request.topic, &request.broker_name).await?[..] else {
+            return Err(rejected("an offset needs a broker name".to_owned()));
+        };
+        // Not retried: each attempt delivers the message once more.
+        self.call_newer_at::<calls::ResendMessage>(caller, host, Retry::IfNotApplied, request).await
+    }
+
+    pub(super) async fn purge(
+        &self,
+        caller: &Caller,
+        request: PurgeMessagesRequest,
+    ) -> Result<PurgeMessagesResponse, Error> {
+        if request.before_ms > clock::wall_now().plus(CLOCK_SKEW).0 {
+            return Err(rejected("the time of a purge must not be in the future".to_owned()));
+        }
+        let hosts = self.owners(caller, &request.topic, "").await?;
+        let parts = self.call_each_newer::<calls::PurgeMessages>(caller, hosts, request).await;
+        let parts = Responses::of(parts, |part| part.error.take());
+        let mut merged = PurgeMessagesResponse::default();
+        merged.error = parts.error();
+        for part in parts.succeeded {
+            merged.messages += part.messages;
+            merged.unread += part.unread;
+            merged.has_more |= part.has_more;
+        }
+        Ok(merged)
+    }
+}
+
+/// Replaces the origin of a message with its destination.
+fn place(message: &mut ImportedMessage, route: &TopicRoute) -> Result<(), Error> {
+    let decoded = classic::Message::decode(message.message.clone());
+    let undecodable = |_| rejected(format!("message {} cannot be decoded", message.position));
+    let system = decoded.map_err(undecodable)?.system_properties.unwrap_or_default();
+    let order_key = [system.message_group, system.lite_topic].into_iter().flatten();
+    let is_origin = |(name, queues): &(BrokerName, u32)| {
+        name.as_str() == message.broker_name && message.queue_id < *queues
+    };
+    let (broker, queue) = match order_key.into_iter().find(|key| !key.is_empty()) {
+        Some(key) => fifo_queue(route, &key),
+        None if route.placement.iter().any(is_origin) => return Ok(()),
+        None => {
+            let first = tag_hash(&message.broker_name) % u64::from(u32::MAX);
+            nth_queue(route, first + u64::from(message.queue_id))
+        }
+    };
+    message.broker_name = broker.to_string();
+    message.queue_id = queue.0;
+    Ok(())
+}

@@ -1,0 +1,71 @@
+//! Creates or changes a consumer group in every broker group.
+
+use proto::{
+    ConsumerGroup,
+    admin::{AlterSpecResponse, Error, GroupSpec, ListSpecsRequest},
+    internal::spec::{Catalog, StoredGroup, differences, group_settings},
+};
+
+use super::write::{Mode, Write};
+use crate::{
+    Caller,
+    admin::{Fanout, fanout::rejected, settings::next_version},
+    status::Refusal,
+};
+
+impl Fanout {
+    /// The broker groups that can be reached store it, and the error names the others.
+    pub(super) async fn alter_group(
+        &self,
+        caller: &Caller,
+        change: GroupSpec,
+        mode: Mode,
+    ) -> Result<AlterSpecResponse, Error> {
+        let name = &change.group;
+        name.parse::<ConsumerGroup>().map_err(|error| Refusal::from(error).to_admin())?;
+        let mut request = ListSpecsRequest::default();
+        request.group.clone_from(name);
+        let mut catalogs = Vec::new();
+        let mut unreachable = Vec::new();
+        let mut merged = Catalog::default();
+        for (broker, catalog) in self.catalogs(caller, &self.groups(caller).await?, &request).await
+        {
+            match catalog {
+                Ok(catalog) => {
+                    merged.merge(&catalog);
+                    catalogs.push((broker, catalog));
+                }
+                Err(error) => unreachable.push((broker, error)),
+            }
+        }
+        let defaults = StoredGroup::new(name);
+        let known = merged.groups.get(name);
+        if mode.create_only && known.is_some() {
+            return Err(rejected(format!("consumer group {name} exists")));
+        }
+        let old = known.unwrap_or(&defaults);
+        let mut base = old.clone();
+        if mode.replaces_request_modes {
+            base.options.pop_topics.clear();
+            base.options.pull_topics.clear();
+        }
+        let new = base.changed(&change, next_version(old.version()));
+        let new = new.map_err(|error| rejected(error.to_string()))?;
+
+        let writes = catalogs.into_iter().map(|(broker, catalog)| Write {
+            broker,
+            level: catalog.feature_level,
+            is_new: false,
+            parts: new.parts_newer_than(catalog.groups.get(name).unwrap_or(&defaults)),
+        });
+        let writes: Vec<_> = writes.collect();
+        self.write_all(caller, &writes, unreachable, mode).await?;
+
+        let mut response = AlterSpecResponse::default();
+        let spec = new.spec();
+        response.created = known.is_none();
+        response.differences = differences(&group_settings(&old.spec()), &group_settings(&spec));
+        response.group = Some(spec);
+        Ok(response)
+    }
+}

@@ -1,0 +1,155 @@
+//! A topic's settings on its broker groups, before and during a change. No I/O.
+
+use std::collections::BTreeMap;
+
+use proto::{
+    BrokerName, Topic,
+    admin::{Error, Placement, TopicConfig, TopicHost, TopicOptions, error::Fate},
+    internal::spec::{Catalog, StoredTopic},
+    queues,
+    v2::{MessageType, Permission},
+};
+
+use super::write::Write;
+use crate::{
+    TopicRoute,
+    admin::queue_counts::{Counts, Edit, Hosts},
+};
+
+pub(super) struct Layout {
+    /// The newest parts of all hosts, before the change.
+    pub(super) stored: StoredTopic,
+    /// Of the broker groups that take part.
+    pub(super) levels: BTreeMap<BrokerName, u32>,
+    /// The counts before the change, and after it.
+    before: Hosts,
+    pub(super) hosts: Hosts,
+    pub(super) accepts: Vec<i32>,
+    /// Changes of the options, by host.
+    options: BTreeMap<BrokerName, TopicOptions>,
+}
+
+impl Layout {
+    /// `route` is the topic's newest. Its hosts that are not among `catalogs` are dropped by a change
+    /// of the route.
+    pub(super) fn new(
+        topic: &Topic,
+        route: Option<&TopicRoute>,
+        catalogs: Vec<(BrokerName, Catalog)>,
+    ) -> Self {
+        let mut stored = StoredTopic::default();
+        let mut levels = BTreeMap::new();
+        for (name, catalog) in catalogs {
+            catalog.topics.get(topic.as_str()).into_iter().for_each(|it| stored.merge(it));
+            levels.insert(name, catalog.feature_level);
+        }
+        let accepts = route.map_or(&[MessageType::Normal][..], |route| &route.accepts);
+        let accepts: Vec<_> = accepts.iter().map(|kind| i32::from(*kind)).collect();
+        let permission = route.map_or(Permission::ReadWrite, |route| route.permission);
+        stored.info.config = Some(TopicConfig {
+            topic: topic.to_string(),
+            queues: 0,
+            permission: permission.into(),
+            accepts: accepts.clone(),
+        });
+        stored.info.placement.clear();
+        let mut hosts = Hosts::default();
+        for (name, queues) in route.iter().flat_map(|route| &route.placement) {
+            stored
+                .info
+                .placement
+                .push(Placement { broker_name: name.to_string(), queues: *queues });
+            if levels.contains_key(name) {
+                let counts = stored.queues.get(name.as_str()).map(Counts::of);
+                hosts.0.insert(name.clone(), counts.unwrap_or(Counts::plain(*queues, permission)));
+            }
+        }
+        Self { stored, levels, before: hosts.clone(), hosts, accepts, options: BTreeMap::new() }
+    }
+
+    /// Applies the settings of `host` to these broker groups, and adds those that are new.
+    pub(super) fn edit(&mut self, chosen: &[BrokerName], host: &TopicHost) {
+        let permission = host.permission.and_then(|number| Permission::try_from(number).ok());
+        let edit = Edit { read: host.read_queues, write: host.write_queues, permission };
+        self.hosts.edit(chosen, edit);
+        let mut changes = host.options.clone().unwrap_or_default();
+        if permission.is_some() {
+            changes.write_wiped.get_or_insert(false);
+        }
+        for name in chosen {
+            let options = self.options.entry(name.clone()).or_default();
+            // Protobuf's merge lets present fields win, also those with a default value.
+            options.static_queues.take_if(|_| changes.static_queues.is_some());
+            options.migration.take_if(|_| changes.migration.is_some());
+            prost::Message::merge(options, &prost::Message::encode_to_vec(&changes)[..])
+                .expect("it was just encoded");
+        }
+    }
+
+    /// Gives new hosts the local time of the others, unless the change names one.
+    pub(super) fn share_local_time(&mut self, new: &[BrokerName]) {
+        let mut options = self.stored.queues.values().filter_map(|it| it.options.as_ref());
+        let Some(ms) = options.find_map(|options| options.local_time_ms) else { return };
+        for name in new {
+            self.options.entry(name.clone()).or_default().local_time_ms.get_or_insert(ms);
+        }
+    }
+
+    /// Fails if the feature level of a host is too low for its edited settings.
+    pub(super) fn check_levels(&self) -> Result<(), Error> {
+        let refuse = |what: &str, level: u32, name: &BrokerName| {
+            let message = format!(
+                "nothing was changed anywhere: {what} feature level {level}; upgrade all replicas \
+                 of {name}"
+            );
+            Err(Error { fate: Fate::NotDone.into(), message })
+        };
+        for (name, counts) in &self.hosts.0 {
+            let changes = self.options.get(name).cloned().unwrap_or_default();
+            let level = self.levels[name];
+            if level < TopicOptions::LOCAL_TIME_LEVEL && changes.local_time_ms() > 0 {
+                let what = "a topic's own local time needs";
+                return refuse(what, TopicOptions::LOCAL_TIME_LEVEL, name);
+            }
+            // Below that level a host stores only the route, and erases the queues beyond it.
+            let had = self.before.0.get(name).map_or(0, |before| before.read);
+            let is_plain = TopicOptions::default().changed(changes) == TopicOptions::default()
+                && *counts == Counts::plain(counts.write, self.hosts.permission())
+                && counts.read >= had;
+            if level < queues::LEVEL && !is_plain {
+                let what = "fewer queues, a separate read count, a permission for one broker, and \
+                            ordered or static topics need";
+                return refuse(what, queues::LEVEL, name);
+            }
+        }
+        Ok(())
+    }
+
+    /// The topic with the edited route.
+    pub(super) fn routed(&self, version: u64) -> StoredTopic {
+        let mut topic = self.stored.clone();
+        topic.info.version = version;
+        topic.info.placement = self.hosts.placement();
+        let config = topic.info.config.get_or_insert_default();
+        config.permission = self.hosts.permission().into();
+        config.accepts.clone_from(&self.accepts);
+        for (name, counts) in &self.hosts.0 {
+            let queues = topic.queues.entry(name.to_string()).or_default();
+            queues.read_queues = counts.read;
+            queues.write_queues = counts.write;
+            queues.permission = counts.permission.into();
+            let changes = self.options.get(name).cloned().unwrap_or_default();
+            queues.options = Some(queues.options.take().unwrap_or_default().changed(changes));
+        }
+        topic
+    }
+
+    /// The route of `topic` for one broker group; no part if it is not placed there.
+    pub(super) fn write(&self, topic: &StoredTopic, broker: &BrokerName) -> Write {
+        let mut parts = topic.route_for(broker.as_str());
+        if let Some(route) = &mut parts.route {
+            route.options = self.options.get(broker).cloned();
+        }
+        Write { broker: broker.clone(), level: self.levels[broker], is_new: false, parts }
+    }
+}

@@ -1,0 +1,36 @@
+//! The specifications of topics and consumer groups, across all broker groups.
+//!
+//! A change reads the stored parts from the leaders, computes the result, and gives the parts that
+//! it names one new version. If several broker groups take part, each leader first checks its parts.
+//! Then each stores them with one command. A broker group that fails in between takes the parts from
+//! the others later. One that is still at an older feature level gets a released call for each part.
+
+mod copy;
+mod group;
+mod layout;
+mod read;
+mod released;
+mod topic;
+mod write;
+
+use proto::admin::{AlterSpecRequest, AlterSpecResponse, Error};
+
+use self::write::Mode;
+use super::{Fanout, fanout::rejected};
+use crate::Caller;
+
+impl Fanout {
+    pub(super) async fn alter(
+        &self,
+        caller: &Caller,
+        request: AlterSpecRequest,
+    ) -> Result<AlterSpecResponse, Error> {
+        let mode =
+            Mode { dry_run: request.dry_run, create_only: request.create_only, ..Mode::default() };
+        match (request.topic, request.group, request.parts) {
+            (Some(topic), None, None) => self.alter_topic(caller, topic, mode).await,
+            (None, Some(group), None) => self.alter_group(caller, group, mode).await,
+            _ => Err(rejected("the request must have either a topic or a group".to_owned())),
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! Reads the stored parts of specifications from the leaders.
+
+use futures::future::{BoxFuture, join_all};
+use proto::{
+    BrokerName, Topic,
+    admin::{
+        Error, LimitedKind, ListAttributesRequest, ListGroupOptionsRequest, ListGroupsRequest,
+        ListQueueConfigsRequest, ListSpecsRequest, ListSpecsResponse, ListTopicsRequest, Placement,
+        SpecListing,
+    },
+    internal::spec::{Catalog, StoredGroup, StoredTopic},
+    queues::is_internal,
+};
+
+use crate::{
+    Caller,
+    admin::{Fanout, calls, fanout::rejected, merge::Responses, newer_calls::IfKnown},
+    forward::{
+        operation::{group_options::ListGroupOptions, queues::QueueConfigs},
+        retry::Retry,
+    },
+};
+
+const SAFE: Retry = Retry::Idempotent;
+
+/// The value of a response whose error field is empty.
+fn unless<T>(error: Option<Error>, value: T) -> Result<T, Error> {
+    error.map_or(Ok(value), Err)
+}
+
+impl Fanout {
+    /// The newest parts of all broker groups. With an error, those of the ones that responded.
+    pub(in crate::admin) async fn specs(
+        &self,
+        caller: &Caller,
+        request: ListSpecsRequest,
+    ) -> Result<ListSpecsResponse, Error> {
+        if !request.placed_on.is_empty() || request.known_stamp.is_some() {
+            return Err(rejected("placed_on and known_stamp are only for brokers".to_owned()));
+        }
+        let catalogs = self.catalogs(caller, &self.groups(caller).await?, &request).await;
+        let catalogs = Responses::of(catalogs, |_| None);
+        let mut merged = Catalog::default();
+        catalogs.succeeded.iter().for_each(|catalog| merged.merge(catalog));
+        merged.topics.values_mut().for_each(add_separate_hosts);
+        let mut response = ListSpecsResponse::default();
+        response.error = catalogs.error();
+        response.topics = merged.topics.values().map(StoredTopic::spec).collect();
+        response.groups = merged.groups.values().map(StoredGroup::spec).collect();
+        Ok(response)
+    }
+
+    pub(super) async fn catalogs(
+        &self,
+        caller: &Caller,
+        groups: &[BrokerName],
+        request: &ListSpecsRequest,
+    ) -> Vec<(BrokerName, Result<Catalog, Error>)> {
+        let calls = groups.iter().map(|group| self.catalog(caller, group, request));
+        groups.iter().cloned().zip(join_all(calls.collect::<Vec<_>>()).await).collect()
+    }
+
+    /// Boxed, so that it is compiled here and not in the broker.
+    pub(in crate::admin) fn catalog<'a>(
+        &'a self,
+        caller: &'a Caller,
+        group: &'a BrokerName,
+        request: &'a ListSpecsRequest,
+    ) -> BoxFuture<'a, Result<Catalog, Error>> {
+        Box::pin(async move {
+            let call = self.call::<IfKnown<calls::ListSpecs>>(caller, group, SAFE, request.clone());
+            match call.await? {
+                Some(response) => {
+                    unless(response.error, response.listing.unwrap_or_default().into())
+                }
+                None => self.catalog_of_older_release(caller, group, request).await,
+            }
+        })
+    }
+
+    async fn catalog_of_older_release(
+        &self,
+        caller: &Caller,
+        group: &BrokerName,
+        request: &ListSpecsRequest,
+    ) -> Result<Catalog, Error> {
+        let only = |name: &str, all: bool| if all { String::new() } else { name.to_owned() };
+        let topic = only(&request.topic, request.all_topics);
+        let consumers = only(&request.group, request.all_groups);
+        let mut caller = caller.clone();
+        caller.scope.topic = topic.parse().ok();
+        caller.scope.group = consumers.parse().ok();
+        let caller = &caller;
+        let mut listing = SpecListing::default();
+
+        if request.all_topics || !topic.is_empty() {
+            let topics = self.call::<calls::ListTopics>(caller, group, SAFE, ListTopicsRequest {});
+            listing.topics = topics.await.and_then(|it| unless(it.error, it.topics))?;
+            let mut list = ListQueueConfigsRequest::default();
+            list.topic.clone_from(&topic);
+            let queues = self.call::<QueueConfigs>(caller, group, SAFE, list).await?;
+            listing.feature_level = queues.feature_level;
+            listing.queues = unless(queues.error, queues.queues)?;
+        }
+        if request.all_groups || !consumers.is_empty() {
+            let groups = self.call::<calls::ListGroups>(caller, group, SAFE, ListGroupsRequest {});
+            listing.groups = groups.await.and_then(|it| unless(it.error, it.groups))?;
+            let mut list = ListGroupOptionsRequest::default();
+            list.group.clone_from(&consumers);
+            let options = self.call::<ListGroupOptions>(caller, group, SAFE, list);
+            listing.options = options.await.and_then(|it| unless(it.error, it.options))?;
+        }
+        if !listing.topics.is_empty() || !listing.groups.is_empty() {
+            let (kind, name) = match (listing.topics.is_empty(), listing.groups.is_empty()) {
+                (false, true) if !topic.is_empty() => (LimitedKind::Topic, topic.clone()),
+                (true, false) if !consumers.is_empty() => (LimitedKind::Group, consumers.clone()),
+                _ => (LimitedKind::Unspecified, String::new()),
+            };
+            let list = ListAttributesRequest { kind: kind.into(), name };
+            let attributes = self.call::<IfKnown<calls::ListAttributes>>(caller, group, SAFE, list);
+            let attributes = attributes.await?.unwrap_or_default();
+            listing.attributes = unless(attributes.error, attributes.attributes)?;
+        }
+        // The first releases ignore the scope.
+        let mut catalog = Catalog::from(listing);
+        catalog.topics.retain(|name, _| topic.is_empty() || *name == topic);
+        catalog.groups.retain(|name, _| consumers.is_empty() || *name == consumers);
+        Ok(catalog)
+    }
+}
+
+/// Each broker group creates its retry and dead-letter topics by itself, with a placement of its own.
+fn add_separate_hosts(topic: &mut StoredTopic) {
+    if topic.name().parse::<Topic>().is_ok_and(|name| is_internal(&name)) {
+        let place = |(name, queues): (&String, &proto::admin::QueueConfig)| Placement {
+            broker_name: name.clone(),
+            queues: queues.write_queues,
+        };
+        if !topic.queues.is_empty() {
+            topic.info.placement = topic.queues.iter().map(place).collect();
+        }
+    }
+}

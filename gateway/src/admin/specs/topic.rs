@@ -1,0 +1,218 @@
+//! Creates or changes a topic on its broker groups.
+
+use std::time::Duration;
+
+use proto::{
+    BrokerName, Topic,
+    admin::{
+        AlterSpecResponse, Attributes, Error, LimitedKind, ListSpecsRequest, SpecParts, TopicHost,
+        TopicSpec,
+    },
+    internal::spec::{
+        StoredTopic, changed_attributes, differences, topic_settings, validate_topic,
+    },
+    lite::TopicAttributes,
+    queues,
+};
+
+use super::{
+    layout::Layout,
+    write::{Mode, Write},
+};
+use crate::{
+    Caller, TopicRoute,
+    admin::{
+        Fanout,
+        fanout::{chosen, rejected},
+        merge::Responses,
+        settings::next_version,
+        topics::TopicVersions,
+    },
+    status::Refusal,
+};
+
+/// A new broker group reaches its feature level within a second of its first election.
+const LEVEL_TIMEOUT: Duration = Duration::from_millis(1200);
+
+impl Fanout {
+    /// A change of the route needs all hosts. The retention and the attributes are stored by those
+    /// that can be reached, and the error names the others.
+    pub(super) async fn alter_topic(
+        &self,
+        caller: &Caller,
+        change: TopicSpec,
+        mode: Mode,
+    ) -> Result<AlterSpecResponse, Error> {
+        let topic = validate_topic(&change).map_err(|error| rejected(error.to_string()))?;
+        let groups = self.groups(caller).await?;
+        let versions = self.versions(caller, &groups, &topic).await;
+        let before = versions.newest()?;
+        if mode.create_only && before.is_some() {
+            return Err(rejected(format!("topic {topic} exists")));
+        }
+        if mode.update_only && before.is_none() {
+            return Err(Refusal::TopicNotFound(topic).to_admin());
+        }
+        let changes_route =
+            before.is_none() || !change.hosts.is_empty() || !change.accepts.is_empty();
+        let layout = match changes_route {
+            true => self.edited_layout(caller, &topic, &change, &versions).await?,
+            false => self.layout(caller, &topic, before, &versions.holders()).await?,
+        };
+
+        let old = &layout.stored;
+        let known = old.retention().version.max(old.attributes_version());
+        let version = next_version(before.map_or(0, |route| route.version).max(known));
+        let mut new = if changes_route { layout.routed(version) } else { old.clone() };
+        let named = change_other_parts(&mut new, &change, version)?;
+        let names: Vec<_> = layout.levels.keys().cloned().collect();
+        let added = versions.new_among(&names);
+        let write = |broker| {
+            let mut write = layout.write(&new, broker);
+            write.is_new = added.contains(broker);
+            if !changes_route {
+                write.parts.route = None;
+                write.parts.other_hosts = None;
+            }
+            // A new host also gets the parts that the change leaves as they are.
+            let others = if write.is_new { all_other_parts(&new) } else { named.clone() };
+            write.parts.retention = others.retention;
+            write.parts.attributes = others.attributes;
+            write
+        };
+        let writes: Vec<Write> =
+            names.iter().map(write).filter(|it| !it.parts.is_empty()).collect();
+        if !mode.dry_run {
+            // For a topic that exists, a deletion on the new host is what a restore has undone.
+            let is_copy = before.is_none();
+            self.copy_shared_settings(caller, &versions.reachable(), &added, is_copy).await?;
+        }
+        let mut unreachable = versions.unreachable();
+        unreachable.retain(|(name, _)| {
+            let is_placed = new.info.placement.iter().any(|it| it.broker_name == name.as_str());
+            !named.is_empty() && (is_placed || queues::is_internal(&topic))
+        });
+        self.write_all(caller, &writes, unreachable, mode).await?;
+        Ok(response(old, new, before.is_none()))
+    }
+
+    /// The layout with the counts, options and types of the change.
+    async fn edited_layout(
+        &self,
+        caller: &Caller,
+        topic: &Topic,
+        change: &TopicSpec,
+        versions: &TopicVersions,
+    ) -> Result<Layout, Error> {
+        let groups = versions.groups();
+        let before = versions.newest()?;
+        let mut names: Vec<_> =
+            before.iter().flat_map(|route| &route.placement).map(|(it, _)| it.clone()).collect();
+        let defaults = [TopicHost::default()];
+        let mut edits = Vec::new();
+        for host in if change.hosts.is_empty() { &defaults[..] } else { &change.hosts } {
+            let chosen = match host.broker_name.as_str() {
+                "" if names.is_empty() => groups.clone(),
+                "" => groups.iter().filter(|it| names.contains(it)).cloned().collect(),
+                _ => chosen(&groups, std::slice::from_ref(&host.broker_name))?,
+            };
+            names.extend(chosen.iter().cloned());
+            edits.push((chosen, host));
+        }
+        versions.require_reachable(&names)?;
+        names.extend(versions.holders());
+        names.sort();
+        names.dedup();
+
+        let mut layout = self.layout(caller, topic, before, &names).await?;
+        edits.iter().for_each(|(chosen, host)| layout.edit(chosen, host));
+        layout.share_local_time(&versions.new_among(&names));
+        if !change.accepts.is_empty() {
+            layout.accepts.clone_from(&change.accepts);
+        }
+        if layout.hosts.0.values().all(|counts| counts.write == 0) {
+            return Err(rejected(format!("{topic} would have no writable broker")));
+        }
+        if layout.check_levels().is_err() {
+            tokio::time::sleep(LEVEL_TIMEOUT).await;
+            layout.levels = self.layout(caller, topic, before, &names).await?.levels;
+        }
+        layout.check_levels().map(|()| layout)
+    }
+
+    /// The topic's current layout, read from these broker groups.
+    async fn layout(
+        &self,
+        caller: &Caller,
+        topic: &Topic,
+        route: Option<&TopicRoute>,
+        names: &[BrokerName],
+    ) -> Result<Layout, Error> {
+        let mut request = ListSpecsRequest::default();
+        request.topic = topic.to_string();
+        let catalogs = Responses::of(self.catalogs(caller, names, &request).await, |_| None);
+        catalogs.error().map_or(Ok(()), Err)?;
+        Ok(Layout::new(topic, route, names.iter().cloned().zip(catalogs.succeeded).collect()))
+    }
+
+    /// Gives the `remaining` hosts of a topic a route without the others.
+    pub(in crate::admin) async fn shrink_placement(
+        &self,
+        caller: &Caller,
+        route: &TopicRoute,
+        remaining: &[BrokerName],
+    ) -> Result<(), Error> {
+        let layout = self.layout(caller, &route.topic, Some(route), remaining).await?;
+        let new = layout.routed(next_version(route.version));
+        let writes: Vec<_> = remaining.iter().map(|broker| layout.write(&new, broker)).collect();
+        self.write_all(caller, &writes, Vec::new(), Mode::default()).await
+    }
+}
+
+/// Applies the retention and the attributes of a change, and returns the parts that it names.
+fn change_other_parts(
+    topic: &mut StoredTopic,
+    change: &TopicSpec,
+    version: u64,
+) -> Result<SpecParts, Error> {
+    let mut named = SpecParts::default();
+    if change.retention_ms.is_some() || change.retention_bytes.is_some() {
+        let mut retention = topic.retention();
+        retention.ms = change.retention_ms.unwrap_or(retention.ms);
+        retention.bytes = change.retention_bytes.unwrap_or(retention.bytes);
+        retention.version = version;
+        topic.set_retention(&retention);
+        named.retention = Some(retention);
+    }
+    if !change.attributes.is_empty() {
+        let old = topic.attributes.take().unwrap_or_default().values;
+        let values = TopicAttributes::parse(&changed_attributes(&old, &change.attributes));
+        topic.attributes = Some(Attributes {
+            kind: LimitedKind::Topic.into(),
+            name: change.topic.clone(),
+            values: values.map_err(|error| rejected(error.to_string()))?.to_map(),
+            version,
+        });
+        named.attributes.clone_from(&topic.attributes);
+    }
+    Ok(named)
+}
+
+fn all_other_parts(topic: &StoredTopic) -> SpecParts {
+    let mut parts = SpecParts::default();
+    parts.retention = Some(topic.retention()).filter(|retention| retention.version > 0);
+    parts.attributes.clone_from(&topic.attributes);
+    parts
+}
+
+fn response(old: &StoredTopic, mut new: StoredTopic, created: bool) -> AlterSpecResponse {
+    let spec = new.spec();
+    let largest = new.info.placement.iter().map(|place| place.queues).max();
+    new.info.config.get_or_insert_default().queues = largest.unwrap_or(0);
+    let mut response = AlterSpecResponse::default();
+    response.created = created;
+    response.differences = differences(&topic_settings(&old.spec()), &topic_settings(&spec));
+    response.topic = Some(spec);
+    response.topic_info = Some(new.info);
+    response
+}

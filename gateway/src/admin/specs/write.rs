@@ -1,0 +1,165 @@
+//! Has leaders check and store the parts of a specification.
+
+use futures::future::join_all;
+use proto::{
+    BrokerName,
+    admin::{
+        AlterSpecRequest, ChangeRequest, Error, PutAttributesRequest, PutGroupOptionsRequest,
+        PutGroupRequest, SpecParts, UpdateTopicRequest, change_request::Change, error::Fate,
+    },
+    internal::spec::LEVEL,
+    queues,
+};
+
+use crate::{
+    Caller,
+    admin::{Fanout, calls, merge::Responses},
+    forward::retry::Retry,
+};
+
+const SAFE: Retry = Retry::Idempotent;
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Mode {
+    pub(super) dry_run: bool,
+    pub(super) create_only: bool,
+    /// Refuses a topic that does not exist.
+    pub(super) update_only: bool,
+    /// The request modes of the change replace all that the consumer group has.
+    pub(super) replaces_request_modes: bool,
+}
+
+/// The parts for one broker group.
+pub(super) struct Write {
+    pub(super) broker: BrokerName,
+    pub(super) level: u32,
+    /// It does not have the topic yet.
+    pub(super) is_new: bool,
+    pub(super) parts: SpecParts,
+}
+
+impl Fanout {
+    /// Stores the parts, unless a leader refuses its own. `unreachable` are the broker groups that
+    /// need them too. New hosts come first: as soon as one host has a placement, messages are sent to
+    /// all of them.
+    pub(super) async fn write_all(
+        &self,
+        caller: &Caller,
+        writes: &[Write],
+        unreachable: Vec<(BrokerName, Error)>,
+        mode: Mode,
+    ) -> Result<(), Error> {
+        if mode.dry_run || writes.len() > 1 {
+            self.check_all(caller, writes, mode).await?;
+        }
+        let mut results: Vec<_> = unreachable.into_iter().map(|(it, why)| (it, Err(why))).collect();
+        for is_new in [true, false] {
+            let stage = writes.iter().filter(|write| !mode.dry_run && write.is_new == is_new);
+            let calls = stage.map(|write| async move {
+                (write.broker.clone(), self.write(caller, write, mode.create_only).await)
+            });
+            let stored = join_all(calls.collect::<Vec<_>>()).await;
+            let has_failed = stored.iter().any(|(_, result)| result.is_err());
+            results.extend(stored);
+            if has_failed {
+                break;
+            }
+        }
+        let results = Responses::of(results, |()| None);
+        let Some(mut error) = results.error() else { return Ok(()) };
+        if !results.succeeded.is_empty() && error.fate() != Fate::Rejected {
+            error.message.push_str("; other broker groups have stored the change");
+        }
+        Err(error)
+    }
+
+    async fn check_all(&self, caller: &Caller, writes: &[Write], mode: Mode) -> Result<(), Error> {
+        let checks = writes.iter().filter(|write| write.level >= LEVEL).map(|write| async move {
+            let mut request = request(write, mode.create_only);
+            request.dry_run = true;
+            let response = self.call::<calls::AlterSpec>(caller, &write.broker, SAFE, request);
+            (write.broker.clone(), response.await)
+        });
+        let checks =
+            Responses::of(join_all(checks.collect::<Vec<_>>()).await, |it| it.error.take());
+        let Some(error) = checks.error() else { return Ok(()) };
+        let fate = if error.fate() == Fate::Rejected { Fate::Rejected } else { Fate::NotDone };
+        let message = format!("nothing was changed anywhere: {}", error.message);
+        Err(Error { fate: fate.into(), message })
+    }
+
+    pub(super) async fn write(
+        &self,
+        caller: &Caller,
+        write: &Write,
+        create_only: bool,
+    ) -> Result<(), Error> {
+        if write.level < LEVEL {
+            return Box::pin(self.write_each_part(caller, write, create_only)).await;
+        }
+        let request = request(write, create_only);
+        let response = self.call::<calls::AlterSpec>(caller, &write.broker, SAFE, request).await?;
+        response.error.map_or(Ok(()), Err)
+    }
+
+    /// Stops at the first failure, so the parts that need the highest feature level come first.
+    async fn write_each_part(
+        &self,
+        caller: &Caller,
+        write: &Write,
+        create_only: bool,
+    ) -> Result<(), Error> {
+        macro_rules! put {
+            ($rpc:ident, $request:expr) => {
+                let response = self.call::<calls::$rpc>(caller, &write.broker, SAFE, $request);
+                response.await?.error.map_or(Ok(()), Err)?;
+            };
+        }
+        let SpecParts { route, retention, config, switch, options, attributes, .. } =
+            write.parts.clone();
+        if let Some(route) = route {
+            self.write_route(caller, write, route, create_only).await?;
+        }
+        if options.is_some() {
+            let mut request = PutGroupOptionsRequest::default();
+            request.options = options;
+            put!(PutGroupOptions, request);
+        }
+        if attributes.is_some() {
+            put!(PutAttributes, PutAttributesRequest { attributes });
+        }
+        if config.is_some() {
+            put!(PutGroup, PutGroupRequest { config });
+        }
+        let change = retention.map(Change::PutRetention).or(switch.map(Change::SwitchGroup));
+        if change.is_some() {
+            put!(Change, ChangeRequest { change });
+        }
+        Ok(())
+    }
+
+    async fn write_route(
+        &self,
+        caller: &Caller,
+        write: &Write,
+        mut update: UpdateTopicRequest,
+        create_only: bool,
+    ) -> Result<(), Error> {
+        let retry = if create_only { Retry::IfNotApplied } else { SAFE };
+        let broker = &write.broker;
+        let route = update.route.get_or_insert_default();
+        route.create_only = create_only;
+        let error = match write.level < queues::LEVEL {
+            true => self.call::<calls::PutTopic>(caller, broker, retry, route.clone()).await?.error,
+            false => self.call::<calls::UpdateTopic>(caller, broker, retry, update).await?.error,
+        };
+        error.map_or(Ok(()), Err)
+    }
+}
+
+fn request(write: &Write, create_only: bool) -> AlterSpecRequest {
+    let mut request = AlterSpecRequest::default();
+    request.parts = Some(write.parts.clone());
+    request.create_only = create_only;
+    request
+}

@@ -1,0 +1,82 @@
+//! Joins the listings of the parts into topics and consumer groups.
+
+use std::collections::BTreeMap;
+
+use super::{group::StoredGroup, topic::StoredTopic};
+use crate::admin::{LimitedKind, SpecListing, SpecParts};
+
+/// The feature level from which a broker group stores several parts with one command.
+pub const LEVEL: u32 = 9;
+
+/// The topics and consumer groups of a listing, by name.
+#[derive(Debug, Clone, Default)]
+pub struct Catalog {
+    pub topics: BTreeMap<String, StoredTopic>,
+    pub groups: BTreeMap<String, StoredGroup>,
+    /// See [`SpecListing`] for these three.
+    pub feature_level: u32,
+    pub stamp: Option<u64>,
+    pub groups_stamp: Option<u64>,
+}
+
+impl Catalog {
+    /// Takes the newer parts of `other`.
+    pub fn merge(&mut self, other: &Self) {
+        for (name, topic) in &other.topics {
+            self.topics.entry(name.clone()).or_default().merge(topic);
+        }
+        for (name, group) in &other.groups {
+            self.groups.entry(name.clone()).or_insert_with(|| group.clone()).merge(group);
+        }
+    }
+}
+
+impl From<SpecListing> for Catalog {
+    /// Parts of a topic or consumer group that is not listed itself are dropped.
+    fn from(mut listing: SpecListing) -> Self {
+        let mut topics = BTreeMap::new();
+        for info in listing.topics {
+            let mut topic = StoredTopic { info, ..StoredTopic::default() };
+            topic.other_hosts = listing.other_hosts.remove(topic.name());
+            topics.insert(topic.name().to_owned(), topic);
+        }
+        for queues in listing.queues {
+            if let Some(topic) = topics.get_mut(&queues.topic) {
+                topic.queues.insert(queues.broker_name.clone(), queues);
+            }
+        }
+        let mut groups = BTreeMap::new();
+        for config in listing.groups {
+            let defaults = StoredGroup::new(&config.group);
+            groups.insert(config.group.clone(), StoredGroup { config, ..defaults });
+        }
+        for options in listing.options {
+            if let Some(group) = groups.get_mut(&options.group) {
+                group.options = options;
+            }
+        }
+        for attributes in listing.attributes {
+            let name = &attributes.name;
+            match (attributes.kind(), topics.get_mut(name), groups.get_mut(name)) {
+                (LimitedKind::Topic, Some(topic), _) => topic.attributes = Some(attributes),
+                (LimitedKind::Group, _, Some(group)) => group.attributes = attributes,
+                _ => {}
+            }
+        }
+        let SpecListing { feature_level, stamp, groups_stamp, .. } = listing;
+        Self { topics, groups, feature_level, stamp, groups_stamp }
+    }
+}
+
+impl SpecParts {
+    /// Whether there is nothing to store.
+    #[doc(hidden)]
+    pub fn is_empty(&self) -> bool {
+        self.route.is_none()
+            && self.retention.is_none()
+            && self.config.is_none()
+            && self.switch.is_none()
+            && self.options.is_none()
+            && self.attributes.is_none()
+    }
+}
