@@ -138,8 +138,11 @@ rpcs! {
     users.list_users(ListUsersRequest) -> ListUsersResponse, READ_TIMEOUT;
     admin.query_messages(QueryMessagesRequest) -> QueryMessagesResponse, LONG_TIMEOUT;
     admin.track_message(TrackMessageRequest) -> TrackMessageResponse, LONG_TIMEOUT;
-    admin.put_topic(PutTopicRequest) -> PutTopicResponse, LONG_TIMEOUT;
-    admin.put_group(PutGroupRequest) -> PutGroupResponse, LONG_TIMEOUT;
+    admin.alter_spec(AlterSpecRequest) -> AlterSpecResponse, LONG_TIMEOUT;
+    admin.scan_messages(ScanMessagesRequest) -> ScanMessagesResponse, LONG_TIMEOUT;
+    admin.read_pending(ReadPendingRequest) -> ReadPendingResponse, READ_TIMEOUT;
+    admin.resend_message(ResendMessageRequest) -> ResendMessageResponse, LONG_TIMEOUT;
+    admin.purge_messages(PurgeMessagesRequest) -> PurgeMessagesResponse, LONG_TIMEOUT;
     admin.change(ChangeRequest) -> ChangeResponse, LONG_TIMEOUT;
     admin.reset_offsets(ResetOffsetsRequest) -> ResetOffsetsResponse, LONG_TIMEOUT;
     admin.redrive_dead_letters(RedriveDeadLettersRequest) -> RedriveDeadLettersResponse, LONG_TIMEOUT;

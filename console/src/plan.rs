@@ -5,9 +5,9 @@ use std::{collections::BTreeSet, fmt::Display};
 use minijinja::{Value, context};
 use proto::{
     admin::{
-        ChangeRequest, PutGroupRequest, PutTopicRequest, RedriveDeadLettersRequest,
-        ResendDeadLettersRequest, ResetOffsetsRequest, ResolveTransactionRequest,
-        TransferLeaderRequest, change_request::Change,
+        AlterSpecRequest, ChangeRequest, PurgeMessagesRequest, RedriveDeadLettersRequest,
+        ResendDeadLettersRequest, ResendMessageRequest, ResetOffsetsRequest,
+        ResolveTransactionRequest, TransferLeaderRequest, change_request::Change,
     },
     users::ChangeUserRequest,
     v2,
@@ -19,9 +19,10 @@ use crate::{
 };
 
 pub(crate) enum Step {
-    PutTopic(PutTopicRequest),
-    PutGroup(PutGroupRequest),
-    Change(Change),
+    Alter(Box<AlterSpecRequest>),
+    Delete(Change),
+    Purge(PurgeMessagesRequest),
+    ResendMessage(ResendMessageRequest),
     Reset(ResetOffsetsRequest),
     Redrive(RedriveDeadLettersRequest),
     Resend(ResendDeadLettersRequest),
@@ -101,19 +102,24 @@ impl Plan {
 impl Step {
     async fn execute(self, api: &Api) -> Result<String, Problem> {
         Ok(match self {
-            Self::PutTopic(request) => api.call(request).await.map(|_| "Topic saved.")?.into(),
-            Self::PutGroup(request) => {
-                api.call(request).await.map(|_| "Consumer group saved.")?.into()
-            }
-            Self::Change(change) => {
-                let done = match &change {
-                    Change::PutRetention(_) => "Retention saved.",
-                    Change::SwitchGroup(switch) if switch.enabled => "Delivery enabled.",
-                    Change::SwitchGroup(_) => "Delivery disabled.",
-                    _ => "Deleted.",
-                };
+            Self::Alter(request) => match api.call(*request).await?.topic {
+                Some(_) => "Topic saved.".into(),
+                None => "Consumer group saved.".into(),
+            },
+            Self::Delete(change) => {
                 let absent = api.call(ChangeRequest { change: Some(change) }).await?.absent;
-                if absent { "It does not exist." } else { done }.into()
+                if absent { "It does not exist." } else { "Deleted." }.into()
+            }
+            Self::Purge(request) => {
+                let purged = api.call(request).await?;
+                let result = match purged.has_more {
+                    false => "Messages deleted: {0}.",
+                    true => "Messages deleted: {0}. There are more; repeat the purge.",
+                };
+                text(result, &[&purged.messages]).to_string()
+            }
+            Self::ResendMessage(request) => {
+                api.call(request).await.map(|_| "Message resent.")?.into()
             }
             Self::Reset(request) => {
                 let queues = api.call(request).await?.queues;

@@ -3,8 +3,12 @@
 use humantime_serde::re::humantime;
 use proto::{
     ConsumerGroup,
-    admin::{GroupConfig, ListGroupsRequest, PutGroupRequest, SwitchGroup, change_request::Change},
+    admin::{
+        AlterSpecRequest, GroupConfig, GroupSpec, ListGroupsRequest, RetryBackoff,
+        change_request::Change,
+    },
     clock::millis,
+    internal::spec::DEFAULT_ATTEMPTS,
 };
 
 use crate::{
@@ -15,9 +19,6 @@ use crate::{
     view::format,
 };
 
-/// The form's default: RocketMQ's 16 retries.
-const DEFAULT_ATTEMPTS: u32 = 17;
-
 async fn find(ctx: &mut RequestContext) -> Result<Option<GroupConfig>, Problem> {
     let name: ConsumerGroup = ctx.params.required("name")?;
     ctx.api.scope.group = Some(name.clone());
@@ -25,8 +26,8 @@ async fn find(ctx: &mut RequestContext) -> Result<Option<GroupConfig>, Problem> 
     Ok(groups.into_iter().find(|config| config.group == name.as_str()))
 }
 
-fn steps(config: &GroupConfig) -> String {
-    config.backoff_ms.iter().map(|ms| format::duration(*ms)).collect::<Vec<_>>().join(" ")
+fn steps(backoff_ms: &[u64]) -> String {
+    backoff_ms.iter().map(|ms| format::duration(*ms)).collect::<Vec<_>>().join(" ")
 }
 
 pub(super) async fn fill(ctx: &mut RequestContext) -> Result<(), Problem> {
@@ -38,7 +39,7 @@ pub(super) async fn fill(ctx: &mut RequestContext) -> Result<(), Problem> {
     };
     let form = &mut ctx.params;
     form.set("max_attempts", config.max_attempts);
-    form.set("backoff", steps(&config));
+    form.set("backoff", steps(&config.backoff_ms));
     form.check("fifo", config.fifo);
     form.check("disabled", config.disabled);
     Ok(())
@@ -55,30 +56,28 @@ pub(super) async fn put(ctx: &mut RequestContext) -> Result<Plan, Problem> {
     };
     let before = existing.unwrap_or_default();
     let enabled = !form.has("disabled");
-    let switch = (enabled == before.disabled)
-        .then(|| Change::SwitchGroup(SwitchGroup { group: name.clone(), enabled, version: 0 }));
-    let mut config = GroupConfig {
-        group: name.clone(),
-        fifo: form.has("fifo"),
-        max_attempts: form.required::<std::num::NonZeroU32>("max_attempts")?.get(),
-        version: 0,
-        switch_version: 0,
-        ..before
-    };
+    let fifo = form.has("fifo");
+    let max_attempts = form.required::<std::num::NonZeroU32>("max_attempts")?.get();
+    let mut change = GroupSpec::default();
+    change.group.clone_from(&name);
+    change.enabled = (enabled == before.disabled).then_some(enabled);
+    change.fifo = Some(fifo);
+    change.max_attempts = Some(max_attempts);
     if form.has("backoff") {
         let step = |text: &String| humantime::parse_duration(text).map(millis);
         let parsed: Result<_, _> = form.list("backoff").iter().map(step).collect();
-        config.backoff_ms =
-            parsed.map_err(|error| Problem::invalid(format!("backoff: {error}")))?;
-        config.exponential_backoff = None;
+        let backoff = change.backoff.insert(RetryBackoff::default());
+        backoff.steps_ms = parsed.map_err(|error| Problem::invalid(format!("backoff: {error}")))?;
     }
-    let step = Step::PutGroup(PutGroupRequest { config: Some(config.clone()) });
-    Ok(Plan::new(text(title, &[&name]), back, step)
-        .then(switch.map(Step::Change))
+    let backoff = steps(change.backoff.as_ref().map_or(&before.backoff_ms, |it| &it.steps_ms));
+    let mut request = AlterSpecRequest::default();
+    request.group = Some(change);
+    request.create_only = !form.has("edit");
+    Ok(Plan::new(text(title, &[&name]), back, Step::Alter(request.into()))
         .leading_to(page)
-        .detail("Delivery order", if config.fifo { "FIFO" } else { tr("concurrent") })
-        .detail("Maximum attempts", config.max_attempts)
-        .detail("Retry backoff", steps(&config))
+        .detail("Delivery order", if fifo { "FIFO" } else { tr("concurrent") })
+        .detail("Maximum attempts", max_attempts)
+        .detail("Retry backoff", backoff)
         .detail("Delivery", if enabled { tr("enabled") } else { tr("disabled") }))
 }
 
@@ -88,7 +87,7 @@ pub(super) fn delete(form: &Params) -> Result<Plan, Problem> {
     Ok(Plan::new(
         title,
         link("/group", &[("name", &name)]),
-        Step::Change(Change::DeleteGroup(name)),
+        Step::Delete(Change::DeleteGroup(name)),
     )
     .leading_to("/groups".to_owned())
     .warning("Its offsets are deleted. Consumers that go on start at the oldest retained message."))

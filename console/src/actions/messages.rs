@@ -1,10 +1,13 @@
-//! Sends a test message, redrives and resends dead letters, and resolves a transaction.
+//! Sends a test message, resends messages and dead letters, and resolves a transaction.
 
 use std::num::NonZeroU64;
 
 use proto::{
     ConsumerGroup, Topic, TransactionId,
-    admin::{RedriveDeadLettersRequest, ResendDeadLettersRequest, ResolveTransactionRequest},
+    admin::{
+        ReadPendingRequest, RedriveDeadLettersRequest, ResendDeadLettersRequest,
+        ResendMessageRequest, ResolveTransactionRequest,
+    },
     clock::wall_now,
     message::message_type,
     v2::{self, Encoding, SystemProperties},
@@ -14,7 +17,7 @@ use crate::{
     api::Problem,
     http::{Params, RequestContext, link},
     locale::{text, tr},
-    pages::{dead_letters::selection, stats::DEAD_LETTER_PREFIX},
+    pages::{dead_letters::selection, pending, stats::DEAD_LETTER_PREFIX},
     plan::{Plan, Step},
     view::{body, format},
 };
@@ -120,8 +123,26 @@ pub(super) fn resend(form: &Params) -> Result<Plan, Problem> {
         .detail("Delivered to", &group))
 }
 
-pub(super) fn resolve(form: &Params) -> Result<Plan, Problem> {
-    let id = form.required::<TransactionId>("id")?.to_string();
+pub(super) fn resend_message(form: &Params) -> Result<Plan, Problem> {
+    let mut request = ResendMessageRequest::default();
+    request.group = form.required::<ConsumerGroup>("group")?.to_string();
+    request.topic = form.required::<Topic>("topic")?.to_string();
+    request.broker_name = form.text("broker").to_owned();
+    request.queue_id = form.required("queue")?;
+    request.offset = form.required("offset")?;
+    let place = ["topic", "broker", "queue", "offset"].map(|name| (name, form.text(name)));
+    let title = text("Resend a message of {0} to {1}", &[&request.topic, &request.group]);
+    Ok(Plan::new(title, link("/message", &place), Step::ResendMessage(request))
+        .detail("Broker group", form.text("broker"))
+        .detail("Queue", form.text("queue"))
+        .detail("Offset", form.text("offset"))
+        .detail("Delivered to", form.text("group")))
+}
+
+pub(super) async fn resolve(ctx: &RequestContext) -> Result<Plan, Problem> {
+    let form = &ctx.params;
+    let transaction: TransactionId = form.required("id")?;
+    let id = transaction.to_string();
     let (commit, title, warning) = match form.text("outcome") {
         "commit" => (
             true,
@@ -136,6 +157,18 @@ pub(super) fn resolve(form: &Params) -> Result<Plan, Problem> {
         _ => return Err(Problem::invalid(tr("outcome: expected commit or rollback"))),
     };
     let title = text(title, &[&id]);
+    let mut read = ReadPendingRequest::default();
+    form.text("topic").clone_into(&mut read.topic);
+    read.broker_name = transaction.broker.to_string();
+    read.transaction_ids = vec![id.clone()];
+    read.max_body_bytes = PREVIEW_BYTES.try_into().expect("it is small");
+    let half = pending::read(&ctx.api, read).await.pop().unwrap_or_default();
+    let system = half.message.as_ref().and_then(|it| it.system_properties.as_ref());
+
     let step = Step::Resolve(ResolveTransactionRequest { transaction_id: id, commit });
-    Ok(Plan::new(title, "/transactions".to_owned(), step).warning(warning))
+    Ok(Plan::new(title, "/transactions".to_owned(), step)
+        .warning(warning)
+        .detail("Topic", form.text("topic"))
+        .detail("Keys", system.map(|it| it.keys.join(" ")).unwrap_or_default())
+        .detail("Body", pending::preview(&half).unwrap_or_default()))
 }

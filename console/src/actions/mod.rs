@@ -16,7 +16,7 @@ use minijinja::{Value, context};
 use crate::{api::Problem, http::RequestContext, locale::tr, plan::Pending};
 
 /// The actions that have a form. The others start from a button.
-const FORMS: [&str; 7] = ["topic", "group", "send", "reset", "redrive", "user", "policy"];
+const FORMS: [&str; 8] = ["topic", "purge", "group", "send", "reset", "redrive", "user", "policy"];
 /// The actions that `admin.secret_file` does not cover.
 const WITHOUT_SECRET: [&str; 5] = ["send", "user", "delete-user", "policy", "delete-policy"];
 
@@ -55,7 +55,9 @@ pub(crate) async fn preview(Path(action): Path<String>, mut ctx: RequestContext)
         "send" => messages::send(&ctx),
         "redrive" => messages::redrive(params),
         "resend" => messages::resend(params),
-        "resolve" => messages::resolve(params),
+        "resend-message" => messages::resend_message(params),
+        "purge" => topics::purge(&ctx).await,
+        "resolve" => messages::resolve(&ctx).await,
         "transfer" => leadership::transfer(params),
         "user" => users::put(params),
         "delete-user" => users::delete(params),

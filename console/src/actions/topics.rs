@@ -1,12 +1,12 @@
-//! Creates, changes and deletes topics.
+//! Creates, changes, purges and deletes topics.
 
 use proto::{
     Topic,
     admin::{
-        DescribeTopicRequest, PreviewRetentionRequest, PutTopicRequest, Retention, TopicInfo,
-        change_request::Change,
+        AlterSpecRequest, ClusterStatusRequest, DescribeTopicRequest, PreviewRetentionRequest,
+        PurgeMessagesRequest, TopicHost, TopicInfo, TopicSpec, change_request::Change,
     },
-    clock::millis,
+    clock::{millis, wall_now},
     units::format_size,
     v2::{MessageType, Permission},
 };
@@ -80,11 +80,21 @@ pub(super) async fn put(ctx: &RequestContext) -> Result<Plan, Problem> {
     let existing = existing(ctx).await?;
     let create_only = existing.is_none();
     let before = existing.unwrap_or_default();
-    let retention = ((ms, bytes) != (before.retention_ms, before.retention_bytes))
-        .then(|| Retention { topic: name.clone(), ms, bytes, version: 0 });
-    let mut config = before.config.unwrap_or_default();
-    (config.topic, config.queues, config.permission) = (name.clone(), queues, permission.into());
-    config.accepts.clone_from(&types);
+    let sets_retention = (ms, bytes) != (before.retention_ms, before.retention_bytes);
+    let mut change = TopicSpec::default();
+    change.topic.clone_from(&name);
+    change.accepts.clone_from(&types);
+    change.retention_ms = sets_retention.then_some(ms);
+    change.retention_bytes = sets_retention.then_some(bytes);
+    let hosts =
+        if broker_names.is_empty() { all_brokers(ctx).await? } else { broker_names.clone() };
+    for broker_name in hosts {
+        let mut host = TopicHost::default();
+        host.broker_name = broker_name;
+        host.write_queues = Some(queues);
+        host.permission = Some(permission.into());
+        change.hosts.push(host);
+    }
 
     let page = link("/topic", &[("name", &name)]);
     let (title, back) = if create_only {
@@ -94,11 +104,10 @@ pub(super) async fn put(ctx: &RequestContext) -> Result<Plan, Problem> {
     };
     let brokers =
         if broker_names.is_empty() { tr("all").to_owned() } else { broker_names.join(", ") };
-    let request =
-        PutTopicRequest { config: Some(config), broker_names, create_only, ..Default::default() };
-    let changes_retention = retention.is_some() && !create_only;
-    let plan = Plan::new(text(title, &[&name]), back, Step::PutTopic(request))
-        .then(retention.map(|retention| Step::Change(Change::PutRetention(retention))))
+    let mut request = AlterSpecRequest::default();
+    request.topic = Some(change);
+    request.create_only = create_only;
+    let plan = Plan::new(text(title, &[&name]), back, Step::Alter(request.into()))
         .leading_to(page)
         .detail("Broker groups", brokers)
         .detail("Queues in each", queues)
@@ -109,13 +118,18 @@ pub(super) async fn put(ctx: &RequestContext) -> Result<Plan, Problem> {
             if ms == 0 { tr("broker default").into() } else { format::retention(ms) },
         )
         .detail("Size limit", if bytes == 0 { tr("none").into() } else { format::bytes(bytes) });
-    if !changes_retention {
+    if create_only || !sets_retention {
         return Ok(plan);
     }
     let mut preview = PreviewRetentionRequest::default();
     (preview.topic, preview.ms) = (name, Some(ms));
     preview.bytes = (bytes != before.retention_bytes).then_some(bytes);
     Ok(warn_of_expiry(&ctx.api, plan, preview).await)
+}
+
+async fn all_brokers(ctx: &RequestContext) -> Result<Vec<String>, Problem> {
+    let groups = ctx.api.call(ClusterStatusRequest {}).await?.groups;
+    Ok(groups.into_iter().map(|group| group.broker_name).collect())
 }
 
 async fn warn_of_expiry(api: &Api, plan: Plan, request: PreviewRetentionRequest) -> Plan {
@@ -136,8 +150,30 @@ pub(super) async fn delete(ctx: &RequestContext) -> Result<Plan, Problem> {
     let name = ctx.params.required::<Topic>("name")?.to_string();
     let queues = ctx.api.call(DescribeTopicRequest { topic: name.clone() }).await?.queues;
     let (title, back) = (text("Delete topic {0}", &[&name]), link("/topic", &[("name", &name)]));
-    Ok(Plan::new(title, back, Step::Change(Change::DeleteTopic(name)))
+    Ok(Plan::new(title, back, Step::Delete(Change::DeleteTopic(name)))
         .leading_to("/topics".to_owned())
         .warning("Its messages and every consumer group's offsets in it are deleted. This cannot be undone.")
         .detail("Messages", format::number(retained(&queues))))
+}
+
+pub(super) async fn purge(ctx: &RequestContext) -> Result<Plan, Problem> {
+    let name = ctx.params.required::<Topic>("topic")?.to_string();
+    let mut request = PurgeMessagesRequest::default();
+    request.topic.clone_from(&name);
+    request.before_ms = match (ctx.params.time("time")?, ctx.params.has("everything")) {
+        (Some(time), false) => time,
+        (None, true) => wall_now().0,
+        _ => return Err(Problem::invalid(tr("give either a time, or choose all messages"))),
+    };
+    let mut count = request.clone();
+    count.dry_run = true;
+    let count = ctx.api.call(count).await?;
+    let at_least = if count.has_more { "≥ " } else { "" };
+    let before = format::time_with_zone(request.before_ms);
+    let title = text("Purge the messages of {0}", &[&name]);
+    Ok(Plan::new(title, link("/messages", &[("topic", &name)]), Step::Purge(request))
+        .warning("The messages are deleted for every consumer group. This cannot be undone.")
+        .detail("Stored before", before)
+        .detail("Messages", format!("{at_least}{}", format::number(count.messages)))
+        .detail("Unread by the slowest consumer group", format::number(count.unread)))
 }

@@ -84,7 +84,7 @@ async fn json_lines(ctx: &RequestContext) -> Result<String, Problem> {
     if ctx.params.has("all") {
         let mut request = search::filters(&ctx.params, &topic)?;
         loop {
-            let page = ctx.api.call(request.clone()).await?;
+            let page = search::read_page(ctx, request.clone()).await?;
             page.messages.into_iter().try_for_each(&mut add)?;
             request.before = page.next;
             if request.before.is_none() {

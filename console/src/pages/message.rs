@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Bytes of a body in a table.
-const PREVIEW_BYTES: usize = 120;
+pub(super) const PREVIEW_BYTES: usize = 120;
 
 pub(super) async fn at(
     api: &Api,
@@ -109,8 +109,8 @@ async fn details(ctx: &RequestContext) -> Result<Value, Problem> {
     (request.queue_id, request.offset) = (queue_id, offset);
     let retries = ctx.api.read(request).await.tracks;
     let (group, mut letter) = (topic.strip_prefix(DEAD_LETTER_PREFIX), None);
+    ctx.api.check_operator_secret().await;
     if group.is_some() {
-        ctx.api.check_operator_secret().await;
         letter = ctx
             .or_report(browsed_at(&ctx.api, &topic, &stored.broker_name, queue_id, offset).await);
     }
@@ -124,6 +124,7 @@ async fn details(ctx: &RequestContext) -> Result<Value, Problem> {
     Ok(context! {
         message => letter.map_or_else(|| row(&topic, &stored), |it| browsed_row(&topic, &it)),
         group,
+        is_ordinary => !proto::queues::is_internal(&params.required("topic")?),
         kind => system.message_type().as_str_name(),
         message_group => system.message_group(),
         lite_topic => system.lite_topic(),

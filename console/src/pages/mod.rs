@@ -9,6 +9,7 @@ pub(crate) mod groups;
 pub(crate) mod lite_topics;
 pub(crate) mod message;
 pub(crate) mod overview;
+pub(crate) mod pending;
 pub(crate) mod search;
 pub(crate) mod stats;
 mod stuck;

@@ -5,7 +5,8 @@ use minijinja::{Value, context};
 use proto::{
     TagFilter,
     admin::{
-        BrowseMessagesRequest, MessageCursor, QueryMessagesRequest, query_messages_request::By,
+        BrowseMessagesRequest, BrowseMessagesResponse, MessageCursor, QueryMessagesRequest,
+        ScanMessagesRequest, query_messages_request::By,
     },
 };
 
@@ -22,15 +23,16 @@ const FOUND: u32 = 500;
 
 pub(crate) async fn show(ctx: RequestContext) -> Response {
     let (params, topic) = (&ctx.params, ctx.params.text("topic"));
-    let is_search = ["id", "key", "tag", "body", "from", "until"].iter().any(|it| params.has(it));
+    let is_search =
+        ["id", "key", "tag", "sql", "body", "from", "until"].iter().any(|it| params.has(it));
     let group = topic.strip_prefix(DEAD_LETTER_PREFIX);
     if group.is_some() {
         ctx.api.check_operator_secret().await;
     }
     let found = match topic {
         "" => Ok(context! {}),
-        // Dead letters are in no index.
-        _ if group.is_none() && (params.has("id") || params.has("key")) => {
+        // Dead letters are in no index, and only a scan evaluates SQL.
+        _ if group.is_none() && !params.has("sql") && (params.has("id") || params.has("key")) => {
             look_up(&ctx, topic).await
         }
         _ => browse(&ctx, topic).await,
@@ -52,6 +54,25 @@ pub(super) fn filters(params: &Params, topic: &str) -> Result<BrowseMessagesRequ
     Ok(request)
 }
 
+/// One page of the messages that pass `request` and the form's SQL filter.
+pub(super) async fn read_page(
+    ctx: &RequestContext,
+    request: BrowseMessagesRequest,
+) -> Result<BrowseMessagesResponse, Problem> {
+    // Brokers of an earlier release have only this call.
+    if !ctx.params.has("sql") {
+        return ctx.api.call(request).await;
+    }
+    let mut scan = ScanMessagesRequest::default();
+    scan.query = Some(request);
+    ctx.params.text("sql").clone_into(&mut scan.sql);
+    let scanned = ctx.api.call(scan).await?;
+    let mut page = BrowseMessagesResponse::default();
+    page.messages = scanned.messages;
+    page.next = scanned.next;
+    Ok(page)
+}
+
 async fn browse(ctx: &RequestContext, topic: &str) -> Result<Value, Problem> {
     let mut request = filters(&ctx.params, topic)?;
     request.max = PAGE_ROWS.into();
@@ -59,7 +80,7 @@ async fn browse(ctx: &RequestContext, topic: &str) -> Result<Value, Problem> {
         let invalid = || Problem::invalid(tr("before: this is not a position in a topic"));
         request.before = Some(parse_cursor(ctx.params.text("before")).ok_or_else(invalid)?);
     }
-    let page = ctx.api.call(request).await?;
+    let page = read_page(ctx, request).await?;
     let rows = page.messages.iter().map(|it| message::browsed_row(topic, it));
     let next = page.next.map(|it| {
         let cursor = format!("{}:{}:{}:{}", it.stored_ms, it.queue_id, it.offset, it.broker_name);

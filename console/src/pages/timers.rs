@@ -2,24 +2,39 @@
 
 use axum::response::Response;
 use minijinja::{Value, context};
-use proto::admin::{ListTimersRequest, Timer, TimerStretch};
+use proto::admin::{
+    ListTimersRequest, PendingMessage, ReadPendingRequest, Timer, TimerPlace, TimerStretch,
+};
 
-use crate::{api::Problem, http::RequestContext};
+use super::pending;
+use crate::{
+    api::{Problem, for_rows},
+    http::RequestContext,
+};
 
 /// Timers of each broker group on one page.
 const TIMERS: u32 = 50;
 
 pub(crate) async fn list(ctx: RequestContext) -> Response {
     let stretches = ctx.or_report(read(&ctx).await);
-    let brokers = stretches.iter().map(|stretch| {
+    let ctx = &ctx;
+    let brokers = stretches.iter().map(|stretch| async move {
+        let mut request = ReadPendingRequest::default();
+        ctx.params.text("topic").clone_into(&mut request.topic);
+        request.broker_name.clone_from(&stretch.broker_name);
+        let place = |timer: &Timer| TimerPlace { due_ms: timer.due_ms, number: timer.number };
+        request.timers = stretch.timers.iter().map(place).collect();
+        let messages = pending::read(&ctx.api, request).await;
+        let rows = stretch.timers.iter().enumerate().map(|(nth, it)| row(it, messages.get(nth)));
         context! {
             name => &stretch.broker_name,
             waiting => stretch.waiting,
-            rows => stretch.timers.iter().map(row).collect::<Value>(),
+            rows => rows.collect::<Value>(),
             next => stretch.next.map(|next| context! { due => next.due_ms, number => next.number }),
         }
     });
-    ctx.render("timers.html", context! { brokers => brokers.collect::<Value>() })
+    let brokers = for_rows(brokers).await;
+    ctx.render("timers.html", context! { brokers => brokers.into_iter().collect::<Value>() })
 }
 
 async fn read(ctx: &RequestContext) -> Result<Vec<TimerStretch>, Problem> {
@@ -38,8 +53,9 @@ async fn read(ctx: &RequestContext) -> Result<Vec<TimerStretch>, Problem> {
     Ok(ctx.api.call(request).await?.stretches)
 }
 
-fn row(timer: &Timer) -> Value {
+fn row(timer: &Timer, message: Option<&PendingMessage>) -> Value {
     context! {
+        content => pending::content(message),
         id => &timer.message_id,
         due => timer.due_ms,
         sent => timer.sent_ms,

@@ -1,16 +1,20 @@
 //! Open transactions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use axum::response::Response;
 use minijinja::{Value, context};
 use proto::{
     TransactionId,
-    admin::{ListTransactionsRequest, Transaction},
+    admin::{ListTransactionsRequest, PendingMessage, ReadPendingRequest, Transaction},
     remoting,
 };
 
-use crate::http::RequestContext;
+use super::pending;
+use crate::{
+    api::{Api, for_rows},
+    http::RequestContext,
+};
 
 /// Transactions that `ListTransactions` returns of one broker group.
 const LISTED: usize = 1000;
@@ -30,8 +34,26 @@ pub(crate) async fn list(ctx: RequestContext) -> Response {
     open.retain(|it| {
         [&it.transaction_id, &it.message_id, &it.client_id].iter().any(|it| matches(it))
     });
+    let messages = half_messages(&ctx.api, &open).await;
+    let row = |it: &Transaction| row(it, messages.get(&it.transaction_id));
     let page = context! { transactions => ctx.table("page", open, row), more, needs_topic };
     ctx.render("transactions.html", page)
+}
+
+/// By transaction id.
+async fn half_messages(api: &Api, open: &[Transaction]) -> HashMap<String, PendingMessage> {
+    let mut requests = BTreeMap::<_, ReadPendingRequest>::new();
+    for transaction in open {
+        let Ok(id) = transaction.transaction_id.parse::<TransactionId>() else { continue };
+        let request = requests.entry((&transaction.topic, id.broker.clone())).or_default();
+        request.topic.clone_from(&transaction.topic);
+        request.broker_name = id.broker.to_string();
+        request.transaction_ids.push(transaction.transaction_id.clone());
+    }
+    let reads = requests.into_values().map(|request| async move {
+        request.transaction_ids.clone().into_iter().zip(pending::read(api, request).await)
+    });
+    for_rows(reads).await.into_iter().flatten().collect()
 }
 
 /// The continuation cursor of each broker group that may have more.
@@ -46,10 +68,11 @@ fn continuations(transactions: &[Transaction]) -> Value {
     full.map(|(broker, ids)| context! { broker, after => ids.last().copied() }).collect()
 }
 
-fn row(transaction: &Transaction) -> Value {
+fn row(transaction: &Transaction, message: Option<&PendingMessage>) -> Value {
     let sender = transaction.client_id.parse().ok();
     let producer_group = sender.as_ref().and_then(remoting::producer_group);
     context! {
+        content => pending::content(message),
         id => &transaction.transaction_id,
         topic => &transaction.topic,
         message_id => &transaction.message_id,
