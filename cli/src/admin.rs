@@ -19,6 +19,7 @@ mod replication;
 mod security;
 mod server_command;
 mod session;
+mod specs;
 mod tier;
 mod topics;
 mod ui;

@@ -19,7 +19,7 @@ const WINDOW_BYTES: u32 = 8 << 20;
 
 /// Splits a list such as `a:9876;b:9876` at `;`, as RocketMQ's tools do, and at `,`.
 pub fn addresses(list: &str) -> Vec<&str> {
-    list.split([';', ',']).map(str::trim).filter(|address| !address.is_empty()).collect()
+    proto::address::split_list(list).filter(|address| !address.is_empty()).collect()
 }
 
 /// Connects in plaintext to the first reachable address of the list, and returns it too.

@@ -70,6 +70,9 @@ fn connection_error(status: &Status) -> String {
     }
 }
 
+/// The exit code of `apply --dryRun` if the cluster differs from the files.
+pub(crate) const DRIFT: u8 = 5;
+
 /// 1: rejected, or a local error. 3: not applied. 4: unknown outcome. (2 is for usage errors.)
 pub fn exit_code(error: &anyhow::Error) -> ExitCode {
     ExitCode::from(match error.downcast_ref::<Failure>() {

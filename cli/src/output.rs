@@ -15,6 +15,10 @@ pub struct Report {
     failed: Option<String>,
     /// Whether that failure is retryable.
     pub(crate) retryable: bool,
+    /// A dry run found a difference, which has an exit code of its own.
+    pub(crate) has_drift: bool,
+    /// The command has written its output itself.
+    is_silent: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -45,7 +49,16 @@ impl Rows {
 impl Report {
     /// Creates a report with this JSON form.
     pub fn new(json: Value) -> Self {
-        Self { parts: Vec::new(), json, failed: None, retryable: false }
+        Self { json, ..Self::default() }
+    }
+
+    pub(crate) fn silent() -> Self {
+        Self { is_silent: true, ..Self::default() }
+    }
+
+    #[must_use]
+    pub(crate) fn drifted(self) -> Self {
+        Self { has_drift: true, ..self }
     }
 
     #[must_use]
@@ -90,6 +103,9 @@ impl Report {
     }
 
     pub fn write(&self, as_json: bool, out: &mut dyn Write) -> io::Result<()> {
+        if self.is_silent {
+            return Ok(());
+        }
         if as_json {
             return writeln!(out, "{:#}", self.json);
         }

@@ -49,6 +49,10 @@ pub(crate) fn warn(text: &str) {
     let _ = writeln!(io::stderr(), "warning: {}", proto::text::escaped(text));
 }
 
+fn exit_code_of(report: &Report) -> ExitCode {
+    if report.has_drift { ExitCode::from(failure::DRIFT) } else { ExitCode::SUCCESS }
+}
+
 /// Prints the result and returns the code to exit with.
 pub fn finish(program: &str, result: anyhow::Result<Report>, as_json: bool) -> ExitCode {
     let error = match result {
@@ -56,7 +60,7 @@ pub fn finish(program: &str, result: anyhow::Result<Report>, as_json: bool) -> E
             let mut out = io::stdout().lock();
             match report.write(as_json, &mut out).and_then(|()| out.flush()) {
                 Ok(()) => match report.failure() {
-                    None => return ExitCode::SUCCESS,
+                    None => return exit_code_of(&report),
                     Some(why) if report.retryable => {
                         failure::Failure::NotDone(why.to_owned()).into()
                     }
@@ -64,7 +68,7 @@ pub fn finish(program: &str, result: anyhow::Result<Report>, as_json: bool) -> E
                 },
                 // The reader closed the pipe, as in `mqadmin topicList | head -1`.
                 Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {
-                    return ExitCode::SUCCESS;
+                    return exit_code_of(&report);
                 }
                 Err(error) => anyhow::Error::new(error).context("write the result"),
             }

@@ -1,4 +1,4 @@
-//! YAML files that hold secret keys. Scalars stay as written, so `secretKey: 0012` is no number,
+//! YAML files, which may hold secret keys. Scalars stay as written, so `secretKey: 0012` is no number,
 //! and errors name a line without quoting it.
 
 use std::{collections::HashMap, path::Path, rc::Rc};
@@ -9,7 +9,7 @@ use yaml_rust2::{
     scanner::TScalarStyle,
 };
 
-/// Bounds recursion. The formats that are read have four levels.
+/// Bounds recursion. The formats that are read have up to seven levels.
 const MAX_DEPTH: usize = 16;
 
 /// Clones share their contents, so aliases cost no memory.
@@ -32,18 +32,27 @@ pub(crate) fn read(path: &Path) -> Result<Node> {
 }
 
 pub(crate) fn parse(text: &str) -> Result<Node> {
+    match &documents(text)?[..] {
+        [] => Ok(Node { line: 1, value: Rc::new(Value::Null) }),
+        [only] => Ok(only.clone()),
+        [_, second, ..] => bail!("line {}: a second YAML document", second.line),
+    }
+}
+
+/// The documents that are not empty.
+pub(crate) fn documents(text: &str) -> Result<Vec<Node>> {
     // The parser takes a NUL for the end of the text.
     ensure!(!text.contains('\0'), "the file has a NUL byte; save it as UTF-8");
+    // Files that were joined have a byte-order mark at the start of each.
+    let text = text.replace("\n\u{feff}", "\n");
+    let text = text.trim_start_matches('\u{feff}');
     let mut loader = Loader { parser: Parser::new_from_str(text), anchors: HashMap::new() };
-    let mut root = Node { line: 1, value: Rc::new(Value::Null) };
+    let mut documents = Vec::new();
     loop {
         match loader.event()? {
-            (Event::StreamEnd, _) => return Ok(root),
+            (Event::StreamEnd, _) => return Ok(documents),
             (Event::DocumentStart, _) => {
-                if let Some(node) = loader.node(0)?.filter(|node| !node.is_null()) {
-                    ensure!(root.is_null(), "line {}: a second YAML document", node.line);
-                    root = node;
-                }
+                documents.extend(loader.node(0)?.filter(|node| !node.is_null()));
             }
             _ => {}
         }
@@ -93,12 +102,13 @@ impl Loader<'_> {
 
     fn mapping(&mut self, depth: usize) -> Result<Value> {
         let (mut entries, mut merged) = (Vec::<(String, usize, Node)>::new(), Vec::new());
+        let mut lines = HashMap::new();
         while let Some(key) = self.node(depth)? {
             let (name, line) = (key.text()?.to_owned(), key.line);
             let value = self.node(depth)?.with_context(|| format!("line {line}: no value"))?;
             if name == "<<" {
                 merged.extend(value.items().iter().cloned());
-            } else if let Some((_, first, _)) = entries.iter().find(|(known, ..)| *known == name) {
+            } else if let Some(first) = lines.insert(name.clone(), line) {
                 bail!("line {line}: the same key as in line {first}");
             } else {
                 entries.push((name, line, value));
@@ -106,7 +116,7 @@ impl Loader<'_> {
         }
         for source in merged {
             for entry in source.entries()? {
-                if entries.iter().all(|(known, ..)| *known != entry.0) {
+                if lines.insert(entry.0.clone(), entry.1).is_none() {
                     entries.push(entry.clone());
                 }
             }
@@ -116,8 +126,12 @@ impl Loader<'_> {
 }
 
 impl Node {
-    fn is_null(&self) -> bool {
+    pub(crate) fn is_null(&self) -> bool {
         matches!(*self.value, Value::Null)
+    }
+
+    pub(crate) fn is_mapping(&self) -> bool {
+        matches!(*self.value, Value::Map(_))
     }
 
     /// A scalar; empty if there is no value.
@@ -141,7 +155,8 @@ impl Node {
         }
     }
 
-    fn entries(&self) -> Result<&[(String, usize, Self)]> {
+    /// Each key with its line and its value.
+    pub(crate) fn entries(&self) -> Result<&[(String, usize, Self)]> {
         match &*self.value {
             Value::Null => Ok(&[]),
             Value::Map(entries) => Ok(entries),
@@ -158,6 +173,16 @@ impl Node {
     /// The scalar of a key; empty if it is missing.
     pub(crate) fn text_of(&self, key: &str) -> Result<&str> {
         self.get(key)?.map_or(Ok(""), Self::text)
+    }
+
+    /// Like [`Self::only`], for a file without secrets: the error names the key and the nearest one.
+    pub(crate) fn known_keys(&self, keys: &[&str]) -> Result<()> {
+        let unknown = self.entries()?.iter().find(|(name, ..)| !keys.contains(&name.as_str()));
+        let Some((name, line, _)) = unknown else { return Ok(()) };
+        match proto::text::nearest(name, keys.iter().copied()) {
+            Some(nearest) => bail!("line {line}: unknown key {name}; did you mean {nearest}?"),
+            None => bail!("line {line}: unknown key {name}; expected {}", keys.join(", ")),
+        }
     }
 
     /// Rejects a mapping that has any other key.

@@ -14,12 +14,14 @@ use super::{
         offsets,
     },
     local_cluster,
-    messages::{consume_message, query, send_message, send_time, timers, transaction},
+    messages::{
+        consume_message, files, purge, query, resend, send_message, send_time, timers, transaction,
+    },
     metadata::{export, import_metadata},
     migration::MoveTopic,
     replication::{balance, members, raft_status, replicas, snapshot},
     security::{acl, import_acl, init_security, users},
-    tier,
+    specs, tier,
     topics::{allocate, lite, route, topic, write_permission},
     ui::time,
 };
@@ -229,6 +231,20 @@ pub(crate) enum Command {
     SkipTierObject(tier::recovery::Skip),
     /// Lets a restored broker group delete the tiered objects from before the restore.
     AdoptTierObjects(tier::recovery::Adopt),
+    /// Prints topics, consumer groups, quotas and users as YAML, for apply.
+    ExportSpec(specs::export::Export),
+    /// Makes topics, consumer groups, quotas and users match YAML files, and prints the difference.
+    Apply(specs::apply::Apply),
+    /// Prints the messages of a topic or a dead-letter queue as JSON Lines.
+    ExportMessages(files::export::Export),
+    /// Loads a file from exportMessages, or plain lines, into a topic.
+    ImportMessages(files::import::Import),
+    /// Delivers a stored message again, to one consumer group.
+    ResendMessage(resend::Resend),
+    /// Deletes the messages of a topic up to a time.
+    PurgeMessages(purge::Purge),
+    /// Deletes the dead letters of a consumer group.
+    DiscardDeadLetters(purge::Discard),
     #[command(flatten)]
     StoredBackups(backup::stored::StoredBackups),
 }

@@ -118,6 +118,13 @@ impl Command {
             Self::VerifyTier(command) => command.run(session).await,
             Self::SkipTierObject(command) => command.run(session).await,
             Self::AdoptTierObjects(command) => command.run(session).await,
+            Self::Apply(command) => Box::pin(command.run(session, as_json)).await,
+            Self::ExportSpec(command) => Box::pin(command.run(session)).await,
+            Self::ExportMessages(command) => Box::pin(command.run(session)).await,
+            Self::ImportMessages(command) => Box::pin(command.run(session)).await,
+            Self::ResendMessage(command) => Box::pin(command.run(session)).await,
+            Self::PurgeMessages(command) => Box::pin(command.run(session)).await,
+            Self::DiscardDeadLetters(command) => Box::pin(command.run(session)).await,
             Self::Completion(_)
             | Self::LocalCluster(_)
             | Self::InitSecurity(_)

@@ -83,8 +83,6 @@ impl Invocation {
         let ids = ["cluster", CLUSTER, "clusterModel"];
         let name = ids.iter().find_map(|id| flags.try_get_one::<String>(id).ok()?)?;
         match command {
-            // It filters by itself, and an unknown cluster is an empty list.
-            "clusterList" => None,
             // Under the name queryMsgTraceById, -c is a count.
             "queryMsgById" if name.parse::<u64>().is_ok() => None,
             // In RocketMQ, its -c is a switch.

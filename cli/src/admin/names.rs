@@ -39,9 +39,8 @@ impl Names {
         let check = match command {
             "updateTopic" | "updateSubGroup" => Check::Never,
             "cloneGroupOffset" | "consumerConnection" | "consumerProgress" | "dlqRedrive"
-            | "listLiteTopics" | "popInflight" | "producerConnection" | "statsAll" | "txList" => {
-                Check::Before
-            }
+            | "discardDeadLetters" | "listLiteTopics" | "popInflight" | "producerConnection"
+            | "statsAll" | "txList" => Check::Before,
             "deleteSubGroup" | "deleteTopic" | "updateQuota" => Check::Warn,
             _ => Check::AfterRejection,
         };

@@ -27,8 +27,8 @@ pub struct List {
 
 impl List {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let session = &session.within(self.cluster.as_deref()).await?;
         let mut groups = session.broker_groups().await?;
-        groups.retain(|group| self.cluster.as_ref().is_none_or(|name| group.cluster == *name));
         groups.sort_by(|a, b| (&a.cluster, &a.broker_name).cmp(&(&b.cluster, &b.broker_name)));
         // Without a broker group, the access point would wait for one.
         let compared = if groups.is_empty() {

@@ -67,13 +67,17 @@ impl UpdateQuota {
     }
 }
 
-pub(crate) async fn list_quotas(session: &Session) -> Result<Report> {
+pub(crate) async fn list(session: &Session) -> Result<Vec<Quota>, Failure> {
     let response = session
         .call(ListQuotasRequest {}, |mut c, r| async move { c.list_quotas(r).await })
         .await?;
-    Failure::of(response.error)?;
+    Failure::of(response.error).map(|()| response.quotas)
+}
+
+pub(crate) async fn list_quotas(session: &Session) -> Result<Report> {
+    let quotas = list(session).await?;
     let mut rows = Rows::new(["of", "name", "messages/s", "bytes/s"]);
-    for quota in &response.quotas {
+    for quota in &quotas {
         rows.push([
             kind_name(quota).to_owned(),
             quota.name.clone(),
@@ -81,7 +85,7 @@ pub(crate) async fn list_quotas(session: &Session) -> Result<Report> {
             quota.bytes_per_second.to_string(),
         ]);
     }
-    let json: Vec<_> = response.quotas.iter().map(as_json).collect();
+    let json: Vec<_> = quotas.iter().map(as_json).collect();
     Ok(Report::new(json!({ "quotas": json })).rows(rows))
 }
 

@@ -5,15 +5,15 @@ use clap::Command;
 const GROUPS: [(&str, &str); 9] = [
     (
         "Topics and quotas",
-        "updateTopic deleteTopic topicList topicStatus topicRoute topicClusterList updateTopicPerm listLiteTopics updateQuota quotaList",
+        "updateTopic deleteTopic topicList topicStatus topicRoute topicClusterList updateTopicPerm listLiteTopics updateQuota quotaList exportSpec apply",
     ),
     (
         "Messages",
-        "sendMessage consumeMessage printMsg queryMsgById queryMsgByKey queryMsgByOffset timerList txList txResolve",
+        "sendMessage consumeMessage printMsg queryMsgById queryMsgByKey queryMsgByOffset timerList txList txResolve exportMessages importMessages resendMessage purgeMessages",
     ),
     (
         "Consumer groups",
-        "updateSubGroup deleteSubGroup getConsumerConfig consumerProgress resetOffsetByTime skipAccumulatedMessage cloneGroupOffset dlqRedrive popInflight",
+        "updateSubGroup deleteSubGroup getConsumerConfig consumerProgress resetOffsetByTime skipAccumulatedMessage cloneGroupOffset dlqRedrive discardDeadLetters popInflight",
     ),
     (
         "Status and clients",

@@ -112,6 +112,13 @@ pub(crate) const PAGES: &[Page] = &[
     mutating("verifyTier", "verifyTier -b broker-a --quick"),
     mutating("skipTierObject", "skipTierObject -b broker-a --object NAME --yes"),
     mutating("adoptTierObjects", "adoptTierObjects -b broker-a --yes"),
+    mutating("exportSpec", "exportSpec"),
+    mutating("apply", "apply -f mq.yaml"),
+    mutating("exportMessages", "exportMessages -t orders -f orders.jsonl"),
+    mutating("importMessages", "importMessages -t orders-copy -f orders.jsonl"),
+    mutating("resendMessage", "resendMessage -g billing -t orders -b broker-a -q 0 -o 0"),
+    mutating("purgeMessages", "purgeMessages -t orders -e 2026-01-02T10:00:00Z --yes"),
+    mutating("discardDeadLetters", "discardDeadLetters -g billing --yes"),
 ];
 
 pub(crate) fn page(name: &str) -> Option<&'static Page> {

@@ -14,8 +14,19 @@ use crate::admin::command::Args;
 
 pub(crate) const CLUSTER: &str = "clusterName";
 /// Commands that span clusters and have no flag for one in RocketMQ.
-const SCOPED: [&str; 6] =
-    ["topicList", "statsAll", "printMsg", "dlqRedrive", "updateQuota", "txList"];
+const SCOPED: [&str; 11] = [
+    "exportMessages",
+    "importMessages",
+    "resendMessage",
+    "purgeMessages",
+    "discardDeadLetters",
+    "topicList",
+    "statsAll",
+    "printMsg",
+    "dlqRedrive",
+    "updateQuota",
+    "txList",
+];
 pub(crate) const WATCH: &str = "watch-every";
 /// The interval of `--watch` without a number.
 const WATCH_SECONDS: &str = "2";

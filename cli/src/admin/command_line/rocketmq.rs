@@ -50,8 +50,8 @@ const ALTERNATIVES: &[(&str, &str)] = &[
     ("updateNamesrvConfig", "start the NameServer with the flag; changeLogLevel works at once"),
     ("updateOrderConf", "updateTopic -t TOPIC -a +message.type=FIFO keeps order"),
     ("updateStaticTopic", NO_STATIC),
-    ("updateSubGroupList", "updateSubGroup, once for each"),
-    ("updateTopicList", "updateTopic, once for each"),
+    ("updateSubGroupList", "apply -f FILE, or updateSubGroup once for each"),
+    ("updateTopicList", "apply -f FILE, or updateTopic once for each"),
 ];
 
 const NO_COPY: &str = "not needed: users and policies reach every broker of the cluster";
@@ -136,7 +136,7 @@ const FLAGS: &[Flag] = &[
         "queryMsgById",
         ('g', "consumerGroup"),
         Nothing,
-        "direct consumption is not supported; resetOffsetByTime -q -o rewinds to the message",
+        "direct consumption is not supported; resendMessage delivers it to a consumer group",
     ),
     flag("queryMsgById", ('d', "clientId"), Nothing, "direct consumption is not supported"),
     flag("queryMsgById", ('s', "sendMessage"), Only("false"), "sendMessage sends it again"),

@@ -4,11 +4,8 @@ use anyhow::{Context, Result, bail};
 use proto::admin::ExponentialBackoff;
 use serde::Deserialize;
 
-/// The default delays, in milliseconds, which are RocketMQ's.
-pub(crate) const DEFAULT_MS: [u64; 18] = [
-    1_000, 5_000, 10_000, 30_000, 60_000, 120_000, 180_000, 240_000, 300_000, 360_000, 420_000,
-    480_000, 540_000, 600_000, 1_200_000, 1_800_000, 3_600_000, 7_200_000,
-];
+pub(crate) use proto::internal::spec::DEFAULT_BACKOFF_MS as DEFAULT_MS;
+
 /// Maximum number of delays in a policy.
 const MAX_STEPS: usize = 64;
 

@@ -96,7 +96,7 @@ fn version(one: &Connection) -> String {
     name.map_or_else(|| one.version.clone(), |name| format!("remoting {name}"))
 }
 
-pub(super) fn is_producer(one: &Connection) -> bool {
+pub(crate) fn is_producer(one: &Connection) -> bool {
     one.client_type == ClientType::Producer as i32
 }
 

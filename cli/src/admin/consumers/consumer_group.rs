@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use clap::{ArgAction, Args};
 use proto::{
     ConsumerGroup, Topic,
     admin::{
-        GroupConfig, GroupProgressRequest, LimitedKind, ListGroupsRequest, PutGroupRequest,
-        QueueProgress, SwitchGroup, change_request::Change,
+        GroupConfig, GroupProgressRequest, GroupSpec, LimitedKind, ListGroupsRequest,
+        QueueProgress, RetryBackoff, change_request::Change,
     },
+    internal::spec::attribute_changes,
     lite::GroupAttributes,
     v2::MessageType,
 };
@@ -19,7 +20,7 @@ use super::connections::{connections, is_producer};
 use super::{backoff, group_options};
 use crate::{
     admin::{
-        session::{Session, change, resolve},
+        session::{Session, change, resolve, specs},
         topics::{lite, topic},
         ui::{
             confirmation::Confirmation,
@@ -72,50 +73,29 @@ pub struct Update {
 impl Update {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let session = &session.within(self.only_cluster(session).await?.as_deref()).await?;
-        let old = find(session, &self.group).await?;
-        let config = self.config(old.as_ref())?;
-        let of = (LimitedKind::Group, self.group.as_str());
-        let attributes = lite::edited(session, of, &self.attributes).await?;
-        let bound =
-            attributes.as_ref().and_then(|it| GroupAttributes::parse(&it.values).ok()?.bind_topic);
-        let done = if old.is_some() { "updated" } else { "created" };
+        let is_new = find(session, &self.group).await?.is_none();
+        let altered = specs::alter(session, specs::group_request(self.change(is_new)?)).await?;
+        let done = if altered.created { "created" } else { "updated" };
+        let spec = altered.group.unwrap_or_default();
+        let backoff = spec.backoff.clone().unwrap_or_default();
         let json = json!({
             "done": done,
-            "group": config.group,
-            "fifo": config.fifo,
-            "enabled": !config.disabled,
-            "max_attempts": config.max_attempts,
-            "backoff_ms": config.backoff_ms,
-            "exponential_backoff": config.exponential_backoff.map(|e| json!({
+            "group": spec.group,
+            "fifo": spec.fifo(),
+            "enabled": spec.enabled(),
+            "max_attempts": spec.max_attempts(),
+            "backoff_ms": backoff.steps_ms,
+            "exponential_backoff": backoff.exponential.map(|e| json!({
                 "initial_ms": e.initial_ms, "max_ms": e.max_ms, "multiplier": e.multiplier,
             })),
         });
-        let order = match bound {
+        let order = match GroupAttributes::parse(&spec.attributes)?.bind_topic {
             Some(topic) => format!("the lite topics of {topic}"),
-            None => if config.fifo { "in order" } else { "concurrently" }.to_owned(),
+            None => if spec.fifo() { "in order" } else { "concurrently" }.to_owned(),
         };
-        let text = format!(
-            "consumer group {} {done}: consumes {order}, {} attempts",
-            config.group, config.max_attempts
-        );
-        // First, because servers of an earlier release refuse it.
-        if let Some(allowed) = self.broadcast {
-            let set = group_options::allow_broadcast(session, &self.group, allowed).await;
-            set.context("set consumeBroadcastEnable, which needs feature level 6")?;
-        }
-        let request = PutGroupRequest { config: Some(config) };
-        let response =
-            session.call(request, |mut c, r| async move { c.put_group(r).await }).await?;
-        Failure::of(response.error)?;
-        lite::put(session, attributes).await?;
-        if let Some(enabled) = self.enabled {
-            let group = self.group.to_string();
-            change::change(
-                session,
-                Change::SwitchGroup(SwitchGroup { group, enabled, version: 0 }),
-            )
-            .await?;
-        }
+        let attempts = spec.max_attempts();
+        let text =
+            format!("consumer group {} {done}: consumes {order}, {attempts} attempts", spec.group);
         Ok(Report::new(json).line(text))
     }
 
@@ -131,30 +111,20 @@ impl Update {
         resolve::common_cluster(session, brokers).await
     }
 
-    fn config(&self, old: Option<&GroupConfig>) -> Result<GroupConfig> {
-        let max_attempts = match self.retries {
-            Some(retries) => retries.saturating_add(1),
-            None => old.map_or(DEFAULT_RETRIES + 1, |old| old.max_attempts),
-        };
-        let (backoff_ms, exponential_backoff) = match (&self.retry_policy, old) {
-            (Some(json), _) => backoff::parse(json)?,
-            (None, Some(old)) => (old.backoff_ms.clone(), old.exponential_backoff),
-            (None, None) => (backoff::DEFAULT_MS.to_vec(), None),
-        };
-        let fifo = self.orderly.unwrap_or_else(|| old.is_some_and(|old| old.fifo));
-        let group = self.group.to_string();
-        let disabled = old.is_some_and(|old| old.disabled);
-        let disabled = self.enabled.map_or(disabled, |enabled| !enabled);
-        Ok(GroupConfig {
-            group,
-            fifo,
-            max_attempts,
-            backoff_ms,
-            exponential_backoff,
-            disabled,
-            // The servers assign the version.
-            ..GroupConfig::default()
-        })
+    fn change(&self, is_new: bool) -> Result<GroupSpec> {
+        let mut change = GroupSpec::default();
+        change.group = self.group.to_string();
+        change.enabled = self.enabled;
+        // A new group gets stored settings, which tell it from one that a consumer created on use.
+        change.fifo = self.orderly.or(is_new.then_some(false));
+        change.max_attempts = self.retries.map(|retries| retries.saturating_add(1));
+        if let Some(json) = &self.retry_policy {
+            let policy = change.backoff.insert(RetryBackoff::default());
+            (policy.steps_ms, policy.exponential) = backoff::parse(json)?;
+        }
+        change.broadcast_disabled = self.broadcast.map(|allowed| !allowed);
+        change.attributes = attribute_changes(&self.attributes)?;
+        Ok(change)
     }
 }
 
@@ -460,37 +430,24 @@ mod tests {
 
     #[test]
     fn the_flags_of_the_official_tests_are_understood() {
-        let config = update("-g g -c DefaultCluster -s true -o true -m false -d false");
-        let config = config.config(None).unwrap();
-        assert!(config.fifo);
-        assert_eq!(config.max_attempts, 17);
-        assert_eq!(config.backoff_ms, backoff::DEFAULT_MS);
+        let update = update("-g g -c DefaultCluster -s true -o true -m false -d false");
+        let change = update.change(true).unwrap();
+        assert!(change.fifo() && change.enabled() && change.broadcast_disabled());
     }
 
     #[test]
-    fn what_is_not_given_stays() {
-        let old = GroupConfig {
-            group: "g".into(),
-            fifo: true,
-            max_attempts: 3,
-            backoff_ms: vec![7],
-            ..Default::default()
-        };
-        assert_eq!(update("-g g").config(Some(&old)).unwrap(), old);
-        let changed = update("-g g -o false -r 4").config(Some(&old)).unwrap();
-        assert_eq!(changed, GroupConfig { fifo: false, max_attempts: 5, ..old });
+    fn a_change_has_only_what_is_given() {
+        let mut expected = GroupSpec::default();
+        expected.group = "g".to_owned();
+        assert_eq!(update("-g g -m true").change(false).unwrap(), expected);
+        expected.fifo = Some(false);
+        expected.max_attempts = Some(5);
+        assert_eq!(update("-g g -o false -r 4").change(false).unwrap(), expected);
     }
 
     #[test]
-    fn what_is_not_supported_is_said() {
-        assert!(update("-g g -s false").config(None).unwrap().disabled);
-        assert!(update("-g g -p {}").config(None).is_err());
-    }
-
-    #[test]
-    fn rocketmqs_defaults_are_accepted_and_change_nothing() {
-        let config = |flags| update(flags).config(None).unwrap();
-        assert_eq!(config("-g g -m true -d true"), config("-g g"));
+    fn an_empty_retry_policy_is_refused() {
+        assert!(update("-g g -p {}").change(true).is_err());
     }
 
     #[test]

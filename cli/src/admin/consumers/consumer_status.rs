@@ -6,16 +6,22 @@ use anyhow::{Result, bail};
 use clap::Args;
 use proto::{
     ClientId, ConsumerGroup,
-    admin::{Connection, ListInFlightRequest},
+    admin::{Connection, InFlight, ListInFlightRequest, ListInFlightResponse},
 };
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::{connections, consumer_group};
+use super::{
+    connections, consumer_group,
+    held_back::{Backlog, Blocker},
+};
 use crate::{
     admin::{session::Session, ui::time::format_time},
     failure::Failure,
     output::{Report, Rows},
 };
+
+/// Held messages that are named as the reason why others wait.
+const BLOCKERS_SHOWN: usize = 10;
 
 #[derive(Debug, Args)]
 pub struct Status {
@@ -46,7 +52,10 @@ impl Status {
             .filter(|one| self.client.as_ref().is_none_or(|id| one.client_id == id.as_str()))
             .collect();
         let queues = consumer_group::queues(session, &group, None).await?;
-        let (in_flight, truncated) = in_flight(session, &group).await?;
+        let request = ListInFlightRequest { group: group.clone(), ..Default::default() };
+        let ListInFlightResponse { messages: deliveries, truncated, .. } =
+            session.call(request, |mut c, r| async move { c.list_in_flight(r).await }).await?;
+        let in_flight = by_client(&deliveries);
         let connected: BTreeSet<&str> = mine.iter().map(|one| one.client_id.as_str()).collect();
         let gone = |id: &&String| {
             !connected.contains(id.as_str())
@@ -102,16 +111,31 @@ impl Status {
             json.push(line);
         }
         let lag: u64 = queues.iter().map(consumer_group::lag).sum();
-        let ready: u64 = queues.iter().map(|queue| queue.ready).sum();
+        let config = consumer_group::find(session, &self.group).await?.unwrap_or_default();
+        let backlog = match (config.disabled, config.fifo) {
+            (true, _) => Backlog::default(),
+            (_, true) => Backlog::of_ordered_group(session, &queues, &deliveries).await,
+            _ => Backlog {
+                ready: queues.iter().map(|queue| queue.ready).sum(),
+                ..Backlog::default()
+            },
+        };
+        let ready = backlog.ready;
         let mut conflicts = response.conflicts.clone();
         conflicts.retain(|conflict| conflict.starts_with(&group));
         let json = json!({
             "group": group, "lag": lag, "ready": ready, "consumers": json,
             "conflicts": conflicts, "truncated": truncated,
+            "enabled": !config.disabled, "waiting": backlog.waiting(), "not_examined": backlog.unknown,
+            "blocked_by": backlog.blockers.iter().map(blocker_json).collect::<Vec<_>>(),
         });
         let mut report = Report::new(json)
             .rows(rows)
             .line(format!("total lag: {lag}, of which {ready} could be delivered now"));
+        if config.disabled {
+            report = report.line("the consumer group is disabled; see updateSubGroup -s true");
+        }
+        report = waiting_lines(&backlog).into_iter().fold(report, Report::line);
         for conflict in conflicts {
             report = report.line(format!("conflict: {conflict}"));
         }
@@ -123,17 +147,44 @@ impl Status {
     }
 }
 
-/// In-flight statistics by client id, and whether the list was truncated.
-async fn in_flight(
-    session: &Session,
-    group: &str,
-) -> Result<(BTreeMap<String, InFlightStats>, bool)> {
-    let request = ListInFlightRequest { group: group.to_owned(), ..Default::default() };
-    let response =
-        session.call(request, |mut c, r| async move { c.list_in_flight(r).await }).await?;
+fn waiting_lines(backlog: &Backlog) -> Vec<String> {
+    let line = |Blocker { delivery, message_group, waiting }: &Blocker| {
+        let InFlight { topic, broker_name, queue_id, offset, client_id, .. } = delivery;
+        let of_group = message_group.as_ref().map(|it| format!(" of message group {it}"));
+        format!(
+            "{waiting} messages{} wait for offset {offset} of {topic}, {broker_name} queue {queue_id}, \
+             which {client_id} holds until {} unless it is acknowledged",
+            of_group.unwrap_or_default(),
+            format_time(delivery.due_ms)
+        )
+    };
+    let (shown, rest) = backlog.blockers.split_at(backlog.blockers.len().min(BLOCKERS_SHOWN));
+    let mut lines: Vec<_> = shown.iter().map(line).collect();
+    if !rest.is_empty() {
+        let waiting: u64 = rest.iter().map(|blocker| blocker.waiting).sum();
+        lines.push(format!("{waiting} messages wait in {} more message groups", rest.len()));
+    }
+    if backlog.unknown > 0 {
+        let count = backlog.unknown;
+        lines.push(format!(
+            "{count} more were not examined, and may wait for an unacknowledged message"
+        ));
+    }
+    lines
+}
+
+fn blocker_json(Blocker { delivery, message_group, waiting }: &Blocker) -> Value {
+    json!({
+        "topic": delivery.topic, "broker": delivery.broker_name, "queue": delivery.queue_id,
+        "offset": delivery.offset, "client_id": delivery.client_id, "due_ms": delivery.due_ms,
+        "message_group": message_group, "waiting": waiting,
+    })
+}
+
+fn by_client(deliveries: &[InFlight]) -> BTreeMap<String, InFlightStats> {
     let mut all: BTreeMap<String, InFlightStats> = BTreeMap::new();
     // A group that no broker knows yet has no messages in flight.
-    for one in response.messages.iter().filter(|one| !one.waits) {
+    for one in deliveries.iter().filter(|one| !one.waits) {
         let in_flight = all.entry(one.client_id.clone()).or_default();
         in_flight.oldest_ms = match in_flight.messages {
             0 => one.since_ms,
@@ -142,5 +193,5 @@ async fn in_flight(
         in_flight.messages += 1;
         in_flight.redelivered += u64::from(one.attempt > 1);
     }
-    Ok((all, response.truncated))
+    all
 }

@@ -8,7 +8,7 @@ use proto::{
 use serde_json::Value;
 
 use crate::{
-    admin::{session::Session, topics::queue_counts::if_served},
+    admin::session::{Session, if_served},
     failure::Failure,
 };
 
@@ -43,19 +43,6 @@ pub(crate) fn add_to_json(options: &GroupOptions, settings: &mut Value) {
     }
 }
 
-pub(crate) async fn allow_broadcast(
-    session: &Session,
-    group: &ConsumerGroup,
-    allowed: bool,
-) -> Result<(), Failure> {
-    let mut options = list(session, group.as_str()).await?.pop().unwrap_or_default();
-    if options.broadcast_disabled != allowed {
-        return Ok(());
-    }
-    (options.group, options.broadcast_disabled) = (group.to_string(), !allowed);
-    put(session, options).await
-}
-
 /// Deletes a group, and keeps its offsets.
 pub(crate) async fn delete_settings(
     session: &Session,
@@ -63,10 +50,6 @@ pub(crate) async fn delete_settings(
 ) -> Result<(), Failure> {
     let mut options = GroupOptions::default();
     (options.group, options.deleted) = (group.to_string(), true);
-    put(session, options).await
-}
-
-pub(crate) async fn put(session: &Session, options: GroupOptions) -> Result<(), Failure> {
     let mut request = PutGroupOptionsRequest::default();
     request.options = Some(options);
     let response =

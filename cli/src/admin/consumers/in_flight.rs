@@ -16,6 +16,8 @@ use crate::{
 
 /// Default maximum number of listed messages.
 const DEFAULT_LIMIT: u32 = 64;
+/// Messages that a broker lists at most.
+const BROKER_LIMIT: u32 = 10_000;
 
 #[derive(Debug, Args)]
 pub struct List {
@@ -57,7 +59,11 @@ impl List {
         let (group, truncated) = (self.group.as_str(), response.truncated);
         let json = json!({ "group": group, "messages": json, "truncated": truncated });
         let report = Report::new(json).rows(rows);
-        Ok(if truncated { report.line("there are more; see -m") } else { report })
+        Ok(match truncated {
+            true if self.max < BROKER_LIMIT => report.line("there are more; see -m"),
+            true => report.line("there are more than a broker lists; choose a topic with -t"),
+            false => report,
+        })
     }
 }
 

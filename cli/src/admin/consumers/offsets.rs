@@ -1,18 +1,24 @@
 //! resetOffsetByTime, skipAccumulatedMessage.
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use clap::Args;
 use proto::{
     BrokerName, ConsumerGroup, Topic,
-    admin::{ResetOffsetsRequest, reset_offsets_request::To},
+    admin::{QueueProgress, QueueReset, ResetOffsetsRequest, reset_offsets_request::To},
 };
 use serde_json::json;
 
-use super::consumer_group;
+use super::{
+    consumer_group,
+    reset_effect::{Effect, preview},
+};
 use crate::{
     admin::{
         session::{Session, resolve},
-        ui::{confirmation::Confirmation, time::TimeArg},
+        ui::{
+            confirmation::Confirmation,
+            time::{TimeArg, format_time_with_zone},
+        },
     },
     failure::Failure,
     output::{Report, Rows},
@@ -24,7 +30,7 @@ pub struct Reset {
     group: ConsumerGroup,
     #[arg(short = 't', long = "topic")]
     topic: Topic,
-    /// now, milliseconds since 1970 or yyyy-MM-dd#HH:mm:ss:SSS (see --timeZone).
+    /// now, milliseconds since 1970, yyyy-MM-dd#HH:mm:ss:SSS or yyyyMMddHHmmss (see --timeZone).
     #[arg(short = 's', long = "timestamp", allow_hyphen_values = true)]
     #[arg(required_unless_present = "offset")]
     timestamp: Option<TimeArg>,
@@ -41,6 +47,9 @@ pub struct Reset {
     /// the confirmation.
     #[arg(short = 'f', long = "force", num_args = 0..=1, default_missing_value = "true")]
     force: Option<bool>,
+    /// Shows how many messages it would skip or replay, and changes nothing.
+    #[arg(long = "dryRun", alias = "dry-run")]
+    dry_run: bool,
     #[command(flatten)]
     confirmation: Confirmation,
 }
@@ -66,13 +75,10 @@ impl Reset {
             queue_id: self.queue,
             to: Some(to),
         };
-        if self.force != Some(true) {
-            self.confirmation.get(&format!(
-                "reset the offsets of consumer group {} in {}",
-                request.group, request.topic
-            ))?;
-        }
-        reset(session, request).await
+        let ask = (self.force != Some(true)).then_some(&self.confirmation);
+        let question =
+            format!("reset the offsets of consumer group {} in {}", self.group, self.topic);
+        reset(session, request, self.dry_run, ask.map(|ask| (ask, question))).await
     }
 }
 
@@ -96,6 +102,9 @@ pub struct Skip {
     /// Skips the confirmation.
     #[arg(short = 'f', long = "force", num_args = 0..=1, default_missing_value = "true")]
     force: Option<bool>,
+    /// Shows how many messages it would skip or replay, and changes nothing.
+    #[arg(long = "dryRun", alias = "dry-run")]
+    dry_run: bool,
     #[command(flatten)]
     confirmation: Confirmation,
 }
@@ -108,31 +117,81 @@ impl Skip {
             to: Some(To::End(true)),
             ..Default::default()
         };
-        if self.force != Some(true) {
-            let (group, topic) = (&request.group, &request.topic);
-            self.confirmation.get(&format!("skip the backlog of {group} in {topic}"))?;
-        }
-        reset(session, request).await
+        let ask = (self.force != Some(true)).then_some(&self.confirmation);
+        let question = format!("skip the backlog of {} in {}", self.group, self.topic);
+        reset(session, request, self.dry_run, ask.map(|ask| (ask, question))).await
     }
 }
 
-async fn reset(session: &Session, request: ResetOffsetsRequest) -> Result<Report> {
-    let (group, topic) = (request.group.clone(), request.topic.clone());
-    let ordered = consumer_group::find(session, &group.parse()?)
-        .await
-        .is_ok_and(|config| config.is_some_and(|config| config.fifo));
+/// `ask` has the question, unless the reset is forced.
+async fn reset(
+    session: &Session,
+    request: ResetOffsetsRequest,
+    dry_run: bool,
+    ask: Option<(&Confirmation, String)>,
+) -> Result<Report> {
+    // A user may have the right to reset, but not to read the progress.
+    let progress =
+        consumer_group::queues(session, &request.group, Some(&request.topic.parse()?)).await;
+    let config = consumer_group::find(session, &request.group.parse()?).await;
+    if dry_run {
+        let group = &request.group;
+        let progress = progress?;
+        ensure!(
+            config?.is_some(),
+            Failure::Rejected(format!("consumer group {group} does not exist"))
+        );
+        let queues = preview(session, &request, &progress).await?;
+        return Ok(report(&request, &queues, &progress, None, true));
+    }
+    let progress = progress.unwrap_or_default();
+    if let Some((ask, question)) = ask.filter(|(ask, _)| !ask.is_given()) {
+        let queues = preview(session, &request, &progress).await;
+        let effect =
+            queues.map(|it| format!(", which {}", in_words(Effect::of_all(&it, &progress))));
+        ask.get(&format!("{question} to {}{}", target(&request), effect.unwrap_or_default()))?;
+    }
     let response =
-        session.call(request, |mut c, r| async move { c.reset_offsets(r).await }).await?;
+        session.call(request.clone(), |mut c, r| async move { c.reset_offsets(r).await }).await?;
     Failure::of(response.error)?;
-    let mut rows = Rows::new(["broker", "queue", "from", "to", "deliveries ended"]);
+    let ordered = config.is_ok_and(|config| config.is_some_and(|config| config.fifo));
+    let warning = (ordered && response.queues.iter().any(|queue| queue.ended > 0)).then(|| format!("warning: ordered group {} held deliveries; its consumers may process old and replayed messages at the same time. Stop them before a reset to keep the order", request.group));
+    Ok(report(&request, &response.queues, &progress, warning, false))
+}
+
+fn target(request: &ResetOffsetsRequest) -> String {
+    match request.to {
+        Some(To::TimeMs(ms @ 1..)) => format_time_with_zone(ms),
+        Some(To::Begin(_) | To::TimeMs(_)) => "the beginning".to_owned(),
+        Some(To::Offset(offset)) => format!("offset {offset}"),
+        Some(To::End(_)) | None => "the end".to_owned(),
+    }
+}
+
+fn in_words(Effect { skipped, replayed }: Effect) -> String {
+    format!("skips {skipped} unread messages and replays {replayed}")
+}
+
+fn report(
+    request: &ResetOffsetsRequest,
+    queues: &[QueueReset],
+    progress: &[QueueProgress],
+    warning: Option<String>,
+    dry_run: bool,
+) -> Report {
+    let mut rows =
+        Rows::new(["broker", "queue", "from", "to", "deliveries ended", "skipped", "replayed"]);
     let mut json = Vec::new();
-    for queue in &response.queues {
+    for queue in queues {
+        let Effect { skipped, replayed } = Effect::of(queue, progress);
         rows.push([
             queue.broker_name.clone(),
             queue.queue_id.to_string(),
             queue.from_offset.to_string(),
             queue.to_offset.to_string(),
             queue.ended.to_string(),
+            skipped.to_string(),
+            replayed.to_string(),
         ]);
         json.push(json!({
             "broker": queue.broker_name,
@@ -140,9 +199,18 @@ async fn reset(session: &Session, request: ResetOffsetsRequest) -> Result<Report
             "from": queue.from_offset,
             "to": queue.to_offset,
             "ended": queue.ended,
+            "skipped": skipped,
+            "replayed": replayed,
         }));
     }
-    let warning = (ordered && response.queues.iter().any(|queue| queue.ended > 0)).then(|| format!("warning: ordered group {group} held deliveries; its consumers may process old and replayed messages at the same time. Stop them before a reset to keep the order"));
-    let json = json!({ "group": group, "topic": topic, "queues": json, "warning": warning });
-    Ok(warning.into_iter().fold(Report::new(json).rows(rows), Report::line))
+    let effect = Effect::of_all(queues, progress);
+    let time_ms = if let Some(To::TimeMs(ms)) = request.to { Some(ms) } else { None };
+    let json = json!({
+        "group": request.group, "topic": request.topic, "queues": json, "warning": warning,
+        "dry_run": dry_run, "time_ms": time_ms, "skipped": effect.skipped, "replayed": effect.replayed,
+    });
+    let summary = format!("the reset to {} {}", target(request), in_words(effect));
+    let summary =
+        if dry_run { format!("dry run: {summary}; nothing was changed") } else { summary };
+    warning.into_iter().fold(Report::new(json).rows(rows).line(summary), Report::line)
 }

@@ -17,7 +17,7 @@ use raftmq_client::{
 use serde_json::{Value, json};
 
 use super::send_message::failure;
-use super::{query::query, tier_search::is_tier_failure};
+use super::{body, query::query, tier_search::is_tier_failure};
 use crate::{
     admin::{session::Session, topics::route, ui::time::TimeArg},
     failure::Failure,
@@ -32,8 +32,6 @@ const MAX_EMPTY_POLLS: u32 = 10;
 const MAX_FILTERED: u32 = 1_000_000;
 /// The command is meant for spot checks.
 const MAX_MESSAGES: u32 = 10_000;
-/// Number of body characters shown in the table.
-const PREVIEW_CHARS: usize = 60;
 
 #[derive(Debug, Args)]
 pub struct Consume {
@@ -87,7 +85,7 @@ impl Consume {
                 message.offset().to_string(),
                 message.message_id().to_owned(),
                 message.tag().unwrap_or_default().to_owned(),
-                short(&text(message)),
+                body::preview(message.body()),
             ]);
         }
         let json = messages.iter().map(as_json).collect::<Vec<_>>();
@@ -203,17 +201,8 @@ async fn seek_to(consumer: &PullConsumer, queue: &MessageQueue, time: TimeArg) -
     Ok(found.map_err(|error| failure(&error))?)
 }
 
-fn text(message: &MessageView) -> String {
-    String::from_utf8_lossy(message.body()).into_owned()
-}
-
-fn short(text: &str) -> String {
-    let end = text.char_indices().nth(PREVIEW_CHARS).map(|(at, _)| at);
-    end.map_or_else(|| text.to_owned(), |end| format!("{}...", &text[..end]))
-}
-
 fn as_json(message: &MessageView) -> Value {
-    json!({
+    let mut json = json!({
         "broker": message.queue().broker_name(),
         "queue": message.queue().id(),
         "offset": message.offset(),
@@ -221,18 +210,7 @@ fn as_json(message: &MessageView) -> Value {
         "tag": message.tag(),
         "keys": message.keys(),
         "properties": message.properties(),
-        "body": text(message),
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_long_body_is_cut_between_characters() {
-        assert_eq!(short("short"), "short");
-        let long = "ä".repeat(PREVIEW_CHARS + 1);
-        assert_eq!(short(&long), format!("{}...", "ä".repeat(PREVIEW_CHARS)));
-    }
+    });
+    body::add_to_json(message.body(), &mut json);
+    json
 }

@@ -1,7 +1,13 @@
 //! Commands that send, read and query messages, including delayed and half messages.
 
+mod body;
 pub(super) mod consume_message;
+pub(super) mod files;
+mod pending;
+pub(super) mod purge;
 pub(super) mod query;
+pub(super) mod resend;
+pub(super) mod scan;
 pub(super) mod send_message;
 pub(super) mod send_time;
 mod tier_search;

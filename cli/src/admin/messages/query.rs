@@ -6,18 +6,27 @@ use futures::future::join_all;
 use proto::{
     BrokerName, TagFilter, Topic,
     admin::{
-        QueryMessagesRequest, QueryMessagesResponse, QueueChoice, QueuePlace, StoredMessage,
+        BrowseMessagesRequest, QueryMessagesRequest, QueryMessagesResponse, QueueChoice,
+        QueuePlace, StoredMessage,
         query_messages_request::{By, Reading},
     },
 };
 use serde_json::{Value, json};
 
-use super::{tier_search::Found, tracks};
+use super::{
+    body,
+    scan::{self, Scan, parse_sql},
+    tier_search::Found,
+    tracks,
+};
 use crate::{
     admin::{
         session::Session,
         topics::topic,
-        ui::time::{TimeArg, format_time, heading},
+        ui::{
+            progress,
+            time::{TimeArg, format_time, heading},
+        },
     },
     failure::Failure,
     output::{Report, Rows},
@@ -26,6 +35,8 @@ use crate::{
 /// Default maximum number of listed messages, as in RocketMQ.
 pub(crate) const DEFAULT_LIMIT: u32 = 64;
 
+/// Messages that a broker returns for one query.
+const BROKER_LIMIT: u32 = 1000;
 /// Maximum number of topics that are searched concurrently.
 const MAX_CONCURRENT_QUERIES: usize = 16;
 
@@ -33,8 +44,10 @@ const MAX_CONCURRENT_QUERIES: usize = 16;
 const INCOMPLETE: &str =
     "the search is incomplete, with no match so far; narrow the time range with -b and -e";
 
+const RAISE_LIMIT: &str = "narrow the time, or ask for more with -m";
+
 /// The fields shown for one message, in order.
-const FIELDS: [&str; 16] = [
+const FIELDS: [&str; 17] = [
     "topic",
     "broker",
     "queue",
@@ -51,6 +64,7 @@ const FIELDS: [&str; 16] = [
     "properties",
     "body_bytes",
     "body",
+    "body_base64",
 ];
 
 /// The read consistency of a query.
@@ -167,7 +181,7 @@ impl ByOffset {
 }
 
 #[derive(Debug, Args)]
-struct TimeRange {
+pub(super) struct TimeRange {
     /// Stored at this time or later: now, milliseconds since 1970 or yyyy-MM-dd#HH:mm:ss:SSS
     /// (see --timeZone).
     #[arg(short = 'b', long = "beginTimestamp")]
@@ -178,7 +192,7 @@ struct TimeRange {
 }
 
 impl TimeRange {
-    fn request(&self) -> QueryMessagesRequest {
+    pub(super) fn request(&self) -> QueryMessagesRequest {
         QueryMessagesRequest {
             from_ms: self.begin.map_or(0, |time| time.timestamp().0),
             until_ms: self.end.map_or(0, |time| time.timestamp().0),
@@ -228,7 +242,11 @@ impl ByKey {
         let mut found = Found::of(query(session, request.clone()).await)?;
         found.complete(session, &request, request.max.max(1) as usize).await;
         let Found { response, problem } = found;
-        let report = list(&response, &response.messages, false);
+        let advice = match response.messages.len() < request.max as usize {
+            true => "narrow the time, or read all with exportMessages -k",
+            false => RAISE_LIMIT,
+        };
+        let report = list(&response, false, advice);
         match problem {
             Some(why) if response.messages.is_empty() => Err(Failure::NotDone(why).into()),
             Some(why) => Ok(report.line(format!("the topic was not fully searched: {why}"))),
@@ -252,6 +270,9 @@ pub struct Print {
     /// Only messages with these tags: `a || b`.
     #[arg(short = 's', long = "subExpression", default_value = "*")]
     tags: TagFilter,
+    /// Only messages whose properties pass this SQL92 filter: `region = 'eu' AND amount > 100`.
+    #[arg(long, value_parser = parse_sql, conflicts_with = "applied")]
+    sql: Option<String>,
     /// Show bodies.
     #[arg(
         short = 'd', long = "printBody", action = ArgAction::Set, default_value_t = true,
@@ -267,18 +288,75 @@ impl Print {
             broker_name: self.broker.as_ref().map(BrokerName::to_string).unwrap_or_default(),
             ..self.range.request(&self.topic, all)
         };
-        let found = query(session, request).await?;
-        let wanted = |stored: &&StoredMessage| {
-            let message = stored.message.as_ref();
-            let system = message.and_then(|message| message.system_properties.as_ref());
-            self.tags.matches(system.and_then(|system| system.tag.as_deref()))
+        let may_scan = !self.range.read_options.applied;
+        let needs_scan = self.sql.is_some() || !self.tags.is_all() || request.max > BROKER_LIMIT;
+        let mut found = QueryMessagesResponse { truncated: true, ..Default::default() };
+        if !(may_scan && needs_scan) {
+            found = self.query(session, &request).await?;
+        }
+        // A broker also ends a response at its size limit.
+        let is_short = |found: &QueryMessagesResponse| {
+            found.truncated && found.messages.len() < request.max as usize
         };
-        let messages: Vec<_> = found.messages.iter().filter(wanted).cloned().collect();
-        Ok(list(&found, &messages, self.body))
+        if may_scan && (needs_scan || is_short(&found)) {
+            found = match self.scan(session, &request).await {
+                Err(failure) if scan::is_unsupported(&failure) && self.sql.is_none() => {
+                    self.query(session, &request).await?
+                }
+                scanned => scanned?,
+            };
+        }
+        let advice = if is_short(&found) { "narrow the time" } else { RAISE_LIMIT };
+        Ok(list(&found, self.body, advice))
+    }
+
+    /// The matches among the first messages of the first queues.
+    async fn query(
+        &self,
+        session: &Session,
+        request: &QueryMessagesRequest,
+    ) -> Result<QueryMessagesResponse, Failure> {
+        let mut found = query(session, request.clone()).await?;
+        found.messages.retain(|stored| {
+            let system = stored.message.as_ref().and_then(|it| it.system_properties.as_ref());
+            self.tags.matches(system.and_then(|system| system.tag.as_deref()))
+        });
+        Ok(found)
+    }
+
+    /// The oldest matches of all queues.
+    async fn scan(
+        &self,
+        session: &Session,
+        request: &QueryMessagesRequest,
+    ) -> Result<QueryMessagesResponse, Failure> {
+        let max = if request.max == 0 { BROKER_LIMIT } else { request.max } as usize;
+        let mut query = BrowseMessagesRequest::default();
+        query.topic.clone_from(&request.topic);
+        query.broker_name.clone_from(&request.broker_name);
+        query.queue_id = self.queue;
+        query.from_ms = request.from_ms;
+        query.until_ms = request.until_ms;
+        query.tags = self.tags.to_string();
+        query.max = max.saturating_add(1).try_into().unwrap_or(u32::MAX);
+        let mut scan = Scan::begin(session, query, self.sql.clone()).await?;
+        let counter = progress::counter("messages found");
+        let mut found = QueryMessagesResponse::default();
+        while !found.truncated
+            && let Some(page) = scan.next_page().await?
+        {
+            found.messages.extend(page.into_iter().filter_map(|message| message.stored));
+            found.truncated = found.messages.len() > max;
+            counter.set_position(found.messages.len() as u64);
+        }
+        counter.finish_and_clear();
+        found.messages.truncate(max);
+        found.messages.sort_by_key(|it| (it.broker_name.clone(), it.queue_id, it.offset));
+        Ok(found)
     }
 }
 
-pub(super) async fn query(
+pub(crate) async fn query(
     session: &Session,
     request: QueryMessagesRequest,
 ) -> Result<QueryMessagesResponse, Failure> {
@@ -328,7 +406,9 @@ async fn details(
     Ok(report)
 }
 
-fn list(response: &QueryMessagesResponse, messages: &[StoredMessage], bodies: bool) -> Report {
+/// `advice` tells how to see the messages beyond a truncated response.
+fn list(response: &QueryMessagesResponse, bodies: bool, advice: &str) -> Report {
+    let messages = &response.messages;
     let json: Vec<_> = messages.iter().map(message_json).collect();
     let report = Report::new(json!({ "messages": json, "truncated": response.truncated }));
     let header = ["broker", "queue", "offset", "stored (UTC)", "id", "tag", "keys", "body"];
@@ -353,16 +433,17 @@ fn list(response: &QueryMessagesResponse, messages: &[StoredMessage], bodies: bo
     let report = report.rows(rows);
     match response.truncated {
         true if response.messages.is_empty() => report.line(INCOMPLETE),
-        true => report.line("there may be more: narrow the time, or ask for more with -m"),
+        true => report.line(format!("there may be more: {advice}")),
         false => report,
     }
 }
 
 fn message_json(stored: &StoredMessage) -> Value {
-    let message = stored.message.clone().unwrap_or_default();
+    let mut message = stored.message.clone().unwrap_or_default();
+    body::decompress(&mut message);
     let system = message.system_properties.unwrap_or_default();
     let born = system.born_timestamp.map(|time| time.to_string());
-    json!({
+    let mut json = json!({
         "broker": stored.broker_name,
         "queue": stored.queue_id,
         "offset": stored.offset,
@@ -378,6 +459,7 @@ fn message_json(stored: &StoredMessage) -> Value {
         "born_host": system.born_host,
         "properties": message.user_properties,
         "body_bytes": message.body.len(),
-        "body": String::from_utf8_lossy(&message.body),
-    })
+    });
+    body::add_to_json(&message.body, &mut json);
+    json
 }

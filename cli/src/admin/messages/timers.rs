@@ -1,14 +1,19 @@
 //! timerList.
 
+use std::collections::BTreeMap;
+
 use anyhow::Result;
 use clap::Args;
 use proto::{
     BrokerName, Topic,
-    admin::{ListTimersRequest, ListTimersResponse, Timer},
+    admin::{
+        ListTimersRequest, ListTimersResponse, PendingMessage, ReadPendingRequest, Timer,
+        TimerPlace,
+    },
 };
 use serde_json::{Value, json};
 
-use super::query::DEFAULT_LIMIT;
+use super::{pending, query::DEFAULT_LIMIT};
 use crate::{
     admin::{
         session::Session,
@@ -17,6 +22,8 @@ use crate::{
     failure::Failure,
     output::{Report, Rows},
 };
+
+type Messages = BTreeMap<(BrokerName, u64), PendingMessage>;
 
 #[derive(Debug, Args)]
 pub struct List {
@@ -71,7 +78,28 @@ impl List {
         found.sort_by_key(|(_, timer)| (timer.due_ms, timer.sent_ms));
         more |= found.len() > self.max as usize;
         found.truncate(self.max as usize);
-        Ok(report(waiting, &found, more))
+        let messages = self.read(session, &found).await;
+        Ok(report(waiting, &found, &messages, more))
+    }
+
+    /// The messages of the timers, by broker and timer number.
+    async fn read(&self, session: &Session, timers: &[(BrokerName, Timer)]) -> Messages {
+        let mut by_broker = BTreeMap::<_, Vec<_>>::new();
+        for (broker, timer) in timers {
+            let place = TimerPlace { due_ms: timer.due_ms, number: timer.number };
+            by_broker.entry(broker).or_default().push(place);
+        }
+        let mut messages = Messages::new();
+        for (broker, places) in by_broker {
+            let mut request = ReadPendingRequest::default();
+            request.topic = self.topic.to_string();
+            request.broker_name = broker.to_string();
+            request.timers.clone_from(&places);
+            request.max_body_bytes = if timers.len() > 1 { pending::LISTED_BYTES } else { 0 };
+            let keys = places.iter().map(|place| (broker.clone(), place.number));
+            messages.extend(keys.zip(pending::read(session, request).await));
+        }
+        messages
     }
 }
 
@@ -81,10 +109,17 @@ async fn page(session: &Session, request: ListTimersRequest) -> Result<ListTimer
     Ok(response)
 }
 
-fn report(waiting: u64, found: &[(BrokerName, Timer)], more: bool) -> Report {
-    let header = ["due", "sent", "broker", "queue", "message id", "bytes", "recall handle"];
+fn report(waiting: u64, found: &[(BrokerName, Timer)], messages: &Messages, more: bool) -> Report {
+    let header =
+        ["due", "sent", "broker", "queue", "message id", "bytes", "recall handle", "keys", "body"];
     let mut rows = Rows::new(header);
+    let mut list = Vec::new();
     for (broker, timer) in found {
+        let message = &messages[&(broker.clone(), timer.number)];
+        let mut json = as_json(broker, timer);
+        pending::add_to_json(message, &mut json);
+        list.push(json);
+        let [keys, body] = pending::cells(message);
         rows.push([
             format_time(timer.due_ms),
             format_time(timer.sent_ms),
@@ -93,15 +128,16 @@ fn report(waiting: u64, found: &[(BrokerName, Timer)], more: bool) -> Report {
             timer.message_id.clone(),
             timer.message_bytes.to_string(),
             timer.recall_handle.clone(),
+            keys,
+            body,
         ]);
     }
-    let list: Vec<_> = found.iter().map(as_json).collect();
     let json = json!({ "waiting": waiting, "messages": list, "truncated": more });
     let report = Report::new(json).line(format!("{waiting} delayed messages pending")).rows(rows);
     if more { report.line("there are more; see -m") } else { report }
 }
 
-fn as_json((broker, timer): &(BrokerName, Timer)) -> Value {
+fn as_json(broker: &BrokerName, timer: &Timer) -> Value {
     json!({
         "due_ms": timer.due_ms,
         "sent_ms": timer.sent_ms,

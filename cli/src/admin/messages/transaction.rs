@@ -1,18 +1,27 @@
 //! txList, txResolve.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Result, bail};
 use clap::Args;
 use proto::{
     Topic, TransactionId,
-    admin::{ListTransactionsRequest, ResolveTransactionRequest, Transaction},
+    admin::{
+        ListTransactionsRequest, PendingMessage, ReadPendingRequest, ResolveTransactionRequest,
+        Transaction,
+    },
 };
 use serde_json::{Value, json};
 
+use super::pending;
 use crate::{
     admin::{session::Session, ui::confirmation::Confirmation},
     failure::Failure,
     output::{Report, Rows},
 };
+
+/// Transactions that a broker group lists in one call.
+const LISTED: usize = 1000;
 
 #[derive(Debug, Args)]
 pub struct List {
@@ -34,12 +43,23 @@ impl List {
             parked_only: self.parked,
             after: self.after.unwrap_or_default(),
         };
-        let response =
-            session.call(request, |mut c, r| async move { c.list_transactions(r).await }).await?;
-        Failure::of(response.error)?;
-        let header = ["transaction id", "broker", "topic", "message id", "born", "checks", "state"];
-        let mut rows = Rows::new(header);
-        for one in &response.transactions {
+        let transactions = list(session, request).await?;
+        let messages = half_messages(session, &transactions).await;
+        let mut rows = Rows::new([
+            "transaction id",
+            "broker",
+            "topic",
+            "message id",
+            "born",
+            "checks",
+            "state",
+            "keys",
+            "body",
+        ]);
+        let mut json = Vec::new();
+        for one in &transactions {
+            let message = &messages[&one.transaction_id];
+            let [keys, body] = pending::cells(message);
             rows.push([
                 one.transaction_id.clone(),
                 broker(one),
@@ -48,11 +68,52 @@ impl List {
                 one.born_ms.to_string(),
                 one.checks.to_string(),
                 state(one).to_owned(),
+                keys,
+                body,
             ]);
+            let mut fields = as_json(one);
+            pending::add_to_json(message, &mut fields);
+            json.push(fields);
         }
-        let list: Vec<_> = response.transactions.iter().map(as_json).collect();
-        Ok(Report::new(json!({ "transactions": list })).rows(rows))
+        let mut report = Report::new(json!({ "transactions": json })).rows(rows);
+        for page in transactions.chunk_by(|a, b| broker(a) == broker(b)) {
+            if let Some(last) = page.last().filter(|_| page.len() >= LISTED) {
+                let id = &last.transaction_id;
+                report = report.line(format!("there may be more; continue with --after {id}"));
+            }
+        }
+        Ok(report)
     }
+}
+
+async fn list(
+    session: &Session,
+    request: ListTransactionsRequest,
+) -> Result<Vec<Transaction>, Failure> {
+    let response =
+        session.call(request, |mut c, r| async move { c.list_transactions(r).await }).await?;
+    Failure::of(response.error).map(|()| response.transactions)
+}
+
+/// By transaction id.
+async fn half_messages(
+    session: &Session,
+    open: &[Transaction],
+) -> BTreeMap<String, PendingMessage> {
+    let mut requests = BTreeMap::<_, ReadPendingRequest>::new();
+    for one in open {
+        let request = requests.entry((&one.topic, broker(one))).or_default();
+        request.topic.clone_from(&one.topic);
+        request.broker_name = broker(one);
+        request.transaction_ids.push(one.transaction_id.clone());
+        request.max_body_bytes = if open.len() > 1 { pending::LISTED_BYTES } else { 0 };
+    }
+    let mut messages = BTreeMap::new();
+    for request in requests.into_values() {
+        let ids = request.transaction_ids.clone();
+        messages.extend(ids.into_iter().zip(pending::read(session, request).await));
+    }
+    messages
 }
 
 fn broker(one: &Transaction) -> String {
@@ -99,9 +160,11 @@ impl Resolve {
         if self.commit == self.rollback {
             bail!("give --commit or --rollback");
         }
+        let content = self.describe(session).await.unwrap_or_default();
         if self.rollback {
+            let id = &self.id;
             self.confirmation
-                .get(&format!("permanently discard the message of transaction {}", self.id))?;
+                .get(&format!("permanently discard the message of transaction {id}{content}"))?;
         }
         let (transaction_id, commit) = (self.id.clone(), self.commit);
         let request = ResolveTransactionRequest { transaction_id, commit };
@@ -110,6 +173,19 @@ impl Resolve {
         Failure::of(response.error)?;
         let ended = if commit { "committed" } else { "rolled back" };
         let json = json!({ "transaction_id": self.id, "ended": ended });
-        Ok(Report::new(json).line(format!("{ended}: transaction {}", self.id)))
+        Ok(Report::new(json).line(format!("{ended}: transaction {}{content}", self.id)))
+    }
+
+    /// The topic, keys and body of the half message, if it is open and the user may read it.
+    async fn describe(&self, session: &Session) -> Option<String> {
+        let id = self.id.parse::<TransactionId>().ok()?;
+        let after = TransactionId { number: id.number.saturating_sub(1), ..id }.to_string();
+        let mut open =
+            list(session, ListTransactionsRequest { after, ..Default::default() }).await.ok()?;
+        open.retain(|one| one.transaction_id == self.id);
+        let message = half_messages(session, &open).await.remove(&self.id)?;
+        message.message.as_ref()?;
+        let [keys, body] = pending::cells(&message);
+        Some(format!(" (topic {}, keys {keys:?}, body {body:?})", open.first()?.topic))
     }
 }

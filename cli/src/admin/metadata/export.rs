@@ -15,8 +15,8 @@ use crate::{
     admin::{
         brokers::{broker_config, quotas},
         consumers::consumer_group,
-        session::Session,
-        topics::{queue_counts::if_served, topic},
+        session::{Session, if_served},
+        topics::topic,
     },
     output::Report,
 };

@@ -1,8 +1,10 @@
 //! The validated contents of a file to import, whichever `exportMetadata` wrote it.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Result, bail, ensure};
 use proto::{
-    admin::{Attributes, GroupConfig, GroupOptions, LimitedKind, Placement, Quota, TopicConfig},
+    admin::{GroupConfig, GroupOptions, LimitedKind, Placement, Quota, TopicConfig},
     lite::AttributeMap,
 };
 
@@ -27,9 +29,9 @@ pub(crate) struct ImportedTopic {
 pub(crate) struct Metadata {
     pub(crate) topics: Vec<ImportedTopic>,
     pub(super) groups: Vec<GroupConfig>,
-    pub(super) group_options: Vec<GroupOptions>,
+    pub(super) group_options: BTreeMap<String, GroupOptions>,
     /// The lite and priority attributes of both.
-    pub(super) attributes: Vec<Attributes>,
+    pub(super) attributes: BTreeMap<(LimitedKind, String), AttributeMap>,
     pub(super) quotas: Vec<Quota>,
     /// Queue counts are those of one broker (`-b`), not sums over a cluster (`-c`).
     pub(super) per_broker: bool,
@@ -41,8 +43,7 @@ pub(crate) struct Metadata {
 impl Metadata {
     pub(super) fn add_attributes(&mut self, kind: LimitedKind, name: &str, values: AttributeMap) {
         if !values.is_empty() {
-            let (kind, name) = (kind.into(), name.to_owned());
-            self.attributes.push(Attributes { kind, name, values, version: 0 });
+            self.attributes.insert((kind, name.to_owned()), values);
         }
     }
 
@@ -60,7 +61,7 @@ impl Metadata {
             [options.broadcast_disabled, options.notify_disabled, options.retries_disabled] =
                 enabled.map(|it| it == Some(false));
             [options.pop_topics, options.pull_topics] = modes;
-            self.group_options.push(options);
+            self.group_options.insert(group.to_owned(), options);
         }
     }
 

@@ -3,5 +3,7 @@
 pub(super) mod export;
 pub(super) mod file;
 pub(super) mod import_metadata;
+pub(super) mod import_plan;
 mod own_metadata;
 pub(super) mod rocketmq_metadata;
+pub(super) mod steps;

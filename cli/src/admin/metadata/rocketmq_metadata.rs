@@ -23,7 +23,7 @@ use crate::admin::{
 };
 
 /// Brokers allow 1,000 attempts.
-pub(super) const MAX_RETRIES: u32 = 999;
+pub(crate) const MAX_RETRIES: u32 = 999;
 const SYSTEM_TOPIC_PREFIX: &str = "RMQ_SYS_";
 /// RocketMQ's own topics, besides those with reserved names.
 const SYSTEM_TOPICS: [&str; 1] = ["DefaultHeartBeatSyncerTopic"];
@@ -308,10 +308,10 @@ mod tests {
 
     #[test]
     fn a_group_that_may_not_broadcast_keeps_that_option() {
-        assert_eq!(Metadata::of_rocketmq(SAMPLE).unwrap().group_options, []);
+        assert!(Metadata::of_rocketmq(SAMPLE).unwrap().group_options.is_empty());
         let file = edited(r#"BroadcastEnable":true"#, r#"BroadcastEnable":false"#).unwrap();
         let disabled =
-            file.group_options.iter().filter(|it| it.broadcast_disabled && !it.retries_disabled);
+            file.group_options.values().filter(|it| it.broadcast_disabled && !it.retries_disabled);
         assert_eq!(disabled.map(|it| it.group.as_str()).collect::<Vec<_>>(), ["audit", "billing"]);
     }
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use proto::{
-    admin::{TopicMove, UpdateTopicRequest},
+    admin::{TopicHost, TopicMove, TopicSpec},
     clock::{millis, wall_now},
     remoting::properties::{PRODUCER_GROUP, REAL_TOPIC, TIMER_OUT_MS, TRANSACTION},
 };
@@ -103,16 +103,17 @@ impl Topic<'_> {
 
     /// Holds or releases the reads in RaftMQ. Held queues look empty to consumers.
     pub(super) async fn hold_reads(&self, hold: bool) -> Result<()> {
+        let mut change = TopicSpec::default();
+        self.name.clone_into(&mut change.topic);
         for host in self.hosts {
             if host.write_queues > 0 && hold != (host.read_queues == 0) {
-                let mut request = UpdateTopicRequest::default();
-                (request.topic, request.broker_names) =
-                    (self.name.to_owned(), vec![host.broker_name.clone()]);
-                request.read_queues = Some(if hold { 0 } else { host.write_queues });
-                request.write_queues = Some(host.write_queues);
-                self.new.update(request).await?;
+                let mut changed = TopicHost::default();
+                changed.broker_name.clone_from(&host.broker_name);
+                changed.read_queues = Some(if hold { 0 } else { host.write_queues });
+                changed.write_queues = Some(host.write_queues);
+                change.hosts.push(changed);
             }
         }
-        Ok(())
+        if change.hosts.is_empty() { Ok(()) } else { self.new.update(change).await }
     }
 }

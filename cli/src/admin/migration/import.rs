@@ -14,8 +14,13 @@ use super::{
     topic::{Access, Topic},
 };
 use crate::{
-    admin::metadata::{file::Metadata, import_metadata::import},
+    admin::{
+        metadata::{file::Metadata, import_plan::import},
+        session::specs,
+        topics::topic,
+    },
     failure::Failure,
+    terminal,
 };
 
 impl Topic<'_> {
@@ -47,26 +52,45 @@ impl Topic<'_> {
     /// Creates the topic together with its record, so that no route ever has it as writable.
     /// `load` has the number of queues on each broker group.
     pub(super) async fn create(&self, load: &mut BTreeMap<String, u32>) -> Result<()> {
-        let mut request = recording(self.name, self.record.clone());
-        if self.hosts.is_empty() {
-            let mut brokers: Vec<_> = load.keys().cloned().collect();
-            // Producers drop the queues of a broker group during its election. With several groups,
-            // that would map ordering keys to other queues.
-            if self.record.ordered {
-                brokers.sort_by_key(|name| load[name]);
-                brokers.truncate(1);
-            }
-            let mut metadata = self.metadata().await?;
-            metadata.place(&brokers)?;
-            let config = metadata.topics.pop().context("the topic cannot be imported")?.config;
-            for name in &brokers {
-                *load.entry(name.clone()).or_default() += config.queues;
-            }
-            (request.broker_names, request.accepts) = (brokers, config.accepts);
-            (request.write_queues, request.permission) =
-                (Some(config.queues), Some(config.permission));
+        if !self.hosts.is_empty() {
+            self.warn_of_other_retention().await?;
+            return self.new.update(recording(self.name, self.record.clone())).await;
         }
-        self.new.update(request).await
+        let mut brokers: Vec<_> = load.keys().cloned().collect();
+        // Producers drop the queues of a broker group during its election. With several groups,
+        // that would map ordering keys to other queues.
+        if self.record.ordered {
+            brokers.sort_by_key(|name| load[name]);
+            brokers.truncate(1);
+        }
+        let mut metadata = self.metadata().await?;
+        metadata.place(&brokers)?;
+        let topic = metadata.topics.last().context("the topic cannot be imported")?;
+        let mut change = metadata.topic_spec(topic);
+        for host in &mut change.hosts {
+            *load.entry(host.broker_name.clone()).or_default() += host.write_queues();
+            host.options.get_or_insert_default().migration = Some(self.record.clone());
+        }
+        specs::alter(self.new.session, specs::topic_request(change)).await?;
+        Ok(())
+    }
+
+    /// A topic that was created here before its move keeps its settings.
+    async fn warn_of_other_retention(&self) -> Result<()> {
+        let metadata = self.metadata().await?;
+        let old = metadata.topics.last().and_then(|topic| metadata.topic_spec(topic).retention_ms);
+        let Some(ms) = old else { return Ok(()) };
+        let name = self.name;
+        if topic::find(self.new.session, &name.parse()?)
+            .await?
+            .is_some_and(|it| it.retention_ms != ms)
+        {
+            terminal::warn(&format!(
+                "topic {name} keeps the retention that it has here; for RocketMQ's, run updateTopic \
+                 -t {name} --retentionMs {ms}"
+            ));
+        }
+        Ok(())
     }
 
     /// Whether a consumer group has appeared in RocketMQ since [`Self::import_groups`].
@@ -82,7 +106,7 @@ impl Topic<'_> {
             .any(|it| !it.broadcasts() && !is_known(&it.name)))
     }
 
-    /// Imports the remaining settings, and makes each group start at the topic's first message here,
+    /// Imports the consumer groups, and makes each start at the topic's first message here,
     /// also one that is offline.
     pub(super) async fn import_groups(&self) -> Result<()> {
         let (session, mut subscriptions) = (self.new.session, Vec::new());

@@ -6,8 +6,8 @@ use anyhow::{Context, Result, anyhow, bail};
 use futures::future::{join_all, try_join};
 use proto::{
     admin::{
-        GroupProgressRequest, ListQueueConfigsRequest, Pending, QueueConfig, TopicMove,
-        UpdateTopicRequest,
+        GroupProgressRequest, ListQueueConfigsRequest, Pending, QueueConfig, TopicHost, TopicMove,
+        TopicSpec,
     },
     remoting::{Frame, client::require_success},
 };
@@ -21,6 +21,7 @@ use crate::{
         session::{
             Session,
             nodes::{BrokerSelector, Node},
+            specs,
         },
     },
     connect,
@@ -157,9 +158,9 @@ impl<'a> NewCluster<'a> {
         hosted.map(|host| host.write_queues).sum()
     }
 
-    pub(super) async fn update(&self, request: UpdateTopicRequest) -> Result<()> {
-        let update = self.session.call(request, |mut c, r| async move { c.update_topic(r).await });
-        Ok(Failure::of(update.await?.error)?)
+    pub(super) async fn update(&self, change: TopicSpec) -> Result<()> {
+        specs::alter(self.session, specs::topic_request(change)).await?;
+        Ok(())
     }
 
     pub(super) async fn pending(&self, broker: &str, topic: &str) -> Result<Vec<Pending>> {
@@ -221,10 +222,12 @@ pub(super) fn record_on(host: &QueueConfig) -> Option<&TopicMove> {
     host.options.as_ref()?.migration.as_ref()
 }
 
-/// The request that stores the record on all broker groups of the topic.
-pub(super) fn recording(topic: &str, record: TopicMove) -> UpdateTopicRequest {
-    let mut request = UpdateTopicRequest::default();
-    request.topic = topic.to_owned();
-    request.options.get_or_insert_default().migration = Some(record);
-    request
+/// The change that stores the record on all broker groups of the topic.
+pub(super) fn recording(topic: &str, record: TopicMove) -> TopicSpec {
+    let mut host = TopicHost::default();
+    host.options.get_or_insert_default().migration = Some(record);
+    let mut change = TopicSpec::default();
+    topic.clone_into(&mut change.topic);
+    change.hosts = vec![host];
+    change
 }

@@ -2,7 +2,10 @@
 //! not moved: both sides have it.
 
 use anyhow::Result;
-use proto::{admin::UpdateTopicRequest, remoting};
+use proto::{
+    admin::{TopicHost, TopicSpec},
+    remoting,
+};
 
 use super::{
     raftmq::{NewCluster, Target},
@@ -23,8 +26,13 @@ pub(super) async fn create_topic(
     target: &Target,
 ) -> Result<()> {
     let Some(name) = missing_topic(old, new) else { return Ok(()) };
-    let mut request = UpdateTopicRequest::default();
-    (request.topic, request.write_queues) = (name, Some(1));
-    request.broker_names = target.brokers.keys().cloned().collect();
-    new.update(request).await
+    let mut change = TopicSpec::default();
+    change.topic = name;
+    for broker in target.brokers.keys() {
+        let mut host = TopicHost::default();
+        host.broker_name.clone_from(broker);
+        host.write_queues = Some(1);
+        change.hosts.push(host);
+    }
+    new.update(change).await
 }

@@ -7,7 +7,7 @@ use proto::{
     admin::{ClusterStatusRequest, GroupStatus, admin_client::AdminClient},
     scope::Scope,
 };
-use tonic::{Request, Response, Status, transport::Channel};
+use tonic::{Code, Request, Response, Status, transport::Channel};
 
 use super::operator::{CALL_TIMEOUT, Operator};
 use crate::{failure::Failure, security::SecurityArgs};
@@ -17,6 +17,16 @@ const LONG_CALL_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// The largest response: one page of messages from each of many brokers.
 pub(crate) const MAX_RESPONSE_BYTES: usize = 1 << 30;
+
+/// `None` from a server of an earlier release, which lacks the RPC.
+pub(crate) fn if_served<T>(
+    result: Result<Response<T>, Status>,
+) -> Result<Response<Option<T>>, Status> {
+    match result {
+        Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
+        result => Ok(result?.map(Some)),
+    }
+}
 
 /// A connection to an access point.
 #[derive(Clone)]

@@ -5,5 +5,7 @@ mod connection;
 pub(super) mod nodes;
 pub(super) mod operator;
 pub(super) mod resolve;
+pub(super) mod retry;
+pub(super) mod specs;
 
-pub(super) use connection::{MAX_RESPONSE_BYTES, Session};
+pub(super) use connection::{MAX_RESPONSE_BYTES, Session, if_served};

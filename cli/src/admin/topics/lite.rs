@@ -1,4 +1,4 @@
-//! listLiteTopics, and the lite and priority attributes of updateTopic and updateSubGroup.
+//! listLiteTopics, and the lite and priority attributes of topics and consumer groups.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,8 @@ use anyhow::Result;
 use clap::Args;
 use proto::{
     ConsumerGroup, Topic,
-    admin::{
-        Attributes, LimitedKind, ListAttributesRequest, ListLiteTopicsRequest, PutAttributesRequest,
-    },
-    lite::{self, AttributeMap, GroupAttributes, TopicAttributes},
+    admin::{LimitedKind, ListAttributesRequest, ListLiteTopicsRequest},
+    lite::AttributeMap,
 };
 use serde_json::json;
 
@@ -117,33 +115,4 @@ pub(crate) async fn shown(
     name: &str,
 ) -> BTreeMap<String, String> {
     attributes(session, kind, name).await.unwrap_or_default().into_iter().collect()
-}
-
-/// The validated attributes after these changes; `None` if there are no changes.
-pub(crate) async fn edited(
-    session: &Session,
-    (kind, name): (LimitedKind, &str),
-    changes: &[String],
-) -> Result<Option<Attributes>> {
-    if changes.is_empty() {
-        return Ok(None);
-    }
-    let mut values = attributes(session, kind, name).await?;
-    lite::edit(&mut values, changes.iter().map(String::as_str))?;
-    let values = match kind {
-        LimitedKind::Topic => TopicAttributes::parse(&values)?.to_map(),
-        _ => GroupAttributes::parse(&values)?.to_map(),
-    };
-    Ok(Some(Attributes { kind: kind.into(), name: name.to_owned(), values, version: 0 }))
-}
-
-/// Does nothing for `None`.
-pub(crate) async fn put(session: &Session, attributes: Option<Attributes>) -> Result<(), Failure> {
-    if attributes.is_none() {
-        return Ok(());
-    }
-    let request = PutAttributesRequest { attributes };
-    Failure::of(
-        session.call(request, |mut c, r| async move { c.put_attributes(r).await }).await?.error,
-    )
 }

@@ -1,53 +1,25 @@
 //! The read count, write count and permission of a topic on each broker.
 
-use proto::admin::{
-    ListQueueConfigsRequest, PutTopicRequest, QueueConfig, QueueInfo, TopicConfig, TopicInfo,
-    UpdateTopicRequest,
-};
+use proto::admin::{ListQueueConfigsRequest, QueueConfig, QueueInfo, TopicHost, TopicSpec};
 use serde_json::{Value, json};
-use tonic::{Code, Response, Status};
 
 use crate::{
-    admin::session::Session,
+    admin::session::{Session, if_served},
     failure::Failure,
     output::{Report, Rows},
 };
 
-/// `None` from a server of an earlier release, which lacks the RPC.
-pub(crate) fn if_served<T>(
-    result: Result<Response<T>, Status>,
-) -> Result<Response<Option<T>>, Status> {
-    match result {
-        Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
-        result => Ok(result?.map(Some)),
-    }
-}
-
-/// Returns the topic and its counts. A server of an earlier release gets `config` instead, which
-/// has one count, and reports no counts.
-pub(crate) async fn update(
-    session: &Session,
-    request: UpdateTopicRequest,
-    config: TopicConfig,
-) -> Result<(TopicInfo, Vec<QueueConfig>), Failure> {
-    let (read, broker_names) = (request.read_queues, request.broker_names.clone());
-    let call = session.call(request, |mut c, r| async move { if_served(c.update_topic(r).await) });
-    if let Some(response) = call.await? {
-        Failure::of(response.error)?;
-        return Ok((response.topic.unwrap_or_default(), response.queues));
-    }
-    if let Some(read) = read.filter(|read| *read != config.queues && config.queues > 0) {
-        return Err(Failure::Rejected(format!(
-            "-r {read} and -w {} differ, but the release at {} has only one queue count",
-            config.queues, session.address
-        )));
-    }
-    let config = Some(config);
-    let request = PutTopicRequest { config: config.clone(), broker_names, ..Default::default() };
-    let put = session.call(request, |mut c, r| async move { c.put_topic(r).await }).await?;
-    Failure::of(put.error)?;
-    let (placement, version) = (put.placement, put.version);
-    Ok((TopicInfo { config, placement, version, ..TopicInfo::default() }, Vec::new()))
+/// The counts in the result of a change. The first releases report none.
+pub(crate) fn of_spec(spec: Option<TopicSpec>) -> Vec<QueueConfig> {
+    let of_host = |host: TopicHost| {
+        let mut queues = QueueConfig::default();
+        queues.read_queues = host.read_queues();
+        queues.write_queues = host.write_queues();
+        queues.permission = host.permission();
+        queues.broker_name = host.broker_name;
+        queues
+    };
+    spec.into_iter().flat_map(|spec| spec.hosts).map(of_host).collect()
 }
 
 /// The queue counts of one topic, or of all if `topic` is empty.

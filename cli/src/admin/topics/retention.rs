@@ -9,9 +9,11 @@ use proto::{
     units::{display_size, parse_duration, parse_millis, parse_size},
 };
 
-use super::queue_counts::if_served;
 use crate::{
-    admin::{session::Session, ui::confirmation::Confirmation},
+    admin::{
+        session::{Session, if_served},
+        ui::confirmation::Confirmation,
+    },
     failure::Failure,
     terminal,
 };

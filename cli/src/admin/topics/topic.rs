@@ -6,9 +6,10 @@ use proto::{
     BrokerName, Topic,
     admin::{
         DescribeTopicRequest, DescribeTopicResponse, LimitedKind, ListTopicsRequest, Placement,
-        PreviewRetentionRequest, Retention, RetireTopic, TopicConfig, TopicInfo,
-        UpdateTopicRequest, change_request::Change,
+        PreviewRetentionRequest, Retention, RetireTopic, TopicHost, TopicInfo, TopicSpec,
+        change_request::Change,
     },
+    internal::spec::{attribute_changes, changed_attributes, validate_topic},
     lite::TopicAttributes,
     units::parse_size,
     v2::{MessageType, Permission},
@@ -21,15 +22,12 @@ use super::{
 };
 use crate::{
     admin::{
-        session::{Session, change, resolve},
+        session::{Session, change, resolve, specs},
         ui::confirmation::Confirmation,
     },
     failure::Failure,
     output::{Report, Rows},
 };
-
-/// The default number of queues per broker, as in RocketMQ.
-const DEFAULT_QUEUES: u32 = 8;
 
 #[derive(Debug, Args)]
 pub struct Update {
@@ -82,40 +80,21 @@ impl Update {
         if old.is_some() {
             check_unambiguous(session, &self.topic).await?;
         }
-        let broker_names = self.broker_names(session, old.as_ref()).await?;
-        let changes = attributes::parse(self.attributes.as_deref().unwrap_or(""))?;
-        let config = self.config(&changes, old.as_ref().and_then(|topic| topic.config.as_ref()))?;
-        let of = (LimitedKind::Topic, self.topic.as_str());
-        let lite_attributes = lite::edited(session, of, &changes.lite).await?;
-        let retention = self.retention(&changes, old.as_ref())?;
-        let lite = lite_attributes.as_ref().map(|it| TopicAttributes::parse(&it.values));
-        let expiration_s = lite.transpose()?.map(|it| it.expiration_s);
-        let mut limits =
-            self.confirm_limits(session, old.as_ref(), retention.as_ref(), expiration_s).await?;
-        let mut request = UpdateTopicRequest::default();
-        (request.topic, request.broker_names) = (self.topic.to_string(), broker_names);
-        (request.read_queues, request.write_queues) = (self.read_queues, self.write_queues);
-        request.permission = self.permission.map(|_| config.permission);
-        request.accepts.clone_from(&config.accepts);
-        request.options = self.local_time_ms.map(local_time::options);
-        let chosen = request.broker_names.clone();
-        let (topic, queues) = queue_counts::update(session, request, config).await?;
-        lite::put(session, lite_attributes).await?;
-        if let Some(retention) = &retention {
-            change::change(session, Change::PutRetention(retention.clone())).await?;
+        let mut change = self.change(old.is_none())?;
+        validate_topic(&change)?;
+        // Without any setting, the route is written again, which repairs a broker that lacks it.
+        let has_others = change.retention_ms.or(change.retention_bytes).is_some()
+            || !change.attributes.is_empty();
+        if old.is_none() || self.names_route() || !has_others {
+            change.hosts = self.hosts(session, old.as_ref()).await?;
         }
-        if let Some(ms) = self.local_time_ms {
-            local_time::check(session, &self.topic, &chosen, ms).await?;
-            limits.push(local_time::describe(ms));
-        }
-        let kept = retention.unwrap_or_else(|| retention_of(old.as_ref()));
-        let done = if old.is_some() { "updated" } else { "created" };
-        let topic = TopicInfo {
-            retention_ms: kept.ms,
-            retention_bytes: kept.bytes,
-            retention_version: kept.version,
-            ..topic
-        };
+        let mut limits = self.confirm_limits(session, old.as_ref(), &change).await?;
+        limits.extend(self.local_time_ms.map(local_time::describe));
+
+        let altered = specs::alter(session, specs::topic_request(change)).await?;
+        let topic = altered.topic_info.unwrap_or_default();
+        let queues = queue_counts::of_spec(altered.topic);
+        let done = if altered.created { "created" } else { "updated" };
         let json = json!({ "done": done, "topic": as_json(&topic), "brokers": queue_counts::as_json(&queues) });
         let report = Report::new(json).line(format!("topic {} {done}", self.topic));
         let report = limits.into_iter().fold(report, Report::line);
@@ -131,13 +110,20 @@ impl Update {
         &self,
         session: &Session,
         old: Option<&TopicInfo>,
-        new: Option<&Retention>,
-        lite_expiration_s: Option<u32>,
+        change: &TopicSpec,
     ) -> Result<Vec<String>> {
         let (mut request, mut limits) = (PreviewRetentionRequest::default(), Vec::new());
-        if let Some(new) = new {
-            limits.push(retention::describe(new.ms, new.bytes));
-            (request.ms, request.bytes) = (Some(new.ms), self.retention_bytes);
+        if change.retention_ms.or(change.retention_bytes).is_some() {
+            let before = retention_of(old);
+            let ms = change.retention_ms.unwrap_or(before.ms);
+            limits.push(retention::describe(ms, change.retention_bytes.unwrap_or(before.bytes)));
+            (request.ms, request.bytes) = (Some(ms), change.retention_bytes);
+        }
+        let mut lite_expiration_s = None;
+        if !change.attributes.is_empty() {
+            let before = lite::attributes(session, LimitedKind::Topic, &change.topic).await?;
+            let after = TopicAttributes::parse(&changed_attributes(&before, &change.attributes))?;
+            lite_expiration_s = Some(after.expiration_s);
         }
         limits.extend(lite_expiration_s.map(retention::describe_lite));
         if old.is_some() && !limits.is_empty() {
@@ -159,24 +145,58 @@ impl Update {
         resolve::common_cluster(session, brokers).await
     }
 
-    /// The new retention; `None` if no flag changes it.
-    fn retention(
-        &self,
-        changes: &attributes::AttributeChanges,
-        old: Option<&TopicInfo>,
-    ) -> Result<Option<Retention>> {
-        let before = retention_of(old);
-        if self.retention_ms.is_some() && changes.retention_ms.is_some() {
+    /// The change, without its hosts.
+    fn change(&self, is_new: bool) -> Result<TopicSpec> {
+        let given = attributes::parse(self.attributes.as_deref().unwrap_or(""))?;
+        if self.retention_ms.is_some() && given.retention_ms.is_some() {
             bail!("--retentionMs and reserve.time are two names of one setting; give one");
         }
-        let ms = self.retention_ms.or(changes.retention_ms);
-        let given = ms.is_some() || self.retention_bytes.is_some();
-        Ok(given.then(|| Retention {
-            topic: self.topic.to_string(),
-            ms: ms.unwrap_or(before.ms),
-            bytes: self.retention_bytes.unwrap_or(before.bytes),
-            version: 0,
-        }))
+        let ordered = (is_new && self.ordered == Some(true)).then(|| vec![MessageType::Fifo]);
+        let mut change = TopicSpec::default();
+        change.topic = self.topic.to_string();
+        change.accepts = given.types.or(ordered).into_iter().flatten().map(Into::into).collect();
+        change.retention_ms = self.retention_ms.or(given.retention_ms);
+        change.retention_bytes = self.retention_bytes;
+        change.attributes = attribute_changes(&given.lite)?;
+        Ok(change)
+    }
+
+    /// Whether a flag chooses brokers, or changes their settings.
+    fn names_route(&self) -> bool {
+        self.cluster.is_some()
+            || self.broker.is_some()
+            || self.read_queues.or(self.write_queues).is_some()
+            || self.permission.is_some()
+            || self.local_time_ms.is_some()
+    }
+
+    /// The change on each broker group, without its name.
+    fn host(&self) -> Result<TopicHost> {
+        let closes = self.write_queues == Some(0);
+        if closes && self.broker.is_none() {
+            bail!("-w 0 closes the topic on some brokers: name them by -b");
+        }
+        if !closes && self.write_queues.or(self.read_queues) == Some(0) {
+            bail!("a topic has at least one queue");
+        }
+        let mut host = TopicHost::default();
+        host.read_queues = self.read_queues;
+        host.write_queues = self.write_queues;
+        host.permission = self.permission.map(permission).transpose()?.map(Into::into);
+        host.options = self.local_time_ms.map(local_time::options);
+        Ok(host)
+    }
+
+    async fn hosts(&self, session: &Session, old: Option<&TopicInfo>) -> Result<Vec<TopicHost>> {
+        let host = self.host()?;
+        let mut names = self.broker_names(session, old).await?;
+        names.extend(names.is_empty().then(String::new));
+        let on = |name| {
+            let mut host = host.clone();
+            host.broker_name = name;
+            host
+        };
+        Ok(names.into_iter().map(on).collect())
     }
 
     async fn broker_names(
@@ -199,32 +219,6 @@ impl Update {
             names.retain(|name| own.contains(name));
         }
         Ok(names)
-    }
-
-    fn config(
-        &self,
-        changes: &attributes::AttributeChanges,
-        old: Option<&TopicConfig>,
-    ) -> Result<TopicConfig> {
-        let closes = self.write_queues == Some(0);
-        if closes && self.broker.is_none() {
-            bail!("-w 0 closes the topic on some brokers: name them by -b");
-        }
-        let queues = self.write_queues.or(self.read_queues);
-        let queues = queues.unwrap_or(old.map_or(DEFAULT_QUEUES, |old| old.queues));
-        if queues == 0 && !closes {
-            bail!("a topic has at least one queue");
-        }
-        let permission = match self.permission {
-            Some(number) => permission(number)? as i32,
-            None => old.map_or(Permission::ReadWrite as i32, |old| old.permission),
-        };
-        let accepts = match &changes.types {
-            Some(types) => types.iter().map(|one| *one as i32).collect(),
-            None if old.is_none() && self.ordered == Some(true) => vec![MessageType::Fifo as i32],
-            None => old.map_or(vec![MessageType::Normal as i32], |old| old.accepts.clone()),
-        };
-        Ok(TopicConfig { topic: self.topic.to_string(), queues, permission, accepts })
     }
 }
 
@@ -516,58 +510,34 @@ mod tests {
         <Only as clap::Parser>::parse_from(flags).update
     }
 
-    impl Update {
-        fn config_of(&self, old: Option<&TopicConfig>) -> Result<TopicConfig> {
-            let changes = attributes::parse(self.attributes.as_deref().unwrap_or(""))?;
-            self.config(&changes, old)
-        }
-
-        fn kept(&self) -> Result<Option<u64>> {
-            let changes = attributes::parse(self.attributes.as_deref().unwrap_or(""))?;
-            Ok(self.retention(&changes, None)?.map(|retention| retention.ms))
-        }
+    #[test]
+    fn the_retention_has_two_names() {
+        let retention = |flags| update(flags).change(false).map(|change| change.retention_ms);
+        assert_eq!(retention("-t a").unwrap(), None);
+        assert_eq!(retention("-t a --retentionMs 5").unwrap(), Some(5));
+        assert_eq!(retention("-t a --retentionMs forever").unwrap(), Some(u64::MAX));
+        assert_eq!(retention("-t a -a +reserve.time=1").unwrap(), Some(3_600_000));
+        assert!(retention("-t a --retentionMs 5 -a +reserve.time=1").is_err());
     }
 
     #[test]
-    fn the_time_to_keep_has_two_names() {
-        assert_eq!(update("-t a").kept().unwrap(), None);
-        assert_eq!(update("-t a --retentionMs 5").kept().unwrap(), Some(5));
-        assert_eq!(update("-t a --retentionMs forever").kept().unwrap(), Some(u64::MAX));
-        assert_eq!(update("-t a -a +reserve.time=1").kept().unwrap(), Some(3_600_000));
-        assert!(update("-t a --retentionMs 5 -a +reserve.time=1").kept().is_err());
-    }
-
-    #[test]
-    fn a_new_topic_has_the_usual_settings() {
-        let config = update("-t orders").config_of(None).unwrap();
-        assert_eq!(config.queues, 8);
-        assert_eq!(config.permission, Permission::ReadWrite as i32);
-        assert_eq!(config.accepts, [MessageType::Normal as i32]);
-    }
-
-    #[test]
-    fn what_is_not_given_stays() {
-        let old = TopicConfig {
-            topic: "orders".into(),
-            queues: 3,
-            permission: Permission::Read as i32,
-            accepts: vec![MessageType::Fifo as i32],
-        };
-        assert_eq!(update("-t orders").config_of(Some(&old)).unwrap(), old);
-        let wider = update("-t orders -r 9").config_of(Some(&old)).unwrap();
-        assert_eq!(wider, TopicConfig { queues: 9, ..old.clone() });
-        let delay = update("-t orders -a +message.type=DELAY").config_of(Some(&old)).unwrap();
-        assert_eq!(delay.accepts, [MessageType::Delay as i32]);
-        let normal = update("-t orders -a -message.type").config_of(Some(&old)).unwrap();
-        assert_eq!(normal.accepts, [MessageType::Normal as i32]);
+    fn a_change_has_only_what_is_given() {
+        let mut empty = TopicSpec::default();
+        empty.topic = "orders".to_owned();
+        assert_eq!(update("-t orders").change(false).unwrap(), empty);
+        assert_eq!(update("-t orders").host().unwrap(), TopicHost::default());
+        let accepts = |flags| update(flags).change(false).unwrap().accepts;
+        assert_eq!(accepts("-t orders -a +message.type=DELAY"), [MessageType::Delay as i32]);
+        assert_eq!(accepts("-t orders -a -message.type"), [MessageType::Normal as i32]);
     }
 
     #[test]
     fn contradictions_are_refused() {
-        for bad in ["-t a -p 7", "-t a -r 0", "-t a -w 0", "-t a -a +x=y"] {
-            assert!(update(bad).config_of(None).is_err(), "{bad}");
+        for bad in ["-t a -p 7", "-t a -r 0", "-t a -w 0"] {
+            assert!(update(bad).host().is_err(), "{bad}");
         }
-        assert_eq!(update("-t a -r 4 -w 4").config_of(None).unwrap().queues, 4);
-        assert_eq!(update("-t a -b broker-b -w 0").config_of(None).unwrap().queues, 0);
+        assert!(update("-t a -a +x=y").change(true).is_err());
+        assert_eq!(update("-t a -r 4 -w 4").host().unwrap().write_queues, Some(4));
+        assert_eq!(update("-t a -b broker-b -w 0").host().unwrap().write_queues, Some(0));
     }
 }

@@ -4,7 +4,7 @@ use anyhow::{Result, bail};
 use clap::Args;
 use proto::{
     Topic,
-    admin::{TopicConfig, TopicInfo, UpdateTopicRequest},
+    admin::{TopicHost, TopicInfo, TopicSpec},
     queues::{can_read, is_internal, permission},
     v2::Permission,
 };
@@ -13,7 +13,7 @@ use serde_json::json;
 use super::{queue_counts, topic};
 use crate::{
     admin::{
-        session::{Session, resolve},
+        session::{Session, resolve, specs},
         ui::confirmation::Confirmation,
     },
     failure::Failure,
@@ -146,11 +146,15 @@ pub(crate) async fn put(
     queues: u32,
     permission: Option<Permission>,
 ) -> Result<String, Failure> {
-    let config = TopicConfig { queues, ..topic.config.unwrap_or_default() };
-    let (name, mut request) = (config.topic.clone(), UpdateTopicRequest::default());
-    (request.topic, request.broker_names) = (name.clone(), vec![broker.to_owned()]);
-    (request.write_queues, request.permission) = (Some(queues), permission.map(Into::into));
-    queue_counts::update(session, request, config).await?;
+    let name = topic.config.unwrap_or_default().topic;
+    let mut host = TopicHost::default();
+    broker.clone_into(&mut host.broker_name);
+    host.write_queues = Some(queues);
+    host.permission = permission.map(Into::into);
+    let mut change = TopicSpec::default();
+    change.topic.clone_from(&name);
+    change.hosts = vec![host];
+    specs::alter(session, specs::topic_request(change)).await?;
     Ok(name)
 }
 

@@ -13,6 +13,11 @@ pub(crate) struct Confirmation {
 }
 
 impl Confirmation {
+    /// Whether `--yes` answers every question.
+    pub(crate) fn is_given(&self) -> bool {
+        self.yes
+    }
+
     /// Prompts only if a user can see the question and answer it. Scripts go on.
     pub(crate) fn get_at_terminal(&self, question: &str) -> Result<()> {
         let is_interactive = io::stdin().is_terminal() && io::stderr().is_terminal();
@@ -28,7 +33,7 @@ impl Confirmation {
             bail!("{question}: confirm with --yes");
         }
         let mut out = io::stderr().lock();
-        write!(out, "{question}? [y/N] ")?;
+        write!(out, "{}? [y/N] ", proto::text::escaped(question))?;
         out.flush()?;
         let mut input = String::new();
         io::stdin().lock().read_line(&mut input)?;

@@ -29,6 +29,13 @@ pub(crate) fn bytes(hidden: bool) -> ProgressBar {
     bar
 }
 
+/// A bar for a pass through a file of this size.
+pub(crate) fn file_bar(what: &'static str, size: u64) -> ProgressBar {
+    let bar = bytes(false).with_message(what);
+    bar.set_length(size);
+    bar
+}
+
 /// A counter for an unknown number of steps.
 pub(crate) fn counter(what: &'static str) -> ProgressBar {
     let style = ProgressStyle::with_template("{spinner} {pos} {msg}");

@@ -1,6 +1,6 @@
 //! Parses and formats times, in the syntax of RocketMQ's tools.
 
-use std::str::FromStr;
+use std::{str::FromStr, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use jiff::{civil::DateTime, tz::TimeZone};
@@ -34,7 +34,7 @@ pub(crate) fn rfc_3339(time: Timestamp) -> Option<String> {
     Some(format!("{:.3}", time.display_with_offset(chosen_zone()?.to_offset(time))))
 }
 
-/// A time: `now`, milliseconds since 1970, RFC 3339, or `yyyy-MM-dd#HH:mm:ss:SSS`.
+/// A time: `now`, milliseconds since 1970, RFC 3339, `yyyy-MM-dd#HH:mm:ss:SSS` or `yyyyMMddHHmmss`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TimeArg {
     Now,
@@ -68,12 +68,18 @@ impl TimeArg {
         }
     }
 
-    /// Refuses a reset that is meant as a rewind in local time but skips everything in UTC.
+    /// Refuses a reset that is probably meant as a rewind, but skips everything.
     pub(crate) fn check_reset(self) -> Result<()> {
         let now = wall_now();
         if self.timestamp() > now && self.as_local_time().is_some_and(|local| local <= now) {
             bail!(
                 "the time is in the future in UTC, so the reset would skip every unread message; add --timeZone local or --timeZone UTC"
+            );
+        }
+        if self.timestamp() > now.plus(Duration::from_hours(24)) {
+            bail!(
+                "{} is in the future, so the reset would skip every unread message; for that, give -s now",
+                format_time_with_zone(self.timestamp().0)
             );
         }
         Ok(())
@@ -88,16 +94,47 @@ impl FromStr for TimeArg {
         if text == "now" || text == "-1" {
             return Ok(Self::Now);
         }
-        if let Ok(time) = text.parse().map(Timestamp).or_else(|_| text.parse().map(millis)) {
+        if let Ok(number) = text.parse() {
+            return of_number(number);
+        }
+        if let Ok(time) = text.parse().map(millis) {
             return Ok(Self::At(time));
         }
         date(text).map(Self::WithoutZone).with_context(|| {
             format!(
-                "{text:?} is not a time: use now, milliseconds, yyyy-MM-dd#HH:mm:ss:SSS or \
-             2026-01-02T10:00:00+08:00"
+                "{text:?} is not a time: use now, milliseconds, yyyyMMddHHmmss, \
+                 yyyy-MM-dd#HH:mm:ss:SSS or 2026-01-02T10:00:00+08:00"
             )
         })
     }
+}
+
+/// The number of digits tells a date from milliseconds, and shows another unit.
+fn of_number(number: u64) -> Result<TimeArg> {
+    let digits = number.to_string();
+    // Scripts write these for "no end".
+    let is_endless = number >= i64::MAX.cast_unsigned() || digits.bytes().all(|it| it == b'9');
+    let looks_like = match digits.len() {
+        _ if is_endless => return Ok(TimeArg::At(Timestamp(number))),
+        ..=7 | 13 => return Ok(TimeArg::At(Timestamp(number))),
+        14 | 17 => match compact_date(&digits) {
+            Some(time) => return Ok(TimeArg::WithoutZone(time)),
+            None => "yyyyMMddHHmmss, but is no date",
+        },
+        8 | 12 => "a date without its whole time of day",
+        9..=11 => "seconds",
+        _ => "microseconds or nanoseconds",
+    };
+    bail!(
+        "{digits} looks like {looks_like}: write milliseconds since 1970 (13 digits) or yyyyMMddHHmmss"
+    )
+}
+
+/// `yyyyMMddHHmmss`, with or without milliseconds.
+fn compact_date(digits: &str) -> Option<DateTime> {
+    let (seconds, ms) = digits.split_at(14);
+    let time = DateTime::strptime("%Y%m%d%H%M%S", seconds).ok()?;
+    time.with().millisecond(ms.parse().unwrap_or(0)).build().ok().filter(|time| time.year() >= 1970)
 }
 
 fn date(text: &str) -> Option<DateTime> {
@@ -129,6 +166,11 @@ pub(crate) fn format_time(ms: u64) -> String {
     }
 }
 
+/// Like [`format_time`], for a sentence, which has no heading that names UTC.
+pub(crate) fn format_time_with_zone(ms: u64) -> String {
+    format!("{}{}", format_time(ms), if chosen_zone().is_none() { " UTC" } else { "" })
+}
+
 /// The heading of a column of times. With `--timeZone` each time carries its own offset.
 pub(crate) fn heading(text: &'static str) -> &'static str {
     if chosen_zone().is_some() { text.trim_end_matches(" (UTC)") } else { text }
@@ -156,6 +198,23 @@ mod tests {
         for wrong in ["2023-02-29#00:00:00:000", "2023-11-14", "x", "2023-13-01#00:00:00:000"] {
             assert_eq!(at(wrong), None, "{wrong}");
             assert!(wrong.parse::<TimeArg>().is_err());
+        }
+    }
+
+    #[test]
+    fn a_number_in_another_unit_is_refused_and_a_compact_date_is_read() {
+        assert_eq!(at("20231114221320"), Some(1_700_000_000_000));
+        assert_eq!(at("20231114221320123"), Some(1_700_000_000_123));
+        assert_eq!(at("0"), Some(0));
+        assert_eq!(at("9223372036854775807"), Some(i64::MAX.cast_unsigned()));
+        for (wrong, cause) in [
+            ("1700000000", "seconds"),
+            ("1700000000123456", "microseconds"),
+            ("20231114", "without its whole time"),
+            ("20231314221320", "is no date"),
+        ] {
+            let error = wrong.parse::<TimeArg>().unwrap_err().to_string();
+            assert!(error.contains(cause), "{error}");
         }
     }
 

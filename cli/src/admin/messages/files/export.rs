@@ -1,0 +1,131 @@
+//! exportMessages.
+
+use std::{
+    fs::{File, Permissions},
+    io::{self, BufWriter, Write},
+    os::unix::fs::PermissionsExt as _,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, Result};
+use clap::Args;
+use proto::{BrokerName, ConsumerGroup, TagFilter, Topic, admin::BrowseMessagesRequest};
+use serde_json::json;
+
+use super::record::Record;
+use crate::{
+    admin::{
+        messages::{
+            query::TimeRange,
+            scan::{Scan, dead_letter_topic, parse_sql},
+        },
+        session::Session,
+        ui::progress,
+    },
+    output::Report,
+};
+
+#[derive(Debug, Args)]
+pub(crate) struct Export {
+    #[arg(short = 't', long = "topic", required_unless_present = "group")]
+    topic: Option<Topic>,
+    /// The dead letters of this consumer group, in place of a topic.
+    #[arg(short = 'g', long = "groupName", conflicts_with = "topic")]
+    group: Option<ConsumerGroup>,
+    /// Writes to this file, which appears only once it is complete [default: standard output].
+    #[arg(short = 'f', long = "file")]
+    file: Option<PathBuf>,
+    #[command(flatten)]
+    times: TimeRange,
+    /// Only this broker.
+    #[arg(short = 'a', long = "brokerName")]
+    broker: Option<BrokerName>,
+    /// Only this queue.
+    #[arg(short = 'i', long = "queueId", requires = "broker")]
+    queue: Option<u32>,
+    /// Only messages with these tags: `a || b`.
+    #[arg(short = 's', long = "subExpression", value_parser = tags)]
+    tags: Option<String>,
+    /// Only messages with this key.
+    #[arg(short = 'k', long = "msgKey")]
+    key: Option<String>,
+    /// Only messages whose properties pass this SQL92 filter: `region = 'eu' AND amount > 100`.
+    #[arg(long, value_parser = parse_sql)]
+    sql: Option<String>,
+}
+
+fn tags(text: &str) -> Result<String> {
+    text.parse::<TagFilter>()?;
+    Ok(text.to_owned())
+}
+
+impl Export {
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let topic = self.topic.clone().or(self.group.as_ref().map(dead_letter_topic));
+        let topic = topic.context("give a topic or a consumer group")?;
+        let Some(path) = self.file.as_deref().filter(|path| path.as_os_str() != "-") else {
+            return match self.write(session, &topic, io::stdout()).await {
+                // The reader closed the pipe, as in `exportMessages | head -1`.
+                Err(error) if is_broken_pipe(&error) => Ok(Report::silent()),
+                written => written.map(|_| Report::silent()),
+            };
+        };
+        let count = self.write_file(session, &topic, path).await;
+        let count = count.with_context(|| format!("export to {}", path.display()))?;
+        let json =
+            json!({ "topic": topic.as_str(), "messages": count, "file": path.to_string_lossy() });
+        Ok(Report::new(json)
+            .line(format!("{count} messages of {topic} written to {}", path.display())))
+    }
+
+    async fn write_file(&self, session: &Session, topic: &Topic, path: &Path) -> Result<u64> {
+        // A device, a pipe or a link must not be replaced.
+        if path.symlink_metadata().is_ok_and(|known| !known.is_file()) {
+            return self.write(session, topic, File::create(path)?).await;
+        }
+        let directory = path.parent().filter(|it| *it != Path::new("")).unwrap_or(Path::new("."));
+        let mut builder = tempfile::Builder::new();
+        builder.prefix(".export-").permissions(Permissions::from_mode(0o666));
+        let partial = builder.tempfile_in(directory)?;
+        let count = self.write(session, topic, partial.as_file()).await?;
+        partial.as_file().sync_all()?;
+        partial.persist(path)?;
+        Ok(count)
+    }
+
+    async fn write(&self, session: &Session, topic: &Topic, out: impl Write) -> Result<u64> {
+        let range = self.times.request();
+        let mut query = BrowseMessagesRequest::default();
+        query.topic = topic.to_string();
+        query.broker_name.extend(self.broker.as_ref().map(BrokerName::as_str));
+        query.queue_id = self.queue;
+        query.from_ms = range.from_ms;
+        query.until_ms = range.until_ms;
+        query.tags = self.tags.clone().unwrap_or_default();
+        query.key = self.key.clone().unwrap_or_default();
+        let mut scan = Scan::begin(session, query, self.sql.clone()).await?;
+
+        let counter = progress::counter("messages exported");
+        let mut out = BufWriter::new(out);
+        let mut line = Vec::new();
+        let mut count = 0;
+        let stopped = |count| format!("stopped after {count} messages");
+        while let Some(page) = scan.next_page().await.with_context(|| stopped(count))? {
+            for message in page {
+                line.clear();
+                serde_json::to_writer(&mut line, &Record::of(topic, message))?;
+                line.push(b'\n');
+                out.write_all(&line)?;
+                count += 1;
+            }
+            counter.set_position(count);
+        }
+        out.flush()?;
+        counter.finish_and_clear();
+        Ok(count)
+    }
+}
+
+fn is_broken_pipe(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<io::Error>().is_some_and(|it| it.kind() == io::ErrorKind::BrokenPipe)
+}

@@ -1,0 +1,184 @@
+//! importMessages.
+
+use std::{fs::File, path::PathBuf};
+
+use anyhow::{Context, Result};
+use clap::Args;
+use futures::{TryStreamExt as _, stream};
+use proto::{
+    Topic,
+    admin::{ImportMessagesRequest, ImportMessagesResponse},
+};
+use serde_json::json;
+
+use super::input::{self, Batch, Format, Input};
+use crate::{
+    admin::{
+        session::{Session, retry::patiently},
+        topics::topic,
+        ui::{confirmation::Confirmation, progress},
+    },
+    failure::Failure,
+    output::Report,
+    terminal,
+};
+
+/// Batches that are checked at a time. They are stored one at a time, which keeps their order.
+const CONCURRENT_CHECKS: usize = 4;
+
+#[derive(Debug, Args)]
+pub(crate) struct Import {
+    /// The topic, which must exist.
+    #[arg(short = 't', long = "topic")]
+    topic: Topic,
+    /// A file from exportMessages, or one with a body on each line; - is standard input. All of it is
+    /// validated before a message is stored.
+    #[arg(short = 'f', long = "file")]
+    file: PathBuf,
+    /// What each line is [default: found from the first].
+    #[arg(long)]
+    format: Option<Format>,
+    /// Leaves out the messages whose id the topic has. It continues an interrupted import.
+    #[arg(long = "skipExisting")]
+    skip_existing: bool,
+    /// Uses all queues in turn, and keeps only the order within message groups [default: the messages
+    /// of one queue go to one queue, and so do plain lines].
+    #[arg(long)]
+    spread: bool,
+    /// Validates the file and counts the messages that the topic has, but stores none.
+    #[arg(long = "dryRun", alias = "dry-run")]
+    dry_run: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+#[derive(Default)]
+struct Counts {
+    messages: u64,
+    /// Those whose id the topic has.
+    known: u64,
+    empty_lines: u64,
+    has_offloaded: bool,
+}
+
+impl Import {
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let name = self.file.display();
+        let file = input::open(&self.file).with_context(|| format!("read {name}"))?;
+        let format = self.format.map_or_else(|| input::detect(&file), Ok);
+        let format = format.with_context(|| format!("nothing was imported: {name}"))?;
+        topic::describe(session, &self.topic).await?;
+        let counts = self.check(session, &file, format).await;
+        let Counts { messages, known, empty_lines, has_offloaded } =
+            counts.with_context(|| format!("nothing was imported: {name}"))?;
+
+        let topic = &self.topic;
+        if has_offloaded {
+            terminal::warn(&format!(
+                "the messages of {topic} that are only in tiered storage were not compared with the file"
+            ));
+        }
+        let what = if format == Format::Lines { "lines" } else { "messages" };
+        let mut json = json!({
+            "topic": topic.as_str(), "dry_run": self.dry_run, "messages": messages, "existing": known,
+            "empty_lines": empty_lines, "stored": 0,
+        });
+        if self.dry_run {
+            let line = format!("dry run: {messages} {what}, of which {topic} has {known} already");
+            return Ok(Report::new(json).line(line));
+        }
+        if known > 0 && !self.skip_existing {
+            self.confirmation.get(&format!(
+                "{topic} already has {known} of these {messages} {what}, which --skipExisting leaves \
+                 out; store them a second time"
+            ))?;
+        }
+        // Without known ids, a message that the file repeats is stored as often as it stands there.
+        let stored = self.store(session, &file, format, self.skip_existing && known > 0).await?;
+        json["stored"] = stored.into();
+        let mut line = format!("{stored} {what} imported into {topic}");
+        match (known, self.skip_existing) {
+            (0, _) => {}
+            (_, true) => line += &format!("; {known} were there already"),
+            (_, false) => line += &format!("; {known} of them are duplicates"),
+        }
+        if empty_lines > 0 && format == Format::Lines {
+            line += &format!("; {empty_lines} empty lines skipped");
+        }
+        Ok(Report::new(json).line(line))
+    }
+
+    /// Validates every message, here and at its leader.
+    async fn check(&self, session: &Session, file: &File, format: Format) -> Result<Counts> {
+        let mut input = Input::new(file, &self.topic, format, self.spread)?;
+        let bar = progress::file_bar("checking", file.metadata()?.len());
+        let batches = std::iter::from_fn(|| {
+            bar.set_position(input.bytes_read());
+            input.next_batch().transpose()
+        });
+        let checks = stream::iter(batches).map_ok(|Batch { messages, place }| async move {
+            let count = messages.len() as u64;
+            let mut request = self.request();
+            request.messages = messages;
+            request.dry_run = true;
+            Ok((count, call(session, request).await.context(place)?))
+        });
+        let add = async |mut counts: Counts, (count, checked): (u64, ImportMessagesResponse)| {
+            counts.messages += count;
+            counts.known += checked.known.len() as u64;
+            counts.has_offloaded |= checked.has_offloaded;
+            Ok(counts)
+        };
+        let counts = checks.try_buffered(CONCURRENT_CHECKS).try_fold(Counts::default(), add).await;
+        bar.finish_and_clear();
+        Ok(Counts { empty_lines: input.empty_lines(), ..counts? })
+    }
+
+    /// Returns the number of stored messages.
+    async fn store(
+        &self,
+        session: &Session,
+        file: &File,
+        format: Format,
+        skip_known: bool,
+    ) -> Result<u64> {
+        let mut input = Input::new(file, &self.topic, format, self.spread)?;
+        let bar = progress::file_bar("importing", file.metadata()?.len());
+        let mut stored = 0;
+        let stopped =
+            |stored| format!("stopped after {stored} messages; continue with --skipExisting");
+        while let Some(Batch { messages, place }) =
+            input.next_batch().with_context(|| stopped(stored))?
+        {
+            let mut request = self.request();
+            request.messages = messages;
+            request.skip_known = skip_known;
+            let response = call(session, request).await.context(place);
+            stored += u64::from(response.with_context(|| stopped(stored))?.stored);
+            bar.set_position(input.bytes_read());
+        }
+        bar.finish_and_clear();
+        Ok(stored)
+    }
+
+    fn request(&self) -> ImportMessagesRequest {
+        let mut request = ImportMessagesRequest::default();
+        request.topic = self.topic.to_string();
+        request.nonce = rand::random::<[u8; 16]>().to_vec().into();
+        request
+    }
+}
+
+/// The nonce makes a repetition safe.
+async fn call(
+    session: &Session,
+    request: ImportMessagesRequest,
+) -> Result<ImportMessagesResponse, Failure> {
+    patiently(|| async {
+        let call =
+            session.call(request.clone(), |mut c, r| async move { c.import_messages(r).await });
+        let mut response = call.await?;
+        Failure::of(response.error.take()).map(|()| response)
+    })
+    .await
+}

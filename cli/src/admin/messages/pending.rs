@@ -1,0 +1,70 @@
+//! The keys and bodies of half messages and of delayed messages that are not due yet.
+
+use proto::admin::{PendingMessage, ReadPendingRequest};
+use serde_json::{Value, json};
+
+use super::body;
+use crate::{
+    admin::session::{Session, if_served},
+    failure::Failure,
+    terminal,
+};
+
+/// Bytes of each body in a listing of several messages.
+pub(super) const LISTED_BYTES: u32 = 4096;
+/// Items in one request.
+const BATCH: usize = 1000;
+
+/// One for each item of the request. A failure is a warning, and leaves the rest empty: the listing
+/// that they belong to is useful without them.
+pub(super) async fn read(
+    session: &Session,
+    mut request: ReadPendingRequest,
+) -> Vec<PendingMessage> {
+    let mut ids = std::mem::take(&mut request.transaction_ids);
+    let mut timers = std::mem::take(&mut request.timers);
+    let count = ids.len() + timers.len();
+    let mut messages = Vec::new();
+    while messages.len() < count {
+        request.transaction_ids = ids.iter().take(BATCH).cloned().collect();
+        request.timers = timers.iter().take(BATCH).copied().collect();
+        let call = session
+            .call(request.clone(), |mut c, r| async move { if_served(c.read_pending(r).await) });
+        let read = call.await.map(Option::unwrap_or_default);
+        match read.and_then(|read| Failure::of(read.error).map(|()| read.messages)) {
+            Ok(read) if read.is_empty() => break,
+            Ok(read) => {
+                ids.drain(..read.len().min(ids.len()));
+                timers.drain(..read.len().min(timers.len()));
+                messages.extend(read);
+            }
+            Err(failure) => {
+                terminal::warn(&format!(
+                    "keys and bodies of {} are not shown: {failure}",
+                    request.topic
+                ));
+                break;
+            }
+        }
+    }
+    messages.resize(count, PendingMessage::default());
+    messages
+}
+
+/// The keys and the start of the body, for a table.
+pub(super) fn cells(pending: &PendingMessage) -> [String; 2] {
+    let Some(message) = &pending.message else { return ["-".to_owned(), "-".to_owned()] };
+    let keys = message.system_properties.as_ref().map(|system| system.keys.join(" "));
+    [keys.unwrap_or_default(), body::preview(&message.body)]
+}
+
+pub(super) fn add_to_json(pending: &PendingMessage, json: &mut Value) {
+    let Some(message) = &pending.message else { return };
+    let system = message.system_properties.clone().unwrap_or_default();
+    json["tag"] = json!(system.tag);
+    json["keys"] = json!(system.keys);
+    json["properties"] = json!(message.user_properties);
+    json["body_bytes"] = pending.body_bytes.into();
+    json["body_truncated"] = (message.body.len() < pending.body_bytes as usize).into();
+    body::add_to_json(&message.body, json);
+}

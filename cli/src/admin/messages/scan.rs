@@ -1,0 +1,146 @@
+//! Reads the messages of a topic page by page, oldest first.
+
+use anyhow::Result;
+use proto::{
+    ConsumerGroup, Topic,
+    admin::{
+        BrowseMessagesRequest, BrowsedMessage, ListLiteTopicsRequest, ScanMessagesRequest,
+        ScanMessagesResponse,
+    },
+    filter::Expression,
+};
+
+use crate::{
+    admin::{
+        session::{Session, if_served, retry::patiently},
+        topics::topic,
+    },
+    failure::Failure,
+};
+
+/// In a broker's refusal to merge that many queues in one scan.
+const TOO_MANY_QUEUES: &str = "more than 4,096 queues";
+const EARLIER_RELEASE: &str = "runs an earlier release";
+
+pub(super) fn parse_sql(text: &str) -> Result<String> {
+    text.parse::<Expression>()?;
+    Ok(text.to_owned())
+}
+
+pub(crate) fn dead_letter_topic(group: &ConsumerGroup) -> Topic {
+    format!("%DLQ%{group}").parse().expect("the name of a consumer group fits after the prefix")
+}
+
+/// Whether the access point or a leader lacks the scan.
+pub(super) fn is_unsupported(failure: &Failure) -> bool {
+    matches!(failure, Failure::Rejected(why) if why.contains(EARLIER_RELEASE))
+}
+
+/// It ends with the newest message at its beginning, so that it ends under load too.
+pub(super) struct Scan<'a> {
+    session: &'a Session,
+    /// For the next page; `None` after the last one of a part.
+    request: Option<ScanMessagesRequest>,
+    /// With the filters and the time range, and without a cursor.
+    template: ScanMessagesRequest,
+    /// The broker groups and queues that are still to be read one by one, last first. Only for a topic
+    /// with too many of them.
+    queues: Vec<(String, u32)>,
+}
+
+impl<'a> Scan<'a> {
+    pub(super) async fn begin(
+        session: &'a Session,
+        query: BrowseMessagesRequest,
+        sql: Option<String>,
+    ) -> Result<Self, Failure> {
+        let mut template = ScanMessagesRequest::default();
+        template.query = Some(query.clone());
+        template.oldest_first = true;
+        template.sql = sql.unwrap_or_default();
+        let mut scan = Self { session, request: None, template, queues: Vec::new() };
+        match scan.bounded(query.clone()).await {
+            Err(Failure::Rejected(why)) if why.contains(TOO_MANY_QUEUES) => {
+                scan.queues = queues(session, &query).await?;
+            }
+            bounded => scan.request = bounded?,
+        }
+        Ok(scan)
+    }
+
+    /// `None` at the end. A page may be empty.
+    pub(super) async fn next_page(&mut self) -> Result<Option<Vec<BrowsedMessage>>, Failure> {
+        while self.request.is_none() {
+            let Some((broker, queue)) = self.queues.pop() else { return Ok(None) };
+            let mut query = self.template.query.clone().unwrap_or_default();
+            query.broker_name = broker;
+            query.queue_id = Some(queue);
+            self.request = self.bounded(query).await?;
+        }
+        let Some(mut request) = self.request.take() else { return Ok(None) };
+        let page = patiently(|| page(self.session, request.clone())).await?;
+        if page.next.is_some() {
+            request.query.get_or_insert_default().before = page.next;
+            self.request = Some(request);
+        }
+        Ok(Some(page.messages))
+    }
+
+    /// The request for `query` up to its newest message, by the brokers' clocks; `None` if there is none.
+    async fn bounded(
+        &self,
+        mut query: BrowseMessagesRequest,
+    ) -> Result<Option<ScanMessagesRequest>, Failure> {
+        let mut newest = ScanMessagesRequest::default();
+        let unfiltered = newest.query.insert(query.clone());
+        unfiltered.tags.clear();
+        unfiltered.key.clear();
+        unfiltered.max = 1;
+        let newest = page(self.session, newest).await?;
+        let first =
+            newest.messages.first().and_then(|it| it.stored.as_ref()).map(|it| it.stored_ms);
+        // A scan that timed out has no message, but all newer ones lie behind it.
+        let Some(time) = first.or(newest.next.map(|cursor| cursor.stored_ms)) else {
+            return Ok(None);
+        };
+        query.until_ms = time + 1;
+        let mut request = self.template.clone();
+        request.query = Some(query);
+        Ok(Some(request))
+    }
+}
+
+pub(crate) async fn page(
+    session: &Session,
+    request: ScanMessagesRequest,
+) -> Result<ScanMessagesResponse, Failure> {
+    let call = session.call(request, |mut c, r| async move { if_served(c.scan_messages(r).await) });
+    let too_old = || Failure::Rejected(format!("{} {EARLIER_RELEASE}", session.address));
+    let mut page = call.await?.ok_or_else(too_old)?;
+    Failure::of(page.error.take()).map(|()| page)
+}
+
+/// The queues and lite topics of the query that have messages, last first.
+async fn queues(
+    session: &Session,
+    query: &BrowseMessagesRequest,
+) -> Result<Vec<(String, u32)>, Failure> {
+    let name = query.topic.parse().map_err(|error| Failure::Rejected(format!("{error}")))?;
+    let plain = topic::describe(session, &name).await?.queues.into_iter();
+    let plain = plain.filter(|queue| queue.min_offset < queue.max_offset);
+    let mut queues: Vec<_> = plain.map(|queue| (queue.broker_name, queue.queue_id)).collect();
+    let mut request = ListLiteTopicsRequest { topic: query.topic.clone(), ..Default::default() };
+    loop {
+        let call =
+            session.call(request.clone(), |mut c, r| async move { c.list_lite_topics(r).await });
+        let listed = call.await?;
+        Failure::of(listed.error)?;
+        let last = listed.lite_topics.last().filter(|_| listed.truncated).map(|it| it.name.clone());
+        queues.extend(listed.lite_topics.into_iter().map(|it| (it.broker_name, it.queue_id)));
+        let Some(last) = last else { break };
+        request.after = last;
+    }
+    queues.retain(|(broker, _)| query.broker_name.is_empty() || *broker == query.broker_name);
+    queues.reverse();
+    Ok(queues)
+}

@@ -1,0 +1,80 @@
+//! `AlterSpec` and `ListSpecs`, also at an access point of a release that lacks them.
+
+mod older;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Result, bail, ensure};
+use proto::admin::{AlterSpecRequest, AlterSpecResponse, GroupSpec, ListSpecsRequest, TopicSpec};
+
+use super::{Session, if_served};
+use crate::failure::Failure;
+
+/// The queues of a new topic on each broker, as in RocketMQ.
+pub(crate) const DEFAULT_QUEUES: u32 = 8;
+
+/// The topics and consumer groups that the user may see, by name.
+#[derive(Default)]
+pub(crate) struct Specs {
+    pub(crate) topics: BTreeMap<String, TopicSpec>,
+    pub(crate) groups: BTreeMap<String, GroupSpec>,
+}
+
+impl Specs {
+    /// Fails unless every broker group responds.
+    pub(crate) async fn read(session: &Session) -> Result<Self, Failure> {
+        let mut request = ListSpecsRequest::default();
+        request.all_topics = true;
+        request.all_groups = true;
+        let call =
+            session.call(request, |mut c, r| async move { if_served(c.list_specs(r).await) });
+        let listed = match call.await? {
+            Some(listed) => listed,
+            None => older::list(session).await?,
+        };
+        Failure::of(listed.error)?;
+        Ok(Self {
+            topics: listed.topics.into_iter().map(|it| (it.topic.clone(), it)).collect(),
+            groups: listed.groups.into_iter().map(|it| (it.group.clone(), it)).collect(),
+        })
+    }
+}
+
+pub(crate) fn topic_request(change: TopicSpec) -> AlterSpecRequest {
+    let mut request = AlterSpecRequest::default();
+    request.topic = Some(change);
+    request
+}
+
+pub(crate) fn group_request(change: GroupSpec) -> AlterSpecRequest {
+    let mut request = AlterSpecRequest::default();
+    request.group = Some(change);
+    request
+}
+
+pub(crate) async fn alter(
+    session: &Session,
+    request: AlterSpecRequest,
+) -> Result<AlterSpecResponse, Failure> {
+    let call =
+        session.call(request.clone(), |mut c, r| async move { if_served(c.alter_spec(r).await) });
+    match Box::pin(call).await? {
+        Some(mut response) => Failure::of(response.error.take()).map(|()| response),
+        None => Box::pin(older::alter(session, request)).await,
+    }
+}
+
+/// The broker groups of the session's only cluster, sorted; never empty.
+pub(crate) async fn one_cluster(session: &Session) -> Result<Vec<String>> {
+    let groups = session.broker_groups().await?;
+    ensure!(!groups.is_empty(), Failure::NotDone("no broker has registered yet".into()));
+    if let Some(group) = groups.iter().find(|group| group.cluster.is_empty()) {
+        bail!(Failure::NotDone(format!("broker {} has not registered", group.broker_name)));
+    }
+    let clusters: BTreeSet<&str> = groups.iter().map(|group| group.cluster.as_str()).collect();
+    if clusters.len() > 1 {
+        let names = Vec::from_iter(clusters).join(", ");
+        bail!(Failure::Rejected(format!("there are clusters {names}; choose one with -c")));
+    }
+    Ok(Vec::from_iter(BTreeSet::from_iter(groups.into_iter().map(|group| group.broker_name))))
+}

@@ -1,0 +1,187 @@
+//! apply.
+
+use std::{
+    io::{self, Write as _},
+    path::PathBuf,
+};
+
+use anyhow::{Context, Result, ensure};
+use clap::{Args, builder::NonEmptyStringValueParser};
+use proto::{admin::PreviewRetentionRequest, lite::TopicAttributes, text::escaped};
+use serde_json::json;
+
+use super::{
+    file::Wanted,
+    plan::{self, Action, Drift},
+    prune::{self, Current},
+    users,
+};
+use crate::{
+    admin::{
+        brokers::quotas,
+        metadata::steps::{Step, run_all},
+        security::users::Users,
+        session::{
+            Session,
+            specs::{Specs, one_cluster},
+        },
+        topics::retention::Preview,
+        ui::confirmation::Confirmation,
+    },
+    output::Report,
+};
+
+#[derive(Debug, Args)]
+pub(crate) struct Apply {
+    /// A YAML file as exportSpec writes it, a directory of such files, or - for standard input. May
+    /// be repeated. A setting that an entry omits gets its default.
+    #[arg(short = 'f', long = "file", value_name = "FILE_OR_DIR", required = true)]
+    files: Vec<PathBuf>,
+    /// To this cluster; required if the NameServers know several.
+    #[arg(short = 'c', long = "clusterName")]
+    cluster: Option<String>,
+    /// Shows the difference and changes nothing. Exits with 5 if there is one.
+    #[arg(long = "dryRun", alias = "dry-run")]
+    dry_run: bool,
+    /// Also deletes what the files do not list, if its name begins with this and the files have its
+    /// section. May be repeated.
+    #[arg(long, value_name = "PREFIX", value_parser = NonEmptyStringValueParser::new())]
+    prune: Vec<String>,
+    /// A directory with the secret keys of users, each in a file with the user's name.
+    #[arg(long = "secretsDir", value_name = "DIR")]
+    secrets: Option<PathBuf>,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+impl Apply {
+    pub(crate) async fn run(self, session: &Session, as_json: bool) -> Result<Report> {
+        if let Some(directory) = &self.secrets {
+            ensure!(directory.is_dir(), "--secretsDir {} is no directory", directory.display());
+        }
+        let wanted = Wanted::read(&self.files, self.secrets.as_deref())?;
+        let session = &session.within(self.cluster.as_deref()).await?;
+        let drifts = self.compare(session, &wanted).await?;
+        if !as_json {
+            // A closed pipe must not leave the cluster half changed.
+            let _ = print(&drifts);
+        }
+        let count = |action| drifts.iter().filter(|drift| drift.action == action).count();
+        let [created, updated, deleted] =
+            [Action::Create, Action::Update, Action::Delete].map(count);
+        let changes: Vec<_> = drifts.iter().map(Drift::json).collect();
+        let report = Report::new(json!({ "dry_run": self.dry_run, "changes": changes }));
+        if drifts.is_empty() {
+            return Ok(report.line("the cluster matches the files"));
+        }
+
+        let expires_unread = warn_of_expiry(session, &drifts).await;
+        if self.dry_run {
+            let counts = format!("{created} to create, {updated} to update, {deleted} to delete");
+            return Ok(report.line(format!("dry run: {counts}; nothing was changed")).drifted());
+        }
+        if deleted > 0 {
+            self.confirmation.get(&format!("apply this, with {deleted} deletions"))?;
+        } else if expires_unread {
+            self.confirmation.get_at_terminal("apply this")?;
+        }
+        let checks = drifts.iter().filter_map(dry_run_of).collect();
+        let checked = run_all(session, "checking", vec![checks]).await;
+        checked.map_err(|(_, error)| error.context("nothing was changed"))?;
+
+        let total = drifts.len();
+        run_all(session, "applying", stages(session, drifts)).await.map_err(|(done, error)| {
+            error.context(format!("{done} of {total} changes made (safe to repeat)"))
+        })?;
+        Ok(report.line(format!("{created} created, {updated} updated, {deleted} deleted")))
+    }
+
+    async fn compare(&self, session: &Session, wanted: &Wanted) -> Result<Vec<Drift>> {
+        let brokers = one_cluster(session).await?;
+        let users = Users(session.clone());
+        let specs = Specs::read(session).await?;
+        let mut current = Current { specs, quotas: Vec::new(), users: Default::default() };
+        let is_needed = |section, is_empty: bool| {
+            wanted.sections.contains(section) && !(is_empty && self.prune.is_empty())
+        };
+        if is_needed("quotas", wanted.quotas.is_empty()) {
+            current.quotas = quotas::list(session).await.context("list the quotas")?;
+        }
+        if is_needed("users", wanted.users.is_empty()) {
+            current.users = users.list("").await.context("list the users")?.into_iter().collect();
+        }
+
+        let mut drifts = Vec::new();
+        for (name, topic) in &wanted.topics {
+            let drift = plan::topic(&topic.value, current.specs.topics.get(name), &brokers);
+            drifts.extend(drift.with_context(|| format!("nothing was changed: {}", topic.place))?);
+        }
+        for (name, group) in &wanted.groups {
+            drifts.extend(plan::group(&group.value, current.specs.groups.get(name)));
+        }
+        for ((kind, name), quota) in &wanted.quotas {
+            let old = current.quotas.iter().find(|it| it.kind() == *kind && it.name == *name);
+            drifts.extend(plan::quota(&quota.value, old));
+        }
+        for (name, user) in &wanted.users {
+            let drift = users::compare(&users, name, &user.value, current.users.get(name)).await;
+            drifts.extend(drift.with_context(|| format!("nothing was changed: user {name}"))?);
+        }
+        drifts.extend(prune::deletions(session, wanted, &current, &self.prune).await?);
+        Ok(drifts)
+    }
+}
+
+fn print(drifts: &[Drift]) -> io::Result<()> {
+    let mut out = io::BufWriter::new(io::stdout().lock());
+    drifts
+        .iter()
+        .flat_map(Drift::lines)
+        .try_for_each(|line| writeln!(out, "{}", escaped(&line)))?;
+    out.flush()
+}
+
+/// Returns whether a new limit of an existing topic may delete unread messages.
+async fn warn_of_expiry(session: &Session, drifts: &[Drift]) -> bool {
+    let preview = |drift: &Drift| {
+        let Step::Alter(request) = &drift.step else { return None };
+        let change = request.topic.as_ref().filter(|_| drift.action == Action::Update)?;
+        let mut set = change.attributes.clone();
+        set.retain(|_, value| !value.is_empty());
+        let mut preview = PreviewRetentionRequest::default();
+        preview.ms = change.retention_ms;
+        preview.bytes = change.retention_bytes;
+        preview.lite_expiration_s =
+            TopicAttributes::parse(&set).ok().map(|it| it.expiration_s).filter(|it| *it > 0);
+        let has_limit = preview != PreviewRetentionRequest::default();
+        preview.topic.clone_from(&change.topic);
+        has_limit.then_some(preview)
+    };
+    let preview = Preview::of(session, drifts.iter().filter_map(preview).collect()).await;
+    preview.warn("with the retention of the files", "apply with higher limits")
+}
+
+/// Lets the brokers authorize and validate a change of a topic or a consumer group.
+fn dry_run_of(drift: &Drift) -> Option<(String, Step)> {
+    let Step::Alter(request) = &drift.step else { return None };
+    let mut request = request.clone();
+    request.dry_run = true;
+    Some((drift.title(), Step::Alter(request)))
+}
+
+/// Deletions follow the other changes, so that a failed run deletes nothing. The session's own user
+/// comes last, because it may lose its rights.
+fn stages(session: &Session, drifts: Vec<Drift>) -> Vec<Vec<(String, Step)>> {
+    let own = session.operator.connector.user();
+    let mut stages = vec![Vec::new(); 4];
+    for drift in drifts {
+        let stage = match &drift.step {
+            Step::User { name, .. } if own == Some(name) => 3,
+            _ if drift.action == Action::Delete => 2,
+            Step::Change(_) | Step::User { .. } => 1,
+            Step::Alter(_) => 0,
+        };
+        stages[stage].push((drift.title(), drift.step));
+    }
+    stages
+}

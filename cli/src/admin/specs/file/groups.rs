@@ -1,0 +1,75 @@
+//! The entry of a consumer group.
+
+use anyhow::{Context, Result, ensure};
+use proto::{
+    ConsumerGroup,
+    admin::{ExponentialBackoff, GroupSpec, RetryBackoff},
+    internal::spec::StoredGroup,
+    lite::GroupAttributes,
+};
+
+use super::{
+    is_managed_group,
+    values::{duration, flag, given, number, optional, table, value},
+};
+use crate::{admin::metadata::rocketmq_metadata::MAX_RETRIES, yaml::Node};
+
+const KEYS: [&str; 9] = [
+    "enabled",
+    "ordered",
+    "retries",
+    "backoff",
+    "broadcast",
+    "retry_queue",
+    "notify_members",
+    "request_modes",
+    "attributes",
+];
+
+/// The result has every setting.
+pub(super) fn parse(name: &str, node: &Node) -> Result<GroupSpec> {
+    name.parse::<ConsumerGroup>()?;
+    ensure!(is_managed_group(name), "{name} is one of RocketMQ's own consumer groups");
+    node.known_keys(&KEYS)?;
+    if let Some(attributes) = node.get("attributes")? {
+        attributes.known_keys(GroupAttributes::NAMES)?;
+    }
+    let disabled = |key| optional(node, key, flag).map(|enabled| enabled.map(|it| !it));
+    let mut spec = GroupSpec::default();
+    name.clone_into(&mut spec.group);
+    spec.enabled = optional(node, "enabled", flag)?;
+    spec.fifo = optional(node, "ordered", flag)?;
+    spec.max_attempts = optional(node, "retries", retries)?.map(|retries| retries + 1);
+    spec.backoff = given(node, "backoff")?.map(backoff).transpose()?;
+    spec.broadcast_disabled = disabled("broadcast")?;
+    spec.retries_disabled = disabled("retry_queue")?;
+    spec.notify_disabled = disabled("notify_members")?;
+    spec.request_modes = table(node, "request_modes")?;
+    spec.request_modes.values_mut().for_each(|mode| mode.make_ascii_uppercase());
+    spec.attributes = table(node, "attributes")?;
+    Ok(StoredGroup::new(name).changed(&spec, 1)?.spec())
+}
+
+fn retries(text: &str) -> Result<u32, String> {
+    let retries = Some(number(text)?).filter(|retries| *retries <= MAX_RETRIES);
+    retries.ok_or_else(|| format!("must be at most {MAX_RETRIES}"))
+}
+
+/// From a list of delays, or from the parameters of an exponential backoff.
+fn backoff(node: &Node) -> Result<RetryBackoff> {
+    let mut backoff = RetryBackoff::default();
+    if !node.is_mapping() {
+        let steps = node.items().iter().map(|step| value(step, "backoff", duration));
+        backoff.steps_ms = steps.collect::<Result<_>>()?;
+        ensure!(!backoff.steps_ms.is_empty(), "line {}: backoff has no step", node.line);
+        return Ok(backoff);
+    }
+    node.known_keys(&["initial", "max", "multiplier"])?;
+    let missing = || format!("line {}: backoff needs initial, max and multiplier", node.line);
+    backoff.exponential = Some(ExponentialBackoff {
+        initial_ms: optional(node, "initial", duration)?.with_context(missing)?,
+        max_ms: optional(node, "max", duration)?.with_context(missing)?,
+        multiplier: optional(node, "multiplier", number)?.with_context(missing)?,
+    });
+    Ok(backoff)
+}

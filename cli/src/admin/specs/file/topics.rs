@@ -1,0 +1,126 @@
+//! The entry of a topic.
+
+use std::str::FromStr;
+
+use anyhow::{Context, Result, ensure};
+use proto::{
+    BrokerName, Topic,
+    admin::{TopicHost, TopicSpec},
+    internal::spec::{permission_word, validate_topic},
+    lite::TopicAttributes,
+    topic_attributes::types,
+    v2::{MessageType, Permission},
+};
+
+use super::{
+    is_managed_topic,
+    values::{duration, flag, given, number, optional, size, table, value},
+};
+use crate::{admin::session::specs::DEFAULT_QUEUES, yaml::Node};
+
+const TOPIC_KEYS: [&str; 5] = ["type", "retention", "retention_bytes", "attributes", "brokers"];
+/// These stand in the topic's entry, or in that of one of its broker groups.
+const HOST_KEYS: [&str; 8] = [
+    "queues",
+    "read_queues",
+    "permission",
+    "local_time",
+    "order",
+    "order_conf",
+    "sys_flag",
+    "multi_tag",
+];
+
+pub(crate) struct WantedTopic {
+    /// With every setting present, except read counts that the entry omits. Without hosts if it
+    /// names no broker groups.
+    pub(crate) spec: TopicSpec,
+    /// The settings for each broker group in that case.
+    pub(crate) any_host: TopicHost,
+}
+
+pub(super) fn parse(name: &str, node: &Node) -> Result<WantedTopic> {
+    name.parse::<Topic>()?;
+    ensure!(is_managed_topic(name), "{name} is a topic that the brokers create by themselves");
+    node.known_keys(&[&TOPIC_KEYS[..], &HOST_KEYS].concat())?;
+    let mut spec = TopicSpec::default();
+    name.clone_into(&mut spec.topic);
+    for kind in given(node, "type")?.map_or(&[][..], Node::items) {
+        spec.accepts.extend(value(kind, "type", message_types)?.into_iter().map(i32::from));
+    }
+    if spec.accepts.is_empty() {
+        spec.accepts.push(MessageType::Normal.into());
+    }
+    spec.retention_ms = Some(optional(node, "retention", duration)?.unwrap_or(0));
+    spec.retention_bytes = Some(optional(node, "retention_bytes", size)?.unwrap_or(0));
+    if let Some(attributes) = node.get("attributes")? {
+        attributes.known_keys(TopicAttributes::NAMES)?;
+        let parsed = TopicAttributes::parse(&table(node, "attributes")?);
+        spec.attributes = parsed.with_context(|| format!("line {}", attributes.line))?.to_map();
+    }
+
+    let mut defaults = TopicHost::default();
+    defaults.write_queues = Some(DEFAULT_QUEUES);
+    defaults.permission = Some(Permission::ReadWrite.into());
+    let any_host = host(node, &defaults)?;
+    if let Some(brokers) = given(node, "brokers")? {
+        spec.hosts = hosts(brokers, &any_host)?;
+    }
+    let mut checked = spec.clone();
+    checked.hosts.extend(spec.hosts.is_empty().then(|| any_host.clone()));
+    validate_topic(&checked)?;
+    ensure!(checked.hosts.iter().any(|it| it.write_queues() > 0), "a topic has at least one queue");
+    Ok(WantedTopic { spec, any_host })
+}
+
+fn message_types(text: &str) -> Result<Vec<MessageType>, String> {
+    let expected = "NORMAL, FIFO, DELAY, TRANSACTION, PRIORITY, LITE or MIXED";
+    types(text).map_err(|_| format!("{text:?} is not {expected}"))
+}
+
+/// From a list of names, or from a mapping of names to their own settings.
+fn hosts(brokers: &Node, usual: &TopicHost) -> Result<Vec<TopicHost>> {
+    let mut hosts = Vec::new();
+    if brokers.is_mapping() {
+        for (name, line, node) in brokers.entries()? {
+            name.parse::<BrokerName>().with_context(|| format!("line {line}"))?;
+            node.known_keys(&HOST_KEYS)?;
+            let mut own = host(node, usual)?;
+            own.broker_name.clone_from(name);
+            hosts.push(own);
+        }
+    } else {
+        for name in brokers.items() {
+            let mut own = usual.clone();
+            own.broker_name = value(name, "brokers", BrokerName::from_str)?.to_string();
+            hosts.push(own);
+        }
+    }
+    ensure!(!hosts.is_empty(), "line {}: brokers names no broker group", brokers.line);
+    hosts.sort_by(|a, b| a.broker_name.cmp(&b.broker_name));
+    hosts.dedup();
+    Ok(hosts)
+}
+
+/// `usual` with the settings of `node`.
+fn host(node: &Node, usual: &TopicHost) -> Result<TopicHost> {
+    let mut host = usual.clone();
+    host.write_queues = optional(node, "queues", number)?.or(host.write_queues);
+    host.read_queues = optional(node, "read_queues", number)?.or(host.read_queues);
+    host.permission = optional(node, "permission", permission)?.or(host.permission);
+    let options = host.options.get_or_insert_default();
+    options.local_time_ms = optional(node, "local_time", duration)?.or(options.local_time_ms);
+    options.order = optional(node, "order", flag)?.or(options.order);
+    options.sys_flag = optional(node, "sys_flag", number)?.or(options.sys_flag);
+    options.multi_tag = optional(node, "multi_tag", flag)?.or(options.multi_tag);
+    let order_conf = optional(node, "order_conf", String::from_str)?;
+    options.order_conf = order_conf.or(options.order_conf.take());
+    Ok(host)
+}
+
+fn permission(text: &str) -> Result<i32, String> {
+    let all = [Permission::ReadWrite, Permission::Read, Permission::Write, Permission::None];
+    let found =
+        all.map(i32::from).into_iter().find(|it| permission_word(*it) == text.to_lowercase());
+    found.ok_or_else(|| format!("{text:?} is not read_write, read, write or none"))
+}

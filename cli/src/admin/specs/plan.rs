@@ -1,0 +1,206 @@
+//! Compares the files with the cluster, and gives the steps that make them equal. No I/O.
+
+use anyhow::{Result, bail};
+use proto::{
+    admin::{
+        GroupSpec, LimitedKind, Quota, SpecDifference, TopicHost, TopicSpec, change_request::Change,
+    },
+    internal::spec::{explicit, group_change, table_change, type_names},
+    text::nearest,
+};
+use serde_json::{Value, json};
+
+use super::{
+    entries::{self, Entry, differences},
+    file::WantedTopic,
+};
+use crate::admin::{
+    metadata::steps::Step,
+    session::specs::{group_request, topic_request},
+};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Action {
+    Create,
+    Update,
+    Delete,
+}
+
+/// A topic, consumer group, quota or user that differs.
+pub(super) struct Drift {
+    pub(super) action: Action,
+    pub(super) kind: &'static str,
+    pub(super) name: String,
+    pub(super) differences: Vec<SpecDifference>,
+    /// What else the operator should know, such as the messages that a deletion removes.
+    pub(super) note: Option<String>,
+    pub(super) step: Step,
+}
+
+impl Drift {
+    /// `None` if the entries are equal. A new entry is compared with the defaults.
+    pub(super) fn of(
+        kind: &'static str,
+        name: &str,
+        old: Option<Entry>,
+        new: Entry,
+        defaults: &Entry,
+        step: impl FnOnce() -> Step,
+    ) -> Option<Self> {
+        let (action, differences) = match old {
+            Some(old) if old == new => return None,
+            Some(old) => (Action::Update, differences(&old, &new)),
+            None => {
+                let given = entries::without_defaults(new, defaults);
+                (Action::Create, differences(&Entry::new(), &given))
+            }
+        };
+        Some(Self { action, kind, name: name.to_owned(), differences, note: None, step: step() })
+    }
+
+    pub(super) fn title(&self) -> String {
+        format!("{} {}", self.kind, self.name)
+    }
+
+    pub(super) fn lines(&self) -> Vec<String> {
+        let sign = match self.action {
+            Action::Create => '+',
+            Action::Update => '~',
+            Action::Delete => '-',
+        };
+        let note = self.note.as_ref().map(|note| format!(": {note}")).unwrap_or_default();
+        let setting = |it: &SpecDifference| {
+            let [old, new] = [&it.old, &it.new].map(|it| it.as_deref().unwrap_or("(not set)"));
+            match self.action {
+                Action::Create => format!("    {}: {new}", it.key),
+                Action::Update | Action::Delete => format!("    {}: {old} -> {new}", it.key),
+            }
+        };
+        let title = format!("{sign} {}{note}", self.title());
+        std::iter::once(title).chain(self.differences.iter().map(setting)).collect()
+    }
+
+    pub(super) fn json(&self) -> Value {
+        let setting = |it: &SpecDifference| json!({ "key": it.key, "old": it.old, "new": it.new });
+        json!({
+            "action": format!("{:?}", self.action).to_lowercase(),
+            "kind": self.kind,
+            "name": self.name,
+            "differences": self.differences.iter().map(setting).collect::<Vec<_>>(),
+            "note": self.note,
+        })
+    }
+}
+
+/// `brokers` are the broker groups of the cluster, sorted.
+pub(super) fn topic(
+    wanted: &WantedTopic,
+    old: Option<&TopicSpec>,
+    brokers: &[String],
+) -> Result<Option<Drift>> {
+    let mut new = wanted.spec.clone();
+    new.hosts = hosts(wanted, old.map_or(&[], |old| &old.hosts), brokers)?;
+    let entry = |spec| entries::topic(spec, brokers);
+    let step = || Step::Alter(topic_request(topic_change(old, &new)).into());
+    Ok(Drift::of(
+        "topic",
+        &new.topic,
+        old.map(entry),
+        entry(&new),
+        &entries::topic_defaults(),
+        step,
+    ))
+}
+
+/// The settings that each broker group is to have.
+fn hosts(wanted: &WantedTopic, old: &[TopicHost], brokers: &[String]) -> Result<Vec<TopicHost>> {
+    let mut hosts = wanted.spec.hosts.clone();
+    if let Some(host) = hosts.iter().find(|host| !brokers.contains(&host.broker_name)) {
+        let name = &host.broker_name;
+        match nearest(name, brokers.iter().map(String::as_str)) {
+            Some(known) => bail!("there is no broker group {name}; did you mean {known}?"),
+            None => bail!("there is no broker group {name}, only {}", brokers.join(", ")),
+        }
+    }
+    let on = |name: &String| {
+        let mut host = wanted.any_host.clone();
+        host.broker_name.clone_from(name);
+        host
+    };
+    if hosts.is_empty() && old.is_empty() {
+        hosts.extend(brokers.iter().map(on));
+    }
+    for before in old {
+        let name = &before.broker_name;
+        match hosts.iter().any(|host| host.broker_name == *name) {
+            true => {}
+            // It is being drained, and the entry does not ask to open it again.
+            false if before.write_queues() == 0 => hosts.push(before.clone()),
+            false if wanted.spec.hosts.is_empty() => hosts.push(on(name)),
+            false => bail!(
+                "{} is also on {name}; list it, or drain it with `{name}: {{queues: 0}}` and remove \
+                 it with deleteTopic -b",
+                wanted.spec.topic
+            ),
+        }
+    }
+    // Surplus queues stay readable, unless the entry gives a read count.
+    for host in &mut hosts {
+        let before = old.iter().find(|it| it.broker_name == host.broker_name);
+        let read = before.map_or(1, TopicHost::read_queues).max(host.write_queues());
+        host.read_queues.get_or_insert(read);
+    }
+    Ok(hosts)
+}
+
+/// Names only the settings that differ, since some need a further permission or feature level.
+fn topic_change(old: Option<&TopicSpec>, new: &TopicSpec) -> TopicSpec {
+    let nothing = TopicSpec::default();
+    let old = old.unwrap_or(&nothing);
+    let mut change = TopicSpec::default();
+    change.topic.clone_from(&new.topic);
+    if type_names(&old.accepts) != type_names(&new.accepts) {
+        change.accepts.clone_from(&new.accepts);
+    }
+    change.retention_ms = new.retention_ms.filter(|ms| *ms != old.retention_ms());
+    change.retention_bytes = new.retention_bytes.filter(|bytes| *bytes != old.retention_bytes());
+    change.attributes = table_change(&old.attributes, &new.attributes);
+    for host in &new.hosts {
+        let before = old.hosts.iter().find(|it| it.broker_name == host.broker_name);
+        if before.is_some_and(|before| entries::host(before) == entries::host(host)) {
+            continue;
+        }
+        let mut host = host.clone();
+        host.permission.take_if(|it| before.is_some_and(|before| before.permission() == *it));
+        let options = host.options.insert(explicit(host.options.clone().unwrap_or_default()));
+        // Other commands own these.
+        options.write_wiped = None;
+        options.static_queues = None;
+        options.migration = None;
+        change.hosts.push(host);
+    }
+    change
+}
+
+pub(super) fn group(new: &GroupSpec, old: Option<&GroupSpec>) -> Option<Drift> {
+    let step = || Step::Alter(group_request(group_change(old, new)).into());
+    let defaults = entries::group_defaults();
+    let entry = entries::group;
+    Drift::of("consumer group", &new.group, old.map(entry), entry(new), &defaults, step)
+}
+
+pub(super) fn quota(new: &Quota, old: Option<&Quota>) -> Option<Drift> {
+    let entry = entries::quota(new);
+    // A quota without a limit is not stored.
+    let old = old.map(entries::quota).or(entry.is_empty().then(Entry::new));
+    let step = || Step::Change(Change::PutQuota(new.clone()));
+    Drift::of(quota_kind(new.kind()), &new.name, old, entry, &Entry::new(), step)
+}
+
+pub(super) fn quota_kind(kind: LimitedKind) -> &'static str {
+    match kind {
+        LimitedKind::Topic => "quota of topic",
+        LimitedKind::Group => "quota of consumer group",
+        LimitedKind::Client | LimitedKind::Unspecified => "quota of client",
+    }
+}
