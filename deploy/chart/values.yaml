@@ -103,6 +103,16 @@ restore:
   # If objects are missing or corrupt, restores as much as the others allow.
   allowPartial: false
 
+# Topics, consumer groups, quotas and users, applied after each install and upgrade:
+# docs/operations/specs.md.
+specs:
+  # The file's text, as with `--set-file specs.file=mq.yaml`. Empty: off.
+  file: ""
+  # A Secret with the users' secret keys, each under the user's name.
+  secretName: ""
+  # Prefixes. What begins with one and is not in the file is deleted, with its messages.
+  prune: []
+
 namesrv:
   replicas: 3
   config:

@@ -14,7 +14,7 @@ from processes import WORK, Process, eventually, run
 SERVER = "https://127.0.0.1:6443"
 NAMESPACE = "mq"
 CORE = f"api/v1/namespaces/{NAMESPACE}"
-CONTROLLERS = "statefulset,disruption,endpointslice,garbagecollector,pvc-protection"
+CONTROLLERS = "statefulset,job,disruption,endpointslice,garbagecollector,pvc-protection"
 TOKEN = secrets.token_hex()
 # The API server signs its own certificate.
 TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

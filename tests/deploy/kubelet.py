@@ -59,8 +59,18 @@ class Pod:
             self.projected = volume["projected"]
             self._project_secret()
             return self.secrets
+        if "configMap" in volume:
+            return self._files(volume["name"], api(f"{CORE}/configmaps/{volume['configMap']['name']}")["binaryData"])
+        if "secret" in volume:
+            return self._files(volume["name"], api(f"{CORE}/secrets/{volume['secret']['secretName']}")["data"])
         claim = api(f"{CORE}/persistentvolumeclaims/{volume['persistentVolumeClaim']['claimName']}")
         return self._directory(f"claim-{claim['metadata']['uid']}")
+
+    def _files(self, volume: str, encoded: dict[str, str]) -> Path:
+        directory = self._directory(f"{volume}-{self.name}")
+        for name, value in encoded.items():
+            (directory / name).write_bytes(base64.b64decode(value))
+        return directory
 
     def _project_secret(self) -> None:
         """Swaps all files at once through the link `..data`, as kubelet does."""
@@ -97,7 +107,17 @@ class Pod:
         status = {"phase": "Running", "podIP": self.host.ip, "conditions": [condition]}
         api(f"{CORE}/pods/{self.name}/status", "PATCH", {"status": status})
 
+    def _run_once(self) -> None:
+        while self.process.poll() is None and not self.deleted.wait(SYNC_SECONDS):
+            pass
+        phase = "Succeeded" if self.process.poll() == 0 else "Failed"
+        self.process.stop()
+        self.host.remove()
+        api(f"{CORE}/pods/{self.name}/status", "PATCH", {"status": {"phase": phase}})
+
     def supervise(self) -> None:
+        if self.spec["restartPolicy"] == "Never":
+            return self._run_once()
         probe = self.container["readinessProbe"]
         ready, failures = False, probe["failureThreshold"]
         self._report(ready)

@@ -32,6 +32,7 @@ class Chart(unittest.TestCase):
             ("backup.url=file:///backups", "url"),
             ("tier.url=file:///tier", "url"),
             ("tier.localTime=6", "localTime"),
+            ("specs.prune={shop-}", "need specs.file"),
             ("restore.allowPartial=true", "need restore.from"),
             ("restore.from=s3://b,restore.backupIds.pay=a", "no broker group pay"),
         ]:
@@ -61,6 +62,12 @@ class Chart(unittest.TestCase):
         for text in ["tier.url=s3://t?region=r", "tier.local_time=2h", "tier.cache_size=1GiB", 'secretRef: {name: "keys"}']:
             self.assertEqual(rendered.count(text), 1, text)
         self.assertNotIn("--set=backup.", rendered)
+
+    def test_a_job_applies_the_specs(self):
+        self.assertNotIn("kind: Job", render() + render("--set", "specs=null"))
+        rendered = render("--set", "specs.file=topics: [],specs.prune={shop-},specs.secretName=keys,groups.pay.replicas=1")
+        for text in ["kind: Job", "specs.yaml: dG9waWNzOiBbXQ==", "--prune=shop-", 'secretName: "keys"', 'value: "broker-a pay"']:
+            self.assertEqual(rendered.count(text), 1, text)
 
     def test_ip_families_reach_every_service(self):
         self.assertNotIn("ipFamil", render())

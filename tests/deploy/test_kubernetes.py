@@ -116,6 +116,18 @@ class Kubernetes(unittest.TestCase):
             self.assertTrue(self.status(pod)["drained"])
             run(*drain, "--off")
 
+    def test_an_upgrade_applies_a_file(self):
+        self.addCleanup(upgrade, "--set", "specs.file=,specs.secretName=")
+        run("kubectl", "create", "secret", "generic", "raftmq-users", "--from-literal=shop=a-long-secret-key")
+        (ARCHIVE / "mq.yaml").write_text("topics:\n  shop-orders: {retention: forever}\nusers:\n  shop: {}\n")
+        command = blocks(PAGE, "Topics and users from a file")[0].splitlines()[0]
+        shell(f"{command} --set specs.secretName=raftmq-users")
+        self.assertIn("retention: forever", run(*self.admin, "exportSpec", "--prefix", "shop"))
+        secrets = ARCHIVE / "users"
+        secrets.mkdir()
+        (secrets / "shop").write_text("a-long-secret-key")
+        self.assertIn("matches", run(*self.admin, "apply", "-f", ARCHIVE / "mq.yaml", "--secretsDir", secrets, "--dryRun"))
+
     def test_the_replicas_of_a_group_cannot_be_changed(self):
         with self.assertRaisesRegex(CommandError, "add a group instead"):
             upgrade("--set", "groups.broker-a.replicas=1")

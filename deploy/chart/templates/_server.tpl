@@ -143,27 +143,8 @@ spec:
             - {name: data, mountPath: /var/lib/raftmq}
             {{- end }}
       volumes:
-        - name: security
-          projected:
-            defaultMode: 0440
-            sources:
-              {{- $issued := include "raftmq.tlsFiles" .root | fromYaml }}
-              - secret:
-                  name: {{ include "raftmq.secret" .root | quote }}
-                  items:
-                    {{- range list "cluster.secret" "ca.pem" "node.pem" "node.key" (ternary "admin.yml" "" $isBroker) $backup.caKey | compact | uniq }}
-                    {{- if not (hasKey $issued .) }}
-                    - {key: {{ . }}, path: {{ . }}}
-                    {{- end }}
-                    {{- end }}
-              {{- with $issued }}
-              - secret:
-                  name: {{ quote $all.security.tlsSecretName }}
-                  items:
-                    {{- range $path, $key := . }}
-                    - {key: {{ quote $key }}, path: {{ $path }}}
-                    {{- end }}
-              {{- end }}
+        {{- $files := list "cluster.secret" "ca.pem" "node.pem" "node.key" (ternary "admin.yml" "" $isBroker) $backup.caKey }}
+        {{- include "raftmq.securityVolume" (dict "root" .root "files" $files) | nindent 8 }}
   {{- with $values.storage }}
   volumeClaimTemplates:
     - apiVersion: v1
@@ -217,4 +198,29 @@ spec:
       nodePort: {{ .externalPort }}
       {{- end }}
 {{- end }}
+{{- end }}
+
+{{/* The volume with the files of the security Secret. Takes root and files. */}}
+{{- define "raftmq.securityVolume" -}}
+{{- $issued := include "raftmq.tlsFiles" .root | fromYaml -}}
+- name: security
+  projected:
+    defaultMode: 0440
+    sources:
+      - secret:
+          name: {{ include "raftmq.secret" .root | quote }}
+          items:
+            {{- range .files | compact | uniq }}
+            {{- if not (hasKey $issued .) }}
+            - {key: {{ . }}, path: {{ . }}}
+            {{- end }}
+            {{- end }}
+      {{- with $issued }}
+      - secret:
+          name: {{ quote $.root.Values.security.tlsSecretName }}
+          items:
+            {{- range $path, $key := . }}
+            - {key: {{ quote $key }}, path: {{ $path }}}
+            {{- end }}
+      {{- end }}
 {{- end }}

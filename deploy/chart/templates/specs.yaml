@@ -1,0 +1,84 @@
+{{- $specs := .Values.specs | default dict }}
+{{- if and (not $specs.file) (or $specs.prune $specs.secretName) }}
+{{- fail "the other specs values need specs.file" }}
+{{- end }}
+{{- if $specs.file }}
+{{- $object := dict "root" . "component" "specs" }}
+{{- $contexts := include "raftmq.securityContexts" .Values.namesrv | fromYaml }}
+apiVersion: v1
+kind: ConfigMap
+metadata: {{- include "raftmq.metadata" $object | nindent 2 }}
+binaryData:
+  specs.yaml: {{ b64enc $specs.file }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata: {{- include "raftmq.metadata" $object | nindent 2 }}
+  annotations:
+    helm.sh/hook: post-install,post-upgrade,post-rollback
+    # The last Job stays, because its log has the difference.
+    helm.sh/hook-delete-policy: before-hook-creation
+spec:
+  backoffLimit: 2
+  activeDeadlineSeconds: 900
+  template:
+    metadata:
+      # Not the servers' name, by which Services and the PodMonitor select.
+      labels:
+        app.kubernetes.io/name: raftmq-specs
+        app.kubernetes.io/instance: {{ quote .Release.Name }}
+    spec:
+      restartPolicy: Never
+      enableServiceLinks: false
+      automountServiceAccountToken: false
+      securityContext: {{ toJson $contexts.podSecurityContext }}
+      {{- range $key, $value := pick .Values.namesrv "nodeSelector" "tolerations" "priorityClassName" }}
+      {{- if $value }}
+      {{ $key }}: {{ toJson $value }}
+      {{- end }}
+      {{- end }}
+      {{- with .Values.image.pullSecrets }}
+      imagePullSecrets:
+        {{- range . }}
+        - name: {{ quote . }}
+        {{- end }}
+      {{- end }}
+      containers:
+        - name: apply
+          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          command: [bash, -c, {{ .Files.Get "apply-specs.sh" | toJson }}, apply-specs]
+          args:
+            - --clusterName={{ .Values.cluster }}
+            - --file=/etc/raftmq/specs/specs.yaml
+            {{- if $specs.secretName }}
+            - --secretsDir=/etc/raftmq/users
+            {{- end }}
+            {{- range $specs.prune }}
+            - {{ print "--prune=" . | quote }}
+            {{- end }}
+            - --yes
+          env:
+            - {name: BROKER_GROUPS, value: {{ keys .Values.groups | sortAlpha | join " " | quote }}}
+            - {name: NAMESRV_ADDR, value: {{ include "raftmq.nameServers" . | quote }}}
+            - {name: RAFTMQ_CREDENTIALS_FILE, value: /etc/raftmq/security/admin.yml}
+            - {name: RAFTMQ_TLS_CA_FILE, value: /etc/raftmq/security/ca.pem}
+            - {name: RAFTMQ_TLS_CERTIFICATE_FILE, value: /etc/raftmq/security/node.pem}
+            - {name: RAFTMQ_TLS_KEY_FILE, value: /etc/raftmq/security/node.key}
+          resources: {{ toJson .Values.namesrv.resources }}
+          securityContext: {{ toJson $contexts.containerSecurityContext }}
+          volumeMounts:
+            - {name: security, mountPath: /etc/raftmq/security, readOnly: true}
+            - {name: specs, mountPath: /etc/raftmq/specs, readOnly: true}
+            {{- if $specs.secretName }}
+            - {name: users, mountPath: /etc/raftmq/users, readOnly: true}
+            {{- end }}
+      volumes:
+        {{- include "raftmq.securityVolume" (dict "root" . "files" (list "ca.pem" "node.pem" "node.key" "admin.yml")) | nindent 8 }}
+        - name: specs
+          configMap: {name: {{ .Release.Name }}-specs}
+        {{- with $specs.secretName }}
+        - name: users
+          secret: {secretName: {{ quote . }}, defaultMode: 0440}
+        {{- end }}
+{{- end }}
