@@ -29,6 +29,12 @@ struct GroupVersions {
     attributes: u64,
 }
 
+impl GroupVersions {
+    fn highest(&self) -> u64 {
+        self.config.max(self.enabled).max(self.options).max(self.attributes)
+    }
+}
+
 impl Catalog {
     pub(crate) fn put_topic_spec(
         &mut self,
@@ -145,9 +151,21 @@ impl Catalog {
 
     /// To be called before the consumer group's settings are deleted.
     pub(crate) fn add_group_tombstone(&mut self, core: &mut Core, group: &ConsumerGroup) {
-        let GroupVersions { config, enabled, options, attributes } = self.group_versions(group);
-        let version = config.max(enabled).max(options).max(attributes);
+        let version = self.group_versions(group).highest();
         self.tombstones.add(core, Kind::Group, group.as_str(), version);
+    }
+
+    /// The lowest version that the topic's parts have for other broker groups. If an administrator
+    /// has created it again after a deletion, even its defaults supersede the deleted one's settings.
+    pub(crate) fn topic_version_floor(&self, topic: &Topic) -> u64 {
+        let deleted = self.tombstones.version(Kind::Topic, topic.as_str());
+        version_floor(deleted, self.topic_versions(topic).route)
+    }
+
+    /// The same for a consumer group.
+    pub(crate) fn group_version_floor(&self, group: &ConsumerGroup) -> u64 {
+        let deleted = self.tombstones.version(Kind::Group, group.as_str());
+        version_floor(deleted, self.group_versions(group).highest())
     }
 
     fn put_route(&mut self, core: &mut Core, topic: &Topic, route: Route) {
@@ -197,6 +215,10 @@ impl Catalog {
     pub(crate) fn version_of(&self, kind: SettingKind, name: &str) -> u64 {
         self.setting_version(&SettingKey { kind, name: name.to_owned() })
     }
+}
+
+fn version_floor(deleted: u64, current: u64) -> u64 {
+    if deleted > 0 && current > deleted { deleted + 1 } else { 0 }
 }
 
 fn check_version<T>(part: Option<&Versioned<T>>, current: u64) -> Result<(), Rejection> {

@@ -60,8 +60,12 @@ impl CatalogOps {
             PutSpec::Topic(put) => {
                 let topic = put.topic.clone();
                 let is_copy = put.is_copy;
+                let retention = put.retention.as_ref().map(|it| (it.value.ms, it.value.bytes));
                 self.replica.administer(&Command::PutTopicSpec(put.into()), deadline).await?;
                 tracing::info!(%topic, is_copy, "topic set");
+                if let Some((ms, bytes)) = retention {
+                    tracing::info!(%topic, ms, bytes, "retention set");
+                }
             }
             PutSpec::Group(put) => {
                 let group = put.group.clone();

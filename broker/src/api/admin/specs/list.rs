@@ -1,6 +1,7 @@
 //! Lists the stored parts of specifications.
 
 use proto::admin::{ListSpecsRequest, ListSpecsResponse, SpecListing};
+use proto::internal::spec::StoredGroup;
 use proto::{BrokerName, ConsumerGroup, Topic, queues::is_internal};
 
 use crate::api::admin::{groups, lite, local::deadline, queues, topics};
@@ -57,14 +58,19 @@ pub(crate) async fn list(
 
 fn add_topic(listing: &mut SpecListing, state: &State, own: &BrokerName, topic: &TopicState) {
     let name = topic.name();
-    listing.topics.push(topics::topic_info(state, name, topic.config()));
+    let floor = state.catalog.topic_version_floor(name);
+    let mut info = topics::topic_info(state, name, topic.config());
+    info.retention_version = info.retention_version.max(floor);
+    listing.topics.push(info);
     listing.queues.push(queues::queue_config(state, own, topic));
     let id = state.catalog.topics.id(name).expect("it was found");
     if let Some(hosts) = state.catalog.other_hosts.get(id.0) {
         listing.other_hosts.insert(name.to_string(), hosts.clone());
     }
-    if let Some((version, values)) = state.catalog.lite.topics.get(&id) {
-        listing.attributes.push(lite::to_wire(*version, Attributes::Topic(name.clone(), *values)));
+    let stored = state.catalog.lite.topics.get(&id).copied();
+    if let Some((version, values)) = stored.or_else(|| (floor > 0).then(Default::default)) {
+        let attributes = Attributes::Topic(name.clone(), values);
+        listing.attributes.push(lite::to_wire(version.max(floor), attributes));
     }
 }
 
@@ -73,10 +79,23 @@ fn add_group(listing: &mut SpecListing, state: &State, group: &ConsumerGroup) {
     let Some(config) = state.group(group).filter(|_| !catalog.is_deleted_group(group)) else {
         return;
     };
-    listing.groups.push(groups::to_wire(state, group, config.clone()));
-    listing.options.extend(catalog.options_of_group(group).cloned());
-    if let Some(known) = catalog.lite_group(group) {
-        let attributes = Attributes::Group(group.clone(), known.attributes.clone());
-        listing.attributes.push(lite::to_wire(known.version, attributes));
+    let floor = catalog.group_version_floor(group);
+    let mut config = groups::to_wire(state, group, config.clone());
+    config.version = config.version.max(floor);
+    config.switch_version = config.switch_version.max(floor);
+    listing.groups.push(config);
+
+    let defaults = (floor > 0).then(|| StoredGroup::new(group.as_str()));
+    let options = catalog.options_of_group(group).or(defaults.as_ref().map(|it| &it.options));
+    if let Some(mut options) = options.cloned() {
+        options.version = options.version.max(floor);
+        listing.options.push(options);
+    }
+    let attributes = catalog.lite_group(group).map(|known| {
+        lite::to_wire(known.version, Attributes::Group(group.clone(), known.attributes.clone()))
+    });
+    if let Some(mut attributes) = attributes.or(defaults.map(|it| it.attributes)) {
+        attributes.version = attributes.version.max(floor);
+        listing.attributes.push(attributes);
     }
 }
