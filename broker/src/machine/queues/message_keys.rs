@@ -16,8 +16,7 @@ use super::keys::key_summary::{Builder, RUN};
 use crate::machine::base::Frontier;
 use crate::store::{self, Batch, Kv, TopicId};
 
-/// Number of unsealed keys at which they are sealed into a block. They take 1.5 MiB, and a query
-/// scans all of them.
+/// Number of unsealed keys at which they are sealed into a block. They take 1.5 MiB.
 const OPEN_MAX: usize = 65_536;
 /// Keys that compaction scans per sealed block. More than a block holds, so that blocks cannot
 /// accumulate.
@@ -321,7 +320,11 @@ impl MessageKeys {
         limit: usize,
         wanted: &dyn Fn(QueueId, QueueOffset) -> bool,
     ) -> Result<Vec<(QueueId, QueueOffset)>, store::Error> {
-        let open = self.open.iter().rev().filter(|k| k.topic == topic && k.hash == hash);
+        let (sorted, unsorted) = self.open.split_at(self.sorted);
+        let from = sorted.partition_point(|k| (k.topic, k.hash) < (topic, hash));
+        let to = sorted.partition_point(|k| (k.topic, k.hash) <= (topic, hash));
+        let open = sorted[from..to].iter().chain(unsorted).rev();
+        let open = open.filter(|k| k.topic == topic && k.hash == hash);
         let open = open.filter(|k| wanted(k.queue, k.offset));
         let mut found: Vec<_> = open.map(|k| (k.queue, k.offset)).take(limit).collect();
         let (mut summary, mut places) = (u64::MAX, 0);
