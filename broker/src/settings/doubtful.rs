@@ -2,33 +2,29 @@
 
 use std::collections::BTreeMap;
 
-use super::{Config, Size};
+use gateway::{layers::Assignment, server_config::ServerConfig as _};
+
+use super::Config;
 
 /// The layer that set each key.
 type Origins = BTreeMap<String, String>;
 
-/// Restores the default of each size limit that is 0, and returns a warning for each. Such a limit
-/// would refuse the messages, whereas 0 often means "no limit".
-pub(super) fn replace_zero_sizes(config: &mut Config, origins: &Origins) -> Vec<String> {
-    let default = Config::default();
-    let mut keys = Vec::new();
-    if config.limits.send_bytes == Size(0) {
-        config.limits.send_bytes = default.limits.send_bytes;
-        keys.push("limits.send_bytes");
-    }
-    if config.limits.receive_bytes == Size(0) {
-        config.limits.receive_bytes = default.limits.receive_bytes;
-        keys.push("limits.receive_bytes");
-    }
-    if config.classic.max_message_size == 0 {
-        config.classic.max_message_size = default.classic.max_message_size;
-        keys.push("remoting.max_message_size");
-    }
-    let warning = |key| {
+/// The assignment of the default to each size limit that is 0, with a warning. Such a limit would
+/// refuse the messages, whereas 0 often means "no limit".
+pub(super) fn zero_sizes(config: &Config, origins: &Origins) -> Vec<(Assignment, String)> {
+    let sizes = [
+        ("limits.send_bytes", config.limits.send_bytes.bytes()),
+        ("limits.receive_bytes", config.limits.receive_bytes.bytes()),
+        ("remoting.max_message_size", config.classic.max_message_size),
+    ];
+    let correction = |(key, _): (&str, usize)| {
+        let value = Config::default().texts()[key].clone();
         let origin = set_in(key, origins);
-        format!("{key} = 0{origin}: this limit cannot be turned off, so it keeps its default")
+        let warning =
+            format!("{key} = 0{origin}: this limit cannot be turned off, so it is {value}");
+        (Assignment { key: key.to_owned(), value, origin: "its default".to_owned() }, warning)
     };
-    keys.into_iter().map(warning).collect()
+    sizes.into_iter().filter(|(_, bytes)| *bytes == 0).map(correction).collect()
 }
 
 /// The warning for a `--dev` broker that has NameServers. `NAMESRV_ADDR` is often set for clients.

@@ -70,7 +70,11 @@ fn resolve(
             }
         }
     }
-    warnings.extend(doubtful::replace_zero_sizes(&mut config, &origins));
+    for (default, warning) in doubtful::zero_sizes(&config, &origins) {
+        origins.remove(&default.key);
+        config = assign(&config, default)?;
+        warnings.push(warning);
+    }
     warnings.extend(doubtful::joining_dev(&config, &origins));
     let texts = config.texts();
     warnings.extend(files.into_iter().flat_map(|file| file.into_warnings(&texts)));
