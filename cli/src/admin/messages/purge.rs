@@ -12,7 +12,6 @@ use super::scan::dead_letter_topic;
 use crate::{
     admin::{
         session::Session,
-        topics::topic,
         ui::{
             confirmation::Confirmation,
             progress,
@@ -64,11 +63,15 @@ impl Purge {
 impl Discard {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let topic = dead_letter_topic(&self.group);
-        if topic::find(session, &topic).await?.is_none() {
-            let json = json!({ "topic": topic.as_str(), "messages": 0 });
-            return Ok(Report::new(json).line(format!("{} has no dead letters", self.group)));
+        // The topic is created with the first dead letter.
+        let absent = format!("topic {topic} does not exist");
+        match self.options.purge(session, &topic, self.end).await {
+            Err(error) if error.to_string().contains(&absent) => {
+                let json = json!({ "topic": topic.as_str(), "messages": 0, "unread": 0 });
+                Ok(Report::new(json).line(format!("{} has no dead letters", self.group)))
+            }
+            result => result,
         }
-        self.options.purge(session, &topic, self.end).await
     }
 }
 

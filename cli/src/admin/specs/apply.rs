@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use clap::{Args, builder::NonEmptyStringValueParser};
+use clap::Args;
 use proto::{admin::PreviewRetentionRequest, lite::TopicAttributes, text::escaped};
 use serde_json::json;
 
@@ -29,6 +29,7 @@ use crate::{
         ui::confirmation::Confirmation,
     },
     output::Report,
+    terminal,
 };
 
 #[derive(Debug, Args)]
@@ -45,13 +46,20 @@ pub(crate) struct Apply {
     dry_run: bool,
     /// Also deletes what the files do not list, if its name begins with this and the files have its
     /// section. May be repeated.
-    #[arg(long, value_name = "PREFIX", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "PREFIX", value_parser = prefix)]
     prune: Vec<String>,
     /// A directory with the secret keys of users, each in a file with the user's name.
     #[arg(long = "secretsDir", value_name = "DIR")]
     secrets: Option<PathBuf>,
     #[command(flatten)]
     confirmation: Confirmation,
+}
+
+/// Also takes a policy's form of a prefix, `shop-*`.
+fn prefix(text: &str) -> Result<String> {
+    let prefix = text.strip_suffix('*').unwrap_or(text);
+    ensure!(!prefix.is_empty() && !prefix.contains('*'), "give the beginning of a name");
+    Ok(prefix.to_owned())
 }
 
 impl Apply {
@@ -76,18 +84,22 @@ impl Apply {
         }
 
         let expires_unread = warn_of_expiry(session, &drifts).await;
+        let checks = vec![drifts.iter().filter_map(dry_run_of).collect()];
+        let checked = run_all(session, "checking", checks).await.map_err(|(_, error)| error);
         if self.dry_run {
+            // A user who may only read can still look for drift.
+            if let Err(error) = checked {
+                terminal::warn(&format!("this user's run would fail: {error:#}"));
+            }
             let counts = format!("{created} to create, {updated} to update, {deleted} to delete");
             return Ok(report.line(format!("dry run: {counts}; nothing was changed")).drifted());
         }
+        checked.context("nothing was changed")?;
         if deleted > 0 {
             self.confirmation.get(&format!("apply this, with {deleted} deletions"))?;
         } else if expires_unread {
             self.confirmation.get_at_terminal("apply this")?;
         }
-        let checks = drifts.iter().filter_map(dry_run_of).collect();
-        let checked = run_all(session, "checking", vec![checks]).await;
-        checked.map_err(|(_, error)| error.context("nothing was changed"))?;
 
         let total = drifts.len();
         run_all(session, "applying", stages(session, drifts)).await.map_err(|(done, error)| {

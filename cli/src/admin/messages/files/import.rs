@@ -15,7 +15,6 @@ use super::input::{self, Batch, Format, Input};
 use crate::{
     admin::{
         session::{Session, retry::patiently},
-        topics::topic,
         ui::{confirmation::Confirmation, progress},
     },
     failure::Failure,
@@ -67,7 +66,6 @@ impl Import {
         let file = input::open(&self.file).with_context(|| format!("read {name}"))?;
         let format = self.format.map_or_else(|| input::detect(&file), Ok);
         let format = format.with_context(|| format!("nothing was imported: {name}"))?;
-        topic::describe(session, &self.topic).await?;
         let counts = self.check(session, &file, format).await;
         let Counts { messages, known, empty_lines, has_offloaded } =
             counts.with_context(|| format!("nothing was imported: {name}"))?;

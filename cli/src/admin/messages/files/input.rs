@@ -22,6 +22,8 @@ const BATCH_BYTES: usize = 2 << 20;
 const MAX_LINE_BYTES: usize = 2 * GRPC_BYTES;
 /// Larger than any body that a broker accepts, and small enough for a request.
 const MAX_MESSAGE_BYTES: usize = 20 << 20;
+/// The lines from which the format is found.
+const EXAMINED_LINES: u64 = 10;
 const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -83,7 +85,7 @@ fn to_utf8(file: File, unit: fn([u8; 2]) -> u16) -> Result<File> {
     Ok(out.into_inner()?)
 }
 
-/// The format of a file, from its first line.
+/// The format of a file, from its first lines.
 pub(super) fn detect(file: &File) -> Result<Format> {
     let mut lines = Lines::new(file)?;
     if !lines.advance()? {
@@ -92,13 +94,13 @@ pub(super) fn detect(file: &File) -> Result<Format> {
     let line = lines.line.trim_ascii();
     let has_body = |it: &Map<_, _>| it.contains_key("body") || it.contains_key("body_base64");
     let doubt = match serde_json::from_slice::<Map<String, Value>>(line) {
-        Ok(object) if !has_body(&object) => return Ok(Format::Lines),
+        Ok(object) if !has_body(&object) => return check_plain(lines),
         Ok(_) => match serde_json::from_slice::<Record>(line) {
             Ok(_) => return Ok(Format::Jsonl),
             Err(error) => error,
         },
         Err(error) if line.starts_with(b"{") || line.starts_with(b"[{") || line == b"[" => error,
-        Err(_) => return Ok(Format::Lines),
+        Err(_) => return check_plain(lines),
     };
     bail!(
         "line {} is not a line of exportMessages ({}); to send each line as a body, give --format \
@@ -106,6 +108,23 @@ pub(super) fn detect(file: &File) -> Result<Format> {
         lines.number,
         reason(&doubt)
     )
+}
+
+/// Refuses to take an export below a heading, or lines that end with CR alone, for plain lines.
+fn check_plain(mut lines: Lines<'_>) -> Result<Format> {
+    const ADVICE: &str = "to send each line as it is, give --format lines";
+    let first = lines.number;
+    let has_inner_return = lines.line.trim_ascii().contains(&b'\r');
+    while lines.number < EXAMINED_LINES && lines.advance()? {
+        let record = serde_json::from_slice::<Record>(&lines.line);
+        ensure!(
+            !record.is_ok_and(|record| record.has_body()),
+            "line {} is a line of exportMessages, but line {first} is not; {ADVICE}",
+            lines.number
+        );
+    }
+    ensure!(!has_inner_return || lines.number > first, "its lines end with CR alone; {ADVICE}");
+    Ok(Format::Lines)
 }
 
 /// Without the line, which is always 1 for the parser.
@@ -278,6 +297,8 @@ mod tests {
             ("{\"body\":\"x\",\"from\":\"y\"}", "line 1 is not a line of exportMessages"),
             ("{\"body\":\"x\"}\n{\"body\":\"x\",\"tags\":\"y\"}", "line 2: unknown field `tags`"),
             ("{\"body\":\"x\"}\n{\"body\":\"x", "line 2: EOF"),
+            ("# orders\n{\"id\":\"1\",\"queue\":0,\"body\":\"x\"}", "line 2 is a line of"),
+            ("one\rtwo\r", "its lines end with CR alone"),
             ("{\"body\":\"x\",\"properties\":{\"TAGS\":\"y\"}}", "line 1: it has a property"),
         ] {
             let error = format!("{:#}", read(text.as_bytes()).unwrap_err());

@@ -110,6 +110,10 @@ impl Record {
         }
     }
 
+    pub(super) fn has_body(&self) -> bool {
+        self.body.is_some() || self.body_base64.is_some()
+    }
+
     /// The message for `topic`. `id` is for a record that has none.
     pub(super) fn into_message(self, topic: &Topic, id: String) -> Result<Message> {
         let body = match (self.body, self.body_base64) {
