@@ -33,7 +33,7 @@ test('a broadcasting consumer group is listed, though it stores nothing', async 
 
 test('clients and transactions show no internal names', async () => {
   await client.shows('/clients', /push consumer remoting JAVA 5\.3\.1 billing/, /producer remoting JAVA 5\.3\.1 shop/);
-  await client.shows('/transactions', /orders shop producer group/);
+  await client.shows('/transactions', /orders half shop producer group/);
   for (const path of ['/clients', '/transactions']) assert.doesNotMatch(await client.page(path), /INNER_PRODUCER|PGROUP|RETRY/);
 });
 

@@ -17,7 +17,7 @@ Names and flags are those of RocketMQ's tool; a command that is [renamed or not 
 - Read-only commands create nothing. An unknown topic or consumer group is an error that suggests the nearest name; `deleteTopic`, `deleteSubGroup` and `updateQuota` only warn.
 - `--watch [SECONDS]` repeats a read-only command.
 - Irreversible commands ask for confirmation; `--yes` skips it, and is required without a terminal.
-- Exit codes: 0 success, 1 rejected, 2 usage error, 3 not applied (retryable), 4 outcome unknown (check before retrying).
+- Exit codes: 0 success, 1 rejected, 2 usage error, 3 not applied (retryable), 4 outcome unknown (check before retrying), 5 `apply --dryRun` found a difference.
 - Long operations show their progress on a terminal.
 - For shell completion: `mqadmin completion bash > /etc/bash_completion.d/mqadmin`.
 

@@ -8,7 +8,11 @@
 mod import_metadata;
 mod local_cluster;
 mod manual;
+mod messages;
+mod reports;
 mod retention;
+mod shell;
+mod specs;
 mod terminal;
 mod tier;
 mod tour;

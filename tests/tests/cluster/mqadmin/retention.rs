@@ -10,6 +10,7 @@ use tests::mqadmin::{self, SOON};
 use tests::process::run_to_end;
 use tests::{Cluster, binaries, eventually};
 
+use super::shell::{Shell, assert_has};
 use crate::delivery::admin;
 
 /// A new leader starts a round of retention at once, and so does a change of a topic.
@@ -99,14 +100,12 @@ async fn a_change_counts_the_unread_messages_and_asks_at_a_terminal() {
     admin(&cluster, "updateSubGroup -g billing").await;
     admin(&cluster, "resetOffsetByTime -g billing -t single -b broker-a -q 0 -o 3 --yes").await;
 
-    let file = cluster.scratch.path().join("topic.json");
-    let mut metadata = admin(&cluster, "exportMetadata").await;
-    metadata["topics"][0]["retention_ms"] = 1.into();
-    std::fs::write(&file, metadata.to_string()).expect("a file");
-    let import = format!("importMetadata {} --dryRun", file.display());
+    let file = cluster.scratch.path().join("mq.yaml");
+    std::fs::write(&file, "topics:\n  orders: {queues: 1, retention: 1ms}").expect("a file");
+    let preview = Shell(&cluster).exits(5, &format!("apply -f {} --dryRun", file.display())).await;
+    assert_has(&preview, "10 unread messages of orders will expire");
+    assert_has(&preview, "retention: (not set) -> 1ms");
     for (line, text) in [
-        (import.as_str(), "10 unread messages of orders will expire"),
-        (import.as_str(), "topic orders: messages are kept for 1 millisecond"),
         ("updateBrokerConfig -k log.retention_time -v 1ms", "17 unread messages of orders, single"),
         ("updateBrokerConfig -k log.retention_time -v 72m", "messages are kept for 72 minutes"),
         (

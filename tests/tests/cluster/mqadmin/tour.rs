@@ -104,6 +104,7 @@ impl Tour {
         self.topics_and_messages().await;
         self.consumers().await;
         self.transactions().await;
+        self.files().await;
         self.brokers().await;
         self.members().await;
         self.second_broker().await;
@@ -277,6 +278,24 @@ impl Tour {
         producer.close().await;
         let visible = self.unrecorded("topicStatus -t payments").await;
         assert_eq!(visible["queues"][0]["max_offset"], 1, "{visible}");
+    }
+
+    async fn files(&mut self) {
+        let scratch = self.cluster.scratch.path().display().to_string();
+        let specs = "topics:\n  orders-copy: {queues: 4, retention: 30days}\n";
+        fs::write(format!("{scratch}/mq.yaml"), specs).expect("a file");
+        for line in [
+            "apply -f DIR/mq.yaml",
+            "exportSpec --prefix orders",
+            "exportMessages -t orders -f DIR/orders.jsonl",
+            "importMessages -t orders-copy -f DIR/orders.jsonl",
+            "resendMessage -g billing -t orders -b broker-a -q 0 -o 0",
+            "purgeMessages -t orders-copy -e now --yes",
+            "discardDeadLetters -g billing --yes",
+        ] {
+            self.step(&line.replace("DIR", &scratch)).await;
+        }
+        self.unrecorded("deleteTopic -t orders-copy --yes").await;
     }
 
     async fn brokers(&mut self) {

@@ -45,6 +45,9 @@ fn a_tilde_is_expanded_unless_the_literal_path_holds_data() {
     let (dir, line) = (dir.path(), "broker --dev --data-dir ~/mq --print-config");
     assert_prints(&run(dir, line), &format!("data_dir = {:?}", dir.join("home/mq")));
     assert_prints(&run(dir, "broker --dev --data-dir ~mq/a --print-config"), "only ~/ is expanded");
+    let java = run(dir, "broker --dev --data-dir ${user.home}/store --print-config");
+    assert_prints(&java, &format!("data_dir = {:?}", dir.join("home/store")));
+    assert_prints(&run(dir, "broker --dev --data-dir ${DATA}/a --print-config"), "is not expanded");
     assert!(run(dir, "mqadmin initSecurity --dir=~/keys --hosts localhost").status.success());
     assert!(dir.join("home/keys/ca.key").exists() && !dir.join("~").exists());
     fs::write(dir.join("home/n.toml"), "workers = 7").unwrap();

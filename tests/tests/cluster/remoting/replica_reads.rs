@@ -92,6 +92,11 @@ async fn a_replica_without_its_peers_serves_only_full_batches_and_not_for_long()
     started(&cluster, 40).await;
     for node in [cluster.leader().await.0, cluster.followers().await.remove(0)] {
         let others = || cluster.nodes.iter().filter(|it| it.id != node.id);
+        // A node releases its clients 7 s after it last found itself ready, which it checks twice a
+        // second. Its pause in the previous round must not count towards that.
+        let is_ready = async || node.is_ready().await.then_some(()).ok_or_else(String::new);
+        eventually("it is ready", CATCH_UP, is_ready).await;
+        sleep(Duration::from_secs(1)).await;
         let mut client = connect(&node).await;
         eventually("a full batch needs no round", CATCH_UP, async || {
             others().for_each(|it| it.resume());

@@ -64,7 +64,9 @@ fn filled(set: &FileDescriptorSet, name: &str, field: &str) -> Vec<u8> {
             inner.name()
         };
         let value = match (inner.r#type(), role) {
-            (Type::Bytes | Type::Message, "messages") => {
+            (Type::Bytes | Type::Message, "messages")
+                if !inner.type_name().ends_with(".ImportedMessage") =>
+            {
                 super::message(TOPIC, "0A").encode_to_vec()
             }
             (Type::Message, _) => filled(set, inner.type_name(), inner.name()),
