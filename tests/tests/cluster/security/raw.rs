@@ -69,6 +69,8 @@ fn filled(set: &FileDescriptorSet, name: &str, field: &str) -> Vec<u8> {
             {
                 super::message(TOPIC, "0A").encode_to_vec()
             }
+            // Only nodes may send these.
+            (Type::Message, "parts") => continue,
             (Type::Message, _) => filled(set, inner.type_name(), inner.name()),
             (Type::String, "topic" | "topics" | "delete_topic") => TOPIC.into(),
             (Type::String, "group") => GROUP.into(),
