@@ -60,12 +60,8 @@ async fn messages_behind_a_held_fifo_message_are_shown_as_waiting() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dev_broker_that_a_cluster_refuses_sends_nothing_into_it() {
-    let mut cluster = Cluster::of(3).start().await;
+    let mut cluster = Cluster::of(1).groups(2).start().await;
     cluster.topic("orders", 4).await;
-    // A higher term makes the real broker group's leader the better claim.
-    let (leader, status) = cluster.leader().await;
-    leader.restart();
-    cluster.leader_after(status.term).await;
     let dev = cluster.lay_out_group(1).nodes[0].clone();
     cluster.groups.pop();
     let settings = [
@@ -77,7 +73,6 @@ async fn a_dev_broker_that_a_cluster_refuses_sends_nothing_into_it() {
     ];
     dev.set_arguments(settings.map(|setting| format!("--set={setting}").into()).into());
     dev.start();
-    dev.says(0, "joins the cluster of the NameServers").await;
     dev.says(0, "broker registration refused").await;
 
     let at_dev = dev.addresses.client.to_string();
@@ -87,6 +82,7 @@ async fn a_dev_broker_that_a_cluster_refuses_sends_nothing_into_it() {
     assert_eq!(code, 0, "{output}");
     let real = Shell(&cluster).json("printMsg -t orders").await;
     assert_eq!(real["messages"].as_array().map(Vec::len), Some(0));
+    dev.says(0, "joins the cluster of the NameServers").await;
     dev.stop().await;
     cluster.finish().await;
 }

@@ -118,13 +118,14 @@ async fn a_change_that_is_partly_forbidden_changes_nothing() {
     {
         shell.exits(1, &format!("{line} {as_maker}")).await;
     }
+    let all = secured.admin("exportMetadata --json").await;
+    assert!(all.contains("allowed") && !all.contains("partial"), "{all}");
+
     shell.ok(&format!("updateSubGroup -g allowed {as_maker}")).await;
     assert_has(
         &shell.exits(1, &format!("discardDeadLetters -g allowed -y {as_maker}")).await,
         "needs",
     );
-    let all = secured.admin("exportMetadata --json").await;
-    assert!(all.contains("allowed") && !all.contains("partial"), "{all}");
     secured.cluster.finish().await;
 }
 
