@@ -291,7 +291,7 @@ mod tests {
             load_layers(&args(&["--dev"]), environment).expect("good settings").1
         };
         assert!(warnings("prod:9876")[0].contains("prod:9876 (set in NAMESRV_ADDR)"));
-        assert_eq!(warnings("localhost:9876"), [""; 0]);
+        assert_eq!(warnings("localhost:8081"), [""; 0]);
     }
 
     #[test]
