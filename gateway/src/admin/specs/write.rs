@@ -68,7 +68,6 @@ impl Fanout {
         let results = Responses::of(results, |()| None);
         let Some(mut error) = results.error() else { return Ok(()) };
         if !results.succeeded.is_empty() && error.fate() != Fate::Rejected {
-            error.set_fate(Fate::Unknown);
             error.message.push_str("; other broker groups have stored the change");
         }
         Err(error)
