@@ -1,4 +1,4 @@
-//! How many messages an offset reset skips or replays.
+//! Counts the skipped and replayed messages of an offset reset.
 
 use anyhow::{Result, bail};
 use futures::{StreamExt as _, TryStreamExt as _, stream};

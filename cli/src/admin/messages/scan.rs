@@ -12,7 +12,7 @@ use proto::{
 
 use crate::{
     admin::{
-        session::{Session, if_served, retry::patiently},
+        session::{Session, if_served, retry::with_retries},
         topics::topic,
     },
     failure::Failure,
@@ -78,7 +78,7 @@ impl<'a> Scan<'a> {
             self.request = self.bounded(query).await?;
         }
         let Some(mut request) = self.request.take() else { return Ok(None) };
-        let page = patiently(|| page(self.session, request.clone())).await?;
+        let page = with_retries(|| page(self.session, request.clone())).await?;
         if page.next.is_some() {
             request.query.get_or_insert_default().before = page.next;
             self.request = Some(request);

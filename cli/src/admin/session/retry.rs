@@ -4,16 +4,16 @@ use std::time::{Duration, Instant};
 
 use crate::failure::Failure;
 
-const PATIENCE: Duration = Duration::from_secs(60);
-const PAUSE: Duration = Duration::from_millis(250);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Repeats `call`, which must be idempotent, until it succeeds, is rejected, or has failed for
-/// [`PATIENCE`].
-pub(crate) async fn patiently<T, F>(call: impl Fn() -> F) -> Result<T, Failure>
+/// [`RETRY_TIMEOUT`].
+pub(crate) async fn with_retries<T, F>(call: impl Fn() -> F) -> Result<T, Failure>
 where
     F: Future<Output = Result<T, Failure>>,
 {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + RETRY_TIMEOUT;
     let mut is_unknown = false;
     loop {
         match call().await {
@@ -21,7 +21,7 @@ where
                 if Instant::now() < until =>
             {
                 is_unknown |= matches!(failure, Failure::Unknown(_));
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(RETRY_INTERVAL).await;
             }
             Err(Failure::NotDone(why)) if is_unknown => return Err(Failure::Unknown(why)),
             result => return result,

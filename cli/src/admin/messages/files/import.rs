@@ -14,7 +14,7 @@ use serde_json::json;
 use super::input::{self, Batch, Format, Input};
 use crate::{
     admin::{
-        session::{Session, retry::patiently},
+        session::{Session, retry::with_retries},
         ui::{confirmation::Confirmation, progress},
     },
     failure::Failure,
@@ -172,7 +172,7 @@ async fn call(
     session: &Session,
     request: ImportMessagesRequest,
 ) -> Result<ImportMessagesResponse, Failure> {
-    patiently(|| async {
+    with_retries(|| async {
         let call =
             session.call(request.clone(), |mut c, r| async move { c.import_messages(r).await });
         let mut response = call.await?;
