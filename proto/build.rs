@@ -30,7 +30,7 @@ const RELEASED: [&str; 10] = [
 ];
 /// Later files, one package each: `raftmq/NAME.proto` holds `raftmq.NAME.v1`. Their types are
 /// non-exhaustive and their services have default methods, so both can grow.
-const EXTENSIBLE: &[&str] = &["hop"];
+const EXTENSIBLE: &[&str] = &["hop", "placement"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=protos");

@@ -15,7 +15,7 @@ use crate::{
     forward::{channels::Channels, delivery_reports::DeliveryReports, forwarder::Forwarder},
     routing::{
         consumer_groups::GroupSettingsCache, queue_configs::QueueConfigCache, suspects::Suspects,
-        topics::TopicCache,
+        topic_keys::KeyCache, topics::TopicCache,
     },
 };
 
@@ -56,6 +56,7 @@ pub(crate) struct State {
     pub(crate) topics: TopicCache,
     pub(crate) consumer_groups: GroupSettingsCache,
     pub(crate) queue_configs: QueueConfigCache,
+    pub(crate) topic_keys: KeyCache,
     /// Round-robin counter over a topic's broker groups, for requests without a message id.
     pub(crate) turn: AtomicU64,
     /// Broker groups that recently failed to respond.
@@ -94,6 +95,7 @@ impl State {
             topics: TopicCache::default(),
             consumer_groups: GroupSettingsCache::default(),
             queue_configs: QueueConfigCache::default(),
+            topic_keys: KeyCache::default(),
             turn: AtomicU64::new(0),
             suspects: Suspects::default(),
             closing: watch::Sender::new(false),

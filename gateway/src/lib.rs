@@ -63,7 +63,7 @@ pub mod transport;
 pub mod internal {
     pub use crate::{
         directory::{remote::is_known_leaderless, table::REBUILT_VERSION},
-        forward::succession::SuccessionClient,
+        forward::{handover::HandoverClient, succession::SuccessionClient},
         gateway::{classic_connections, release_clients},
         listener::silent::SilentPorts,
         process::build_info,

@@ -4,6 +4,7 @@
 //! UNAVAILABLE with the outcome in the metadata; see [`proto::hop`].
 #![deny(clippy::wildcard_enum_match_arm)]
 
+pub(crate) mod batch;
 pub(crate) mod remoting;
 
 use std::time::Duration;
@@ -224,9 +225,14 @@ pub fn refusal(error: &LeaderError) -> Status {
     }
 }
 
-/// Whether the status only reports overload.
+/// Whether the status only reports that the leader cannot take the request now.
 pub(crate) fn is_busy(status: Option<&v2::Status>) -> bool {
-    status.is_some_and(|status| status.code == i32::from(Code::TooManyRequests))
+    status.is_some_and(|it| matches!(it.code(), Code::TooManyRequests | Code::HaNotAvailable))
+}
+
+/// Whether nothing was applied, and the same request may succeed soon or at another broker group.
+pub(crate) fn is_unavailable(status: Option<&v2::Status>) -> bool {
+    status.is_some_and(|status| status.code() == Code::HaNotAvailable)
 }
 
 /// OK, with RocketMQ's text for it.

@@ -13,6 +13,15 @@ pub mod import {
     pub use crate::import::{MESSAGES, check};
 }
 
+/// The placement of message groups and deduplication keys.
+pub mod placement {
+    pub use crate::placement::{
+        dedup::{DEFAULT_MAX_KEYS, DEFAULT_WINDOW_MS, DedupRule, Identity},
+        history::{Arrival, MAX_EPOCHS},
+        table::{LEVEL, MAX_QUEUES, writable},
+    };
+}
+
 /// The specifications of topics and consumer groups.
 pub mod spec {
     pub use crate::spec::{

@@ -35,6 +35,7 @@ pub mod name;
 #[doc(hidden)]
 pub mod net;
 pub mod operator;
+mod placement;
 pub mod position;
 pub mod queues;
 pub mod recall_handle;
@@ -152,6 +153,12 @@ generated_module! {
 generated_module! {
     /// `raftmq.hop.v1`: classic calls in a stream, and the read index for followers.
     hop_rpc, "raftmq.hop.v1"
+}
+
+generated_module! {
+    /// `raftmq.placement.v1`: the hand-over of message groups and keys between leaders.
+    #[doc(hidden)]
+    placement_rpc, "raftmq.placement.v1"
 }
 
 include!(concat!(env!("OUT_DIR"), "/admin_rpcs.rs"));

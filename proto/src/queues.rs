@@ -133,6 +133,10 @@ impl fmt::Display for Pending {
             Kind::StaleRoutes => {
                 write!(f, "classic producers may use the old route for another {count} s")
             }
+            Kind::DedupKeys => {
+                write!(f, "keys stay in the deduplication window for another {count} s")
+            }
+            Kind::Retained => write!(f, "{count} messages can still be replayed"),
             Kind::Unspecified => write!(f, "{count} items of an unknown kind"),
         }
     }

@@ -97,7 +97,7 @@ async fn run(broker: &Arc<Broker>, request: Request, deadline: Instant) -> Resul
     match request.operation.ok_or(Error::Unsupported("this operation of classic clients"))? {
         Operation::Send(sends) => {
             let named = queue(sends.queue.as_ref())?;
-            (response.sends, response.queues) = store_batch(broker, named, sends, deadline).await?;
+            return store_batch(broker, named, sends, deadline).await;
         }
         Operation::Pull(pull) => {
             let left = deadline.saturating_duration_since(Instant::now());

@@ -9,7 +9,7 @@ use super::status;
 use crate::machine::base::level;
 use crate::monitoring::{REMOTING, Rpc};
 use crate::operations::Broker;
-use crate::operations::send::{Destination, QueueSends, SendOutcome};
+use crate::operations::send::{Destination, QueueSends, SendOutcome, StoredSend};
 use crate::replica::{Bound, Error, ErrorOutcome};
 
 /// A queue's id as the client knows it, and as it is stored. They differ in a static topic.
@@ -24,16 +24,18 @@ pub(super) fn parse_queue(wire: Option<&classic::Queue>) -> Result<Queue, Error>
     Ok(Queue { topic: topic.parse()?, id: QueueId(id) })
 }
 
-/// Stores a batch that is sent alone, which may wait for its topic. Returns the response's `sends`
-/// and `queues`.
+/// Stores a batch that is sent alone, which may wait for its topic. Returns the response's `sends`,
+/// `queues` and `groups`.
 pub(super) async fn store_batch(
     broker: &Broker,
     named: Queue,
     batch: classic::Sends,
     deadline: Instant,
-) -> Result<(Vec<classic::SendResult>, Vec<classic::Queue>), Error> {
+) -> Result<classic::Response, Error> {
     let queue = broker.catalog.physical_queue(named.clone())?;
-    let destination = broker.send.find_destination(&queue, batch.create_queues, deadline).await?;
+    let found = broker.send.find_destination(&queue, batch.create_queues, deadline).await;
+    let mut destination = found?;
+    broker.send.prepare_keys(&mut destination, &batch.sends, deadline).await?;
     let client = batch.client_id.parse::<ClientId>().ok();
     let sends = batch.sends.into_iter().map(|send| {
         let mut wrapped = RoundSend::default();
@@ -42,9 +44,28 @@ pub(super) async fn store_batch(
     });
     let queues = vec![QueueSends { destination, sends: sends.collect() }];
     let outcomes = broker.send.store_classic(queues, deadline).await;
+    let groups = ticket_groups(broker, &outcomes);
     let result = batch_result(outcomes, QueueIds { named: named.id, physical: queue.id })?;
     let queues = result.queue_ids.into_iter().map(|id| classic::Queue { id, ..Default::default() });
-    Ok((result.sends, queues.collect()))
+    Ok(classic::Response {
+        sends: result.sends,
+        queues: queues.collect(),
+        groups,
+        ..Default::default()
+    })
+}
+
+/// The broker group of each ticket; empty if all are of this one.
+fn ticket_groups(broker: &Broker, outcomes: &[SendOutcome]) -> Vec<String> {
+    let stored = || outcomes.iter().flatten();
+    if stored().all(|send| send.brokers.is_empty()) {
+        return Vec::new();
+    }
+    let of_send = |send: &StoredSend| match send.brokers.is_empty() {
+        true => vec![broker.name().to_string(); send.result.tickets.len()],
+        false => send.brokers.iter().map(ToString::to_string).collect(),
+    };
+    stored().flat_map(of_send).collect()
 }
 
 /// Whether a round takes the sends to this queue. Otherwise they must be sent alone.
@@ -135,7 +156,9 @@ fn batch_result(outcomes: Vec<SendOutcome>, ids: QueueIds) -> Result<BatchResult
     }
     let mut result = BatchResult::default();
     let parts = |outcome: SendOutcome| match outcome {
-        Ok((stored, id)) => (stored, if id == ids.physical { ids.named.0 } else { id.0 }),
+        Ok(StoredSend { result, queue: id, .. }) => {
+            (result, if id == ids.physical { ids.named.0 } else { id.0 })
+        }
         Err(error) => {
             (classic::SendResult { status: Some(status::of(&error)), ..Default::default() }, 0)
         }

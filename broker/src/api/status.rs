@@ -69,6 +69,7 @@ fn code(error: &Error) -> Code {
         Error::NothingToRecall => Code::MessageNotFound,
         Error::NoClientId => Code::ClientIdRequired,
         Error::TopicNotFound(_) => Code::TopicNotFound,
+        Error::NoDedupKey { .. } => Code::IllegalMessageKey,
         Error::MixedMessageGroups => Code::IllegalMessageGroup,
         Error::NotWritable(_)
         | Error::NotReadable(_)
@@ -94,6 +95,7 @@ fn code(error: &Error) -> Code {
         Error::NotLeader { .. }
         | Error::Stopped
         | Error::PlacedElsewhere(_)
+        | Error::Placement(_)
         | Error::Level { .. }
         | Error::ClosedHere => Code::HaNotAvailable,
         Error::Unknown
@@ -172,6 +174,9 @@ fn rejection_code(rejection: Rejection) -> Code {
         Rejection::TooManyTransactions { .. } => Code::TooManyRequests,
         // Transient: capacity frees up as timers fire.
         Rejection::TooManyTimers { .. } => Code::TooManyRequests,
+        Rejection::TooManyKeys { .. } => Code::TooManyRequests,
+        // Access points send these again.
+        Rejection::TopicChanged | Rejection::KeyInTransaction => Code::HaNotAvailable,
         Rejection::Lite(LiteRejection::NotLite) => Code::IllegalTopic,
         Rejection::Lite(LiteRejection::NotBound) => Code::IllegalConsumerGroup,
         Rejection::Lite(LiteRejection::TopicQuota { .. } | LiteRejection::TooManyTopics { .. }) => {

@@ -1,12 +1,11 @@
 //! `raftmq.hop.v1.Succession`: what a new leader takes over from the previous one.
 
-use gateway::LeaderError;
 use gateway::status::refusal;
 use proto::hop_rpc::succession_server::Succession;
 use proto::hop_rpc::{InheritClientsRequest, InheritClientsResponse};
 use tonic::{Request, Response, Status};
 
-use super::grpc::adapter::{GrpcAdapter, leader_error};
+use super::grpc::adapter::GrpcAdapter;
 
 #[tonic::async_trait]
 impl Succession for GrpcAdapter {
@@ -15,10 +14,7 @@ impl Succession for GrpcAdapter {
         request: Request<InheritClientsRequest>,
     ) -> Result<Response<InheritClientsResponse>, Status> {
         let request = request.into_inner();
-        if request.broker_name != self.broker.name().as_str() {
-            return Err(refusal(&LeaderError::NotDone));
-        }
-        self.broker.replica.leading().map_err(|error| refusal(&leader_error(&error)))?;
+        self.leads(&request.broker_name).map_err(|error| refusal(&error))?;
         self.broker.clients.inherit(request);
         Ok(Response::new(InheritClientsResponse::default()))
     }

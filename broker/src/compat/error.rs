@@ -66,6 +66,8 @@ released_enum! {
     newer {
         Current::BroadcastDisabled(_) => Self::Rejected(Rejection::GroupDisabled),
         Current::LogicalQueueElsewhere(queue) => Self::NotWritable(queue.topic),
+        Current::Placement(_) => Self::ClosedHere,
+        Current::NoDedupKey { .. } => Self::BadSetting { field: "message", why: "has no dedup key" },
         Current::NotDrained(pending) => Self::Rejected(not_drained(&pending)),
         error @ (Current::Tier(_) | Current::NotCached(_)) => Self::Store { reason: error.to_string() },
     }

@@ -40,7 +40,9 @@ released_enum! {
         Done,
         Rejected(value: Rejection),
     }
-    newer {}
+    newer {
+        CurrentOutcome::Deduplicated(_) => Self::Done,
+    }
 }
 
 released_enum! {
@@ -77,6 +79,9 @@ released_enum! {
     }
     newer {
         CurrentRejection::NeedsMessage => Self::BadPick,
+        CurrentRejection::TopicChanged
+        | CurrentRejection::TooManyKeys { .. }
+        | CurrentRejection::KeyInTransaction => Self::TopicNotWritable,
     }
 }
 

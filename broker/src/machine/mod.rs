@@ -17,6 +17,7 @@ mod history;
 pub(crate) mod lite;
 pub(crate) mod locks;
 pub(crate) mod offsets;
+mod placement;
 pub(crate) mod pop;
 pub(crate) mod queues;
 pub(crate) mod retention;
@@ -34,8 +35,8 @@ pub(crate) use apply::mark::Mark;
 pub(crate) use apply::table::{Command, level_of, tag_named};
 pub(crate) use base::keys::frontier::Frontier;
 pub(crate) use base::outcome::{
-    AckOutcome, AppendResult, Effect, Granted, LiteRejection, Outcome, QueueReset, RecallOutcome,
-    Rejection, ScheduleResult, TimerId,
+    AckOutcome, AppendResult, Effect, Granted, LiteRejection, Location, Outcome, QueueReset,
+    RecallOutcome, Rejection, ScheduleResult, StoredOnce, TimerId,
 };
 pub(crate) use catalog::commands::attributes::Attributes;
 pub(crate) use catalog::commands::groups::{
@@ -47,11 +48,12 @@ pub(crate) use catalog::commands::retention::{PutRetention, Retention};
 pub(crate) use catalog::commands::settings::{
     PutLiveSetting, PutSetting, Setting, SettingKey, SettingKind,
 };
-pub(crate) use catalog::commands::spec::{PutGroupSpec, PutTopicSpec, Route, Versioned};
+pub(crate) use catalog::commands::spec::{PutGroupSpec, PutTopicSpec, Route, RouteKeys, Versioned};
 pub(crate) use catalog::commands::topics::{
     AddSubscriptions, DeleteTopic, PutQueues, PutTopic, QueueCounts, RemoveDrainedTopic,
     RetireTopic, Subscribe, TopicConfig,
 };
+pub(crate) use catalog::placements::writable_hosts;
 pub(crate) use catalog::topics::TopicState;
 pub(crate) use dead_letters::commands::{
     AppendDeadLetter, DEAD_LETTER_QUEUE, DeadLetter, MoveRetries, MovedRetry, Redrive,
@@ -64,11 +66,15 @@ pub(crate) use lite::queues::BLOCK;
 pub(crate) use locks::commands::QueueLocks;
 pub(crate) use offsets::commands::{CommitOffset, FollowReset, ResetOffsets, ResetTo};
 pub(crate) use offsets::keys::RestorePoint;
+pub(crate) use placement::commands::{
+    ConfirmPlacement, DedupKey, ExpireKeys, FinishHandover, PlacedSend, Sends,
+};
 pub(crate) use pop::commands::{Pick, Pop, Redelivery};
 pub(crate) use pop::fifo_commands::{FifoFresh, FifoPick, FifoRedelivery, PopFifo};
 pub(crate) use queues::commands::{Append, AppendManyKeys, NewMessage};
 pub(crate) use queues::entries::{MessageRef, QueueEntry};
 pub(crate) use queues::keys::consume_queue::Checksum;
+pub(crate) use queues::keys::key_window::KeyRecord;
 pub(crate) use queues::keys::retained::LiveRefs;
 pub(crate) use queues::keys::retry::Retry;
 pub(crate) use retention::commands::{Expire, Reference, Relocate, RelocatedMessage};
@@ -91,6 +97,7 @@ pub(crate) use views::delivery::{DueDelivery, QueueProgress, RenewalCandidate};
 pub(crate) use views::in_flight::{InFlightAt, UnrenewedResponse};
 pub(crate) use views::lite::{LiteAvailability, LiteTopicStats};
 pub(crate) use views::offsets::{Backlog, Consumption};
+pub(crate) use views::placement::HandoverMark;
 pub(crate) use views::retention::{MessageLocation, ReferenceCursor, RetentionStats};
 pub(crate) use views::timers::{PendingTimer, TimerPage};
 pub(crate) use views::transactions::{Transaction, Unresolved};

@@ -5,7 +5,7 @@ use std::str::FromStr;
 /// The series that are exported. Each level includes the ones before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Detail {
-    /// None by topic or consumer group, except for evictions.
+    /// None by topic or consumer group, except for evictions and repeated keys.
     Node,
     /// No histograms by topic.
     Compact,

@@ -12,6 +12,7 @@ mod latency;
 mod name_servers;
 mod named_family;
 mod peers;
+mod placement;
 pub(crate) mod rates;
 pub(crate) mod registry;
 mod rocketmq;

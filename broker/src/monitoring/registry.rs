@@ -28,6 +28,7 @@ use super::latency::Latency;
 use super::name_servers::NameServerStates;
 use super::named_family::Keep;
 use super::peers::PeerGauges;
+use super::placement::PlacementMetrics;
 use super::rates::{Rates, Tally};
 use super::rocketmq::Events;
 use super::tier::TierMetrics;
@@ -125,6 +126,7 @@ pub struct Metrics {
     rocketmq: Events,
     pub(crate) active_groups: ActiveGroups,
     pub(crate) evictions: Evictions,
+    pub(crate) placement: PlacementMetrics,
     pub(crate) peers: PeerGauges,
     pub(crate) differences: DifferenceGauges,
     pub(crate) name_servers: NameServerStates,
@@ -291,6 +293,7 @@ impl Metrics {
             .collect();
         Metrics {
             evictions: Evictions::register(&mut registry),
+            placement: PlacementMetrics::register(&mut registry),
             peers: PeerGauges::register(&mut registry),
             differences: DifferenceGauges::register(&mut registry),
             name_servers: NameServerStates::default(),
@@ -423,6 +426,7 @@ impl Metrics {
     pub(crate) fn retain(&self, keep: &mut Keep<'_>) {
         self.rocketmq.retain(keep);
         self.evictions.retain(keep);
+        self.placement.retain(keep);
         self.rates.retain(keep);
     }
 

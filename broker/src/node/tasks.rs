@@ -10,7 +10,9 @@ use crate::operations::clients::release;
 use crate::operations::delivery::tasks::{auto_renew, confirm, in_flight_limits, lost_responses};
 use crate::operations::tier;
 use crate::operations::traffic::recorder;
-use crate::operations::{Broker, dead_letters, lite, offsets, retention, timers, transactions};
+use crate::operations::{
+    Broker, dead_letters, handover, lite, offsets, retention, timers, transactions,
+};
 use crate::replica::level_task;
 
 /// Starts all leader tasks. They end when `leader_tasks` is shut down.
@@ -23,6 +25,9 @@ pub fn start(broker: &Arc<Broker>, leader_tasks: &mut JoinSet<()>) {
     leader_tasks.spawn(full_disk::run(Arc::clone(broker)).boxed());
     leader_tasks.spawn(dead_letters::task::run(Arc::clone(&broker.dead_letters)).boxed());
     leader_tasks.spawn(dead_letters::task::move_retries(Arc::clone(&broker.dead_letters)).boxed());
+    leader_tasks.spawn(handover::confirm::run(Arc::clone(&broker.handover)).boxed());
+    leader_tasks.spawn(handover::progress::run(Arc::clone(&broker.handover)).boxed());
+    leader_tasks.spawn(handover::keys::expire(Arc::clone(&broker.handover)).boxed());
     leader_tasks.spawn(in_flight_limits::run(Arc::clone(&broker.delivery)).boxed());
     leader_tasks.spawn(level_task::run(Arc::clone(&broker.replica)).boxed());
     leader_tasks.spawn(lite::task::run(Arc::clone(&broker.lite)).boxed());

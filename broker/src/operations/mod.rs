@@ -6,6 +6,7 @@ pub(crate) mod catalog;
 pub(crate) mod clients;
 pub(crate) mod dead_letters;
 pub(crate) mod delivery;
+pub(crate) mod handover;
 pub(crate) mod lite;
 pub(crate) mod messages;
 pub(crate) mod offsets;

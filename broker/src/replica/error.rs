@@ -212,6 +212,26 @@ pub(crate) enum Error {
     /// The read needs the block of this offloaded message; see `View::fetching`.
     #[error("tiered storage: offset {} of queue {} is not fetched yet", .0.2, .0.1)]
     NotCached(EntryKey),
+    #[error(transparent)]
+    Placement(#[from] PlacementError),
+    #[error("topic {topic} deduplicates by {key}, which the message does not have")]
+    NoDedupKey { topic: Topic, key: String },
+}
+
+/// Why this broker group cannot take a send now. An access point sends it again, to its owner.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum PlacementError {
+    #[error("the message belongs to another broker group; it was not stored")]
+    Elsewhere,
+    #[error("the topic's new placement has not reached all its broker groups; nothing was stored")]
+    Unconfirmed,
+    /// A round of classic sends waits for nothing.
+    #[error("the key was not looked for at its previous owner; the message was not stored")]
+    Unchecked,
+    #[error(
+        "broker group {host} may have the key, and was not reached ({why}); nothing was stored"
+    )]
+    Unreachable { host: BrokerName, why: String },
 }
 
 fn listed(pending: &[Pending]) -> String {
@@ -306,10 +326,12 @@ impl Error {
             | Error::NotDrained(_)
             | Error::BroadcastDisabled(_)
             | Error::LogicalQueueElsewhere(_)
+            | Error::NoDedupKey { .. }
             | Error::BadSetting { .. }
             | Error::LiveSetting { .. } => ErrorOutcome::Rejected,
             Error::Overloaded(_)
             | Error::PlacedElsewhere(_)
+            | Error::Placement(_)
             | Error::ClosedHere
             | Error::Level { .. }
             | Error::QuotaExceeded(_)

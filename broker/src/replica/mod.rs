@@ -16,7 +16,7 @@ pub(crate) mod view;
 
 pub(crate) use classic_settings::ClassicSettings;
 pub(crate) use disk::{Disk, DiskSettings, ReplicaDisk, Space, space_at};
-pub(crate) use error::{Bound, Error, ErrorOutcome, LiteError};
+pub(crate) use error::{Bound, Error, ErrorOutcome, LiteError, PlacementError};
 pub(crate) use message_reader::MessageReader;
 pub(crate) use propose::{MAX_PROPOSAL_WAIT, proposal_deadline, unexpected};
 pub(crate) use reads::{MAX_STALENESS, Round};

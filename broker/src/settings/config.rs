@@ -66,7 +66,7 @@ gateway::declare_settings! {
         max_delay: Duration = proto::limits::DELAY,
             "Maximum delay of a message; at most 10 years. Unless it is set, classic producers may ask for\n3 days, as in RocketMQ. It does not limit remoting.delay_levels.";
         metrics_detail: Detail = "full" => str::parse,
-            "full: all series. compact: no histograms by topic. node: no series by topic or consumer group,\nexcept for evictions.";
+            "full: all series. compact: no histograms by topic. node: no series by topic or consumer group,\nexcept for evictions and repeated keys.";
     }
     route: RouteConfig {
         mode: RouteMode = RouteMode::AccessPoint, shared::ROUTE_MODE.doc;

@@ -66,6 +66,9 @@ prefixes! {
     GROUP_OPTIONS = 0x4e, "group-options";
     OTHER_HOSTS = 0x4f, "other-hosts";
     TRAFFIC = 0x50, "traffic";
+    KEY_WINDOW = 0x51, "key-window";
+    HANDOVER = 0x52, "handover";
+    PLACEMENT_HISTORY = 0x53, "placement-history";
     LEVEL = 0x5f, "level";
     TIER = 0x60, "tier";
     TIERED_TOPIC = 0x61, "tiered-topic";

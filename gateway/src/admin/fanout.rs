@@ -18,9 +18,8 @@ use super::{
     merge::Responses,
 };
 use crate::{
-    Caller, Directory, HOLD, Hops, NoLocal,
+    Caller, Directory, HOLD,
     forward::{
-        channels::Channels,
         forwarder::{ForwardContext, Forwarder},
         operation::Operation,
         retry::Retry,
@@ -41,10 +40,7 @@ pub(crate) struct Fanout {
 
 impl Fanout {
     pub(super) fn new(transport: Transport, directory: Arc<dyn Directory>) -> Self {
-        let (local, channels) = (Arc::new(NoLocal), Channels::new(transport));
-        // Admin calls are no long polls.
-        let polls = crate::capacity::Budget::new(0);
-        Self { forwarder: Forwarder { local, directory, channels, hops: Hops::default(), polls } }
+        Self { forwarder: Forwarder::without_broker(transport, directory) }
     }
 
     /// The broker groups in the caller's scope.

@@ -8,7 +8,8 @@ use proto::{
     BrokerName, Topic,
     admin::{
         Error, ImportMessagesRequest, ImportMessagesResponse, ImportedMessage,
-        PurgeMessagesRequest, PurgeMessagesResponse, ResendMessageRequest, ResendMessageResponse,
+        PurgeMessagesRequest, PurgeMessagesResponse, QueueConfig, ResendMessageRequest,
+        ResendMessageResponse, TopicKeys, error::Fate,
     },
     classic, clock,
     queues::can_write,
@@ -17,7 +18,12 @@ use proto::{
 
 use super::{Fanout, calls, fanout::rejected, merge::Responses};
 use crate::{
-    Caller, TopicRoute, fifo_queue, forward::retry::Retry, routing::placement::nth_queue,
+    Caller, TopicRoute,
+    forward::retry::Retry,
+    routing::{
+        placement::{nth_queue, ordered_queue, owner_by_key},
+        topic_keys::fetch_newest,
+    },
     status::Refusal,
 };
 
@@ -36,9 +42,15 @@ impl Fanout {
         if !can_write(route.permission) || route.placement.iter().all(|(_, queues)| *queues == 0) {
             return Err(rejected(format!("topic {} is not writable", route.topic)));
         }
+        let config = fetch_newest(&self.forwarder, route).await;
+        let Some(QueueConfig { keys, .. }) = config else {
+            let message =
+                format!("no broker group of {} has responded; nothing was stored", route.topic);
+            return Err(Error { fate: Fate::NotDone.into(), message });
+        };
         for (position, message) in (0..).zip(&mut request.messages) {
             message.position = position;
-            place(message, route)?;
+            place(message, route, keys.as_ref())?;
         }
 
         let mut response = ImportMessagesResponse::default();
@@ -109,7 +121,11 @@ impl Fanout {
 }
 
 /// Replaces the origin of a message with its destination.
-fn place(message: &mut ImportedMessage, route: &TopicRoute) -> Result<(), Error> {
+fn place(
+    message: &mut ImportedMessage,
+    route: &TopicRoute,
+    keys: Option<&TopicKeys>,
+) -> Result<(), Error> {
     let decoded = classic::Message::decode(message.message.clone());
     let undecodable = |_| rejected(format!("message {} cannot be decoded", message.position));
     let system = decoded.map_err(undecodable)?.system_properties.unwrap_or_default();
@@ -117,15 +133,28 @@ fn place(message: &mut ImportedMessage, route: &TopicRoute) -> Result<(), Error>
     let is_origin = |(name, queues): &(BrokerName, u32)| {
         name.as_str() == message.broker_name && message.queue_id < *queues
     };
-    let (broker, queue) = match order_key.into_iter().find(|key| !key.is_empty()) {
-        Some(key) => fifo_queue(route, &key),
-        None if route.placement.iter().any(is_origin) => return Ok(()),
+    let (mut broker, mut queue) = match order_key.into_iter().find(|key| !key.is_empty()) {
+        Some(key) => {
+            let (broker, queue) = ordered_queue(route, keys, &key);
+            message.broker_name = broker.to_string();
+            message.queue_id = queue.0;
+            return Ok(());
+        }
+        None if route.placement.iter().any(is_origin) => {
+            (message.broker_name.clone(), message.queue_id)
+        }
         None => {
             let first = tag_hash(&message.broker_name) % u64::from(u32::MAX);
-            nth_queue(route, first + u64::from(message.queue_id))
+            let (broker, queue) = nth_queue(route, first + u64::from(message.queue_id));
+            (broker.to_string(), queue.0)
         }
     };
-    message.broker_name = broker.to_string();
-    message.queue_id = queue.0;
+    let owner = keys.and_then(|keys| owner_by_key(keys, &message.message, true));
+    if let Some((name, queues)) = route.placement.iter().find(|it| Some(&it.0) == owner.as_ref()) {
+        broker = name.to_string();
+        queue %= (*queues).max(1);
+    }
+    message.broker_name = broker;
+    message.queue_id = queue;
     Ok(())
 }

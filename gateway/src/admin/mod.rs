@@ -6,6 +6,7 @@ mod calls;
 mod erased;
 mod fanout;
 mod group_options;
+mod handovers;
 mod inspection;
 mod lite;
 mod members;

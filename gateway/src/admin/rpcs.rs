@@ -14,25 +14,27 @@ use proto::{
         GroupProgressRequest, GroupProgressResponse, GroupStatus, ImportMessagesRequest,
         ImportMessagesResponse, ListAttributesRequest, ListAttributesResponse,
         ListConnectionsRequest, ListConnectionsResponse, ListGroupOptionsRequest,
-        ListGroupOptionsResponse, ListGroupsRequest, ListGroupsResponse, ListInFlightRequest,
-        ListInFlightResponse, ListLiteTopicsRequest, ListLiteTopicsResponse, ListPendingRequest,
-        ListPendingResponse, ListQueueConfigsRequest, ListQueueConfigsResponse, ListQuotasRequest,
-        ListQuotasResponse, ListSpecsRequest, ListSpecsResponse, ListStatsRequest,
-        ListStatsResponse, ListTimersRequest, ListTimersResponse, ListTopicsRequest,
-        ListTopicsResponse, ListTransactionsRequest, ListTransactionsResponse, MakeSnapshotRequest,
-        MakeSnapshotResponse, NodeStatus, PreviewRetentionRequest, PreviewRetentionResponse,
-        PurgeMessagesRequest, PurgeMessagesResponse, PutAttributesRequest, PutAttributesResponse,
-        PutGroupOptionsRequest, PutGroupOptionsResponse, PutGroupRequest, PutGroupResponse,
-        PutTopicRequest, PutTopicResponse, QueryMessagesRequest, QueryMessagesResponse,
-        RaftStatusRequest, RaftStatusResponse, ReadPendingRequest, ReadPendingResponse,
-        RedriveDeadLettersRequest, RedriveDeadLettersResponse, ResendDeadLettersRequest,
-        ResendDeadLettersResponse, ResendMessageRequest, ResendMessageResponse,
-        ResetOffsetsRequest, ResetOffsetsResponse, ResolveTransactionRequest,
-        ResolveTransactionResponse, ScanMessagesRequest, ScanMessagesResponse, SearchTierRequest,
-        SearchTierResponse, SkipTierObjectRequest, SkipTierObjectResponse, TierStatusRequest,
-        TierStatusResponse, TrackMessageRequest, TrackMessageResponse, TrackRetriesRequest,
-        TrackRetriesResponse, TransferLeaderRequest, TransferLeaderResponse, UpdateTopicRequest,
-        UpdateTopicResponse, VerifyTierRequest, VerifyTierResponse, admin_server::Admin,
+        ListGroupOptionsResponse, ListGroupsRequest, ListGroupsResponse, ListHandoversRequest,
+        ListHandoversResponse, ListInFlightRequest, ListInFlightResponse, ListLiteTopicsRequest,
+        ListLiteTopicsResponse, ListPendingRequest, ListPendingResponse, ListQueueConfigsRequest,
+        ListQueueConfigsResponse, ListQuotasRequest, ListQuotasResponse, ListSpecsRequest,
+        ListSpecsResponse, ListStatsRequest, ListStatsResponse, ListTimersRequest,
+        ListTimersResponse, ListTopicsRequest, ListTopicsResponse, ListTransactionsRequest,
+        ListTransactionsResponse, MakeSnapshotRequest, MakeSnapshotResponse, NodeStatus,
+        PreviewRetentionRequest, PreviewRetentionResponse, PurgeMessagesRequest,
+        PurgeMessagesResponse, PutAttributesRequest, PutAttributesResponse, PutGroupOptionsRequest,
+        PutGroupOptionsResponse, PutGroupRequest, PutGroupResponse, PutTopicRequest,
+        PutTopicResponse, QueryMessagesRequest, QueryMessagesResponse, RaftStatusRequest,
+        RaftStatusResponse, ReadPendingRequest, ReadPendingResponse, RedriveDeadLettersRequest,
+        RedriveDeadLettersResponse, ReleaseHandoverRequest, ReleaseHandoverResponse,
+        ResendDeadLettersRequest, ResendDeadLettersResponse, ResendMessageRequest,
+        ResendMessageResponse, ResetOffsetsRequest, ResetOffsetsResponse,
+        ResolveTransactionRequest, ResolveTransactionResponse, ScanMessagesRequest,
+        ScanMessagesResponse, SearchTierRequest, SearchTierResponse, SkipTierObjectRequest,
+        SkipTierObjectResponse, TierStatusRequest, TierStatusResponse, TrackMessageRequest,
+        TrackMessageResponse, TrackRetriesRequest, TrackRetriesResponse, TransferLeaderRequest,
+        TransferLeaderResponse, UpdateTopicRequest, UpdateTopicResponse, VerifyTierRequest,
+        VerifyTierResponse, admin_server::Admin,
     },
 };
 use tonic::{Request, Response, Status};
@@ -486,6 +488,22 @@ impl Admin for Fanout {
     ) -> Result<Response<PurgeMessagesResponse>, Status> {
         let caller = caller(&request);
         respond!(PurgeMessagesResponse, self.purge(&caller, request.into_inner()).await)
+    }
+
+    async fn list_handovers(
+        &self,
+        request: Request<ListHandoversRequest>,
+    ) -> Result<Response<ListHandoversResponse>, Status> {
+        let caller = caller(&request);
+        respond!(ListHandoversResponse, self.handovers(&caller, request.into_inner()).await)
+    }
+
+    async fn release_handover(
+        &self,
+        request: Request<ReleaseHandoverRequest>,
+    ) -> Result<Response<ReleaseHandoverResponse>, Status> {
+        let caller = caller(&request);
+        respond!(ReleaseHandoverResponse, self.release(&caller, request.into_inner()).await)
     }
 
     async fn read_pending(

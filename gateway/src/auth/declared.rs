@@ -111,6 +111,10 @@ declare! {
         topic => [Permission::topic(topic, GET)],
     };
     admin::GroupProgressRequest, "GroupProgress", |r| [Permission::group(&r.group, GET)];
+    admin::ListHandoversRequest, "ListHandovers", |r| match r.group.as_str() {
+        "" => [Permission::topic(&r.topic, GET)],
+        group => [Permission::group(group, GET)],
+    };
     admin::ListInFlightRequest, "ListInFlight", |r| [Permission::group(&r.group, GET)];
     admin::ListAttributesRequest, "ListAttributes", |r| [named(r.kind(), &r.name, GET.or(PUT))];
     admin::ListLiteTopicsRequest, "ListLiteTopics", |r| {
@@ -174,6 +178,7 @@ declare! {
         "" => vec![Permission::group(&r.group, UPDATE), Permission::cluster(UPDATE)],
         group => vec![Permission::group(group, UPDATE)],
     };
+    admin::ReleaseHandoverRequest, "ReleaseHandover", |r| [Permission::group(&r.group, UPDATE)];
     admin::ResendDeadLettersRequest, "ResendDeadLetters", |r| [Permission::group(&r.group, UPDATE)];
     admin::ResolveTransactionRequest, "ResolveTransaction", |_| [Permission::cluster(UPDATE)];
     admin::TransferLeaderRequest, "TransferLeader", |_| [Permission::cluster(UPDATE)];

@@ -12,7 +12,7 @@ use tonic::{Request, metadata::MetadataMap};
 use tracing::debug;
 
 use crate::{
-    Caller, Directory, Hops, Local,
+    Caller, Directory, Hops, Local, NoLocal,
     auth::Access,
     capacity::Budget,
     forward::{
@@ -21,6 +21,7 @@ use crate::{
         retry::{Attempts, Failure, Next, Retry, Target},
     },
     status::Refusal,
+    transport::Transport,
 };
 
 /// Timeout per group when any of several can serve a request. A dead group stays in the directory
@@ -51,6 +52,17 @@ pub(crate) struct Forwarder {
 }
 
 impl Forwarder {
+    /// Calls every leader over the network, and takes no long polls.
+    pub(crate) fn without_broker(transport: Transport, directory: Arc<dyn Directory>) -> Self {
+        Self {
+            local: Arc::new(NoLocal),
+            directory,
+            channels: Channels::new(transport),
+            hops: Hops::default(),
+            polls: Budget::new(0),
+        }
+    }
+
     /// Runs the operation on the group's leader. Returns by the caller's deadline.
     pub(crate) async fn call<O: Operation>(
         &self,

@@ -4,6 +4,7 @@ pub(crate) mod call_stream;
 pub(crate) mod channels;
 pub(crate) mod delivery_reports;
 pub(crate) mod forwarder;
+pub(crate) mod handover;
 pub(crate) mod hops;
 pub(crate) mod operation;
 pub(crate) mod poll_response;

@@ -54,7 +54,8 @@ pub(crate) trait Operation: Send + Sync + 'static {
         refusal
     }
 
-    /// Whether the response only reports overload, which says nothing about an earlier attempt.
+    /// Whether the response only reports that the leader cannot take the request now, which says
+    /// nothing about an earlier attempt.
     fn is_busy(_answer: &Self::Response) -> bool {
         false
     }

@@ -43,6 +43,7 @@ pub(super) fn rule(path: &str) -> Option<Rule> {
             | "raftmq.hop.v1.ClassicCalls"
             | "raftmq.hop.v1.ReplicaReads"
             | "raftmq.hop.v1.Succession"
+            | "raftmq.placement.v1.Handover"
             | "raftmq.forward.v1.Forward",
             _,
         )

@@ -26,6 +26,7 @@ use crate::{
         },
         retry::Retry,
     },
+    routing::topic_keys::Keys,
     status::{Refusal, remoting::Rejection},
 };
 
@@ -79,6 +80,24 @@ impl Leaders {
     /// The queue configuration on each broker group of the route, where it is known.
     pub(super) async fn queue_configs_of(&self, route: &TopicRoute) -> Vec<Option<QueueConfig>> {
         self.0.inner.queue_configs.get_all(&self.0.inner.forwarder, route).await
+    }
+
+    /// The keys of the topic's current version, if they were fetched already.
+    pub(super) fn cached_keys(&self, topic: &Topic) -> Keys {
+        self.0.inner.topic_keys.cached(self.view(), topic)
+    }
+
+    /// The keys of the topic's current version, if it is known to have any.
+    pub(super) async fn current_keys(&self, topic: &Topic) -> Keys {
+        let route = self.view().topic(topic)?;
+        self.0.inner.topic_keys.current_if_known(&self.0.inner.forwarder, &route).await
+    }
+
+    /// Fetches the topic's keys: from the broker group that has refused a send, or else from any.
+    pub(super) async fn refresh_keys(&self, topic: &Topic, refuser: Option<&BrokerName>) -> Keys {
+        let caller = Caller::this_node(Instant::now() + RESPONSE_RESERVE);
+        let route = self.find_topic(&caller, topic).await.ok()?;
+        Box::pin(self.0.inner.topic_keys.refresh(&self.0.inner.forwarder, &route, refuser)).await
     }
 
     /// Whether a leader has a consumer group pop a topic. Asks as this node, because a consumer may

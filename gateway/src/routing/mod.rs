@@ -12,5 +12,7 @@ pub(crate) mod receive;
 pub(crate) mod requests;
 pub(crate) mod route;
 pub(crate) mod send_head;
+mod sends;
 pub(crate) mod suspects;
+pub(crate) mod topic_keys;
 pub(crate) mod topics;

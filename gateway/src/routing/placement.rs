@@ -1,14 +1,48 @@
 //! Chooses the broker group of a message. The client's choice is overridden, because five client
 //! libraries hash message groups in five ways.
 
-use proto::{BrokerName, QueueId};
+use proto::{BrokerName, QueueId, admin::TopicKeys};
 
 use crate::TopicRoute;
 
-/// The queue that keeps a message group's order, among all broker groups of the topic. The same on
-/// every node while the topic's placement is unchanged.
+/// The queue that keeps a message group's order, among all broker groups of a topic whose writable
+/// queues have never changed. A change hands some message groups over to other queues.
 pub fn fifo_queue<'a>(route: &'a TopicRoute, message_group: &str) -> (&'a BrokerName, QueueId) {
     nth_queue(route, fnv1a(message_group.as_bytes()))
+}
+
+/// The queue of a message group in a topic with these keys.
+pub(crate) fn ordered_queue(
+    route: &TopicRoute,
+    keys: Option<&TopicKeys>,
+    message_group: &str,
+) -> (BrokerName, QueueId) {
+    let placed = keys.and_then(|keys| {
+        let (name, queue) = keys.placement.as_ref()?.queue_of(fnv1a(message_group.as_bytes()))?;
+        Some((name.parse().ok()?, queue))
+    });
+    placed.unwrap_or_else(|| {
+        let (name, queue) = fifo_queue(route, message_group);
+        (name.clone(), queue)
+    })
+}
+
+/// The broker group that must store an encoded message, if its topic places it by its key.
+pub(crate) fn owner_by_key(
+    keys: &TopicKeys,
+    message: &[u8],
+    is_classic: bool,
+) -> Option<BrokerName> {
+    let settings = keys.deduplication.as_ref()?;
+    let placement = keys.placement.as_ref()?;
+    let name = match &placement.queues[..] {
+        [only] if !(is_classic && settings.keeps_queue) => &only.broker_name,
+        _ => {
+            let identity = settings.rule()?.identify(message)?;
+            placement.queue_of(identity.placed_by(settings, is_classic)?)?.0
+        }
+    };
+    name.parse().ok()
 }
 
 /// Counts through the writable queues of all broker groups, and wraps around.

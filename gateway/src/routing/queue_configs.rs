@@ -86,7 +86,11 @@ impl QueueConfigCache {
     }
 }
 
-async fn fetch(forwarder: &Forwarder, topic: &Topic, group: &BrokerName) -> Option<QueueConfig> {
+pub(super) async fn fetch(
+    forwarder: &Forwarder,
+    topic: &Topic,
+    group: &BrokerName,
+) -> Option<QueueConfig> {
     let (caller, metadata) =
         (&Caller::this_node(Instant::now() + LEADER_TIMEOUT), &MetadataMap::new());
     let (retry, hold) = (Retry::Idempotent, LEADER_TIMEOUT);

@@ -7,8 +7,7 @@ use std::{
 
 use futures::future::join_all;
 use proto::{
-    BrokerName, ConsumerGroup, RecallHandle, ReceiptHandle, SendMessageRequest, Topic,
-    TransactionId,
+    BrokerName, ConsumerGroup, RecallHandle, ReceiptHandle, Topic, TransactionId,
     acl::Actions,
     users::Permission,
     v2::{
@@ -16,7 +15,7 @@ use proto::{
         ChangeInvisibleDurationResponse, EndTransactionRequest, EndTransactionResponse,
         ForwardMessageToDeadLetterQueueRequest, ForwardMessageToDeadLetterQueueResponse,
         QueryAssignmentRequest, QueryAssignmentResponse, QueryRouteRequest, QueryRouteResponse,
-        RecallMessageRequest, RecallMessageResponse, Resource, SendMessageResponse,
+        RecallMessageRequest, RecallMessageResponse, Resource,
     },
 };
 use tonic::metadata::MetadataMap;
@@ -28,15 +27,14 @@ use crate::{
         forwarder::ForwardContext,
         operation::{
             AckMessage, ChangeInvisibleDuration, EndTransaction, ForwardToDeadLetterQueue,
-            Operation, RecallMessage, SendMessage,
+            Operation, RecallMessage,
         },
         retry::Retry,
     },
     routing::{
         acks, endpoints,
-        placement::{fifo_queue, rotation, turn_of},
+        placement::{rotation, turn_of},
         route::RouteContext,
-        send_head::peek,
     },
     status::{self, Refusal},
 };
@@ -135,64 +133,10 @@ impl AccessPoint {
     }
 
     /// Marks a group that did not respond, so that others are tried first for a while.
-    fn suspect(&self, name: &BrokerName) {
+    pub(super) fn suspect(&self, name: &BrokerName) {
         if let Some(view) = self.directory().group(name) {
             self.inner.suspects.add(name, view.term, Instant::now());
         }
-    }
-
-    /// Sends to the broker group `wanted` if it can take the message; an empty name means any
-    /// group.
-    pub(crate) async fn send(
-        &self,
-        caller: &Caller,
-        metadata: &MetadataMap,
-        wanted: &str,
-        request: SendMessageRequest,
-    ) -> Result<SendMessageResponse, Refusal> {
-        if caller.client_id.is_none() {
-            return Err(Refusal::ClientIdRequired);
-        }
-        let head = peek(&request)?;
-        let route = self.topic(caller, &head.topic, false).await?;
-        let hold = self.inner.config.hold;
-        if let Some(message_group) = &head.message_group {
-            let (group, _queue) = fifo_queue(&route, message_group);
-            let context = ForwardContext {
-                caller,
-                metadata,
-                group,
-                retry: head.retry,
-                hold,
-                can_reroute: false,
-            };
-            return self.inner.forwarder.call_by_ref::<SendMessage>(&context, &request).await;
-        }
-        let open = route.placement.iter().filter(|(_, queues)| *queues > 0);
-        let open: Vec<_> = open.map(|(name, _)| name).collect();
-        let groups = self.rotate(&open, wanted, &head.message_id);
-        let mut reachable_after = groups.iter().skip(1).map(|(_, reachable)| *reachable);
-        let mut end = Refusal::TopicNotFound(head.topic.clone());
-        for (group, _) in &groups {
-            // While another group can take the message, there is no point in waiting for this one.
-            let can_reroute = reachable_after.next() == Some(true);
-            let context =
-                ForwardContext { caller, metadata, group, retry: head.retry, hold, can_reroute };
-            let response =
-                self.inner.forwarder.call_by_ref::<SendMessage>(&context, &request).await;
-            match &response {
-                Ok(_) => self.inner.suspects.clear(group),
-                Err(Refusal::NoLeader { .. } | Refusal::Lost { .. } | Refusal::Timeout { .. }) => {
-                    self.suspect(group);
-                }
-                Err(_) => {}
-            }
-            match response {
-                Err(refusal @ Refusal::NoLeader { .. }) if can_reroute => end = refusal,
-                response => return response,
-            }
-        }
-        Err(end)
     }
 
     /// Orders the broker groups for a request that may go to any. The client's choice comes first:

@@ -111,6 +111,14 @@ impl Rejection {
         matches!(self.code, SYSTEM_ERROR | SYSTEM_BUSY | SERVICE_NOT_AVAILABLE)
     }
 
+    pub(crate) fn is_unknown(&self) -> bool {
+        self.code == SYSTEM_ERROR
+    }
+
+    pub(crate) fn is_unavailable(&self) -> bool {
+        self.code == SERVICE_NOT_AVAILABLE
+    }
+
     pub(crate) fn is_busy(&self) -> bool {
         self.code == SYSTEM_BUSY
     }
@@ -151,7 +159,7 @@ impl From<Rejection> for Frame {
 
 impl From<v2::Status> for Rejection {
     fn from(status: v2::Status) -> Self {
-        const CODES: [(Code, i32); 15] = [
+        const CODES: [(Code, i32); 16] = [
             (Code::HaNotAvailable, SERVICE_NOT_AVAILABLE),
             (Code::TooManyRequests, SYSTEM_BUSY),
             (Code::Unauthorized, NO_PERMISSION),
@@ -166,6 +174,7 @@ impl From<v2::Status> for Rejection {
             (Code::MessagePropertyConflictWithType, MESSAGE_ILLEGAL),
             (Code::PayloadTooLarge, MESSAGE_ILLEGAL),
             (Code::IllegalMessageId, MESSAGE_ILLEGAL),
+            (Code::IllegalMessageKey, MESSAGE_ILLEGAL),
             (Code::IllegalDeliveryTime, MESSAGE_ILLEGAL),
         ];
         let clients_fault = (40_000..50_000).contains(&status.code);

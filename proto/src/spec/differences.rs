@@ -34,6 +34,11 @@ pub fn topic_settings(spec: &TopicSpec) -> Settings {
     if spec.retention_bytes() > 0 {
         settings.insert("retention_bytes".into(), format_size(spec.retention_bytes()));
     }
+    if !spec.dedup_key().is_empty() {
+        settings.insert("dedup_key".into(), spec.dedup_key().to_owned());
+        settings.insert("dedup_window".into(), format_duration(spec.dedup_window_ms()));
+        settings.insert("dedup_max_keys".into(), spec.dedup_max_keys().to_string());
+    }
     for (name, value) in &spec.attributes {
         settings.insert(format!("attributes.{name}"), value.clone());
     }

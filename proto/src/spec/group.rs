@@ -40,7 +40,7 @@ pub enum InvalidSpec {
 }
 
 impl InvalidSpec {
-    pub(super) fn new(field: &'static str, why: &'static str) -> Self {
+    pub(crate) fn new(field: &'static str, why: &'static str) -> Self {
         Self::Field { field, why }
     }
 }

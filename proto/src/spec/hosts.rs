@@ -23,6 +23,7 @@ impl StoredTopic {
             topic: self.name().to_owned(),
             route: self.update(&own),
             other_hosts: is_shared.then_some(OtherHosts { version: self.info.version, hosts }),
+            keys: self.keys().cloned(),
             ..SpecParts::default()
         }
     }
@@ -42,7 +43,12 @@ impl StoredTopic {
                     let route = parts.route.get_or_insert_default();
                     route.options = Some(explicit(options.unwrap_or_default()));
                 }
-                None => parts.route = self.derived_route(host, known, source),
+                // A released access point knows no deduplication, and must not turn it off.
+                None if self.keys().is_none() && known.is_some_and(Self::deduplicates) => {}
+                None => {
+                    parts.route = self.derived_route(host, known, source);
+                    parts.keys = self.keys().cloned();
+                }
             }
         }
         let known = known.unwrap_or(&nothing);
@@ -51,6 +57,10 @@ impl StoredTopic {
         parts.attributes =
             self.attributes.clone().filter(|it| it.version > known.attributes_version());
         parts
+    }
+
+    fn deduplicates(&self) -> bool {
+        self.keys().is_some_and(|keys| keys.deduplication.is_some())
     }
 
     /// This topic with the settings of every host, if `source` stored them with its route.

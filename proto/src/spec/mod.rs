@@ -6,7 +6,7 @@
 //!
 //! | of a | parts |
 //! |---|---|
-//! | topic | the route, with this host's counts and options; the retention; the attributes |
+//! | topic | the route, with this host's counts and options and the topic's keys; the retention; the attributes |
 //! | consumer group | the order and retry policy; the switch; the options; the attributes |
 //!
 //! A change gives the parts that it names one new version. Between broker groups, the higher version

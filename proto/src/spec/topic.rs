@@ -6,10 +6,11 @@ use super::group::InvalidSpec;
 use crate::{
     Topic,
     admin::{
-        Attributes, OtherHosts, QueueConfig, Retention, TopicHost, TopicInfo, TopicOptions,
-        TopicSpec,
+        Attributes, OtherHosts, QueueConfig, Retention, TopicHost, TopicInfo, TopicKeys,
+        TopicOptions, TopicSpec,
     },
     lite::{AttributeMap, InvalidAttribute, TopicAttributes},
+    placement::dedup,
     queues,
     v2::{MessageType, Permission},
 };
@@ -64,8 +65,15 @@ impl StoredTopic {
         self.attributes.as_ref().map_or(0, |it| it.version)
     }
 
+    /// The keys of the newest route that has any.
+    pub fn keys(&self) -> Option<&TopicKeys> {
+        let hosts = self.queues.values().filter(|host| host.keys.is_some());
+        hosts.max_by_key(|host| host.version)?.keys.as_ref()
+    }
+
     /// The specification, with every setting present.
     pub fn spec(&self) -> TopicSpec {
+        let dedup = self.keys().and_then(|keys| keys.deduplication.clone()).unwrap_or_default();
         let config = self.info.config.clone().unwrap_or_default();
         let hosts = self.info.placement.iter().map(|place| {
             let stored = self.queues.get(&place.broker_name);
@@ -84,6 +92,9 @@ impl StoredTopic {
             retention_ms: Some(self.info.retention_ms),
             retention_bytes: Some(self.info.retention_bytes),
             attributes: self.attributes.clone().unwrap_or_default().values,
+            dedup_key: Some(dedup.key),
+            dedup_window_ms: Some(dedup.window_ms),
+            dedup_max_keys: Some(dedup.max_keys),
         }
     }
 }
@@ -137,6 +148,7 @@ pub fn validate_topic(change: &TopicSpec) -> Result<Topic, InvalidSpec> {
         return Err(InvalidSpec::new("accepts", "holds an unknown message type"));
     }
     TopicAttributes::parse(&changed_attributes(&AttributeMap::new(), &change.attributes))?;
+    dedup::validate(&topic, change)?;
     for host in &change.hosts {
         let is_known = |number| Permission::try_from(number).is_ok_and(|it| it as i32 > 0);
         if !host.permission.is_none_or(is_known) {

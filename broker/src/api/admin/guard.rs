@@ -85,7 +85,8 @@ mod tests {
     use super::*;
 
     /// The calls that the release guards.
-    const GUARDED: [&str; 23] = [
+    const GUARDED: [&str; 24] = [
+        "/raftmq.admin.v1.Admin/ReleaseHandover",
         "/raftmq.admin.v1.Admin/SkipTierObject",
         "/raftmq.admin.v1.Admin/AdoptTierObjects",
         "/raftmq.admin.v1.Admin/ResendDeadLetters",
@@ -112,7 +113,8 @@ mod tests {
     ];
 
     /// Calls of these services that need no token: they only read, or do what any client can.
-    const OPEN: [&str; 40] = [
+    const OPEN: [&str; 41] = [
+        "ListHandovers",
         "ListSpecs",
         "ScanMessages",
         "ImportMessages",

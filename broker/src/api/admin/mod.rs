@@ -5,6 +5,7 @@ mod changes;
 mod connections;
 mod groups;
 pub(crate) mod guard;
+mod handovers;
 mod lite;
 pub(crate) mod local;
 mod membership;

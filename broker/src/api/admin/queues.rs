@@ -47,6 +47,10 @@ pub(crate) async fn list(
         let to_wire = |topic: &TopicState| {
             let mut wire = queue_config(state, broker.name(), topic);
             wire.subscriptions = subscriptions.remove(topic.name()).unwrap_or_default();
+            if request.with_subscriptions && only.is_some() {
+                let orderly = state.orderly_groups(topic.name());
+                wire.orderly_groups = orderly.iter().map(ToString::to_string).collect();
+            }
             wire
         };
         response.queues = match &only {
@@ -69,6 +73,7 @@ pub(super) fn queue_config(state: &State, own: &BrokerName, topic: &TopicState) 
     wire.last_write_queues = config.last_write;
     wire.version = topic.config().version;
     wire.options = state.catalog.options_of_topic(topic.name()).cloned();
+    wire.keys = state.catalog.placement_history(topic.name()).and_then(|it| it.keys.clone());
     wire
 }
 

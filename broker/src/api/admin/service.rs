@@ -17,23 +17,25 @@ use proto::admin::{
     GroupProgressRequest, GroupProgressResponse, ImportMessagesRequest, ImportMessagesResponse,
     ListAttributesRequest, ListAttributesResponse, ListConnectionsRequest, ListConnectionsResponse,
     ListGroupOptionsRequest, ListGroupOptionsResponse, ListGroupsRequest, ListGroupsResponse,
-    ListInFlightRequest, ListInFlightResponse, ListLiteTopicsRequest, ListLiteTopicsResponse,
-    ListPendingRequest, ListPendingResponse, ListQueueConfigsRequest, ListQueueConfigsResponse,
-    ListQuotasRequest, ListQuotasResponse, ListSpecsRequest, ListSpecsResponse, ListStatsRequest,
-    ListStatsResponse, ListTimersRequest, ListTimersResponse, ListTopicsRequest,
-    ListTopicsResponse, ListTransactionsRequest, ListTransactionsResponse, MakeSnapshotRequest,
-    MakeSnapshotResponse, PreviewRetentionRequest, PreviewRetentionResponse, PurgeMessagesRequest,
-    PurgeMessagesResponse, PutAttributesRequest, PutAttributesResponse, PutGroupOptionsRequest,
-    PutGroupOptionsResponse, PutGroupRequest, PutGroupResponse, PutTopicRequest, PutTopicResponse,
-    QueryMessagesRequest, QueryMessagesResponse, QueueInfo, RaftStatusRequest, RaftStatusResponse,
-    ReadPendingRequest, ReadPendingResponse, RedriveDeadLettersRequest, RedriveDeadLettersResponse,
-    ResendDeadLettersRequest, ResendDeadLettersResponse, ResendMessageRequest,
-    ResendMessageResponse, ResetOffsetsRequest, ResetOffsetsResponse, ResolveTransactionRequest,
-    ResolveTransactionResponse, ScanMessagesRequest, ScanMessagesResponse, SearchTierRequest,
-    SearchTierResponse, SkipTierObjectRequest, SkipTierObjectResponse, TierStatusRequest,
-    TierStatusResponse, TrackMessageRequest, TrackMessageResponse, TrackRetriesRequest,
-    TrackRetriesResponse, TransferLeaderRequest, TransferLeaderResponse, UpdateTopicRequest,
-    UpdateTopicResponse, VerifyTierRequest, VerifyTierResponse,
+    ListHandoversRequest, ListHandoversResponse, ListInFlightRequest, ListInFlightResponse,
+    ListLiteTopicsRequest, ListLiteTopicsResponse, ListPendingRequest, ListPendingResponse,
+    ListQueueConfigsRequest, ListQueueConfigsResponse, ListQuotasRequest, ListQuotasResponse,
+    ListSpecsRequest, ListSpecsResponse, ListStatsRequest, ListStatsResponse, ListTimersRequest,
+    ListTimersResponse, ListTopicsRequest, ListTopicsResponse, ListTransactionsRequest,
+    ListTransactionsResponse, MakeSnapshotRequest, MakeSnapshotResponse, PreviewRetentionRequest,
+    PreviewRetentionResponse, PurgeMessagesRequest, PurgeMessagesResponse, PutAttributesRequest,
+    PutAttributesResponse, PutGroupOptionsRequest, PutGroupOptionsResponse, PutGroupRequest,
+    PutGroupResponse, PutTopicRequest, PutTopicResponse, QueryMessagesRequest,
+    QueryMessagesResponse, QueueInfo, RaftStatusRequest, RaftStatusResponse, ReadPendingRequest,
+    ReadPendingResponse, RedriveDeadLettersRequest, RedriveDeadLettersResponse,
+    ReleaseHandoverRequest, ReleaseHandoverResponse, ResendDeadLettersRequest,
+    ResendDeadLettersResponse, ResendMessageRequest, ResendMessageResponse, ResetOffsetsRequest,
+    ResetOffsetsResponse, ResolveTransactionRequest, ResolveTransactionResponse,
+    ScanMessagesRequest, ScanMessagesResponse, SearchTierRequest, SearchTierResponse,
+    SkipTierObjectRequest, SkipTierObjectResponse, TierStatusRequest, TierStatusResponse,
+    TrackMessageRequest, TrackMessageResponse, TrackRetriesRequest, TrackRetriesResponse,
+    TransferLeaderRequest, TransferLeaderResponse, UpdateTopicRequest, UpdateTopicResponse,
+    VerifyTierRequest, VerifyTierResponse,
 };
 use proto::v2::Code;
 use proto::{ConsumerGroup, Topic};
@@ -43,7 +45,7 @@ use tonic::{Request, Response, Status};
 use super::local::{LocalAdmin, deadline, to_wire_error};
 use super::topics::{placement_to, spec_of, topic_info};
 use super::{changes, connections, lite, membership, monitoring, node, queues, stats};
-use super::{groups, messages, queries, specs, tier};
+use super::{groups, handovers, messages, queries, specs, tier};
 use crate::machine::{self, SettingKey};
 use crate::monitoring::Rpc;
 use crate::operations::catalog::topics;
@@ -127,12 +129,24 @@ impl Admin for LocalAdmin {
         _: Request<ListPendingRequest>,
     ) -> Result<Response<ListPendingResponse>, Status> {
         self.leading()?;
-        let mut response = ListPendingResponse::default();
-        match self.broker.list_pending(deadline()).await {
-            Ok(pending) => response.pending = pending,
-            Err(error) => response.error = Some(to_wire_error(&error)?),
-        }
-        Ok(Response::new(response))
+        respond!(ListPendingResponse, self.broker.list_pending(deadline()).await)
+    }
+
+    async fn list_handovers(
+        &self,
+        request: Request<ListHandoversRequest>,
+    ) -> Result<Response<ListHandoversResponse>, Status> {
+        self.leading()?;
+        respond!(ListHandoversResponse, handovers::list(&self.broker, request.into_inner()).await)
+    }
+
+    async fn release_handover(
+        &self,
+        request: Request<ReleaseHandoverRequest>,
+    ) -> Result<Response<ReleaseHandoverResponse>, Status> {
+        self.leading()?;
+        let released = handovers::release(&self.broker, request.into_inner()).await;
+        respond!(ReleaseHandoverResponse, released)
     }
 
     async fn list_topics(

@@ -37,6 +37,7 @@ impl State {
         fold = self.catalog.lite.fold_subscriptions(fold);
         fold = self.catalog.group_options.fold(self.catalog.topic_options.fold(fold));
         fold = self.catalog.tombstones.fold(self.catalog.other_hosts.fold(fold));
+        fold = self.queues.key_windows.fold(self.catalog.placements.fold(fold));
         fold = self.fold_quotas(fold);
         for (of, version) in self.catalog.settings.iter() {
             fold = fold.word(of.kind as u64).bytes(of.name.as_bytes()).word(version);
@@ -106,6 +107,9 @@ impl State {
             fold = fold.word(group.0.into()).word(topic.0.into());
             if let Some(since) = subscription.since {
                 fold = fold.word(since.0);
+            }
+            if let Some(finished) = subscription.finished {
+                fold = fold.word(finished.version).word(finished.reset);
             }
             for (queue, progress) in subscription.progress() {
                 fold = fold.word(queue.0.into()).word(progress.next.0).word(progress.known.into());

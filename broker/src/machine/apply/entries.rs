@@ -6,7 +6,7 @@ use raft::{Entry, Payload};
 
 use super::table::Command;
 use crate::machine::base::keys::membership;
-use crate::machine::base::{ApplyContext, DecodeError, Effect, Outcome};
+use crate::machine::base::{ApplyContext, DecodeError, Effect, Outcome, Rejection};
 use crate::machine::state::State;
 use crate::store;
 
@@ -109,7 +109,12 @@ impl State {
             self.core.unflushed.work += command.work();
             self.core.work += command.work();
             self.core.write_now |= !command.may_defer_write();
-            outcomes.push(command.apply(self, at)?);
+            outcomes.push(match command.unplaced_send() {
+                Some(topic) if self.needs_placed_sends(topic) => {
+                    Outcome::Rejected(Rejection::TopicChanged)
+                }
+                Some(_) | None => command.apply(self, at)?,
+            });
             self.queues.retained.reached(end, self.core.stamp);
             self.applied_end = Some(end);
         }

@@ -7,6 +7,7 @@
 //! that applies it, and a row here. Tags are persisted: never reuse one.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use proto::Topic;
 
 use super::mark::Mark;
 use crate::machine::base::level::{LEVEL, RaiseLevel};
@@ -25,6 +26,9 @@ use crate::machine::history::{EndHistory, RebuildTopic};
 use crate::machine::lite::LiteCommand;
 use crate::machine::locks::QueueLocks;
 use crate::machine::offsets::{CommitOffset, FollowReset, ResetOffsets};
+use crate::machine::placement::commands::{
+    ConfirmPlacement, ExpireKeys, FinishHandover, PlacedSend, Sends,
+};
 use crate::machine::pop::{Pop, PopFifo};
 use crate::machine::queues::{Append, AppendManyKeys};
 use crate::machine::retention::{Expire, Relocate};
@@ -196,11 +200,17 @@ commands! {
         RebuildTopic(RebuildTopic): tag 181, level 9 => s.rebuild_topic(c);
         AttachObject(Object): tag 182, level 9 => s.attach_object(c);
         PutTopicSpec(Box<PutTopicSpec>): tag 183, level 9 =>
-            s.catalog.put_topic_spec(&mut s.core, *c).unwrap_or_else(Outcome::Rejected);
+            s.put_topic_spec(*c).unwrap_or_else(Outcome::Rejected);
         PutGroupSpec(Box<PutGroupSpec>): tag 184, level 9 =>
             s.catalog.put_group_spec(&mut s.core, *c).unwrap_or_else(Outcome::Rejected);
         ResendMessage(ResendMessage): tag 185, level 9 =>
             s.dead_letter_applier().resend_message(at, &c)?;
+        PlacedSend(Box<PlacedSend>): tag 186, level 9 => s.placed_send(at, &c)?;
+        ConfirmPlacement(ConfirmPlacement): tag 187, level 9 =>
+            s.confirm_placement(&c).unwrap_or_else(Outcome::Rejected);
+        FinishHandover(FinishHandover): tag 188, level 9 =>
+            s.finish_handover(&c).unwrap_or_else(Outcome::Rejected);
+        ExpireKeys(ExpireKeys): tag 189, level 9 => s.expire_keys(&c);
     }
 }
 
@@ -268,10 +278,34 @@ fn decode<C: Encoding>(bytes: Bytes) -> Result<C, DecodeError> {
     input.end(command)
 }
 
+impl From<Sends> for Command {
+    fn from(send: Sends) -> Self {
+        match send {
+            Sends::Append(it) => Self::Append(it),
+            Sends::ManyKeys(it) => Self::AppendManyKeys(it),
+            Sends::Delayed(it) => Self::AppendDelayed(it),
+            Sends::Half(it) => Self::AppendHalf(it),
+        }
+    }
+}
+
 impl Command {
+    /// The topic of a send that is no `PlacedSend`.
+    pub(super) fn unplaced_send(&self) -> Option<&Topic> {
+        match self {
+            Self::Append(it) | Self::AppendManyKeys(AppendManyKeys(it)) => Some(&it.topic),
+            Self::AppendDelayed(it) => Some(&it.topic),
+            Self::AppendHalf(it) => Some(&it.topic),
+            _ => None,
+        }
+    }
+
     /// Whether the command's changes may stay in memory after `apply` returns. That suits frequent
     /// commands, if no query needs their changes in the store.
     pub(super) fn may_defer_write(&self) -> bool {
+        if let Self::PlacedSend(placed) = self {
+            return !matches!(placed.send, Sends::Delayed(_));
+        }
         matches!(
             self,
             Self::Append(_)
@@ -300,7 +334,7 @@ mod tests {
 
     #[test]
     fn golden() {
-        let topic: proto::Topic = "t".parse().unwrap();
+        let topic: Topic = "t".parse().unwrap();
         let config = TopicConfig {
             queues: 0,
             permission: v2::Permission::ReadWrite,

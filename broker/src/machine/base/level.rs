@@ -67,6 +67,9 @@ pub(crate) const SPECS: u32 = proto::internal::spec::LEVEL;
 /// From this level on, any stored message can be resent to one consumer group.
 pub(crate) const RESENT_MESSAGES: u32 = 9;
 
+/// From this level on, keys are handed over at a change of placement, and a topic can deduplicate.
+pub(crate) const PLACED_SENDS: u32 = proto::internal::placement::LEVEL;
+
 /// Raises the group's feature level, unless it is already that high. Returns `Done`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RaiseLevel {

@@ -13,6 +13,6 @@ pub(crate) use core::{ApplyContext, Core};
 pub(crate) use hasher::{Digest, DigestHasher};
 pub(crate) use keys::frontier::Frontier;
 pub(crate) use outcome::{
-    AckOutcome, AppendResult, Effect, Granted, LiteRejection, Outcome, RecallOutcome, Rejection,
-    ScheduleResult, TimerId,
+    AckOutcome, AppendResult, Effect, Granted, LiteRejection, Location, Outcome, RecallOutcome,
+    Rejection, ScheduleResult, StoredOnce, TimerId,
 };

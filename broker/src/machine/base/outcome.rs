@@ -123,6 +123,8 @@ pub(crate) enum Outcome {
         /// Exclusive subscriptions that these clients no longer have.
         revoked: Vec<(ClientId, LiteTopic)>,
     },
+    /// Result of a `PlacedSend` with keys: one item per message, in order.
+    Deduplicated(Vec<StoredOnce>),
     /// Result of commands that return no data, such as `PutGroup` and `FollowReset`.
     Done,
     /// Result of any command that was rejected and changed nothing.
@@ -150,6 +152,24 @@ pub enum ScheduleResult {
     },
     /// The message was already due, and entered its queue.
     Queued(AppendResult),
+}
+
+/// The result for one message of a topic that stores each key once.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct StoredOnce {
+    /// Of the first message with its key.
+    pub(crate) location: Location,
+    /// Set if the message is a repeat, and was not stored.
+    pub(crate) first_message_id: Option<bytes::Bytes>,
+    pub(crate) has_other_body: bool,
+}
+
+/// What became of the first message with a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Location {
+    Queue(QueueId, QueueOffset),
+    Timer(TimerId),
+    Half(u64),
 }
 
 /// The result of a recall.
@@ -267,6 +287,12 @@ pub(crate) enum Rejection {
     /// The command must be proposed again as a `WithMessage`.
     #[error("the message is offloaded, and the command has no copy of it")]
     NeedsMessage,
+    #[error("the topic changed while the message was sent; it was not stored")]
+    TopicChanged,
+    #[error("dedup_max_keys reached: the topic has {max} keys in its window on this broker group")]
+    TooManyKeys { max: u64 },
+    #[error("the key belongs to a transaction that is not resolved yet")]
+    KeyInTransaction,
     #[error("the users of this cluster exceed {max_bytes} bytes")]
     TooManyUsers { max_bytes: usize },
     #[error("{0}")]

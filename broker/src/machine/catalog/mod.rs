@@ -13,6 +13,7 @@ mod option_table;
 mod options;
 #[cfg(test)]
 mod options_test;
+pub(crate) mod placements;
 mod put_group;
 mod put_queues;
 mod put_spec;
@@ -47,6 +48,7 @@ use groups::ConsumerGroups;
 use lite_registry::Registry;
 use live_settings::LiveSettings;
 use option_table::{GroupTable, HostsTable, TopicTable};
+use placements::Placements;
 use quotas::Quotas;
 use settings::SettingVersions;
 use tombstones::Tombstones;
@@ -63,6 +65,7 @@ pub(crate) struct Catalog {
     pub(crate) topic_options: TopicTable,
     pub(crate) group_options: GroupTable,
     pub(crate) other_hosts: HostsTable,
+    pub(crate) placements: Placements,
     pub(crate) tombstones: Tombstones,
     pub(crate) lite: Registry,
     pub(crate) quotas: Quotas,
@@ -82,6 +85,7 @@ impl Catalog {
             topic_options: TopicTable::load(kv)?,
             group_options: GroupTable::load(kv)?,
             other_hosts: HostsTable::load(kv)?,
+            placements: Placements::load(kv)?,
             tombstones: Tombstones::load(kv)?,
             lite: Registry::load(kv)?,
             quotas: Quotas::load(kv)?,

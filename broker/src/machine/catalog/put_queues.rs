@@ -3,6 +3,7 @@
 use proto::{QueueId, QueueOffset, Topic, v2};
 
 use super::commands::topics::{PutQueues, QueueCounts, TopicConfig};
+use super::placements::writable_hosts;
 use super::{Catalog, keys, keys::queue_config::QueueConfig};
 use crate::machine::base::{Core, Outcome, Rejection};
 use crate::store::TopicId;
@@ -36,6 +37,10 @@ impl Catalog {
         }
         if config.queues < topic.config().queues {
             (next.stale_write, next.closed) = (topic.accepting(now), now);
+        }
+        // The keys are placed as in a new topic, unless the command comes with their placement.
+        if writable_hosts(&config) != writable_hosts(topic.config()) {
+            self.placements.remove(&mut core.batch, id);
         }
         keys::topic::put(&mut core.batch, id, &name, &config);
         keys::queue_config::put(&mut core.batch, id, &next);

@@ -169,7 +169,8 @@ impl Catalog {
     }
 
     fn put_route(&mut self, core: &mut Core, topic: &Topic, route: Route) {
-        let Route { config, counts, options, other_hosts } = route;
+        let Route { config, counts, options, other_hosts, keys } = route;
+        let history = keys.as_ref().map(|keys| self.history_before(topic, keys));
         let write = config.queues;
         let is_plain = counts == QueueCounts::plain(write, config.permission);
         // As with the released commands, a plain new topic has no time at which queues were opened.
@@ -185,6 +186,10 @@ impl Catalog {
             self.topic_options.put(&mut core.batch, id.0, &options);
         }
         self.other_hosts.put(&mut core.batch, id.0, &other_hosts);
+        match history.zip(keys) {
+            Some((history, keys)) => self.put_keys(core, id, history, &keys),
+            None => self.placements.remove(&mut core.batch, id),
+        }
     }
 
     fn put_checked(&mut self, core: &mut Core, version: u64, setting: Setting) {

@@ -29,7 +29,13 @@ fn topic_spec(version: u32) -> PutTopicSpec {
         topic: topic(),
         create_only: false,
         is_copy: false,
-        route: Some(Route { config, counts, options: None, other_hosts: vec![8, 1].into() }),
+        route: Some(Route {
+            config,
+            counts,
+            options: None,
+            other_hosts: vec![8, 1].into(),
+            keys: None,
+        }),
         retention: Some(Versioned { version, value: Retention { ms: version, bytes: 0 } }),
         attributes: Some(Versioned { version, value: attributes }),
     }
@@ -115,7 +121,7 @@ fn golden() {
     let expected = [
         "b7 0006 6f7264657273 00 00 \
          01 00000002 04 01 01 0001 0008 62726f6b65722d61 00000002 0000000000000002 \
-         00000002 00000002 04 00 0002 0801 \
+         00000002 00000002 04 00 0002 0801 00 \
          01 0000000000000002 0000000000000002 0000000000000000 \
          01 0000000000000002 00000002 00000009",
         "b8 0005 6175646974 00 \

@@ -6,6 +6,7 @@ mod dedupe;
 pub(crate) mod entries;
 mod fingerprints;
 mod histories;
+mod key_windows;
 pub(crate) mod keys;
 pub(crate) mod message_keys;
 mod read_ahead;
@@ -20,6 +21,7 @@ pub(crate) use entries::{MessageRef, QueueEntry};
 pub(crate) use keys::consume_queue::{Entry, EntryKey};
 pub(crate) use keys::dedupe::DedupEntry;
 pub(crate) use keys::key_log::KeyIndexEntry;
+pub(crate) use keys::key_window::KeyRecord;
 pub(crate) use keys::retry::Retry;
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -31,6 +33,7 @@ use crate::machine::base::Frontier;
 use crate::machine::base::limits::Limits;
 use crate::store::{self, Kv, TopicId};
 use dedupe::Dedupe;
+use key_windows::KeyWindows;
 use keys::history::Histories;
 use message_keys::MessageKeys;
 use read_ahead::ReadAhead;
@@ -43,6 +46,7 @@ pub(crate) struct Queues {
     pub(crate) tails: Tails,
     pub(crate) read_ahead: ReadAhead,
     pub(crate) dedupe: Dedupe,
+    pub(crate) key_windows: KeyWindows,
     pub(crate) keys: MessageKeys,
     pub(crate) retained: Retained,
     pub(crate) histories: Histories,
@@ -66,6 +70,7 @@ impl Queues {
             tails: Tails::default(),
             read_ahead: ReadAhead::default(),
             dedupe: Dedupe::load(Arc::clone(kv), frontier, limits.dedupe_sends)?,
+            key_windows: KeyWindows::load(Arc::clone(kv))?,
             keys: MessageKeys::load(&**kv, frontier)?,
             retained,
             histories: Histories::load(&**kv)?,

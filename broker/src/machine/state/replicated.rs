@@ -231,6 +231,7 @@ impl State {
         self.queues.write_grown_queues(&mut self.core, &mut self.catalog);
         self.subscriptions.write(&mut self.core.batch);
         self.queues.dedupe.write(&mut self.core.batch);
+        self.queues.key_windows.write(&mut self.core.batch);
         Ok(())
     }
 
@@ -249,6 +250,7 @@ impl State {
         self.core.since = self.core.stamp;
         self.queues.tails.shrink();
         self.queues.dedupe.written();
+        self.queues.key_windows.written();
         Ok(())
     }
 

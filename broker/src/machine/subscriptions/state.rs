@@ -10,6 +10,7 @@ use proto::{ClientId, QueueId, QueueOffset, Timestamp, lite::FIRST_QUEUE};
 use super::clients::{ClientSlot, Clients};
 use super::in_flight::{Entry, InFlight, Record};
 use super::keys;
+use super::keys::handover::Finished;
 use super::keys::in_flight::{Delivery, InFlightKey};
 use super::keys::offset_page::Page;
 use super::keys::reset::Reset;
@@ -45,6 +46,7 @@ pub(crate) struct Subscription {
     pub(crate) in_flight: InFlight,
     /// See `Subscribe::since`. `None` if it began with a pop or a commit.
     pub(crate) since: Option<Timestamp>,
+    pub(crate) finished: Option<Finished>,
 }
 
 impl Subscription {
@@ -75,6 +77,16 @@ impl Subscription {
     /// Queues that were reset, ascending.
     pub(crate) fn resets(&self) -> impl Iterator<Item = (QueueId, Reset)> {
         self.resets.iter().map(|(queue, reset)| (*queue, *reset))
+    }
+
+    /// The id of the latest reset of any queue; 0 for none.
+    pub(crate) fn last_reset(&self) -> u64 {
+        self.resets.values().map(|reset| reset.id).max().unwrap_or(0)
+    }
+
+    /// See [`Finished::version`]; 0 after a reset.
+    pub(crate) fn finished_version(&self) -> u64 {
+        self.finished.filter(|it| it.reset == self.last_reset()).map_or(0, |it| it.version)
     }
 
     /// Everything below this offset was delivered and acknowledged, or filtered out.
@@ -128,6 +140,7 @@ impl Subscriptions {
     pub(crate) fn load(kv: &dyn Kv, level: u32, limits: Limits) -> Result<Self, store::Error> {
         let mut all = Self { limits, ..Self::default() };
         keys::subscription::load(kv, |group, topic, since| all.add(group, topic, since))?;
+        keys::handover::load(kv, |group, topic, it| all.put_finished(group, topic, it))?;
         keys::progress::load(kv, |(group, topic, queue), next| {
             all.set_next(group, topic, queue, next);
             Ok(())
@@ -156,6 +169,14 @@ impl Subscriptions {
 
     pub(crate) fn add(&mut self, group: ConsumerGroupId, topic: TopicId, since: Timestamp) {
         self.map.entry((group, topic)).or_default().since = Some(since);
+    }
+
+    pub(crate) fn put_finished(&mut self, group: ConsumerGroupId, topic: TopicId, it: Finished) {
+        self.map.entry((group, topic)).or_default().finished = Some(it);
+    }
+
+    pub(crate) fn records_of(&self, group: ConsumerGroupId) -> usize {
+        self.entries_of.get(&group).copied().unwrap_or(0)
     }
 
     /// Grows whenever a subscription begins or ends. It is not the same on all replicas.
@@ -258,7 +279,7 @@ impl Subscriptions {
         // Remove an empty subscription, because a restart would not restore it. Write first:
         // `write` skips removed subscriptions.
         let is_empty = subscription.progress().next().is_none() && subscription.resets.is_empty();
-        if is_empty && subscription.since.is_none() {
+        if is_empty && subscription.since.is_none() && subscription.finished.is_none() {
             self.write(batch);
             self.end(group, topic);
         }
@@ -285,7 +306,7 @@ impl Subscriptions {
         if !self.shared {
             return in_queue(progress.in_flight).min(pool);
         }
-        let used = self.entries_of.get(&group).copied().unwrap_or(0);
+        let used = self.records_of(group);
         let budget =
             (used + pool).clamp(self.limits.in_flight_reserve, self.limits.in_flight_per_group);
         in_queue(progress.in_flight - progress.waiting).min(budget.saturating_sub(used))

@@ -34,6 +34,7 @@ impl TransactionApplier<'_> {
             Verdict::Commit => self.make_visible(at, &half),
             Verdict::Rollback => {
                 self.queues.retained.release(half.topic, half.position, half.len.into());
+                self.queues.key_windows.roll_back(half.topic, number, at.stamp);
             }
         }
         Outcome::TransactionEnded { repeated: false }

@@ -14,6 +14,7 @@ impl TransactionApplier<'_> {
             let half = self.transactions.take(*number).expect("looked at just now");
             keys::half::delete(&mut self.core.batch, *number);
             self.queues.retained.release(half.topic, half.position, half.len.into());
+            self.queues.key_windows.roll_back(half.topic, *number, self.core.stamp);
             count += 1;
         }
         Outcome::TransactionsExpired { count }

@@ -7,6 +7,7 @@ pub(crate) mod in_flight;
 pub(crate) mod lite;
 mod messages;
 pub(crate) mod offsets;
+pub(crate) mod placement;
 mod repeated_timers;
 pub(crate) mod retention;
 mod stamps;

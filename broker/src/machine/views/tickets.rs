@@ -9,6 +9,7 @@ use proto::internal::WideTicket;
 use proto::remoting::{EntryTicket, Ticket};
 use proto::{Queue, QueueId, QueueOffset, Topic};
 
+use crate::machine::base::Location;
 use crate::machine::catalog::TopicState;
 use crate::machine::state::State;
 use crate::store::TopicId;
@@ -31,6 +32,14 @@ impl State {
                 Some(id) => Ticket::Entry(EntryTicket::new(id.0, queue, shifted)).to_bits(),
                 None => 0,
             }
+        }
+    }
+
+    pub(crate) fn ticket_of(&self, topic: &Topic, location: Location) -> u64 {
+        match location {
+            Location::Queue(queue, offset) => self.tickets(topic, queue)(offset),
+            Location::Timer(timer) => Ticket::Timer(timer.number).to_bits(),
+            Location::Half(transaction) => Ticket::Half(transaction).to_bits(),
         }
     }
 

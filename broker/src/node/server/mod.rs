@@ -19,7 +19,7 @@ use std::time::Instant;
 use futures::{FutureExt, future::BoxFuture};
 use gateway::directory::RemoteDirectoryConfig;
 use gateway::http_endpoints::{self, HttpEndpoints};
-use gateway::internal::{SilentPorts, SuccessionClient, measure_requests};
+use gateway::internal::{HandoverClient, SilentPorts, SuccessionClient, measure_requests};
 use gateway::remoting::Remoting;
 use gateway::server::Services;
 use gateway::{
@@ -32,6 +32,7 @@ use proto::hop_rpc::replica_reads_server::ReplicaReadsServer;
 use proto::hop_rpc::succession_server::SuccessionServer;
 use proto::limits::GRPC_BYTES;
 use proto::operator::OperatorSecret;
+use proto::placement_rpc::handover_server::HandoverServer;
 use proto::session::sessions_server::SessionsServer;
 use proto::wire;
 use raft::{Group, Runtimes, Startup};
@@ -240,6 +241,10 @@ impl Server {
                 cluster: config.cluster.clone(),
             },
         ));
+        broker
+            .handover
+            .peers
+            .get_or_init(|| HandoverClient::new(transport.clone(), directory.clone()));
         let boot_id = rand::random();
         let gateway = Gateway::start_secured(
             &security,
@@ -523,6 +528,8 @@ fn serve(
     measure_requests(&remoting, broker.replica.metrics.request_latencies());
     let succession = SuccessionServer::new(GrpcAdapter::new(Arc::clone(broker)))
         .max_decoding_message_size(GRPC_BYTES);
+    let handover = HandoverServer::new(GrpcAdapter::new(Arc::clone(broker)))
+        .max_decoding_message_size(GRPC_BYTES);
     let classic = OperationsServer::new(GrpcAdapter::new(Arc::clone(broker)))
         .max_decoding_message_size(GRPC_BYTES);
     let replica_reads = ReplicaReadsServer::new(GrpcAdapter::new(Arc::clone(broker)))
@@ -536,6 +543,7 @@ fn serve(
         .add_service(classic)
         .add_service(replica_reads)
         .add_service(succession)
+        .add_service(handover)
         .add_service(UserRecordService::server(Arc::clone(broker)))
         .add_service(BackupServer::new(backups))
         .readiness(move || endpoints.not_ready().is_none())

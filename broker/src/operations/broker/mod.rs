@@ -21,6 +21,7 @@ use crate::operations::catalog::CatalogOps;
 use crate::operations::clients::ClientOps;
 use crate::operations::dead_letters::DeadLetterOps;
 use crate::operations::delivery::DeliveryOps;
+use crate::operations::handover::HandoverOps;
 use crate::operations::lite::LiteOps;
 use crate::operations::messages::MessageOps;
 use crate::operations::offsets::OffsetOps;
@@ -28,7 +29,7 @@ use crate::operations::pull::PullOps;
 use crate::operations::queries::QueryOps;
 use crate::operations::quotas::QuotaOps;
 use crate::operations::retention::RetentionOps;
-use crate::operations::send::SendOps;
+use crate::operations::send::{self, SendOps};
 use crate::operations::tier::TierOps;
 use crate::operations::timers::TimerOps;
 use crate::operations::traffic::TrafficOps;
@@ -45,6 +46,7 @@ pub struct Broker {
     pub(crate) quotas: Arc<QuotaOps>,
     pub(crate) users: Arc<UserOps>,
     pub(crate) clients: Arc<ClientOps>,
+    pub(crate) handover: Arc<HandoverOps>,
     pub(crate) timers: Arc<TimerOps>,
     pub(crate) transactions: Arc<TransactionOps>,
     pub(crate) offsets: Arc<OffsetOps>,
@@ -75,6 +77,7 @@ impl Broker {
         let quotas = Arc::new(QuotaOps::new(replica.clone(), catalog.clone()));
         let users = Arc::new(UserOps { replica: replica.clone(), view: view.clone() });
         let clients = Arc::new(ClientOps::new(replica.clone(), messages.clone(), catalog.clone()));
+        let handover = Arc::new(HandoverOps::new(replica.clone()));
         let timers = Arc::new(TimerOps {
             replica: replica.clone(),
             view: view.clone(),
@@ -94,6 +97,7 @@ impl Broker {
             quotas.clone(),
             clients.clone(),
             offsets.clone(),
+            handover.clone(),
         ));
         let delivery = Arc::new(DeliveryOps::new(
             replica.clone(),
@@ -102,6 +106,7 @@ impl Broker {
             quotas.clone(),
             clients.clone(),
             offsets.clone(),
+            handover.clone(),
         ));
         let dead_letters = Arc::new(DeadLetterOps {
             replica: replica.clone(),
@@ -118,12 +123,15 @@ impl Broker {
         });
         let send = Arc::new(SendOps::new(
             replica.clone(),
-            catalog.clone(),
-            quotas.clone(),
-            clients.clone(),
-            timers.clone(),
-            transactions.clone(),
-            dead_letters.clone(),
+            send::Features {
+                catalog: catalog.clone(),
+                quotas: quotas.clone(),
+                clients: clients.clone(),
+                handover: handover.clone(),
+                timers: timers.clone(),
+                transactions: transactions.clone(),
+                dead_letters: dead_letters.clone(),
+            },
         ));
         let retention = Arc::new(RetentionOps {
             replica: replica.clone(),
@@ -145,6 +153,7 @@ impl Broker {
             quotas,
             users,
             clients,
+            handover,
             timers,
             transactions,
             offsets,
@@ -182,6 +191,7 @@ impl Broker {
         self.clients.clear();
         self.offsets.clear();
         self.delivery.clear();
+        self.handover.clear();
         if let Some(tier) = &self.view.tier {
             tier.set_pressure(None);
         }

@@ -2,11 +2,12 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Instant};
 
-use proto::admin::Pending;
 use proto::admin::pending::Kind;
+use proto::admin::{ListPendingResponse, Pending};
 use proto::classic::Client;
 use proto::queues::{self, STALE_ROUTE};
-use proto::{Queue, Timestamp, Topic};
+use proto::remoting::retrying_group;
+use proto::{Queue, QueueId, Timestamp, Topic};
 
 use super::Broker;
 use crate::machine::{Command, Rejection, RemoveDrainedTopic, RetireTopic, Undrained};
@@ -40,15 +41,32 @@ impl Broker {
         Ok(())
     }
 
-    /// The pending work that removing every topic would lose.
-    pub(crate) async fn list_pending(&self, deadline: Instant) -> Result<Vec<Pending>, Error> {
+    /// The pending work and the history that removing every topic would lose.
+    pub(crate) async fn list_pending(
+        &self,
+        deadline: Instant,
+    ) -> Result<ListPendingResponse, Error> {
         let clients = self.all_classic_clients(deadline).await?;
-        let mut pending = Vec::new();
+        let mut response = ListPendingResponse::default();
         for (topic, _) in self.view.topics() {
-            pending.extend(self.pending_of(&topic, &clients));
+            response.pending.extend(self.pending_of(&topic, &clients));
+            response.history.extend(self.history_of(&topic));
             tokio::task::coop::consume_budget().await;
         }
-        Ok(pending)
+        Ok(response)
+    }
+
+    /// The retained messages. Nothing is replayed from a retry topic.
+    fn history_of(&self, topic: &Topic) -> Option<Pending> {
+        let mut history = Pending::default();
+        history.topic = topic.to_string();
+        history.kind = Kind::Retained.into();
+        history.count = self.view.read(|state| {
+            let known = state.topic(topic)?;
+            let ranges = known.queues_from(QueueId(0)).filter_map(|queue| known.offsets(queue));
+            Some(ranges.map(|range| range.end.0 - range.start.0).sum())
+        })?;
+        (history.count > 0 && retrying_group(topic).is_none()).then_some(history)
     }
 
     async fn all_classic_clients(&self, deadline: Instant) -> Result<Vec<Arc<Client>>, Error> {
@@ -72,6 +90,13 @@ impl Broker {
         if writable == 0 && !queues::is_internal(topic) {
             let unpulled = self.unpulled(topic, closed, clients).into_iter();
             counts.extend(unpulled.map(|(group, count)| (Kind::Unpulled, group, count)));
+            // The keys' new owners look for them here.
+            let keys = self.view.read(|state| state.keys_remain(topic, self.view.now()));
+            counts.push((
+                Kind::DedupKeys,
+                String::new(),
+                proto::clock::millis(keys).div_ceil(1000),
+            ));
             // Access points choose the broker group for gRPC sends, so only classic routes go stale.
             let has_producers = clients.iter().any(|client| !client.producer_groups.is_empty());
             if has_producers || self.clients.classic_traffic.has_recent_sends() {

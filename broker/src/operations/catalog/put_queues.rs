@@ -7,7 +7,7 @@ use proto::{Topic, admin::TopicOptions, queues};
 use super::{CatalogOps, topics::TopicSpec};
 use crate::machine::{
     AddSubscriptions, Command, Outcome, PutQueues, PutTopic, PutTopicOptions, QueueCounts,
-    Subscribe, TopicConfig,
+    Subscribe, TopicConfig, writable_hosts,
 };
 use crate::replica::{Error, unexpected};
 
@@ -23,6 +23,10 @@ impl CatalogOps {
         self.replica.leading()?;
         let config = self.topic_config(&spec)?;
         let TopicSpec { topic, create_only, .. } = spec;
+        if !create_only && self.would_drop_deduplication(&topic, &config) {
+            let why = "deduplicates, so its queues can be changed only through an upgraded node";
+            return Err(Error::BadSetting { field: "the topic", why });
+        }
         let (write, permission) = (config.queues, config.permission);
         let plain = QueueCounts::plain(write, permission);
         if options.local_time_ms() > 0 {
@@ -62,6 +66,16 @@ impl CatalogOps {
         }
         tracing::info!(%topic, version = config.version, created, "topic set");
         self.view.topic(&topic).ok_or(Error::TopicNotFound(topic))
+    }
+
+    /// The released RPCs carry no placement of keys, without which the topic cannot deduplicate.
+    fn would_drop_deduplication(&self, topic: &Topic, config: &TopicConfig) -> bool {
+        self.view.read(|state| {
+            let history = state.catalog.placement_history(topic);
+            let placement =
+                history.filter(|it| it.deduplication().is_some()).and_then(|it| it.placement());
+            placement.is_some_and(|placement| placement.queues != writable_hosts(config))
+        })
     }
 
     /// Returns whether the topic is new.

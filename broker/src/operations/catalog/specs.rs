@@ -4,11 +4,13 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use prost::Message as _;
-use proto::admin::{OtherHosts, TopicOptions};
+use proto::admin::{OtherHosts, TopicKeys, TopicOptions};
 
 use super::{CatalogOps, topics::TopicSpec};
 use crate::machine::base::level;
-use crate::machine::{Command, PutGroupSpec, PutTopicSpec, QueueCounts, Route};
+use crate::machine::{
+    Command, PutGroupSpec, PutTopicSpec, QueueCounts, Route, RouteKeys, TopicConfig, writable_hosts,
+};
 use crate::replica::Error;
 
 /// A larger description of a topic's other hosts is not stored. One of them that misses the change
@@ -30,14 +32,25 @@ impl CatalogOps {
         counts: QueueCounts,
         options: TopicOptions,
         other_hosts: Option<&OtherHosts>,
+        keys: Option<&TopicKeys>,
     ) -> Result<Route, Error> {
         let other_hosts = other_hosts.filter(|it| it.encoded_len() <= OTHER_HOSTS_BYTES);
+        let config = self.topic_config(spec)?;
         Ok(Route {
-            config: self.topic_config(spec)?,
+            keys: keys.map(|keys| self.route_keys(&config, keys)).transpose()?,
+            config,
             counts,
             options: self.changed_topic_options(&spec.topic, options)?,
             other_hosts: other_hosts.map_or(Bytes::new(), |it| it.encode_to_vec().into()),
         })
+    }
+
+    fn route_keys(&self, config: &TopicConfig, keys: &TopicKeys) -> Result<RouteKeys, Error> {
+        let placement = keys.placement.as_ref();
+        if !placement.is_some_and(|it| it.is_valid() && it.queues == writable_hosts(config)) {
+            return Err(Error::BadSetting { field: "keys", why: "must fit the writable queues" });
+        }
+        Ok(RouteKeys { broker: self.replica.name().clone(), encoded: keys.encode_to_vec().into() })
     }
 
     /// The command with the parts that it would store now; `None` if there are none.

@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex};
 
 use crate::operations::catalog::CatalogOps;
 use crate::operations::clients::ClientOps;
+use crate::operations::handover::HandoverOps;
 use crate::operations::messages::MessageOps;
 use crate::operations::offsets::OffsetOps;
 use crate::operations::quotas::QuotaOps;
@@ -33,6 +34,7 @@ pub(crate) struct DeliveryOps {
     quotas: Arc<QuotaOps>,
     clients: Arc<ClientOps>,
     offsets: Arc<OffsetOps>,
+    handover: Arc<HandoverOps>,
     pub(super) reservations: Reservations,
     /// Cached message groups of FIFO messages that await delivery.
     blocks: MessageGroupCache,
@@ -51,6 +53,7 @@ impl DeliveryOps {
         quotas: Arc<QuotaOps>,
         clients: Arc<ClientOps>,
         offsets: Arc<OffsetOps>,
+        handover: Arc<HandoverOps>,
     ) -> Self {
         Self {
             reservations: Reservations::default(),
@@ -67,6 +70,7 @@ impl DeliveryOps {
             quotas,
             clients,
             offsets,
+            handover,
         }
     }
 

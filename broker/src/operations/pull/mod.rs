@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use crate::operations::catalog::CatalogOps;
 use crate::operations::clients::ClientOps;
+use crate::operations::handover::HandoverOps;
 use crate::operations::messages::MessageOps;
 use crate::operations::offsets::OffsetOps;
 use crate::operations::quotas::QuotaOps;
@@ -30,6 +31,7 @@ pub(crate) struct PullOps {
     quotas: Arc<QuotaOps>,
     clients: Arc<ClientOps>,
     offsets: Arc<OffsetOps>,
+    handover: Arc<HandoverOps>,
     served: Served,
 }
 
@@ -41,6 +43,7 @@ impl PullOps {
         quotas: Arc<QuotaOps>,
         clients: Arc<ClientOps>,
         offsets: Arc<OffsetOps>,
+        handover: Arc<HandoverOps>,
     ) -> Self {
         Self {
             served: Served::default(),
@@ -51,6 +54,7 @@ impl PullOps {
             quotas,
             clients,
             offsets,
+            handover,
         }
     }
 }

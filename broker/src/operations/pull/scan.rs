@@ -151,6 +151,15 @@ impl PullOps {
             // Beyond the read count, a queue looks as if it had nothing new.
             entries.clear();
         }
+        let first_held =
+            |state: &_| self.handover.first_held(state, &pull.group, &pull.topic, pull.queue);
+        if let Some(first) = self.view.read(first_held) {
+            if first <= asked && !self.replica.is_leader() {
+                // Only the leader finds out when the hand-over ends.
+                return Err(self.replica.not_leader());
+            }
+            entries.retain(|entry| entry.offset < first);
+        }
         let Some(next) = entries.last().map(|entry| entry.offset.next()) else {
             return Ok(Found::Nothing);
         };

@@ -1,18 +1,21 @@
 //! The send path of both protocols: admission, index and deduplication keys, and the proposal.
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
 use commitlog::Bug;
 use gateway::capacity::Lease;
 use md5::{Digest, Md5};
+use proto::placement_rpc::PlacementHistory;
 use proto::v2::{self, MessageType, Permission};
-use proto::{ClientId, InvalidMessage, QueueId, Topic, message, tag_hash};
+use proto::{ClientId, InvalidMessage, Queue, QueueId, Topic, message, tag_hash};
 
 use super::SendOps;
 use crate::machine::base::level;
 use crate::machine::{
-    Append, AppendManyKeys, AppendResult, Command, LiteCommand, NewMessage, Outcome, TopicConfig,
+    Append, AppendDelayed, AppendManyKeys, AppendResult, Command, DelayedMessage, LiteCommand,
+    NewMessage, Outcome, PlacedSend, Sends, TopicConfig,
 };
 use crate::operations::messages::{Sent, id_of, key_index};
 use crate::replica::{Bound, Error, unexpected};
@@ -28,18 +31,27 @@ impl SendOps {
         self.send_budget.take(bytes).ok_or(Error::Overloaded(Bound::SendBytes))
     }
 
-    /// Proposes validated messages with the command for their type. `sends` is that of
-    /// [`Replica::submit_sends`](crate::replica::Replica::submit_sends).
-    pub(crate) async fn append(
+    /// The topic's settings and its placement history, from one state.
+    pub(super) fn placed_topic(
+        &self,
+        topic: &Topic,
+    ) -> Option<(TopicConfig, Option<Arc<PlacementHistory>>)> {
+        self.view.read(|state| {
+            Some((
+                state.topic(topic)?.config().clone(),
+                state.catalog.placement_history(topic).cloned(),
+            ))
+        })
+    }
+
+    /// The command for the type of validated messages.
+    pub(super) fn command(
         &self,
         client: Option<&ClientId>,
-        (topic, queue): (Topic, QueueId),
-        messages: Vec<v2::Message>,
+        queue: Queue,
+        messages: &[v2::Message],
         mut new: Vec<NewMessage>,
-        sends: usize,
-        deadline: Instant,
-    ) -> Result<Vec<Sent>, Error> {
-        let bytes = new.iter().map(|new| new.bytes.len()).sum();
+    ) -> Result<Sends, Error> {
         let has_many_keys = key_index::has_many(&new)
             && self.view.level() >= level::MANY_KEYS
             && messages.iter().map(message::message_type).all(|kind| {
@@ -52,41 +64,57 @@ impl SendOps {
         }
         if message::message_type(&messages[0]) == MessageType::Transaction {
             assert_eq!(new.len(), 1, "a transactional message was checked to be alone");
-            let new = new.remove(0);
-            // The rarer paths are boxed, so that the future of every send stays small.
-            let sent = self.transactions.send_half(
-                client,
-                (topic, queue),
-                &messages[0],
-                new,
-                sends,
-                deadline,
-            );
-            return Ok(vec![Box::pin(sent).await?]);
+            let half = self.transactions.half_command(client, queue, &messages[0], new.remove(0));
+            return half.map(Sends::Half);
         }
+        let Queue { topic, id: queue } = queue;
         if messages.iter().any(|message| message::message_type(message) == MessageType::Delay) {
-            return Box::pin(self.timers.send_delayed(
-                (topic, queue),
-                messages,
-                new,
-                sends,
-                deadline,
-            ))
-            .await;
+            let delayed = |(wire, message): (&v2::Message, NewMessage)| DelayedMessage {
+                due: message::delivery_time(wire).unwrap_or_default(),
+                message,
+            };
+            let messages = messages.iter().zip(new).map(delayed).collect();
+            return Ok(Sends::Delayed(AppendDelayed { topic, queue, messages }));
         }
-        let mut placed = match Bug::B27.is_injected() && new.len() > 1 {
-            true => Box::pin(append_first(self, (&topic, queue), &mut new, deadline)).await?,
+        let append = Append { topic, queue, messages: new };
+        Ok(if has_many_keys {
+            Sends::ManyKeys(AppendManyKeys(append))
+        } else {
+            Sends::Append(append)
+        })
+    }
+
+    /// Proposes the command of `messages`, for a topic that does not deduplicate by key. With
+    /// `placed_at`, it is rejected if the topic has another version by then. `sends` is that of
+    /// [`Replica::submit_sends`](crate::replica::Replica::submit_sends).
+    pub(super) async fn append(
+        &self,
+        send: Sends,
+        mut messages: Vec<v2::Message>,
+        placed_at: Option<u64>,
+        sends: usize,
+        deadline: Instant,
+    ) -> Result<Vec<Sent>, Error> {
+        let has_many_keys = matches!(send, Sends::ManyKeys(_));
+        let mut append = match send {
+            // The rarer paths are boxed, so that the future of every send stays small.
+            Sends::Half(half) => {
+                let sent = self.transactions.send_half(half, messages.remove(0), sends, deadline);
+                return Ok(vec![Box::pin(sent).await?]);
+            }
+            Sends::Delayed(delayed) => {
+                return Box::pin(self.timers.send_delayed(delayed, messages, sends, deadline))
+                    .await;
+            }
+            Sends::Append(append) | Sends::ManyKeys(AppendManyKeys(append)) => append,
+        };
+        let topic = append.topic.clone();
+        let bytes = append.messages.iter().map(|new| new.bytes.len()).sum();
+        let mut placed = match Bug::B27.is_injected() && messages.len() > 1 {
+            true => Box::pin(append_first(self, &mut append, deadline)).await?,
             false => Vec::new(),
         };
-        let append = Append { topic: topic.clone(), queue, messages: new };
-        let parts = match lite_topic_of(&messages[0]) {
-            Some(name) => {
-                let lite_topic = name.parse().map_err(InvalidMessage::LiteTopic)?;
-                Command::Lite(LiteCommand::Append { lite_topic, append }).encode()
-            }
-            None if has_many_keys => Command::AppendManyKeys(AppendManyKeys(append)).encode(),
-            None => Command::Append(append).encode(),
-        };
+        let parts = append_command(append, &messages[0], has_many_keys, placed_at)?.encode();
         match self.replica.submit_sends(parts, sends, deadline).await? {
             Outcome::Appended { messages, .. } => placed.extend(messages),
             other => unexpected(&other),
@@ -106,6 +134,26 @@ impl SendOps {
             })
             .collect())
     }
+}
+
+fn append_command(
+    append: Append,
+    first: &v2::Message,
+    has_many_keys: bool,
+    placed_at: Option<u64>,
+) -> Result<Command, Error> {
+    if let Some(name) = lite_topic_of(first) {
+        let lite_topic = name.parse().map_err(InvalidMessage::LiteTopic)?;
+        return Ok(Command::Lite(LiteCommand::Append { lite_topic, append }));
+    }
+    let send =
+        if has_many_keys { Sends::ManyKeys(AppendManyKeys(append)) } else { Sends::Append(append) };
+    Ok(match placed_at {
+        Some(topic_version) => {
+            Command::PlacedSend(PlacedSend { topic_version, keys: Vec::new(), send }.into())
+        }
+        None => send.into(),
+    })
 }
 
 pub(super) fn check_writable(topic: &Topic, config: &TopicConfig) -> Result<(), Error> {
@@ -179,12 +227,12 @@ fn dedupe_key(
 /// B27: removes the first message from a batch and appends it separately.
 async fn append_first(
     ops: &SendOps,
-    (topic, queue): (&Topic, QueueId),
-    messages: &mut Vec<NewMessage>,
+    append: &mut Append,
     deadline: Instant,
 ) -> Result<Vec<AppendResult>, Error> {
-    let first = vec![messages.remove(0)];
-    let command = Command::Append(Append { topic: topic.clone(), queue, messages: first });
+    let messages = vec![append.messages.remove(0)];
+    let command =
+        Command::Append(Append { topic: append.topic.clone(), queue: append.queue, messages });
     match ops.replica.propose(&command, deadline).await? {
         Outcome::Appended { messages, .. } => Ok(messages),
         other => unexpected(&other),

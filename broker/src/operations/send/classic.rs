@@ -12,10 +12,12 @@ use proto::{ClientId, InvalidMessage, Queue, QueueId, Topic, classic};
 use super::SendOps;
 use super::append::{check_writable, new_message, priority_queue};
 use super::classic_properties::{drop_excluded_priority, refuse_unsupported};
+use super::deduplicated::{KeyedTopic, Receipt, drop_send_ids};
+use super::outcome::{SendOutcome, StoredSend};
 use crate::machine::base::level;
-use crate::machine::{Append, NewMessage, State, TimerId, TopicConfig};
+use crate::machine::{Append, Location, NewMessage, State, TimerId, TopicConfig};
 use crate::operations::messages::{Sent, split_classic_part};
-use crate::replica::{ClassicSettings, Error, LiteError};
+use crate::replica::{ClassicSettings, Error, LiteError, PlacementError};
 
 /// The prefix of RocketMQ's light message queues.
 const LMQ_PREFIX: &str = "%LMQ%";
@@ -24,6 +26,8 @@ const LMQ_PREFIX: &str = "%LMQ%";
 pub(crate) struct Destination {
     pub(crate) queue: Queue,
     config: TopicConfig,
+    /// Set if the topic deduplicates.
+    pub(super) keyed: Option<KeyedTopic>,
 }
 
 impl SendOps {
@@ -58,9 +62,19 @@ impl SendOps {
     pub(crate) fn destination(&self, queue: &Queue) -> Result<Destination, Error> {
         let topic = &queue.topic;
         self.check_classic_topic(topic)?;
-        let mut config =
-            self.view.topic(topic).ok_or_else(|| Error::TopicNotFound(topic.clone()))?;
+        let (mut config, history) =
+            self.placed_topic(topic).ok_or_else(|| Error::TopicNotFound(topic.clone()))?;
         check_writable(topic, &config)?;
+        let keyed = KeyedTopic::new(topic, config.version, history.as_ref());
+        if let Some(history) = history {
+            let is_placed_by_key = history.deduplication().is_some_and(|it| !it.keeps_queue);
+            if history.has_moved_away() || is_placed_by_key && config.queues == 0 {
+                return Err(PlacementError::Elsewhere.into());
+            }
+            if history.is_arriving() {
+                return Err(PlacementError::Unconfirmed.into());
+            }
+        }
         if config.accepts == [MessageType::Lite] {
             return Err(LiteError::LiteTopic(topic.clone()).into());
         }
@@ -68,7 +82,22 @@ impl SendOps {
             true => queue.clone(),
             false => self.queue_for_stale_route(queue, &mut config)?,
         };
-        Ok(Destination { queue, config })
+        Ok(Destination { queue, config, keyed })
+    }
+
+    /// Lets the destination take the keys that another broker group or an open transaction may have.
+    /// A round cannot wait for that.
+    pub(crate) async fn prepare_keys(
+        &self,
+        destination: &mut Destination,
+        sends: &[classic::Send],
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let Some(keyed) = &mut destination.keyed else { return Ok(()) };
+        let messages: Vec<_> =
+            sends.iter().flat_map(|send| send.messages.iter().cloned()).collect();
+        self.await_rollbacks(keyed, &messages).await;
+        self.look_elsewhere(keyed, &messages, |_| true, deadline).await
     }
 
     fn check_classic_topic(&self, topic: &Topic) -> Result<(), Error> {
@@ -110,10 +139,10 @@ impl SendOps {
     pub(super) async fn classic_send(
         &self,
         client: Option<&ClientId>,
-        Destination { queue, config }: &Destination,
+        Destination { queue, config, keyed }: &Destination,
         send: classic::Send,
         deadline: Instant,
-    ) -> Result<(classic::SendResult, QueueId), Error> {
+    ) -> SendOutcome {
         let topic = &queue.topic;
         let _lease = self.admit(&send.messages)?;
         let (mut encoded, now) = (send.messages, self.view.now());
@@ -146,6 +175,11 @@ impl SendOps {
         message::check_classic(&messages, topic, &rules, now)?;
         let id = queue_of_priority(config, &messages)?.unwrap_or(queue.id);
         let queue = &Queue { topic: topic.clone(), id };
+        let is_half = message::message_type(&messages[0]) == MessageType::Transaction;
+        if let Some(keyed) = keyed.as_ref().filter(|_| is_half) {
+            self.check_rollbacks(keyed, &encoded[0])?;
+        }
+        let keys = keyed.as_ref().map(|it| self.admit_keys(it, &encoded, |_| true)).transpose()?;
         self.quotas.charge_send(client, topic, messages.iter().map(|it| it.body.len()))?;
         let mut new = new_messages(topic, &messages, encoded, &send.nonce);
 
@@ -156,17 +190,54 @@ impl SendOps {
         } else if let Some(group) = dead_for {
             let ticket =
                 self.dead_letters.append_dead_letter(group, times, new.remove(0), deadline).await?;
-            return Ok((classic::SendResult { tickets: vec![ticket], ..Default::default() }, id));
+            let result = classic::SendResult { tickets: vec![ticket], ..Default::default() };
+            return Ok(StoredSend::here(result, id));
         }
-        let (place, dedupe) = ((topic.clone(), id), new[0].dedupe);
-        let mut sent = self.append(sender.as_ref(), place, messages, new, 1, deadline).await?;
+        if let Some((keyed, keys)) = keyed.as_ref().zip(keys) {
+            drop_send_ids(keyed, message::message_type(&messages[0]), &mut new);
+            let send = self.command(sender.as_ref(), queue.clone(), &messages, new)?;
+            let receipts = Box::pin(self.store_once(keyed, keys, send, 1, deadline)).await?;
+            return self.first_response(queue, &receipts);
+        }
+        let dedupe = new[0].dedupe;
+        let send = self.command(sender.as_ref(), queue.clone(), &messages, new)?;
+        let mut sent = self.append(send, messages, None, 1, deadline).await?;
         if let (Some(handle), Some(dedupe)) = (&mut sent[0].recall, dedupe) {
             let timer = TimerId { due: handle.due, number: handle.number };
             let due = self.view.read(|state| state.first_due(dedupe, timer, timer.due.since(now)));
             // The message is stored, so a failure here must not read as a refusal.
             handle.due = due.map_err(|_| Error::Unknown)?;
         }
-        Ok((self.send_result(queue, &sent), id))
+        Ok(StoredSend::here(self.send_result(queue, &sent), id))
+    }
+
+    /// The response to a send to a topic that deduplicates, as the first messages with its keys got it.
+    pub(super) fn first_response(&self, queue: &Queue, receipts: &[Receipt]) -> SendOutcome {
+        let ticket = |receipt: &Receipt| match receipt.elsewhere {
+            Some((_, ticket)) => ticket,
+            None => self.view.read(|state| state.ticket_of(&queue.topic, receipt.location)),
+        };
+        let tickets = receipts.iter().map(ticket).collect();
+        let mut stored =
+            StoredSend::here(classic::SendResult { tickets, ..Default::default() }, queue.id);
+        match receipts[0].location {
+            Location::Queue(id, offset) => {
+                stored.queue = id;
+                stored.result.offset = offset.0;
+            }
+            Location::Timer(_) => {
+                let handle = self.sent(&queue.topic, &receipts[0])?.recall;
+                stored.result.recall_handle = handle.map(|it| it.to_string()).unwrap_or_default();
+            }
+            Location::Half(_) => {}
+        }
+        if receipts.iter().any(|receipt| receipt.elsewhere.is_some()) {
+            let broker = |it: &Receipt| {
+                it.elsewhere.as_ref().map_or(self.replica.name(), |it| &it.0).clone()
+            };
+            stored.brokers = receipts.iter().map(broker).collect();
+        }
+        Ok(stored)
     }
 
     /// Refuses a message that some leader of the group could not relocate.

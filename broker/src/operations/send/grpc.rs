@@ -2,15 +2,17 @@
 
 use std::time::Instant;
 
-use proto::{ClientId, QueueId, SendMessageRequest, Topic, message, v2};
+use proto::{ClientId, Queue, QueueId, SendMessageRequest, Topic, message, tag_hash, v2};
 
 use super::SendOps;
 use super::append::{check_writable, lite_topic_of, new_message, priority_queue};
 use super::classic_properties::LMQ;
+use super::deduplicated::{KeyedTopic, drop_send_ids, own_queue};
+use crate::machine::base::level;
 use crate::machine::{NewMessage, Rejection, TopicConfig};
 use crate::operations::catalog::route;
 use crate::operations::messages::Sent;
-use crate::replica::{Error, LiteError};
+use crate::replica::{Error, LiteError, PlacementError};
 
 impl SendOps {
     /// Atomically stores the messages of one request in one queue. Returns one result each, in
@@ -33,8 +35,10 @@ impl SendOps {
         deadline: Instant,
     ) -> Result<Vec<Sent>, Error> {
         self.store(client, language, request, deadline).await.map_err(|error| match error {
-            // The queue was chosen here, but closed before the command was applied.
-            Error::Rejected(Rejection::QueueNotFound { .. }) => Error::ClosedHere,
+            // The queue was chosen here, but the topic changed before the command was applied.
+            Error::Rejected(Rejection::QueueNotFound { .. } | Rejection::TopicChanged) => {
+                Error::ClosedHere
+            }
             other => other,
         })
     }
@@ -54,17 +58,32 @@ impl SendOps {
             &self.replica.tunables().rules,
             self.view.clock().wall(),
         )?;
-        let config = self.catalog.topic(&topic, deadline).await?;
+        let (config, history) = match self.placed_topic(&topic) {
+            Some(known) => known,
+            None => {
+                self.catalog.topic(&topic, deadline).await?;
+                self.placed_topic(&topic).ok_or_else(|| Error::TopicNotFound(topic.clone()))?
+            }
+        };
         check_topic(&topic, &config, &messages)?;
-
-        let queue = match order_key(&messages)? {
-            Some(key) => self.ordered_queue(&topic, &config, key)?,
-            None if config.queues == 0 => return Err(Error::ClosedHere),
-            None => priority_queue(&config, &messages)?
+        let order_key = order_key(&messages)?;
+        let queue = match (order_key, &history) {
+            (Some(key), Some(history)) => own_queue(history, tag_hash(key))?,
+            (Some(key), None) => self.ordered_queue(&topic, &config, key)?,
+            (None, Some(_)) if config.queues == 0 => return Err(PlacementError::Elsewhere.into()),
+            (None, None) if config.queues == 0 => return Err(Error::ClosedHere),
+            (None, _) => priority_queue(&config, &messages)?
                 .unwrap_or_else(|| self.queue_for(language, &topic, &messages, config.queues)),
         };
+        let is_placed = order_key.is_some() && self.view.level() >= level::PLACED_SENDS;
+        let mut keyed = None;
+        if let Some(mut it) = KeyedTopic::new(&topic, config.version, history.as_ref()) {
+            Box::pin(self.look_elsewhere(&mut it, &request.messages, |_| false, deadline)).await?;
+            let keys = self.admit_keys(&it, &request.messages, |_| false)?;
+            keyed = Some(Box::new((it, keys)));
+        }
         self.quotas.charge_send(client, &topic, messages.iter().map(|it| it.body.len()))?;
-        let new: Vec<NewMessage> = messages
+        let mut new: Vec<NewMessage> = messages
             .iter()
             .zip(request.messages)
             .map(|(message, bytes)| new_message(client, &topic, message, bytes))
@@ -73,11 +92,21 @@ impl SendOps {
         if system.is_some_and(|it| it.orphaned_transaction_recovery_duration.is_none()) {
             self.extend_immunity(&mut messages[0]);
         }
+        let queue = Queue { topic, id: queue };
         // No access point can tell whether a gRPC producer blocks, so its send never lingers.
-        self.append(client, (topic, queue), messages, new, 0, deadline).await
+        let sends = 0;
+        let Some((keyed, keys)) = keyed.map(|boxed| *boxed) else {
+            let send = self.command(client, queue, &messages, new)?;
+            let placed_at = is_placed.then_some(config.version);
+            return self.append(send, messages, placed_at, sends, deadline).await;
+        };
+        drop_send_ids(&keyed, message::message_type(&messages[0]), &mut new);
+        let send = self.command(client, queue.clone(), &messages, new)?;
+        let receipts = Box::pin(self.store_once(&keyed, keys, send, sends, deadline)).await?;
+        receipts.iter().map(|receipt| self.sent(&queue.topic, receipt)).collect()
     }
 
-    /// The queue of a message group, chosen among the topic's queues in all broker groups. The
+    /// The queue of a message group while the placement is the initial one. It is chosen among the topic's queues in all broker groups. The
     /// access point computes it from the same placement, so the two differ only while the placement
     /// is changing.
     fn ordered_queue(

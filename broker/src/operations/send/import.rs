@@ -9,10 +9,11 @@ use prost::Message as _;
 use proto::admin::ImportedMessage;
 use proto::message::{self, Rules};
 use proto::v2::{self, MessageType};
-use proto::{InvalidMessage, QueueId, Topic, classic, internal::import, queues};
+use proto::{InvalidMessage, Queue, QueueId, Topic, classic, internal::import, queues};
 
 use super::SendOps;
 use super::append::{check_writable, lite_topic_of, new_message, priority_queue};
+use super::deduplicated::{IsClassic, KeyedTopic};
 use crate::machine::{LiteRejection, NewMessage, Rejection, TopicConfig};
 use crate::operations::messages::split_classic_part;
 use crate::replica::{Error, LiteError};
@@ -52,6 +53,8 @@ impl SendOps {
         }
         self.replica.serves_classic().await?;
         let config = self.catalog.existing_topic(topic, deadline).await?;
+        let history = self.placed_topic(topic).and_then(|(_, history)| history);
+        let keyed = KeyedTopic::new(topic, config.version, history.as_ref());
         let check = |wire: ImportedMessage| {
             let position = wire.position;
             let decoded = classic::Message::decode(wire.message);
@@ -60,6 +63,7 @@ impl SendOps {
             import::check(&decoded).map_err(|why| Error::BadSetting { field: "message", why })?;
             // Encoded again, because other decoders refuse some bytes that this one accepts.
             let bytes = Bytes::from(decoded.encode_to_vec());
+            keyed.as_ref().map(|keyed| keyed.identify(&bytes)).transpose()?;
             let (message, _) = split_classic_part(decoded);
             let mut queue = None;
             if wire.broker_name == self.replica.name().as_str() {
@@ -96,7 +100,8 @@ impl SendOps {
     }
 
     /// Stores the messages of each queue or lite topic with one command, in order. A repetition with
-    /// the same nonce stores only those that are missing. Returns the number of messages.
+    /// the same nonce stores only those that are missing. Returns the number of messages, without
+    /// those whose keys the topic has.
     pub(crate) async fn import(
         &self,
         topic: &Topic,
@@ -112,7 +117,6 @@ impl SendOps {
         self.quotas.charge_send(None, topic, messages.iter().map(|it| it.message.body.len()))?;
 
         let mut commands = BTreeMap::<_, (Vec<v2::Message>, Vec<NewMessage>)>::new();
-        let mut count = 0;
         for Imported { position, queue, message, bytes } in messages {
             let Some(queue) = queue else { continue };
             let mut new = new_message(None, topic, &message, bytes);
@@ -121,12 +125,33 @@ impl SendOps {
             let command = commands.entry((queue, lite_topic)).or_default();
             command.0.push(message);
             command.1.push(new);
-            count += 1;
         }
-        let appends = commands.into_iter().map(|((queue, _), (messages, new))| {
-            self.append(None, (topic.clone(), queue), messages, new, 0, deadline)
+        let appends = commands.into_iter().map(|((id, _), (messages, new))| {
+            self.import_into(Queue { topic: topic.clone(), id }, messages, new, deadline)
         });
-        try_join_all(appends).await?;
-        Ok(count)
+        let count: usize = try_join_all(appends).await?.into_iter().sum();
+        Ok(u32::try_from(count).expect("an import is bounded"))
+    }
+
+    async fn import_into(
+        &self,
+        queue: Queue,
+        messages: Vec<v2::Message>,
+        new: Vec<NewMessage>,
+        deadline: Instant,
+    ) -> Result<usize, Error> {
+        let topic = queue.topic.clone();
+        let known = self.placed_topic(&topic).ok_or_else(|| Error::TopicNotFound(topic.clone()));
+        let (config, history) = known?;
+        let encoded: Vec<_> = new.iter().map(|message| message.bytes.clone()).collect();
+        let send = self.command(None, queue, &messages, new)?;
+        let Some(mut keyed) = KeyedTopic::new(&topic, config.version, history.as_ref()) else {
+            return self.append(send, messages, None, 0, deadline).await.map(|sent| sent.len());
+        };
+        let is_classic: IsClassic = |identity| identity.message_group == 0;
+        self.look_elsewhere(&mut keyed, &encoded, is_classic, deadline).await?;
+        let keys = self.admit_keys(&keyed, &encoded, is_classic)?;
+        let receipts = self.store_once(&keyed, keys, send, 0, deadline).await?;
+        Ok(receipts.iter().filter(|receipt| !receipt.is_repeat).count())
     }
 }

@@ -8,7 +8,9 @@ use proto::hop_rpc::PlainSummary;
 use proto::{ClientId, Queue, classic, v2::MessageType};
 
 use super::SendOps;
-use crate::machine::{Append, Command, NewMessage, Outcome};
+use super::deduplicated::{KeyedTopic, drop_send_ids};
+use super::outcome::{SendOutcome, StoredSend};
+use crate::machine::{Append, Command, NewMessage, Outcome, Sends};
 use crate::operations::messages::key_index;
 use crate::replica::{Error, unexpected};
 
@@ -44,7 +46,7 @@ impl SendOps {
         queue: &Queue,
         sends: Vec<PlainSend>,
         deadline: Instant,
-    ) -> Vec<Result<classic::SendResult, Error>> {
+    ) -> Vec<SendOutcome> {
         let mut admissions = Vec::with_capacity(sends.len());
         let mut bodies = Vec::with_capacity(sends.len());
         let mut messages = Vec::with_capacity(sends.len());
@@ -61,7 +63,39 @@ impl SendOps {
         let result = |admission: Result<Lease, Error>| {
             admission?;
             let stored = stored.as_mut().map_err(|error| error.clone())?;
-            Ok(stored.next().expect("one result for each message"))
+            Ok(StoredSend::here(stored.next().expect("one result for each message"), queue.id))
+        };
+        admissions.into_iter().map(result).collect()
+    }
+
+    /// The same for a topic that deduplicates.
+    pub(super) async fn append_plain_once(
+        &self,
+        queue: &Queue,
+        keyed: &KeyedTopic,
+        sends: Vec<PlainSend>,
+        deadline: Instant,
+    ) -> Vec<SendOutcome> {
+        let mut admissions = Vec::with_capacity(sends.len());
+        let mut keys = Vec::with_capacity(sends.len());
+        let mut messages = Vec::with_capacity(sends.len());
+        for send in sends {
+            admissions.push(self.admit_key(keyed, &send.message.bytes, |_| true).and_then(|key| {
+                let lease = self.admit_plain(queue, &send)?;
+                keys.push(key);
+                messages.push(send.message);
+                Ok(lease)
+            }));
+        }
+        drop_send_ids(keyed, MessageType::Normal, &mut messages);
+        let sends = messages.len();
+        let send = Sends::Append(Append { topic: queue.topic.clone(), queue: queue.id, messages });
+        let receipts = self.store_once(keyed, keys, send, sends, deadline).await;
+        let mut receipts = receipts.as_ref().map(|all| all.chunks(1));
+        let result = |admission: Result<Lease, Error>| {
+            admission?;
+            let receipt = receipts.as_mut().map_err(|error| (*error).clone())?.next();
+            self.first_response(queue, receipt.expect("one receipt for each message"))
         };
         admissions.into_iter().map(result).collect()
     }

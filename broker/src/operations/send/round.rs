@@ -5,18 +5,14 @@ use std::time::Instant;
 use futures::future::{BoxFuture, maybe_done};
 use futures::{FutureExt, poll};
 use proto::hop_rpc::RoundSend;
-use proto::{ClientId, QueueId, classic};
+use proto::{ClientId, classic};
 
 use super::classic::Destination;
-use super::{SendOps, plain::PlainSend};
-use crate::replica::Error;
+use super::{SendOps, outcome::SendOutcome, plain::PlainSend};
 
 /// No further plain message is added to a command of this many, or of this size.
 const COMMAND_MESSAGES: usize = 4096;
 const COMMAND_BYTES: usize = 256 << 10;
-
-/// The result of a send, and the queue that it went to.
-pub(crate) type SendOutcome = Result<(classic::SendResult, QueueId), Error>;
 
 /// Independent sends to one queue, each with its client.
 pub(crate) struct QueueSends {
@@ -95,11 +91,10 @@ impl SendOps {
     ) -> BoxFuture<'a, Vec<SendOutcome>> {
         let queue = &destination.queue;
         match step {
-            Step::Plain { sends, .. } => async move {
-                let results = self.append_plain(queue, sends, deadline).await;
-                results.into_iter().map(|result| Ok((result?, queue.id))).collect()
-            }
-            .boxed(),
+            Step::Plain { sends, .. } => match &destination.keyed {
+                Some(keyed) => self.append_plain_once(queue, keyed, sends, deadline).boxed(),
+                None => self.append_plain(queue, sends, deadline).boxed(),
+            },
             Step::Other { client, send } => async move {
                 vec![self.classic_send(client.as_ref(), destination, send, deadline).await]
             }

@@ -4,13 +4,12 @@ use std::time::Instant;
 
 use proto::remoting::recall;
 use proto::v2::{self, MessageType};
-use proto::{QueueId, RecallHandle, Topic, message};
+use proto::{RecallHandle, Topic, message};
 
 use super::TimerOps;
 use crate::machine::base::level;
 use crate::machine::{
-    AppendDelayed, Command, DelayedMessage, NewMessage, Outcome, Recall, RecallOutcome,
-    ScheduleResult, TimerId,
+    AppendDelayed, Command, Outcome, Recall, RecallOutcome, ScheduleResult, TimerId,
 };
 use crate::operations::messages::{Sent, id_of};
 use crate::replica::{Error, unexpected};
@@ -20,20 +19,14 @@ impl TimerOps {
     /// order.
     pub(crate) async fn send_delayed(
         &self,
-        (topic, queue): (Topic, QueueId),
+        delayed: AppendDelayed,
         messages: Vec<v2::Message>,
-        new: Vec<NewMessage>,
         sends: usize,
         deadline: Instant,
     ) -> Result<Vec<Sent>, Error> {
-        let delayed = |(wire, message): (&v2::Message, NewMessage)| DelayedMessage {
-            due: message::delivery_time(wire).unwrap_or_default(),
-            message,
-        };
-        let bytes = new.iter().map(|new| new.bytes.len()).sum();
-        let new = messages.iter().zip(new).map(delayed).collect();
-        let command =
-            Command::AppendDelayed(AppendDelayed { topic: topic.clone(), queue, messages: new });
+        let topic = delayed.topic.clone();
+        let bytes = delayed.messages.iter().map(|it| it.message.bytes.len()).sum();
+        let command = Command::AppendDelayed(delayed);
         let parts = command.encode();
         drop(command);
         let accepted = match self.replica.submit_sends(parts, sends, deadline).await? {

@@ -4,39 +4,44 @@ use std::time::{Duration, Instant};
 
 use proto::clock::{duration, millis};
 use proto::v2::{self, MessageType};
-use proto::{ClientId, QueueId, Topic, TransactionId};
+use proto::{ClientId, Queue, TransactionId};
 
 use super::TransactionOps;
 use crate::machine::{AppendHalf, Command, NewMessage, Outcome};
-use crate::operations::messages::Sent;
+use crate::operations::messages::{Sent, id_of};
 use crate::replica::{Error, unexpected};
 
 impl TransactionOps {
-    /// Stores a validated half message.
-    pub(crate) async fn send_half(
+    /// The command for a validated half message.
+    pub(crate) fn half_command(
         &self,
         client: Option<&ClientId>,
-        (topic, queue): (Topic, QueueId),
+        Queue { topic, id }: Queue,
         message: &v2::Message,
         new: NewMessage,
-        sends: usize,
-        deadline: Instant,
-    ) -> Result<Sent, Error> {
+    ) -> Result<AppendHalf, Error> {
         // Transaction checks need a client to be sent to.
         let client = client.ok_or(Error::NoClientId)?.clone();
-        let system = message.system_properties.clone().unwrap_or_default();
-        let asked = system.orphaned_transaction_recovery_duration.as_ref().and_then(duration);
+        let system = message.system_properties.as_ref();
+        let asked =
+            system.and_then(|it| duration(it.orphaned_transaction_recovery_duration.as_ref()?));
         let first_check_delay = asked
             .filter(|asked| *asked > Duration::ZERO)
             .unwrap_or(self.replica.tunables().transactions.timeout);
-        let bytes = new.bytes.len();
-        let command = Command::AppendHalf(AppendHalf {
-            topic: topic.clone(),
-            queue,
-            client,
-            first_check_ms: millis(first_check_delay),
-            message: new,
-        });
+        let first_check_ms = millis(first_check_delay);
+        Ok(AppendHalf { topic, queue: id, client, first_check_ms, message: new })
+    }
+
+    pub(crate) async fn send_half(
+        &self,
+        half: AppendHalf,
+        message: v2::Message,
+        sends: usize,
+        deadline: Instant,
+    ) -> Result<Sent, Error> {
+        let topic = half.topic.clone();
+        let bytes = half.message.bytes.len();
+        let command = Command::AppendHalf(half);
         let parts = command.encode();
         drop(command);
         let number = match self.replica.submit_sends(parts, sends, deadline).await? {
@@ -47,7 +52,7 @@ impl TransactionOps {
         self.replica.metrics.sent((&topic, MessageType::Transaction), bytes, bodies);
         let broker = self.replica.name().clone();
         Ok(Sent {
-            message_id: system.message_id,
+            message_id: id_of(message),
             offset: None,
             transaction: Some(TransactionId { broker, number }),
             recall: None,

@@ -86,6 +86,8 @@ changes! { $
         changes.filter(|_| !r.dry_run).collect::<Vec<_>>()
     };
     resend_message(r: ResendMessageRequest) => Change::group("ResendMessage", Subject::Task, &r.group);
+    release_handover(r: ReleaseHandoverRequest) =>
+        Change::group("ReleaseHandover", Subject::Task, &r.group);
     purge_messages(r: PurgeMessagesRequest) => {
         let change = Change::new("PurgeMessages", Subject::Task, "Topic", &r.topic);
         Vec::from_iter(Some(change).filter(|_| !r.dry_run))
@@ -143,7 +145,9 @@ fn topic_changes(spec: &admin::TopicSpec) -> Vec<Change> {
     if spec.retention_ms.is_some() || spec.retention_bytes.is_some() {
         changes.push(Change::topic("PutRetention", name));
     }
-    if changes.is_empty() || !spec.hosts.is_empty() || !spec.accepts.is_empty() {
+    let has_route =
+        !spec.hosts.is_empty() || !spec.accepts.is_empty() || spec.names_deduplication();
+    if changes.is_empty() || has_route {
         changes.insert(0, Change::topic("UpdateTopic", name));
     }
     changes

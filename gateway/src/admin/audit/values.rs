@@ -139,8 +139,10 @@ impl Reader<'_> {
         let mut topics = topics?.into_iter();
         let info = topics.find(|it| it.config.as_ref().is_some_and(|it| it.topic == name.as_str()));
         let Some(info) = info else { return Some(Value::Null) };
-        let queues = to_json("QueueConfig", queues?.first()?);
-        Some(json!({
+        let mut queues = queues?.pop()?;
+        let deduplication = queues.keys.take().and_then(|keys| keys.deduplication);
+        let queues = to_json("QueueConfig", &queues);
+        let mut value = json!({
             "read_queues": queues["read_queues"],
             "write_queues": queues["write_queues"],
             "permission": queues["permission"],
@@ -148,7 +150,11 @@ impl Reader<'_> {
             "accepts": to_json("TopicConfig", &info.config?)["accepts"],
             "retention_ms": info.retention_ms,
             "retention_bytes": info.retention_bytes,
-        }))
+        });
+        if let Some(settings) = deduplication {
+            value["deduplication"] = to_json("Deduplication", &settings);
+        }
+        Some(value)
     }
 
     async fn raft(&self) -> Option<RaftStatusResponse> {

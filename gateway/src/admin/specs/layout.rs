@@ -29,6 +29,14 @@ pub(super) struct Layout {
     options: BTreeMap<BrokerName, TopicOptions>,
 }
 
+/// `what` ends with a form of "need".
+pub(super) fn too_old(what: &str, level: u32, name: &BrokerName) -> Error {
+    let message = format!(
+        "nothing was changed anywhere: {what} feature level {level}; upgrade all replicas of {name}"
+    );
+    Error { fate: Fate::NotDone.into(), message }
+}
+
 impl Layout {
     /// `route` is the topic's newest. Its hosts that are not among `catalogs` are dropped by a change
     /// of the route.
@@ -97,19 +105,12 @@ impl Layout {
 
     /// Fails if the feature level of a host is too low for its edited settings.
     pub(super) fn check_levels(&self) -> Result<(), Error> {
-        let refuse = |what: &str, level: u32, name: &BrokerName| {
-            let message = format!(
-                "nothing was changed anywhere: {what} feature level {level}; upgrade all replicas \
-                 of {name}"
-            );
-            Err(Error { fate: Fate::NotDone.into(), message })
-        };
         for (name, counts) in &self.hosts.0 {
             let changes = self.options.get(name).cloned().unwrap_or_default();
             let level = self.levels[name];
             if level < TopicOptions::LOCAL_TIME_LEVEL && changes.local_time_ms() > 0 {
                 let what = "a topic's own local time needs";
-                return refuse(what, TopicOptions::LOCAL_TIME_LEVEL, name);
+                return Err(too_old(what, TopicOptions::LOCAL_TIME_LEVEL, name));
             }
             // Below that level a host stores only the route, and erases the queues beyond it.
             let had = self.before.0.get(name).map_or(0, |before| before.read);
@@ -119,10 +120,15 @@ impl Layout {
             if level < queues::LEVEL && !is_plain {
                 let what = "fewer queues, a separate read count, a permission for one broker, and \
                             ordered or static topics need";
-                return refuse(what, queues::LEVEL, name);
+                return Err(too_old(what, queues::LEVEL, name));
             }
         }
         Ok(())
+    }
+
+    /// A host whose feature level is below `level`.
+    pub(super) fn host_below(&self, level: u32) -> Option<&BrokerName> {
+        self.hosts.0.keys().find(|name| self.levels[*name] < level)
     }
 
     /// The topic with the edited route.

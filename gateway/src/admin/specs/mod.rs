@@ -7,7 +7,9 @@
 
 mod copy;
 mod group;
+mod keys;
 mod layout;
+mod order;
 mod read;
 mod released;
 mod topic;
@@ -28,6 +30,12 @@ impl Fanout {
         let mode =
             Mode { dry_run: request.dry_run, create_only: request.create_only, ..Mode::default() };
         match (request.topic, request.group, request.parts) {
+            (Some(topic), None, None) if !request.reassign_to.is_empty() => {
+                self.reassign(caller, topic, &request.reassign_to, mode).await
+            }
+            _ if !request.reassign_to.is_empty() => {
+                Err(rejected("only a topic can be reassigned".to_owned()))
+            }
             (Some(topic), None, None) => self.alter_topic(caller, topic, mode).await,
             (None, Some(group), None) => self.alter_group(caller, group, mode).await,
             _ => Err(rejected("the request must have either a topic or a group".to_owned())),

@@ -8,6 +8,7 @@ use proto::{
         AlterSpecResponse, Attributes, Error, LimitedKind, ListSpecsRequest, SpecParts, TopicHost,
         TopicSpec,
     },
+    internal::placement,
     internal::spec::{
         StoredTopic, changed_attributes, differences, topic_settings, validate_topic,
     },
@@ -16,7 +17,9 @@ use proto::{
 };
 
 use super::{
+    keys::RouteChange,
     layout::Layout,
+    order,
     write::{Mode, Write},
 };
 use crate::{
@@ -43,6 +46,31 @@ impl Fanout {
         change: TopicSpec,
         mode: Mode,
     ) -> Result<AlterSpecResponse, Error> {
+        self.change_topic(caller, change, None, mode).await
+    }
+
+    /// Moves all writable queues of a topic to the broker group `to`, with the other parts of `change`.
+    pub(super) async fn reassign(
+        &self,
+        caller: &Caller,
+        change: TopicSpec,
+        to: &str,
+        mode: Mode,
+    ) -> Result<AlterSpecResponse, Error> {
+        if !change.hosts.is_empty() {
+            return Err(rejected("a reassignment must name no hosts".to_owned()));
+        }
+        let to = chosen(&self.groups(caller).await?, &[to.to_owned()])?.remove(0);
+        self.change_topic(caller, change, Some(&to), Mode { update_only: true, ..mode }).await
+    }
+
+    async fn change_topic(
+        &self,
+        caller: &Caller,
+        mut change: TopicSpec,
+        moves_to: Option<&BrokerName>,
+        mode: Mode,
+    ) -> Result<AlterSpecResponse, Error> {
         let topic = validate_topic(&change).map_err(|error| rejected(error.to_string()))?;
         let groups = self.groups(caller).await?;
         let versions = self.versions(caller, &groups, &topic).await;
@@ -53,17 +81,28 @@ impl Fanout {
         if mode.update_only && before.is_none() {
             return Err(Refusal::TopicNotFound(topic).to_admin());
         }
-        let changes_route =
-            before.is_none() || !change.hosts.is_empty() || !change.accepts.is_empty();
+        if let Some(to) = moves_to {
+            let layout = self.layout(caller, &topic, before, &versions.holders()).await?;
+            change.hosts = order::reassigned_hosts(&topic, &layout.stored, to)?;
+        }
+        let changes_route = before.is_none()
+            || !change.hosts.is_empty()
+            || !change.accepts.is_empty()
+            || change.names_deduplication();
         let layout = match changes_route {
-            true => self.edited_layout(caller, &topic, &change, &versions).await?,
+            true => self.edited_layout(caller, &topic, &change, moves_to, &versions).await?,
             false => self.layout(caller, &topic, before, &versions.holders()).await?,
         };
-
         let old = &layout.stored;
         let known = old.retention().version.max(old.attributes_version());
         let version = next_version(before.map_or(0, |route| route.version).max(known));
-        let mut new = if changes_route { layout.routed(version) } else { old.clone() };
+        let mut new = old.clone();
+        let mut order_warning = String::new();
+        if changes_route {
+            new = routed_with_keys(&layout, &change, moves_to, version)?;
+            let route_change = RouteChange { old, new: &new, named: &change, moves_to };
+            order_warning = self.order_warning(caller, route_change, &layout).await?;
+        }
         let named = change_other_parts(&mut new, &change, version)?;
         let names: Vec<_> = layout.levels.keys().cloned().collect();
         let added = versions.new_among(&names);
@@ -73,6 +112,7 @@ impl Fanout {
             if !changes_route {
                 write.parts.route = None;
                 write.parts.other_hosts = None;
+                write.parts.keys = None;
             }
             // A new host also gets the parts that the change leaves as they are.
             let others = if write.is_new { all_other_parts(&new) } else { named.clone() };
@@ -93,7 +133,12 @@ impl Fanout {
             !named.is_empty() && (is_placed || queues::is_internal(&topic))
         });
         self.write_all(caller, &writes, unreachable, mode).await?;
-        Ok(response(old, new, before.is_none()))
+        if !mode.dry_run && !order_warning.is_empty() {
+            tracing::warn!(%topic, "{order_warning}");
+        }
+        let mut response = response(old, new, before.is_none());
+        response.order_warning = order_warning;
+        Ok(response)
     }
 
     /// The layout with the counts, options and types of the change.
@@ -102,6 +147,7 @@ impl Fanout {
         caller: &Caller,
         topic: &Topic,
         change: &TopicSpec,
+        moves_to: Option<&BrokerName>,
         versions: &TopicVersions,
     ) -> Result<Layout, Error> {
         let groups = versions.groups();
@@ -133,7 +179,11 @@ impl Fanout {
         if layout.hosts.0.values().all(|counts| counts.write == 0) {
             return Err(rejected(format!("{topic} would have no writable broker")));
         }
-        if layout.check_levels().is_err() {
+        let routed = layout.routed(0);
+        let route_change =
+            RouteChange { old: &layout.stored, new: &routed, named: change, moves_to };
+        let lacks_keys = route_change.wants_keys() && layout.host_below(placement::LEVEL).is_some();
+        if lacks_keys || layout.check_levels().is_err() {
             tokio::time::sleep(LEVEL_TIMEOUT).await;
             layout.levels = self.layout(caller, topic, before, &names).await?.levels;
         }
@@ -163,10 +213,25 @@ impl Fanout {
         remaining: &[BrokerName],
     ) -> Result<(), Error> {
         let layout = self.layout(caller, &route.topic, Some(route), remaining).await?;
-        let new = layout.routed(next_version(route.version));
+        let version = next_version(route.version);
+        let new = routed_with_keys(&layout, &TopicSpec::default(), None, version)?;
         let writes: Vec<_> = remaining.iter().map(|broker| layout.write(&new, broker)).collect();
         self.write_all(caller, &writes, Vec::new(), Mode::default()).await
     }
+}
+
+/// The topic with the edited route, and with the keys that fit it.
+fn routed_with_keys(
+    layout: &Layout,
+    named: &TopicSpec,
+    moves_to: Option<&BrokerName>,
+    version: u64,
+) -> Result<StoredTopic, Error> {
+    let mut new = layout.routed(version);
+    let change = RouteChange { old: &layout.stored, new: &new, named, moves_to };
+    let keys = change.keys(layout.host_below(placement::LEVEL))?;
+    new.queues.values_mut().for_each(|host| host.keys.clone_from(&keys));
+    Ok(new)
 }
 
 /// Applies the retention and the attributes of a change, and returns the parts that it names.

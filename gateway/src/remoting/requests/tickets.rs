@@ -32,12 +32,21 @@ pub(super) async fn locate_by_any_id(
     ticket: u64,
     id: &str,
 ) -> Result<Option<(Queue, Option<u64>)>, Rejection> {
-    let by_key = |key: &str| Locate { ticket, topic: String::new(), message_id: key.to_owned() };
     // The client may have made up a unique key of the same form.
-    match locate(call, broker, by_key(id)).await? {
-        None if is_offset_id(id) => locate(call, broker, by_key("")).await,
+    match locate_by_key(call, broker, ticket, id).await? {
+        None if is_offset_id(id) => locate_by_key(call, broker, ticket, "").await,
         found => Ok(found),
     }
+}
+
+/// Like [`locate`], for a message with this unique key; with an empty one, for any.
+pub(super) async fn locate_by_key(
+    call: &Call,
+    broker: &BrokerName,
+    ticket: u64,
+    key: &str,
+) -> Result<Option<(Queue, Option<u64>)>, Rejection> {
+    locate(call, broker, Locate { ticket, topic: String::new(), message_id: key.to_owned() }).await
 }
 
 /// An IPv4 or IPv6 address, a port in four bytes, and a ticket, in hexadecimal.

@@ -54,11 +54,15 @@ impl Content {
         }
     }
 
-    pub(super) fn bytes(&self) -> usize {
+    pub(super) fn messages(&self) -> &[Bytes] {
         match self {
-            Self::Plain(message) => message.bytes.len(),
-            Self::Other { send, .. } => send.messages.iter().map(Bytes::len).sum(),
+            Self::Plain(message) => std::slice::from_ref(&message.bytes),
+            Self::Other { send, .. } => &send.messages,
         }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.messages().iter().map(Bytes::len).sum()
     }
 
     pub(super) fn to_wire(&self) -> classic::Send {

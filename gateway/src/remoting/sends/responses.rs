@@ -49,21 +49,30 @@ impl Responses {
         if let Err(rejection) = Rejection::check_send(result.status.take()) {
             return batch.refuse(send, rejection);
         }
-        // It is stored, so it succeeds even if its user has lost the permission since.
-        send.call.record_success();
-        if !send.call.frame.is_one_way() {
-            self.encode(send, queue_id, result);
-        }
+        let host = self.host;
+        self.push_stored(send, queue_id, result, result.tickets.iter().map(|bits| (host, *bits)));
     }
 
-    fn encode(&mut self, send: &PendingSend, queue_id: u32, result: &SendResult) {
+    /// Adds the response to a stored send. `tickets` has the store host of each.
+    pub(super) fn push_stored(
+        &mut self,
+        send: &PendingSend,
+        queue_id: u32,
+        result: &SendResult,
+        tickets: impl Iterator<Item = (SocketAddr, u64)>,
+    ) {
+        // It is stored, so it succeeds even if its user has lost the permission since.
+        send.call.record_success();
+        if send.call.frame.is_one_way() {
+            return;
+        }
         let text = &mut self.scratch;
         text.clear();
         // Writing to a string cannot fail.
         let _ = write!(text, "{queue_id},{}", result.offset);
-        for bits in &result.tickets {
+        for (host, bits) in tickets {
             text.push(',');
-            Ticket::push_message_id(text, self.host, *bits);
+            Ticket::push_message_id(text, host, bits);
         }
         let handle = Some(&result.recall_handle).filter(|text| !text.is_empty());
         let handle = handle.and_then(|text| Some(recall::encode(&text.parse().ok()?)));

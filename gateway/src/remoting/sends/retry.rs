@@ -1,24 +1,29 @@
 //! Repeats a batch that its round did not finish, in a call of its own. That call may wait: for a
-//! leader, or for the creation of its topic. A leader of an older release gets all batches this way.
+//! leader, for the creation of its topic, or for a change of its placement. A leader of an older
+//! release gets all batches this way.
 
 use std::time::Instant;
 
-use proto::{
-    classic::{Response, Sends, request::Operation},
-    remoting,
-};
+use proto::BrokerName;
 
 use super::{
+    attempt::{Attempted, attempt},
     batch::{Batch, PendingSend, RESPONSE_MARGIN},
     responses::Responses,
 };
 use crate::{
-    remoting::call::wire,
-    status::{Refusal, remoting::Rejection},
+    HOLD,
+    routing::topic_keys::{Keys, Pauses},
+    status::{batch::partly_stored, remoting::Rejection},
 };
 
-/// Fails a batch whose retry would be stored after later sends.
-pub(super) fn refuse_overtaken(batch: &Batch) {
+/// Ends a batch whose retry would be stored after later sends. It fails, unless they have no order.
+pub(super) async fn end_overtaken(batch: &Batch) {
+    let call = batch.first_call();
+    let keys = call.server.leaders.refresh_keys(&batch.lane.queue.topic, None).await;
+    if keys.is_some_and(|keys| keys.spreads_sends()) {
+        return store(batch).await;
+    }
     for send in &batch.sends {
         batch.refuse(send, Rejection::busy("the leader was overloaded; the send was not stored"));
     }
@@ -33,43 +38,69 @@ pub(super) async fn store(batch: &Batch) {
         let reason = "the send timed out behind earlier ones; it was not stored";
         batch.refuse(send, Rejection::busy(reason));
     }
-    let mut response = match call_leader(sends).await {
-        Ok(response) => response,
-        Err(rejection) => {
-            return sends.iter().for_each(|send| batch.refuse(send, rejection.clone()));
+    let Some(oldest) = sends.first() else { return };
+    let leaders = &oldest.call.server.leaders;
+    let topic = &batch.lane.queue.topic;
+    let mut pauses = Pauses::new(oldest.call.caller.deadline, HOLD);
+    let mut keys = redirecting(batch, leaders.current_keys(topic).await);
+    let mut unfinished: Vec<_> =
+        sends.iter().map(|send| Unfinished { send, is_partly_stored: false }).collect();
+    loop {
+        let sends: Vec<_> = unfinished.iter().map(|it| it.send).collect();
+        let attempts = attempt(&sends, keys.as_deref()).await;
+        let refused = respond(batch, unfinished.into_iter().zip(attempts));
+        let Some((_, refuser, _)) = refused.first() else { return };
+        keys = match pauses.wait().await {
+            true => redirecting(batch, leaders.refresh_keys(topic, Some(refuser)).await),
+            false => None,
+        };
+        if keys.is_none() {
+            return refused.into_iter().for_each(|(send, _, why)| send.refuse(batch, why));
         }
-    };
-    let mut responses = Responses::new(batch, sends.len());
-    for (at, (send, result)) in sends.iter().zip(&mut response.sends).enumerate() {
-        // An older leader names no queues.
-        let queue_id = response.queues.get(at).map_or(batch.lane.queue.id.0, |queue| queue.id);
-        responses.push(batch, send, queue_id, result);
+        unfinished = refused.into_iter().map(|(send, ..)| send).collect();
+    }
+}
+
+/// A send that its broker group may have stored goes to no other, unless that would notice the repeat.
+fn redirecting(batch: &Batch, keys: Keys) -> Keys {
+    keys.filter(|keys| !batch.maybe_stored || keys.deduplication.is_some())
+}
+
+struct Unfinished<'a> {
+    send: &'a PendingSend,
+    /// Some broker group has stored its messages of this batch send.
+    is_partly_stored: bool,
+}
+
+impl Unfinished<'_> {
+    fn refuse(&self, batch: &Batch, rejection: Rejection) {
+        match self.is_partly_stored {
+            true => batch.refuse(self.send, partly_stored(&rejection.remark).into()),
+            false => batch.refuse(self.send, rejection),
+        }
+    }
+}
+
+/// Returns the sends that another placement may help, each with the broker group that refused it.
+fn respond<'a>(
+    batch: &Batch,
+    attempts: impl ExactSizeIterator<Item = (Unfinished<'a>, Attempted)>,
+) -> Vec<(Unfinished<'a>, BrokerName, Rejection)> {
+    let mut responses = Responses::new(batch, attempts.len());
+    let mut refused = Vec::new();
+    for (mut unfinished, Attempted { first, tickets, failure }) in attempts {
+        unfinished.is_partly_stored |= !tickets.is_empty();
+        match failure {
+            Some((group, why)) if why.is_unavailable() => refused.push((unfinished, group, why)),
+            Some((_, why)) => unfinished.refuse(batch, why),
+            None => {
+                let (queue_id, result) = first.expect("the first message is in some part");
+                let call = &unfinished.send.call;
+                let tickets = tickets.values().map(|(group, bits)| (call.store_host(group), *bits));
+                responses.push_stored(unfinished.send, queue_id, &result, tickets);
+            }
+        }
     }
     responses.send();
-}
-
-async fn call_leader(sends: &[Box<PendingSend>]) -> Result<Response, Rejection> {
-    let Some(last) = sends.last() else { return Ok(Response::default()) };
-    let PendingSend { call, prepared, .. } = &**last;
-    let request = Sends {
-        queue: wire(&prepared.queue),
-        create_queues: if may_create(last).await { prepared.create_queues } else { 0 },
-        client_id: call.client_id(),
-        sends: sends.iter().map(|send| send.prepared.content.to_wire()).collect(),
-    };
-    let response = call.at(&prepared.group, Operation::Send(request)).await?;
-    match response.sends.len() == sends.len() {
-        true => Ok(response),
-        false => Err(Rejection::failed("the leader's response is incomplete; outcome unknown")),
-    }
-}
-
-/// A send may create its topic only if no broker group has it, and only in the first group.
-async fn may_create(PendingSend { call, prepared, .. }: &PendingSend) -> bool {
-    let leaders = &call.server.leaders;
-    let topic = &prepared.queue.topic;
-    prepared.create_queues > 0
-        && remoting::retrying_group(topic).is_none()
-        && matches!(leaders.find_topic(&call.caller, topic).await, Err(Refusal::TopicNotFound(_)))
-        && leaders.groups(&call.caller).await.is_ok_and(|groups| groups[0] == prepared.group)
+    refused
 }

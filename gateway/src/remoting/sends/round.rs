@@ -4,7 +4,10 @@
 
 use std::{collections::HashMap, time::Instant};
 
-use proto::hop_rpc::{BatchResult, Round, RoundResult, SendBatch};
+use proto::{
+    classic::SendResult,
+    hop_rpc::{BatchResult, Round, RoundResult, SendBatch},
+};
 
 use super::{
     batch::{Batch, Lane, RESPONSE_MARGIN},
@@ -14,7 +17,7 @@ use crate::{
     Local,
     auth::Access,
     remoting::{call::wire, leaders::Leaders},
-    status::Refusal,
+    status::{Refusal, is_unavailable},
 };
 
 /// How a round ended.
@@ -94,7 +97,12 @@ fn respond(batches: Vec<Batch>, result: RoundResult) -> Outcome {
     let mut unfinished = Vec::new();
     for batch in batches {
         match results.next().unwrap_or_default() {
-            result if result.sends.len() == batch.sends.len() => finished.push((batch, result)),
+            result if result.sends.len() == batch.sends.len() => {
+                match result.sends.iter().any(is_misplaced) {
+                    true => unfinished.push(keep_misplaced(batch, result)),
+                    false => finished.push((batch, result)),
+                }
+            }
             BatchResult { maybe_stored, .. } => unfinished.push(Batch { maybe_stored, ..batch }),
         }
     }
@@ -113,4 +121,24 @@ fn respond(batches: Vec<Batch>, result: RoundResult) -> Outcome {
     }
     let finished = finished.into_iter().map(|(batch, _)| batch).collect();
     Outcome { finished, unfinished, has_many_sends: result.has_many_sends }
+}
+
+/// Whether the send belongs to another broker group, or must wait for a change of placement.
+fn is_misplaced(result: &SendResult) -> bool {
+    is_unavailable(result.status.as_ref())
+}
+
+/// Responds to the other sends of the batch.
+fn keep_misplaced(mut batch: Batch, result: BatchResult) -> Batch {
+    let mut responses = Responses::new(&batch, batch.sends.len());
+    let results = result.sends.into_iter().zip(result.queue_ids);
+    for (send, (mut result, queue_id)) in std::mem::take(&mut batch.sends).into_iter().zip(results)
+    {
+        match is_misplaced(&result) {
+            true => batch.sends.push(send),
+            false => responses.push(&batch, &send, queue_id, &mut result),
+        }
+    }
+    responses.send();
+    batch
 }

@@ -16,8 +16,9 @@ use super::raw::{Call, GROUP, TOPIC, all_calls};
 use super::{DEADLINE, client, until_sent};
 
 /// Parts of the paths that only nodes may call.
-const NODES: [&str; 10] = [
+const NODES: [&str; 11] = [
     ".ClassicCalls/",
+    ".Handover/",
     ".ReplicaReads/",
     ".Succession/",
     ".Forward/",

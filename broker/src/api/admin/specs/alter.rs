@@ -51,7 +51,8 @@ fn topic_command(broker: &Broker, parts: SpecParts) -> Result<PutTopicSpec, Erro
         let spec = spec_of(update.route.unwrap_or_default())?;
         let options = update.options.unwrap_or_default();
         let other_hosts = parts.other_hosts.as_ref();
-        put.route = Some(broker.catalog.route_part(&spec, counts, options, other_hosts)?);
+        let keys = parts.keys.as_ref();
+        put.route = Some(broker.catalog.route_part(&spec, counts, options, other_hosts, keys)?);
     }
     if let Some(wire) = parts.attributes {
         let value = TopicAttributes::parse(&wire.values).map_err(LiteError::from)?;

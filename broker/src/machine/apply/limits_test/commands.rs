@@ -211,7 +211,8 @@ impl Generator<'_> {
     }
 
     pub(crate) fn command(&mut self) -> Encoded {
-        match self.random.random_range(0..24) {
+        match self.random.random_range(0..26) {
+            24.. => self.with_message(Self::placement).encode(),
             23 => self.with_message(Self::specs).encode(),
             0..4 => self.with_message(Self::send).encode(),
             4..8 => self.pop().encode(),
@@ -263,7 +264,7 @@ impl Generator<'_> {
         Command::MoveRetries(MoveRetries { group, from, retries })
     }
 
-    fn send(&mut self) -> Command {
+    pub(super) fn send(&mut self) -> Command {
         let topic = self.topic();
         let (queue, message) = (self.queue(&topic), self.message());
         match self.random.random_range(0..8) {

@@ -5,6 +5,7 @@
 //! the same outcomes and digests as one that does not. `STATE_LOGS=100000` runs more logs.
 
 mod commands;
+mod placement;
 mod specs;
 mod tier;
 

@@ -35,11 +35,19 @@ impl Generator<'_> {
         let options = self.one_in(2).then(Bytes::new);
         let other_hosts = self.one_of([&[][..], &[8, 1]]).into();
         let retention = Retention { ms: self.u64(9), bytes: self.u64(9) };
+        let topic = self.topic();
+        let keys = self.route_keys(&topic, &config);
         PutTopicSpec {
-            topic: self.topic(),
+            topic,
             create_only: self.one_in(4),
             is_copy: self.one_in(2),
-            route: (!self.one_in(3)).then_some(Route { config, counts, options, other_hosts }),
+            route: (!self.one_in(3)).then_some(Route {
+                config,
+                counts,
+                options,
+                other_hosts,
+                keys,
+            }),
             retention: self.part(retention),
             attributes: self.part(TopicAttributes::default()),
         }

@@ -7,7 +7,8 @@
 use crate::store::{self, Batch, ConsumerGroupId, Family, TopicId};
 
 /// Keys `prefix | topic id 4 ..`.
-const BY_TOPIC: [u8; 15] = [
+const BY_TOPIC: [u8; 16] = [
+    store::prefix::KEY_WINDOW,
     store::prefix::TICKET_SHIFT,
     store::prefix::RESENT,
     store::prefix::QUEUE_CONFIG,
@@ -25,7 +26,8 @@ const BY_TOPIC: [u8; 15] = [
     store::prefix::RETAINED,
 ];
 /// Keys `prefix | consumer group id 4 ..`, including the per-subscription keys.
-const BY_GROUP: [u8; 8] = [
+const BY_GROUP: [u8; 9] = [
+    store::prefix::HANDOVER,
     store::prefix::SUBSCRIPTION,
     store::prefix::LITE_SUBSCRIPTION,
     store::prefix::GROUP_ATTRIBUTES,
@@ -36,7 +38,8 @@ const BY_GROUP: [u8; 8] = [
     store::prefix::GROUP_METADATA,
 ];
 /// Keys `prefix | consumer group id 4 | topic id 4 ..`.
-const BY_SUBSCRIPTION: [u8; 4] = [
+const BY_SUBSCRIPTION: [u8; 5] = [
+    store::prefix::HANDOVER,
     store::prefix::SUBSCRIPTION,
     store::prefix::PROGRESS,
     store::prefix::IN_FLIGHT,

@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use proto::lite::{GroupAttributes, TopicAttributes};
-use proto::{ConsumerGroup, Topic};
+use proto::{BrokerName, ConsumerGroup, Topic};
 
 use super::attributes::{encode_group_attributes, encode_topic_attributes};
 use super::groups::{GroupConfig, encode_group_config};
@@ -43,6 +43,17 @@ pub(crate) struct Route {
     pub(crate) options: Option<Bytes>,
     /// An `OtherHosts`, or empty.
     pub(crate) other_hosts: Bytes,
+    /// `None` removes those that the topic has.
+    pub(crate) keys: Option<RouteKeys>,
+}
+
+/// The placement of a topic's keys, and its deduplication.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct RouteKeys {
+    /// This broker group. The state does not know its name.
+    pub(crate) broker: BrokerName,
+    /// A `TopicKeys`.
+    pub(crate) encoded: Bytes,
 }
 
 impl PutTopicSpec {
@@ -61,6 +72,11 @@ impl Encoding for Box<PutTopicSpec> {
             encode_counts(out, route.counts);
             optional(out, route.options.as_deref(), encode_options);
             encode_options(out, &route.other_hosts);
+            optional(out, route.keys.as_ref(), |out, keys| {
+                text(out, keys.broker.as_str());
+                out.put_u32(u32::try_from(keys.encoded.len()).expect("a request is below 4 GiB"));
+                out.put_slice(&keys.encoded);
+            });
         });
         versioned(out, self.retention.as_ref(), |out, retention| {
             out.put_u64(retention.ms);
@@ -80,6 +96,11 @@ impl Encoding for Box<PutTopicSpec> {
                     counts: input.counts()?,
                     options: input.optional(decode_options)?,
                     other_hosts: decode_options(input)?,
+                    keys: input.optional(|input| {
+                        let broker = input.name("broker")?;
+                        let length = input.u32()? as usize;
+                        Ok(RouteKeys { broker, encoded: input.take(length)? })
+                    })?,
                 })
             })?,
             retention: input.versioned(|it| Ok(Retention { ms: it.u64()?, bytes: it.u64()? }))?,

@@ -4,6 +4,7 @@
 //! key    4d | topic id 4              value  TopicOptions
 //! key    4e | consumer group id 4     value  GroupOptions
 //! key    4f | topic id 4              value  OtherHosts
+//! key    53 | topic id 4              value  PlacementHistory
 //! ```
 
 use std::ops::ControlFlow;

@@ -5,6 +5,7 @@ pub(crate) mod dedupe;
 pub(crate) mod history;
 pub(crate) mod key_log;
 pub(crate) mod key_summary;
+pub(crate) mod key_window;
 pub(crate) mod message_key;
 pub(crate) mod retained;
 pub(crate) mod retry;

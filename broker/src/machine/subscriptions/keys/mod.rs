@@ -1,5 +1,6 @@
 //! Records in the store.
 
+pub(crate) mod handover;
 pub(crate) mod in_flight;
 pub(crate) mod offset_page;
 pub(crate) mod progress;

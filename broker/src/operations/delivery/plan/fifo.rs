@@ -48,6 +48,14 @@ pub(crate) trait OrderedQueues: Queues {
     fn is_held(&self, queue: QueueId, block: u64) -> bool;
     /// Whether waiting messages share records, which makes deferring many of them cheap.
     fn shares_records(&self) -> bool;
+    /// Whether a message waits for earlier ones of its block in another queue.
+    fn awaits_handover(&self, _queue: QueueId, _offset: QueueOffset, _block: u64) -> bool {
+        false
+    }
+    /// How many more of those may be deferred, to reach the messages after them.
+    fn handover_room(&self) -> usize {
+        0
+    }
 }
 
 /// The filter result and message group hash of the messages read so far, keyed by log position,
@@ -86,6 +94,8 @@ pub(crate) struct OrderedPlan {
     open: BTreeSet<(QueueId, u64)>,
     /// Blocks with a message that this plan deferred.
     passed: BTreeSet<(QueueId, u64)>,
+    /// The messages that this plan has passed because they await a hand-over.
+    awaiting_handover: usize,
 }
 
 /// Maximum entries scanned per queue for messages that are not blocked.
@@ -239,11 +249,16 @@ impl OrderedPlan {
                 // Earlier messages must be read first.
                 continue;
             }
+            let awaits_handover = wanted && queues.awaits_handover(queue, entry.offset, block);
+            self.awaiting_handover += usize::from(awaits_handover);
+            if awaits_handover && self.awaiting_handover > queues.handover_room() {
+                break;
+            }
             if !wanted {
                 if passed.is_empty() {
                     to = entry.offset.next();
                 }
-            } else if self.is_free(queue, block, queues) {
+            } else if !awaits_handover && self.is_free(queue, block, queues) {
                 if !self.plan.add(queue, &entry, pick_request) {
                     break;
                 }

@@ -15,7 +15,7 @@ const QUEUES: u32 = 66_000;
 
 fn plan(script: &Script, first: u32, filter_state: FilterState<'_>) -> OrderedPlan {
     let (group, topic, skipped) = (&group(), &topic(), &Skipped::default());
-    let queues = QueueView { state: &script.state, tier: None, group, topic, skipped };
+    let queues = QueueView { state: &script.state, tier: None, group, topic, skipped, gate: None };
     let (first, now) = (QueueId(first), Timestamp(0));
     let request = PickRequest { first, messages: 32, bytes: u64::MAX, filter_state, now };
     let (reserved, inspected) = (ReservedOffsets::default(), InspectedMessages::default());

@@ -13,6 +13,7 @@ use crate::machine::QueueEntry;
 use crate::machine::base::level;
 use crate::machine::{DueDelivery, State, TopicState};
 use crate::operations::delivery::DeliveryOps;
+use crate::operations::handover::Gate;
 use crate::replica::Error;
 use crate::replica::view::offloaded::scan_queue;
 use crate::tier::Tier;
@@ -20,6 +21,9 @@ use crate::tier::Tier;
 /// Maximum due messages that one plan passes because they cannot be read.
 const MAX_UNREADABLE: usize = 1 << 16;
 
+/// The in-flight records of a consumer group up to which messages that await a hand-over are
+/// deferred. The rest of its budget is left to the messages that they wait for.
+const MAX_HANDOVER_RECORDS: usize = 1 << 15;
 /// A scan that finds fewer bytes in the cache asks for the next block.
 const MIN_CACHED_BYTES: u64 = 1 << 20;
 
@@ -30,6 +34,7 @@ pub(crate) struct QueueView<'a> {
     pub(crate) group: &'a ConsumerGroup,
     pub(crate) topic: &'a Topic,
     pub(crate) skipped: &'a Skipped,
+    pub(super) gate: Option<Gate>,
 }
 
 impl Queues for QueueView<'_> {
@@ -99,7 +104,7 @@ impl OrderedQueues for QueueView<'_> {
                 false => self.state.due_in_served(self.group, self.topic, now, limit),
             };
             let found = due.len();
-            due.retain(|due| !self.is_unreadable(due));
+            due.retain(|due| !self.is_unreadable(due) && !self.is_deferred_for_handover(due));
             if due.len() >= most || found < limit || limit >= MAX_UNREADABLE {
                 due.truncate(most);
                 return due;
@@ -115,13 +120,22 @@ impl OrderedQueues for QueueView<'_> {
             None => vec![*head],
         };
         let most = if self.awaits_dead_letter(head) { 0 } else { most };
-        let messages = all.iter().take(most).map_while(|due| self.held(due).transpose());
+        let messages = all.iter().take(most).take_while(|due| !self.is_deferred_for_handover(due));
+        let messages = messages.map_while(|due| self.held(due).transpose());
         let messages = messages.collect::<Result<Vec<_>, Error>>()?;
         Ok(DueBlock { complete: messages.len() == all.len(), messages })
     }
 
     fn shares_records(&self) -> bool {
         self.state.level() >= level::SHARED_RECORDS
+    }
+
+    fn awaits_handover(&self, queue: QueueId, offset: QueueOffset, block: u64) -> bool {
+        self.gate.as_ref().is_some_and(|gate| gate.holds(queue, offset, block))
+    }
+
+    fn handover_room(&self) -> usize {
+        MAX_HANDOVER_RECORDS.saturating_sub(self.state.in_flight_records(self.group))
     }
 
     fn is_held(&self, queue: QueueId, block: u64) -> bool {
@@ -153,6 +167,12 @@ impl QueueView<'_> {
         let key = self.state.offloaded(self.topic, due.queue, due.offset);
         let key = key.filter(|key| tier.is_failing(*key) && tier.cached(*key).is_none());
         key.inspect(|key| self.skipped.misses.add(*key, true)).is_some()
+    }
+
+    /// Whether a deferred message still awaits a hand-over.
+    fn is_deferred_for_handover(&self, due: &DueDelivery) -> bool {
+        let block = due.block.filter(|_| due.attempt == 0);
+        block.is_some_and(|block| self.awaits_handover(due.queue, due.offset, block))
     }
 
     fn held(&self, due: &DueDelivery) -> Result<Option<BlockMessage>, Error> {
@@ -193,8 +213,16 @@ impl DeliveryOps {
                 return Ok(None);
             }
             skipped.validate(state.topics_version());
-            planner(&QueueView { state, tier: self.view.tier.as_ref(), group, topic, skipped })
-                .map(Some)
+            let gate = self.handover.gate(state, group, topic);
+            planner(&QueueView {
+                state,
+                tier: self.view.tier.as_ref(),
+                group,
+                topic,
+                skipped,
+                gate,
+            })
+            .map(Some)
         })
     }
 }

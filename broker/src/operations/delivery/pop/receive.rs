@@ -185,7 +185,12 @@ impl DeliveryOps {
                 }
                 return Ok(None);
             }
-            let next_due = self.view.read(|it| it.next_due_in_served(&poll.group, &poll.topic));
+            // A message that awaits a hand-over is due all the time. The hand-over's task wakes the
+            // polls instead.
+            let next_due = self.view.read(|state| {
+                let is_held = self.handover.gate(state, &poll.group, &poll.topic).is_some();
+                state.next_due_in_served(&poll.group, &poll.topic).filter(|_| !is_held)
+            });
             if let Some(due) = next_due {
                 self.replica.waiting.due_at(&subscription, due);
             }

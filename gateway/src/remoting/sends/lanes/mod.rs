@@ -19,6 +19,7 @@ use super::{
     batch::{Batch, Lane, PendingSend},
     in_flight::InFlight,
     linger::{Linger, Trial},
+    placement,
     prepare::Prepared,
 };
 use crate::{
@@ -119,9 +120,12 @@ impl Lanes {
     pub(in crate::remoting) fn push(
         self: &Arc<Self>,
         call: Call,
-        prepared: Prepared,
+        mut prepared: Prepared,
         permit: Permit,
     ) {
+        if let Some(keys) = self.server.leaders.cached_keys(&prepared.queue.topic) {
+            placement::place(&keys, &mut prepared);
+        }
         let lane = Lane {
             connection: call.connection.id,
             group: prepared.group.clone(),

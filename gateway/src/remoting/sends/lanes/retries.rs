@@ -45,7 +45,9 @@ impl Lanes {
 
     async fn retry(self: &Arc<Self>, lane: Lane) {
         let (overtaken, mut batches) = self.lock().lane(&lane).in_flight.take_failed();
-        overtaken.iter().for_each(retry::refuse_overtaken);
+        for batch in overtaken {
+            retry::end_overtaken(&batch).await;
+        }
         batches.dedup_by(|next, batch| merge(batch, next));
         for batch in batches {
             retry::store(&batch).await;

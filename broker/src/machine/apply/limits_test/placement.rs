@@ -1,0 +1,72 @@
+//! Generates the keys of routes, and the commands of placements and deduplication.
+
+use prost::Message as _;
+use proto::Topic;
+use proto::admin::{KeyPlacement, TopicKeys};
+
+use super::commands::Generator;
+use crate::machine::apply::table::Command;
+use crate::machine::{
+    ConfirmPlacement, DedupKey, ExpireKeys, FinishHandover, PlacedSend, RouteKeys, Sends,
+    TopicConfig, writable_hosts,
+};
+
+impl Generator<'_> {
+    /// Keys that fit the route, as a leader checks.
+    pub(super) fn route_keys(&mut self, topic: &Topic, config: &TopicConfig) -> Option<RouteKeys> {
+        let hosts = writable_hosts(config);
+        let known = self.state.catalog.placement_history(topic).and_then(|it| it.placement());
+        let mut keys = TopicKeys::default();
+        keys.placement = Some(match known {
+            Some(placement) => placement.changed(hosts, config.version)?,
+            None => KeyPlacement::initial(hosts)?,
+        });
+        if !self.one_in(4) {
+            let settings = keys.deduplication.get_or_insert_default();
+            settings.key = self.one_of(["id", "id", "keys"]).to_owned();
+            settings.window_ms = self.u64(60_000);
+            settings.max_keys = self.u64(6);
+        }
+        let broker = config.placement.first()?.0.clone();
+        self.one_in(2).then(|| RouteKeys { broker, encoded: keys.encode_to_vec().into() })
+    }
+
+    pub(super) fn placement(&mut self) -> Command {
+        let topic = self.topic();
+        let version = self.version();
+        match self.below(8) {
+            0 => Command::ConfirmPlacement(ConfirmPlacement { topic, version }),
+            1 => {
+                let reset = self.u64(0);
+                Command::FinishHandover(FinishHandover {
+                    group: self.group(),
+                    topic,
+                    version,
+                    reset,
+                })
+            }
+            2 => Command::ExpireKeys(ExpireKeys(vec![topic])),
+            _ => self.placed_send(),
+        }
+    }
+
+    fn placed_send(&mut self) -> Command {
+        let send = match self.send() {
+            Command::Append(it) => Sends::Append(it),
+            Command::AppendDelayed(it) => Sends::Delayed(it),
+            Command::AppendHalf(it) => Sends::Half(it),
+            other => return other,
+        };
+        let known = self.state.topic(send.topic()).map_or(0, |it| it.config().version);
+        let history = self.state.catalog.placement_history(send.topic());
+        let has_keys = history.is_some_and(|it| it.deduplication().is_some()) != self.one_in(20);
+        let count = if has_keys { send.messages().len() } else { 0 };
+        let key = |_| DedupKey {
+            key: self.below(12).into(),
+            body_checksum: self.below(2),
+            message_id: "id".into(),
+        };
+        let keys = (0..count).map(key).collect();
+        Command::PlacedSend(PlacedSend { topic_version: self.u64(known), keys, send }.into())
+    }
+}

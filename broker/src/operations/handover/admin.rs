@@ -1,0 +1,93 @@
+//! Lists the hand-overs of this broker group, and ends one for an operator.
+
+use std::time::Instant;
+
+use proto::admin::{HeldQueue, ListHandoversResponse};
+use proto::{ConsumerGroup, Topic};
+
+use super::HandoverOps;
+use crate::machine::{Command, FinishHandover, Rejection, State};
+use crate::replica::Error;
+
+impl HandoverOps {
+    /// Of the ordered consumer groups, and of those with orderly classic members.
+    pub(crate) async fn list(
+        &self,
+        topic: Option<&Topic>,
+        group: Option<&ConsumerGroup>,
+        deadline: Instant,
+    ) -> Result<ListHandoversResponse, Error> {
+        self.replica.catch_up(deadline).await?;
+        let mut response = ListHandoversResponse::default();
+        let mut readers = Vec::new();
+        self.view.read(|state| {
+            let history = topic.and_then(|topic| state.catalog.placement_history(topic));
+            if history.is_some_and(|history| !history.is_confirmed()) {
+                response.unconfirmed.push(self.replica.name().to_string());
+            }
+            // A consumer group that has never consumed the topic has no subscription yet.
+            if let Some((group, topic)) = group.zip(topic) {
+                return readers.push((group.clone(), topic.clone()));
+            }
+            for (known, reader, _) in state.all_subscriptions() {
+                let name = known.name();
+                if topic.is_none_or(|it| it == name)
+                    && group.is_none_or(|it| it == reader)
+                    && state.catalog.placement_history(name).is_some()
+                {
+                    readers.push((reader.clone(), name.clone()));
+                }
+            }
+        });
+        for (group, topic) in readers {
+            self.view.read(|state| {
+                if state.group(&group).is_some_and(|it| it.fifo) || state.has_lock(&group, &topic) {
+                    response.held.extend(self.held_queues(state, &group, &topic));
+                }
+                // An orderly consumer group may have no lock in the queues that it has left.
+                for mut backlog in state.handover_backlogs(&group, &topic) {
+                    backlog.topic = topic.to_string();
+                    backlog.group = group.to_string();
+                    backlog.broker_name = self.replica.name().to_string();
+                    backlog.keys = None;
+                    backlog.message_groups.clear();
+                    response.backlogs.push(backlog);
+                }
+            });
+        }
+        Ok(response)
+    }
+
+    fn held_queues(&self, state: &State, group: &ConsumerGroup, topic: &Topic) -> Vec<HeldQueue> {
+        let mut queues = state.held_queues(group, topic);
+        for queue in &mut queues {
+            queue.topic = topic.to_string();
+            queue.group = group.to_string();
+            queue.broker_name = self.replica.name().to_string();
+        }
+        queues
+    }
+
+    /// Returns the queues that were held. It lasts until the consumer group's next reset.
+    pub(crate) async fn release(
+        &self,
+        group: ConsumerGroup,
+        topic: Topic,
+        deadline: Instant,
+    ) -> Result<Vec<HeldQueue>, Error> {
+        self.replica.catch_up(deadline).await?;
+        let (held, reset) = self.view.read(|state| {
+            state.topic(&topic).ok_or_else(|| Error::TopicNotFound(topic.clone()))?;
+            state.group(&group).ok_or(Rejection::GroupNotFound)?;
+            let reset = state.handover_mark(&group, &topic).reset;
+            Ok::<_, Error>((self.held_queues(state, &group, &topic), reset))
+        })?;
+        if let Some(version) = held.iter().map(|queue| queue.placement_version).max() {
+            let finish =
+                FinishHandover { group: group.clone(), topic: topic.clone(), version, reset };
+            self.replica.administer(&Command::FinishHandover(finish), deadline).await?;
+            tracing::warn!(%group, %topic, "an administrator has released a hand-over; messages may be delivered out of order");
+        }
+        Ok(held)
+    }
+}

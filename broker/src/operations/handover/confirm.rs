@@ -1,0 +1,71 @@
+//! The leader's task that confirms new placements. Sends of gained keys wait for it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::future::join_all;
+use proto::{BrokerName, Topic};
+use tracing::{debug, info};
+
+use super::{CALL_TIMEOUT, HandoverOps, hosts_of, query};
+use crate::machine::{Command, ConfirmPlacement};
+
+/// The others usually get a change within milliseconds. The pause doubles while one lacks it.
+const FIRST_PAUSE: Duration = Duration::from_millis(5);
+const MAX_PAUSE: Duration = Duration::from_millis(500);
+
+pub(crate) async fn run(ops: Arc<HandoverOps>) {
+    let mut topics_changed = ops.view.topics_changed();
+    let mut pause = FIRST_PAUSE;
+    loop {
+        topics_changed.mark_unchanged();
+        ops.confirm_placements().await;
+        tokio::time::sleep(FIRST_PAUSE).await;
+        pause = match tokio::time::timeout(pause, topics_changed.changed()).await {
+            Ok(Ok(())) => FIRST_PAUSE,
+            Ok(Err(_)) => return,
+            Err(_) => MAX_PAUSE.min(pause * 2),
+        };
+    }
+}
+
+impl HandoverOps {
+    async fn confirm_placements(&self) {
+        let mut versions = BTreeMap::<Topic, u64>::new();
+        let mut topics_by_host = BTreeMap::<BrokerName, Vec<Topic>>::new();
+        self.view.read(|state| {
+            for (topic, history) in state.placement_histories().filter(|it| !it.1.is_confirmed()) {
+                versions.insert(topic.clone(), history.version());
+                for host in
+                    hosts_of(state, topic).into_iter().filter(|it| it != self.replica.name())
+                {
+                    topics_by_host.entry(host).or_default().push(topic.clone());
+                }
+            }
+        });
+        let calls = topics_by_host.iter().map(|(host, topics)| async move {
+            let queries: Vec<_> = topics.iter().map(|topic| query(topic, None)).collect();
+            self.progress_at(host, &queries).await
+        });
+        let answers = join_all(calls.collect::<Vec<_>>()).await;
+        for (topic, answer) in topics_by_host.values().flatten().zip(answers.into_iter().flatten())
+        {
+            // A higher version does not do: of two concurrent changes, only one may be confirmed.
+            let own = versions.get(topic);
+            if answer.is_none_or(|it| it.placement_version.is_some_and(|it| Some(&it) != own)) {
+                versions.remove(topic);
+            }
+        }
+        let proposals = versions.into_iter().map(|(topic, version)| self.confirm(topic, version));
+        join_all(proposals.collect::<Vec<_>>()).await;
+    }
+
+    async fn confirm(&self, topic: Topic, version: u64) {
+        let command = Command::ConfirmPlacement(ConfirmPlacement { topic: topic.clone(), version });
+        match self.replica.administer(&command, Instant::now() + CALL_TIMEOUT).await {
+            Ok(()) => info!(%topic, version, "placement confirmed"),
+            Err(error) => debug!(%topic, %error, "failed to confirm a placement; will retry"),
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! The hand-overs of message groups, across all broker groups.
+
+use proto::admin::{
+    Error, ListHandoversRequest, ListHandoversResponse, ReleaseHandoverRequest,
+    ReleaseHandoverResponse,
+};
+
+use super::{Fanout, calls, fanout::rejected, merge::Responses, newer_calls::IfKnown};
+use crate::Caller;
+
+impl Fanout {
+    pub(super) async fn handovers(
+        &self,
+        caller: &Caller,
+        request: ListHandoversRequest,
+    ) -> Result<ListHandoversResponse, Error> {
+        let groups = match request.topic.as_str() {
+            "" if request.group.is_empty() => {
+                return Err(rejected("name a topic or a consumer group".to_owned()));
+            }
+            "" => self.groups(caller).await?,
+            topic => self.owners(caller, topic, "").await?,
+        };
+        // A leader of an earlier release holds nothing back.
+        let parts = self.call_each::<IfKnown<calls::ListHandovers>>(caller, groups, request).await;
+        let parts = Responses::of(parts, |part| part.as_mut()?.error.take());
+        let mut merged = ListHandoversResponse::default();
+        merged.error = parts.error();
+        for part in parts.succeeded.into_iter().flatten() {
+            merged.held.extend(part.held);
+            merged.backlogs.extend(part.backlogs);
+            merged.unconfirmed.extend(part.unconfirmed);
+        }
+        Ok(merged)
+    }
+
+    pub(super) async fn release(
+        &self,
+        caller: &Caller,
+        request: ReleaseHandoverRequest,
+    ) -> Result<ReleaseHandoverResponse, Error> {
+        let hosts = self.owners(caller, &request.topic, "").await?;
+        let parts = self.call_each_newer::<calls::ReleaseHandover>(caller, hosts, request).await;
+        let parts = Responses::of(parts, |part| part.error.take());
+        let mut merged = ReleaseHandoverResponse::default();
+        merged.error = parts.error_unless_known();
+        merged.released = parts.succeeded.into_iter().flat_map(|part| part.released).collect();
+        Ok(merged)
+    }
+}

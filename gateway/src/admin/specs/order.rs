@@ -1,0 +1,175 @@
+//! Keeps the order of a topic's messages through a change of its queues, or says why that may fail.
+
+use std::collections::BTreeSet;
+
+use proto::{
+    BrokerName, Timestamp, Topic,
+    acl::Actions,
+    admin::{Error, ListQueueConfigsRequest, TopicHost, TopicKeys, TopicOptions, error::Fate},
+    clock::wall_now,
+    internal::{
+        placement::{LEVEL, MAX_QUEUES},
+        spec::StoredTopic,
+    },
+    queues::{STALE_ROUTE, can_write, is_internal},
+    users::Permission,
+    v2::{self, MessageType},
+};
+
+use super::{
+    keys::{RouteChange, writable_queues},
+    layout::Layout,
+};
+use crate::{
+    Caller,
+    admin::{Fanout, fanout::rejected, merge::Responses},
+    forward::operation::queues::QueueConfigs,
+};
+
+/// A warning names at most this many consumer groups.
+const NAMED_GROUPS: usize = 5;
+const STOP_PRODUCERS: &str = "stop the producers until the consumers have caught up";
+
+/// The changes that close all writable queues of a topic, and open as many on `to`.
+pub(super) fn reassigned_hosts(
+    topic: &Topic,
+    stored: &StoredTopic,
+    to: &BrokerName,
+) -> Result<Vec<TopicHost>, Error> {
+    let refuse = |why: &str| Err(rejected(format!("{topic} cannot be reassigned: {why}")));
+    let from = writable_queues(stored);
+    let options = || stored.queues.values().filter_map(|host| host.options.as_ref());
+    let permission = stored.info.config.as_ref().map(|config| config.permission);
+    if is_internal(topic) {
+        return refuse("each broker group has its own");
+    } else if !permission.and_then(|it| v2::Permission::try_from(it).ok()).is_some_and(can_write) {
+        return refuse("it is not writable");
+    } else if options().any(|it| it.static_queues.is_some() || !it.order_conf().is_empty()) {
+        return refuse("its static queues or its orderConf name its broker groups");
+    } else if from.len() > 1 && from.iter().any(|host| host.broker_name == to.as_str()) {
+        return refuse(&format!(
+            "it has writable queues on {to}, and order can be kept only on other queues"
+        ));
+    }
+    if let Some(seconds) = stale_route_seconds(stored, to) {
+        let message = format!(
+            "{topic} has just moved away from {to}, and classic producers may still know its queues there by other numbers; repeat the command in {seconds} s"
+        );
+        return Err(Error { fate: Fate::NotDone.into(), message });
+    }
+    let host = |name: &str, queues: u32| {
+        let mut host = TopicHost::default();
+        host.broker_name = name.to_owned();
+        host.write_queues = Some(queues);
+        host
+    };
+    let queues = from.iter().map(|host| host.queues).sum();
+    let mut target = host(to.as_str(), queues);
+    target.read_queues =
+        Some(stored.queues.get(to.as_str()).map_or(0, |it| it.read_queues).max(queues));
+    target.permission = permission;
+    if options().any(TopicOptions::order) {
+        target.options.get_or_insert_default().order = Some(true);
+    }
+    Ok(from.iter().map(|it| host(&it.broker_name, 0)).chain([target]).collect())
+}
+
+/// How long producers may still have a route in which the queues of `to` were not the first ones.
+fn stale_route_seconds(stored: &StoredTopic, to: &BrokerName) -> Option<u64> {
+    let placement = stored.keys()?.placement.as_ref()?;
+    placement.former.iter().find(|it| it.broker_name == to.as_str() && it.first_queue > 0)?;
+    // A version is the time of its change.
+    let left = Timestamp(placement.version).plus(STALE_ROUTE).since(wall_now());
+    (!left.is_zero()).then(|| left.min(STALE_ROUTE).as_secs() + 1)
+}
+
+impl Fanout {
+    /// Empty if the change keeps every order that the brokers know of.
+    pub(super) async fn order_warning(
+        &self,
+        caller: &Caller,
+        change: RouteChange<'_>,
+        layout: &Layout,
+    ) -> Result<String, Error> {
+        let topic = change.new.name();
+        let moves_keys = change.moves_keys() && change.moves_to.is_none();
+        let begins_to_spread = spreads_sends(change.new) && !spreads_sends(change.old);
+        // A live move keeps the order by its own holds.
+        let is_live_move =
+            change.named.hosts.iter().flat_map(|it| &it.options).any(|it| it.migration.is_some());
+        if is_live_move || !moves_keys && !begins_to_spread {
+            return Ok(String::new());
+        }
+        let mut warnings = Vec::new();
+        if let Some(reason) = without_handover(change, layout).filter(|_| moves_keys) {
+            warnings.push(format!(
+                "this change can reorder the messages of {topic}, because {reason}. To keep their order, {STOP_PRODUCERS}"
+            ));
+        }
+        match self.orderly_consumers(caller, change).await? {
+            None => {}
+            Some(consumers) if begins_to_spread => warnings.push(format!(
+                "{topic} {consumers}, but deduplication spreads its classic sends by key, which reorders them. To keep each in its queue, mark the topic as ordered (mqadmin updateTopic -o true)"
+            )),
+            Some(consumers) => warnings.push(format!(
+                "{topic} {consumers}. Classic producers choose their own queues, so this change can reorder their messages. To keep the order, move the whole topic (mqadmin reassignTopic), or {STOP_PRODUCERS}"
+            )),
+        }
+        Ok(warnings.join("; "))
+    }
+
+    /// The end of a sentence about the topic's classic orderly consumers; `None` without a sign of any.
+    async fn orderly_consumers(
+        &self,
+        caller: &Caller,
+        change: RouteChange<'_>,
+    ) -> Result<Option<String>, Error> {
+        let hosts = change.old.info.placement.iter().flat_map(|it| it.broker_name.parse());
+        let remaining = |host: &BrokerName| {
+            change.new.info.placement.iter().any(|it| it.broker_name == host.as_str())
+        };
+        let mut request = ListQueueConfigsRequest::default();
+        request.topic = change.new.name().to_owned();
+        request.with_subscriptions = true;
+        // As this node, because a caller may change a topic without the right to list its consumers.
+        let node = Caller::this_node(caller.deadline);
+        let lists =
+            self.call_each::<QueueConfigs>(&node, hosts.filter(remaining).collect(), request).await;
+        let lists = Responses::of(lists, |list| list.error.take());
+        // A host that has missed the creation of the topic rejects the call.
+        lists.error().filter(|it| it.fate() != Fate::Rejected).map_or(Ok(()), Err)?;
+        let configs = lists.succeeded.into_iter().flat_map(|list| list.queues);
+        let groups: BTreeSet<_> = configs.flat_map(|config| config.orderly_groups).collect();
+        if groups.is_empty() {
+            let mut options = change.new.queues.values().filter_map(|it| it.options.as_ref());
+            return Ok(options.any(TopicOptions::order).then(|| "is marked as ordered".to_owned()));
+        }
+        let visible = groups
+            .iter()
+            .filter(|group| caller.may(&Permission::group(group.as_str(), Actions::GET)));
+        let mut names: Vec<_> = visible.take(NAMED_GROUPS).map(String::as_str).collect();
+        let more = format!("{} not shown", groups.len() - names.len());
+        names.extend((names.len() < groups.len()).then_some(more.as_str()));
+        Ok(Some(format!("has classic orderly consumer groups ({})", names.join(", "))))
+    }
+}
+
+fn spreads_sends(topic: &StoredTopic) -> bool {
+    topic.keys().is_some_and(TopicKeys::spreads_sends)
+}
+
+/// Why the message groups of gRPC producers are not handed over.
+fn without_handover(change: RouteChange<'_>, layout: &Layout) -> Option<String> {
+    if change.accepts(MessageType::Lite) {
+        return Some("lite topics are not handed over".to_owned());
+    }
+    if !change.accepts(MessageType::Fifo) {
+        return None;
+    }
+    if let Some(older) = layout.host_below(LEVEL) {
+        return Some(format!("{older} is below feature level {LEVEL}"));
+    }
+    let version = change.new.keys().and_then(|keys| keys.placement.as_ref()).map(|it| it.version);
+    (version != Some(change.new.info.version))
+        .then(|| format!("it has over {MAX_QUEUES} writable queues"))
+}

@@ -1,0 +1,62 @@
+//! Overrides a classic producer's choice of a queue: after a move of the whole topic, and in a topic
+//! that places messages by their deduplication keys. No I/O.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use proto::{BrokerName, QueueId, admin::TopicKeys};
+
+use super::prepare::Prepared;
+use crate::routing::placement::owner_by_key;
+
+/// A queue of the send's topic.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Target {
+    pub(super) group: BrokerName,
+    pub(super) queue: QueueId,
+}
+
+/// The positions of a send's messages, by their target. Only a batch can have several.
+pub(super) fn split(keys: Option<&TopicKeys>, send: &Prepared) -> BTreeMap<Target, Vec<usize>> {
+    let chosen = Target { group: send.group.clone(), queue: send.queue.id };
+    let messages = send.content.messages();
+    let placed = keys.and_then(|keys| match successor(keys, &chosen) {
+        Some(successor) => Some(vec![successor; messages.len()]),
+        None => messages.iter().map(|message| by_key(keys, &chosen, message)).collect(),
+    });
+    let Some(targets) = placed.filter(|targets| !targets.is_empty()) else {
+        return BTreeMap::from([(chosen, (0..messages.len()).collect())]);
+    };
+    let mut parts = BTreeMap::<_, Vec<_>>::new();
+    for (at, target) in targets.into_iter().enumerate() {
+        parts.entry(target).or_default().push(at);
+    }
+    parts
+}
+
+/// Gives a send the owner of its key, so that it joins that broker group's round. A send to a topic
+/// that has moved stays in its lane, where it cannot overtake an earlier one.
+pub(super) fn place(keys: &TopicKeys, send: &mut Prepared) {
+    let chosen = Target { group: send.group.clone(), queue: send.queue.id };
+    if let [only] = send.content.messages()
+        && successor(keys, &chosen).is_none()
+        && let Some(Target { group, queue }) = by_key(keys, &chosen, only)
+    {
+        send.group = group;
+        send.queue.id = queue;
+    }
+}
+
+fn successor(keys: &TopicKeys, chosen: &Target) -> Option<Target> {
+    let (group, queue) = keys.placement.as_ref()?.successor(chosen.group.as_str(), chosen.queue)?;
+    Some(Target { group: group.parse().ok()?, queue })
+}
+
+fn by_key(keys: &TopicKeys, chosen: &Target, message: &Bytes) -> Option<Target> {
+    let group = owner_by_key(keys, message, true)?;
+    if group == chosen.group {
+        return Some(chosen.clone());
+    }
+    let queues = keys.placement.as_ref()?.queues_at(group.as_str());
+    Some(Target { group, queue: QueueId(chosen.queue.0.checked_rem(queues)?) })
+}
