@@ -14,7 +14,8 @@ pub struct SendReceipt {
 }
 
 impl SendReceipt {
-    /// The message id, which consumers also see.
+    /// The message id, which consumers also see. For a repeat in a topic that deduplicates, it is
+    /// that of the first message.
     #[must_use]
     pub fn message_id(&self) -> &str {
         &self.message_id
@@ -47,7 +48,7 @@ pub(crate) fn receipt(
     check(address, entry.status.as_ref())?;
     let recall_handle = Some(entry.recall_handle).filter(|handle| !handle.is_empty());
     Ok(SendReceipt {
-        message_id,
+        message_id: if entry.message_id.is_empty() { message_id } else { entry.message_id },
         offset: entry.offset,
         transaction_id: entry.transaction_id,
         recall_handle,
