@@ -10,8 +10,8 @@ use super::{
     brokers::{broker_config, cluster, log_level, quotas, retire_broker, stats},
     command_line::completion,
     consumers::{
-        clone_offsets, connections, consumer_group, consumer_status, dead_letters, in_flight,
-        offsets,
+        clone_offsets, connections, consumer_group, consumer_status, dead_letters, handovers,
+        in_flight, offsets,
     },
     local_cluster,
     messages::{
@@ -22,7 +22,7 @@ use super::{
     replication::{balance, members, raft_status, replicas, snapshot},
     security::{acl, import_acl, init_security, users},
     specs, tier,
-    topics::{allocate, lite, route, topic, write_permission},
+    topics::{allocate, lite, reassign, route, topic, write_permission},
     ui::time,
 };
 use crate::security::SecurityArgs;
@@ -245,6 +245,12 @@ pub(crate) enum Command {
     PurgeMessages(purge::Purge),
     /// Deletes the dead letters of a consumer group.
     DiscardDeadLetters(purge::Discard),
+    /// Moves all writable queues of a topic to another broker, under load and in order.
+    ReassignTopic(reassign::Reassign),
+    /// Shows the queues that wait for earlier messages after a change of a topic's queues.
+    HandoverStatus(handovers::Status),
+    /// Lets a consumer group get the messages that a hand-over holds back, out of order.
+    ReleaseHandover(handovers::Release),
     #[command(flatten)]
     StoredBackups(backup::stored::StoredBackups),
 }

@@ -125,6 +125,9 @@ impl Command {
             Self::ResendMessage(command) => Box::pin(command.run(session)).await,
             Self::PurgeMessages(command) => Box::pin(command.run(session)).await,
             Self::DiscardDeadLetters(command) => Box::pin(command.run(session)).await,
+            Self::ReassignTopic(command) => Box::pin(command.run(session)).await,
+            Self::HandoverStatus(command) => Box::pin(command.run(session)).await,
+            Self::ReleaseHandover(command) => Box::pin(command.run(session)).await,
             Self::Completion(_)
             | Self::LocalCluster(_)
             | Self::InitSecurity(_)

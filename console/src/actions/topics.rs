@@ -107,6 +107,10 @@ pub(super) async fn put(ctx: &RequestContext) -> Result<Plan, Problem> {
     let mut request = AlterSpecRequest::default();
     request.topic = Some(change);
     request.create_only = create_only;
+    let order_warning = match create_only {
+        true => String::new(),
+        false => order_warning(&ctx.api, request.clone()).await,
+    };
     let plan = Plan::new(text(title, &[&name]), back, Step::Alter(request.into()))
         .leading_to(page)
         .detail("Broker groups", brokers)
@@ -118,6 +122,10 @@ pub(super) async fn put(ctx: &RequestContext) -> Result<Plan, Problem> {
             if ms == 0 { tr("broker default").into() } else { format::retention(ms) },
         )
         .detail("Size limit", if bytes == 0 { tr("none").into() } else { format::bytes(bytes) });
+    let plan = match order_warning.is_empty() {
+        true => plan,
+        false => plan.warning("This change can reorder messages.").detail("Order", order_warning),
+    };
     if create_only || !sets_retention {
         return Ok(plan);
     }
@@ -125,6 +133,12 @@ pub(super) async fn put(ctx: &RequestContext) -> Result<Plan, Problem> {
     (preview.topic, preview.ms) = (name, Some(ms));
     preview.bytes = (bytes != before.retention_bytes).then_some(bytes);
     Ok(warn_of_expiry(&ctx.api, plan, preview).await)
+}
+
+/// A dry run that fails has none: the change itself then reports why.
+async fn order_warning(api: &Api, mut request: AlterSpecRequest) -> String {
+    request.dry_run = true;
+    api.call(request).await.map(|response| response.order_warning).unwrap_or_default()
 }
 
 async fn all_brokers(ctx: &RequestContext) -> Result<Vec<String>, Problem> {

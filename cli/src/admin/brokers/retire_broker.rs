@@ -6,7 +6,9 @@ use anyhow::{Result, bail};
 use clap::Args;
 use proto::{
     Topic,
-    admin::{ListPendingRequest, Pending, RetireTopic, change_request::Change},
+    admin::{
+        ListPendingRequest, ListPendingResponse, Pending, RetireTopic, change_request::Change,
+    },
     queues::is_internal,
 };
 use serde_json::json;
@@ -19,6 +21,7 @@ use crate::{
     },
     failure::Failure,
     output::{Report, Rows},
+    terminal,
 };
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -31,6 +34,10 @@ pub(crate) struct Retire {
     /// Waits this long for consumers to drain the broker.
     #[arg(long = "wait", value_name = "SECONDS", default_value_t = 0, value_parser = proto::units::parse_seconds::<u32>)]
     wait: u32,
+    /// Also waits until retention has removed the consumed messages, so that they can be replayed
+    /// until then.
+    #[arg(long = "keepHistory")]
+    keep_history: bool,
     #[command(flatten)]
     confirmation: Confirmation,
 }
@@ -43,23 +50,33 @@ impl Retire {
         if !alone.is_empty() {
             bail!(Failure::Rejected(write_permission::only_writable(&broker, &alone)));
         }
-        self.confirmation
-            .get(&format!("close {broker} for sends, and remove its topics once drained"))?;
+        write_permission::preview_closing(session, &open, &broker, &self.confirmation).await?;
+        let mut question = format!("close {broker} for sends, and remove its topics once drained");
+        let history = list_pending(session, &broker).await?.history;
+        if !self.keep_history && !history.is_empty() {
+            terminal::warn(&history_warning(&broker, &history));
+            question += ", with their history";
+        }
+        self.confirmation.get(&question)?;
         for topic in open {
             write_permission::put(session, topic, &broker, 0, None).await?;
         }
 
         let until = Instant::now() + Duration::from_secs(self.wait.into());
-        loop {
-            let pending = pending(session, &broker).await?;
+        let history = loop {
+            let ListPendingResponse { mut pending, mut history, .. } =
+                list_pending(session, &broker).await?;
+            if self.keep_history {
+                pending.append(&mut history);
+            }
             if pending.is_empty() {
-                break;
+                break history;
             }
             if Instant::now() >= until {
                 return Ok(waiting(&broker, &pending));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
-        }
+        };
 
         let removed = topics_of(session, &broker).await?;
         for topic in &removed {
@@ -67,23 +84,42 @@ impl Retire {
                 RetireTopic { topic: topic.clone(), broker_name: broker.clone(), force: false };
             change::change(session, Change::RetireTopic(retire)).await?;
         }
-        let json = json!({ "broker": broker, "retired": true, "removed": removed, "pending": [] });
+        let deleted: u64 = history.iter().map(|it| it.count).sum();
+        let json = json!({
+            "broker": broker, "retired": true, "removed": removed, "pending": [], "deleted_messages": deleted,
+        });
         let report = match removed.is_empty() {
             true => Report::new(json),
             false => {
-                Report::new(json).line(format!("removed {}", write_permission::listed(&removed)))
+                let topics = write_permission::listed(&removed);
+                Report::new(json)
+                    .line(format!("removed {topics}, with {deleted} consumed messages"))
             }
         };
         Ok(report.line(format!("{broker} is retired: it hosts no topic, and can be stopped")))
     }
 }
 
+fn history_warning(broker: &str, history: &[Pending]) -> String {
+    let messages: u64 = history.iter().map(|it| it.count).sum();
+    let topics: Vec<_> = history.iter().map(|it| format!("{} of {}", it.count, it.topic)).collect();
+    format!(
+        "retiring {broker} deletes {messages} messages that could be replayed until they expire ({}); --keepHistory waits for that",
+        topics.join(", ")
+    )
+}
+
 pub(crate) async fn pending(session: &Session, broker: &str) -> Result<Vec<Pending>, Failure> {
+    Ok(list_pending(session, broker).await?.pending)
+}
+
+async fn list_pending(session: &Session, broker: &str) -> Result<ListPendingResponse, Failure> {
     let mut request = ListPendingRequest::default();
     request.broker_name = broker.to_owned();
-    let response = session.call(request, |mut c, r| async move { c.list_pending(r).await }).await?;
-    Failure::of(response.error)?;
-    Ok(response.pending)
+    let mut response =
+        session.call(request, |mut c, r| async move { c.list_pending(r).await }).await?;
+    Failure::of(response.error.take())?;
+    Ok(response)
 }
 
 /// The topics that the broker has or that a route places there. Each comes before the topics that

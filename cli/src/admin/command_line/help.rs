@@ -5,7 +5,7 @@ use clap::Command;
 const GROUPS: [(&str, &str); 9] = [
     (
         "Topics and quotas",
-        "updateTopic deleteTopic topicList topicStatus topicRoute topicClusterList updateTopicPerm listLiteTopics updateQuota quotaList exportSpec apply",
+        "updateTopic deleteTopic topicList topicStatus topicRoute topicClusterList updateTopicPerm reassignTopic listLiteTopics updateQuota quotaList exportSpec apply",
     ),
     (
         "Messages",
@@ -13,7 +13,7 @@ const GROUPS: [(&str, &str); 9] = [
     ),
     (
         "Consumer groups",
-        "updateSubGroup deleteSubGroup getConsumerConfig consumerProgress resetOffsetByTime skipAccumulatedMessage cloneGroupOffset dlqRedrive discardDeadLetters popInflight",
+        "updateSubGroup deleteSubGroup getConsumerConfig consumerProgress resetOffsetByTime skipAccumulatedMessage cloneGroupOffset dlqRedrive discardDeadLetters popInflight handoverStatus releaseHandover",
     ),
     (
         "Status and clients",

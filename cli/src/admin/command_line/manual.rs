@@ -119,6 +119,9 @@ pub(crate) const PAGES: &[Page] = &[
     mutating("resendMessage", "resendMessage -g billing -t orders -b broker-a -q 0 -o 0"),
     mutating("purgeMessages", "purgeMessages -t orders -e 2026-01-02T10:00:00Z --yes"),
     mutating("discardDeadLetters", "discardDeadLetters -g billing --yes"),
+    mutating("reassignTopic", "reassignTopic -t orders -b broker-b --yes"),
+    read_only("handoverStatus", "handoverStatus -t orders"),
+    mutating("releaseHandover", "releaseHandover -t orders -g billing --yes"),
 ];
 
 pub(crate) fn page(name: &str) -> Option<&'static Page> {

@@ -14,7 +14,9 @@ use crate::admin::command::Args;
 
 pub(crate) const CLUSTER: &str = "clusterName";
 /// Commands that span clusters and have no flag for one in RocketMQ.
-const SCOPED: [&str; 11] = [
+const SCOPED: [&str; 13] = [
+    "handoverStatus",
+    "releaseHandover",
     "exportMessages",
     "importMessages",
     "resendMessage",

@@ -244,6 +244,8 @@ impl Progress {
             json["lag_by_priority"] = json!(by_priority);
         }
         let mut report = Report::new(json).rows(rows).line(format!("total lag: {total}"));
+        report =
+            super::handovers::note(session, group).await.into_iter().fold(report, Report::line);
         for (topic, lags) in by_priority {
             let lags = lags.iter().rev().map(|(priority, lag)| format!("{priority}: {lag}"));
             report = report

@@ -11,7 +11,7 @@ use proto::{
 use serde_json::{Value, json};
 
 use super::{
-    connections, consumer_group,
+    connections, consumer_group, handovers,
     held_back::{Backlog, Blocker},
 };
 use crate::{
@@ -136,6 +136,7 @@ impl Status {
             report = report.line("the consumer group is disabled; see updateSubGroup -s true");
         }
         report = waiting_lines(&backlog).into_iter().fold(report, Report::line);
+        report = handovers::note(session, &self.group).await.into_iter().fold(report, Report::line);
         for conflict in conflicts {
             report = report.line(format!("conflict: {conflict}"));
         }

@@ -7,6 +7,7 @@ pub(super) mod consumer_group;
 pub(super) mod consumer_status;
 pub(super) mod dead_letters;
 pub(super) mod group_options;
+pub(super) mod handovers;
 mod held_back;
 pub(super) mod in_flight;
 pub(super) mod offsets;

@@ -16,7 +16,7 @@ use crate::{
         brokers::{broker_config, quotas},
         consumers::consumer_group,
         session::{Session, if_served},
-        topics::topic,
+        topics::{dedup, queue_counts, topic},
     },
     output::Report,
 };
@@ -40,6 +40,7 @@ impl Export {
             "quotas": quotas.json()["quotas"],
         });
         add_attributes(session, &mut all).await?;
+        add_deduplication(session, &mut all).await?;
         let Some(path) = self.path else {
             return Ok(Report::new(all.clone()).document(&format!("{all:#}")));
         };
@@ -59,6 +60,18 @@ impl Export {
         );
         Ok(Report::new(all).line(summary))
     }
+}
+
+async fn add_deduplication(session: &Session, all: &mut Value) -> Result<()> {
+    let hosts = queue_counts::list(session, "").await?.into_iter();
+    let by_name: BTreeMap<_, _> =
+        hosts.filter_map(|it| Some((it.topic, it.keys?.deduplication?))).collect();
+    for entry in all["topics"].as_array_mut().into_iter().flatten() {
+        if let Some(settings) = entry["name"].as_str().and_then(|name| by_name.get(name)) {
+            entry["dedup"] = dedup::as_json(settings);
+        }
+    }
+    Ok(())
 }
 
 /// Adds the lite and priority attributes to the topics and groups that have any.

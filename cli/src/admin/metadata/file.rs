@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, bail, ensure};
 use proto::{
-    admin::{GroupConfig, GroupOptions, LimitedKind, Placement, Quota, TopicConfig},
+    admin::{Deduplication, GroupConfig, GroupOptions, LimitedKind, Placement, Quota, TopicConfig},
     lite::AttributeMap,
 };
 
@@ -32,6 +32,8 @@ pub(crate) struct Metadata {
     pub(super) group_options: BTreeMap<String, GroupOptions>,
     /// The lite and priority attributes of both.
     pub(super) attributes: BTreeMap<(LimitedKind, String), AttributeMap>,
+    /// By topic.
+    pub(super) deduplication: BTreeMap<String, Deduplication>,
     pub(super) quotas: Vec<Quota>,
     /// Queue counts are those of one broker (`-b`), not sums over a cluster (`-c`).
     pub(super) per_broker: bool,

@@ -23,7 +23,7 @@ use crate::admin::{
         Session,
         specs::{Specs, group_request, topic_request},
     },
-    topics::{retention, topic},
+    topics::{dedup, retention, topic},
 };
 
 /// How an entry of the file compares with the cluster.
@@ -152,6 +152,10 @@ fn compare_topic(
         && old.placement.iter().filter(|share| share.queues > 0).count() == placement.len()
         && placement.iter().all(|share| old.placement.contains(share))
         && old.retention_ms == *ms
+        && file
+            .deduplication
+            .get(&config.topic)
+            .is_none_or(|it| dedup::of_spec(spec).as_ref() == Some(it))
         && (*bytes == 0 || old.retention_bytes == *bytes)
         && spec.attributes == file.attributes_of(LimitedKind::Topic, &config.topic);
     if is_same { Status::Same } else { Status::Differs }
@@ -166,6 +170,11 @@ impl Metadata {
         spec.retention_ms = Some(topic.retention_ms).filter(|ms| *ms > 0);
         spec.retention_bytes = Some(topic.retention_bytes).filter(|bytes| *bytes > 0);
         spec.attributes = self.attributes_of(LimitedKind::Topic, &spec.topic);
+        if let Some(settings) = self.deduplication.get(&spec.topic) {
+            spec.dedup_key = Some(settings.key.clone());
+            spec.dedup_window_ms = Some(settings.window_ms);
+            spec.dedup_max_keys = Some(settings.max_keys);
+        }
         for share in &topic.placement {
             let mut host = TopicHost::default();
             host.broker_name.clone_from(&share.broker_name);

@@ -3,7 +3,8 @@
 use anyhow::{Context, Result, bail, ensure};
 use proto::{
     ClientId, ConsumerGroup, Topic,
-    admin::{GroupConfig, LimitedKind, Placement, Quota, TopicConfig},
+    admin::{Deduplication, GroupConfig, LimitedKind, Placement, Quota, TopicConfig},
+    internal::placement::DedupRule,
     lite::{AttributeMap, GroupAttributes, TopicAttributes},
     v2::Permission,
 };
@@ -40,6 +41,15 @@ struct TopicEntry {
     retention_bytes: u64,
     #[serde(default)]
     attributes: AttributeMap,
+    dedup: Option<DedupEntry>,
+}
+
+#[derive(Deserialize)]
+#[serde(expecting = "the deduplication of a topic")]
+struct DedupEntry {
+    key: String,
+    window_ms: u64,
+    max_keys: u64,
 }
 
 #[derive(Deserialize)]
@@ -128,6 +138,14 @@ impl Metadata {
         }
         let values = TopicAttributes::parse(&entry.attributes)?.to_map();
         self.add_attributes(LimitedKind::Topic, &name, values);
+        if let Some(DedupEntry { key, window_ms, max_keys }) = entry.dedup {
+            DedupRule::parse(&key)?;
+            let mut settings = Deduplication::default();
+            settings.key = key;
+            settings.window_ms = window_ms;
+            settings.max_keys = max_keys;
+            self.deduplication.insert(name.clone(), settings);
+        }
         let config = TopicConfig { topic: name, queues, permission: permission.into(), accepts };
         self.topics.push(ImportedTopic { config, retention_ms, retention_bytes, placement });
         Ok(())

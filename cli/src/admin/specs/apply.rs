@@ -23,7 +23,7 @@ use crate::{
         security::users::Users,
         session::{
             Session,
-            specs::{Specs, one_cluster},
+            specs::{Specs, has_warned, one_cluster},
         },
         topics::retention::Preview,
         ui::confirmation::Confirmation,
@@ -97,7 +97,7 @@ impl Apply {
         checked.context("nothing was changed")?;
         if deleted > 0 {
             self.confirmation.get(&format!("apply this, with {deleted} deletions"))?;
-        } else if expires_unread {
+        } else if expires_unread || has_warned() {
             self.confirmation.get_at_terminal("apply this")?;
         }
 

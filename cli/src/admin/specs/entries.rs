@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use proto::{
     admin::{GroupSpec, LimitedKind, Quota, SpecDifference, TopicHost, TopicSpec},
+    internal::placement::DEFAULT_MAX_KEYS,
     internal::spec::{self, StoredGroup, format_duration, permission_word, type_names},
     units::format_size,
     users::{Account, Policy},
@@ -55,6 +56,10 @@ pub(super) fn topic(spec: &TopicSpec, all_brokers: &[String]) -> Entry {
         ("retention_bytes", (spec.retention_bytes() > 0).then(|| size(spec.retention_bytes()))),
         ("attributes", table(&spec.attributes)),
     ]);
+    if !spec.dedup_key().is_empty() {
+        topic.extend(deduplication(spec.dedup_window_ms(), spec.dedup_max_keys()));
+        topic.insert("dedup_key".into(), spec.dedup_key().into());
+    }
     let hosts: BTreeMap<_, _> = spec.hosts.iter().map(|it| (&it.broker_name, host(it))).collect();
     match hosts.values().next() {
         Some(first) if hosts.values().all(|other| other == first) => {
@@ -66,6 +71,13 @@ pub(super) fn topic(spec: &TopicSpec, all_brokers: &[String]) -> Entry {
         _ => drop(topic.insert("brokers".into(), json!(hosts))),
     }
     topic
+}
+
+fn deduplication(window_ms: u64, max_keys: u64) -> Entry {
+    entry([
+        ("dedup_window", Some(format_duration(window_ms).into())),
+        ("dedup_max_keys", (max_keys != DEFAULT_MAX_KEYS).then(|| max_keys.into())),
+    ])
 }
 
 pub(super) fn host(host: &TopicHost) -> Entry {

@@ -1,9 +1,11 @@
 //! Commands for topics and their queues.
 
 pub(super) mod allocate;
+pub(super) mod dedup;
 pub(super) mod lite;
 mod local_time;
 pub(super) mod queue_counts;
+pub(super) mod reassign;
 pub(super) mod retention;
 pub(super) mod route;
 pub(super) mod topic;

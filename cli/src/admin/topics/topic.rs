@@ -17,7 +17,9 @@ use proto::{
 use serde_json::{Value, json};
 
 use super::{
-    attributes, lite, local_time, queue_counts,
+    attributes,
+    dedup::{self, DedupFlags},
+    lite, local_time, queue_counts,
     retention::{self, Preview},
 };
 use crate::{
@@ -27,6 +29,7 @@ use crate::{
     },
     failure::Failure,
     output::{Report, Rows},
+    terminal,
 };
 
 #[derive(Debug, Args)]
@@ -55,7 +58,8 @@ pub struct Update {
     /// +lite.topic.expiration=MINUTES and +lite.topic.quota=N. -NAME removes an attribute.
     #[arg(short = 'a', long = "attributes", allow_hyphen_values = true)]
     attributes: Option<String>,
-    /// true: a new topic is a FIFO topic, unless -a gives its type.
+    /// true: a new topic is a FIFO topic, unless -a gives its type. A topic of another type is marked
+    /// as ordered, so that deduplication leaves classic sends in their queues.
     #[arg(short = 'o', long = "order", num_args = 0..=1, default_missing_value = "true", value_parser = clap::builder::BoolishValueParser::new())]
     ordered: Option<bool>,
     /// Retention time: milliseconds, a duration such as 72h, or `forever`; 0 uses the brokers'
@@ -69,6 +73,8 @@ pub struct Update {
     /// topic local, and 0 uses the brokers' tier.local_time [default for a new topic: 0].
     #[arg(long = "localTime", value_name = "TIME", value_parser = local_time::parse)]
     local_time_ms: Option<u64>,
+    #[command(flatten)]
+    dedup: DedupFlags,
     #[command(flatten)]
     confirmation: Confirmation,
 }
@@ -85,17 +91,30 @@ impl Update {
         // Without any setting, the route is written again, which repairs a broker that lacks it.
         let has_others = change.retention_ms.or(change.retention_bytes).is_some()
             || !change.attributes.is_empty();
-        if old.is_none() || self.names_route() || !has_others {
-            change.hosts = self.hosts(session, old.as_ref()).await?;
+        let order = self.order_mark(old.as_ref(), &change);
+        if old.is_none() || self.names_route() || order.is_some() || !has_others {
+            change.hosts = self.hosts(session, old.as_ref(), order).await?;
         }
+        if old.is_some() && self.confirmation.is_interactive() {
+            specs::preview(session, change.clone()).await?;
+            if specs::has_warned() {
+                self.confirmation.get("change the topic all the same")?;
+            }
+        }
+        let names_dedup = change.names_deduplication();
         let mut limits = self.confirm_limits(session, old.as_ref(), &change).await?;
         limits.extend(self.local_time_ms.map(local_time::describe));
 
         let altered = specs::alter(session, specs::topic_request(change)).await?;
         let topic = altered.topic_info.unwrap_or_default();
+        let deduplication = altered.topic.as_ref().and_then(dedup::of_spec);
+        limits.extend(names_dedup.then(|| dedup::describe(deduplication.as_ref())));
         let queues = queue_counts::of_spec(altered.topic);
         let done = if altered.created { "created" } else { "updated" };
-        let json = json!({ "done": done, "topic": as_json(&topic), "brokers": queue_counts::as_json(&queues) });
+        let mut json = json!({ "done": done, "topic": as_json(&topic), "brokers": queue_counts::as_json(&queues) });
+        if let Some(settings) = &deduplication {
+            json["dedup"] = dedup::as_json(settings);
+        }
         let report = Report::new(json).line(format!("topic {} {done}", self.topic));
         let report = limits.into_iter().fold(report, Report::line);
         let held = match self.read_queues.and(old) {
@@ -158,7 +177,16 @@ impl Update {
         change.retention_ms = self.retention_ms.or(given.retention_ms);
         change.retention_bytes = self.retention_bytes;
         change.attributes = attribute_changes(&given.lite)?;
+        self.dedup.add_to(&mut change);
         Ok(change)
+    }
+
+    /// The value of `-o`, unless the topic's type says it already.
+    fn order_mark(&self, old: Option<&TopicInfo>, change: &TopicSpec) -> Option<bool> {
+        let old_types = old.and_then(|topic| topic.config.as_ref()).map(|config| &config.accepts);
+        let types = Some(&change.accepts).filter(|types| !types.is_empty()).or(old_types);
+        let is_fifo = types.is_some_and(|types| *types == [i32::from(MessageType::Fifo)]);
+        self.ordered.filter(|is_ordered| if *is_ordered { !is_fifo } else { old.is_some() })
     }
 
     /// Whether a flag chooses brokers, or changes their settings.
@@ -187,8 +215,16 @@ impl Update {
         Ok(host)
     }
 
-    async fn hosts(&self, session: &Session, old: Option<&TopicInfo>) -> Result<Vec<TopicHost>> {
-        let host = self.host()?;
+    async fn hosts(
+        &self,
+        session: &Session,
+        old: Option<&TopicInfo>,
+        order: Option<bool>,
+    ) -> Result<Vec<TopicHost>> {
+        let mut host = self.host()?;
+        if order.is_some() {
+            host.options.get_or_insert_default().order = order;
+        }
         let mut names = self.broker_names(session, old).await?;
         names.extend(names.is_empty().then(String::new));
         let on = |name| {
@@ -258,6 +294,7 @@ impl UpdatePermission {
             retention_ms: None,
             retention_bytes: None,
             local_time_ms: None,
+            dedup: DedupFlags::default(),
             confirmation: Confirmation::default(),
         };
         update.run(session).await
@@ -296,7 +333,19 @@ impl DeleteTopic {
     }
 
     async fn retire(&self, session: &Session, broker: &BrokerName) -> Result<Report> {
-        let with = if self.force { " with the messages that it has there" } else { "" };
+        let with = match self.force {
+            true => " with the messages that it has there".to_owned(),
+            false => match stored_on(session, &self.topic, broker).await {
+                0 => String::new(),
+                messages => {
+                    terminal::warn(&format!(
+                        "this deletes {messages} messages of {} that can still be replayed",
+                        self.topic
+                    ));
+                    format!(" with its {messages} retained messages")
+                }
+            },
+        };
         self.confirmation.get(&format!("delete topic {} from {broker}{with}", self.topic))?;
         let retire = RetireTopic {
             topic: self.topic.to_string(),
@@ -307,6 +356,15 @@ impl DeleteTopic {
         let json = json!({ "done": "deleted", "topic": self.topic.to_string(), "broker": broker.as_str() });
         Ok(Report::new(json).line(format!("topic {} deleted from {broker}", self.topic)))
     }
+}
+
+/// The retained messages of a topic on one broker. The deletion itself reports a broker that is down.
+async fn stored_on(session: &Session, topic: &Topic, broker: &BrokerName) -> u64 {
+    let request = DescribeTopicRequest { topic: topic.to_string() };
+    let response = session.call(request, |mut c, r| async move { c.describe_topic(r).await }).await;
+    let queues = response.unwrap_or_default().queues.into_iter();
+    let there = queues.filter(|queue| queue.broker_name == broker.as_str());
+    there.map(|queue| queue.max_offset.saturating_sub(queue.min_offset)).sum()
 }
 
 fn retention_of(topic: Option<&TopicInfo>) -> Retention {
@@ -370,11 +428,14 @@ impl Status {
         let mut json =
             json!({ "topic": topic, "queues": json, "brokers": queue_counts::as_json(&counts) });
         if !response.topic.is_some_and(|topic| has_type(&topic, MessageType::Lite)) {
-            return Ok(queue_counts::shown(
-                Report::new(json).line(line).rows(rows),
-                &counts,
-                &queues,
-            ));
+            let settings = counts.iter().find_map(|it| it.keys.as_ref()?.deduplication.as_ref());
+            let mut lines = vec![line];
+            if let Some(settings) = settings {
+                json["dedup"] = dedup::as_json(settings);
+                lines.push(dedup::describe(Some(settings)));
+            }
+            let report = lines.into_iter().fold(Report::new(json), Report::line);
+            return Ok(queue_counts::shown(report.rows(rows), &counts, &queues));
         }
         let attributes = json!(lite::shown(session, LimitedKind::Topic, self.topic.as_str()).await);
         let note = format!(

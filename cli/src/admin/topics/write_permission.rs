@@ -36,6 +36,7 @@ impl Wipe {
         let (elsewhere, alone) = open_topics(session, &broker).await?;
         if !elsewhere.is_empty() {
             let many = elsewhere.len();
+            preview_closing(session, &elsewhere, &broker, &self.confirmation).await?;
             self.confirmation
                 .get(&format!("remove write permission on {broker} from {many} topics"))?;
         }
@@ -65,7 +66,7 @@ pub struct Add {
 
 impl Add {
     /// Restores each topic's previous write count. A topic that an earlier release closed gets the
-    /// highest count of the other brokers.
+    /// highest count of the other brokers. One that `reassignTopic` has moved away stays closed.
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let broker = one_broker(session, &self.broker).await?;
         let mut counts = queue_counts::list(session, "").await?;
@@ -77,6 +78,10 @@ impl Add {
             }
             let most = topic.placement.iter().map(|placement| placement.queues).max();
             let before = counts.iter().find(|config| config.topic == topic::name(&topic));
+            let placement = before.and_then(|config| config.keys.as_ref()?.placement.as_ref());
+            if placement.is_some_and(|it| it.former.iter().any(|it| it.broker_name == broker)) {
+                continue;
+            }
             let last = before.map(|config| config.last_write_queues).filter(|last| *last > 0);
             // If it has write queues, it is closed by its permission.
             let read_only = before.filter(|config| config.write_queues > 0);
@@ -147,15 +152,32 @@ pub(crate) async fn put(
     permission: Option<Permission>,
 ) -> Result<String, Failure> {
     let name = topic.config.unwrap_or_default().topic;
+    specs::alter(session, specs::topic_request(change(&name, broker, queues, permission))).await?;
+    Ok(name)
+}
+
+/// Prints the warnings of closing the topics on a broker, if a user will be asked to confirm it.
+pub(crate) async fn preview_closing(
+    session: &Session,
+    topics: &[TopicInfo],
+    broker: &str,
+    confirmation: &Confirmation,
+) -> Result<(), Failure> {
+    for topic in topics.iter().filter(|_| confirmation.is_interactive()) {
+        specs::preview(session, change(topic::name(topic), broker, 0, None)).await?;
+    }
+    Ok(())
+}
+
+fn change(topic: &str, broker: &str, queues: u32, permission: Option<Permission>) -> TopicSpec {
     let mut host = TopicHost::default();
     broker.clone_into(&mut host.broker_name);
     host.write_queues = Some(queues);
     host.permission = permission.map(Into::into);
     let mut change = TopicSpec::default();
-    change.topic.clone_from(&name);
+    topic.clone_into(&mut change.topic);
     change.hosts = vec![host];
-    specs::alter(session, specs::topic_request(change)).await?;
-    Ok(name)
+    change
 }
 
 pub(crate) fn listed(topics: &[String]) -> String {

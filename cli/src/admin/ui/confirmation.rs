@@ -18,10 +18,14 @@ impl Confirmation {
         self.yes
     }
 
-    /// Prompts only if a user can see the question and answer it. Scripts go on.
+    /// Whether a user can see a question and answer it.
+    pub(crate) fn is_interactive(&self) -> bool {
+        !self.yes && io::stdin().is_terminal() && io::stderr().is_terminal()
+    }
+
+    /// Prompts only if [`Self::is_interactive`]. Scripts go on.
     pub(crate) fn get_at_terminal(&self, question: &str) -> Result<()> {
-        let is_interactive = io::stdin().is_terminal() && io::stderr().is_terminal();
-        if is_interactive { self.get(question) } else { Ok(()) }
+        if self.is_interactive() { self.get(question) } else { Ok(()) }
     }
 
     /// Prompts at the terminal. Without a terminal, `--yes` is required.

@@ -391,6 +391,11 @@ impl Tour {
                 .await;
         assert!(code == 1 && output.contains("payments"), "{code}: {output}");
         self.unrecorded("addWritePerm -b broker-a").await;
+        self.unrecorded("updateTopic -t ledger -b broker-a -w 2 -o true --dedupKey keys").await;
+        self.step(&format!("reassignTopic -t ledger -b {name} --routeRefresh 0 --yes")).await;
+        self.step("handoverStatus -t ledger").await;
+        self.step("releaseHandover -t ledger -g billing --yes").await;
+        self.unrecorded("deleteTopic -t ledger --yes").await;
         self.step(&format!("retireBroker -b {name} --wait 60 --yes")).await;
         self.step("moveTopic status --all").await;
     }

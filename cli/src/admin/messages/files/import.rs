@@ -95,10 +95,15 @@ impl Import {
         let stored = self.store(session, &file, format, self.skip_existing && known > 0).await?;
         json["stored"] = stored.into();
         let mut line = format!("{stored} {what} imported into {topic}");
-        match (known, self.skip_existing) {
-            (0, _) => {}
-            (_, true) => line += &format!("; {known} were there already"),
-            (_, false) => line += &format!("; {known} of them are duplicates"),
+        let skipped = if self.skip_existing { known } else { 0 };
+        let repeats = messages.saturating_sub(skipped + stored);
+        if skipped > 0 {
+            line += &format!("; {skipped} were there already");
+        }
+        if repeats > 0 {
+            line += &format!("; {repeats} were left out, because the topic has their keys");
+        } else if known > skipped {
+            line += &format!("; {known} of them are duplicates");
         }
         if empty_lines > 0 && format == Format::Lines {
             line += &format!("; {empty_lines} empty lines skipped");

@@ -2,13 +2,16 @@
 
 mod older;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Mutex,
+};
 
 use anyhow::{Result, bail, ensure};
 use proto::admin::{AlterSpecRequest, AlterSpecResponse, GroupSpec, ListSpecsRequest, TopicSpec};
 
 use super::{Session, if_served};
-use crate::failure::Failure;
+use crate::{failure::Failure, terminal};
 
 /// The queues of a new topic on each broker, as in RocketMQ.
 pub(crate) const DEFAULT_QUEUES: u32 = 8;
@@ -52,6 +55,7 @@ pub(crate) fn group_request(change: GroupSpec) -> AlterSpecRequest {
     request
 }
 
+/// Prints a warning for a change that may reorder or repeat messages.
 pub(crate) async fn alter(
     session: &Session,
     request: AlterSpecRequest,
@@ -59,9 +63,44 @@ pub(crate) async fn alter(
     let call =
         session.call(request.clone(), |mut c, r| async move { if_served(c.alter_spec(r).await) });
     match Box::pin(call).await? {
-        Some(mut response) => Failure::of(response.error.take()).map(|()| response),
+        Some(mut response) => {
+            Failure::of(response.error.take())?;
+            warn_once(&response.order_warning);
+            warn_once(&forgotten_keys(&response).unwrap_or_default());
+            Ok(response)
+        }
         None => Box::pin(older::alter(session, request)).await,
     }
+}
+
+fn forgotten_keys(response: &AlterSpecResponse) -> Option<String> {
+    let before = response.differences.iter().find(|it| it.key == "dedup_key")?.old.as_ref()?;
+    let topic = &response.topic.as_ref()?.topic;
+    Some(format!(
+        "{topic} forgets the keys ({before}) in its window, so repeats of those messages are stored again"
+    ))
+}
+
+/// The warnings that were printed. A change and its dry run have the same.
+static WARNINGS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+
+fn warn_once(warning: &str) {
+    if !warning.is_empty() && WARNINGS.lock().expect("no holder panics").insert(warning.to_owned())
+    {
+        terminal::warn(warning);
+    }
+}
+
+/// Whether a change or a dry run of this command has printed a warning.
+pub(crate) fn has_warned() -> bool {
+    !WARNINGS.lock().expect("no holder panics").is_empty()
+}
+
+/// Prints the warning of a change without making it.
+pub(crate) async fn preview(session: &Session, change: TopicSpec) -> Result<(), Failure> {
+    let mut request = topic_request(change);
+    request.dry_run = true;
+    alter(session, request).await.map(drop)
 }
 
 /// The broker groups of the session's only cluster, sorted; never empty.

@@ -65,6 +65,14 @@ pub(super) async fn alter(
     session: &Session,
     request: AlterSpecRequest,
 ) -> Result<AlterSpecResponse, Failure> {
+    let deduplicates = request.topic.as_ref().is_some_and(TopicSpec::names_deduplication);
+    if deduplicates || !request.reassign_to.is_empty() {
+        let what = if deduplicates { "deduplication" } else { "reassignTopic" };
+        return Err(invalid(format!(
+            "{} runs an earlier release, without {what}",
+            session.address
+        )));
+    }
     match (request.topic, request.group) {
         (Some(topic), _) if !request.dry_run => alter_topic(session, topic).await,
         (_, Some(group)) if !request.dry_run => alter_group(session, group).await,

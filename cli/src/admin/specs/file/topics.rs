@@ -1,11 +1,12 @@
 //! The entry of a topic.
 
-use std::str::FromStr;
+use std::{num::NonZeroU64, str::FromStr};
 
 use anyhow::{Context, Result, ensure};
 use proto::{
     BrokerName, Topic,
     admin::{TopicHost, TopicSpec},
+    internal::placement::{DEFAULT_MAX_KEYS, DEFAULT_WINDOW_MS},
     internal::spec::{permission_word, validate_topic},
     lite::TopicAttributes,
     topic_attributes::types,
@@ -16,9 +17,21 @@ use super::{
     is_managed_topic,
     values::{duration, flag, given, number, optional, size, table, value},
 };
-use crate::{admin::session::specs::DEFAULT_QUEUES, yaml::Node};
+use crate::{
+    admin::{session::specs::DEFAULT_QUEUES, topics::dedup},
+    yaml::Node,
+};
 
-const TOPIC_KEYS: [&str; 5] = ["type", "retention", "retention_bytes", "attributes", "brokers"];
+const TOPIC_KEYS: [&str; 8] = [
+    "type",
+    "retention",
+    "retention_bytes",
+    "dedup_key",
+    "dedup_window",
+    "dedup_max_keys",
+    "attributes",
+    "brokers",
+];
 /// These stand in the topic's entry, or in that of one of its broker groups.
 const HOST_KEYS: [&str; 8] = [
     "queues",
@@ -53,6 +66,7 @@ pub(super) fn parse(name: &str, node: &Node) -> Result<WantedTopic> {
     }
     spec.retention_ms = Some(optional(node, "retention", duration)?.unwrap_or(0));
     spec.retention_bytes = Some(optional(node, "retention_bytes", size)?.unwrap_or(0));
+    add_deduplication(node, &mut spec)?;
     if let Some(attributes) = node.get("attributes")? {
         attributes.known_keys(TopicAttributes::NAMES)?;
         let parsed = TopicAttributes::parse(&table(node, "attributes")?);
@@ -71,6 +85,24 @@ pub(super) fn parse(name: &str, node: &Node) -> Result<WantedTopic> {
     validate_topic(&checked)?;
     ensure!(checked.hosts.iter().any(|it| it.write_queues() > 0), "a topic has at least one queue");
     Ok(WantedTopic { spec, any_host })
+}
+
+fn add_deduplication(node: &Node, spec: &mut TopicSpec) -> Result<()> {
+    let key = optional(node, "dedup_key", dedup::parse_key)?.unwrap_or_default();
+    let window_ms = optional(node, "dedup_window", dedup::parse_window)?;
+    let max_keys = optional(node, "dedup_max_keys", number::<NonZeroU64>)?.map(u64::from);
+    if key.is_empty() {
+        let line = node.line;
+        ensure!(
+            window_ms.or(max_keys).is_none(),
+            "line {line}: dedup_window and dedup_max_keys need a dedup_key"
+        );
+    } else {
+        spec.dedup_window_ms = window_ms.or(Some(DEFAULT_WINDOW_MS));
+        spec.dedup_max_keys = max_keys.or(Some(DEFAULT_MAX_KEYS));
+    }
+    spec.dedup_key = Some(key);
+    Ok(())
 }
 
 fn message_types(text: &str) -> Result<Vec<MessageType>, String> {

@@ -1,0 +1,182 @@
+//! handoverStatus, releaseHandover.
+
+use anyhow::{Result, bail};
+use clap::{ArgGroup, Args};
+use proto::{
+    ConsumerGroup, Topic,
+    admin::{
+        Error, HandoverBacklog, HeldQueue, ListHandoversRequest, ListHandoversResponse,
+        ReleaseHandoverRequest, error::Fate,
+    },
+};
+use serde_json::{Value, json};
+
+use crate::{
+    admin::{
+        session::{Session, if_served},
+        ui::confirmation::Confirmation,
+    },
+    failure::Failure,
+    output::{Report, Rows},
+};
+
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("subject").required(true).multiple(true))]
+pub(crate) struct Status {
+    /// The topic, the consumer group, or both are required.
+    #[arg(short = 't', long = "topic", group = "subject")]
+    topic: Option<Topic>,
+    #[arg(short = 'g', long = "groupName", group = "subject")]
+    group: Option<ConsumerGroup>,
+}
+
+impl Status {
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let listed = list(session, self.topic.as_ref(), self.group.as_ref()).await?;
+        let mut report = Report::new(json!({
+            "held": listed.held.iter().map(held_json).collect::<Vec<_>>(),
+            "waiting_for": listed.backlogs.iter().map(backlog_json).collect::<Vec<_>>(),
+            "unconfirmed": listed.unconfirmed,
+        }));
+        if !listed.held.is_empty() {
+            report = report
+                .line("these queues hold back the message groups that they have taken over:")
+                .rows(held_rows(&listed.held));
+        } else if listed.error.is_none() {
+            report = report.line("no queue waits for a hand-over");
+        }
+        if !listed.backlogs.is_empty() {
+            report = report
+                .line("until these earlier messages are consumed:")
+                .rows(backlog_rows(&listed.backlogs));
+        }
+        if !listed.unconfirmed.is_empty() {
+            report = report.line(format!(
+                "the sends that have moved to {} wait until every broker of the topic has the change",
+                listed.unconfirmed.join(", ")
+            ));
+        }
+        if listed.error.is_some() {
+            report = report.line("held queues also wait for every broker that does not respond");
+        }
+        with_error(report, listed.error)
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Release {
+    #[arg(short = 't', long = "topic")]
+    topic: Topic,
+    #[arg(short = 'g', long = "groupName")]
+    group: ConsumerGroup,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+impl Release {
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let Self { topic, group, confirmation } = self;
+        confirmation.get(&format!("let {group} get messages of {topic} before earlier ones"))?;
+        let mut request = ReleaseHandoverRequest::default();
+        request.topic = topic.to_string();
+        request.group = group.to_string();
+        let response =
+            session.call(request, |mut c, r| async move { c.release_handover(r).await }).await?;
+        let released = response.released;
+        let report =
+            Report::new(json!({ "released": released.iter().map(held_json).collect::<Vec<_>>() }));
+        let report = match released.is_empty() {
+            true => report.line("no queue was released"),
+            false => report.line("these queues no longer wait:").rows(held_rows(&released)),
+        };
+        with_error(report, response.error)
+    }
+}
+
+/// The report on the brokers that responded is printed before the error of the others.
+fn with_error(report: Report, error: Option<Error>) -> Result<Report> {
+    match error {
+        None => Ok(report),
+        Some(error) if error.fate() == Fate::Rejected => bail!(Failure::Rejected(error.message)),
+        Some(error) => Ok(report.not_done(error.message)),
+    }
+}
+
+/// A line for the reports on a consumer group, if messages may wait for a hand-over.
+pub(super) async fn note(session: &Session, group: &ConsumerGroup) -> Option<String> {
+    let held = list(session, None, Some(group)).await.ok()?.held;
+    let queues = held.iter().filter(|queue| queue.messages > 0).count();
+    (queues > 0).then(|| {
+        format!("{queues} queue(s) hold messages back until earlier ones in other queues are consumed; see handoverStatus")
+    })
+}
+
+/// The queues that wait, and their backlogs. With an error, any queue may wait for the missing part.
+async fn list(
+    session: &Session,
+    topic: Option<&Topic>,
+    group: Option<&ConsumerGroup>,
+) -> Result<ListHandoversResponse, Failure> {
+    let mut request = ListHandoversRequest::default();
+    request.topic = topic.map(Topic::to_string).unwrap_or_default();
+    request.group = group.map(ConsumerGroup::to_string).unwrap_or_default();
+    let call =
+        session.call(request, |mut c, r| async move { if_served(c.list_handovers(r).await) });
+    let Some(mut listed) = call.await? else {
+        return Err(Failure::Rejected(format!(
+            "{} runs an earlier release, without hand-overs",
+            session.address
+        )));
+    };
+    let ListHandoversResponse { held, backlogs, error, .. } = &mut listed;
+    backlogs.retain(|backlog| held.iter().any(|queue| waits_for(queue, backlog)));
+    held.retain(|queue| error.is_some() || backlogs.iter().any(|it| waits_for(queue, it)));
+    Ok(listed)
+}
+
+fn waits_for(queue: &HeldQueue, backlog: &HandoverBacklog) -> bool {
+    queue.topic == backlog.topic
+        && queue.group == backlog.group
+        && backlog.placement_version < queue.placement_version
+}
+
+fn held_rows(queues: &[HeldQueue]) -> Rows {
+    let mut rows = Rows::new(["topic", "group", "broker", "queue", "unconsumed since the change"]);
+    for it in queues {
+        rows.push([
+            it.topic.clone(),
+            it.group.clone(),
+            it.broker_name.clone(),
+            it.queue_id.to_string(),
+            it.messages.to_string(),
+        ]);
+    }
+    rows
+}
+
+fn backlog_rows(backlogs: &[HandoverBacklog]) -> Rows {
+    let mut rows =
+        Rows::new(["topic", "group", "broker", "queue", "undelivered", "unacknowledged"]);
+    for it in backlogs {
+        rows.push([
+            it.topic.clone(),
+            it.group.clone(),
+            it.broker_name.clone(),
+            it.queue_id.to_string(),
+            it.undelivered.to_string(),
+            it.unacknowledged.to_string(),
+        ]);
+    }
+    rows
+}
+
+fn held_json(it: &HeldQueue) -> Value {
+    json!({ "topic": it.topic, "group": it.group, "broker": it.broker_name, "queue": it.queue_id, "messages": it.messages })
+}
+
+fn backlog_json(it: &HandoverBacklog) -> Value {
+    json!({
+        "topic": it.topic, "group": it.group, "broker": it.broker_name, "queue": it.queue_id,
+        "undelivered": it.undelivered, "unacknowledged": it.unacknowledged,
+    })
+}

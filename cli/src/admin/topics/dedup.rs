@@ -1,0 +1,67 @@
+//! The flags of `updateTopic` that make a topic store each key once.
+
+use clap::Args;
+use proto::{
+    admin::{Deduplication, TopicSpec},
+    clock::millis,
+    internal::placement::DedupRule,
+    units::parse_duration,
+};
+use serde_json::{Value, json};
+
+use super::retention::in_words;
+
+#[derive(Debug, Default, Args)]
+pub(super) struct DedupFlags {
+    /// Stores each key once. The key is a message's `id`, its `keys`, or `property:NAME`; `off` ends
+    /// it [default for a new topic: off].
+    #[arg(long = "dedupKey", value_name = "KEY", value_parser = parse_key)]
+    dedup_key: Option<String>,
+    /// How long a key is remembered, such as 24h [default: 10m].
+    #[arg(long = "dedupWindow", value_name = "TIME", value_parser = parse_window)]
+    dedup_window_ms: Option<u64>,
+    /// The most keys in the window on each broker; further sends are refused [default: 100000000].
+    #[arg(long = "dedupMaxKeys", value_name = "KEYS", value_parser = clap::value_parser!(u64).range(1..))]
+    dedup_max_keys: Option<u64>,
+}
+
+impl DedupFlags {
+    pub(super) fn add_to(&self, change: &mut TopicSpec) {
+        change.dedup_key.clone_from(&self.dedup_key);
+        change.dedup_window_ms = self.dedup_window_ms;
+        change.dedup_max_keys = self.dedup_max_keys;
+    }
+}
+
+/// Empty for `off`.
+pub(crate) fn parse_key(text: &str) -> Result<String, String> {
+    match text {
+        "off" => Ok(String::new()),
+        text => DedupRule::parse(text).map(|_| text.to_owned()).map_err(|why| why.to_string()),
+    }
+}
+
+pub(crate) fn parse_window(text: &str) -> Result<u64, String> {
+    Some(millis(parse_duration(text)?))
+        .filter(|ms| *ms > 0)
+        .ok_or_else(|| "expected at least 1s".to_owned())
+}
+
+/// `None` if the topic does not deduplicate.
+pub(crate) fn of_spec(spec: &TopicSpec) -> Option<Deduplication> {
+    let mut settings = Deduplication::default();
+    spec.dedup_key().clone_into(&mut settings.key);
+    settings.window_ms = spec.dedup_window_ms();
+    settings.max_keys = spec.dedup_max_keys();
+    (!settings.key.is_empty()).then_some(settings)
+}
+
+pub(super) fn describe(settings: Option<&Deduplication>) -> String {
+    settings.map_or("repeated messages are stored again".to_owned(), |it| {
+        format!("each key ({}) is stored once within {}", it.key, in_words(it.window_ms))
+    })
+}
+
+pub(crate) fn as_json(settings: &Deduplication) -> Value {
+    json!({ "key": settings.key, "window_ms": settings.window_ms, "max_keys": settings.max_keys })
+}
