@@ -16,11 +16,11 @@ use crate::table::Table;
 
 const FULL: u64 = 100_000_000;
 const LEAST: u64 = 100_000;
-const TOPIC: &str = "growth";
+pub(crate) const TOPIC: &str = "growth";
 const BATCH: u64 = 250;
 const IN_FLIGHT: usize = 16;
 /// Bytes of a message in the log and the state.
-const STORED: u64 = 220;
+pub(crate) const STORED: u64 = 220;
 const QUERIES: usize = 101;
 const RESTARTS: usize = 3;
 const MOST_RATIO: f64 = 1.5;
@@ -78,7 +78,7 @@ async fn costs(node: &Node, producer: &Producer, messages: u64, id: &str) -> Res
     Ok([send_us, memory, by_id, by_key, median_ms(restarts)])
 }
 
-async fn send(producer: &Producer, messages: u64) -> Result<()> {
+pub(crate) async fn send(producer: &Producer, messages: u64) -> Result<()> {
     let batch = || (0..BATCH).map(|_| Message::new(TOPIC, "sixteen bytes...")).collect();
     let sends = stream::iter(0..messages / BATCH).map(|_| producer.send_batch(batch()));
     Ok(sends.buffer_unordered(IN_FLIGHT).try_for_each(async |_| Ok(())).await?)

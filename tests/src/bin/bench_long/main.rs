@@ -10,6 +10,7 @@
 
 mod backlog;
 mod backup;
+mod dedup;
 mod empty;
 mod flush;
 mod groups;
@@ -65,6 +66,8 @@ enum Scenario {
     Growth,
     /// A million lite topics in one group.
     Lite,
+    /// A topic that stores each key once.
+    Dedup,
     /// A quiet broker group that ages by a year.
     Year,
     /// Continuous backup; only if named, as `make bench-backup` does in a network namespace.
@@ -116,6 +119,7 @@ async fn run(args: &Args, table: &mut Table) -> Result<()> {
             Scenario::Empty => empty::run(table).await?,
             Scenario::Growth => growth::run(plan, table).await?,
             Scenario::Lite => lite::run(plan, table).await?,
+            Scenario::Dedup => dedup::run(plan, table).await?,
             Scenario::Year => year::run(plan, table).await?,
             Scenario::Backup => backup::run(plan, table).await?,
             Scenario::Flush => flush::run(plan, table).await?,

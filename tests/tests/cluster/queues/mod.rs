@@ -2,6 +2,8 @@
 
 mod classic;
 mod counts;
+mod dedup;
+mod handover;
 mod removal;
 mod starting;
 

@@ -24,7 +24,9 @@ async fn send(cluster: &Cluster, numbers: std::ops::Range<u32>) {
 async fn waits_for(cluster: &Cluster) -> Vec<String> {
     let (code, output) = try_admin(cluster, &format!("retireBroker -b {B} --yes --json")).await;
     assert_eq!(code, 1, "{output}");
-    let report = serde_json::Deserializer::from_str(&output).into_iter::<Value>().next();
+    // Standard error has a warning before the report, and the failure after it.
+    let from_report = &output[output.find('{').unwrap_or(0)..];
+    let report = serde_json::Deserializer::from_str(from_report).into_iter::<Value>().next();
     let report = report.and_then(Result::ok).unwrap_or_else(|| panic!("{output}"));
     let text = |it: &Value, name: &str| it[name].as_str().expect("a text").to_owned();
     let pending = report["pending"].as_array().expect("a list").iter();
