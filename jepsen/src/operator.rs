@@ -10,6 +10,7 @@ mod disks;
 mod history;
 mod mqadmin;
 mod options;
+mod placement;
 mod producer;
 mod queues;
 mod session;

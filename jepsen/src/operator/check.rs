@@ -30,6 +30,10 @@ enum Kind {
     RefusedSend,
     /// A delivered body was never sent.
     Corrupt,
+    /// An ordered consumer group got a message before an earlier one of its message group.
+    Overtaken,
+    /// A message that was sent again is stored twice.
+    Duplicate,
     Panic,
 }
 
@@ -63,14 +67,28 @@ struct Sent {
 struct Progress {
     started_ms: Option<u64>,
     delivered: BTreeSet<Message>,
+    delivered_again: BTreeSet<Message>,
+    /// Those that came before their producer's previous message.
+    early: Vec<Message>,
     corrupt: usize,
     is_drained: bool,
+}
+
+impl Progress {
+    fn deliver(&mut self, id: Message) {
+        if !self.delivered.insert(id) {
+            self.delivered_again.insert(id);
+        } else if id.count() > 1 && !self.delivered.contains(&Message(id.0 - 1)) {
+            self.early.push(id);
+        }
+    }
 }
 
 /// A history, sorted by subject.
 #[derive(Default)]
 struct Facts<'a> {
     attempted: BTreeSet<Message>,
+    repeated: BTreeSet<Message>,
     sent: Vec<Sent>,
     refusals: BTreeMap<&'static str, Vec<String>>,
     consumers: Vec<(&'a str, &'static str, Mode)>,
@@ -87,7 +105,9 @@ impl<'a> Facts<'a> {
         for Line { ms, event } in history {
             match event {
                 &Event::Send { id, topic, protocol, began_ms, ref outcome } => {
-                    facts.attempted.insert(id);
+                    if !facts.attempted.insert(id) {
+                        facts.repeated.insert(id);
+                    }
                     match outcome {
                         Outcome::Ok => {
                             facts.sent.push(Sent { id, topic, began_ms });
@@ -107,7 +127,7 @@ impl<'a> Facts<'a> {
                 Event::Started { group } => facts.of(group).started_ms = Some(*ms),
                 Event::Drained { group } => facts.of(group).is_drained = true,
                 Event::Delivered { group, broker, ids, corrupt } => {
-                    facts.of(group).delivered.extend(ids);
+                    ids.iter().for_each(|id| facts.of(group).deliver(*id));
                     facts.of(group).corrupt += corrupt;
                     for id in ids {
                         facts.brokers.entry(*id).or_default().extend(broker.as_deref());
@@ -143,7 +163,7 @@ impl<'a> Facts<'a> {
     fn must_deliver(&self, sent: &Sent, mode: Mode, progress: &Progress) -> bool {
         match mode {
             // A deletion that is not forced waits for these.
-            Mode::Pop | Mode::Clustering => {
+            Mode::Pop | Mode::Ordered | Mode::Clustering => {
                 progress.started_ms.is_some_and(|it| it < sent.began_ms)
             }
             // The brokers do not know how far these have read.
@@ -165,6 +185,16 @@ pub(super) fn check(history: &[Line], required: &[Action]) -> Verdict {
         let unsent = progress.delivered.difference(&facts.attempted).map(ToString::to_string);
         let unreadable = std::iter::repeat_n("an unreadable body".to_owned(), progress.corrupt);
         verdict.add(Kind::Corrupt, group, unsent.chain(unreadable).collect());
+        if mode == Mode::Ordered {
+            verdict.add(
+                Kind::Overtaken,
+                group,
+                progress.early.iter().map(ToString::to_string).collect(),
+            );
+        } else if mode == Mode::FinalRead {
+            let twice = progress.delivered_again.intersection(&facts.repeated);
+            verdict.add(Kind::Duplicate, topic, twice.map(ToString::to_string).collect());
+        }
         if progress.started_ms.is_none() || !progress.is_drained {
             verdict.doubts.push(format!("{group} did not read to the end"));
             continue;

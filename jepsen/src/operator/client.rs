@@ -7,6 +7,7 @@ use bytes::Bytes;
 use proto::v2::{self, Permission};
 
 use super::history::Protocol;
+use super::placement::LEDGER;
 use crate::client::message::normal_message;
 use crate::client::routed::{Pulled, Route, Routed};
 use crate::client::rpc::{DEADLINE, resource};
@@ -54,7 +55,12 @@ impl Client {
         match self {
             Self::Grpc(rpc) => {
                 let mut message = normal_message(&queue.topic, id, body);
-                message.system_properties.get_or_insert_default().queue_id = queue.id.cast_signed();
+                let system = message.system_properties.get_or_insert_default();
+                system.queue_id = queue.id.cast_signed();
+                if queue.topic == LEDGER {
+                    system.set_message_type(v2::MessageType::Fifo);
+                    system.message_group = Some(format!("account-{}", id.sender()));
+                }
                 rpc.send(&[message], DEADLINE).await.map(drop)
             }
             Self::Remoting(client) => client.send(queue, id, body).await,

@@ -60,7 +60,7 @@ impl<'a> Consumer<'a> {
         history: &'a History,
     ) -> Self {
         let protocol = match mode {
-            Mode::Pop => Protocol::Grpc,
+            Mode::Pop | Mode::Ordered => Protocol::Grpc,
             Mode::Clustering | Mode::FinalRead => Protocol::Remoting,
             Mode::Broadcast(protocol) => protocol,
         };
@@ -84,7 +84,7 @@ impl<'a> Consumer<'a> {
             let began = Instant::now();
             let read = self.pass().await;
             // A pop that finds nothing stores no position.
-            if !has_started && read.is_some_and(|count| count > 0 || self.mode != Mode::Pop) {
+            if !has_started && read.is_some_and(|count| count > 0 || !self.mode.pops()) {
                 has_started = true;
                 self.history.record(Event::Started { group: self.group.clone() });
                 if presence == Presence::Offline {
@@ -117,7 +117,7 @@ impl<'a> Consumer<'a> {
             self.rebalance().await.ok()?;
         }
         let mut queues = self.route.as_ref()?.0.clone();
-        if self.mode == Mode::Pop {
+        if self.mode.pops() {
             // A receive covers all queues of its broker group.
             queues.dedup_by(|a, b| a.broker == b.broker);
         }
@@ -147,9 +147,9 @@ impl<'a> Consumer<'a> {
     async fn read(&mut self, queue: &Queue) -> Result<usize, Failure> {
         let mut total = 0;
         for _ in 0..MAX_BATCHES {
-            let count = match self.mode {
-                Mode::Pop => self.pop(queue).await?,
-                _ => self.pull(queue).await?,
+            let count = match self.mode.pops() {
+                true => self.pop(queue).await?,
+                false => self.pull(queue).await?,
             };
             total += count;
             if count == 0 {

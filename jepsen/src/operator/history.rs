@@ -29,6 +29,8 @@ pub(super) enum Action {
     Close,
     Reopen,
     Retire,
+    Reassign,
+    Restart,
     FullDisk,
     SlowDisk,
 }
@@ -49,12 +51,20 @@ pub(super) enum Outcome {
 pub(super) enum Mode {
     /// Receives and acknowledges over gRPC.
     Pop,
+    /// The same, as an ordered consumer group. A producer's messages are one message group.
+    Ordered,
     /// Pulls and commits over remoting, with the default starting position.
     Clustering,
     /// Pulls each queue from its beginning, and stores its offsets locally.
     Broadcast(Protocol),
     /// Reads every queue from its beginning at the end of the run.
     FinalRead,
+}
+
+impl Mode {
+    pub(super) fn pops(self) -> bool {
+        matches!(self, Self::Pop | Self::Ordered)
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

@@ -14,6 +14,9 @@ pub(crate) enum Nemesis {
     Queues,
     /// Fills or slows the disk of one replica at a time. Needs root.
     Disks,
+    /// Changes the queues of topics that are ordered and deduplicated, and restarts broker groups.
+    /// Runs alone.
+    Placement,
 }
 
 #[derive(Debug, Args)]
@@ -27,6 +30,9 @@ pub(crate) struct Options {
     /// Seed of the changes and faults; chosen and printed if absent.
     #[arg(long)]
     pub(crate) seed: Option<u64>,
+    /// A bug for the brokers to inject, such as B17. Needs broker-faults.
+    #[arg(long)]
+    pub(super) bug: Option<String>,
     /// Directory of `broker`, `namesrv` and `mqadmin` [default: that of this binary].
     #[arg(long)]
     pub(crate) bin: Option<PathBuf>,

@@ -14,7 +14,7 @@ use super::mqadmin::{Mqadmin, RETRY_PAUSE};
 use super::stage::{Stage, Stages};
 
 /// The broker group with three replicas, where the topics begin.
-const FIRST: &str = "broker-a";
+pub(super) const FIRST: &str = "broker-a";
 /// The one that they are extended to, and that is retired.
 pub(super) const SECOND: &str = "broker-b";
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use futures::future::join_all;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -18,10 +18,11 @@ use super::disks;
 use super::history::{Action, Event, History, Mode, Protocol};
 use super::mqadmin::Mqadmin;
 use super::options::{Nemesis, Options};
+use super::placement::{self, EVENTS, LEDGER};
 use super::producer::Producer;
 use super::queues::{self, ARCHIVE, ORDERS, PAYMENTS, SECOND, TOPICS};
 use super::stage::{Stage, Stages};
-use crate::db::{Cluster, ClusterConfig};
+use crate::db::{Cluster, ClusterConfig, Member};
 use crate::net::Switch;
 use crate::run::{programs, scratch};
 
@@ -58,8 +59,20 @@ const CONSUMERS: [(&str, &str, Mode, Presence); 9] = [
     ("broadcast-classic", PAYMENTS, Mode::Broadcast(Protocol::Remoting), ONLINE),
 ];
 
+/// The consumer groups of the `placement` nemesis, and the producers of its ordered topic.
+const PLACEMENT_CONSUMERS: [(&str, &str, Mode, Presence); 3] = [
+    ("ordered", LEDGER, Mode::Ordered, ONLINE),
+    ("final", LEDGER, Mode::FinalRead, Presence::From(Stage::Draining)),
+    ("final", EVENTS, Mode::FinalRead, Presence::From(Stage::Draining)),
+];
+const MESSAGE_GROUPS: usize = 16;
+
 /// Runs in the current namespaces, and writes the history, the logs and the verdict into `dir`.
 pub(crate) async fn run(options: &Options, id: &str, seed: u64, dir: &Path) -> Result<Verdict> {
+    let has_others = options.has(Nemesis::Queues) || options.has(Nemesis::Disks);
+    ensure!(!options.has(Nemesis::Placement) || !has_others, "the placement nemesis runs alone");
+    let bug = options.bug.iter().map(|bug| ("fault.bug", bug.as_str()));
+    let settings = SETTINGS.into_iter().chain(bug);
     let layout = ClusterConfig {
         nodes: REPLICAS,
         nameservers: 1,
@@ -68,7 +81,7 @@ pub(crate) async fn run(options: &Options, id: &str, seed: u64, dir: &Path) -> R
         logs: dir.join("nodes"),
         own_disks: options.has(Nemesis::Disks),
         torn_disks: false,
-        settings: SETTINGS.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
+        settings: settings.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
         environment: Vec::new(),
     };
     let cluster = Arc::new(Cluster::build(&layout, Switch::build(NETWORK)?)?);
@@ -79,8 +92,16 @@ pub(crate) async fn run(options: &Options, id: &str, seed: u64, dir: &Path) -> R
     let (history, nameserver) = (&History::new(), cluster.nameservers[0].client);
     let mqadmin = Mqadmin { program: layout.programs.join("mqadmin"), nameserver, history };
     let stages = Stages::default();
-    let session =
-        Session { options, seed, cluster: &cluster, nameserver, history, mqadmin, stages };
+    let session = Session {
+        options,
+        seed,
+        cluster: &cluster,
+        second: &second,
+        nameserver,
+        history,
+        mqadmin,
+        stages,
+    };
     let finished = tokio::select! {
         finished = session.run() => finished,
         _ = tokio::signal::ctrl_c() => Err(anyhow!("interrupted")),
@@ -102,13 +123,18 @@ pub(crate) async fn run(options: &Options, id: &str, seed: u64, dir: &Path) -> R
 }
 
 fn required_actions(options: &Options) -> Vec<Action> {
-    use Action::{Close, Extend, FullDisk, Grow, Reopen, Retire, Shrink, SlowDisk};
+    use Action::{
+        Close, Extend, FullDisk, Grow, Reassign, Reopen, Restart, Retire, Shrink, SlowDisk,
+    };
     let mut actions = Vec::new();
     if options.has(Nemesis::Queues) {
         actions.extend([Extend, Shrink, Grow, Close, Reopen, Retire]);
     }
     if options.has(Nemesis::Disks) {
         actions.extend([FullDisk, SlowDisk]);
+    }
+    if options.has(Nemesis::Placement) {
+        actions.extend([Extend, Shrink, Grow, Close, Reassign, Restart]);
     }
     actions
 }
@@ -117,6 +143,7 @@ struct Session<'a> {
     options: &'a Options,
     seed: u64,
     cluster: &'a Arc<Cluster>,
+    second: &'a Member,
     nameserver: SocketAddr,
     history: &'a History,
     mqadmin: Mqadmin<'a>,
@@ -125,7 +152,10 @@ struct Session<'a> {
 
 impl Session<'_> {
     async fn run(&self) -> Result<()> {
-        queues::create(&self.mqadmin).await?;
+        match self.options.has(Nemesis::Placement) {
+            true => placement::create(&self.mqadmin).await?,
+            false => queues::create(&self.mqadmin).await?,
+        }
         let producing = async {
             self.produce().await;
             self.stages.advance(Stage::Draining);
@@ -157,11 +187,20 @@ impl Session<'_> {
     }
 
     async fn produce(&self) {
-        let kinds = [ORDERS, PAYMENTS].map(|it| [(it, Protocol::Grpc), (it, Protocol::Remoting)]);
-        let producers = (1..).zip(kinds.as_flattened()).map(async |(number, (topic, protocol))| {
+        let repeats = self.options.has(Nemesis::Placement);
+        let of_both = |topic| [(topic, Protocol::Grpc), (topic, Protocol::Remoting)];
+        let kinds = match repeats {
+            true => [&[(LEDGER, Protocol::Grpc); MESSAGE_GROUPS][..], &of_both(EVENTS)].concat(),
+            false => [ORDERS, PAYMENTS].map(of_both).concat(),
+        };
+        let producers = (1..).zip(&kinds).map(async |(number, (topic, protocol))| {
             let mut producer = Producer::new(number, topic, *protocol, self.nameserver);
             while !self.stages.has_reached(Stage::Ending) {
-                producer.send(BODY_BYTES, self.history).await;
+                if repeats {
+                    producer.send_and_repeat(BODY_BYTES, self.history).await;
+                } else {
+                    producer.send(BODY_BYTES, self.history).await;
+                }
                 sleep(SEND_PAUSE).await;
             }
         });
@@ -171,16 +210,25 @@ impl Session<'_> {
     async fn consume(&self) {
         let final_reads =
             TOPICS.map(|topic| ("final", topic, Mode::FinalRead, Presence::From(Stage::Draining)));
-        let consumers =
-            CONSUMERS.into_iter().chain(final_reads).map(|(name, topic, mode, when)| {
-                let group = format!("{topic}-{name}");
-                Consumer::new(group, (topic, mode), self.nameserver, self.history)
-                    .run(when, &self.stages)
-            });
+        let groups = match self.options.has(Nemesis::Placement) {
+            true => PLACEMENT_CONSUMERS.to_vec(),
+            false => [&CONSUMERS[..], &final_reads].concat(),
+        };
+        let consumers = groups.into_iter().map(|(name, topic, mode, when)| {
+            let group = format!("{topic}-{name}");
+            Consumer::new(group, (topic, mode), self.nameserver, self.history)
+                .run(when, &self.stages)
+        });
         join_all(consumers).await;
     }
 
     async fn disrupt(&self) -> Result<()> {
+        if self.options.has(Nemesis::Placement) {
+            let until = Instant::now() + Duration::from_secs(self.options.time);
+            let groups = [&self.cluster.nodes[..], std::slice::from_ref(self.second)];
+            let random = StdRng::seed_from_u64(self.seed);
+            return placement::operate(&self.mqadmin, groups, random, until).await;
+        }
         if timeout(START_TIMEOUT, self.prepare()).await.is_err() {
             bail!("the clients did not start within {START_TIMEOUT:?}");
         }

@@ -21,7 +21,8 @@ async fn anomalies(broker: &Path, nemesis: &str, code: u8) -> Vec<String> {
     let scratch = Scratch::new();
     let bin = format!("--bin={}", broker.parent().expect("a directory").display());
     let store = format!("--store={}", scratch.path().display());
-    let arguments = ["operator", "--nemesis", nemesis, "--seed=1", &bin, &store];
+    let mut arguments = vec!["operator", "--seed=1", &bin, &store, "--nemesis"];
+    arguments.extend(nemesis.split(' '));
     let (status, output) =
         run_to_end(&program("jepsen"), &arguments, scratch.path(), RUN_TIMEOUT).await;
     assert_eq!(status.code(), Some(code.into()), "{output}");
@@ -51,4 +52,16 @@ async fn the_release_loses_messages_when_one_disk_is_full() {
         anomalies(&released("7ab3c98", "bin/broker"), "disks", INVALID).await,
         ["lost", "skipped"]
     );
+}
+
+#[tokio::test]
+async fn changes_of_placement_neither_reorder_nor_repeat_messages() {
+    assert_eq!(anomalies(&program("broker"), "placement", VALID).await, [""; 0]);
+}
+
+#[tokio::test]
+async fn they_do_without_the_holds_and_without_the_window() {
+    let broker = program("broker");
+    assert_eq!(anomalies(&broker, "placement --bug B17", INVALID).await, ["overtaken"]);
+    assert_eq!(anomalies(&broker, "placement --bug B24", INVALID).await, ["duplicate"]);
 }

@@ -152,3 +152,32 @@ fn a_group_that_did_not_drain_is_inconclusive() {
     };
     assert_eq!(after(edit), UNKNOWN);
 }
+
+#[test]
+fn an_ordered_group_gets_no_message_before_an_earlier_one() {
+    let ordered = |swaps: bool| {
+        after(move |event| match event {
+            Event::Consumer { mode: mode @ Mode::Pop, .. } => *mode = Mode::Ordered,
+            Event::Delivered { group, ids, .. } if swaps && group == "pop" && *ids == [KEPT] => {
+                ids.insert(0, RETIRED);
+            }
+            _ => {}
+        })
+    };
+    assert_eq!(ordered(false), VALID);
+    assert_eq!(ordered(true), invalid(Kind::Overtaken, "pop"));
+}
+
+#[test]
+fn a_repeated_send_is_stored_once() {
+    let mut history = valid_history();
+    let is_send = |line: &&Line| matches!(line.event, Event::Send { id: KEPT, .. });
+    history.extend(history.iter().find(is_send).cloned());
+    assert_eq!(check(&history, &[]).valid, Validity::Valid);
+
+    let event =
+        Event::Delivered { group: "final".into(), broker: None, ids: vec![KEPT], corrupt: 0 };
+    history.push(Line { ms: STARTED_MS, event });
+    let kinds: Vec<_> = check(&history, &[]).anomalies.iter().map(|it| it.kind).collect();
+    assert_eq!(kinds, [Kind::Duplicate]);
+}
