@@ -45,7 +45,8 @@ impl AccessPoint {
         }
         let head = peek(&request)?;
         let sending = Sending { caller, metadata, head: &head, request: &request };
-        let (cache, forwarder) = (&self.inner.topic_keys, &self.inner.forwarder);
+        let cache = &self.inner.topic_keys;
+        let forwarder = &self.inner.forwarder;
         let mut pauses = None;
         loop {
             let route = self.topic(caller, &head.topic, false).await?;
@@ -53,12 +54,17 @@ impl AccessPoint {
                 true => cache.current(forwarder, &route).await,
                 false => cache.current_if_known(forwarder, &route).await,
             };
-            let mut owners = owners(sending, &route, keys.as_deref());
-            if owners.len() > 1 {
-                return Ok(self.send_in_parts(sending, owners).await);
-            }
-            let (group, response) = match owners.pop_first() {
-                Some((group, _)) => {
+            let owner = match &head.message_group {
+                Some(name) => Some(ordered_queue(&route, keys.as_deref(), name).0),
+                None => match keys.as_deref().map(|keys| owners(&request, keys)) {
+                    Some(owners) if owners.len() > 1 => {
+                        return Ok(self.send_in_parts(sending, owners).await);
+                    }
+                    owners => owners.and_then(|owners| owners.into_keys().next()),
+                },
+            };
+            let (group, response) = match owner {
+                Some(group) => {
                     let response = self.send_to(sending, &group, false).await?;
                     (group, response)
                 }
@@ -147,15 +153,11 @@ impl AccessPoint {
 }
 
 /// Empty if any broker group may take the send. One without a key goes to any, which refuses it.
-fn owners(sending: Sending<'_>, route: &TopicRoute, keys: Option<&TopicKeys>) -> Owners {
+fn owners(request: &SendMessageRequest, keys: &TopicKeys) -> Owners {
     let mut owners = Owners::new();
-    if let Some(message_group) = &sending.head.message_group {
-        owners.insert(ordered_queue(route, keys, message_group).0, Vec::new());
-    } else if let Some(keys) = keys {
-        for (at, message) in sending.request.messages.iter().enumerate() {
-            let Some(owner) = owner_by_key(keys, message, false) else { return Owners::new() };
-            owners.entry(owner).or_default().push(at);
-        }
+    for (at, message) in request.messages.iter().enumerate() {
+        let Some(owner) = owner_by_key(keys, message, false) else { return Owners::new() };
+        owners.entry(owner).or_default().push(at);
     }
     owners
 }

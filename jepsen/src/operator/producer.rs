@@ -62,7 +62,8 @@ impl Producer {
         let Some((queues, _)) = &self.route else { return false };
         self.sends += 1;
         let queue = &queues[self.sends as usize % queues.len()];
-        let (id, began_ms) = (Message::new(self.number, nth), history.now_ms());
+        let id = Message::new(self.number, nth);
+        let began_ms = history.now_ms();
         let outcome = match self.client.send(queue, id, body::of(id, body_bytes)).await {
             Ok(()) => Outcome::Ok,
             Err(refusal @ Failure::Rejected { .. }) => Outcome::Refused(refusal.to_string()),

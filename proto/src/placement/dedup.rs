@@ -1,4 +1,4 @@
-//! What identifies a message in a topic that stores each key once.
+//! Deduplication keys: their settings, and their extraction from messages.
 
 use std::ops::RangeInclusive;
 

@@ -282,7 +282,8 @@ async fn the_settings_are_part_of_the_specification() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_that_overtakes_the_rollback_of_its_key_is_not_lost() {
     let cluster = start(1, &[A], "-w 1 --dedupKey keys").await;
-    let (mut sends, mut ends) = (connect(&cluster, A).await, connect(&cluster, A).await);
+    let mut sends = connect(&cluster, A).await;
+    let mut ends = connect(&cluster, A).await;
     for (key, second_id) in [(0, "SECOND"), (1, "FIRST")] {
         let first = sends.ok(half(key, "FIRST")).await;
         sends.send(half(key, second_id)).await;
