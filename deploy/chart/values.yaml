@@ -16,12 +16,19 @@ minReadySeconds: 30
 # The broker groups, by broker name. `broker-a: null` drops the default one.
 groups:
   broker-a:
-    # 1, 3 or 5; a later change adds or removes no member of the group.
+    # 1, 3 or 5, and in a standby 1 or 3; a later change adds or removes no member of the group.
     replicas: 3
     # With external.enabled: HOST:PORT at which outside clients reach this group. PORT becomes the
     # load balancer's port, or the node port.
     externalAddress: ""
     externalAnnotations: {}
+    # For a standby, in place of standby.of: this group's Raft addresses in the first region, as HOST:PORT.
+    join: []
+
+# A release is a standby if it has this value, or `join` in each broker group: docs/operations/standby.md.
+standby:
+  # The pod domain of the first region's release: RELEASE-nodes.NAMESPACE.svc.CLUSTER_DOMAIN.
+  of: ""
 
 security:
   # The Secret with the files of `mqadmin initSecurity`. Empty: RELEASE-security.

@@ -57,7 +57,8 @@ class Host:
 
     def __init__(self, names: Names, hostname: str = "localhost", ipv6: bool = False) -> None:
         create_bridge()
-        number = next(NUMBERS)
+        # The hosts of earlier tests keep their numbers.
+        number = next(free for free in NUMBERS if not os.path.exists(f"/run/netns/host{free}"))
         prefix, mask = (PREFIX_V6, "64 nodad") if ipv6 else (f"{SUBNET}.", "24")
         self.names, self.ip, self.namespace = names, f"{prefix}{number}", f"host{number}"
         run("sh", "-e", stdin=f"""

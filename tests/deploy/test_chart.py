@@ -6,6 +6,7 @@ import unittest
 from processes import ARCHIVE, CommandError, run
 
 CHART = ARCHIVE / "deploy/chart"
+STANDBY = "standby.of=east-nodes.mq.svc.east.local"
 
 
 def render(*flags):
@@ -35,9 +36,19 @@ class Chart(unittest.TestCase):
             ("specs.prune={shop-}", "need specs.file"),
             ("restore.allowPartial=true", "need restore.from"),
             ("restore.from=s3://b,restore.backupIds.pay=a", "no broker group pay"),
+            (f"{STANDBY},groups.broker-a.replicas=5", "a standby has 1 or 3 replicas"),
+            (f"{STANDBY},restore.from=s3://b", "a standby takes no restore values"),
+            (f"{STANDBY},specs.file=topics: []", "a standby takes no specs.file"),
+            (f"{STANDBY},broker.config.raft_peers=1=a:1", "raft_peers is set by the chart"),
+            ("broker.config.raft\\.standby=true", "raft.standby is set by the chart"),
+            ("standby.of=east", "needs the first region's pod domain"),
+            ("standby.of=raftmq-nodes.mq.svc.cluster.local", "own pod domain"),
+            ("groups.pay.join={mq1:40911}", "set standby.of or groups.broker-a.join"),
+            ("groups.broker-a.join={raftmq-broker-a-1.raftmq-nodes.mq.svc.cluster.local:10912}", "in the first region"),
+            ("groups.broker-a.join={mq1}", "join"),
         ]:
             with self.subTest(values), self.assertRaisesRegex(CommandError, f"(?s)Error: .*{reason}"):
-                render("--set", values)
+                render("--namespace=mq", "--set", values)
 
     def test_groups_and_settings_are_rendered_as_given(self):
         values = '{"groups": {"broker-a": null, "pay": {"replicas": 5}}, "broker": {"config": {"limits.clients": 2000000}}}'
@@ -45,6 +56,15 @@ class Chart(unittest.TestCase):
         self.assertNotIn("broker-a", rendered)
         self.assertIn("5=raftmq-pay-5.", rendered)
         self.assertIn("--set=limits.clients=2000000", rendered)
+
+    def test_a_standby_joins_the_first_region_and_its_own_pods(self):
+        rendered = render("--namespace=mq", "--set", f"{STANDBY},groups.pay.replicas=1,groups.pay.join={{mq1:40911,mq2:40911}}")
+        first = [f"east-broker-a-{number}.east-nodes.mq.svc.east.local:10912" for number in (1, 2, 3)]
+        own = [f"raftmq-{pod}.raftmq-nodes.mq.svc.cluster.local:10912" for pod in ["broker-a-1", "broker-a-2", "broker-a-3", "pay-1"]]
+        lists = [addresses.split(",") for addresses in re.findall(r'"--set=join=(.*)"', rendered)]
+        self.assertEqual(lists, [first + own[:3], ["mq1:40911", "mq2:40911", own[3]]])
+        self.assertEqual(rendered.count("--set=raft.standby=true"), 2)
+        self.assertNotIn("raft_peers", rendered)
 
     def test_backup_values_reach_the_brokers_alone(self):
         backup = "backup.url=s3://b?region=r&encryption=AES256,backup.secretName=keys,backup.serviceAccountName=mq,backup.caKey=s3.pem"
@@ -83,7 +103,7 @@ class Chart(unittest.TestCase):
 
     def test_values_that_an_older_release_lacks_have_their_defaults(self):
         contexts = [f"{server}.{of}SecurityContext" for server in ["broker", "namesrv"] for of in ["pod", "container"]]
-        missing = [f"--set={key}=null" for key in ["service", "security.tlsCaKey", *contexts]]
+        missing = [f"--set={key}=null" for key in ["service", "standby", "groups.broker-a.join", "security.tlsCaKey", *contexts]]
         self.assertEqual(render("--set=security.tlsSecretName=tls", *missing), render("--set=security.tlsSecretName=tls"))
 
     def test_the_ca_comes_from_either_secret(self):

@@ -83,6 +83,10 @@ class Machines(unittest.TestCase):
             ("--namesrv mq1:9876", "needs --broker-name"),
             ("--broker-name b --namesrv mq1", "list of HOST:PORT"),
             ("--broker-name a/b", "1 to 127 letters"),
+            ("--hosts mq1.example.com", "three different names"),
+            ("--standby-of a --hosts b,c", "one or three different names"),
+            ("--standby-of ''", "--standby-of needs"),
+            ("--standby-of a,mq2.example.com:1", "mq2.example.com is in both"),
             ("--security /tmp", "cluster.secret is missing"),
         ]:
             with self.subTest(flags), self.assertRaisesRegex(CommandError, reason):

@@ -24,7 +24,7 @@ preStop, preStopSeconds, externalPort and externalAnnotations.
   "tls.key_file" "/etc/raftmq/security/node.key"
   "tls.ca_file" "/etc/raftmq/security/ca.pem") }}
 {{- range $key, $value := $values.config }}
-{{- if or (hasKey $settings $key) (has $key (list "node_id" "join" "namesrv")) }}
+{{- if or (hasKey $settings $key) (has $key (list "node_id" "raft_peers" "join" "raft.standby" "namesrv")) }}
 {{- fail (printf "%s.config: %s is set by the chart" $.binary $key) }}
 {{- end }}
 {{- $_ := set $settings $key (kindIs "string" $value | ternary $value (toJson $value)) }}

@@ -3,6 +3,10 @@
 {{- $restore := .Values.restore | default dict }}
 {{- $backupIds := $restore.backupIds | default dict }}
 {{- $lostNodes := $restore.lostNodes | default dict }}
+{{- $isStandby := include "raftmq.isStandby" . | empty | not }}
+{{- if and $isStandby (values $restore | compact) }}
+{{- fail "a standby takes no restore values, because it copies its data from the first region" }}
+{{- end }}
 {{- if and (not $restore.from) (or $restore.until $restore.allowPartial $backupIds $lostNodes) }}
 {{- fail "the other restore values need restore.from" }}
 {{- end }}
@@ -17,15 +21,31 @@
 {{- if regexMatch "^(namesrv|nodes|console|.*-external)$" $group }}
 {{- fail (printf "groups.%s: the chart uses this name for a Service" $group) }}
 {{- end }}
+{{- if and $isStandby (eq $replicas 5) }}
+{{- fail (printf "groups.%s.replicas: a standby has 1 or 3 replicas" $group) }}
+{{- end }}
 
 {{- $pods := list }}
+{{- $addresses := list }}
 {{- $peers := list }}
 {{- range untilStep 1 (add1 $replicas | int) 1 }}
 {{- $pods = append $pods (printf "%s-%d" $name .) }}
-{{- $peers = append $peers (printf "%d=%s-%d.%s:10912" . $name . $podDomain) }}
+{{- $addresses = append $addresses (printf "%s-%d.%s:10912" $name . $podDomain) }}
+{{- $peers = append $peers (printf "%d=%s" . (last $addresses)) }}
 {{- end }}
 {{- with lookup "apps/v1" "StatefulSet" $.Release.Namespace $name }}
-{{- if not (has (print "--set=raft_peers=" (join "," $peers)) (first .spec.template.spec.containers).args) }}
+{{- $args := (first .spec.template.spec.containers).args }}
+{{- if ne $isStandby (has "--set=raft.standby=true" $args) }}
+{{- fail (printf "groups.%s: an existing release cannot become a standby or stop being one; keep standby.of and join, also after a promotion or a switch" $group) }}
+{{- end }}
+{{- $isUnchanged := has (print "--set=raft_peers=" (join "," $peers)) $args }}
+{{- /* A standby's own pods end its list. The first region's addresses may change. */}}
+{{- range $args }}
+{{- if hasPrefix "--set=join=" . }}
+{{- $isUnchanged = hasSuffix (print "," (join "," $addresses)) . }}
+{{- end }}
+{{- end }}
+{{- if not $isUnchanged }}
 {{- fail (printf "groups.%s: replicas and clusterDomain are fixed once a broker group exists; add a group instead" $group) }}
 {{- end }}
 {{- end }}
@@ -44,13 +64,18 @@
 {{- $settings := dict
   "cluster" $.Values.cluster
   "broker_name" $group
-  "raft_peers" (join "," $peers)
   "raft_listen" "[::]:10912"
   "raft_advertise" (printf "$(POD_NAME).%s:10912" $podDomain)
   "advertise" (printf "$(POD_NAME).%s:8081%s" $podDomain $external)
   "remoting.advertise" (printf "%s.%s:10911%s" $name (include "raftmq.domain" $) $external)
   "data_dir" "/var/lib/raftmq/data"
   "auth.initial_user_file" "/etc/raftmq/security/admin.yml" }}
+{{- if $isStandby }}
+{{- $_ := set $settings "join" (include "raftmq.join" (dict "root" $ "group" $group "own" $addresses)) }}
+{{- $_ := set $settings "raft.standby" "true" }}
+{{- else }}
+{{- $_ := set $settings "raft_peers" (join "," $peers) }}
+{{- end }}
 {{- range $key, $value := dict
   "backup.url" ($.Values.backup).url
   "tier.url" ($.Values.tier).url
@@ -66,6 +91,7 @@
 {{- $_ := set $settings $key (toString $value) }}
 {{- end }}
 {{- end }}
+{{- /* A standby waits too, because its pods vote after a promotion. */}}
 {{- $wait := gt $replicas 1 | ternary (int $.Values.broker.quorumWaitSeconds) 0 }}
 {{- include "raftmq.server" (dict
   "root" $ "component" $group "binary" "broker" "replicas" $replicas "settings" $settings

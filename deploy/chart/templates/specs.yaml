@@ -2,6 +2,9 @@
 {{- if and (not $specs.file) (or $specs.prune $specs.secretName) }}
 {{- fail "the other specs values need specs.file" }}
 {{- end }}
+{{- if and $specs.file (include "raftmq.isStandby" .) }}
+{{- fail "a standby takes no specs.file, because it copies topics and users from the first region" }}
+{{- end }}
 {{- if $specs.file }}
 {{- $object := dict "root" . "component" "specs" }}
 {{- $contexts := include "raftmq.securityContexts" .Values.namesrv | fromYaml }}
