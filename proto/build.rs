@@ -30,7 +30,7 @@ const RELEASED: [&str; 10] = [
 ];
 /// Later files, one package each: `raftmq/NAME.proto` holds `raftmq.NAME.v1`. Their types are
 /// non-exhaustive and their services have default methods, so both can grow.
-const EXTENSIBLE: &[&str] = &["hop", "placement"];
+const EXTENSIBLE: &[&str] = &["hop", "placement", "standby"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=protos");
@@ -49,7 +49,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     };
     let later = importing()
         .extern_path(".raftmq.classic.v1", "crate::classic")
-        .extern_path(".raftmq.forward.v1", "crate::forward");
+        .extern_path(".raftmq.forward.v1", "crate::forward")
+        .extern_path(".raftmq.raft.v1", "crate::raft_rpc")
+        .extern_path(".raftmq.registry.v1", "crate::registry");
     EXTENSIBLE
         .iter()
         .fold(later.generate_default_stubs(true), |builder, name| {

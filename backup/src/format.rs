@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use commitlog::EntryInfo;
 use prost::Message;
-use proto::{backup_rpc::File, framed::Kind};
+use proto::{backup_rpc::File, framed::Kind, internal::standby::epoch_of};
 
 pub(crate) const HEAD: &str = "HEAD";
 pub(crate) const MANIFESTS: &str = "manifest";
@@ -45,9 +45,17 @@ pub(crate) struct Head {
     /// Backups with entries that this broker group had committed, and has lost.
     #[prost(string, repeated, tag = "9")]
     pub(crate) diverged: Vec<String>,
+    /// The failovers before the history that it belongs to.
+    #[prost(uint64, tag = "10")]
+    pub(crate) epoch: u64,
 }
 
 impl Head {
+    /// A head that was rebuilt from the manifests has only their terms.
+    pub(crate) fn epoch(&self) -> u64 {
+        self.epoch.max(epoch_of(self.end.entry.term))
+    }
+
     /// How far the log continues after a generation.
     pub(crate) fn end_of(&self, generation: &Generation) -> End {
         let end = generation.gap.unwrap_or(self.end);

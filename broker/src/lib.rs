@@ -38,6 +38,7 @@ mod tier;
 /// Items that only RaftMQ's own crates use. They are no interface, and change with any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::api::admin::standby::failover_commands;
     pub use crate::node::server::{error::ServerError, start, wait_for_failure};
     pub use crate::node::threads::builder as runtime_builder;
 }

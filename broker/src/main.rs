@@ -114,6 +114,10 @@ fn serve(args: &Args) -> anyhow::Result<()> {
             error,
             "corruption detected: starting over without the damaged state",
         )),
+        Err(error) if is_rejoin(&error) && shutdown_requested.load(Ordering::Relaxed) => Ok(()),
+        Err(error) if is_rejoin(&error) => {
+            Err(restart_process(error, "restarting to join as a standby"))
+        }
         // No peer responded at first, so the node began to bootstrap.
         Err(error)
             if auto_replaces
@@ -132,6 +136,10 @@ fn start_threads(name: &str, count: usize) -> anyhow::Result<Runtime> {
 
 fn is_corrupt_state(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(ServerError::StateDamaged { .. }))
+}
+
+fn is_rejoin(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(ServerError::Rejoin { .. }))
 }
 
 /// Whether an empty node met a peer that has data, or that has replaced a founder.
@@ -197,9 +205,9 @@ async fn run(
         _ = interrupt.recv() => Ok(()),
     };
     match &ended {
-        // After state corruption or removal the node can still stop gracefully and respond to its
+        // After state corruption, removal or a rejoin the node can still stop gracefully and respond to its
         // clients.
-        Err(error) if !is_corrupt_state(error) && !is_removal(error) => {}
+        Err(error) if !is_corrupt_state(error) && !is_removal(error) && !is_rejoin(error) => {}
         _ => server.stop().await,
     }
     ended

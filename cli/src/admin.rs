@@ -20,6 +20,7 @@ mod security;
 mod server_command;
 mod session;
 mod specs;
+mod standby;
 mod tier;
 mod topics;
 mod ui;

@@ -49,6 +49,11 @@ pub(crate) fn warn(text: &str) {
     let _ = writeln!(io::stderr(), "warning: {}", proto::text::escaped(text));
 }
 
+/// Prints a report's text on standard error, before a question about it.
+pub(crate) fn show(text: &str) {
+    let _ = writeln!(io::stderr(), "{text}");
+}
+
 fn exit_code_of(report: &Report) -> ExitCode {
     if report.has_drift { ExitCode::from(failure::DRIFT) } else { ExitCode::SUCCESS }
 }

@@ -121,6 +121,27 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.node_id }}: one replica has acknowledged messages that the others lack: do not wipe it; see restore.md"
+      - alert: StandbyBehind
+        # The lowest figure: a standby that is cut off alone reports only its own.
+        expr: min by (cluster, node_id) (raftmq_standby_lag_seconds) > 60
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A failover of {{ $labels.node_id }} would lose {{ $value | humanizeDuration }}: see mqadmin standbyStatus"
+      - alert: StandbyDown
+        expr: >
+          2 * max by (cluster, node_id) (raftmq_standby_replicas_connected and on (cluster, node_id, instance) raftmq_raft_role{role="leader"} == 1)
+          <= max by (cluster, node_id) (raftmq_standby_replicas)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The leader of {{ $labels.node_id }} reaches too few standbys for a failover: see mqadmin standbyStatus"
+      - alert: ReplicaSuperseded
+        expr: max by (cluster, node_id) (raftmq_superseded) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A failover has left replicas of {{ $labels.node_id }} behind: run mqadmin exportLostMessages, then rejoinStandby"
       - alert: BackupStale
         # The second part: other replicas have backup.url, but the leader does not.
         expr: >

@@ -2,7 +2,7 @@
 
 use std::sync::{
     Arc,
-    atomic::{AtomicU64, AtomicUsize},
+    atomic::{AtomicBool, AtomicU64, AtomicUsize},
 };
 
 use tokio::{sync::watch, task::JoinSet};
@@ -61,6 +61,8 @@ pub(crate) struct State {
     pub(crate) turn: AtomicU64,
     /// Broker groups that recently failed to respond.
     pub(crate) suspects: Suspects,
+    /// False on a standby, which serves only operators and other nodes.
+    pub(crate) serves_clients: Arc<AtomicBool>,
     closing: watch::Sender<bool>,
     /// Changes whenever the clients that are connected now should go to another node.
     releases: watch::Sender<()>,
@@ -98,6 +100,7 @@ impl State {
             topic_keys: KeyCache::default(),
             turn: AtomicU64::new(0),
             suspects: Suspects::default(),
+            serves_clients: Arc::new(AtomicBool::new(true)),
             closing: watch::Sender::new(false),
             releases: watch::Sender::new(()),
         }

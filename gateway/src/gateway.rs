@@ -125,6 +125,14 @@ pub fn release_clients<L, D>(gateway: &Gateway<L, D>) {
     gateway.access_point.inner.release_clients();
 }
 
+/// Sets whether clients are served. If not, those that are connected are released.
+pub fn serve_clients<L, D>(gateway: &Gateway<L, D>, serves: bool) {
+    let state = &gateway.access_point.inner;
+    if state.serves_clients.swap(serves, Ordering::Relaxed) && !serves {
+        state.release_clients();
+    }
+}
+
 /// The number of open remoting connections.
 pub fn classic_connections<L, D>(gateway: &Gateway<L, D>) -> usize {
     gateway.access_point.inner.classic_connections.receiver_count()

@@ -62,9 +62,11 @@ pub mod transport;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::{
+        admin::audit::record::audit_broker_change,
+        auth::store::confirm_users,
         directory::{remote::is_known_leaderless, table::REBUILT_VERSION},
         forward::{handover::HandoverClient, succession::SuccessionClient},
-        gateway::{classic_connections, release_clients},
+        gateway::{classic_connections, release_clients, serve_clients},
         listener::silent::SilentPorts,
         process::build_info,
         remoting::{

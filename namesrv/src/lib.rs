@@ -23,3 +23,9 @@ pub mod registry;
 mod routes;
 pub mod server;
 pub mod state;
+
+/// Items that only RaftMQ's own crates use. They are no interface, and change with any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::grpc::standbys::StandbyService;
+}

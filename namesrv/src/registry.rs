@@ -8,9 +8,11 @@
 //!   node is dead at once if another process reports from its addresses, as after a restore.
 //! - A group's topics are taken from its leader: all of them, or the changes since the version that
 //!   is held here.
+//! - A standby is in no route. It tells the NameServers of its region about the active members, and
+//!   one standby of each group supplies the topics, so that clients may ask either region.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -22,6 +24,7 @@ use gateway::{
 use proto::{
     BrokerName, Topic,
     registry::{RegisterRequest, RegisterResponse, Role, UnregisterRequest},
+    standby_rpc::{RegisteredStandby, Standing},
     wire,
 };
 
@@ -95,12 +98,23 @@ struct Node {
     client_address: String,
     client_addresses: Vec<String>,
     claim: GroupView,
+    /// Set unless the node is in the active region.
+    standby: Option<StandbyReport>,
+}
+
+/// What a node outside the active region adds to its report.
+#[derive(Debug)]
+pub(crate) struct StandbyReport {
+    pub(crate) standing: Standing,
+    pub(crate) has_caught_up: bool,
+    /// The members that it cannot reach.
+    pub(crate) down: Vec<u64>,
 }
 
 impl Registry {
     /// Records a broker's report.
     pub fn register(&mut self, now: Instant, report: &RegisterRequest) -> RegisterResponse {
-        self.register_since(now, report, None)
+        self.register_since(now, report, None, None)
     }
 
     /// With a `base`, the report has the topics that changed since that version.
@@ -109,8 +123,9 @@ impl Registry {
         now: Instant,
         report: &RegisterRequest,
         base: Option<u64>,
+        standby: Option<StandbyReport>,
     ) -> RegisterResponse {
-        match self.try_register(now, report, base) {
+        match self.try_register(now, report, base, standby) {
             Ok(topics_wanted) => RegisterResponse { topics_wanted, refused: String::new() },
             Err(refused) => RegisterResponse { topics_wanted: false, refused: refused.to_string() },
         }
@@ -121,6 +136,7 @@ impl Registry {
         now: Instant,
         report: &RegisterRequest,
         base: Option<u64>,
+        standby: Option<StandbyReport>,
     ) -> Result<bool, RegisterError> {
         let theirs = wire::Versions::advertised(report.wire_oldest, report.wire_newest);
         wire::supported()
@@ -157,7 +173,8 @@ impl Registry {
         }
         group.group_id.clone_from(&report.group_id);
         group.deregistered.remove(&report.node_id);
-        let before = group.nodes.insert(report.node_id, Node::from_report(name, now, report));
+        let node = Node { standby, ..Node::from_report(name, now, report) };
+        let before = group.nodes.insert(report.node_id, node);
         // A second restore of the same point keeps the group id, and starts in a lower term.
         if before.is_none_or(|node| node.boot_id != report.boot_id) {
             let highest = group.nodes.values().map(|node| node.claim.term).max();
@@ -259,6 +276,37 @@ impl Registry {
         })
     }
 
+    fn standby_nodes(&self) -> impl Iterator<Item = (u64, &Node, &StandbyReport)> {
+        let nodes = self.groups.values().flat_map(|group| &group.nodes);
+        nodes.filter_map(|(id, node)| Some((*id, node, node.standby.as_ref()?)))
+    }
+
+    pub(crate) fn standbys(&self, listener: usize) -> Vec<RegisteredStandby> {
+        let describe = |(id, node, report): (u64, &Node, &StandbyReport)| {
+            let mut standby = RegisteredStandby::default();
+            standby.cluster.clone_from(&node.claim.cluster);
+            standby.broker_name = node.claim.broker_name.to_string();
+            standby.node_id = id;
+            let address = node.client_addresses.get(listener).unwrap_or(&node.client_address);
+            standby.client_address.clone_from(address);
+            standby.set_standing(report.standing);
+            standby
+        };
+        self.standby_nodes().map(describe).collect()
+    }
+
+    /// The addresses at which other nodes reach the standbys of each group.
+    pub(crate) fn standby_addresses(&self) -> HashMap<BrokerName, Vec<String>> {
+        let mut addresses = HashMap::<_, Vec<_>>::new();
+        for (_, node, _) in self.standby_nodes() {
+            addresses
+                .entry(node.claim.broker_name.clone())
+                .or_default()
+                .push(node.client_address.clone());
+        }
+        addresses
+    }
+
     /// The number of nodes that reported within [`DEAD_AFTER`].
     pub fn nodes(&self) -> usize {
         self.nodes
@@ -303,10 +351,28 @@ impl Group {
         }
     }
 
+    /// Whether the topics in this report count. Standbys differ in their lag, so without a leader
+    /// here only one of them is heard: the first that has caught up, or any while there are none.
+    fn supplies_topics(&self, report: &RegisterRequest) -> bool {
+        if self.nodes[&report.node_id].standby.is_none() {
+            return report.role() == Role::Leader;
+        }
+        let leads = |node: &Node| node.role == Role::Leader && node.claim.term >= report.term;
+        if self.nodes.values().any(leads) {
+            return false;
+        }
+        let is_current = |it: &StandbyReport| it.standing == Standing::Standby && it.has_caught_up;
+        let mut nodes = self.nodes.iter();
+        match nodes.find(|(_, node)| node.standby.as_ref().is_some_and(is_current)) {
+            Some((id, _)) => *id == report.node_id,
+            None => self.topics.routes.is_empty(),
+        }
+    }
+
     /// Stores the topics of a leader's report, and returns those that changed. `None` if the node
     /// must send all its topics.
     fn update_topics(&mut self, report: &RegisterRequest, base: Option<u64>) -> Option<Vec<Topic>> {
-        if report.role() != Role::Leader || report.term < self.topics.term {
+        if !self.supplies_topics(report) || report.term < self.topics.term {
             return Some(Vec::new());
         }
         if self.topics.version == Some(report.topics_version) {
@@ -358,6 +424,13 @@ impl Group {
 
     fn merge_members(&self, members: &mut Vec<MemberView>) {
         for (id, node) in &self.nodes {
+            if let Some(standby) = &node.standby {
+                for member in members.iter_mut() {
+                    let is_known = node.claim.members.iter().any(|it| it.node_id == member.node_id);
+                    member.alive |= is_known && !standby.down.contains(&member.node_id);
+                }
+                continue;
+            }
             match members.iter_mut().find(|member| member.node_id == *id) {
                 Some(member) => {
                     member.alive = true;
@@ -409,6 +482,7 @@ impl Node {
                 leader: None,
                 members: members.collect(),
             },
+            standby: None,
         }
     }
 }

@@ -318,13 +318,16 @@ fn changes() -> RegisterRequest {
 #[test]
 fn topic_changes_apply_only_to_their_base_version() {
     let (mut registry, now) = (Registry::default(), Instant::now());
-    assert!(registry.register_since(now, &changes(), Some(1)).topics_wanted, "after a restart");
+    assert!(
+        registry.register_since(now, &changes(), Some(1), None).topics_wanted,
+        "after a restart"
+    );
     accepted(&mut registry, now, &with_topics(report(1, 4, 1), 1, &["a", "b"]));
     for base in [None, Some(7)] {
-        assert!(registry.register_since(now, &changes(), base).topics_wanted);
+        assert!(registry.register_since(now, &changes(), base, None).topics_wanted);
         assert_eq!(topics(&mut registry), ["a", "b"]);
     }
-    assert!(!registry.register_since(now, &changes(), Some(1)).topics_wanted);
+    assert!(!registry.register_since(now, &changes(), Some(1), None).topics_wanted);
     assert_eq!(topics(&mut registry), ["a", "c"]);
 }
 
@@ -334,7 +337,7 @@ fn only_watchers_that_accept_changes_are_sent_changes() {
         let state = crate::state::State::new(1);
         state.register(&with_topics(report(1, 4, 1), 1, &["a", "b"]));
         let (_, cursor) = state.next_response(cluster, 0, None, false);
-        state.register_since(&changes(), Some(1));
+        state.register_since(&changes(), Some(1), None);
         for (accepts, expected) in [(true, [("b", 0), ("c", 1)]), (false, [("a", 1), ("c", 1)])] {
             let (response, _) = state.next_response(cluster, 0, Some(&cursor), accepts);
             let sent = response.topics.iter().map(|it| (it.topic.as_str(), it.placement.len()));

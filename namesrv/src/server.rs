@@ -13,7 +13,10 @@ use gateway::{
     server_config::ServerConfig,
     transport::TransportError,
 };
-use proto::{limits::GRPC_BYTES, registry::registry_server::RegistryServer};
+use proto::{
+    limits::GRPC_BYTES, registry::registry_server::RegistryServer,
+    standby_rpc::standby_registry_server::StandbyRegistryServer,
+};
 use raftmq_console::Console;
 use serde_json::json;
 use tokio::{net::TcpListener, sync::oneshot, task::JoinSet, time::timeout};
@@ -21,7 +24,7 @@ use tracing::{info, warn};
 
 use crate::{
     config::Settings,
-    grpc::RegistryService,
+    grpc::{RegistryService, standbys::StandbyService},
     metrics::{Metrics, Sample},
     state::State,
 };
@@ -176,8 +179,10 @@ impl NameServer {
             ));
         }
         let registry = RegistryService::new(Arc::clone(&state), metrics);
-        let registry = RegistryServer::new(registry.with_transport(transport.clone()))
+        let registry = Arc::new(registry.with_transport(transport.clone()));
+        let standbys = StandbyRegistryServer::new(StandbyService(Arc::clone(&registry)))
             .max_decoding_message_size(GRPC_BYTES);
+        let registry = RegistryServer::from_arc(registry).max_decoding_message_size(GRPC_BYTES);
         let fanout =
             || AdminFanout::with_transport(transport.clone(), Arc::clone(state.directory()));
         let admin = Arc::new(Protected(fanout()));
@@ -203,6 +208,7 @@ impl NameServer {
         let (stopping, stopped) = oneshot::channel::<()>();
         let mut serve = Services::new(&gateway, admin, &users, self.log)
             .add_service(registry)
+            .add_service(standbys)
             .readiness(move || endpoints.not_ready().is_none())
             .serve(incoming, async {
                 // Dropping the sender also signals shutdown.

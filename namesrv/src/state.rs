@@ -12,6 +12,7 @@ use gateway::{
 use proto::registry::{
     self, RegisterRequest, RegisterResponse, SnapshotResponse, UnregisterRequest,
 };
+use proto::standby_rpc::RegisteredStandby;
 use tokio::{
     sync::watch,
     time::{MissedTickBehavior, interval},
@@ -20,7 +21,10 @@ use tracing::info;
 
 #[doc(hidden)]
 pub use self::WatchCursor as Told;
-use crate::{change_log::ChangeLog, registry::Registry};
+use crate::{
+    change_log::ChangeLog,
+    registry::{Registry, StandbyReport},
+};
 
 /// Interval between checks for timed-out nodes.
 const EXPIRE_INTERVAL: Duration = Duration::from_millis(500);
@@ -67,7 +71,7 @@ impl State {
 
     /// See [`Registry::register`].
     pub fn register(&self, report: &RegisterRequest) -> RegisterResponse {
-        self.register_since(report, None)
+        self.register_since(report, None, None)
     }
 
     /// See [`Registry::register_since`].
@@ -75,12 +79,15 @@ impl State {
         &self,
         report: &RegisterRequest,
         base: Option<u64>,
+        standby: Option<StandbyReport>,
     ) -> RegisterResponse {
+        // A standby passes on its leader's address.
+        let speaks_for = if standby.is_some() { report.leader_id } else { report.node_id };
         let response =
-            self.change(|registry| registry.register_since(Instant::now(), report, base));
+            self.change(|registry| registry.register_since(Instant::now(), report, base, standby));
         let leader =
             report.broker_name.parse().ok().and_then(|name| self.directory.group(&name)?.leader_id);
-        if response.refused.is_empty() && leader == Some(report.node_id) {
+        if response.refused.is_empty() && leader == Some(speaks_for) {
             self.directory.set_remoting_address(&report.broker_name, &report.remoting_address);
         }
         response
@@ -97,6 +104,7 @@ impl State {
     fn change<T>(&self, change: impl FnOnce(&mut Registry) -> T) -> T {
         let mut registry = self.registry.lock().expect("no holder panics");
         let result = change(&mut registry);
+        self.directory.set_standbys(registry.standby_addresses());
         let changed = registry.take_changed();
         match &changed {
             Some(topics) => self
@@ -175,6 +183,11 @@ impl State {
             boot_id: self.boot_id,
             ..SnapshotResponse::default()
         }
+    }
+
+    /// The nodes that are not active, with their addresses for the listener at index `listener`.
+    pub(crate) fn standbys(&self, listener: usize) -> Vec<RegisteredStandby> {
+        self.registry.lock().expect("no holder panics").standbys(listener)
     }
 
     /// The number of live nodes.

@@ -22,6 +22,11 @@ pub mod placement {
     };
 }
 
+/// Standbys in a second region.
+pub mod standby {
+    pub use crate::standby::{LEVEL, epoch_of, first_term, standing_name};
+}
+
 /// The specifications of topics and consumer groups.
 pub mod spec {
     pub use crate::spec::{

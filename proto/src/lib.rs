@@ -44,6 +44,7 @@ pub mod remoting;
 mod responses;
 mod send_message;
 mod spec;
+mod standby;
 pub mod text;
 pub mod topic_attributes;
 pub mod transaction_id;
@@ -159,6 +160,12 @@ generated_module! {
     /// `raftmq.placement.v1`: the hand-over of message groups and keys between leaders.
     #[doc(hidden)]
     placement_rpc, "raftmq.placement.v1"
+}
+
+generated_module! {
+    /// `raftmq.standby.v1`: standbys in a second region, and failover to them.
+    #[doc(hidden)]
+    standby_rpc, "raftmq.standby.v1"
 }
 
 include!(concat!(env!("OUT_DIR"), "/admin_rpcs.rs"));

@@ -19,6 +19,7 @@
 //! | `leadership` | role, failure detection, leadership transfer |
 //! | `bootstrap` | forming or joining a group |
 //! | `membership` | members, their addresses, membership changes |
+//! | `standby` | replicas in a second region, failover and planned switch |
 //! | `network` | gRPC and frame connections between replicas |
 //! | `clock` | log time |
 //! | `snapshot`, `repair`, `backup` | snapshots, scrub and repair, backup and restore |
@@ -54,16 +55,21 @@ mod repair;
 mod replica;
 mod runtimes;
 mod snapshot;
+mod standby;
 mod state_machine;
 
 /// Items that only RaftMQ's own crates use. They are no interface, and change with any release.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::backup::from_commands::{CommandLog, stage_commands};
+    pub use crate::bootstrap::node_id::join_as_standby;
     pub use crate::clock::shift_log_time;
     pub use crate::replica::group::convert_outcomes;
     pub use crate::replica::sends::{has_many_sends, propose_sends};
     pub use crate::runtimes::with_send_runtime;
+    pub use crate::standby::handle::{Regions, StoredRegions};
+    pub use crate::standby::loss::MessageCount;
+    pub use crate::standby::supersede::LostEntries;
 }
 
 pub use commitlog::position::{LogId, LogIndex, LogOffset, Term};

@@ -1,5 +1,7 @@
 //! Relates the leader's log to the backups in the store: its own, and those that it starts from.
 
+use proto::internal::standby::epoch_of;
+
 use super::session::Leader;
 use crate::{
     error::Error,
@@ -10,12 +12,13 @@ use crate::{
 /// The id and head of the backup that this log continues, or of a new one.
 ///
 /// The group id does not suffice: two restores of one point with the same peers have equal ids, and
-/// then diverge.
+/// then diverge. So do the two sides of a failover, which differ in their epoch.
 pub(super) async fn own_backup(
     leader: &Leader,
     backups: Vec<Backup>,
 ) -> Result<(String, Head), Error> {
     let group = leader.group_id().to_string();
+    let epoch = epoch_of(leader.term());
     let (mut own, mut predecessors, mut diverged) = (Vec::new(), Vec::new(), Vec::new());
     let mut unreadable = Vec::new();
     for backup in &backups {
@@ -24,7 +27,8 @@ pub(super) async fn own_backup(
         let is_purged = end.entry.end <= leader.span().start;
         // An earlier restore of the same point ended before this one began.
         let is_earlier = leader.restored_at().is_some_and(|it| (1..it.0).contains(&end.time));
-        let is_same_group = group_of(&backup.id) == Some(&group);
+        let is_same_group = group_of(&backup.id) == Some(&group)
+            && (backup.is_unreadable || backup.head.epoch() == epoch);
         if backup.is_unreadable {
             unreadable.extend((is_same_group && !is_earlier).then_some(backup));
         } else if is_same_group && (is_in_log || is_purged) {
@@ -52,7 +56,8 @@ pub(super) async fn own_backup(
     let numbered = (2..).map(|number| format!("{group}-{number}"));
     let mut ids = std::iter::once(group.clone()).chain(numbered);
     let id = ids.find(|id| backups.iter().all(|it| it.id != *id)).expect("numbers do not run out");
-    let mut head = Head { started: leader.now().0, predecessors, diverged, ..Head::default() };
+    let mut head =
+        Head { started: leader.now().0, predecessors, diverged, epoch, ..Head::default() };
     inherit(leader, &backups, &mut head).await?;
     Ok((id, head))
 }

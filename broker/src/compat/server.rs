@@ -151,6 +151,10 @@ impl From<Current> for ServerError {
                 let source = io::Error::other(source);
                 Self::DataDir(DataDirError::Io { action: "start in", path: data_dir, source })
             }
+            Current::Rejoin { data_dir } => {
+                let source = io::Error::other("restart to join as a standby");
+                Self::DataDir(DataDirError::Io { action: "serve from", path: data_dir, source })
+            }
         }
     }
 }

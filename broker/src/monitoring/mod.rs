@@ -16,6 +16,7 @@ mod placement;
 pub(crate) mod rates;
 pub(crate) mod registry;
 mod rocketmq;
+pub(crate) mod standby;
 pub(crate) mod tier;
 
 pub(crate) use evictions::EvictionCause;

@@ -31,6 +31,7 @@ use super::peers::PeerGauges;
 use super::placement::PlacementMetrics;
 use super::rates::{Rates, Tally};
 use super::rocketmq::Events;
+use super::standby::StandbyGauges;
 use super::tier::TierMetrics;
 use crate::machine::{Count, RecallOutcome, RetentionStats, Series, Unresolved, Verdict};
 
@@ -128,6 +129,7 @@ pub struct Metrics {
     pub(crate) evictions: Evictions,
     pub(crate) placement: PlacementMetrics,
     pub(crate) peers: PeerGauges,
+    pub(crate) standby: StandbyGauges,
     pub(crate) differences: DifferenceGauges,
     pub(crate) name_servers: NameServerStates,
     /// For the expiry of its certificates.
@@ -295,6 +297,7 @@ impl Metrics {
             evictions: Evictions::register(&mut registry),
             placement: PlacementMetrics::register(&mut registry),
             peers: PeerGauges::register(&mut registry),
+            standby: StandbyGauges::register(&mut registry),
             differences: DifferenceGauges::register(&mut registry),
             name_servers: NameServerStates::default(),
             transport: OnceLock::new(),

@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures::{FutureExt, future::BoxFuture};
 use gateway::{Hops, http_endpoints::HttpEndpoints, internal::build_info};
 use proto::clock::millis;
+use proto::internal::standby::standing_name;
+use proto::standby_rpc::Standing;
 use raft::{Health, LogIndex, NodeId, Status};
 use serde_json::json;
 use tokio::sync::watch;
@@ -139,6 +141,7 @@ impl HttpEndpoints for NodeEndpoints {
         };
         let (group_stats, by_type) = stats.unzip();
         self.broker.replica.metrics.peers.update(&self.broker.replica.group);
+        self.broker.replica.metrics.standby.update(self.broker.replica.standby_status());
         self.broker.replica.metrics.text_with(
             &sample,
             group_stats.as_ref(),
@@ -149,6 +152,15 @@ impl HttpEndpoints for NodeEndpoints {
     fn not_ready(&self) -> Option<String> {
         if self.is_stopping() {
             return Some("stopping".to_owned());
+        }
+        match self.broker.replica.regions().standing() {
+            Standing::Promoting => {
+                return Some("a failover has begun (mqadmin promoteStandby)".to_owned());
+            }
+            Standing::Superseded => {
+                return Some("superseded by a failover (mqadmin rejoinStandby)".to_owned());
+            }
+            _ => {}
         }
         let status = self.broker.replica.group.status();
         let caught_up = self.broker.replica.group.has_caught_up();
@@ -216,6 +228,7 @@ impl HttpEndpoints for NodeEndpoints {
                 .iter()
                 .map(|(node, mismatch)| json!({"node_id": node.0, "reason": mismatch.to_string()}))
                 .collect::<Vec<_>>(),
+            "standing": standing_name(self.broker.replica.regions().standing()),
             "drained": status.drained,
             "suspect": status.suspect,
             "feature_level": self.broker.view.level(),

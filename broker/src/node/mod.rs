@@ -15,6 +15,7 @@ pub(crate) mod registration;
 mod rocketmq;
 mod route_feed;
 pub(crate) mod server;
+mod standby;
 mod startup_endpoints;
 mod store_runtime;
 pub(crate) mod tasks;

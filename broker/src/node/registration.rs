@@ -11,13 +11,14 @@ use std::time::Duration;
 use commitlog::Bug;
 use proto::registry::registry_client::RegistryClient;
 use proto::registry::{self, RegisterRequest, RegisterResponse, UnregisterRequest};
-use proto::{header, wire};
+use proto::standby_rpc::standby_registry_client::StandbyRegistryClient;
+use proto::{header, standby_rpc, wire};
 use raft::{Platform, Role, RoleKind};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
-use tonic::Request;
 use tonic::transport::{Channel, Endpoint};
+use tonic::{Request, Response, Status};
 use tracing::{debug, info, warn};
 
 use super::route_feed::RouteFeed;
@@ -25,6 +26,7 @@ use crate::{machine::State, operations::Broker};
 
 /// Interval between registrations without a change.
 const HEARTBEAT: Duration = Duration::from_secs(5);
+const STANDBY_HEARTBEAT: Duration = Duration::from_secs(1);
 /// Timeout of a request to a NameServer, after which it is retried.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Delay after a failed registration; short, so that a restarted NameServer is noticed soon.
@@ -86,7 +88,8 @@ impl Registration {
     pub async fn unregister(&self) {
         let mut requests = JoinSet::new();
         for address in &self.name_servers {
-            let (address, client) = (address.clone(), self.connect(address));
+            let channel = self.connect(address);
+            let address = address.clone();
             let request = UnregisterRequest {
                 cluster: self.cluster.clone(),
                 broker_name: self.broker.name().to_string(),
@@ -95,7 +98,10 @@ impl Registration {
             };
             requests.spawn(async move {
                 let deregister = async {
-                    client?.unregister(request).await.map_err(|status| status.to_string())
+                    RegistryClient::new(channel?)
+                        .unregister(request)
+                        .await
+                        .map_err(|status| status.to_string())
                 };
                 match timeout(UNREGISTER_TIMEOUT, deregister).await {
                     Ok(Ok(_)) => (),
@@ -108,12 +114,44 @@ impl Registration {
     }
 
     /// Connects lazily, and reconnects whenever the connection breaks.
-    fn connect(&self, address: &str) -> Result<RegistryClient<Channel>, String> {
+    fn connect(&self, address: &str) -> Result<Channel, String> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .map_err(|error| error.to_string())?
             .connect_timeout(REQUEST_TIMEOUT)
             .tcp_nodelay(true);
-        Ok(RegistryClient::new(self.platform.channel(&endpoint)))
+        Ok(self.platform.channel(&endpoint))
+    }
+
+    /// Sends a report. That of a node outside the active region describes the active one.
+    async fn send(
+        &self,
+        channel: Channel,
+        request: Request<RegisterRequest>,
+    ) -> Result<Response<RegisterResponse>, Status> {
+        let replica = &self.broker.replica;
+        if replica.is_active() {
+            return RegistryClient::new(channel).register(request).await;
+        }
+        let request = request.map(|mut report| {
+            let view = replica.regions().view();
+            if replica.regions().standing() == standby_rpc::Standing::Superseded {
+                report.leader_id = view.leader_id;
+            }
+            // A new standby replays old memberships.
+            if report.members.iter().all(|member| member.node_id != report.leader_id) {
+                report.leader_id = 0;
+            }
+            report.set_role(registry::Role::Learner);
+            report.remoting_address = view.remoting_address;
+            let mut message = standby_rpc::RegisterRequest::default();
+            message.report = Some(report);
+            message.set_standing(replica.regions().standing());
+            message.down_node_ids =
+                replica.group.health().borrow().down.iter().map(|id| id.0).collect();
+            message.has_caught_up = replica.group.has_caught_up();
+            message
+        });
+        StandbyRegistryClient::new(channel).register(request).await
     }
 
     /// The report without its topics.
@@ -204,8 +242,8 @@ impl Reporter {
         let mut health = self.registration.broker.replica.group.health();
         let mut topics = self.registration.broker.view().topics_changed();
         self.registration.platform.resolve(&self.address).await;
-        let mut client = match self.registration.connect(&self.address) {
-            Ok(client) => client,
+        let mut channel = match self.registration.connect(&self.address) {
+            Ok(channel) => channel,
             Err(reason) => {
                 warn!(name_server = %self.address, %reason, "failed to connect to a NameServer");
                 return;
@@ -216,12 +254,14 @@ impl Reporter {
             health.mark_unchanged();
             topics.mark_unchanged();
             reached.mark_unchanged();
-            let pause = self.register_once(&mut client).await;
+            let standing = self.registration.broker.replica.regions().changed();
+            let pause = self.register_once(&mut channel).await;
             let next = Instant::now() + pause;
             tokio::select! {
                 () = sleep_until(next) => (),
                 Ok(()) = role.changed() => (),
                 Ok(()) = health.changed() => (),
+                () = standing => (),
                 Ok(()) = topics.changed() => tokio::time::sleep(DEBOUNCE).await,
                 Ok(()) = reached.changed() => self.feed = RouteFeed::default(),
             }
@@ -248,14 +288,15 @@ impl Reporter {
 
     /// Sends one registration, and returns the time until the next. A node whose group has not
     /// formed, or that is not a member yet, has nothing to register.
-    async fn register_once(&mut self, client: &mut RegistryClient<Channel>) -> Duration {
+    async fn register_once(&mut self, channel: &mut Channel) -> Duration {
         let status = self.registration.broker.replica.group.status();
         if status.group_id.is_none() || status.waits_to_be_added {
             return RETRY_PAUSE;
         }
         let report = self.next_request();
         let sends_all = report.get_ref().has_topics;
-        let result = timeout(REQUEST_TIMEOUT, client.register(report)).await;
+        let result =
+            timeout(REQUEST_TIMEOUT, self.registration.send(channel.clone(), report)).await;
         if !matches!(&result, Ok(Ok(response)) if response.get_ref().topics_wanted) {
             self.attempted_version.send_replace(self.feed.position);
         }
@@ -270,7 +311,9 @@ impl Reporter {
                 self.note_reachable();
                 self.note_refusal(&response);
                 if !response.topics_wanted {
-                    return HEARTBEAT;
+                    // The active region's changes reach a standby without an event.
+                    let is_active = self.registration.broker.replica.is_active();
+                    return if is_active { HEARTBEAT } else { STANDBY_HEARTBEAT };
                 }
                 self.feed = RouteFeed::default();
                 if sends_all { RETRY_PAUSE } else { Duration::ZERO }
@@ -279,7 +322,7 @@ impl Reporter {
             Err(_) => {
                 // The connection may be dead without having been closed.
                 if let Ok(fresh) = self.registration.connect(&self.address) {
-                    *client = fresh;
+                    *channel = fresh;
                 }
                 self.note_unreachable("timed out")
             }

@@ -8,6 +8,7 @@ mod live_settings;
 mod message_reader;
 pub(crate) mod propose;
 mod reads;
+mod regions;
 mod response_size;
 mod responses;
 pub(crate) mod signals;

@@ -110,6 +110,8 @@ gateway::declare_settings! {
             "Transfer leadership to this replica once it has caught up.";
         auto_replace: bool = "false" => parse_bool,
             "A replica that starts with an empty data directory gets a new node id from the leader, and\nreplaces the member at its address. Set it on every replica.";
+        standby: bool = "false" => parse_bool,
+            "With `join` and an empty data directory: become a standby, in another region than the voters.\nIt implies auto_replace, and stays set after a promotion.";
         balance_leaders: bool = "true" => parse_bool,
             "Transfer leadership to a replica whose machine leads at least two broker groups fewer. Set it\non every replica.";
     }

@@ -68,9 +68,9 @@ impl EffectiveConfig {
         !self.config.admin.secret_file.as_os_str().is_empty()
     }
 
-    /// The value of `raft.auto_replace`.
+    /// The value of `raft.auto_replace`, which `raft.standby` implies.
     pub fn auto_replaces(&self) -> bool {
-        self.config.raft.auto_replace
+        self.config.raft.auto_replace || self.config.raft.standby
     }
 
     /// The value of `raft.balance_leaders`.

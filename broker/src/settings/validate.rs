@@ -174,6 +174,12 @@ impl Config {
             Err(ConfigError::Conflict { left, left_value, right, right_value, why })
         };
         let join = String::from(self.join.clone());
+        if self.join.0.is_empty() && self.raft.standby {
+            let why =
+                "a standby joins a running broker group: give --join in place of --raft-peers";
+            let peers = self.raft_peers.clone().into();
+            return conflict("raft.standby", "true".to_owned(), "raft_peers", peers, why);
+        }
         if self.join.0.is_empty() {
             let is_own = |(id, at): (&u64, &String)| {
                 *at == self.raft_advertise && [0, *id].contains(&self.node_id)

@@ -50,6 +50,10 @@ pub(crate) const STATE_DIR: &str = "state";
 const ROCKETMQ_FILES: [&str; 4] = ["commitlog", "consumequeue", "checkpoint", "abort"];
 /// Marker file: the state is corrupt and must not be used.
 const CORRUPT_MARKER: &str = "state.damaged";
+/// Marker file with Raft addresses: the data must be discarded, and the node must join there as a
+/// standby. It is renamed to the second once the data is gone.
+const REJOIN_MARKER: &str = "rejoin";
+const REJOINED_MARKER: &str = "rejoined";
 /// Tolerated, because a file system has this directory at its root.
 pub(crate) const LOST_FOUND: &str = "lost+found";
 /// `mqadmin localCluster` keeps its data under the default data directory.
@@ -130,6 +134,51 @@ impl DataDir {
         }
     }
 
+    /// Makes the next start discard all data, and join the members at `seeds` as a standby.
+    pub(crate) fn request_rejoin(&self, seeds: &[String]) -> Result<(), DataDirError> {
+        let fresh = self.path.join("rejoin.new");
+        let write = || {
+            std::fs::write(&fresh, seeds.join("\n"))?;
+            File::open(&fresh)?.sync_all()?;
+            std::fs::rename(&fresh, self.path.join(REJOIN_MARKER))?;
+            File::open(&self.path)?.sync_all()
+        };
+        write().map_err(|source| DataDirError::Io { action: "write", path: fresh.clone(), source })
+    }
+
+    /// Discards the log and the state if a rejoin was requested, and returns whether it was.
+    pub(crate) fn discard_for_rejoin(&self) -> Result<bool, DataDirError> {
+        let marker = self.path.join(REJOIN_MARKER);
+        if !marker.exists() {
+            return Ok(false);
+        }
+        let discard = || {
+            self.remove_state()?;
+            empty(&self.log())?;
+            File::open(self.log())?.sync_all()?;
+            empty_except(&self.raft(), &[LOST_FOUND, "log"])?;
+            File::open(self.raft())?.sync_all()?;
+            std::fs::rename(&marker, self.path.join(REJOINED_MARKER))?;
+            File::open(&self.path)?.sync_all()
+        };
+        let path = self.path.clone();
+        discard().map(|()| true).map_err(|source| DataDirError::Io {
+            action: "empty",
+            path,
+            source,
+        })
+    }
+
+    /// The addresses of the last rejoin, if there was one.
+    pub(crate) fn rejoin_seeds(&self) -> Result<Option<Vec<String>>, DataDirError> {
+        let path = self.path.join(REJOINED_MARKER);
+        match std::fs::read_to_string(&path) {
+            Ok(text) => Ok(Some(text.lines().map(str::to_owned).collect())),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(source) => Err(DataDirError::Io { action: "read", path, source }),
+        }
+    }
+
     /// Directory of the state, which is derived from the log.
     pub fn state(&self) -> PathBuf {
         self.path.join(STATE_DIR)
@@ -138,10 +187,14 @@ impl DataDir {
 
 /// Removes the contents of a directory but not the directory, which may be a mount point.
 pub(crate) fn empty(dir: &Path) -> io::Result<()> {
+    empty_except(dir, &[LOST_FOUND])
+}
+
+fn empty_except(dir: &Path, kept_directories: &[&str]) -> io::Result<()> {
     for entry in std::fs::read_dir(dir)? {
         let entry = entry?;
         match entry.file_type()?.is_dir() {
-            true if entry.file_name() == LOST_FOUND => {}
+            true if kept_directories.iter().any(|name| entry.file_name() == **name) => {}
             true => std::fs::remove_dir_all(entry.path())?,
             false => std::fs::remove_file(entry.path())?,
         }

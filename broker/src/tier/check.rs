@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use futures::{StreamExt, stream};
 use proto::Timestamp;
+use raft::internal::StoredRegions;
 use raftmq_backup::Error;
 use tokio::time::timeout;
 
@@ -30,7 +31,18 @@ impl Tier {
         self.state.read().tier.header.url == self.url
     }
 
-    /// Contacts the store only if `tier.url` has changed while objects are recorded.
+    fn regions(&self) -> StoredRegions {
+        StoredRegions::of(self.state.read().membership())
+    }
+
+    /// Whether the store may lack objects. After a failover nothing better exists, until the new
+    /// history has recorded its store.
+    fn allows_missing(&self, header: &TierHeader) -> bool {
+        self.allow_missing || header.directory.is_none() && self.regions().is_promoted
+    }
+
+    /// Contacts the store only if `tier.url` has changed while objects are recorded. Each of two
+    /// regions may have a store of its own, which is checked while the replica runs.
     pub(crate) async fn check_at_start(&self) -> Result<(), TierError> {
         let (header, time, objects, retired) = {
             let state = self.state.read();
@@ -41,7 +53,7 @@ impl Tier {
                 state.tier.retired_objects(),
             )
         };
-        if header.url == self.url || objects == 0 {
+        if header.url == self.url || objects == 0 || self.regions() != StoredRegions::default() {
             return Ok(());
         }
         if self.allow_missing {
@@ -109,7 +121,7 @@ impl Tier {
             }
             Err(error) => return Err(error.into()),
         };
-        if !self.allow_missing {
+        if !self.allows_missing(header) {
             self.check_objects().await?;
         }
         Ok(owner)
@@ -150,13 +162,18 @@ impl Tier {
     }
 
     fn sample(&self) -> Vec<ObjectId> {
+        // The copy of a store lacks the newest objects for a while.
+        let may_be_copy = self.regions().has_standbys;
         let tier = &self.state.read().tier;
         let step = usize::try_from(tier.live_objects().div_ceil(SAMPLE)).unwrap_or(1).max(1);
         let mut sample = Vec::new();
         for (&topic, objects) in &tier.topics {
             // At the recorded URL, a lost object whose messages are still local is uploaded again.
-            let mut numbers =
-                if tier.header.url == self.url { objects.cold() } else { objects.live() };
+            let mut numbers = if tier.header.url == self.url || may_be_copy {
+                objects.cold()
+            } else {
+                objects.live()
+            };
             let last = numbers.next_back();
             sample.extend(
                 last.into_iter()

@@ -21,7 +21,7 @@ use super::{
     migration::MoveTopic,
     replication::{balance, members, raft_status, replicas, snapshot},
     security::{acl, import_acl, init_security, users},
-    specs, tier,
+    specs, standby, tier,
     topics::{allocate, lite, reassign, route, topic, write_permission},
     ui::time,
 };
@@ -251,6 +251,16 @@ pub(crate) enum Command {
     HandoverStatus(handovers::Status),
     /// Lets a consumer group get the messages that a hand-over holds back, out of order.
     ReleaseHandover(handovers::Release),
+    /// Shows the standbys in the second region, and what a failover to them would lose now.
+    StandbyStatus(standby::status::Status),
+    /// Fails over to the standbys of this NameServer's region. Loses what they lack.
+    PromoteStandby(standby::promote::Promote),
+    /// Makes this NameServer's region active without a loss, and the other one the standby.
+    SwitchToStandby(standby::switch::Switch),
+    /// Writes the messages that a failover has left behind in this NameServer's region to files.
+    ExportLostMessages(standby::lost::Export),
+    /// Makes the replicas that a failover has left behind standbys. Discards their data.
+    RejoinStandby(standby::rejoin::Rejoin),
     #[command(flatten)]
     StoredBackups(backup::stored::StoredBackups),
 }

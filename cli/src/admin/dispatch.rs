@@ -128,6 +128,11 @@ impl Command {
             Self::ReassignTopic(command) => Box::pin(command.run(session)).await,
             Self::HandoverStatus(command) => Box::pin(command.run(session)).await,
             Self::ReleaseHandover(command) => Box::pin(command.run(session)).await,
+            Self::StandbyStatus(command) => Box::pin(command.run(session)).await,
+            Self::PromoteStandby(command) => Box::pin(command.run(session)).await,
+            Self::SwitchToStandby(command) => Box::pin(command.run(session)).await,
+            Self::ExportLostMessages(command) => Box::pin(command.run(session)).await,
+            Self::RejoinStandby(command) => Box::pin(command.run(session)).await,
             Self::Completion(_)
             | Self::LocalCluster(_)
             | Self::InitSecurity(_)

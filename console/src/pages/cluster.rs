@@ -10,6 +10,7 @@ use proto::admin::{
 use crate::{
     api::{Api, Problem},
     locale::msgid,
+    view::format,
 };
 
 /// The threshold of the `BackupStale` alert.
@@ -27,6 +28,15 @@ pub(super) struct Replica {
     /// `None` if the node was not queried.
     stats: Option<Result<BrokerStatsResponse, Problem>>,
     reported_down: bool,
+}
+
+/// A broker group's standbys, and what the best of them lacks.
+#[derive(Clone, Copy)]
+pub(super) struct Standbys {
+    pub(super) all: usize,
+    pub(super) connected: usize,
+    pub(super) lag_ms: u64,
+    messages: u64,
 }
 
 impl Group {
@@ -49,7 +59,24 @@ impl Group {
             Replica { node: node.clone(), stats, reported_down }
         }));
         let (raft, replicas) = join!(raft, replicas);
-        Self { status, raft, replicas }
+        let mut group = Self { status, raft, replicas };
+        // Standbys have a check of their own.
+        let standbys: Vec<u64> =
+            group.leader().into_iter().flat_map(|it| it.ids("standbyNodes")).collect();
+        let is_standby = |node: &NodeStatus| standbys.contains(&node.node_id);
+        group.raft.members.retain(|peer| !peer.node.as_ref().is_some_and(is_standby));
+        group
+    }
+
+    /// `None` without standbys, and without a leader.
+    pub(super) fn standbys(&self) -> Option<Standbys> {
+        let leader = self.leader()?;
+        Some(Standbys {
+            all: leader.ids("standbyNodes").count(),
+            connected: leader.ids("standbyNodesConnected").count(),
+            lag_ms: leader.number("standbyLagMillis")?,
+            messages: leader.number("standbyLagMessages")?,
+        })
     }
 
     pub(super) fn name(&self) -> &str {
@@ -112,6 +139,12 @@ impl Group {
             voters_up => self.voters().filter(|replica| replica.is_up()).count(),
             survives => (self.voters().count().saturating_sub(1) / 2).saturating_sub(behind),
             backup => self.leader().and_then(Replica::backup),
+            standbys => self.standbys().map(|it| context! {
+                all => it.all,
+                connected => it.connected,
+                lag => format::seconds(it.lag_ms),
+                messages => format::number(it.messages),
+            }),
             change => &self.raft.change,
             replicas => replicas.collect::<Value>(),
         }
@@ -190,6 +223,11 @@ impl Replica {
     /// An entry of the form `NAME=VALUE,NAME=VALUE`.
     pub(super) fn pairs(&self, key: &str) -> impl Iterator<Item = (&str, &str)> {
         self.entry(key).unwrap_or_default().split(',').filter_map(|pair| pair.split_once('='))
+    }
+
+    /// An entry that lists node ids.
+    fn ids(&self, key: &str) -> impl Iterator<Item = u64> {
+        self.entry(key).unwrap_or_default().split(',').filter_map(|id| id.parse().ok())
     }
 
     pub(super) fn is_up(&self) -> bool {

@@ -11,6 +11,7 @@ pub(crate) mod message;
 pub(crate) mod overview;
 pub(crate) mod pending;
 pub(crate) mod search;
+mod standby;
 pub(crate) mod stats;
 mod stuck;
 pub(crate) mod timers;

@@ -10,7 +10,7 @@ use proto::admin::{ClusterStatusRequest, DescribeReplicasRequest, ListConnection
 use super::{
     FULL_WIDTH, checks,
     cluster::Group,
-    differences,
+    differences, standby,
     stats::{self, GroupTotals},
 };
 use crate::{
@@ -46,6 +46,7 @@ pub(crate) async fn show(ctx: RequestContext) -> Response {
     if api.may_read_cluster() {
         checks.extend(checks::nodes(&groups, api.certificate_expiry()));
         checks.extend(checks::tiered_storage(&groups));
+        checks.extend(standby::check(&groups));
     }
     checks.push(differences::check(&compared));
     let mut worst = |key: fn(&GroupTotals<'_>) -> Option<u64>| {

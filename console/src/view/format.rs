@@ -80,6 +80,11 @@ pub(crate) fn span(millis: u64) -> String {
     shown.map(|(count, unit)| text(unit, &[count]).to_string()).collect::<Vec<_>>().join(" ")
 }
 
+/// Milliseconds, to a tenth of a second.
+pub(crate) fn seconds(millis: u64) -> String {
+    text(msgid("{0}s"), &[&format!("{:.1}", millis as f64 / 1e3)]).to_string()
+}
+
 /// Milliseconds, exactly, as a form reads them back.
 pub(crate) fn duration(millis: u64) -> String {
     humantime::format_duration(Duration::from_millis(millis)).to_string().replace(' ', "")

@@ -11,7 +11,7 @@ mod config;
 mod declared;
 pub mod keys;
 mod principal;
-mod store;
+pub(crate) mod store;
 
 pub(crate) use self::access::user_of;
 pub use self::{

@@ -110,6 +110,12 @@ pub trait Directory: Send + Sync + 'static {
     fn remoting_address(&self, _name: &BrokerName) -> Option<String> {
         None
     }
+
+    /// The client addresses of the group's standbys, if they register with this node.
+    #[doc(hidden)]
+    fn standbys(&self, _name: &BrokerName) -> Vec<String> {
+        Vec::new()
+    }
 }
 
 impl<D: Directory + ?Sized> Directory for Arc<D> {
@@ -135,5 +141,9 @@ impl<D: Directory + ?Sized> Directory for Arc<D> {
 
     fn remoting_address(&self, name: &BrokerName) -> Option<String> {
         (**self).remoting_address(name)
+    }
+
+    fn standbys(&self, name: &BrokerName) -> Vec<String> {
+        (**self).standbys(name)
     }
 }

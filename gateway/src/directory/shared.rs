@@ -21,6 +21,7 @@ pub struct SharedDirectory {
     hints: Mutex<HashMap<BrokerName, String>>,
     /// The advertised remoting addresses of the groups in the view.
     remoting_addresses: RwLock<HashMap<BrokerName, String>>,
+    standbys: RwLock<HashMap<BrokerName, Vec<String>>>,
 }
 
 impl Default for SharedDirectory {
@@ -31,6 +32,7 @@ impl Default for SharedDirectory {
             changes: watch::Sender::new(0),
             hints: Mutex::default(),
             remoting_addresses: RwLock::default(),
+            standbys: RwLock::default(),
         }
     }
 }
@@ -99,6 +101,12 @@ impl SharedDirectory {
         }
     }
 
+    /// Sets [`Directory::standbys`] of all groups.
+    #[doc(hidden)]
+    pub fn set_standbys(&self, standbys: HashMap<BrokerName, Vec<String>>) {
+        *self.standbys.write().expect("no holder panics") = standbys;
+    }
+
     /// The newest view.
     pub fn view(&self) -> Arc<View> {
         Arc::clone(&self.view.read().expect("no holder panics"))
@@ -150,6 +158,10 @@ impl Directory for SharedDirectory {
 
     fn remoting_address(&self, name: &BrokerName) -> Option<String> {
         self.remoting_addresses.read().expect("no holder panics").get(name).cloned()
+    }
+
+    fn standbys(&self, name: &BrokerName) -> Vec<String> {
+        self.standbys.read().expect("no holder panics").get(name).cloned().unwrap_or_default()
     }
 
     fn report_leader(&self, name: &BrokerName, client_address: &str) {

@@ -7,6 +7,7 @@ use proto::{
     limits::GRPC_BYTES,
     users::{WatchRequest, user_records_client::UserRecordsClient},
 };
+use tokio::time::timeout;
 use tonic::Status;
 use tracing::debug;
 
@@ -18,6 +19,7 @@ use crate::{GroupView, auth::UserStore};
 
 /// Delay before the next attempt, unless the directory changes first.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
+const STANDBY_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Forwarder {
     /// Runs until dropped. While the group has no leader, its last records stay in use.
@@ -35,7 +37,20 @@ impl Forwarder {
                     () = self.superseded(group, leader, view.term) => continue,
                 }
             }
+            self.sync_from_standby(group, users).await;
             wait(&mut changed, RETRY_DELAY).await;
+        }
+    }
+
+    /// A NameServer that starts after the active region was lost must still admit the operator who
+    /// promotes the standby.
+    async fn sync_from_standby(&self, group: &BrokerName, users: &UserStore) {
+        let Some(view) = self.directory.group(group) else { return };
+        for standby in self.directory.standbys(group) {
+            if !users.has_synced(group) {
+                // A standby ends the stream after its first response.
+                drop(timeout(STANDBY_TIMEOUT, self.watch_users(&view, &standby, users)).await);
+            }
         }
     }
 

@@ -7,7 +7,7 @@ use std::{
     future::{poll_fn, ready},
     io,
     pin::pin,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex, MutexGuard, atomic::Ordering},
     task::{Context, Poll},
 };
 
@@ -63,6 +63,7 @@ pub(super) async fn serve_all(
 async fn serve(service: BoxService, io: Io, state: Arc<State>, mut stop: watch::Receiver<()>) {
     let accounts = state.capacity.accounts();
     let released = state.released();
+    let serves_clients = Arc::clone(&state.serves_clients);
     drop(state);
     let (info, executor, service) = (io.connect_info(), Executor::default(), Mutex::new(service));
     let public_calls = Arc::new(Semaphore::new(PUBLIC_CALLS));
@@ -78,6 +79,9 @@ async fn serve(service: BoxService, io: Io, state: Arc<State>, mut stop: watch::
         let response = if let Some(Err(_)) = permit {
             let why = format!("a connection may have {PUBLIC_CALLS} health checks in progress");
             ready(Ok(Status::resource_exhausted(why).into_http())).boxed()
+        } else if !serves_clients.load(Ordering::Relaxed) && is_from_client(&request) {
+            let why = "this broker is not in the active region; use a NameServer";
+            ready(Ok(Status::unavailable(why).into_http())).boxed()
         } else {
             call(&mut service.lock().expect("no holder panics"), request, is_short)
         };
@@ -110,6 +114,11 @@ async fn serve(service: BoxService, io: Io, state: Arc<State>, mut stop: watch::
         },
         () = accounts.responses.stalled() => warn!(peer = ?info.peer, "{}", Account::STALLED),
     }
+}
+
+/// A forwarded call gets the leader's address instead of a refusal.
+fn is_from_client(request: &Request<Body>) -> bool {
+    rules::is_for_clients(request.uri().path()) && !request.headers().contains_key(proto::hop::HOP)
 }
 
 /// Counts each frame of a response until it is written to the socket, and holds `permit` to its end.

@@ -8,6 +8,9 @@ use crate::auth::Declared;
 const MESSAGING: &str = "apache.rocketmq.v2.MessagingService";
 const OFFICIAL_ADMIN: &str = "apache.rocketmq.v2.Admin";
 const ADMIN: &str = "raftmq.admin.v1.Admin";
+const PRODUCE: &str = "raftmq.produce.v1.Produce";
+const STANDBY: &str = "raftmq.standby.v1.Standby";
+const STANDBY_REGISTRY: &str = "raftmq.standby.v1.StandbyRegistry";
 const REGISTRY: &str = "raftmq.registry.v1.Registry";
 
 #[derive(Debug)]
@@ -28,14 +31,9 @@ pub(super) enum Rule {
 pub(super) fn rule(path: &str) -> Option<Rule> {
     Some(match split(path)? {
         (OFFICIAL_ADMIN, "ChangeLogLevel") => Rule::Change(Permission::cluster(Actions::UPDATE)),
-        (
-            MESSAGING
-            | "raftmq.produce.v1.Produce"
-            | "raftmq.users.v1.Users"
-            | ADMIN
-            | OFFICIAL_ADMIN,
-            _,
-        ) => Rule::ByRequest,
+        (MESSAGING | PRODUCE | "raftmq.users.v1.Users" | ADMIN | OFFICIAL_ADMIN, _) => {
+            Rule::ByRequest
+        }
         (
             "raftmq.session.v1.Sessions"
             | "raftmq.users.v1.UserRecords"
@@ -47,14 +45,17 @@ pub(super) fn rule(path: &str) -> Option<Rule> {
             | "raftmq.forward.v1.Forward",
             _,
         )
-        | (REGISTRY, "Register" | "Unregister") => Rule::Node,
+        | (REGISTRY, "Register" | "Unregister")
+        | (STANDBY_REGISTRY, "Register") => Rule::Node,
         // Clients use these to track leaders. The service decides which callers see the topics.
         (REGISTRY, "Snapshot" | "Watch") => Rule::Read(None),
-        ("raftmq.replicas.v1.Replicas", "Mark" | "Read") => {
-            Rule::Read(Some(Permission::cluster(Actions::GET)))
-        }
+        ("raftmq.replicas.v1.Replicas", "Mark" | "Read")
+        | (STANDBY, "GetStatus")
+        | (STANDBY_REGISTRY, "List") => Rule::Read(Some(Permission::cluster(Actions::GET))),
         // A backup holds every message and every secret key.
         ("raftmq.backup.v1.Backup", _) => Rule::Change(Permission::super_user()),
+        // These can lose messages, and export those of every topic.
+        (STANDBY, _) => Rule::Change(Permission::super_user()),
         (reflection::V1 | reflection::V1_ALPHA, _) => Rule::Read(None),
         _ if is_public(path) => Rule::Public,
         _ => return None,
@@ -83,6 +84,11 @@ pub(super) fn is_public(path: &str) -> bool {
 
 pub(super) fn is_messaging(path: &str) -> bool {
     matches!(split(path), Some((MESSAGING, _)))
+}
+
+/// Whether the RPC is one that producers and consumers make.
+pub(super) fn is_for_clients(path: &str) -> bool {
+    matches!(split(path), Some((MESSAGING | PRODUCE, _)))
 }
 
 fn split(path: &str) -> Option<(&str, &str)> {

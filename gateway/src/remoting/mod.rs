@@ -37,7 +37,7 @@ mod writer;
 
 use std::{
     fmt, io,
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, atomic::Ordering},
 };
 
 use futures::{Stream, StreamExt};
@@ -137,8 +137,11 @@ impl Remoting {
         links
     }
 
+    /// A standby closes it instead.
     fn spawn_connection(&self, io: Io) {
-        tokio::spawn(socket::serve(Arc::clone(&self.server), Arc::clone(&self.lanes), io));
+        if self.server.leaders.0.inner.serves_clients.load(Ordering::Relaxed) {
+            tokio::spawn(socket::serve(Arc::clone(&self.server), Arc::clone(&self.lanes), io));
+        }
     }
 }
 

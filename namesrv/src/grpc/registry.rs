@@ -10,11 +10,12 @@ use proto::registry::{
 };
 use proto::{acl::Actions, header, users::Permission};
 use tokio::{sync::watch, time::timeout};
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, metadata::MetadataMap};
 use tracing::{debug, warn};
 
 use crate::{
     metrics::Metrics,
+    registry::StandbyReport,
     state::{State, WatchCursor},
 };
 
@@ -24,7 +25,7 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(4);
 /// The Registry service.
 #[derive(Debug)]
 pub struct RegistryService {
-    state: Arc<State>,
+    pub(super) state: Arc<State>,
     metrics: Arc<Metrics>,
     transport: Transport,
 }
@@ -39,18 +40,17 @@ impl RegistryService {
     pub(crate) fn with_transport(self, transport: Transport) -> Self {
         Self { transport, ..self }
     }
-}
 
-#[tonic::async_trait]
-impl registry_server::Registry for RegistryService {
-    async fn register(
+    /// Records a node's report, and responds to it.
+    pub(super) fn record(
         &self,
-        request: Request<RegisterRequest>,
-    ) -> Result<Response<RegisterResponse>, Status> {
-        let base = request.metadata().get(header::TOPICS_BASE);
+        metadata: &MetadataMap,
+        report: &RegisterRequest,
+        standby: Option<StandbyReport>,
+    ) -> Response<RegisterResponse> {
+        let base = metadata.get(header::TOPICS_BASE);
         let base = base.and_then(|it| it.to_str().ok()?.parse().ok());
-        let report = request.into_inner();
-        let response = self.state.register_since(&report, base);
+        let response = self.state.register_since(report, base, standby);
         self.metrics.count_report(response.refused.is_empty());
         let (broker_name, node_id) = (&report.broker_name, report.node_id);
         let reason = &response.refused;
@@ -67,7 +67,17 @@ impl registry_server::Registry for RegistryService {
         if let Some(expiry) = self.transport.certificate_expiry() {
             response.metadata_mut().insert(header::CERTIFICATE_EXPIRY, expiry.0.into());
         }
-        Ok(response)
+        response
+    }
+}
+
+#[tonic::async_trait]
+impl registry_server::Registry for RegistryService {
+    async fn register(
+        &self,
+        request: Request<RegisterRequest>,
+    ) -> Result<Response<RegisterResponse>, Status> {
+        Ok(self.record(request.metadata(), request.get_ref(), None))
     }
 
     async fn unregister(

@@ -408,7 +408,7 @@ impl Target<'_> {
 
 /// All peers, as voters.
 pub(super) fn members_of(config: &Config) -> Result<Membership, Error> {
-    let node = |addr: &String| Node { raft_addr: addr.clone(), client_addr: String::new() };
+    let node = |addr: &String| Node::new(addr.clone(), String::new());
     let nodes: BTreeMap<u64, Node> = config.peers.iter().map(|(id, at)| (id.0, node(at))).collect();
     let voters: BTreeSet<u64> = nodes.keys().copied().collect();
     Membership::new(vec![voters], nodes)

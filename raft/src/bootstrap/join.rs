@@ -14,6 +14,7 @@ use tonic::Code;
 
 use super::adoption::Adoption;
 use super::decision::DataState;
+use crate::membership::change::join_handler::JoinAs;
 use crate::network::auth::{self, Credentials, Method};
 use crate::network::convert::to_group_id;
 use crate::network::links::Links;
@@ -23,8 +24,8 @@ use crate::{GroupId, NodeId, Refusal};
 
 /// Pause between rounds of join requests.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// Timeout of one join request, during which the leader contacts a quorum.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// Timeout of one join request, during which the leader contacts a quorum. It may be in another region.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval between log lines of a waiting node.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// How a leader of an older release refuses a node that has no id.
@@ -45,6 +46,7 @@ pub(crate) struct JoinClient {
     /// Raft addresses of members.
     pub(crate) seeds: Vec<String>,
     pub(crate) segment_size: u64,
+    pub(crate) join_as: JoinAs,
 }
 
 /// The result of one round of join requests.
@@ -160,9 +162,19 @@ impl JoinClient {
             segment_size: self.segment_size,
         };
         let wrong_secret = || Refusal::WrongSecretToJoin { addr: addr.to_owned() };
-        let request = link.request(Method::Join, message);
-        let response = match link.control().join(request).await {
+        let result = match self.join_as {
+            JoinAs::Learner => link.control().join(link.request(Method::Join, message)).await,
+            JoinAs::Standby => {
+                link.regions().join(link.request(Method::JoinAsStandby, message)).await
+            }
+        };
+        let response = match result {
             Ok(response) => response.into_inner(),
+            Err(status) if status.code() == Code::Unimplemented => {
+                return Err(tonic::Status::unimplemented(
+                    "its release has no standbys; upgrade it",
+                ));
+            }
             Err(status) if is_auth_error(status.code()) => {
                 return Ok(JoinReply::Refused(wrong_secret()));
             }

@@ -205,7 +205,7 @@ impl Bootstrap {
                     false => self.presence.client_addr(*id),
                 };
                 let client_addr = client_addr.unwrap_or_default();
-                (id.0, Node { raft_addr: addr.clone(), client_addr })
+                (id.0, Node::new(addr.clone(), client_addr))
             })
             .collect();
         match raft.initialize(members).await {

@@ -8,6 +8,7 @@ use super::decision::DataState;
 use super::join::{JoinClient, Joiner};
 use crate::GroupId;
 use crate::consensus::machine::RaftNode;
+use crate::membership::change::join_handler::JoinAs;
 use crate::replica::shared::Shared;
 
 pub(crate) enum BootstrapMode {
@@ -39,6 +40,7 @@ impl BootstrapMode {
             credentials: shared.credentials.clone(),
             seeds: seeds.cloned().collect(),
             segment_size: shared.config.segment_size,
+            join_as: JoinAs::Learner,
         };
         let joiner = Joiner { client, adoption, failure: shared.failure.clone() };
         BootstrapMode::Join(joiner, bootstrap)

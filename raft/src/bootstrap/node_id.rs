@@ -11,6 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use super::identity::{self, Identity, SyncStatus};
 use super::join::{JoinClient, JoinOutcome, RETRY_INTERVAL, log_periodically};
+use crate::membership::change::join_handler::JoinAs;
 use crate::membership::members_file;
 use crate::network::auth::Credentials;
 use crate::network::hello::{HelloReply, hello};
@@ -53,13 +54,45 @@ pub async fn resolve_node_id(config: &mut Config, auto_replace: bool) -> Result<
     Identity::load(config)?;
     let needs_id = match config.join.is_empty() {
         true => auto_replace && !peers_with_data(config).await.is_empty(),
-        false => !is_given || matches!(ask_leader(config).await, Err(Refusal::MustNotJoin { .. })),
+        false => {
+            !is_given
+                || matches!(
+                    ask_leader(config, JoinAs::Learner).await,
+                    Err(Refusal::MustNotJoin { .. })
+                )
+        }
     };
     if !needs_id {
         return Ok(());
     }
     join_as(config, NodeId::UNASSIGNED);
-    let identity = ask_leader(config).await?;
+    store_new_identity(config, JoinAs::Learner).await
+}
+
+/// Makes a node without data a standby of the group at `seeds`, and stores the id that it gets: its
+/// own, if that was never used. Does nothing if it has data. [`resolve_node_id`] must follow, with
+/// `auto_replace`.
+///
+/// # Errors
+/// As [`resolve_node_id`].
+pub async fn join_as_standby(config: &mut Config, seeds: &[String]) -> Result<(), Error> {
+    if identity::read_either(&config.data_dir)?.is_some() {
+        return Ok(());
+    }
+    // Refuses a log that has no identity.
+    Identity::load(config)?;
+    let wanted = config.node_id;
+    if wanted == NodeId::UNASSIGNED {
+        config.node_id = founder_id(config).unwrap_or(NodeId::UNASSIGNED);
+    }
+    config.join.splice(..0, seeds.iter().cloned());
+    join_as(config, wanted);
+    config.validate()?;
+    store_new_identity(config, JoinAs::Standby).await
+}
+
+async fn store_new_identity(config: &mut Config, join_as: JoinAs) -> Result<(), Error> {
+    let identity = ask_leader(config, join_as).await?;
     let path = config.data_dir.clone();
     std::fs::create_dir_all(&path).map_err(|source| Error::Io {
         action: "create",
@@ -151,8 +184,8 @@ pub(crate) async fn ask_peers(config: &Config) -> Vec<(String, HelloReply)> {
 }
 
 /// Sends join requests until a leader decides, and returns the identity that it admitted.
-async fn ask_leader(config: &Config) -> Result<Identity, Refusal> {
-    let client = client_of(config);
+async fn ask_leader(config: &Config, join_as: JoinAs) -> Result<Identity, Refusal> {
+    let client = JoinClient { join_as, ..client_of(config) };
     let (mut last_logged, mut reason) = (None, "no response yet".to_owned());
     loop {
         let status =
@@ -186,7 +219,14 @@ fn client_of(config: &Config) -> JoinClient {
     let credentials = Credentials::new(config.node_id, &config.broker_name, secret, group);
     let links = Links::new(credentials.clone(), config.platform.clone(), Handle::current());
     let (seeds, segment_size) = (config.join.clone(), config.segment_size);
-    JoinClient { local, links: Arc::new(links), credentials, seeds, segment_size }
+    JoinClient {
+        local,
+        links: Arc::new(links),
+        credentials,
+        seeds,
+        segment_size,
+        join_as: JoinAs::Learner,
+    }
 }
 
 #[cfg(test)]

@@ -97,7 +97,13 @@ impl FailureDetector {
     }
 
     fn network_delay(&self) -> Duration {
-        2 * self.presence.round_trips().into_iter().map(|(_, it)| it).max().unwrap_or_default()
+        2 * self
+            .presence
+            .round_trips_in_region()
+            .into_iter()
+            .map(|(_, it)| it)
+            .max()
+            .unwrap_or_default()
     }
 
     /// Whether this node has accepted another leader, of this or a later term, that is not dead.
@@ -226,7 +232,7 @@ impl FailoverTask {
     }
 
     fn may_campaign(&self) -> bool {
-        if self.detector.suspect_flag.is_suspect() {
+        if self.detector.suspect_flag.is_suspect() || self.local.regions.is_fenced() {
             return false;
         }
         match self.raft.server_metrics().borrow_watched().state {

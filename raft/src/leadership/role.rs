@@ -8,9 +8,12 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use tokio::sync::watch;
 
 use crate::consensus::machine::RaftNode;
+use crate::membership::regions;
+use crate::network::presence::Presence;
 use crate::proposal::Proposals;
 use crate::replica::fatal::FatalError;
 use crate::replica::local::LocalNode;
+use crate::standby::standing::{Observed, is_member_id};
 use crate::{Error, NodeId, ProposeError, Role, RoleKind};
 
 /// The role of a node whose group has not formed.
@@ -19,6 +22,7 @@ pub(crate) const UNFORMED: Role = Role { kind: RoleKind::Learner, term: Term(0),
 /// Publishes the role whenever it changes.
 pub(crate) struct RoleMonitor {
     pub(crate) local: Arc<LocalNode>,
+    pub(crate) presence: Arc<Presence>,
     pub(crate) raft: RaftNode,
     pub(crate) server_changes: watch::Receiver<()>,
     pub(crate) role: watch::Sender<Role>,
@@ -32,6 +36,7 @@ pub(crate) struct RoleMonitor {
 impl RoleMonitor {
     pub(crate) async fn run(mut self) {
         let mut data = self.raft.data_metrics();
+        let mut position = self.local.regions.position();
         loop {
             let (role, catching_up) = self.current_role();
             self.publish(role);
@@ -39,6 +44,7 @@ impl RoleMonitor {
                 changed = self.server_changes.changed() => changed.is_ok(),
                 changed = data.changed(), if catching_up => changed.is_ok(),
                 changed = self.stalled_vote.changed() => changed.is_ok(),
+                changed = position.changed() => changed.is_ok(),
             };
             if !alive {
                 break;
@@ -57,6 +63,24 @@ impl RoleMonitor {
         let members = members.map(|(id, node)| (NodeId(*id), node.raft_addr.clone()));
         self.local.set_members(members.collect());
         let term = server.vote.leader_id().term;
+        let leader = server.current_leader.filter(|id| is_member_id(*id)).map(NodeId);
+        let membership = server.membership_config.membership();
+        if let Some(own) = membership.get_node(&self.local.node.0) {
+            self.presence.set_other_region(regions::members_in(membership, own.region.other()));
+        }
+        // Raft reports no membership until it has started.
+        if let Some(entry) = server.membership_config.log_id() {
+            self.local.regions.observe(&Observed {
+                node: self.local.node,
+                membership,
+                membership_term: **entry.committed_leader_id(),
+                vote_term: term,
+                leader,
+            });
+        }
+        if self.local.regions.is_fenced() {
+            return (Role { kind: RoleKind::Learner, term: Term(term), leader: None }, false);
+        }
         // The first entry of its own term follows all entries committed before.
         let applied = self.raft.data_metrics().borrow_watched().last_applied;
         let ready = applied.is_some_and(|applied| **applied.committed_leader_id() == term);
@@ -66,14 +90,13 @@ impl RoleMonitor {
             return (Role { kind: RoleKind::Follower, term: Term(term), leader: None }, false);
         }
         let kind = match server.state {
-            ServerState::Leader if ready => RoleKind::Leader,
+            ServerState::Leader if ready && self.local.regions.may_lead() => RoleKind::Leader,
             ServerState::Leader | ServerState::Follower | ServerState::Shutdown => {
                 RoleKind::Follower
             }
             ServerState::Candidate => RoleKind::Candidate,
             ServerState::Learner => RoleKind::Learner,
         };
-        let leader = server.current_leader.map(NodeId);
         (Role { kind, term: Term(term), leader }, won && !ready)
     }
 

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use proto::standby_rpc::Promotion;
 use tokio::sync::watch;
 
 use super::{Membership, Node, highest_of};
@@ -23,6 +24,18 @@ impl AppliedMembers {
     /// Whether the node is a former member.
     pub(crate) fn has_removed(&self, node: NodeId) -> bool {
         node.0 <= self.highest && !self.nodes.contains_key(&node)
+    }
+
+    /// The last failover.
+    pub(crate) fn promotion(&self) -> Option<&Promotion> {
+        self.nodes.values().find_map(|node| node.promotion.as_ref())
+    }
+
+    /// The Raft addresses of the members that are not in the region of `node`.
+    pub(crate) fn in_other_region(&self, node: NodeId) -> Vec<String> {
+        let Some(own) = self.nodes.get(&node) else { return Vec::new() };
+        let others = self.nodes.values().filter(|other| other.region != own.region);
+        others.map(|other| other.raft_addr.clone()).collect()
     }
 }
 
@@ -57,6 +70,14 @@ impl AppliedMembership {
 
     pub(crate) fn has_removed(&self, node: NodeId) -> bool {
         self.0.borrow().has_removed(node)
+    }
+
+    /// Whether a former member should be told so, which stops it. One that a failover has removed
+    /// stays up, so that its messages can be exported.
+    pub(crate) fn must_stop(&self, node: NodeId) -> bool {
+        let applied = self.0.borrow();
+        applied.has_removed(node)
+            && applied.promotion().is_none_or(|it| !it.removed_node_ids.contains(&node.0))
     }
 
     pub(crate) fn changed(&self) -> watch::Receiver<AppliedMembers> {

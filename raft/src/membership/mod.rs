@@ -4,6 +4,7 @@ pub(crate) mod applied;
 pub(crate) mod change;
 pub(crate) mod members_file;
 pub(crate) mod node;
+pub(crate) mod regions;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,14 +12,42 @@ use bytes::Bytes;
 use commitlog::position::{LogId, LogIndex, Term};
 use prost::Message;
 use proto::raft_rpc as rpc;
+use proto::standby_rpc::{self, Promotion};
 
 use crate::{Member, NodeId};
 
-/// A member's addresses.
+/// A member's addresses and its region.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Node {
     pub(crate) raft_addr: String,
     pub(crate) client_addr: String,
+    pub(crate) region: Region,
+    /// The same in every member, because openraft's membership has no other place for it.
+    pub(crate) promotion: Option<Promotion>,
+}
+
+impl Node {
+    /// A member of a new group.
+    pub(crate) fn new(raft_addr: String, client_addr: String) -> Node {
+        Node { raft_addr, client_addr, ..Node::default() }
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Region {
+    /// Where the group was formed.
+    #[default]
+    First,
+    Second,
+}
+
+impl Region {
+    pub(crate) fn other(self) -> Region {
+        match self {
+            Region::First => Region::Second,
+            Region::Second => Region::First,
+        }
+    }
 }
 
 pub(crate) type Membership = openraft::Membership<u64, Node>;
@@ -39,11 +68,9 @@ pub(crate) fn encode(membership: &Membership) -> Bytes {
 /// Encodes the membership in entry `log_id` for the state machine to store. `highest` is the
 /// highest node id used before.
 pub(crate) fn encode_stored(log_id: LogId, membership: &Membership, highest: u64) -> Bytes {
-    let stored = rpc::Membership {
-        log_id: Some(rpc::LogId { term: log_id.term.0, index: log_id.index.0 }),
-        highest_node_id: highest.max(highest_of(membership)),
-        ..message(membership)
-    };
+    let mut stored = message(membership);
+    stored.log_id = Some(rpc::LogId { term: log_id.term.0, index: log_id.index.0 });
+    stored.highest_node_id = highest.max(highest_of(membership));
     stored.encode_to_vec().into()
 }
 
@@ -52,23 +79,23 @@ pub(crate) fn highest_of(membership: &Membership) -> u64 {
     membership.nodes().map(|(id, _)| *id).max().unwrap_or(0)
 }
 
-fn message(membership: &Membership) -> rpc::Membership {
-    let voters = membership.get_joint_config().iter();
-    rpc::Membership {
-        log_id: None,
-        voters: voters
-            .map(|set| rpc::VoterSet { node_ids: set.iter().copied().collect() })
-            .collect(),
-        nodes: membership
-            .nodes()
-            .map(|(id, node)| rpc::MemberNode {
-                node_id: *id,
-                raft_addr: node.raft_addr.clone(),
-                client_addr: node.client_addr.clone(),
-            })
-            .collect(),
-        highest_node_id: 0,
+fn message(membership: &Membership) -> standby_rpc::Membership {
+    let mut message = standby_rpc::Membership::default();
+    for set in membership.get_joint_config() {
+        message.voters.push(rpc::VoterSet { node_ids: set.iter().copied().collect() });
     }
+    for (id, node) in membership.nodes() {
+        message.nodes.push(rpc::MemberNode {
+            node_id: *id,
+            raft_addr: node.raft_addr.clone(),
+            client_addr: node.client_addr.clone(),
+        });
+        if node.region == Region::Second {
+            message.second_region_node_ids.push(*id);
+        }
+        message.promotion = message.promotion.or_else(|| node.promotion.clone());
+    }
+    message
 }
 
 /// A decoded membership.
@@ -82,7 +109,7 @@ pub(crate) struct Decoded {
 }
 
 pub(crate) fn decode(body: Bytes) -> Result<Decoded, DecodeError> {
-    let message = rpc::Membership::decode(body)?;
+    let message = standby_rpc::Membership::decode(body)?;
     let log_id = message.log_id.map(|id| LogId { term: Term(id.term), index: LogIndex(id.index) });
     let voters: Vec<BTreeSet<u64>> =
         message.voters.into_iter().map(|set| set.node_ids.into_iter().collect()).collect();
@@ -90,8 +117,13 @@ pub(crate) fn decode(body: Bytes) -> Result<Decoded, DecodeError> {
         .nodes
         .into_iter()
         .map(|node| {
-            let address = Node { raft_addr: node.raft_addr, client_addr: node.client_addr };
-            (node.node_id, address)
+            let is_second = message.second_region_node_ids.contains(&node.node_id);
+            let member = Node {
+                region: if is_second { Region::Second } else { Region::First },
+                promotion: message.promotion.clone(),
+                ..Node::new(node.raft_addr, node.client_addr)
+            };
+            (node.node_id, member)
         })
         .collect();
     let membership =
@@ -132,8 +164,7 @@ mod tests {
     use super::*;
 
     fn three() -> Membership {
-        let node =
-            |id: u64| (id, Node { raft_addr: format!("r{id}"), client_addr: format!("c{id}") });
+        let node = |id: u64| (id, Node::new(format!("r{id}"), format!("c{id}")));
         Membership::new(
             vec![BTreeSet::from([1, 2, 3])],
             (1..=4).map(node).collect::<BTreeMap<_, _>>(),
@@ -153,7 +184,7 @@ mod tests {
 
     #[test]
     fn the_bytes_of_a_membership_do_not_change() {
-        let nodes = BTreeMap::from([(2, Node { raft_addr: "r".into(), client_addr: "c".into() })]);
+        let nodes = BTreeMap::from([(2, Node::new("r".into(), "c".into()))]);
         let one = Membership::new(vec![BTreeSet::from([2])], nodes).unwrap();
         assert_eq!(&encode(&one)[..], b"\x12\x03\x0a\x01\x02\x1a\x08\x08\x02\x12\x01r\x1a\x01c");
         let stored = encode_stored(LogId { term: Term(3), index: LogIndex(9) }, &one, 5);

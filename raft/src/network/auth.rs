@@ -30,7 +30,7 @@ const WIRE: &str = "raftmq-wire";
 /// Bytes of randomness in a nonce.
 pub(crate) const NONCE_LEN: usize = 16;
 
-/// The RPCs of the Raft service, and the term probe.
+/// The RPCs on the Raft port, and the term probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Method {
     Hello,
@@ -47,6 +47,9 @@ pub(crate) enum Method {
     Refill,
     Witness,
     Probe,
+    Describe,
+    JoinAsStandby,
+    Switch,
 }
 
 impl From<Purpose> for Method {
@@ -75,14 +78,21 @@ impl Method {
             Method::Refill => "Refill",
             Method::Witness => "Witness",
             Method::Probe => "Probe",
+            Method::Describe => "Describe",
+            Method::JoinAsStandby => "JoinAsStandby",
+            Method::Switch => "Switch",
         }
     }
 
-    /// Whether nodes use this RPC before they share a group; its handler then validates the
+    /// Whether nodes use this RPC before they share a group, or with a node of unknown id; its handler then validates the
     /// content.
     fn before_group(self) -> bool {
         match self {
-            Method::Hello | Method::Invite | Method::Join => true,
+            Method::Hello
+            | Method::Invite
+            | Method::Join
+            | Method::JoinAsStandby
+            | Method::Describe => true,
             Method::Watch
             | Method::Append
             | Method::Heartbeat
@@ -93,7 +103,8 @@ impl Method {
             | Method::Fetch
             | Method::Refill
             | Method::Witness
-            | Method::Probe => false,
+            | Method::Probe
+            | Method::Switch => false,
         }
     }
 }

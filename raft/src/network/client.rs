@@ -40,16 +40,18 @@ use super::links::{Link, Links};
 use super::liveness::{Action, Liveness};
 use super::position_search::{PositionSearch, is_small};
 use super::presence::Presence;
+use super::purge_delay::PurgeDelay;
 use super::term_acks::{RequestId, TermAcks};
-use crate::NodeId;
 use crate::connections::Purpose;
-use crate::consensus::types::{RaftLogId, TypeConfig, to_raft};
-use crate::log::watermarks::Watermarks;
+use crate::consensus::types::{RaftLogId, RaftVote, TypeConfig, to_raft};
+use crate::log::view::LogView;
 use crate::membership::Node;
 use crate::replica::fatal::ErrorChain;
 use crate::replica::stats::MaintenanceCounters;
 use crate::snapshot::Snapshot;
 use crate::snapshot::send::{SendError, SnapshotPush, Source};
+use crate::standby::standing::RegionState;
+use crate::{LogIndex, NodeId};
 
 type RpcError = RPCError<TypeConfig>;
 /// `None` is a progress notice.
@@ -68,7 +70,8 @@ pub(crate) struct Factory {
     /// Response timeout on a replication stream.
     pub(crate) append_deadline: Duration,
     pub(crate) log: Arc<CommitLog>,
-    pub(crate) watermarks: Arc<Watermarks>,
+    pub(crate) view: Arc<LogView>,
+    pub(crate) regions: Arc<RegionState>,
     pub(crate) segment_size: u64,
     /// Snapshot transfer rate in bytes per second.
     pub(crate) snapshot_rate: u64,
@@ -142,6 +145,36 @@ impl Client {
         RPCError::Timeout(Timeout { action, id, target, timeout: after })
     }
 
+    /// Keeps the terms of another epoch apart, in requests and in responses.
+    fn check_epoch(&self, vote: &RaftVote) -> Result<(), Unreachable<TypeConfig>> {
+        let regions = &self.shared.regions;
+        if regions.is_superseded() || regions.is_ahead(vote.leader_id().term) {
+            return Err(Unreachable::new(&Status::unavailable(
+                "a failover separates the replicas",
+            )));
+        }
+        Ok(())
+    }
+
+    /// `None` unless the peer is a standby.
+    fn purge_delay(&self) -> Option<PurgeDelay> {
+        self.shared.regions.is_standby(self.target).then(|| PurgeDelay {
+            log: self.shared.log.clone(),
+            view: self.shared.view.clone(),
+            segment_size: self.shared.segment_size,
+        })
+    }
+
+    #[allow(clippy::result_large_err, reason = "openraft's own error type")]
+    fn vote_result(
+        &self,
+        response: rpc::VoteResponse,
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        let response = convert::to_vote_response(response).map_err(|error| malformed(&error))?;
+        self.check_epoch(&response.vote)?;
+        Ok(response)
+    }
+
     /// The response timeout.
     fn response_timeout(&self) -> Duration {
         if Bug::B01.is_injected() {
@@ -170,6 +203,7 @@ impl Client {
         message: AppendEntriesRequest<TypeConfig>,
         option: &RPCOption,
     ) -> Result<AppendResult, RpcError> {
+        self.check_epoch(&message.vote)?;
         let id = self.shared.acks.next_request(message.vote.leader_id().term);
         let message = convert::append_request(message, self.shared.boot_id);
         let request = self.link().request(Method::Heartbeat, message);
@@ -180,14 +214,18 @@ impl Client {
     }
 
     /// Decodes the response to `request`, and records it if it acknowledges this leader's term.
+    #[allow(clippy::result_large_err, reason = "openraft's own error type")]
     fn append_result(
         &self,
         request: RequestId,
         response: rpc::AppendResponse,
     ) -> Result<AppendResult, RpcError> {
         let result = convert::to_append_result(response).map_err(|error| malformed(&error))?;
-        if !matches!(result, Err(AppendError::HigherVote(_))) {
-            self.shared.acks.record(self.target, request);
+        match &result {
+            Err(AppendError::HigherVote(vote)) => self.check_epoch(vote)?,
+            Ok(_) | Err(AppendError::Conflict { .. }) => {
+                self.shared.acks.record(self.target, request);
+            }
         }
         Ok(result)
     }
@@ -219,6 +257,7 @@ impl Client {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         let Some(first) = input.next().await else { return Ok(stream::empty().boxed()) };
+        self.check_epoch(&first.vote)?;
         // openraft sends single requests to find a replica's position.
         let mut input = input.peekable();
         let is_single = matches!(Pin::new(&mut input).peek().now_or_never(), Some(None));
@@ -226,7 +265,7 @@ impl Client {
         let mut search = std::mem::take(&mut self.search);
         if is_single {
             let option = RPCOption::new(self.shared.append_deadline);
-            let applied = self.shared.watermarks.applied_id().map(to_raft);
+            let applied = self.shared.view.watermarks.applied_id().map(to_raft);
             let outcome =
                 search.outcome(&first, applied, |request| self.heartbeat(request, &option)).await?;
             self.search = search;
@@ -301,6 +340,11 @@ impl Client {
         responses: &mut Responses,
     ) -> Option<Result<AppendResult, RpcError>> {
         loop {
+            if let Some(delay) = self.purge_delay()
+                && responses.sent.first_entry().is_some_and(|index| delay.is_entry_overdue(index))
+            {
+                return Some(Err(self.failed(&too_slow())));
+            }
             let check_at = responses.liveness.next_check(responses.sent.oldest(), Instant::now());
             match tokio::time::timeout_at(check_at, responses.stream.try_next()).await {
                 Ok(Ok(Some(response))) => {
@@ -330,6 +374,10 @@ impl Client {
             }
         }
     }
+}
+
+fn too_slow() -> Status {
+    Status::unavailable("the standby is too far behind: the log that it needs is due to be purged")
 }
 
 fn malformed(error: &convert::Malformed) -> RpcError {
@@ -378,6 +426,12 @@ impl OutstandingRequests {
         self.0.lock().expect("no holder panics").pop_front()
     }
 
+    /// The last entry of the oldest request that has entries.
+    fn first_entry(&self) -> Option<LogIndex> {
+        let requests = self.0.lock().expect("no holder panics");
+        requests.iter().find_map(|request| request.last).map(|id| LogIndex(id.index()))
+    }
+
     fn oldest(&self) -> Option<Instant> {
         self.0.lock().expect("no holder panics").front().map(|request| request.sent_at)
     }
@@ -405,10 +459,11 @@ impl NetVote<TypeConfig> for Client {
         message: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        self.check_epoch(&message.vote)?;
         let request = self.link().request(Method::Vote, convert::vote_request(&message));
         let mut client = self.link().control();
         let response = self.call(RPCTypes::Vote, &option, client.vote(request)).await?;
-        convert::to_vote_response(response).map_err(|error| malformed(&error))
+        self.vote_result(response)
     }
 
     async fn pre_vote(
@@ -416,10 +471,11 @@ impl NetVote<TypeConfig> for Client {
         message: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        self.check_epoch(&message.vote)?;
         let request = self.link().request(Method::PreVote, convert::vote_request(&message));
         let mut client = self.link().control();
         let response = self.call(RPCTypes::PreVote, &option, client.pre_vote(request)).await?;
-        convert::to_vote_response(response).map_err(|error| malformed(&error))
+        self.vote_result(response)
     }
 }
 
@@ -468,6 +524,7 @@ impl NetSnapshot<TypeConfig> for Client {
         let Snapshot::Stored(stored) = snapshot.snapshot else {
             unreachable!("only what this node has stored is sent");
         };
+        self.check_epoch(&vote)?;
         let source = Source {
             peer: self.target,
             vote,
@@ -479,12 +536,23 @@ impl NetSnapshot<TypeConfig> for Client {
             stats: self.shared.stats.clone(),
         };
         let push = SnapshotPush { link: self.link(), source };
+        let overdue = async {
+            match self.purge_delay() {
+                Some(delay) => delay.start_overdue().await,
+                None => std::future::pending().await,
+            }
+        };
         let sent = tokio::select! {
-            sent = push.send() => sent,
+            biased;
             closed = cancel => return Err(closed.into()),
+            () = overdue => return Err(Unreachable::new(&too_slow()).into()),
+            sent = push.send() => sent,
         };
         match sent {
-            Ok(vote) => Ok(SnapshotResponse::new(vote)),
+            Ok(vote) => {
+                self.check_epoch(&vote)?;
+                Ok(SnapshotResponse::new(vote))
+            }
             Err(error) => {
                 tracing::warn!(peer = %self.target, error = %ErrorChain(&error), "failed to send a snapshot");
                 Err(match &error {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use proto::raft_rpc::WitnessRequest;
 use proto::raft_rpc::raft_client::RaftClient;
+use proto::standby_rpc::regions_client::RegionsClient;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 use tonic::Request;
@@ -23,8 +24,8 @@ use super::{
 use crate::connections::Connection;
 use crate::{NodeId, Platform};
 
-/// For TCP, TLS and the node handshake: up to four round trips.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// For TCP, TLS and the node handshake: up to four round trips, of 300 ms to a standby.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(1600);
 
 /// The channels to one peer. Each connects on first use, and reconnects after a failure.
 #[derive(Debug, Clone)]
@@ -67,6 +68,10 @@ impl Link {
 
     pub(crate) fn control(&self) -> RaftClient<Channel> {
         client(self.control.clone())
+    }
+
+    pub(crate) fn regions(&self) -> RegionsClient<Channel> {
+        RegionsClient::new(self.control.clone())
     }
 
     pub(crate) fn bulk(&self) -> RaftClient<Channel> {

@@ -10,6 +10,7 @@ pub(crate) mod links;
 mod liveness;
 mod position_search;
 pub(crate) mod presence;
+mod purge_delay;
 pub(crate) mod round_trips;
 pub(crate) mod server;
 pub(crate) mod term_acks;

@@ -4,7 +4,7 @@
 //! Redialling finds the cause: a refused connection means that no process listens, a new boot id
 //! means a restart, and anything else may be the network.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::io;
 use std::sync::{Arc, Mutex, Weak};
@@ -28,7 +28,7 @@ use crate::replica::local::{self, LocalNode};
 use crate::{DiskSpace, NodeId, Platform, Refusal};
 
 /// Timeout of the `Hello` RPC, which may have to connect first.
-const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
+const HELLO_TIMEOUT: Duration = Duration::from_millis(2500);
 const DIAL_TIMEOUT: Duration = Duration::from_millis(500);
 /// Pause between attempts while a group forms, and before a lost peer is dialled again.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -106,6 +106,8 @@ pub(crate) struct Presence {
     peers: Mutex<BTreeMap<NodeId, Peer>>,
     changed: watch::Sender<u64>,
     disk_rejection: Notify,
+    /// The members that are not in this node's region.
+    other_region: Mutex<BTreeSet<NodeId>>,
 }
 
 impl Default for Presence {
@@ -114,6 +116,7 @@ impl Default for Presence {
             peers: Mutex::new(BTreeMap::new()),
             changed: watch::Sender::new(0),
             disk_rejection: Notify::new(),
+            other_region: Mutex::default(),
         }
     }
 }
@@ -196,6 +199,18 @@ impl Presence {
         let peers = self.peers.lock().expect("no holder panics");
         let alive = peers.iter().filter(|(_, peer)| matches!(peer.process, Process::Alive { .. }));
         alive.filter_map(|(node, peer)| Some((*node, peer.round_trips.estimate()?))).collect()
+    }
+
+    /// Like [`Self::round_trips`], for the peers that can share an election with this node.
+    pub(crate) fn round_trips_in_region(&self) -> Vec<(NodeId, Duration)> {
+        let mut peers = self.round_trips();
+        let other_region = self.other_region.lock().expect("no holder panics");
+        peers.retain(|(node, _)| !other_region.contains(node));
+        peers
+    }
+
+    pub(crate) fn set_other_region(&self, members: BTreeSet<NodeId>) {
+        *self.other_region.lock().expect("no holder panics") = members;
     }
 
     /// The preferred leaders among the peers, by ascending id.

@@ -10,6 +10,7 @@ use futures::{FutureExt as _, Stream, StreamExt, stream};
 use proto::internal::raft_metadata::{ENTRY, NEWLY_RESTORED, PINNED, STALL_MS};
 use proto::raft_rpc as rpc;
 use proto::raft_rpc::raft_server::{Raft, RaftServer};
+use proto::standby_rpc::regions_server::{Regions, RegionsServer};
 use tokio::sync::{SetOnce, mpsc, watch};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
@@ -27,7 +28,7 @@ use crate::bootstrap::adoption::Adoption;
 use crate::connections::FrameAcceptor;
 use crate::log::divergence::fingerprint;
 use crate::log::space::{Claim, Full, Space};
-use crate::membership::change::join_handler::JoinHandler;
+use crate::membership::change::join_handler::{JoinAs, JoinHandler};
 use crate::repair::fetch;
 use crate::repair::refill::RefillHandler;
 use crate::replica::handles::Consensus;
@@ -58,7 +59,12 @@ type Boxed<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 impl Server {
     /// Serves until the node stops, then lets its peers' connections close.
-    pub(crate) async fn run(self, port: Box<dyn Port>, frames: FrameAcceptor) {
+    pub(crate) async fn run(
+        self,
+        port: Box<dyn Port>,
+        frames: FrameAcceptor,
+        regions: impl Regions,
+    ) {
         let stop = self.stop.clone();
         let service = RaftServer::new(self)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
@@ -69,7 +75,8 @@ impl Server {
             .max_frame_size(FRAME_BYTES)
             .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
             .http2_keepalive_timeout(Some(TRANSFER_KEEP_ALIVE_TIMEOUT))
-            .add_service(service);
+            .add_service(service)
+            .add_service(RegionsServer::new(regions));
         if let Err(error) = port.serve_with_frames(calls, frames, stopped(stop).boxed()).await {
             tracing::error!(%error, "the raft port stopped serving");
         }
@@ -93,6 +100,7 @@ impl Server {
         // A rejected request ends the stream, because no later request may be accepted.
         let requests = requests.scan((), move |(), message| {
             let taken = message.and_then(|message| {
+                local.check_epoch(message.vote.as_ref())?;
                 local.divergence.check_append(&log, caller, &message)?;
                 detector.record_leader(caller, message.vote.as_ref(), message.boot_id);
                 let claim = claim(&space, &message)?;
@@ -130,16 +138,17 @@ impl Server {
     fn has_removed(&self, caller: NodeId, from: Option<&rpc::Introduction>) -> bool {
         let ours = self.local.group.get();
         let theirs = from.and_then(|from| to_group_id(&from.group_id));
-        ours.is_some() && ours == theirs.as_ref() && self.local.applied_members.has_removed(caller)
+        ours.is_some() && ours == theirs.as_ref() && self.local.applied_members.must_stop(caller)
     }
 
-    /// Rejects a candidate that has diverged, or was removed but does not know it yet, so that it
-    /// cannot disrupt elections.
+    /// Rejects a caller that has diverged, or was removed but does not know it yet. It must not
+    /// disrupt elections, nor repair its log from another history.
     #[allow(clippy::result_large_err, reason = "tonic's own error type")]
-    fn check_candidate(&self, caller: NodeId) -> Result<(), Status> {
+    fn check_member(&self, caller: NodeId) -> Result<(), Status> {
         if self.local.applied_members.has_removed(caller) {
             return Err(Status::failed_precondition("the caller was removed from the group"));
         }
+        self.local.regions.check_current()?;
         self.local.divergence.check_peer(caller)
     }
 
@@ -228,7 +237,7 @@ impl Raft for Server {
         let message = request.into_inner();
         let proof = self.credentials.token(&message.nonce).into();
         let changer = self.consensus.get().map(|consensus| &consensus.changer);
-        let result = self.join_handler.receive(message, changer).await?;
+        let result = self.join_handler.receive(message, changer, JoinAs::Learner).await?;
         let node_id = self.local.node.0;
         Ok(Response::new(rpc::JoinResponse { proof, node_id, ..result }))
     }
@@ -267,7 +276,7 @@ impl Raft for Server {
                 let DiskSpace { total: disk_total, free: disk_free } = local.disk();
                 let report = rpc::WatchResponse {
                     boot_id: local.boot_id,
-                    removed: local.applied_members.has_removed(caller),
+                    removed: local.applied_members.must_stop(caller),
                     drained: local.drain.is_on(),
                     preferred: local.is_preferred(),
                     disk_total,
@@ -297,6 +306,7 @@ impl Raft for Server {
         let caller = self.credentials.authenticate(&request, Method::Heartbeat)?;
         let consensus = self.consensus()?;
         let message = request.into_inner();
+        self.local.check_epoch(message.vote.as_ref())?;
         self.local.divergence.check_append(&consensus.log, caller, &message)?;
         consensus.detector.record_leader(caller, message.vote.as_ref(), message.boot_id);
         let message = convert::to_append_request(message).map_err(|error| malformed(&error))?;
@@ -309,7 +319,7 @@ impl Raft for Server {
         request: Request<rpc::VoteRequest>,
     ) -> Result<Response<rpc::VoteResponse>, Status> {
         let caller = self.credentials.authenticate(&request, Method::Vote)?;
-        self.check_candidate(caller)?;
+        self.check_member(caller)?;
         let consensus = self.consensus_soon().await?;
         consensus.suspect_flag.may_vote()?;
         let mut message = request.into_inner();
@@ -330,7 +340,7 @@ impl Raft for Server {
         request: Request<rpc::VoteRequest>,
     ) -> Result<Response<rpc::VoteResponse>, Status> {
         let caller = self.credentials.authenticate(&request, Method::PreVote)?;
-        self.check_candidate(caller)?;
+        self.check_member(caller)?;
         let consensus = self.consensus_soon().await?;
         consensus.suspect_flag.may_vote()?;
         let message = convert::to_vote_request(request.into_inner(), None)
@@ -382,9 +392,7 @@ impl Raft for Server {
         &self,
         request: Request<rpc::FetchRequest>,
     ) -> Result<Response<Self::FetchStream>, Status> {
-        self.local
-            .divergence
-            .check_peer(self.credentials.authenticate(&request, Method::Fetch)?)?;
+        self.check_member(self.credentials.authenticate(&request, Method::Fetch)?)?;
         let log = self.log.get().ok_or_else(|| Status::unavailable("the log is not open"))?;
         let rate = self.config.snapshot_rate;
         let messages = fetch::serve(log.clone(), request.into_inner(), rate).await?;
@@ -398,7 +406,7 @@ impl Raft for Server {
         request: Request<Streaming<rpc::RefillRequest>>,
     ) -> Result<Response<Self::RefillStream>, Status> {
         let peer = self.credentials.authenticate(&request, Method::Refill)?;
-        self.local.divergence.check_peer(peer)?;
+        self.check_member(peer)?;
         let consensus = self.consensus()?;
         let handler = RefillHandler {
             peer,

@@ -19,9 +19,10 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 pub(crate) async fn run(shared: Shared, raft: RaftNode, on_update: impl Fn(Duration)) {
     let (mut changed, mut warn_at) = (shared.presence.changed(), BTreeMap::new());
     loop {
-        let mut peers = shared.presence.round_trips();
+        let peers = shared.presence.round_trips();
         let members = raft.server_metrics().borrow_watched().membership_config.clone();
         on_update(round_trips::to_quorum(members.membership(), shared.local.node, &peers));
+        let mut peers = shared.presence.round_trips_in_region();
         peers.retain(|(_, round_trip)| !fits(&shared.config.timing, *round_trip));
         warn_at.retain(|node, _| peers.iter().any(|(peer, _)| peer == node));
         for (peer, round_trip) in peers {

@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use commitlog::Checksum;
-use commitlog::position::{LogIndex, LogOffset};
-use openraft::async_runtime::watch::WatchReceiver as _;
+use commitlog::position::{LogIndex, LogOffset, Term};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use super::members;
 use super::open::{Opened, open};
 use super::services::Services;
 use super::serving::serve;
@@ -26,7 +26,7 @@ use crate::config::SNAPSHOT_RATE_MIN;
 use crate::consensus::types::AnyOutcome;
 use crate::leadership::transfer::TransferError;
 use crate::log::purge::create_snapshot;
-use crate::membership::{self, members_file};
+use crate::membership::members_file;
 use crate::network::watchers::Watchers;
 use crate::proposal::Proposals;
 use crate::read::barrier::{NotConfirmed, ReadTicket};
@@ -158,7 +158,7 @@ impl<O: Send + 'static> Group<O> {
         Ok(Group { inner, outcome: downcast::<O, O> })
     }
 
-    pub(super) fn shared(&self) -> &Shared {
+    pub(crate) fn shared(&self) -> &Shared {
         &self.inner.shared
     }
 
@@ -341,7 +341,7 @@ impl<O: Send + 'static> Group<O> {
             true => Some(shared.local.feature_level),
             false => shared.presence.feature_level(member.node_id),
         };
-        let levels = self.inner.members().iter().map(of).collect::<Option<Vec<u32>>>()?;
+        let levels = members::all(shared).iter().map(of).collect::<Option<Vec<u32>>>()?;
         levels.into_iter().min()
     }
 
@@ -373,7 +373,7 @@ impl<O: Send + 'static> Group<O> {
         self.inner.shared.local.set_auto_replace(on);
     }
 
-    /// The disk space that each member, including this node, reported in the last 10 s.
+    /// The disk space that each member in the active region reported in the last 10 s.
     pub fn disks(&self) -> Vec<(Member, Option<DiskSpace>)> {
         let shared = &self.inner.shared;
         let of = |member: Member| {
@@ -383,7 +383,7 @@ impl<O: Send + 'static> Group<O> {
             };
             (member, space)
         };
-        self.inner.members().into_iter().map(of).collect()
+        members::active(shared).into_iter().map(of).collect()
     }
 
     /// Opens a backup that includes at least the entries applied here at the time of the call. Only
@@ -513,43 +513,25 @@ impl Inner {
     /// The leader, unless it is this node.
     fn other_leader(&self) -> Option<Member> {
         let leader = self.shared.role.borrow().leader?;
-        let members = self.members();
-        members
+        members::all(&self.shared)
             .into_iter()
             .find(|member| member.node_id == leader && leader != self.shared.local.node)
-    }
-
-    /// The members, with the client addresses that they last announced.
-    fn members(&self) -> Vec<Member> {
-        let Some(consensus) = self.shared.consensus.get() else { return Vec::new() };
-        let membership = consensus.raft.server_metrics().borrow_watched().membership_config.clone();
-        let mut members = membership::members(membership.membership());
-        for member in &mut members {
-            let (local, presence) = (&self.shared.local, &self.shared.presence);
-            let (announced, each) = match member.node_id == local.node {
-                true => (Some(local.client_addr.clone()), local.client_addrs.clone()),
-                false => {
-                    (presence.client_addr(member.node_id), presence.client_addrs(member.node_id))
-                }
-            };
-            member.client_addrs = each;
-            if let Some(client_addr) = announced {
-                member.client_addr = client_addr;
-            }
-        }
-        members
     }
 
     fn status(&self) -> Status {
         let role = *self.shared.role.borrow();
         let consensus = self.shared.consensus.get();
         let marks = self.shared.local.marks();
+        let (term, leader) = match self.shared.reports.known().successor() {
+            Some(view) => (Term(view.term), Some(NodeId(view.leader_id)).filter(|id| id.0 != 0)),
+            None => (role.term, role.leader),
+        };
         Status {
             node_id: self.shared.local.node,
             group_id: self.shared.local.group.get().copied(),
             role,
-            term: role.term,
-            leader: role.leader,
+            term,
+            leader,
             met_leader: role.leader.is_some_and(|leader| {
                 leader == self.shared.local.node || self.shared.presence.is_introduced(leader)
             }),
@@ -558,7 +540,7 @@ impl Inner {
             applied: marks.applied,
             committed: marks.committed,
             last: marks.last,
-            members: self.members(),
+            members: members::active(&self.shared),
             waiting_for: self.shared.waiting_for.get(),
             waits_to_be_added: self.shared.local.joins
                 && !matches!(self.shared.local.data_state(), DataState::Formed(_)),
@@ -623,7 +605,7 @@ impl Inner {
         let consensus = self.shared.consensus.get()?;
         let role = *self.shared.role.borrow();
         role.is_leader().then_some(())?;
-        let mut replication = consensus.changer.replication(role, self.members())?;
+        let mut replication = consensus.changer.replication(role, members::all(&self.shared))?;
         replication.waiting = self.shared.join_handler.waiting();
         for member in &mut replication.members {
             member.snapshot = self.shared.stats.transfers.to(member.member.node_id);
@@ -656,7 +638,7 @@ impl Inner {
         match self.transfer(None).await {
             Ok(leader) => tracing::info!(%leader, "leadership transferred"),
             Err(TransferError::NotLeader | TransferError::Stopped) => {}
-            Err(TransferError::NoTarget) if self.members().len() <= 1 => {}
+            Err(TransferError::NoTarget) if members::active(&self.shared).len() <= 1 => {}
             Err(error) => tracing::warn!(%error, "stopping as the leader"),
         }
         self.shared.stop.send_replace(true);

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use commitlog::position::LogIndex;
 use futures::future::join_all;
+use proto::internal::standby::epoch_of;
 use tokio::time::{Instant, timeout};
 
 use super::shared::Shared;
@@ -50,9 +51,16 @@ async fn compare(shared: &Shared, peer: NodeId) -> Option<()> {
         && to_group_id(&reply.from.group_id).as_ref() == local.group.get();
     let theirs = reply.entry.filter(|_| is_peer)?;
     let index = LogIndex(theirs.split(' ').next()?.parse().ok()?);
-    match fingerprint(shared.reader.get()?.clone(), index).await? == theirs {
-        true => local.divergence.retain(|other| *other != peer),
-        false => local.divergence.report(peer, index),
+    let ours = fingerprint(shared.reader.get()?.clone(), index).await?;
+    if ours == theirs {
+        local.divergence.retain(|other| *other != peer);
+    } else if epoch(&ours)? == epoch(&theirs)? {
+        local.divergence.report(peer, index);
     }
     Some(())
+}
+
+/// The epoch of a fingerprint's entry. A failover parts the logs on purpose.
+fn epoch(fingerprint: &str) -> Option<u64> {
+    fingerprint.split(' ').nth(1)?.parse().ok().map(epoch_of)
 }

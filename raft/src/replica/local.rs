@@ -15,6 +15,7 @@ use crate::log::view::LogView;
 use crate::log::watermarks::Marks;
 use crate::membership::applied::AppliedMembership;
 use crate::network::convert::to_group_id;
+use crate::standby::standing::RegionState;
 use crate::{Config, DiskSpace, GroupId, NodeId};
 
 #[derive(Debug)]
@@ -61,6 +62,7 @@ pub(crate) struct LocalNode {
     /// The node responds only to nodes that have not started either.
     pub(crate) awaits_restore: AtomicBool,
     pub(crate) divergence: Divergence,
+    pub(crate) regions: Arc<RegionState>,
 }
 
 impl LocalNode {
@@ -96,6 +98,7 @@ impl LocalNode {
             restore_entry: OnceLock::new(),
             awaits_restore: AtomicBool::new(false),
             divergence: Divergence::default(),
+            regions: Arc::default(),
         }
     }
 
@@ -189,6 +192,14 @@ impl LocalNode {
     /// The log's watermarks; all `None` before the log is open.
     pub(crate) fn marks(&self) -> Marks {
         self.log.get().map(|log| log.watermarks.marks()).unwrap_or_default()
+    }
+
+    /// Refuses the entries of a leader whose history may lack what this node has committed.
+    pub(crate) fn check_epoch(&self, vote: Option<&rpc::Vote>) -> Result<(), tonic::Status> {
+        self.regions.check_leader(vote, || {
+            let log = self.log.get().filter(|log| log.last().is_some())?;
+            Some(log.watermarks.applied_id().map_or(0, |id| id.term.0))
+        })
     }
 
     /// Until its log is open a node reports only its identity, and does not participate in Raft.

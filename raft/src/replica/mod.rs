@@ -10,6 +10,7 @@ pub(crate) mod handles;
 pub(crate) mod health;
 mod history_check;
 pub(crate) mod local;
+pub(crate) mod members;
 pub(crate) mod open;
 pub(crate) mod peers;
 mod placement;

@@ -10,6 +10,7 @@ use commitlog::{Bug, CommitLog, Disk, FaultDisk, GroupId, Identity, Recovered};
 use futures::{FutureExt as _, TryFutureExt as _};
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::{Config as RaftConfig, SnapshotPolicy};
+use proto::internal::standby::epoch_of;
 
 use super::fatal::ErrorChain;
 use super::shared::Shared;
@@ -32,7 +33,11 @@ use crate::runtimes::run_on;
 use crate::snapshot::install::{self, Installable, Target};
 use crate::snapshot::store::SnapshotStore;
 use crate::snapshot::{self};
-use crate::{Applied, ApplyError, Config, Error, Flush, NodeId, StateMachine, bootstrap};
+use crate::standby::standing::{Observed, is_member_id};
+use crate::standby::supersede;
+use crate::{
+    Applied, ApplyError, Config, Error, Flush, NodeId, StateMachine, bootstrap, membership,
+};
 
 /// An open log, and the Raft node that runs on it.
 pub(crate) struct Opened {
@@ -78,6 +83,7 @@ pub(crate) async fn open<S: StateMachine>(
     ));
     let applied = state_machine.applied().log_id;
     shared.local.divergence.applied_at_start.get_or_init(|| applied);
+    restore_standing(shared, &view, &state_machine.applied())?;
     let context = Context {
         runtime: shared.apply.clone(),
         view: view.clone(),
@@ -96,7 +102,8 @@ pub(crate) async fn open<S: StateMachine>(
         links: shared.links.clone(),
         presence: shared.presence.clone(),
         acks: shared.acks.clone(),
-        watermarks: view.watermarks.clone(),
+        view: view.clone(),
+        regions: shared.local.regions.clone(),
         pinned_term: shared.local.pinned_term.clone(),
         node: config.node_id,
         boot_id: shared.local.boot_id,
@@ -107,7 +114,8 @@ pub(crate) async fn open<S: StateMachine>(
         stats: shared.stats.clone(),
         send_runtime: shared.send.clone(),
     };
-    let settings = Arc::new(raft_config(config, voters, suspect.is_some())?);
+    let may_campaign = suspect.is_none() && !shared.local.regions.is_superseded();
+    let settings = Arc::new(raft_config(config, voters, may_campaign)?);
     let starting = RaftNode::new(config.node_id.0, settings, factory, log_store, machine)
         .map_err(|fatal| Error::Consensus { reason: fatal.to_string() });
     let raft = run_on(&shared.core, starting.boxed()).await?;
@@ -123,6 +131,27 @@ pub(crate) async fn open<S: StateMachine>(
     warn_if_peers_differ(config, &raft);
     log_recovery(&recovered, applied, &view, started);
     Ok(Opened { raft, log: view, space, store, repairer, suspect })
+}
+
+/// Sets this node's standing from its stored state, before Raft reports a membership.
+fn restore_standing(shared: &Shared, log: &LogView, applied: &Applied) -> Result<(), Error> {
+    let path = shared.config.data_dir.clone();
+    supersede::load(shared).map_err(|source| Error::Io { action: "read", path, source })?;
+    let regions = &shared.local.regions;
+    let vote = log.vote();
+    let followed = vote.filter(|it| it.is_committed() && is_member_id(it.leader_id().voted_for));
+    regions.follow(followed.map_or(0, |vote| epoch_of(vote.leader_id().term)));
+    regions.follow(applied.log_id.map_or(0, |id| epoch_of(id.term.0)));
+    if let Some(Ok(stored)) = applied.membership.clone().map(membership::decode) {
+        regions.observe(&Observed {
+            node: shared.local.node,
+            membership: &stored.membership,
+            membership_term: stored.log_id.map_or(0, |id| id.term.0),
+            vote_term: vote.map_or(0, |vote| vote.leader_id().term),
+            leader: None,
+        });
+    }
+    Ok(())
 }
 
 /// Logs a summary of the recovery.
@@ -330,7 +359,7 @@ pub(crate) fn view_of(log: &CommitLog) -> Result<LogView, Error> {
 ///
 /// An entry holds up to a full batch, so limits counted in entries are kept small, and reads are
 /// also capped by bytes.
-fn raft_config(config: &Config, voters: usize, suspect: bool) -> Result<RaftConfig, Error> {
+fn raft_config(config: &Config, voters: usize, may_campaign: bool) -> Result<RaftConfig, Error> {
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let timing = &config.timing;
     let election_max = millis(timing.election_max);
@@ -347,7 +376,7 @@ fn raft_config(config: &Config, voters: usize, suspect: bool) -> Result<RaftConf
         max_in_snapshot_log_to_keep: u64::MAX,
         replication_lag_threshold: u64::MAX,
         enable_pre_vote: Some(true),
-        enable_elect: !suspect,
+        enable_elect: may_campaign,
         // A replica whose log was truncated at corruption returns with fewer entries than it had
         // acknowledged; it does not vote until it has caught up.
         allow_log_reversion: Some(true),

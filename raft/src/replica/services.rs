@@ -37,6 +37,7 @@ use crate::read::barrier::ReadBarrier;
 use crate::read::rounds::Rounds;
 use crate::repair::scrub::Scrubber;
 use crate::snapshot::receive::Receiver;
+use crate::standby::exchange;
 
 /// Interval between checks for a log failure that no pending operation has observed.
 const LOG_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -160,6 +161,7 @@ impl Services {
         }
         let role_monitor = RoleMonitor {
             local: shared.local.clone(),
+            presence: shared.presence.clone(),
             raft: raft.clone(),
             server_changes,
             role: shared.role.clone(),
@@ -171,7 +173,7 @@ impl Services {
         tasks.spawn(role_monitor.run());
         let changer = changer(shared, &raft);
         tasks.spawn(changer.tracker.clone().run());
-        tasks.spawn(finish_changes(raft.clone(), changer.change_lock.clone()));
+        tasks.spawn(finish_changes(changer.transfer.clone(), changer.change_lock.clone()));
         tasks.spawn(changer.clone().finish_replacements());
         let drained = DrainMonitor {
             drain,
@@ -204,6 +206,7 @@ impl Services {
         );
         let consensus = Consensus { raft, log, detector, suspect_flag, space, receiver, changer };
         assert!(shared.consensus.set(consensus).is_ok(), "started once");
+        tasks.spawn(exchange::run(shared.clone()));
         Services { tasks }
     }
 

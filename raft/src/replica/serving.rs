@@ -8,6 +8,7 @@ use crate::bootstrap::adoption::Adoption;
 use crate::connections::FrameAcceptor;
 use crate::network::frames;
 use crate::network::server::Server;
+use crate::standby::service::RegionService;
 
 /// Runs until the node stops.
 pub(super) fn serve(
@@ -28,7 +29,11 @@ pub(super) fn serve(
         stop: shared.stop.subscribe(),
     };
     let (acceptor, diverted) = FrameAcceptor::new(shared.core.clone());
+    let regions = RegionService(shared.clone());
     async move {
-        tokio::join!(frames::server::run(server.clone(), diverted), server.run(port, acceptor));
+        tokio::join!(
+            frames::server::run(server.clone(), diverted),
+            server.run(port, acceptor, regions)
+        );
     }
 }

@@ -21,6 +21,7 @@ use crate::network::presence::Presence;
 use crate::network::term_acks::TermAcks;
 use crate::read::barrier::ReadBarrier;
 use crate::repair::Repairer;
+use crate::standby::reports::Reports;
 use crate::{Config, Role, Runtimes};
 
 /// Cheap to clone: every field is shared.
@@ -37,6 +38,7 @@ pub(crate) struct Shared {
     pub credentials: Credentials,
     pub links: Arc<Links>,
     pub presence: Arc<Presence>,
+    pub reports: Arc<Reports>,
     pub consensus: Arc<SetOnce<Consensus>>,
     pub barrier: Arc<OnceLock<Arc<ReadBarrier>>>,
     pub acks: Arc<TermAcks>,
@@ -98,6 +100,7 @@ impl Shared {
             local,
             credentials,
             presence: Arc::default(),
+            reports: Arc::default(),
             consensus,
             barrier,
             acks: Arc::default(),

@@ -26,7 +26,7 @@ pub struct Status {
     pub applied: Option<LogIndex>,
     pub committed: Option<LogIndex>,
     pub last: Option<LogIndex>,
-    /// The replicated membership by ascending id; empty until the node knows it.
+    /// The replicated membership by ascending id, without standbys; empty until the node knows it.
     pub members: Vec<Member>,
     /// The peers that this node waits for during bootstrap.
     pub waiting_for: Vec<NodeId>,

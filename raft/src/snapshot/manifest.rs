@@ -129,8 +129,7 @@ pub(crate) mod tests {
     use crate::membership::{Membership, Node};
 
     pub(crate) fn manifest() -> Manifest {
-        let nodes =
-            BTreeMap::from([(1, Node { raft_addr: "r1".into(), client_addr: "c1".into() })]);
+        let nodes = BTreeMap::from([(1, Node::new("r1".into(), "c1".into()))]);
         let membership = Membership::new(vec![BTreeSet::from([1])], nodes).unwrap();
         let last = LogId::new(3, 99);
         Manifest {

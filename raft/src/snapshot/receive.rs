@@ -93,6 +93,7 @@ impl Receiver {
         let Step::Offer(offer) = next(&mut messages).await? else {
             return Err(Status::invalid_argument("a snapshot begins with an offer"));
         };
+        self.local.check_epoch(offer.vote.as_ref())?;
         let vote = convert::to_vote(offer.vote).map_err(|error| malformed(&error))?;
         let own = self.raft.server_metrics().borrow_watched().vote;
         if own > vote {

@@ -17,6 +17,7 @@ pub(crate) mod queues;
 pub(crate) mod replicas;
 mod service;
 pub(crate) mod specs;
+pub(crate) mod standby;
 mod stats;
 mod tier;
 mod topics;

@@ -69,8 +69,15 @@ impl UserRecords for UserRecordService {
     ) -> Result<Response<Self::WatchStream>, Status> {
         from_node(request)?;
         let (broker, changed) = (Arc::clone(&self.0), self.0.view().users_changed());
-        // A leader that was deposed must not replace newer records with its own.
-        let all = broker.users.read_users(deadline()).await.map_err(|error| refuse(&error))?;
+        let all = if broker.replica.is_active() {
+            // A leader that was deposed must not replace newer records with its own.
+            broker.users.read_users(deadline()).await.map_err(|error| refuse(&error))?
+        } else if broker.replica.regions().view().leader_id == 0 {
+            // The NameServers of this region have no other source.
+            broker.view().users()
+        } else {
+            return Err(refuse(&broker.replica.not_leader()));
+        };
         let mut watcher = Watcher { broker, changed, sent: HashMap::new() };
         let first = stream::iter([Ok(watcher.unsent(&all))]);
         Ok(Response::new(first.chain(stream::unfold(watcher, Watcher::next)).boxed()))

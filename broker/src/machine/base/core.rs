@@ -48,6 +48,8 @@ pub(crate) struct Core {
     /// The id of the command that is being applied.
     pub(crate) command: u64,
     pub(crate) unflushed: Unflushed,
+    /// Messages stored for producers since the state was loaded. Only for statistics.
+    pub(crate) sent_messages: u64,
 }
 
 impl Core {
@@ -65,6 +67,7 @@ impl Core {
             effects,
             command,
             unflushed,
+            sent_messages: 0,
         }
     }
 

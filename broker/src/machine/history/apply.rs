@@ -64,8 +64,8 @@ impl State {
         self.core.write_now = true;
     }
 
-    /// Called for each membership entry. Only that of a restore opens a term: an elected leader
-    /// begins with a blank entry.
+    /// Called for each membership entry. Only that of a restore or a failover opens a term: an
+    /// elected leader begins with a blank entry.
     pub(crate) fn note_restore(&mut self, entry: LogId) {
         if self.applied.is_none_or(|before| before.term == entry.term) {
             return;

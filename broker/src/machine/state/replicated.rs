@@ -6,6 +6,7 @@ use bytes::Bytes;
 use commitlog::Bug;
 use commitlog::position::{LogId, LogIndex, LogOffset};
 use proto::Timestamp;
+use raft::internal::MessageCount;
 
 use crate::machine::base::core::Unflushed;
 use crate::machine::base::keys::membership;
@@ -58,6 +59,8 @@ pub struct State {
     pub(in crate::machine) marks: Marks,
     /// The end of the last command that this process applied. Only for statistics.
     pub(crate) applied_end: Option<LogOffset>,
+    /// The last entry that was applied before this state was loaded.
+    loaded_at: Option<LogId>,
 }
 
 impl State {
@@ -100,6 +103,7 @@ impl State {
             restore_points: offsets::keys::load(&*kv)?,
             marks: Marks::default(),
             applied_end: None,
+            loaded_at: frontier.applied,
             core: Core::new(kv, limits, frontier.stamp, level),
         })
     }
@@ -108,6 +112,16 @@ impl State {
     #[must_use]
     pub fn applied(&self) -> Option<LogId> {
         self.applied
+    }
+
+    /// The messages that producers have sent since this state was loaded.
+    pub(crate) fn message_count(&self) -> MessageCount {
+        let index = |id: Option<LogId>| id.map_or(0, |id| id.index.0);
+        MessageCount {
+            since_index: index(self.loaded_at),
+            applied_index: index(self.applied),
+            messages: self.core.sent_messages,
+        }
     }
 
     /// The log's segment size in bytes.

@@ -255,7 +255,8 @@ impl Registrar {
                 .remoting
                 .group_address()
                 .is_some_and(|all| all.split(',').any(|it| it.trim() == own));
-        status.group_id.is_some() && !status.waits_to_be_added && !is_shared
+        let is_member = status.group_id.is_some() && !status.waits_to_be_added;
+        is_member && self.broker.replica.is_active() && !is_shared
     }
 
     fn request(&self, registration: &Registration, version: u64) -> Frame {

@@ -92,6 +92,12 @@ pub enum ServerError {
     /// Consensus had to stop: a failed disk, or peers that refuse this node.
     #[error("replication failed")]
     Failed(#[source] Arc<raft::Error>),
+    /// An operator has asked this superseded replica to become a standby. The next start does it.
+    #[error("restart to join as a standby")]
+    Rejoin {
+        /// The data directory, which that start empties.
+        data_dir: PathBuf,
+    },
     /// The gRPC server ended unexpectedly.
     #[error("serve clients")]
     Serve(#[source] tonic::transport::Error),

@@ -34,11 +34,12 @@ use proto::limits::GRPC_BYTES;
 use proto::operator::OperatorSecret;
 use proto::placement_rpc::handover_server::HandoverServer;
 use proto::session::sessions_server::SessionsServer;
+use proto::standby_rpc::standby_server::StandbyServer;
 use proto::wire;
 use raft::{Group, Runtimes, Startup};
 use raftmq_console::Console;
 use tokio::net::TcpListener;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tracing::{info, warn};
 
@@ -48,12 +49,14 @@ use super::peer_security::SecuredPlatform;
 use super::registration::{Registration, Reporters};
 use super::startup_endpoints::StartupEndpoints;
 use super::{
-    balance, catch_up, differences, directory, flush, leadership, rocketmq, time_shift, unready,
+    balance, catch_up, differences, directory, flush, leadership, rocketmq, standby, time_shift,
+    unready,
 };
 use crate::api::admin::backup::BackupService;
 use crate::api::admin::guard::Guard;
 use crate::api::admin::local::LocalAdmin;
 use crate::api::admin::replicas::ReplicaService;
+use crate::api::admin::standby::StandbyService;
 use crate::api::grpc::adapter::GrpcAdapter;
 use crate::api::grpc::sessions::SessionService;
 use crate::api::grpc::user_records::UserRecordService;
@@ -100,7 +103,8 @@ pub struct Server {
     silent_ports: Option<SilentPorts>,
     /// When this node was last the leader, if routes then named it.
     last_led: watch::Receiver<Option<Instant>>,
-    data_dir: DataDir,
+    data_dir: Arc<DataDir>,
+    rejoin: Arc<Notify>,
 }
 
 /// Starts a broker, with consensus on `runtimes`. When this returns it accepts clients.
@@ -150,7 +154,7 @@ impl Server {
         if commitlog::FAULT_INJECTION && config.fault.wire > 0 {
             wire::override_version(config.fault.wire);
         }
-        let data_dir = DataDir::lock(&config.data_dir)?;
+        let data_dir = Arc::new(DataDir::lock(&config.data_dir)?);
         let listeners = Listeners::bind(&config).await?;
         let client_addr = listeners.bound[0];
         let client_addresses = listeners.advertised.clone();
@@ -193,6 +197,8 @@ impl Server {
         raft_config.startup = startup;
         let (system, secured) = (raft_config.platform, security.clone());
         raft_config.platform = Arc::new(SecuredPlatform { system, security: secured });
+        let is_standby = standby::join(&config, &data_dir, &mut raft_config).await?;
+        let auto_replaces = effective.auto_replaces() || is_standby;
         let uploader = startup::prepare(&effective, &raft_config, &data_dir).await;
         let uploader = uploader
             .map_err(|source| ServerError::Backup { data_dir: config.data_dir.clone(), source })?;
@@ -208,17 +214,20 @@ impl Server {
             tier.map_err(|source| ServerError::Tier { data_dir: config.data_dir.clone(), source })?;
         let replayed_from = state.read().applied().map_or(0, |log_id| log_id.index.0);
         let platform = Arc::clone(&raft_config.platform);
-        if effective.auto_replaces() {
+        if auto_replaces {
             rejoin::join_if_registered(&config, &mut raft_config).await?;
         }
-        raft::resolve_node_id(&mut raft_config, effective.auto_replaces()).await?;
+        raft::resolve_node_id(&mut raft_config, auto_replaces).await?;
         let node_id = raft_config.node_id.0;
         startup_endpoints.set_node_id(node_id);
         if commitlog::FAULT_INJECTION && !config.fault.time_shift.is_empty() {
             tasks.spawn(time_shift::follow(config.fault.time_shift.clone().into()).boxed());
         }
         let group = Group::start_on(runtimes, raft_config, machine).await?;
-        group.set_auto_replace(effective.auto_replaces());
+        group.set_auto_replace(auto_replaces);
+        if is_standby {
+            raft::internal::Regions::of(&group).assume_standby();
+        }
         let mut view = View::new(state, group.reader(), group.clock(), signals);
         view.tier = tier;
         let labels =
@@ -326,12 +335,24 @@ impl Server {
             tasks.spawn(stop::record_last_led(broker.role(), led).boxed());
         }
         let silent_ports = SilentPorts::of(&listeners.ports).ok();
+        let regions = standby::RegionTask {
+            broker: Arc::clone(&broker),
+            gateway: gateway.clone(),
+            authorizer: security.authorizer().cloned(),
+        };
+        tasks.spawn(regions.start().boxed());
+        let rejoin = Arc::new(Notify::new());
+        let standbys = StandbyService {
+            broker: Arc::clone(&broker),
+            data_dir: Arc::clone(&data_dir),
+            rejoin: Arc::clone(&rejoin),
+        };
         let (stop_serving, stopped) = oneshot::channel();
         let serving = serve(
             &config,
             &gateway,
             (&broker, Arc::clone(&endpoints)),
-            (log, guard),
+            AdminParts { log, guard, standbys },
             (listeners.ports, &security),
             (console, &mut tasks),
             stopped,
@@ -356,6 +377,7 @@ impl Server {
             silent_ports,
             last_led,
             data_dir,
+            rejoin,
         })
     }
 
@@ -377,6 +399,10 @@ impl Server {
     async fn failure(&mut self) -> ServerError {
         let error = tokio::select! {
             error = self.broker.replica.group.failed() => ServerError::Failed(error),
+            () = self.rejoin.notified() => {
+                let data_dir = self.broker.replica.settings.book.config.data_dir.clone();
+                return ServerError::Rejoin { data_dir };
+            }
             // The sender lives in the store, which outlives this call.
             _ = self.damaged.wait_for(|damaged| *damaged) => {
                 ServerError::StateDamaged { path: self.data_dir.state() }
@@ -499,11 +525,18 @@ fn gateway_config(config: &Config, advertised: String, boot_id: u64) -> gateway:
     gateway
 }
 
+/// What the services for operators need besides the broker.
+struct AdminParts {
+    log: LogLevel,
+    guard: Guard,
+    standbys: StandbyService,
+}
+
 fn serve(
     config: &Config,
     gateway: &Gateway<GrpcAdapter, Arc<RemoteDirectory>>,
     (broker, endpoints): (&Arc<Broker>, Arc<NodeEndpoints>),
-    (log, guard): (LogLevel, Guard),
+    AdminParts { log, guard, standbys }: AdminParts,
     (ports, security): (Vec<TcpListener>, &Security),
     (console, tasks): (Option<Console>, &mut JoinSet<()>),
     stopped: oneshot::Receiver<()>,
@@ -546,6 +579,7 @@ fn serve(
         .add_service(handover)
         .add_service(UserRecordService::server(Arc::clone(broker)))
         .add_service(BackupServer::new(backups))
+        .add_service(StandbyServer::new(standbys))
         .readiness(move || endpoints.not_ready().is_none())
         .layer(guard);
     let serving = services.serve(incoming, async {

@@ -6,6 +6,7 @@ use proto::clock::wall_now;
 use super::{Broker, seen_brokers};
 use crate::machine::Series;
 use crate::monitoring::rates::{Rates, Windows};
+use crate::monitoring::standby;
 
 /// The key of the kernel's boot id, which all brokers on a machine share.
 pub(crate) const MACHINE_ID: &str = "machineId";
@@ -91,6 +92,7 @@ impl Broker {
         );
         table.extend(raft::BootId::current().map(|id| (MACHINE_ID, format!("{:032x}", id.0))));
         table.extend(seen_brokers::runtime_entry(&self.replica.settings.book));
+        table.extend(standby::entries(&self.replica.standby_status()));
         table.extend(rate_entries(rates));
         table.extend(self.replica.metrics.latency.entries());
         table.extend(

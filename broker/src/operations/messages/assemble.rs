@@ -182,14 +182,14 @@ impl MessageOps {
         topic: &Topic,
         position: LogOffset,
         len: u32,
-    ) -> Result<v2::Message, Error> {
+    ) -> Result<(v2::Message, classic::Classic), Error> {
         let stored = self.view.read_bytes(position, len)?;
         let show = || {
             let message = EncodedMessage::read(&stored)?;
             let body = if message.is_gzip() { Body::AsSent } else { Body::Decompressed };
             let size = &mut ResponseSize::unlimited();
             let packed = pack(&message, topic, Default::default(), (crc32, body), size)?;
-            Ok(v2::Message::decode(packed.ok_or(Malformed)?.bytes)?)
+            Ok(split_classic_part(classic::Message::decode(packed.ok_or(Malformed)?.bytes)?))
         };
         show().map_err(|error: Malformed| Error::unreadable(position, len, &error))
     }

@@ -21,7 +21,7 @@ use crate::operations::messages::{Body, split_classic_part};
 use crate::replica::{Error, ResponseSize, View};
 
 /// A scan stops after this long, and returns where to continue.
-const SCAN_TIME: Duration = Duration::from_secs(2);
+pub(super) const SCAN_TIME: Duration = Duration::from_secs(2);
 /// Queues and lite topics that one scan merges.
 const MAX_QUEUES: usize = 4096;
 /// Entries that are read from a queue at a time.
@@ -139,7 +139,7 @@ impl QueryOps {
         .await
     }
 
-    fn scan_page(&self, request: &Browse, time: Duration) -> Result<Page, Error> {
+    pub(super) fn scan_page(&self, request: &Browse, time: Duration) -> Result<Page, Error> {
         let view = &self.view;
         let hashes = request.tags.hashes();
         // The next unexamined entry of each queue.

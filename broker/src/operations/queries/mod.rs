@@ -5,12 +5,14 @@ mod by_key;
 mod classic;
 mod consumed_at;
 mod known_ids;
+mod lost;
 mod pending;
 pub(crate) mod query;
 mod retries;
 mod search;
 
 pub(crate) use browse::Browse;
+pub(crate) use lost::Lost;
 pub(crate) use pending::Pending;
 pub(crate) use query::{Found, Track};
 

@@ -56,7 +56,9 @@ impl QueryOps {
 
     fn pending_message(&self, topic: &Topic, it: Pending) -> Result<Option<v2::Message>, Error> {
         let Some(place) = self.place_of(topic, it)? else { return Ok(None) };
-        let read = |(position, len)| self.messages.unqueued(topic, position, len);
+        let read = |(position, len)| {
+            self.messages.unqueued(topic, position, len).map(|(message, _)| message)
+        };
         match read(place) {
             Ok(message) => Ok(Some(message)),
             // It may have been relocated or delivered meanwhile.

@@ -30,6 +30,8 @@ const MAX_SWEEP_INTERVAL: Duration = Duration::from_hours(24);
 const SWEEP_PAUSE_FACTOR: u32 = 10;
 /// The time between verifications of objects that are known to be damaged.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// A standby with a store of its own reads a sample of the objects in each check.
+const STANDBY_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// The time between checks of the cache for unused values.
 const EVICTION_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -176,7 +178,8 @@ async fn check_store(ops: Arc<TierOps>) {
         if !ops.replica.is_leader() {
             ops.tier.check_as_follower(ops.view.now()).await;
         }
-        sleep(owner::INTERVAL).await;
+        let is_quiet = !ops.replica.is_active() && ops.view.tier_problem().is_empty();
+        sleep(if is_quiet { STANDBY_CHECK_INTERVAL } else { owner::INTERVAL }).await;
     }
 }
 

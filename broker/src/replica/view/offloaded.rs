@@ -16,6 +16,7 @@ use tokio::runtime::Handle;
 use super::log::View;
 use crate::machine::queues::EntryKey;
 use crate::machine::{QueueEntry, State};
+use crate::monitoring::tier::Activity;
 use crate::replica::error::{Error, store};
 use crate::tier::{Block, Tier, TierError};
 
@@ -89,6 +90,18 @@ impl View {
             Some(tier) => tier.denies_objects() && !tier.is_recorded_url(),
             None => self.read(|state| state.tier.live_objects() > 0),
         }
+    }
+
+    /// Why this replica could not use the store as the leader; empty if it could.
+    pub(crate) fn tier_problem(&self) -> String {
+        let Some(tier) = &self.tier else {
+            let problem = self.lacks_objects().then(|| TierError::not_configured().to_string());
+            return problem.unwrap_or_default();
+        };
+        let status = tier.metrics.status();
+        let problem =
+            [Activity::Check, Activity::Probe].iter().find_map(|it| status.problems.get(it));
+        problem.cloned().unwrap_or_default()
     }
 
     /// See [`Tier::is_failing`].

@@ -2,7 +2,7 @@
 
 use clap::Command;
 
-const GROUPS: [(&str, &str); 9] = [
+const GROUPS: [(&str, &str); 10] = [
     (
         "Topics and quotas",
         "updateTopic deleteTopic topicList topicStatus topicRoute topicClusterList updateTopicPerm reassignTopic listLiteTopics updateQuota quotaList exportSpec apply",
@@ -30,6 +30,10 @@ const GROUPS: [(&str, &str); 9] = [
     (
         "Backup and migration",
         "backup listBackups verifyBackup deleteBackup exportMetadata importMetadata moveTopic",
+    ),
+    (
+        "Standby region",
+        "standbyStatus promoteStandby switchToStandby exportLostMessages rejoinStandby",
     ),
     ("Tiered storage", "tierStatus verifyTier skipTierObject adoptTierObjects"),
     (

@@ -122,6 +122,11 @@ pub(crate) const PAGES: &[Page] = &[
     mutating("reassignTopic", "reassignTopic -t orders -b broker-b --yes"),
     read_only("handoverStatus", "handoverStatus -t orders"),
     mutating("releaseHandover", "releaseHandover -t orders -g billing --yes"),
+    read_only("standbyStatus", "standbyStatus"),
+    mutating("promoteStandby", "promoteStandby --yes"),
+    mutating("switchToStandby", "switchToStandby --yes"),
+    mutating("exportLostMessages", "exportLostMessages --dir lost"),
+    mutating("rejoinStandby", "rejoinStandby --yes"),
 ];
 
 pub(crate) fn page(name: &str) -> Option<&'static Page> {

@@ -45,8 +45,7 @@ impl Status {
             return Ok(without_leader(session, group).await);
         }
         let status = status?;
-        let round_trips =
-            round_trips(session, &self.group.broker, &status).await.unwrap_or_default();
+        let measured = measured(session, &self.group.broker, &status).await.unwrap_or_default();
         let header = [
             "node",
             "role",
@@ -64,7 +63,7 @@ impl Status {
             let node = peer.node.clone().unwrap_or_default();
             rows.push([
                 node.node_id.to_string(),
-                role(&status, &node).to_owned(),
+                role(&status, &measured, &node).to_owned(),
                 node.raft_address.clone(),
                 known(peer.matched_index),
                 lag(peer),
@@ -72,11 +71,14 @@ impl Status {
                 peer.eta_ms.map_or("-".to_owned(), seconds),
                 peer.last_contact_ms
                     .map_or("never".to_owned(), |ms| format!("{} ago", seconds(ms))),
-                round_trips.get(&node.node_id).map_or("-".to_owned(), |ms| format!("{ms:.1} ms")),
+                measured
+                    .round_trips
+                    .get(&node.node_id)
+                    .map_or("-".to_owned(), |ms| format!("{ms:.1} ms")),
                 state(peer),
             ]);
         }
-        let json = as_json(&self.group.broker, &status, &round_trips);
+        let json = as_json(&self.group.broker, &status, &measured);
         let mut report = Report::new(json).line(format!(
             "broker {}, term {}, last entry {}: {}",
             self.group.broker, status.term, status.last_index, status.survives
@@ -93,22 +95,34 @@ impl Status {
     }
 }
 
-/// Milliseconds from the leader, by node id.
-type RoundTrips = BTreeMap<u64, f64>;
+/// What the leader's runtime table adds to its status.
+#[derive(Default)]
+struct LeaderView {
+    /// Milliseconds from the leader, by node id.
+    round_trips: BTreeMap<u64, f64>,
+    standbys: Vec<u64>,
+}
 
-/// `None` if the leader cannot be reached directly, or its release measures none.
-async fn round_trips(
+/// `None` if the leader cannot be reached directly.
+async fn measured(
     session: &Session,
     broker: &BrokerName,
     status: &RaftStatusResponse,
-) -> Option<RoundTrips> {
+) -> Option<LeaderView> {
     let groups = session.broker_groups().await.ok()?;
     let group = groups.iter().find(|group| group.broker_name == broker.as_str())?;
     let leader = nodes::nodes(group).find(|node| node.node_id == status.leader_id)?;
     let runtime = stats::stats(session, &leader).await.ok()?.runtime;
-    let entry = runtime.iter().find(|entry| entry.key == "raftRoundTripMicros")?;
-    let pairs = entry.value.split(',').filter_map(|pair| pair.split_once('='));
-    pairs.map(|(id, us)| Some((id.parse().ok()?, us.parse::<f64>().ok()? / 1e3))).collect()
+    let list = |key: &str| {
+        let entry = runtime.iter().find(|entry| entry.key == key);
+        entry.map_or("", |entry| &entry.value).split(',')
+    };
+    let round_trips = list("raftRoundTripMicros").filter_map(|pair| {
+        let (id, micros) = pair.split_once('=')?;
+        Some((id.parse().ok()?, micros.parse::<f64>().ok()? / 1e3))
+    });
+    let standbys = list("standbyNodes").filter_map(|id| id.parse().ok());
+    Some(LeaderView { round_trips: round_trips.collect(), standbys: standbys.collect() })
 }
 
 /// Reports each node's local state, with advice on restoring a quorum.
@@ -174,12 +188,12 @@ pub(crate) async fn fetch(
     Ok(response)
 }
 
-fn as_json(broker: &BrokerName, status: &RaftStatusResponse, round_trips: &RoundTrips) -> Value {
+fn as_json(broker: &BrokerName, status: &RaftStatusResponse, measured: &LeaderView) -> Value {
     let member = |peer: &PeerStatus| {
         let node = peer.node.clone().unwrap_or_default();
         json!({
             "node_id": node.node_id,
-            "role": role(status, &node),
+            "role": role(status, measured, &node),
             "raft_address": node.raft_address,
             "client_address": node.client_address,
             "matched_index": peer.matched_index,
@@ -188,7 +202,7 @@ fn as_json(broker: &BrokerName, status: &RaftStatusResponse, round_trips: &Round
             "bytes_per_second": peer.bytes_per_second,
             "eta_ms": peer.eta_ms,
             "last_contact_ms": peer.last_contact_ms,
-            "round_trip_ms": round_trips.get(&node.node_id),
+            "round_trip_ms": measured.round_trips.get(&node.node_id),
             "connected": peer.connected,
             "drained": peer.drained,
             "snapshot": peer.snapshot.as_ref().map(|snapshot| json!({
@@ -223,10 +237,11 @@ fn as_json(broker: &BrokerName, status: &RaftStatusResponse, round_trips: &Round
     })
 }
 
-fn role(status: &RaftStatusResponse, node: &NodeStatus) -> &'static str {
+fn role(status: &RaftStatusResponse, measured: &LeaderView, node: &NodeStatus) -> &'static str {
     match (node.node_id == status.leader_id, node.voter) {
         (true, _) => "leader",
         (false, true) => "follower",
+        (false, false) if measured.standbys.contains(&node.node_id) => "standby",
         (false, false) => "learner",
     }
 }

@@ -5,6 +5,7 @@ use clap::Args;
 use proto::{
     BrokerName,
     admin::{BrokerStatsRequest, GroupStatus, NodeStatus, admin_client::AdminClient},
+    standby_rpc::RegisteredStandby,
 };
 use tonic::transport::Channel;
 
@@ -95,6 +96,26 @@ impl Node {
             shares_address: group.members.iter().filter(|it| it.client_address == address).count()
                 > 1,
             address,
+        }
+    }
+
+    /// A node that does not lead, at an address of its own.
+    pub(crate) fn at(broker: &str, node_id: u64, address: &str) -> Self {
+        Self {
+            broker: broker.to_owned(),
+            node_id,
+            address: address.to_owned(),
+            leads: false,
+            shares_address: false,
+        }
+    }
+
+    /// One of the standbys that a NameServer lists.
+    pub(crate) fn of_standby(all: &[RegisteredStandby], standby: &RegisteredStandby) -> Self {
+        let address = &standby.client_address;
+        Self {
+            shares_address: all.iter().filter(|it| it.client_address == *address).count() > 1,
+            ..Self::at(&standby.broker_name, standby.node_id, address)
         }
     }
 

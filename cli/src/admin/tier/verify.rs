@@ -1,5 +1,7 @@
 //! verifyTier.
 
+use std::time::Duration;
+
 use anyhow::Result;
 use clap::Args;
 use indicatif::{HumanBytes, ProgressBar};
@@ -15,6 +17,9 @@ use crate::{
     failure::Failure,
     output::{Report, Rows},
 };
+
+/// How long [`first_findings`] looks.
+const FIRST_FINDINGS_TIME: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Args)]
 pub(crate) struct Verify {
@@ -70,6 +75,34 @@ impl Verify {
             count => report.failing(format!("missing or corrupt objects: {count}")),
         }))
     }
+}
+
+/// Lines that name the objects that a broker group's store lacks, as far as a short check finds
+/// them. None without tiered storage.
+pub(crate) async fn first_findings(session: &Session, broker: &str) -> Vec<String> {
+    let mut request = VerifyTierRequest::default();
+    broker.clone_into(&mut request.broker_name);
+    request.quick = true;
+    let mut total = VerifyTierResponse::default();
+    let hidden = ProgressBar::hidden();
+    let verifying = verify(session, request, &mut total, &hidden);
+    let result = tokio::time::timeout(FIRST_FINDINGS_TIME, verifying).await;
+    let found =
+        total.damaged.iter().filter(|it| !it.skipped).fold(Report::default(), damage::describe);
+    let mut lines: Vec<String> = found.text().lines().map(str::to_owned).collect();
+    match result {
+        Ok(Ok(())) => {}
+        Ok(Err(Failure::Rejected(why)))
+            if why.contains("tier.url") && why.contains("is not set") => {}
+        Ok(Err(failure)) => {
+            lines.push(format!("{broker}: its tiered objects were not checked: {failure}"));
+        }
+        Err(_) => lines.push(format!(
+            "{broker}: {} tiered objects were checked; run verifyTier --quick for all of them",
+            total.objects
+        )),
+    }
+    lines
 }
 
 /// Adds each page to `total`, so that an error loses no finding.

@@ -3,7 +3,7 @@
 
 mod changes;
 mod json;
-mod record;
+pub(crate) mod record;
 mod rpcs;
 mod values;
 

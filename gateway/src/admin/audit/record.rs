@@ -47,6 +47,25 @@ pub fn audit_backup<T>(request: &Request<T>, operation: &'static str, broker_nam
     Record::of(request, operation, "Backup", format!("Broker:{broker_name}")).outcome = "started";
 }
 
+/// Runs a change to one replica of a broker group, and logs it with its outcome.
+///
+/// # Errors
+/// That of `change`.
+pub async fn audit_broker_change<Q: Sync, A>(
+    request: &Request<Q>,
+    operation: &'static str,
+    broker_name: &str,
+    change: impl Future<Output = Result<A, Status>>,
+) -> Result<A, Status> {
+    let mut record = Record::of(request, operation, "Update", format!("Broker:{broker_name}"));
+    let result = change.await;
+    match &result {
+        Ok(_) => record.end(None),
+        Err(status) => record.end_with_status(status),
+    }
+    result
+}
+
 /// A change in progress. It is logged when dropped, so that a cancelled change is recorded too.
 pub(crate) struct Record {
     origin: Option<Origin>,

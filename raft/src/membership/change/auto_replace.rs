@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::changer::{Changer, ExpectedRole};
 use super::{Change, ChangeError};
 use crate::NodeId;
-use crate::membership::Node;
+use crate::membership::{Node, Region, regions};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// After this time a replacement continues in the background.
@@ -21,10 +21,23 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 impl Changer {
     /// Adds a learner with a new id at the address of a member that is down.
     pub(super) async fn add_successor(&self, successor: Node) -> Result<NodeId, ChangeError> {
-        let raft_addr = successor.raft_addr.clone();
-        let _guard = self.change_lock.take(&format!("add a replacement at {raft_addr}"))?;
+        let region = regions::active(&self.view()?.membership);
+        self.add_before_start(successor, NodeId::UNASSIGNED, region).await
+    }
+
+    /// Adds a learner that has not opened its port, under the id `wanted` if that is free. It is in
+    /// `region`, unless it takes over the address of a member.
+    pub(super) async fn add_before_start(
+        &self,
+        learner: Node,
+        wanted: NodeId,
+        region: Region,
+    ) -> Result<NodeId, ChangeError> {
+        let raft_addr = learner.raft_addr.clone();
+        let _guard = self.change_lock.take(&format!("add a node at {raft_addr}"))?;
         let view = self.view()?;
-        let node = NodeId(view.highest + 1);
+        let node = wanted.max(NodeId(view.highest + 1));
+        let learner = regions::new_member(&view.membership, learner, region);
         view.add_learner(node, &raft_addr)?;
         // Earlier attempts must not accumulate while a node fails at every start.
         let abandoned = view.membership.non_write_voter_ids().filter(|id| {
@@ -32,9 +45,13 @@ impl Changer {
         });
         let members = ChangeMembers::Batch(vec![
             ChangeMembers::RemoveNodes(abandoned.collect()),
-            ChangeMembers::AddNodes([(node.0, successor)].into()),
+            ChangeMembers::AddNodes([(node.0, learner)].into()),
         ]);
-        tracing::warn!(%node, %raft_addr, "a member lost its data; adding its replacement");
+        if view.membership.nodes().any(|(_, known)| known.raft_addr == raft_addr) {
+            tracing::warn!(%node, %raft_addr, "a member lost its data; adding its replacement");
+        } else {
+            tracing::info!(%node, %raft_addr, "adding a standby");
+        }
         self.write(members, &Change::AddLearner { node, raft_addr }).await?;
         Ok(node)
     }

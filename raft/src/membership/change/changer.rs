@@ -1,6 +1,7 @@
 //! Executes membership changes on the leader.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use super::{Change, ChangeError, ChangeOutcome, ChangeRefusal};
 use crate::bootstrap::decision::DataState;
 use crate::consensus::machine::RaftNode;
 use crate::leadership::transfer::LeaderTransfer;
-use crate::membership::{self, Node};
+use crate::membership::{self, Membership, Node, regions};
 use crate::network::auth::Credentials;
 use crate::network::hello::hello;
 use crate::network::links::Links;
@@ -76,13 +77,16 @@ impl Changer {
         for step in steps {
             self.take_step(step, change).await?;
         }
-        let membership = self.raft.server_metrics().borrow_watched().membership_config.clone();
-        let membership = membership.membership();
-        let members = membership::members(membership);
+        let membership = self.membership();
+        let members = membership::members(&membership);
         self.tracker.refresh(false);
         let survives = self.tolerance(membership.voter_ids());
         tracing::info!(%change, %survives, "membership change completed");
         Ok(ChangeOutcome { members, survives })
+    }
+
+    fn membership(&self) -> Membership {
+        self.raft.server_metrics().borrow_watched().membership_config.membership().clone()
     }
 
     /// How many more failures these voters tolerate, as of the tracker's last refresh.
@@ -129,7 +133,7 @@ impl Changer {
 
     /// Probes the other members. One that does not respond, or has restarted without its data,
     /// counts as not connected.
-    async fn probe_members(&self, view: &GroupView) -> BTreeMap<NodeId, MemberStatus> {
+    pub(super) async fn probe_members(&self, view: &GroupView) -> BTreeMap<NodeId, MemberStatus> {
         let probes = view.statuses.iter().map(async |(node, status)| {
             let addr = view.membership.get_node(&node.0).map(|known| known.raft_addr.as_str());
             let reply = self.probe(*node, addr.unwrap_or_default(), ExpectedRole::QuorumMember);
@@ -169,13 +173,17 @@ impl Changer {
             }
             Step::AddLearner(node, raft_addr) => {
                 let client_addr = self.probe(node, &raft_addr, ExpectedRole::Joining).await?;
-                let nodes = BTreeMap::from([(node.0, Node { raft_addr, client_addr })]);
-                self.write(ChangeMembers::AddNodes(nodes), change).await
+                let members = self.membership();
+                let region = regions::active(&members);
+                let added =
+                    regions::new_member(&members, Node::new(raft_addr, client_addr), region);
+                self.write(ChangeMembers::AddNodes([(node.0, added)].into()), change).await
             }
             Step::UpdateAddress(node, raft_addr) => {
                 let client_addr = self.probe(node, &raft_addr, ExpectedRole::Member).await?;
-                let nodes = BTreeMap::from([(node.0, Node { raft_addr, client_addr })]);
-                self.write(ChangeMembers::SetNodes(nodes), change).await
+                let known = self.membership().get_node(&node.0).cloned().unwrap_or_default();
+                let moved = Node { raft_addr, client_addr, ..known };
+                self.write(ChangeMembers::SetNodes([(node.0, moved)].into()), change).await
             }
             Step::SetVoters(voters) => {
                 self.write(ChangeMembers::ReplaceAllVoters(voters), change).await
@@ -189,7 +197,7 @@ impl Changer {
     pub(super) async fn write(
         &self,
         members: ChangeMembers<u64, Node>,
-        change: &Change,
+        change: &(dyn Display + Sync),
     ) -> Result<(), ChangeError> {
         // A removed voter stays as a learner, so that an interruption loses no member.
         match self.raft.change_membership(members, true).await {

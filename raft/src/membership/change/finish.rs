@@ -1,7 +1,8 @@
 //! Completes a membership change that a previous leader left in joint consensus.
 //!
 //! A joint configuration needs a majority of both voter sets, so it is more fragile than either.
-//! The group moves on to the new set; removed voters stay as learners.
+//! The group moves on to the new set; removed voters stay as learners. A leader that a
+//! planned switch has left without a vote transfers its leadership.
 
 use std::time::Duration;
 
@@ -11,17 +12,19 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use super::lock::ChangeLock;
 use crate::consensus::machine::RaftNode;
+use crate::leadership::transfer::LeaderTransfer;
 
 /// Interval at which a leader checks for an incomplete change.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs for as long as Raft does.
-pub(crate) async fn finish_changes(raft: RaftNode, change_lock: ChangeLock) {
+pub(crate) async fn finish_changes(transfer: LeaderTransfer, change_lock: ChangeLock) {
+    let raft = transfer.raft.clone();
     let mut ticks = interval(CHECK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        if !is_joint_leader(&raft) {
+        if !is_joint_leader(&raft) && !leads_without_vote(&raft) {
             continue;
         }
         let Ok(_guard) = change_lock.take("completing a change that a previous leader began")
@@ -38,7 +41,18 @@ pub(crate) async fn finish_changes(raft: RaftNode, change_lock: ChangeLock) {
                 }
             }
         }
+        if leads_without_vote(&raft)
+            && let Err(error) = transfer.transfer_to(None).await
+        {
+            tracing::debug!(%error, "failed to transfer leadership to the new voters");
+        }
     }
+}
+
+fn leads_without_vote(raft: &RaftNode) -> bool {
+    let server = raft.server_metrics();
+    let server = server.borrow_watched();
+    server.state.is_leader() && server.membership_config.voter_ids().all(|id| id != server.id)
 }
 
 fn is_joint_leader(raft: &RaftNode) -> bool {

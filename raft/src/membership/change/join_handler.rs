@@ -12,6 +12,7 @@ use tonic::Status;
 
 use super::changer::Changer;
 use super::progress::WaitingNode;
+use super::{ChangeError, ChangeRefusal};
 use crate::bootstrap::decision::{DataState, PeerInfo};
 use crate::membership::Node;
 use crate::membership::applied::AppliedMembers;
@@ -23,6 +24,15 @@ use crate::{GroupId, NodeId, Role};
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// A pending node expires after this long; a live one repeats its request sooner.
 const PENDING_TTL: Duration = Duration::from_secs(5);
+
+/// What a joining node wants to become.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum JoinAs {
+    /// A member in the active region, once an operator adds it.
+    Learner,
+    /// A member in the other region, at once.
+    Standby,
+}
 
 /// Admits joining nodes, and tracks them until they are added.
 pub(crate) struct JoinHandler {
@@ -73,6 +83,7 @@ impl JoinHandler {
         &self,
         request: rpc::JoinRequest,
         changer: Option<&Changer>,
+        join_as: JoinAs,
     ) -> Result<rpc::JoinResponse, Status> {
         let from = request.from.ok_or_else(|| Status::invalid_argument("no introduction"))?;
         let mut info = local::peer_info(&from)
@@ -107,10 +118,20 @@ impl JoinHandler {
                 "log.segment_size is {ours} bytes in this group, and {theirs} there"
             )));
         }
+        let joining = Node::new(from.raft_addr.clone(), from.client_addr.clone());
+        if join_as == JoinAs::Standby {
+            return match changer.add_standby(joining, info.node).await {
+                Ok(node) => Ok(admitted(group, node, from.raft_addr)),
+                Err(ChangeError::Refused(ChangeRefusal::Consensus { reason })) => {
+                    Ok(refused(reason))
+                }
+                Err(ChangeError::Busy(reason)) => Err(Status::unavailable(reason)),
+                Err(error) => Err(Status::unavailable(error.to_string())),
+            };
+        }
         if info.node == NodeId::UNASSIGNED {
             if self.local.auto_replaces() && members.values().any(|at| *at == from.raft_addr) {
-                let (raft_addr, client_addr) = (from.raft_addr.clone(), from.client_addr);
-                let added = changer.add_successor(Node { raft_addr, client_addr }).await;
+                let added = changer.add_successor(joining).await;
                 let node = added.map_err(|error| Status::unavailable(error.to_string()))?;
                 return Ok(admitted(group, node, from.raft_addr));
             }
@@ -273,7 +294,7 @@ mod tests {
 
     #[test]
     fn a_node_that_was_added_this_very_moment_may_go_on_asking() {
-        let node = Node { raft_addr: "r6".into(), client_addr: String::new() };
+        let node = Node::new("r6".into(), String::new());
         let applied = AppliedMembers { nodes: BTreeMap::from([(NodeId(6), node)]), highest: 6 };
         let members = with_applied(BTreeMap::from([(NodeId(1), "r1".into())]), &applied);
         let known = KnownNodes { members: &members, up: &[], highest: 6, waiting: &[] };

@@ -14,6 +14,7 @@ pub(crate) mod lock;
 pub(crate) mod progress;
 mod report;
 pub(crate) mod rules;
+mod standbys;
 
 use std::fmt;
 

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::lag::Lag;
 use super::{Change, ChangeRefusal};
 use crate::NodeId;
-use crate::membership::Membership;
+use crate::membership::{Membership, regions};
 
 /// The leader's view of another member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -166,7 +166,7 @@ impl GroupView {
         node.0 <= self.highest && self.membership.get_node(&node.0).is_none()
     }
 
-    fn known(&self, node: NodeId) -> Result<(), ChangeRefusal> {
+    pub(super) fn known(&self, node: NodeId) -> Result<(), ChangeRefusal> {
         if self.membership.get_node(&node.0).is_some() {
             return Ok(());
         }
@@ -193,6 +193,10 @@ impl GroupView {
 
     /// Checks that a learner is ready to vote.
     pub(super) fn can_vote(&self, node: NodeId) -> Result<(), ChangeRefusal> {
+        if regions::standbys(&self.membership).contains(&node) {
+            let reason = format!("node {node} is a standby; use switchToStandby or promoteStandby");
+            return Err(ChangeRefusal::Consensus { reason });
+        }
         match self.statuses.get(&node) {
             Some(MemberStatus { connected: true, lag: Some(lag), is_stale: false })
                 if lag.is_small() =>

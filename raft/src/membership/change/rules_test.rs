@@ -14,7 +14,7 @@ const SLOW: MemberStatus = MemberStatus {
 
 /// A group led by node 1, in which all others are healthy.
 fn view(voters: &[u64], learners: &[u64]) -> GroupView {
-    let node = |id: &u64| (*id, Node { raft_addr: format!("r{id}"), client_addr: String::new() });
+    let node = |id: &u64| (*id, Node::new(format!("r{id}"), String::new()));
     let nodes: BTreeMap<u64, Node> = voters.iter().chain(learners).map(node).collect();
     let highest = *nodes.keys().max().unwrap();
     let statuses = nodes.keys().filter(|id| **id != 1).map(|id| (NodeId(*id), HEALTHY)).collect();

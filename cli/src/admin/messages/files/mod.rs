@@ -3,4 +3,4 @@
 pub(crate) mod export;
 pub(crate) mod import;
 mod input;
-mod record;
+pub(crate) mod record;

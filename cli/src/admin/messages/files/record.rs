@@ -21,7 +21,7 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 /// The console's export of dead letters has the same keys.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, expecting = "a JSON object")]
-pub(super) struct Record {
+pub(crate) struct Record {
     #[serde(skip_serializing_if = "is_default")]
     pub(super) id: Option<String>,
     /// Of a dead letter: the topic that it was first sent to.
@@ -72,7 +72,7 @@ pub(super) struct Record {
 }
 
 impl Record {
-    pub(super) fn of(topic: &Topic, browsed: BrowsedMessage) -> Self {
+    pub(crate) fn of(topic: &Topic, browsed: BrowsedMessage) -> Self {
         let stored = browsed.stored.unwrap_or_default();
         let mut message = stored.message.unwrap_or_default();
         let is_plain = body::decompress(&mut message);

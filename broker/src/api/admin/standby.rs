@@ -1,0 +1,163 @@
+//! `raftmq.standby.v1.Standby`: an operator's calls to one replica of a broker group with two
+//! regions.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::stream::{BoxStream, StreamExt};
+use gateway::internal::audit_broker_change;
+use gateway::run_blocking;
+use proto::admin::BrowsedMessage;
+use proto::internal::standby::LEVEL;
+use proto::standby_rpc::standby_server::Standby;
+use proto::standby_rpc::{
+    GetStatusRequest, GetStatusResponse, PromoteRequest, PromoteResponse, ReadLostMessagesRequest,
+    ReadLostMessagesResponse, RejoinRequest, RejoinResponse, Standing, SwitchRequest,
+    SwitchResponse,
+};
+use tokio::sync::{Notify, mpsc};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status};
+
+use super::queries::stored;
+use crate::machine::base::level::RaiseLevel;
+use crate::machine::{Command, EndHistory};
+use crate::operations::Broker;
+use crate::operations::queries::Lost;
+use crate::store::data_dir::DataDir;
+
+/// Pages of lost messages that are read ahead of the client.
+const BUFFERED_PAGES: usize = 2;
+
+#[derive(Debug)]
+pub(crate) struct StandbyService {
+    pub(crate) broker: Arc<Broker>,
+    pub(crate) data_dir: Arc<DataDir>,
+    /// Notified when the process must restart in order to rejoin.
+    pub(crate) rejoin: Arc<Notify>,
+}
+
+impl StandbyService {
+    /// Runs `change`, and writes it to the audit log unless it is a dry run.
+    async fn audited<Q: Sync, A>(
+        &self,
+        request: &Request<Q>,
+        operation: Option<&'static str>,
+        change: impl Future<Output = Result<A, Status>>,
+    ) -> Result<Response<A>, Status> {
+        let name = self.broker.name().as_str();
+        let result = match operation {
+            Some(operation) => audit_broker_change(request, operation, name, change).await,
+            None => change.await,
+        };
+        result.map(Response::new)
+    }
+
+    async fn start_rejoin(&self, dry_run: bool) -> Result<RejoinResponse, Status> {
+        let regions = self.broker.replica.regions();
+        if !matches!(regions.standing(), Standing::Superseded | Standing::Promoting) {
+            return Err(Status::failed_precondition("no failover has left this replica behind"));
+        }
+        let view = regions.view();
+        if view.leader_id == 0 {
+            return Err(Status::failed_precondition(
+                "no leader is in reach in the active region, so this replica keeps its data",
+            ));
+        }
+        if !dry_run {
+            let seeds: Vec<String> = view.active.into_iter().map(|it| it.raft_address).collect();
+            let data_dir = Arc::clone(&self.data_dir);
+            let requested = run_blocking(move || data_dir.request_rejoin(&seeds)).await;
+            requested
+                .map_err(|error| Status::internal(format!("{:#}", anyhow::Error::from(error))))?;
+            self.rejoin.notify_one();
+        }
+        Ok(RejoinResponse::default())
+    }
+}
+
+/// The commands that begin the history of a promoted standby. It may have stopped short of the
+/// entry that raised the level.
+pub fn failover_commands() -> Vec<Vec<Bytes>> {
+    let raise = Command::RaiseLevel(RaiseLevel { level: LEVEL });
+    vec![raise.encode(), Command::EndHistory(EndHistory::default()).encode()]
+}
+
+fn to_response(broker: &Broker, page: Lost) -> ReadLostMessagesResponse {
+    let mut response = ReadLostMessagesResponse::default();
+    match page {
+        Lost::Messages(topic, found) => {
+            response.topic = topic.to_string();
+            for (found, classic) in found {
+                let mut message = BrowsedMessage::default();
+                message.stored = Some(stored(broker.name(), found));
+                message.flag = classic.flag;
+                message.reserved_properties = classic.properties;
+                response.messages.push(message);
+            }
+        }
+        Lost::Unresolved(ids) => {
+            response.unresolved_transaction_ids = ids.iter().map(ToString::to_string).collect();
+        }
+    }
+    response
+}
+
+#[tonic::async_trait]
+impl Standby for StandbyService {
+    async fn get_status(
+        &self,
+        _: Request<GetStatusRequest>,
+    ) -> Result<Response<GetStatusResponse>, Status> {
+        Ok(Response::new(self.broker.replica.standby_status()))
+    }
+
+    async fn promote(
+        &self,
+        request: Request<PromoteRequest>,
+    ) -> Result<Response<PromoteResponse>, Status> {
+        let message = *request.get_ref();
+        let promoting = self.broker.replica.regions().promote(message, failover_commands());
+        self.audited(&request, (!message.dry_run).then_some("Standby/Promote"), promoting).await
+    }
+
+    async fn switch(
+        &self,
+        request: Request<SwitchRequest>,
+    ) -> Result<Response<SwitchResponse>, Status> {
+        let message = *request.get_ref();
+        let switching = self.broker.replica.regions().switch(message);
+        self.audited(&request, (!message.dry_run).then_some("Standby/Switch"), switching).await
+    }
+
+    async fn read_lost_messages(
+        &self,
+        request: Request<ReadLostMessagesRequest>,
+    ) -> Result<Response<BoxStream<'static, Result<ReadLostMessagesResponse, Status>>>, Status>
+    {
+        let broker = Arc::clone(&self.broker);
+        gateway::admin::audit_backup(&request, "Standby/ReadLostMessages", broker.name().as_str());
+        let lost = broker.replica.regions().lost_entries().await?;
+        let (pages, responses) = mpsc::channel(BUFFERED_PAGES);
+        tokio::task::spawn_blocking(move || {
+            let mut send = |page| match pages.blocking_send(Ok(to_response(&broker, page))) {
+                Ok(()) => ControlFlow::Continue(()),
+                Err(_closed) => ControlFlow::Break(()),
+            };
+            if let Err(error) = broker.queries.read_lost(lost, &mut send) {
+                drop(pages.blocking_send(Err(Status::unavailable(error.to_string()))));
+            }
+        });
+        Ok(Response::new(ReceiverStream::new(responses).boxed()))
+    }
+
+    async fn rejoin(
+        &self,
+        request: Request<RejoinRequest>,
+    ) -> Result<Response<RejoinResponse>, Status> {
+        let dry_run = request.get_ref().dry_run;
+        let operation = (!dry_run).then_some("Standby/Rejoin");
+        self.audited(&request, operation, self.start_rejoin(dry_run)).await
+    }
+}

@@ -1,0 +1,106 @@
+//! This node's part in a broker group with two regions: it joins as a standby, counts messages for
+//! the loss, and keeps clients away while it is not active.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use gateway::auth::Authorizer;
+use gateway::internal::{confirm_users, serve_clients};
+use gateway::{Gateway, RemoteDirectory};
+use proto::standby_rpc::Standing;
+use raft::internal::join_as_standby;
+use tokio::time::{Instant, timeout};
+use tracing::{info, warn};
+
+use super::server::error::ServerError;
+use crate::api::grpc::adapter::GrpcAdapter;
+use crate::operations::Broker;
+use crate::settings::Config;
+use crate::store::data_dir::DataDir;
+
+/// The loss is rounded up to this.
+const COUNT_INTERVAL: Duration = Duration::from_millis(100);
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+/// After a planned switch, clients are served by forwarding until they have refreshed their routes.
+const FORWARD_FOR: Duration = Duration::from_secs(35);
+
+/// Carries out a rejoin that an operator has asked for, and joins as a standby if this node is one
+/// and has no data. Returns whether its data directory belongs to a node that joined so.
+pub(super) async fn join(
+    config: &Config,
+    data_dir: &DataDir,
+    raft: &mut raft::Config,
+) -> Result<bool, ServerError> {
+    if data_dir.discard_for_rejoin()? {
+        warn!("the data of this replica is discarded; it joins as a standby");
+    }
+    let seeds = data_dir.rejoin_seeds()?;
+    if seeds.is_none() && !config.raft.standby {
+        return Ok(false);
+    }
+    join_as_standby(raft, &seeds.unwrap_or_default()).await?;
+    Ok(true)
+}
+
+pub(super) struct RegionTask {
+    pub(super) broker: Arc<Broker>,
+    pub(super) gateway: Gateway<GrpcAdapter, Arc<RemoteDirectory>>,
+    pub(super) authorizer: Option<Arc<Authorizer>>,
+}
+
+impl RegionTask {
+    /// Turns clients away at once if this node is not active. The task runs until dropped.
+    pub(super) fn start(self) -> impl Future<Output = ()> {
+        let serves = self.broker.replica.is_active();
+        serve_clients(&self.gateway, serves);
+        self.run(serves)
+    }
+
+    async fn run(self, mut serves: bool) {
+        let replica = &self.broker.replica;
+        let mut last_active = serves.then(Instant::now);
+        loop {
+            let regions = replica.regions();
+            let changed = regions.changed();
+            if replica.is_active() {
+                last_active = Some(Instant::now());
+            }
+            let forwards = regions.standing() == Standing::Standby
+                && last_active.is_some_and(|at| at.elapsed() < FORWARD_FOR);
+            if serves != (replica.is_active() || forwards) {
+                serves = !serves;
+                info!(serves_clients = serves, "the active region has changed");
+                serve_clients(&self.gateway, serves);
+            }
+            let remoting_address = replica.settings.book.remoting_address();
+            regions.describe_application(remoting_address, &replica.view.tier_problem());
+            self.confirm_own_users();
+            let has_standbys = !regions.standbys().is_empty();
+            if has_standbys {
+                replica.count_messages();
+            }
+            drop(timeout(if has_standbys { COUNT_INTERVAL } else { IDLE_INTERVAL }, changed).await);
+        }
+    }
+
+    /// A node waits for a leader's users before it admits anyone. Without the active region, the
+    /// operator who must promote this one has only this replica's users.
+    fn confirm_own_users(&self) {
+        let replica = &self.broker.replica;
+        if let Some(users) = self.authorizer.as_ref().map(|it| it.users())
+            && !replica.is_active()
+            && !users.has_synced(replica.name())
+            && replica.regions().view().leader_id == 0
+        {
+            let records = replica.view.users();
+            if !records.is_empty() {
+                confirm_users(
+                    users,
+                    replica.name(),
+                    &replica.settings.book.config.cluster,
+                    records,
+                );
+            }
+        }
+    }
+}

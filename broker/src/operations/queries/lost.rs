@@ -1,0 +1,136 @@
+//! Reads the messages that a superseded replica has, and the promoted history lacks.
+
+use std::ops::ControlFlow;
+
+use proto::classic::Classic;
+use proto::{QueueId, QueueOffset, TagFilter, Timestamp, Topic, TransactionId, queues};
+use raft::internal::LostEntries;
+
+use super::browse::SCAN_TIME;
+use super::query::{MAX_RESULTS, RESPONSE_BYTES};
+use super::{Browse, Found, QueryOps};
+use crate::machine::{QueueEntry, TimerId};
+use crate::replica::Error;
+
+/// Timers of all topics that one read of the state examines.
+const SCANNED_TIMERS: usize = 10_000;
+
+/// A page of what was lost.
+pub(crate) enum Lost {
+    Messages(Topic, Vec<(Found, Classic)>),
+    Unresolved(Vec<TransactionId>),
+}
+
+/// Takes each page, and breaks to end the scan.
+type Sink<'a> = &'a mut dyn FnMut(Lost) -> ControlFlow<()>;
+
+impl QueryOps {
+    /// Blocks. Retries and dead letters are left out: their messages were sent to another topic,
+    /// where they are either lost too, or are delivered again.
+    pub(crate) fn read_lost(&self, lost: LostEntries, sink: Sink<'_>) -> Result<(), Error> {
+        let mut topics: Vec<Topic> =
+            self.view.read(|it| it.topics().map(|it| it.name().clone()).collect());
+        topics.retain(|topic| !queues::is_internal(topic));
+        for topic in &topics {
+            if self.lost_in_queues(topic, lost, sink)?.is_break()
+                || self.lost_timers(topic, lost, sink)?.is_break()
+            {
+                return Ok(());
+            }
+        }
+        let mut after = 0;
+        loop {
+            let page = self.view.transactions(None, false, after, MAX_RESULTS);
+            let Some(last) = page.last() else { return Ok(()) };
+            after = last.number;
+            let ids = page.iter().filter(|half| half.position >= lost.start);
+            let ids = ids.map(|half| TransactionId {
+                broker: self.replica.name().clone(),
+                number: half.number,
+            });
+            if sink(Lost::Unresolved(ids.collect())).is_break() {
+                return Ok(());
+            }
+        }
+    }
+
+    fn lost_in_queues(
+        &self,
+        topic: &Topic,
+        lost: LostEntries,
+        sink: Sink<'_>,
+    ) -> Result<ControlFlow<()>, Error> {
+        let queues: Vec<QueueId> = self.view.read(|state| {
+            let Some(topic) = state.topic(topic) else { return Vec::new() };
+            topic.queues_from(QueueId(0)).collect()
+        });
+        for queue in queues {
+            let mut request = Browse {
+                topic: topic.clone(),
+                queue: Some(queue),
+                stored: lost.since..Timestamp(u64::MAX),
+                tags: TagFilter::ALL,
+                sql: None,
+                body: String::new(),
+                identifiers: Vec::new(),
+                oldest_first: true,
+                cursor: None,
+                max: MAX_RESULTS,
+            };
+            loop {
+                let mut page = self.scan_page(&request, SCAN_TIME)?;
+                // An earlier delayed or half message is still pending in the new history.
+                page.found.retain(|(found, _)| found.entry.position >= lost.start);
+                if sink(Lost::Messages(topic.clone(), page.found)).is_break() {
+                    return Ok(ControlFlow::Break(()));
+                }
+                request.cursor = page.next;
+                if request.cursor.is_none() {
+                    break;
+                }
+            }
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
+    fn lost_timers(
+        &self,
+        topic: &Topic,
+        lost: LostEntries,
+        sink: Sink<'_>,
+    ) -> Result<ControlFlow<()>, Error> {
+        let first = TimerId { due: Timestamp(0), number: 0 };
+        let mut next = (self.view.timers_pending_of(topic) > 0).then_some(first);
+        while let Some(from) = next {
+            let (_, page) = self.view.list_timers(topic, from, MAX_RESULTS, SCANNED_TIMERS)?;
+            next = page.next;
+            let mut found = Vec::new();
+            let mut bytes = 0;
+            for timer in page.timers {
+                // Retention moves the earlier ones to the end of the log, but keeps their time.
+                if timer.position < lost.start || timer.sent < lost.since {
+                    continue;
+                }
+                if bytes >= RESPONSE_BYTES {
+                    next = Some(timer.timer);
+                    break;
+                }
+                let (message, classic) =
+                    self.messages.unqueued(topic, timer.position, timer.len)?;
+                bytes += message.body.len() as u64;
+                let entry = QueueEntry {
+                    offset: QueueOffset(0),
+                    position: timer.position,
+                    len: timer.len,
+                    tag_hash: 0,
+                    visible: timer.sent,
+                };
+                found.push((Found { queue: timer.queue, entry, message }, classic));
+            }
+            if sink(Lost::Messages(topic.clone(), found)).is_break() {
+                return Ok(ControlFlow::Break(()));
+            }
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+}

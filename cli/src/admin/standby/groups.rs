@@ -1,0 +1,238 @@
+//! Finds the replicas of each broker group that are not active, and calls them directly. It needs
+//! only the NameServer of their region.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use clap::Args;
+use futures::future::join_all;
+use proto::BrokerName;
+use proto::admin::GroupStatus;
+use proto::standby_rpc::standby_client::StandbyClient;
+use proto::standby_rpc::standby_registry_client::StandbyRegistryClient;
+use proto::standby_rpc::{
+    GetStatusRequest, GetStatusResponse, ListRequest, RegisteredStandby, Standing,
+};
+use tokio::time::timeout;
+use tonic::transport::Channel;
+use tonic::{Code, Request, Status};
+
+use crate::admin::session::nodes::{self, Node};
+use crate::admin::session::{MAX_RESPONSE_BYTES, Session};
+use crate::failure::Failure;
+
+/// For connecting to a replica and reading its status. One that is down must not delay a failover.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(4);
+/// Of a failover or a switch, each of which waits for an election.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(45);
+const ROUTE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+#[derive(Debug, Args)]
+pub(super) struct Selection {
+    /// Only these broker groups, comma-separated [default: all].
+    #[arg(short = 'b', long = "brokerName", value_delimiter = ',')]
+    brokers: Vec<BrokerName>,
+}
+
+/// A replica that has responded.
+pub(super) struct Replica {
+    pub(super) node: Node,
+    pub(super) client: StandbyClient<Channel>,
+    pub(super) status: GetStatusResponse,
+}
+
+pub(super) struct Group {
+    pub(super) name: String,
+    /// The active region, as the NameServer knows it.
+    pub(super) active: GroupStatus,
+    /// Those that are registered as not active, the longest log first.
+    pub(super) replicas: Vec<Replica>,
+    /// Why the other registered ones are missing.
+    pub(super) unreachable: Vec<String>,
+}
+
+impl Selection {
+    /// By name.
+    pub(super) async fn groups(&self, session: &Session) -> Result<Vec<Group>> {
+        let (listed, known) = tokio::join!(registered(session), session.broker_groups());
+        let listed = listed?;
+        let mut known: BTreeMap<_, _> =
+            known?.into_iter().map(|it| (it.broker_name.clone(), it)).collect();
+        if let Some(unknown) = self.brokers.iter().find(|name| !known.contains_key(name.as_str())) {
+            bail!(Failure::Rejected(format!("{} knows no broker {unknown}", session.address)));
+        }
+        known.retain(|name, _| {
+            self.brokers.is_empty() || self.brokers.iter().any(|it| it.as_str() == name)
+        });
+        if known.is_empty() {
+            bail!(Failure::NotDone(format!("no broker is registered at {}", session.address)));
+        }
+        let groups =
+            known.into_iter().map(|(name, active)| Group::reach(session, name, active, &listed));
+        Ok(join_all(groups).await)
+    }
+}
+
+pub(super) async fn registered(session: &Session) -> Result<Vec<RegisteredStandby>, Failure> {
+    let mut client = StandbyRegistryClient::new(session.channel.clone());
+    match client.list(session.operator.request(ListRequest::default())).await {
+        Ok(response) => Ok(response.into_inner().standbys),
+        Err(status) if status.code() == Code::Unimplemented => Err(Failure::Rejected(format!(
+            "{} is a broker, or a NameServer of an earlier release; give -n a current NameServer",
+            session.address
+        ))),
+        Err(status) => Err(Failure::of_status(&status, &session.address)),
+    }
+}
+
+impl Replica {
+    pub(super) async fn reach(session: &Session, node: Node) -> Result<Replica> {
+        let reaching = async {
+            let channel = node.dial(&session.operator).await?;
+            let mut client =
+                StandbyClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
+            let status =
+                client.get_status(session.operator.request(GetStatusRequest::default())).await;
+            let status = status.map_err(|status| Failure::of_status(&status, &node.address))?;
+            anyhow::Ok((client, status.into_inner()))
+        };
+        let Ok(reached) = timeout(STATUS_TIMEOUT, reaching).await else {
+            bail!(Failure::NotDone(format!("{} does not respond", node.address)));
+        };
+        let (client, status) = reached?;
+        Ok(Replica { node, client, status })
+    }
+
+    pub(super) fn standing(&self) -> Standing {
+        self.status.replica.as_ref().map(proto::standby_rpc::Replica::standing).unwrap_or_default()
+    }
+
+    fn last(&self) -> Option<(u64, u64)> {
+        self.status.replica.as_ref()?.last.map(|id| (id.term, id.index))
+    }
+
+    /// The failure of a call to this replica, whose own refusals say whether to repeat it.
+    pub(super) fn failure(&self, status: &Status) -> Failure {
+        let text = format!("{}: {}", self.node.broker, status.message());
+        let is_own = std::error::Error::source(status).is_none();
+        match status.code() {
+            Code::Aborted | Code::FailedPrecondition => Failure::Rejected(text),
+            Code::Unavailable if is_own => Failure::NotDone(text),
+            _ => Failure::of_status(status, &self.node.address),
+        }
+    }
+}
+
+impl Group {
+    async fn reach(
+        session: &Session,
+        name: String,
+        active: GroupStatus,
+        listed: &[RegisteredStandby],
+    ) -> Group {
+        let own = listed.iter().filter(|it| it.broker_name == name);
+        let replies = own.map(async |it| {
+            let reached = Replica::reach(session, Node::of_standby(listed, it)).await;
+            reached.map_err(|error| format!("node {}: {error:#}", it.node_id))
+        });
+        let replies = join_all(replies).await;
+        let mut group = Group { name, active, replicas: Vec::new(), unreachable: Vec::new() };
+        for reply in replies {
+            match reply {
+                Ok(replica) => group.replicas.push(replica),
+                Err(error) => group.unreachable.push(error),
+            }
+        }
+        group.replicas.sort_by_key(|replica| std::cmp::Reverse(replica.last()));
+        group
+    }
+
+    pub(super) fn leader(&self) -> Option<Node> {
+        nodes::nodes(&self.active).find(|node| node.leads)
+    }
+
+    pub(super) fn superseded(&self) -> impl Iterator<Item = &Replica> {
+        self.replicas.iter().filter(|it| it.standing() == Standing::Superseded)
+    }
+
+    /// The replica to ask for a failover or a switch. `None` if the group is active in this region.
+    ///
+    /// # Errors
+    /// It has no usable replica here.
+    pub(super) fn standby(&self) -> Result<Option<&Replica>, Failure> {
+        let name = &self.name;
+        if let Some(standby) = self.replicas.iter().find(|it| it.standing() != Standing::Superseded)
+        {
+            return Ok(Some(standby));
+        }
+        // A standby that missed the failover is superseded, although its region is active.
+        let is_member = |it: &Replica| {
+            self.active.members.iter().any(|member| member.node_id == it.node.node_id)
+        };
+        if !self.superseded().all(is_member) {
+            return Err(Failure::Rejected(format!(
+                "{name}: a failover has superseded this region; run rejoinStandby first"
+            )));
+        }
+        if !self.unreachable.is_empty() {
+            return Err(Failure::NotDone(format!("{name}: {}", self.unreachable.join("; "))));
+        }
+        match self.leader() {
+            Some(_) => Ok(None),
+            None => Err(Failure::NotDone(format!(
+                "{name} has no leader, and no standby is registered here"
+            ))),
+        }
+    }
+}
+
+/// A request for a change that waits for an election.
+pub(super) fn change_request<T>(session: &Session, message: T) -> Request<T> {
+    let mut request = session.operator.request_without_timeout(message);
+    request.set_timeout(CHANGE_TIMEOUT);
+    request
+}
+
+/// The results of the checks before a change, or one failure that has every cause.
+pub(super) fn all_or_none<T>(checks: Vec<Result<T, Failure>>) -> Result<Vec<T>, Failure> {
+    let failures: Vec<&Failure> = checks.iter().filter_map(|it| it.as_ref().err()).collect();
+    if failures.is_empty() {
+        return Ok(checks.into_iter().flatten().collect());
+    }
+    let causes: Vec<&str> = failures.iter().map(|it| text_of(it)).collect();
+    let mut text = format!("nothing was changed. {}", causes.join(". "));
+    if failures.len() < checks.len() {
+        text += ". With -b, the other broker groups go ahead alone";
+    }
+    match failures.iter().any(|it| matches!(it, Failure::Rejected(_))) {
+        true => Err(Failure::Rejected(text)),
+        false => Err(Failure::NotDone(text)),
+    }
+}
+
+pub(super) fn text_of(failure: &Failure) -> &str {
+    let (Failure::Rejected(text) | Failure::NotDone(text) | Failure::Unknown(text)) = failure;
+    text
+}
+
+/// Waits briefly until the NameServer routes to the region of these leaders, by broker name.
+pub(super) async fn await_routes(session: &Session, leaders: &[(&str, u64)]) {
+    let is_routed = |group: &GroupStatus, (name, leader): &(&str, u64)| {
+        let is_voter = |id: u64| group.members.iter().any(|it| it.node_id == id && it.voter);
+        group.broker_name == *name && is_voter(*leader) && is_voter(group.leader_id)
+    };
+    let waiting = async {
+        loop {
+            let groups = session.broker_groups().await.unwrap_or_default();
+            if leaders.iter().all(|leader| groups.iter().any(|group| is_routed(group, leader))) {
+                return;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    if timeout(ROUTE_TIMEOUT, waiting).await.is_err() {
+        crate::terminal::warn("the NameServer does not route to every new leader yet");
+    }
+}

@@ -1,0 +1,125 @@
+//! rejoinStandby.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use clap::Args;
+use futures::future::join_all;
+use proto::standby_rpc::{RegisteredStandby, RejoinRequest, Standing};
+use serde_json::{Value, json};
+use tokio::time::{sleep, timeout};
+
+use super::groups::{Group, POLL_INTERVAL, Replica, Selection, all_or_none, registered, text_of};
+use super::lost;
+use crate::admin::session::Session;
+use crate::admin::ui::confirmation::Confirmation;
+use crate::failure::Failure;
+use crate::output::Report;
+
+/// For the replicas to stop, start and join. They copy the data afterwards.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(90);
+
+#[derive(Debug, Args)]
+pub(crate) struct Rejoin {
+    #[command(flatten)]
+    selection: Selection,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+impl Rejoin {
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let groups = self.selection.groups(session).await?;
+        for group in &groups {
+            for why in &group.unreachable {
+                crate::terminal::warn(&format!("{} keeps a replica as it is: {why}", group.name));
+            }
+        }
+        let replicas: Vec<&Replica> = groups
+            .iter()
+            .flat_map(|group| &group.replicas)
+            .filter(|it| matches!(it.standing(), Standing::Superseded | Standing::Promoting))
+            .collect();
+        if replicas.is_empty() {
+            let report = Report::new(json!({ "nodes": [], "errors": [] }));
+            return Ok(report.line("no replica here was left behind by a failover"));
+        }
+        all_or_none(join_all(replicas.iter().map(|it| ask(session, it, true))).await)?;
+        if !self.confirmation.is_given() {
+            let question = format!(
+                "Discard the data of {} replicas, with {} that only they have (see exportLostMessages)",
+                replicas.len(),
+                lost_messages(session, &groups).await
+            );
+            self.confirmation.get(&question)?;
+        }
+
+        let results = join_all(replicas.iter().map(|it| ask(session, it, false))).await;
+        let mut errors: Vec<&str> =
+            results.iter().filter_map(|it| it.as_ref().err()).map(text_of).collect();
+        let asked: Vec<&Replica> = replicas
+            .iter()
+            .zip(&results)
+            .filter(|(_, result)| result.is_ok())
+            .map(|(it, _)| *it)
+            .collect();
+        if timeout(RESTART_TIMEOUT, await_joined(session, &asked)).await.is_err() {
+            errors.push("not all replicas have joined yet; see their logs and standbyStatus");
+        }
+        let nodes =
+            asked.iter().map(|it| json!({ "broker": it.node.broker, "address": it.node.address }));
+        let report = Report::new(json!({ "nodes": nodes.collect::<Value>(), "errors": errors }));
+        let report = asked.iter().fold(report, |report, it| {
+            report.line(format!(
+                "{}: the replica at {} copies the data anew",
+                it.node.broker, it.node.address
+            ))
+        });
+        Ok(if errors.is_empty() { report } else { report.not_done(errors.join(". ")) })
+    }
+}
+
+async fn ask(session: &Session, replica: &Replica, dry_run: bool) -> Result<(), Failure> {
+    let mut request = RejoinRequest::default();
+    request.dry_run = dry_run;
+    let result = replica.client.clone().rejoin(session.operator.request(request)).await;
+    result.map(drop).map_err(|status| replica.failure(&status))
+}
+
+/// Their number, for the question.
+async fn lost_messages(session: &Session, groups: &[Group]) -> String {
+    let mut count = 0;
+    for replica in groups.iter().filter_map(|group| group.superseded().next()) {
+        let counted = lost::read(session, replica, |page| {
+            count += page.messages.len() + page.unresolved_transaction_ids.len();
+            Ok(())
+        });
+        if counted.await.is_err() {
+            return "an unknown number of messages".to_owned();
+        }
+    }
+    format!("{count} messages")
+}
+
+/// Returns once each replica is registered under a new id, as a standby or as an active member.
+async fn await_joined(session: &Session, replicas: &[&Replica]) {
+    loop {
+        let listed = registered(session).await.unwrap_or_default();
+        let groups = session.broker_groups().await.unwrap_or_default();
+        let has_joined = |replica: &&Replica| {
+            let node = &replica.node;
+            let is_successor =
+                |id: u64, address: &str| id != node.node_id && address == node.address;
+            let is_standby = |it: &RegisteredStandby| {
+                it.standing() == Standing::Standby && is_successor(it.node_id, &it.client_address)
+            };
+            let mut members = groups.iter().flat_map(|group| &group.members);
+            listed.iter().any(is_standby)
+                || members.any(|it| is_successor(it.node_id, &it.client_address))
+        };
+        if replicas.iter().all(has_joined) {
+            return;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,138 @@
+//! standbyStatus.
+
+use anyhow::Result;
+use clap::Args;
+use futures::future::join_all;
+use proto::internal::standby::standing_name;
+use proto::standby_rpc::{self, GetStatusResponse, Loss, Standing};
+use serde_json::{Value, json};
+
+use super::groups::{Group, Replica, Selection};
+use crate::admin::session::Session;
+use crate::admin::ui::time::{format_time, heading};
+use crate::output::{Report, Rows};
+
+#[derive(Debug, Args)]
+pub(crate) struct Status {
+    #[command(flatten)]
+    selection: Selection,
+}
+
+impl Status {
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let groups = self.selection.groups(session).await?;
+        let statuses = join_all(groups.iter().map(|group| status_of(session, group))).await;
+        let mut rows = loss_rows();
+        let mut notes = Vec::new();
+        let mut json = Vec::new();
+        let mut errors = Vec::new();
+        for (group, status) in groups.iter().zip(statuses) {
+            let superseded: Vec<u64> = group.superseded().map(|it| it.node.node_id).collect();
+            notes.extend(superseded.iter().map(|id| {
+                format!(
+                    "{}: node {id} is superseded; see exportLostMessages and rejoinStandby",
+                    group.name
+                )
+            }));
+            match status {
+                Ok(status) => {
+                    push_loss(&mut rows, &status);
+                    notes.extend(status.standbys.iter().filter_map(|it| problem(&group.name, it)));
+                    json.push(to_json(&status, &superseded));
+                }
+                Err(error) => errors.push(format!("{}: {error:#}", group.name)),
+            }
+        }
+        let report = Report::new(json!({ "brokers": json, "errors": errors })).rows(rows);
+        let report = notes.into_iter().fold(report, Report::line);
+        Ok(if errors.is_empty() { report } else { report.not_done(errors.join("; ")) })
+    }
+}
+
+/// From a standby if this NameServer has one, so that it works without the active region.
+async fn status_of(session: &Session, group: &Group) -> Result<GetStatusResponse> {
+    if let Some(standby) = group.replicas.iter().find(|it| it.standing() != Standing::Superseded) {
+        return Ok(standby.status.clone());
+    }
+    let from_leader = match group.leader() {
+        Some(leader) => Replica::reach(session, leader).await,
+        None => Err(anyhow::anyhow!("it has no leader, and no standby responds")),
+    };
+    let fallback = |error| group.replicas.first().map(|it| it.status.clone()).ok_or(error);
+    from_leader.map(|leader| leader.status).or_else(fallback)
+}
+
+pub(super) fn loss_rows() -> Rows {
+    Rows::new([
+        "broker",
+        "leader",
+        "standbys up",
+        "lag",
+        "missing messages",
+        heading("complete until"),
+    ])
+}
+
+pub(super) fn push_loss(rows: &mut Rows, status: &GetStatusResponse) {
+    let leader = status.view.as_ref().map_or(0, |view| view.leader_id);
+    let up = status.standbys.iter().filter(|it| it.is_connected).count();
+    let of_loss = |text: fn(Loss) -> String| status.loss.map_or_else(|| "-".to_owned(), text);
+    rows.push([
+        status.broker_name.clone(),
+        if leader == 0 { "out of reach".to_owned() } else { format!("node {leader}") },
+        format!("{up} of {}", status.standbys.len()),
+        of_loss(|loss| format!("{:.1} s", loss.lag_ms as f64 / 1e3)),
+        of_loss(|loss| {
+            format!("{}{}", loss.messages, if loss.is_lower_bound { " or more" } else { "" })
+        }),
+        of_loss(|loss| format_time(loss.complete_until_ms)),
+    ]);
+}
+
+/// What an operator should know about one standby.
+pub(super) fn problem(broker: &str, standby: &standby_rpc::Replica) -> Option<String> {
+    let problem = match standby.standing() {
+        _ if !standby.is_connected => "does not respond".to_owned(),
+        Standing::Promoting => "is in an unfinished failover; repeat promoteStandby".to_owned(),
+        _ if !standby.is_complete => "has no whole copy yet".to_owned(),
+        _ if !standby.tier_error.is_empty() => {
+            format!("cannot use tiered storage: {}", standby.tier_error)
+        }
+        _ => return None,
+    };
+    Some(format!("{broker}: node {} at {} {problem}", standby.node_id, standby.raft_address))
+}
+
+pub(super) fn loss_json(loss: Option<Loss>) -> Value {
+    loss.map_or(Value::Null, |loss| {
+        json!({
+            "lag_ms": loss.lag_ms,
+            "messages": loss.messages,
+            "lower_bound": loss.is_lower_bound,
+            "complete_until_ms": loss.complete_until_ms,
+        })
+    })
+}
+
+fn to_json(status: &GetStatusResponse, superseded: &[u64]) -> Value {
+    let standbys = status.standbys.iter().map(|standby| {
+        json!({
+            "node_id": standby.node_id,
+            "raft_address": standby.raft_address,
+            "client_address": standby.client_address,
+            "standing": standing_name(standby.standing()),
+            "connected": standby.is_connected,
+            "complete": standby.is_complete,
+            "last_index": standby.last.map(|id| id.index),
+            "loss": loss_json(standby.loss),
+            "tier_error": standby.tier_error,
+        })
+    });
+    json!({
+        "broker": status.broker_name,
+        "leader_id": status.view.as_ref().map_or(0, |view| view.leader_id),
+        "loss": loss_json(status.loss),
+        "standbys": standbys.collect::<Value>(),
+        "superseded": superseded,
+    })
+}

@@ -1,0 +1,31 @@
+//! What the replicas, the backup and the tools share about standbys.
+
+use crate::standby_rpc::Standing;
+
+/// The feature level that every member must support before a standby joins.
+pub const LEVEL: u32 = 9;
+
+/// A failover moves a broker group to the next multiple of this many terms. At one election a
+/// second, an epoch lasts 31 years.
+const TERMS_PER_EPOCH: u64 = 1_000_000_000;
+
+/// The number of failovers that precede a Raft term.
+pub const fn epoch_of(term: u64) -> u64 {
+    term / TERMS_PER_EPOCH
+}
+
+/// The lowest term of an epoch.
+pub const fn first_term(epoch: u64) -> u64 {
+    epoch * TERMS_PER_EPOCH
+}
+
+/// The word for a standing in output and in JSON.
+pub fn standing_name(standing: Standing) -> &'static str {
+    match standing {
+        Standing::Unspecified => "unknown",
+        Standing::Active => "active",
+        Standing::Standby => "standby",
+        Standing::Promoting => "promoting",
+        Standing::Superseded => "superseded",
+    }
+}

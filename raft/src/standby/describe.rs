@@ -1,0 +1,155 @@
+//! This node's report on itself and its group, and the status of the standbys.
+
+use bytes::Bytes;
+use openraft::async_runtime::watch::WatchReceiver as _;
+use proto::standby_rpc::{Backlog, GetStatusResponse, Loss, Replica, Report, Standing, View};
+use proto::{Timestamp, raft_rpc, registry};
+
+use super::loss::{LogEnd, estimate};
+use crate::membership::regions;
+use crate::replica::members;
+use crate::replica::shared::Shared;
+use crate::{Member, NodeId};
+
+/// Orders the ends of logs as an election does.
+pub(super) fn rank(last: Option<raft_rpc::LogId>) -> Option<(u64, u64)> {
+    last.map(|id| (id.term, id.index))
+}
+
+pub(super) fn report(shared: &Shared) -> Report {
+    let group = shared.local.group.get().map(|group| group.0.to_be_bytes());
+    let mut report = Report::default();
+    report.group_id = group.map(|id| Bytes::copy_from_slice(&id)).unwrap_or_default();
+    report.replica = Some(replica(shared));
+    report.view = Some(view(shared));
+    report
+}
+
+/// The leader, if a quorum has acknowledged it recently and this node is in contact with it.
+fn confirmed_leader(shared: &Shared) -> Option<NodeId> {
+    let is_confirmed = |node: &NodeId| match *node == shared.local.node {
+        true => shared.local.leads_quorum(),
+        false => shared.presence.is_alive(*node) && shared.presence.leads_quorum(*node),
+    };
+    members::all(shared).into_iter().map(|member| member.node_id).find(is_confirmed)
+}
+
+pub(super) fn replica(shared: &Shared) -> Replica {
+    let local = &shared.local;
+    let mut replica = Replica::default();
+    replica.node_id = local.node.0;
+    replica.raft_address.clone_from(&local.raft_addr);
+    replica.client_address.clone_from(&local.client_addr);
+    replica.set_standing(local.regions.standing());
+    replica.is_connected = true;
+    replica.tier_error.clone_from(&shared.reports.known().tier_error);
+    let Some(consensus) = shared.consensus.get() else { return replica };
+    let last = consensus.log.last();
+    replica.term = consensus.log.vote().map_or(0, |vote| vote.leader_id().term);
+    replica.last = last.map(|id| raft_rpc::LogId { term: id.term.0, index: id.index.0 });
+    replica.last_stamp_ms = consensus.log.last_stamp();
+    replica.sees_leader = confirmed_leader(shared).is_some();
+    replica.is_suspect = consensus.suspect_flag.is_suspect();
+    replica.is_complete = local.members().borrow().contains_key(&local.node)
+        && consensus.receiver.remover.is_complete();
+    if matches!(replica.standing(), Standing::Standby | Standing::Promoting) {
+        let index = last.map_or(0, |id| id.index.0);
+        let end = LogEnd { index, stamp: Timestamp(replica.last_stamp_ms) };
+        replica.loss = own_loss(shared, end);
+    }
+    replica
+}
+
+fn own_loss(shared: &Shared, end: LogEnd) -> Option<Loss> {
+    let has_leader = confirmed_leader(shared).is_some();
+    let known = shared.reports.known();
+    match &known.backlog {
+        Some(heard) if has_leader && heard.is_recent() => heard.value.backlog.loss,
+        heard => {
+            let backlog = heard.as_ref().map(|it| &it.value);
+            Some(estimate(backlog, known.tally.latest(), end, shared.clock.wall()))
+        }
+    }
+}
+
+pub(super) fn view(shared: &Shared) -> View {
+    if let Some(successor) = shared.reports.known().successor() {
+        return successor;
+    }
+    let mut view = View::default();
+    let Some(consensus) = shared.consensus.get() else { return view };
+    let position = shared.local.regions.position().borrow().clone();
+    view.promotion = if position.is_elected {
+        let members = consensus.raft.server_metrics().borrow_watched().membership_config.clone();
+        regions::promotion(members.membership()).cloned()
+    } else {
+        shared.local.applied_members.get().promotion().cloned()
+    };
+    view.term = shared.role.borrow().term.0;
+    view.leader_id = confirmed_leader(shared).map_or(0, |leader| leader.0);
+    for member in members::all(shared) {
+        match position.standbys.contains(&member.node_id) {
+            true => view.standbys.push(to_wire(member)),
+            false => view.active.push(to_wire(member)),
+        }
+    }
+    let known = shared.reports.known();
+    let address =
+        if position.is_elected { &known.remoting_address } else { &known.leader_remoting_address };
+    view.remoting_address.clone_from(address);
+    view
+}
+
+fn to_wire(member: Member) -> registry::Member {
+    registry::Member {
+        node_id: member.node_id.0,
+        raft_address: member.raft_addr,
+        client_address: member.client_addr,
+        client_addresses: member.client_addrs,
+        voter: member.voter,
+    }
+}
+
+/// The loss of a standby as this node counts it; `None` unless this node leads.
+fn counted_loss(shared: &Shared, standby: &Replica) -> Option<Loss> {
+    shared.role.borrow().is_leader().then_some(())?;
+    let metrics = shared.consensus.get()?.raft.data_metrics();
+    let matched = *metrics.borrow_watched().replication.as_ref()?.get(&standby.node_id)?;
+    // A new leader has no position for a standby that it cannot reach.
+    let index = matched.map(|id| id.index()).or(standby.last.map(|id| id.index));
+    let stamp = (standby.last_stamp_ms > 0).then_some(Timestamp(standby.last_stamp_ms));
+    let now = shared.clock.wall();
+    Some(shared.reports.known().tally.loss_after(index.unwrap_or(0), stamp, now))
+}
+
+pub(super) fn backlog(shared: &Shared, standby: &Replica, counted_index: u64) -> Option<Backlog> {
+    let loss = counted_loss(shared, standby)?;
+    Some(shared.reports.known().tally.backlog(loss, counted_index, shared.clock.wall()))
+}
+
+pub(super) fn status(shared: &Shared) -> GetStatusResponse {
+    let own = replica(shared);
+    let view = view(shared);
+    let describe = |member: &registry::Member| {
+        if member.node_id == own.node_id {
+            return own.clone();
+        }
+        let mut standby = shared.reports.known().replica(NodeId(member.node_id));
+        standby.raft_address.clone_from(&member.raft_address);
+        standby.client_address.clone_from(&member.client_address);
+        standby.loss = counted_loss(shared, &standby).or(standby.loss);
+        standby
+    };
+    let mut status = GetStatusResponse::default();
+    status.broker_name.clone_from(&shared.local.broker_name);
+    status.standbys = view.standbys.iter().map(describe).collect();
+    // A failover needs the standby that it picks, so those that respond come first.
+    let best = status.standbys.iter().max_by_key(|standby| {
+        let loss = standby.loss.map(|it| (it.complete_until_ms, std::cmp::Reverse(it.messages)));
+        (standby.is_connected, loss)
+    });
+    status.loss = best.and_then(|standby| standby.loss);
+    status.replica = Some(own);
+    status.view = Some(view);
+    status
+}

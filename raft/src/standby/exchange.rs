@@ -1,0 +1,134 @@
+//! Exchanges reports with the replicas of both regions. A group without standbys sends none.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use proto::standby_rpc::{DescribeRequest, Replica, Report, Standing};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use tonic::Status;
+
+use super::loss::KnownBacklog;
+use super::reports::Heard;
+use super::{describe, supersede};
+use crate::NodeId;
+use crate::network::auth::{self, Method};
+use crate::network::convert::to_group_id;
+use crate::network::links::Link;
+use crate::replica::shared::Shared;
+
+const INTERVAL: Duration = Duration::from_millis(500);
+/// Of one exchange, which may have to connect first. A node that starts waits this long for the
+/// other region before it leads.
+const TIMEOUT: Duration = Duration::from_millis(2500);
+
+/// Runs until dropped.
+pub(crate) async fn run(shared: Shared) {
+    let addresses = shared.local.applied_members.get().in_other_region(shared.local.node);
+    join_all(addresses.iter().map(|addr| exchange_once(&shared, addr))).await;
+    shared.local.regions.set_asked();
+
+    let mut position = shared.local.regions.position();
+    let mut pollers = BTreeMap::<String, JoinSet<()>>::new();
+    loop {
+        position.mark_unchanged();
+        let peers = peers(&shared);
+        pollers.retain(|addr, _| peers.contains(addr));
+        for addr in peers {
+            pollers.entry(addr).or_insert_with_key(|addr| {
+                JoinSet::from_iter([poll(shared.clone(), addr.clone())])
+            });
+        }
+        drop(timeout(2 * INTERVAL, position.changed()).await);
+    }
+}
+
+/// The addresses to poll. After a failover, the members must still tell a standby that missed it.
+fn peers(shared: &Shared) -> BTreeSet<String> {
+    let members = shared.local.members().borrow().clone();
+    let regions = &shared.local.regions;
+    let mut known = shared.reports.known();
+    known.replicas.retain(|node, _| members.contains_key(node));
+    let mut addresses = BTreeSet::new();
+    if let Some(successor) = known.successor() {
+        addresses.extend(successor.active.into_iter().map(|member| member.raft_address));
+    }
+    if !regions.standbys().is_empty() || regions.epoch() > 0 {
+        addresses.extend(members.into_values());
+    }
+    addresses.remove(&shared.local.raft_addr);
+    addresses
+}
+
+async fn poll(shared: Shared, addr: String) {
+    let link = shared.links.to_address(&addr);
+    link.resolve().await;
+    let mut position = shared.local.regions.position();
+    loop {
+        position.mark_unchanged();
+        if let Err(status) = exchange(&shared, &link).await {
+            tracing::debug!(%addr, error = status.message(), "no report from a replica");
+        }
+        drop(timeout(INTERVAL, position.changed()).await);
+    }
+}
+
+/// The current report of the replica at `addr`, if it responds.
+pub(super) async fn exchange_once(shared: &Shared, addr: &str) -> Option<Replica> {
+    let link = shared.links.to_address(addr);
+    timeout(TIMEOUT, link.resolve()).await.ok()?;
+    exchange(shared, &link).await.ok()
+}
+
+async fn exchange(shared: &Shared, link: &Link) -> Result<Replica, Status> {
+    let nonce = auth::nonce();
+    let asked_with = shared.reports.known().tally.latest();
+    let mut message = DescribeRequest::default();
+    message.report = Some(describe::report(shared));
+    message.nonce = Bytes::copy_from_slice(&nonce);
+    message.counted_index = asked_with.applied_index;
+    let mut client = link.regions();
+    let response = timeout(TIMEOUT, client.describe(link.request(Method::Describe, message))).await;
+    let response = response.map_err(|_| Status::deadline_exceeded("timed out"))??.into_inner();
+    let report = response.report.unwrap_or_default();
+    let sender = NodeId(report.replica.as_ref().map_or(0, |replica| replica.node_id));
+    if !shared.credentials.is_valid_token(sender, &nonce, &response.proof) {
+        return Err(Status::unauthenticated("no valid HMAC token"));
+    }
+    let replica = receive(shared, report).await?;
+    if let Some(backlog) = response.backlog {
+        shared.reports.known().backlog = Some(Heard::now(KnownBacklog { backlog, asked_with }));
+    }
+    Ok(replica)
+}
+
+/// Records a report from a request or a response, and reacts to a failover that it shows.
+pub(super) async fn receive(shared: &Shared, report: Report) -> Result<Replica, Status> {
+    let local = &shared.local;
+    if to_group_id(&report.group_id).is_none_or(|group| local.group.get() != Some(&group)) {
+        return Err(Status::failed_precondition("the replicas belong to different groups"));
+    }
+    let replica = report.replica.unwrap_or_default();
+    let view = report.view.unwrap_or_default();
+    let sender = NodeId(replica.node_id);
+    let is_member = local.members().borrow().get(&sender) == Some(&replica.raft_address);
+    if is_member {
+        let mut known = shared.reports.known();
+        known.replicas.insert(sender, Heard::now(replica.clone()));
+        if view.leader_id == sender.0 {
+            known.leader_remoting_address.clone_from(&view.remoting_address);
+        }
+    }
+    if view.standbys.iter().any(|member| member.node_id == local.node.0) {
+        local.regions.assume(Standing::Standby);
+    }
+    if view.promotion.is_some() {
+        // In a task of its own, so that a cancelled call does not stop it half-way.
+        let is_hearsay = replica.standing() == Standing::Superseded;
+        let deciding = tokio::spawn(supersede::decide(shared.clone(), view, is_hearsay));
+        deciding.await.map_err(|_| Status::unavailable("the node is stopping"))?;
+    }
+    Ok(replica)
+}

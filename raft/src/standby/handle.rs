@@ -1,0 +1,128 @@
+//! The application's interface to the two regions of its group.
+
+use std::fmt;
+
+use bytes::Bytes;
+use proto::standby_rpc::{
+    GetStatusResponse, PromoteRequest, PromoteResponse, Standing, SwitchRequest, SwitchResponse,
+    View,
+};
+use tonic::Status;
+
+use super::loss::MessageCount;
+use super::supersede::{self, LostEntries};
+use super::{describe, promote, switch};
+use crate::membership::{self, regions};
+use crate::replica::shared::Shared;
+use crate::{Group, NodeId};
+
+/// One replica's part in the regions of its group. Its errors are fit for an operator's RPC:
+/// `UNAVAILABLE` means that a repetition may succeed.
+#[derive(Clone, Copy)]
+pub struct Regions<'a>(&'a Shared);
+
+impl<'a> Regions<'a> {
+    pub fn of<O: Send + 'static>(group: &'a Group<O>) -> Regions<'a> {
+        Regions(group.shared())
+    }
+
+    pub fn standing(self) -> Standing {
+        self.0.local.regions.standing()
+    }
+
+    /// For a node that was started as a standby, until its log names it.
+    pub fn assume_standby(self) {
+        self.0.local.regions.assume(Standing::Standby);
+    }
+
+    /// Returns at the next change of this node's standing or of the standbys, after this call.
+    pub fn changed(self) -> impl Future<Output = ()> + use<> {
+        let mut position = self.0.local.regions.position();
+        async move {
+            if position.changed().await.is_err() {
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
+    /// The members that [`Group::status`] leaves out.
+    pub fn standbys(self) -> Vec<NodeId> {
+        self.0.local.regions.standbys().into_iter().collect()
+    }
+
+    pub fn status(self) -> GetStatusResponse {
+        describe::status(self.0)
+    }
+
+    /// The active members and their leader. On a superseded node, those of the new history.
+    pub fn view(self) -> View {
+        describe::view(self.0)
+    }
+
+    /// Records the application's count. The loss is as exact as these calls are frequent.
+    pub fn count_messages(self, count: MessageCount) {
+        self.0.reports.known().tally.record(count, self.0.clock.wall());
+    }
+
+    /// Sets what this node's reports say about the application.
+    pub fn describe_application(self, remoting_address: &str, tier_error: &str) {
+        let mut known = self.0.reports.known();
+        remoting_address.clone_into(&mut known.remoting_address);
+        tier_error.clone_into(&mut known.tier_error);
+    }
+
+    /// Fails over to this node's region. `commands`, each in parts, begin the new history. It goes
+    /// on if the future is dropped.
+    ///
+    /// # Errors
+    /// `ABORTED`: a standby is in contact with a leader. `FAILED_PRECONDITION`: too few standbys
+    /// are fit. Neither has changed anything.
+    pub async fn promote(
+        self,
+        request: PromoteRequest,
+        commands: Vec<Vec<Bytes>>,
+    ) -> Result<PromoteResponse, Status> {
+        let promoting = tokio::spawn(promote::promote(self.0.clone(), request, commands));
+        promoting.await.map_err(promote::stopped)?
+    }
+
+    /// Makes this node's region the active one, without a loss.
+    ///
+    /// # Errors
+    /// No leader is in reach, or it refuses.
+    pub async fn switch(self, request: SwitchRequest) -> Result<SwitchResponse, Status> {
+        switch::request(self.0, request).await
+    }
+
+    /// The entries of this superseded replica that the new history lacks. All are applied.
+    ///
+    /// # Errors
+    /// The replica is not superseded, or cannot tell.
+    pub async fn lost_entries(self) -> Result<LostEntries, Status> {
+        supersede::lost_entries(self.0).await
+    }
+}
+
+impl fmt::Debug for Regions<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Regions").field(&self.standing()).finish()
+    }
+}
+
+/// What a state machine's stored membership says about the regions.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct StoredRegions {
+    pub has_standbys: bool,
+    /// The history continues one that a failover ended.
+    pub is_promoted: bool,
+}
+
+impl StoredRegions {
+    pub fn of(membership: Option<&Bytes>) -> StoredRegions {
+        let stored = membership.and_then(|bytes| membership::decode(bytes.clone()).ok());
+        stored.map_or_else(StoredRegions::default, |stored| StoredRegions {
+            has_standbys: !regions::standbys(&stored.membership).is_empty(),
+            is_promoted: regions::promotion(&stored.membership).is_some(),
+        })
+    }
+}

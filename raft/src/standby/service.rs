@@ -1,0 +1,49 @@
+//! The RPCs between the two regions, on the Raft port.
+
+use proto::raft_rpc::{JoinRequest, JoinResponse};
+use proto::standby_rpc::regions_server::Regions;
+use proto::standby_rpc::{DescribeRequest, DescribeResponse, SwitchRequest, SwitchResponse};
+use tonic::{Request, Response, Status};
+
+use super::{describe, exchange, switch};
+use crate::membership::change::join_handler::JoinAs;
+use crate::network::auth::Method;
+use crate::replica::shared::Shared;
+
+pub(crate) struct RegionService(pub(crate) Shared);
+
+#[tonic::async_trait]
+impl Regions for RegionService {
+    async fn describe(
+        &self,
+        request: Request<DescribeRequest>,
+    ) -> Result<Response<DescribeResponse>, Status> {
+        let shared = &self.0;
+        shared.credentials.authenticate(&request, Method::Describe)?;
+        let message = request.into_inner();
+        let caller = exchange::receive(shared, message.report.unwrap_or_default()).await?;
+        let mut response = DescribeResponse::default();
+        response.report = Some(describe::report(shared));
+        response.proof = shared.credentials.token(&message.nonce).into();
+        response.backlog = describe::backlog(shared, &caller, message.counted_index);
+        Ok(Response::new(response))
+    }
+
+    async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
+        let shared = &self.0;
+        shared.credentials.authenticate(&request, Method::JoinAsStandby)?;
+        let message = request.into_inner();
+        let proof = shared.credentials.token(&message.nonce).into();
+        let changer = shared.consensus.get().map(|consensus| &consensus.changer);
+        let result = shared.join_handler.receive(message, changer, JoinAs::Standby).await?;
+        Ok(Response::new(JoinResponse { proof, node_id: shared.local.node.0, ..result }))
+    }
+
+    async fn switch(
+        &self,
+        request: Request<SwitchRequest>,
+    ) -> Result<Response<SwitchResponse>, Status> {
+        let caller = self.0.credentials.authenticate(&request, Method::Switch)?;
+        switch::execute(&self.0, caller, request.into_inner()).await.map(Response::new)
+    }
+}

@@ -1,0 +1,85 @@
+//! A planned switch: a standby asks the leader to make its region the active one.
+
+use std::time::Duration;
+
+use proto::standby_rpc::{Standing, SwitchRequest, SwitchResponse};
+use tokio::time::timeout;
+use tonic::Status;
+
+use super::describe;
+use super::promote::{await_leader, stopped, superseded};
+use crate::network::auth::Method;
+use crate::replica::fatal::ErrorChain;
+use crate::replica::shared::Shared;
+use crate::{ChangeError, ChangeRefusal, NodeId};
+
+/// For the leader's two membership entries and its transfer.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// On the standby.
+pub(super) async fn request(
+    shared: &Shared,
+    request: SwitchRequest,
+) -> Result<SwitchResponse, Status> {
+    match shared.local.regions.standing() {
+        Standing::Active => {}
+        Standing::Superseded => return Err(superseded()),
+        Standing::Promoting => {
+            return Err(Status::failed_precondition("a failover has begun; repeat promoteStandby"));
+        }
+        _ => ask_leader(shared, request).await?,
+    }
+    let mut response = SwitchResponse::default();
+    if !request.dry_run {
+        response.leader_id = await_leader(shared).await?;
+    }
+    Ok(response)
+}
+
+async fn ask_leader(shared: &Shared, request: SwitchRequest) -> Result<(), Status> {
+    let status = describe::status(shared);
+    let mut failing =
+        status.standbys.iter().filter(|it| it.is_connected && !it.tier_error.is_empty());
+    if let Some(standby) = failing.next().filter(|_| !request.force) {
+        return Err(Status::failed_precondition(format!(
+            "node {} cannot use tiered storage: {}. Mend that, or use --force",
+            standby.node_id, standby.tier_error
+        )));
+    }
+    let leader = NodeId(status.view.map_or(0, |view| view.leader_id));
+    let link = shared.links.latest(leader).ok_or_else(|| {
+        Status::unavailable(
+            "no leader is in reach in the other region. If that region is lost, use promoteStandby",
+        )
+    })?;
+    let mut client = link.regions();
+    let response = timeout(LEADER_TIMEOUT, client.switch(link.request(Method::Switch, request)));
+    let timed_out = |_| Status::unavailable("the leader did not respond; repeat the command");
+    response.await.map_err(timed_out)?.map(drop)
+}
+
+/// On the leader. It goes on if the standby's call ends.
+pub(super) async fn execute(
+    shared: &Shared,
+    caller: NodeId,
+    request: SwitchRequest,
+) -> Result<SwitchResponse, Status> {
+    let consensus = shared.consensus.get().filter(|_| shared.role.borrow().is_leader());
+    let changer = consensus.ok_or_else(|| refusal(&ChangeError::NotLeader))?.changer.clone();
+    let switching =
+        tokio::spawn(async move { changer.switch_region(caller, request.dry_run).await });
+    let leader = switching.await.map_err(stopped)?.map_err(|error| refusal(&error))?;
+    let mut response = SwitchResponse::default();
+    response.leader_id = leader.0;
+    Ok(response)
+}
+
+/// `UNAVAILABLE` if a repetition may succeed.
+fn refusal(error: &ChangeError) -> Status {
+    match error {
+        ChangeError::Refused(ChangeRefusal::Consensus { reason }) => {
+            Status::failed_precondition(reason)
+        }
+        _ => Status::unavailable(ErrorChain(error).to_string()),
+    }
+}
