@@ -26,8 +26,9 @@ pub(crate) enum Lane {
     Streams,
 }
 
-/// A node that does not accept within this time is treated as down for now.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(1000);
+/// A node that does not accept within this time is treated as down for now. It allows four round
+/// trips to another region.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(1400);
 
 /// After a failed connect, callers fail fast for this long. During an election hundreds of requests
 /// look for the leader at once.

@@ -137,7 +137,8 @@ pub(super) fn status(shared: &Shared) -> GetStatusResponse {
         let mut standby = shared.reports.known().replica(NodeId(member.node_id));
         standby.raft_address.clone_from(&member.raft_address);
         standby.client_address.clone_from(&member.client_address);
-        standby.loss = counted_loss(shared, &standby).or(standby.loss);
+        let reported = standby.loss.filter(|_| standby.is_connected);
+        standby.loss = counted_loss(shared, &standby).or(reported);
         standby
     };
     let mut status = GetStatusResponse::default();

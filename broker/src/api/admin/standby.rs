@@ -61,7 +61,7 @@ impl StandbyService {
         }
         let view = regions.view();
         if view.leader_id == 0 {
-            return Err(Status::failed_precondition(
+            return Err(Status::aborted(
                 "no leader is in reach in the active region, so this replica keeps its data",
             ));
         }

@@ -175,10 +175,12 @@ async fn sweep(ops: &TierOps) -> Result<Duration, Error> {
 /// A leader checks in [`open`].
 async fn check_store(ops: Arc<TierOps>) {
     loop {
+        let has_caught_up = ops.replica.group.has_caught_up();
         if !ops.replica.is_leader() {
             ops.tier.check_as_follower(ops.view.now()).await;
         }
-        let is_quiet = !ops.replica.is_active() && ops.view.tier_problem().is_empty();
+        let is_quiet =
+            has_caught_up && !ops.replica.is_active() && ops.view.tier_problem().is_empty();
         sleep(if is_quiet { STANDBY_CHECK_INTERVAL } else { owner::INTERVAL }).await;
     }
 }

@@ -14,9 +14,9 @@ use proto::standby_rpc::standby_registry_client::StandbyRegistryClient;
 use proto::standby_rpc::{
     GetStatusRequest, GetStatusResponse, ListRequest, RegisteredStandby, Standing,
 };
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Channel;
-use tonic::{Code, Request, Status};
+use tonic::{Code, Request, Response, Status};
 
 use crate::admin::session::nodes::{self, Node};
 use crate::admin::session::{MAX_RESPONSE_BYTES, Session};
@@ -27,6 +27,9 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(4);
 /// Of a failover or a switch, each of which waits for an election.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(45);
 const ROUTE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A replica's view of the other region's leader is a few seconds old.
+const VIEW_WAIT: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Args)]
@@ -49,8 +52,8 @@ pub(super) struct Group {
     pub(super) active: GroupStatus,
     /// Those that are registered as not active, the longest log first.
     pub(super) replicas: Vec<Replica>,
-    /// Why the other registered ones are missing.
-    pub(super) unreachable: Vec<String>,
+    /// Why the other registered ones are missing, by node id.
+    pub(super) unreachable: BTreeMap<u64, String>,
 }
 
 impl Selection {
@@ -113,6 +116,27 @@ impl Replica {
         self.status.replica.as_ref()?.last.map(|id| (id.term, id.index))
     }
 
+    /// Makes a call, and repeats it briefly while the replica refuses because of a leader that it
+    /// sees or misses in the other region.
+    pub(super) async fn call<T, F>(
+        &self,
+        call: impl Fn(StandbyClient<Channel>) -> F,
+    ) -> Result<T, Failure>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        let deadline = Instant::now() + VIEW_WAIT;
+        loop {
+            match call(self.client.clone()).await {
+                Ok(response) => return Ok(response.into_inner()),
+                Err(status) if status.code() == Code::Aborted && Instant::now() < deadline => {
+                    sleep(RETRY_INTERVAL).await;
+                }
+                Err(status) => return Err(self.failure(&status)),
+            }
+        }
+    }
+
     /// The failure of a call to this replica, whose own refusals say whether to repeat it.
     pub(super) fn failure(&self, status: &Status) -> Failure {
         let text = format!("{}: {}", self.node.broker, status.message());
@@ -135,18 +159,28 @@ impl Group {
         let own = listed.iter().filter(|it| it.broker_name == name);
         let replies = own.map(async |it| {
             let reached = Replica::reach(session, Node::of_standby(listed, it)).await;
-            reached.map_err(|error| format!("node {}: {error:#}", it.node_id))
+            (it.node_id, reached)
         });
         let replies = join_all(replies).await;
-        let mut group = Group { name, active, replicas: Vec::new(), unreachable: Vec::new() };
-        for reply in replies {
+        let mut group = Group { name, active, replicas: Vec::new(), unreachable: BTreeMap::new() };
+        for (id, reply) in replies {
             match reply {
                 Ok(replica) => group.replicas.push(replica),
-                Err(error) => group.unreachable.push(error),
+                Err(error) => {
+                    group.unreachable.insert(id, format!("node {id}: {error:#}"));
+                }
             }
         }
         group.replicas.sort_by_key(|replica| std::cmp::Reverse(replica.last()));
         group
+    }
+
+    pub(super) fn why_unreachable(&self) -> String {
+        self.unreachable.values().cloned().collect::<Vec<_>>().join("; ")
+    }
+
+    fn is_active_member(&self, node_id: u64) -> bool {
+        self.active.members.iter().any(|member| member.node_id == node_id)
     }
 
     pub(super) fn leader(&self) -> Option<Node> {
@@ -168,16 +202,14 @@ impl Group {
             return Ok(Some(standby));
         }
         // A standby that missed the failover is superseded, although its region is active.
-        let is_member = |it: &Replica| {
-            self.active.members.iter().any(|member| member.node_id == it.node.node_id)
-        };
-        if !self.superseded().all(is_member) {
+        if !self.superseded().all(|it| self.is_active_member(it.node.node_id)) {
             return Err(Failure::Rejected(format!(
                 "{name}: a failover has superseded this region; run rejoinStandby first"
             )));
         }
-        if !self.unreachable.is_empty() {
-            return Err(Failure::NotDone(format!("{name}: {}", self.unreachable.join("; "))));
+        // One that was down during the failover stays listed until its registration expires.
+        if !self.unreachable.keys().all(|id| self.is_active_member(*id)) {
+            return Err(Failure::NotDone(format!("{name}: {}", self.why_unreachable())));
         }
         match self.leader() {
             Some(_) => Ok(None),
@@ -229,7 +261,7 @@ pub(super) async fn await_routes(session: &Session, leaders: &[(&str, u64)]) {
             if leaders.iter().all(|leader| groups.iter().any(|group| is_routed(group, leader))) {
                 return;
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
     if timeout(ROUTE_TIMEOUT, waiting).await.is_err() {

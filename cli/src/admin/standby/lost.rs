@@ -115,7 +115,7 @@ fn file_name(topic: &Topic) -> String {
 /// The superseded replica with the longest log, of each broker group that has one.
 fn sources(groups: &[Group]) -> Result<Vec<&Replica>, Failure> {
     if let Some(group) = groups.iter().find(|it| !it.unreachable.is_empty()) {
-        let why = group.unreachable.join("; ");
+        let why = group.why_unreachable();
         return Err(Failure::NotDone(format!(
             "{}: a replica that may have more is down: {why}",
             group.name

@@ -1,14 +1,10 @@
 //! promoteStandby.
 
-use std::time::Duration;
-
 use anyhow::Result;
 use clap::Args;
 use futures::future::join_all;
 use proto::standby_rpc::{GetStatusRequest, GetStatusResponse, PromoteRequest, PromoteResponse};
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
-use tonic::Code;
 
 use super::groups::{
     Group, Replica, Selection, all_or_none, await_routes, change_request, text_of,
@@ -21,9 +17,6 @@ use crate::admin::ui::confirmation::Confirmation;
 use crate::failure::Failure;
 use crate::output::Report;
 
-/// A leader that has just been lost counts as seen for a few seconds.
-const LEADER_WAIT: Duration = Duration::from_secs(5);
-const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// How often the request may be sent on to a standby with a longer log.
 const MAX_REDIRECTS: usize = 8;
 
@@ -148,16 +141,11 @@ impl Promote {
         let mut request = PromoteRequest::default();
         request.force = self.force;
         request.dry_run = dry_run;
-        let deadline = Instant::now() + LEADER_WAIT;
-        loop {
-            match replica.client.clone().promote(change_request(session, request)).await {
-                Ok(response) => return Ok(response.into_inner()),
-                Err(status) if status.code() == Code::Aborted && Instant::now() < deadline => {
-                    sleep(RETRY_INTERVAL).await;
-                }
-                Err(status) => return Err(replica.failure(&status)),
-            }
-        }
+        replica
+            .call(
+                |mut client| async move { client.promote(change_request(session, request)).await },
+            )
+            .await
     }
 }
 

@@ -31,7 +31,7 @@ impl Rejoin {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let groups = self.selection.groups(session).await?;
         for group in &groups {
-            for why in &group.unreachable {
+            for why in group.unreachable.values() {
                 crate::terminal::warn(&format!("{} keeps a replica as it is: {why}", group.name));
             }
         }
@@ -82,8 +82,10 @@ impl Rejoin {
 async fn ask(session: &Session, replica: &Replica, dry_run: bool) -> Result<(), Failure> {
     let mut request = RejoinRequest::default();
     request.dry_run = dry_run;
-    let result = replica.client.clone().rejoin(session.operator.request(request)).await;
-    result.map(drop).map_err(|status| replica.failure(&status))
+    replica
+        .call(|mut client| async move { client.rejoin(session.operator.request(request)).await })
+        .await
+        .map(drop)
 }
 
 /// Their number, for the question.

@@ -133,7 +133,7 @@ impl Changer {
 
     /// Probes the other members. One that does not respond, or has restarted without its data,
     /// counts as not connected.
-    pub(super) async fn probe_members(&self, view: &GroupView) -> BTreeMap<NodeId, MemberStatus> {
+    async fn probe_members(&self, view: &GroupView) -> BTreeMap<NodeId, MemberStatus> {
         let probes = view.statuses.iter().map(async |(node, status)| {
             let addr = view.membership.get_node(&node.0).map(|known| known.raft_addr.as_str());
             let reply = self.probe(*node, addr.unwrap_or_default(), ExpectedRole::QuorumMember);

@@ -1,9 +1,12 @@
 //! The leader's membership changes that concern standbys: adding one, and the planned switch.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
+use futures::future::join_all;
 use openraft::ChangeMembers;
 use proto::internal::standby::LEVEL;
+use tokio::time::timeout;
 
 use super::changer::Changer;
 use super::rules::GroupView;
@@ -13,6 +16,7 @@ use crate::membership::{Node, regions};
 
 /// The most standbys of one broker group.
 const MAX_STANDBYS: usize = 5;
+const PING_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn refused(reason: String) -> ChangeError {
     ChangeRefusal::Consensus { reason }.into()
@@ -39,21 +43,21 @@ impl Changer {
 
     /// An earlier release would take a standby for a learner, and put it into the routes.
     fn require_level(&self, view: &GroupView) -> Result<(), ChangeError> {
-        for (id, _) in view.membership.nodes() {
-            let level = match NodeId(*id) {
-                node if node == view.leader => Some(self.local.feature_level),
-                node => self.presence.feature_level(node),
-            };
-            // A group that has two regions has passed this check.
-            let has_passed = regions::promotion(&view.membership).is_some()
-                || !regions::standbys(&view.membership).is_empty();
-            if !has_passed && level.is_none_or(|level| level < LEVEL) {
-                return Err(ChangeError::Busy(format!(
-                    "node {id} is down, or its release has no standbys; start or upgrade it"
-                )));
-            }
+        let members = &view.membership;
+        // A group that has, or had, two regions has passed this check.
+        if regions::promotion(members).is_some() || !regions::standbys(members).is_empty() {
+            return Ok(());
         }
-        Ok(())
+        let level = |node: NodeId| match node == view.leader {
+            true => Some(self.local.feature_level),
+            false => self.presence.feature_level(node),
+        };
+        match members.nodes().find(|(id, _)| level(NodeId(**id)) < Some(LEVEL)) {
+            Some((id, _)) => Err(ChangeError::Busy(format!(
+                "node {id} is down, or its release has no standbys; start or upgrade it"
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Makes the members in the region of `caller` the voters, and transfers leadership there.
@@ -68,8 +72,7 @@ impl Changer {
         let view = self.view()?;
         view.known(caller)?;
         if regions::standbys(&view.membership).contains(&caller) {
-            let statuses = self.probe_members(&view).await;
-            let voters = voters_after_switch(&GroupView { statuses, ..view })?;
+            let voters = voters_after_switch(&self.after_pings(view).await)?;
             if dry_run {
                 return Ok(self.local.node);
             }
@@ -79,6 +82,19 @@ impl Changer {
             return Ok(self.local.node);
         }
         self.transfer.transfer_to(None).await.map_err(ChangeError::NotHandedOver)
+    }
+
+    /// A standby that failed a moment ago still looks connected, and a switch without a majority
+    /// would stop the group. The pings use the open connections, since new ones take long.
+    async fn after_pings(&self, mut view: GroupView) -> GroupView {
+        let pings = view.statuses.iter_mut().map(async |(node, status)| {
+            status.connected &= match self.links.latest(*node) {
+                Some(link) => timeout(PING_TIMEOUT, link.ping()).await == Ok(true),
+                None => false,
+            };
+        });
+        join_all(pings).await;
+        view
     }
 }
 
