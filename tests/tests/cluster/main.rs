@@ -61,6 +61,7 @@ mod several_groups;
 mod shipped;
 mod short_polls;
 mod snapshots;
+mod standby;
 mod startup;
 mod telemetry;
 mod tiered;

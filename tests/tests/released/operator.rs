@@ -40,6 +40,11 @@ async fn no_operation_and_no_single_disk_costs_a_message() {
 }
 
 #[tokio::test]
+async fn switches_and_failovers_cost_no_message_that_cannot_be_exported() {
+    assert_eq!(anomalies(&program("broker"), "regions", VALID).await, [""; 0]);
+}
+
+#[tokio::test]
 async fn the_release_loses_skips_and_refuses_messages_when_queues_change() {
     let found = anomalies(&released("7ab3c98", "bin/broker"), "queues", INVALID).await;
     assert_eq!(found, ["lost", "refused-send", "skipped"]);

@@ -32,7 +32,7 @@ See also [credentials and TLS](security.md#credentials-and-tls-for-the-tools).
 const LINES: usize = 14;
 
 /// The page of each group of commands in `mqadmin --help`.
-const PAGES: [&str; 9] = [
+const PAGES: [&str; 10] = [
     "topics",
     "messages",
     "consumers",
@@ -40,6 +40,7 @@ const PAGES: [&str; 9] = [
     "replicas",
     "brokers",
     "backup",
+    "standby",
     "tier",
     "security",
 ];

@@ -16,6 +16,7 @@ use tests::{Cluster, eventually};
 
 use super::{local_cluster::LocalCluster, manual, terminal, tier};
 use crate::calls::wait_until_pending;
+use crate::standby::regions::Regions;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Mode {
@@ -112,6 +113,7 @@ impl Tour {
         self.local_cluster().await;
         self.continuous_backup().await;
         self.tiered_storage().await;
+        self.standby().await;
         self = self.secured().await;
         self.users().await;
         match self.mode {
@@ -155,6 +157,28 @@ impl Tour {
         let skip = format!("skipTierObject -b broker-a --object {object} --yes");
         self.step_at(&endpoint, &skip).await;
         cluster.finish().await;
+    }
+
+    async fn standby(&mut self) {
+        let regions = Regions::start(Cluster::of(1), 1, &[]).await;
+        let (first, second) = (regions.at_first(), regions.at_second());
+        self.step_at(&second.to_string(), "standbyStatus").await;
+        let standby = &regions.second[0].nodes[0];
+        standby.kill();
+        regions.expect(first, "sendMessage -t orders -p hello", 0, "").await;
+        regions.kill_first();
+        standby.start();
+        regions.until_status(second, "the standby is back", |it| it["leader_id"] == 0).await;
+        self.step_at(&second.to_string(), "promoteStandby --yes").await;
+        regions.first.heal();
+        regions.until_superseded(first, 1).await;
+        let lost = self.cluster.scratch.path().join("lost");
+        self.step_at(&first.to_string(), &format!("exportLostMessages --dir {}", lost.display()))
+            .await;
+        self.step_at(&first.to_string(), "rejoinStandby --yes").await;
+        regions.until_nothing_is_missing(first).await;
+        self.step_at(&first.to_string(), "switchToStandby --yes").await;
+        regions.finish().await;
     }
 
     fn compare(&self) {

@@ -16,7 +16,7 @@ use super::raw::{Call, GROUP, TOPIC, all_calls};
 use super::{DEADLINE, client, until_sent};
 
 /// Parts of the paths that only nodes may call.
-const NODES: [&str; 11] = [
+const NODES: [&str; 12] = [
     ".ClassicCalls/",
     ".Handover/",
     ".ReplicaReads/",
@@ -24,13 +24,23 @@ const NODES: [&str; 11] = [
     ".Forward/",
     ".Operations/",
     ".Raft/",
+    ".Regions/",
     ".Sessions/",
     ".UserRecords/",
     "/Register",
     "/Unregister",
 ];
+/// Those of the Raft port.
+const RAFT_PORT: [&str; 2] = [".Raft/", ".Regions/"];
 /// Parts of the paths that only super users may call.
-const SUPER_USERS: [&str; 2] = [".Backup/", "/ChangeUser"];
+const SUPER_USERS: [&str; 6] = [
+    ".Backup/",
+    "/ChangeUser",
+    ".Standby/Promote",
+    ".Standby/ReadLostMessages",
+    ".Standby/Rejoin",
+    ".Standby/Switch",
+];
 /// Any user may call these, and sees only its own resources.
 const LISTINGS: [&str; 8] = [
     ".Registry/Snapshot",
@@ -171,7 +181,7 @@ async fn every_rpc_is_refused_without_the_right_credentials_and_served_with_them
         let foreign_node = as_node(other_secret.clone(), address);
         assert_eq!(try_call(&calls[0], &foreign_node, None, &[]).await, Outcome::Closed);
     }
-    let raft_calls = || calls.iter().filter(|call| call.path.contains(".Raft/"));
+    let raft_calls = || calls.iter().filter(|call| is_in(call, &RAFT_PORT));
     for address in [leader.addresses.raft, follower.addresses.raft] {
         for call in raft_calls() {
             for channel in
@@ -204,7 +214,7 @@ async fn every_rpc_is_refused_without_the_right_credentials_and_served_with_them
             (endpoint(address).connect_lazy(), as_node(secured.file("cluster.secret"), address));
         let allowed = calls
             .iter()
-            .filter(|call| address != follower.addresses.raft || is_in(call, &[".Raft/"]));
+            .filter(|call| address != follower.addresses.raft || is_in(call, &RAFT_PORT));
         for call in allowed {
             let user = if is_in(call, &SUPER_USERS) { &secured.admin } else { &owner };
             let (channel, user) =
