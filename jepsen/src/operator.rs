@@ -13,6 +13,7 @@ mod options;
 mod placement;
 mod producer;
 mod queues;
+mod regions;
 mod session;
 mod stage;
 

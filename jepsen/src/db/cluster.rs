@@ -21,6 +21,9 @@ const MAX_INITIAL_ID: u8 = 9;
 const NAMESRV_PORT: u16 = 9876;
 /// The first NameServer's machine.
 const NAMESERVERS: u8 = 101;
+/// The first standby's machine.
+#[cfg(feature = "suite")]
+const STANDBYS: u8 = 51;
 const BROKER: &str = "broker-a";
 /// Size of a node's disk image.
 const DISK_MIB: u64 = 768;
@@ -137,6 +140,36 @@ impl Cluster {
         let node = broker(layout, self.switch, id, &config)?;
         node.set_prefix(self.switch.on(id));
         Ok(node)
+    }
+
+    /// A NameServer and a standby for each of `voters`, on machines of their own. The caller starts
+    /// them.
+    #[cfg(feature = "suite")]
+    pub(crate) fn second_region(
+        &self,
+        layout: &ClusterConfig,
+        voters: &[(&'static str, &Member)],
+    ) -> Result<(Member, Vec<Member>)> {
+        let machine = NAMESERVERS + layout.nameservers;
+        self.switch.plug_in(machine)?;
+        let nameserver = nameserver(layout, self.switch, machine, layout.nameservers + 1, &[])?;
+        let mut config =
+            BrokerConfig { nameservers: vec![nameserver.client], ..self.config.clone() };
+        config.settings.push(("raft.standby".into(), "true".into()));
+        let mut standbys = Vec::new();
+        for (machine, (broker_name, _)) in (STANDBYS..).zip(voters) {
+            self.switch.plug_in(machine)?;
+            config.broker_name = broker_name;
+            let node = broker(layout, self.switch, machine, &config)?;
+            let seeds = voters.iter().filter(|(name, _)| name == broker_name);
+            let seeds: Vec<SocketAddr> =
+                seeds.map(|(_, it)| (it.address, RAFT_PORT).into()).collect();
+            let join = arguments::join(&seeds, (node.address, RAFT_PORT).into());
+            node.become_another(0, config.arguments(0, node.client, &node.disk()?.data(), join));
+            node.set_prefix(self.switch.on(machine));
+            standbys.push(node);
+        }
+        Ok((nameserver, standbys))
     }
 
     /// Wipes a node's disk, and configures the node to join the group under a new id, which it

@@ -33,6 +33,11 @@ pub(super) enum Action {
     Restart,
     FullDisk,
     SlowDisk,
+    Switch,
+    Failover,
+    Export,
+    Import,
+    Rejoin,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

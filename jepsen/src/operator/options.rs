@@ -17,6 +17,8 @@ pub(crate) enum Nemesis {
     /// Changes the queues of topics that are ordered and deduplicated, and restarts broker groups.
     /// Runs alone.
     Placement,
+    /// Switches to a standby region and back, and fails over twice. Runs alone.
+    Regions,
 }
 
 #[derive(Debug, Args)]
@@ -47,6 +49,10 @@ pub(crate) struct Options {
 impl Options {
     pub(crate) fn has(&self, nemesis: Nemesis) -> bool {
         self.nemesis.contains(&nemesis)
+    }
+
+    pub(super) fn has_one(&self) -> bool {
+        self.nemesis.len() == 1
     }
 
     pub(crate) fn nemesis_names(&self) -> String {

@@ -10,6 +10,8 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use futures::future::join_all;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::check::{Verdict, check};
@@ -20,7 +22,8 @@ use super::mqadmin::Mqadmin;
 use super::options::{Nemesis, Options};
 use super::placement::{self, EVENTS, LEDGER};
 use super::producer::Producer;
-use super::queues::{self, ARCHIVE, ORDERS, PAYMENTS, SECOND, TOPICS};
+use super::queues::{self, ARCHIVE, FIRST, ORDERS, PAYMENTS, SECOND, TOPICS};
+use super::regions::{self, Region};
 use super::stage::{Stage, Stages};
 use crate::db::{Cluster, ClusterConfig, Member};
 use crate::net::Switch;
@@ -65,12 +68,21 @@ const PLACEMENT_CONSUMERS: [(&str, &str, Mode, Presence); 3] = [
     ("final", LEDGER, Mode::FinalRead, Presence::From(Stage::Draining)),
     ("final", EVENTS, Mode::FinalRead, Presence::From(Stage::Draining)),
 ];
+/// The consumer groups of the `regions` nemesis.
+const REGION_CONSUMERS: [(&str, &str, Mode, Presence); 6] = [
+    ("pop", ORDERS, Mode::Pop, ONLINE),
+    ("classic", ORDERS, Mode::Clustering, ONLINE),
+    ("pop", PAYMENTS, Mode::Pop, ONLINE),
+    ("classic", PAYMENTS, Mode::Clustering, ONLINE),
+    ("final", ORDERS, Mode::FinalRead, Presence::From(Stage::Draining)),
+    ("final", PAYMENTS, Mode::FinalRead, Presence::From(Stage::Draining)),
+];
 const MESSAGE_GROUPS: usize = 16;
 
 /// Runs in the current namespaces, and writes the history, the logs and the verdict into `dir`.
 pub(crate) async fn run(options: &Options, id: &str, seed: u64, dir: &Path) -> Result<Verdict> {
-    let has_others = options.has(Nemesis::Queues) || options.has(Nemesis::Disks);
-    ensure!(!options.has(Nemesis::Placement) || !has_others, "the placement nemesis runs alone");
+    let runs_alone = options.has(Nemesis::Placement) || options.has(Nemesis::Regions);
+    ensure!(!runs_alone || options.has_one(), "the nemeses placement and regions run alone");
     let bug = options.bug.iter().map(|bug| ("fault.bug", bug.as_str()));
     let settings = SETTINGS.into_iter().chain(bug);
     let layout = ClusterConfig {
@@ -89,8 +101,36 @@ pub(crate) async fn run(options: &Options, id: &str, seed: u64, dir: &Path) -> R
     cluster.start();
     second.start();
 
-    let (history, nameserver) = (&History::new(), cluster.nameservers[0].client);
-    let mqadmin = Mqadmin { program: layout.programs.join("mqadmin"), nameserver, history };
+    let history = &History::new();
+    let mqadmin_at = |it: &Member| Mqadmin {
+        program: layout.programs.join("mqadmin"),
+        nameserver: it.client,
+        history,
+    };
+    let mqadmin = mqadmin_at(&cluster.nameservers[0]);
+    let voters: Vec<_> =
+        cluster.nodes.iter().map(|it| (FIRST, it)).chain([(SECOND, &second)]).collect();
+    let standbys = options
+        .has(Nemesis::Regions)
+        .then(|| cluster.second_region(&layout, &voters))
+        .transpose()?;
+    let (name, target) = watch::channel(mqadmin.nameserver);
+    let port = TcpListener::bind((cluster.switch.here(), 0)).await?;
+    let nameserver = if standbys.is_some() { port.local_addr()? } else { mqadmin.nameserver };
+    let regions = standbys.as_ref().map(|(nameserver, brokers)| regions::Operator {
+        first: Region {
+            brokers: voters.iter().map(|(_, node)| *node).collect(),
+            nameserver: &cluster.nameservers[0],
+            mqadmin: mqadmin_at(&cluster.nameservers[0]),
+        },
+        second: Region {
+            brokers: brokers.iter().collect(),
+            nameserver,
+            mqadmin: mqadmin_at(nameserver),
+        },
+        name,
+        scratch: dir,
+    });
     let stages = Stages::default();
     let session = Session {
         options,
@@ -101,14 +141,18 @@ pub(crate) async fn run(options: &Options, id: &str, seed: u64, dir: &Path) -> R
         history,
         mqadmin,
         stages,
+        regions,
     };
     let finished = tokio::select! {
         finished = session.run() => finished,
+        failed = regions::follow_name(port, target) => failed,
         _ = tokio::signal::ctrl_c() => Err(anyhow!("interrupted")),
     };
     // A process cannot be killed while it writes to a frozen disk. Most disks are not frozen.
     cluster.nodes.iter().flat_map(|node| &node.disk).for_each(|disk| drop(disk.thaw()));
-    for node in cluster.members().chain([&second]) {
+    let second_region =
+        standbys.iter().flat_map(|(nameserver, brokers)| brokers.iter().chain([nameserver]));
+    for node in cluster.members().chain([&second]).chain(second_region) {
         for line in node.panics() {
             history.record(Event::Panic { node: node.name.clone(), line });
         }
@@ -136,6 +180,9 @@ fn required_actions(options: &Options) -> Vec<Action> {
     if options.has(Nemesis::Placement) {
         actions.extend([Extend, Shrink, Grow, Close, Reassign, Restart]);
     }
+    if options.has(Nemesis::Regions) {
+        actions.extend([Action::Switch, Action::Failover, Action::Import, Action::Rejoin]);
+    }
     actions
 }
 
@@ -148,13 +195,17 @@ struct Session<'a> {
     history: &'a History,
     mqadmin: Mqadmin<'a>,
     stages: Stages,
+    regions: Option<regions::Operator<'a>>,
 }
 
 impl Session<'_> {
     async fn run(&self) -> Result<()> {
-        match self.options.has(Nemesis::Placement) {
-            true => placement::create(&self.mqadmin).await?,
-            false => queues::create(&self.mqadmin).await?,
+        match &self.regions {
+            Some(regions) => regions.create().await?,
+            None if self.options.has(Nemesis::Placement) => {
+                placement::create(&self.mqadmin).await?;
+            }
+            None => queues::create(&self.mqadmin).await?,
         }
         let producing = async {
             self.produce().await;
@@ -212,6 +263,7 @@ impl Session<'_> {
             TOPICS.map(|topic| ("final", topic, Mode::FinalRead, Presence::From(Stage::Draining)));
         let groups = match self.options.has(Nemesis::Placement) {
             true => PLACEMENT_CONSUMERS.to_vec(),
+            false if self.regions.is_some() => REGION_CONSUMERS.to_vec(),
             false => [&CONSUMERS[..], &final_reads].concat(),
         };
         let consumers = groups.into_iter().map(|(name, topic, mode, when)| {
@@ -223,6 +275,10 @@ impl Session<'_> {
     }
 
     async fn disrupt(&self) -> Result<()> {
+        if let Some(regions) = &self.regions {
+            let until = Instant::now() + Duration::from_secs(self.options.time);
+            return regions.run(StdRng::seed_from_u64(self.seed), until).await;
+        }
         if self.options.has(Nemesis::Placement) {
             let until = Instant::now() + Duration::from_secs(self.options.time);
             let groups = [&self.cluster.nodes[..], std::slice::from_ref(self.second)];

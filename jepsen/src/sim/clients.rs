@@ -11,7 +11,9 @@ use broker::registration::Registration;
 use broker::state::{QueueEntry, SharedState};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use jepsen::history::{Call, Entry, Message, Response};
+use proto::standby_rpc::{PromoteRequest, SwitchRequest};
 use proto::{QueueId, QueueOffset, Timestamp, Topic};
+use raft::internal::Regions;
 use raft::{Change, ChangeError, Group, ProposeError};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -274,6 +276,10 @@ impl Clients {
                     Request::Change(change) => {
                         changes.spawn(self.clone().change(change));
                     }
+                    Request::Switch => drop(changes.spawn(self.clone().switch())),
+                    Request::Promote => drop(changes.spawn(self.clone().promote())),
+                    Request::Write if self.is_leader() => drop(changes.spawn(self.clone().write())),
+                    Request::Write => {}
                     Request::Stop => {
                         self.registration.unregister().await;
                         self.group.shutdown().await;
@@ -304,6 +310,29 @@ impl Clients {
             Err(ChangeError::NotLeader) => {}
             Err(error) => self.note(format_args!("{change}: {error}")),
         }
+    }
+
+    async fn switch(self) {
+        match Regions::of(&self.group).switch(SwitchRequest::default()).await {
+            Ok(_) => self.world.journal.count("switches"),
+            Err(status) => self.note(format_args!("no switch: {}", status.message())),
+        }
+    }
+
+    async fn promote(self) {
+        let mut request = PromoteRequest::default();
+        request.force = true;
+        let commands = broker::internal::failover_commands();
+        match Regions::of(&self.group).promote(request, commands).await {
+            Ok(response) => self.note(format_args!("{response:?}")),
+            Err(status) => self.note(format_args!("no failover: {}", status.message())),
+        }
+    }
+
+    async fn write(self) {
+        let expire = Expire { topic: self.topic.clone(), queue: QueueId(0), to: QueueOffset(0) };
+        // The checks look at the logs, not at the outcome.
+        let _ = self.propose(&Command::Expire(expire)).await;
     }
 
     async fn audit(&self) {

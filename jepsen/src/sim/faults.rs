@@ -113,6 +113,13 @@ impl Faults {
         }
     }
 
+    /// Injects faults again after [`Self::heal`], beginning with a cut of these links.
+    pub(crate) fn resume(&mut self, sim: &mut Sim<'_>, links: Vec<(u64, u64)>, now: Duration) {
+        self.next = now;
+        let until = now + self.draw(DURATION_MS);
+        self.cut(sim, links, until);
+    }
+
     /// Ends all faults, and starts the nodes that are down.
     pub(crate) fn heal(&mut self, sim: &mut Sim<'_>) {
         self.next = Duration::MAX;

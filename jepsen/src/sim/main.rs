@@ -26,6 +26,7 @@ mod plan;
 mod platform;
 mod quorums;
 mod recorder;
+mod regions;
 mod replicas;
 mod senders;
 mod simulation;

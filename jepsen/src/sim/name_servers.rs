@@ -7,8 +7,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use futures::future::{FutureExt as _, pending};
 use gateway::Directory as _;
 use namesrv::grpc::RegistryService;
+use namesrv::internal::StandbyService;
 use namesrv::state::State;
 use proto::registry::registry_server::RegistryServer;
+use proto::standby_rpc::standby_registry_server::StandbyRegistryServer;
 use raft::Term;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
@@ -48,8 +50,10 @@ impl NameServers {
         let state = Arc::new(State::new(rand::random()));
         self.running().insert(name, state.clone());
         let port = listen(PORT).await?;
-        let registry = RegistryServer::new(RegistryService::new(state.clone(), Arc::default()));
-        let router = Server::builder().add_service(registry);
+        let registry = Arc::new(RegistryService::new(state.clone(), Arc::default()));
+        let standbys = StandbyRegistryServer::new(StandbyService(registry.clone()));
+        let router =
+            Server::builder().add_service(RegistryServer::from_arc(registry)).add_service(standbys);
         tokio::select! {
             served = port.serve(router, pending().boxed()) => Ok(served?),
             () = state.expire() => Ok(()),

@@ -30,6 +30,8 @@ pub(crate) enum Origin {
     Bootstrap { nodes: u64 },
     /// Later, through these members.
     Join { members: Vec<u64> },
+    /// As a standby, through the first replica.
+    Standby,
 }
 
 /// A request from the nemesis, the operator or the final phase to a replica.
@@ -42,6 +44,12 @@ pub(crate) enum Request {
     Flush,
     /// Change the membership.
     Change(Change),
+    /// Make this node's region the active one.
+    Switch,
+    /// Fail over to this node's region, even if the other one has a leader.
+    Promote,
+    /// Propose a command that no client depends on.
+    Write,
     /// Shut down gracefully.
     Stop,
     /// Read all messages, and check them against the responses.
@@ -175,6 +183,11 @@ impl Node {
 
     pub(crate) fn may_fail(&self) -> bool {
         self.lock().may_fail
+    }
+
+    /// The replica records it before it applies anything more.
+    pub(crate) fn is_superseded(&self) -> bool {
+        self.dir.join("superseded").exists()
     }
 
     pub(crate) fn is_gone(&self) -> bool {

@@ -8,19 +8,20 @@ use broker::state::Machine;
 use raft::{Applied, ApplyError, Checkpoint, Entry, LogOffset, Payload, Scrub, StateMachine};
 
 use crate::journal::fingerprint;
+use crate::node::Node;
 use crate::quorums::Membership;
 use crate::replicas::Replicas;
 
 /// A broker's state machine whose every step is compared with those of the other replicas.
 #[derive(Debug)]
 pub(crate) struct Observed {
-    node: u64,
+    node: Arc<Node>,
     machine: Machine,
     replicas: Arc<Replicas>,
 }
 
 impl Observed {
-    pub(crate) fn new(node: u64, machine: Machine, replicas: Arc<Replicas>) -> Observed {
+    pub(crate) fn new(node: Arc<Node>, machine: Machine, replicas: Arc<Replicas>) -> Observed {
         let observed = Observed { node, machine, replicas };
         observed.compare_state();
         observed
@@ -29,8 +30,8 @@ impl Observed {
     fn compare_state(&self) {
         let state = self.machine.state();
         let state = state.read();
-        if let Some(applied) = state.applied() {
-            self.replicas.digest(self.node, applied.index, state.digest());
+        if let Some(applied) = state.applied().filter(|_| !self.node.is_superseded()) {
+            self.replicas.digest(self.node.id, applied, state.digest());
         }
     }
 }
@@ -62,9 +63,13 @@ impl StateMachine for Observed {
         let contents: Vec<_> =
             entries.iter().map(|entry| (entry.log_id, content(entry), membership(entry))).collect();
         let outcomes = self.machine.apply(entries)?;
+        // It applies the uncommitted end of its log too.
+        if self.node.is_superseded() {
+            return Ok(outcomes);
+        }
         for ((entry, content, members), outcomes) in contents.into_iter().zip(&outcomes) {
             let result = format!("{content} {outcomes:?}");
-            self.replicas.applied(self.node, entry, &result, members);
+            self.replicas.applied(self.node.id, entry, &result, members);
         }
         self.compare_state();
         Ok(outcomes)

@@ -91,12 +91,22 @@ impl Operator {
         let max_ms = self.world.plan.change_ms;
         self.next = now + Duration::from_millis(self.random.random_range(max_ms / 10..max_ms));
         let Some(view) = self.view() else { return };
+        if self.world.plan.standbys > 0 {
+            return self.switch(&view);
+        }
         let mut actions = by_weight(&ACTIONS);
         actions.shuffle(&mut self.random);
         for action in actions {
             if self.attempt(action, &view, sim, faults) {
                 return;
             }
+        }
+    }
+
+    fn switch(&mut self, view: &View) {
+        if let Some(&standby) = view.learners.choose(&mut self.random) {
+            self.world.journal.note("operator", format_args!("switch to node {standby}"));
+            self.world.machines.get(standby).request(Request::Switch);
         }
     }
 

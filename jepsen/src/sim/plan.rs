@@ -10,6 +10,8 @@ use rand::{RngExt as _, seq::IndexedRandom as _};
 #[derive(Debug, Clone)]
 pub(crate) struct Plan {
     pub(crate) nodes: u64,
+    /// With standbys, the only membership change is the planned switch, and a failover ends the run.
+    pub(crate) standbys: u64,
     /// Small, so that segments roll over and are purged often, which forces snapshot transfers.
     pub(crate) segment_size: u64,
     pub(crate) timing: Timing,
@@ -31,6 +33,11 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
+    /// The same with three voters, and one or three standbys.
+    pub(crate) fn with_standbys(self, random: &mut StdRng) -> Plan {
+        Plan { nodes: 3, standbys: *[1, 3, 3].choose(random).expect("a non-empty list"), ..self }
+    }
+
     pub(crate) fn draw(random: &mut StdRng) -> Plan {
         const UNIT: u64 = 4096;
         let heartbeat = *[50, 100, 200].choose(random).expect("a non-empty list");
@@ -52,6 +59,7 @@ impl Plan {
         };
         Plan {
             nodes: *[3, 3, 4, 5].choose(random).expect("a non-empty list"),
+            standbys: 0,
             segment_size: random.random_range(20..=48) * UNIT,
             timing,
             limits,

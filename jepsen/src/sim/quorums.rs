@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use prost::Message as _;
 use proto::raft_rpc as rpc;
-use raft::{LogId, LogIndex, Member};
+use raft::{LogId, LogIndex};
 
 /// How long a node's effective membership may differ from its log, while an entry is in flight.
 const MAX_DIVERGENCE: Duration = Duration::from_secs(2);
@@ -63,9 +63,10 @@ impl Membership {
         })
     }
 
-    fn matches(&self, members: &[Member]) -> bool {
-        let reported = members.iter().map(|member| (member.node_id.0, member.voter));
-        reported.eq(self.nodes.iter().map(|node| (*node, self.is_voter(*node))))
+    /// `active` has the other members, and whether each votes.
+    fn matches(&self, active: &BTreeMap<u64, bool>, standbys: &[u64]) -> bool {
+        let reported: BTreeSet<u64> = active.keys().chain(standbys).copied().collect();
+        reported == self.nodes && active.iter().all(|(node, votes)| self.is_voter(*node) == *votes)
     }
 }
 
@@ -157,10 +158,16 @@ impl Quorums {
     }
 
     /// Whether the membership that a node reports has differed from its log for too long.
-    pub(crate) fn has_diverged(&mut self, node: u64, reported: &[Member], now: Duration) -> bool {
+    pub(crate) fn has_diverged(
+        &mut self,
+        node: u64,
+        active: &BTreeMap<u64, bool>,
+        standbys: &[u64],
+        now: Duration,
+    ) -> bool {
         let agrees = match self.effective(node) {
-            Some(members) => members.matches(reported),
-            None => reported.is_empty(),
+            Some(members) => members.matches(active, standbys),
+            None => active.is_empty(),
         };
         let log = self.logs.entry(node).or_default();
         if agrees {

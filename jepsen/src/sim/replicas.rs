@@ -6,6 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use broker::state::Digest;
 use commitlog::{Kind, Reader};
+use proto::internal::standby::epoch_of;
+use raft::internal::Regions;
 use raft::{LogId, LogIndex, Refusal, Term};
 
 use crate::journal::{Journal, fingerprint};
@@ -23,13 +25,22 @@ pub(crate) struct Replicas {
 struct Observations {
     /// Every entry seen in any log: a hash of its content, and the term of the previous entry.
     entries: BTreeMap<LogId, (u64, Option<Term>)>,
-    /// By index, the applied entry and its outcome.
-    applied: BTreeMap<LogIndex, (LogId, String)>,
+    /// By place, the applied entry and its outcome.
+    applied: BTreeMap<Place, (LogId, String)>,
     /// The digest of the state after each entry.
-    digests: BTreeMap<LogIndex, Digest>,
+    digests: BTreeMap<Place, Digest>,
+    /// From now on, quorums of the two regions need not overlap.
+    expects_failover: bool,
     leaders: BTreeMap<Term, u64>,
     quorums: Quorums,
     nodes: BTreeMap<u64, Replica>,
+}
+
+/// The epoch and the index of an entry. A failover uses indexes again.
+type Place = (u64, LogIndex);
+
+fn place(entry: LogId) -> Place {
+    (epoch_of(entry.term.0), entry.index)
 }
 
 /// The latest observation of one replica.
@@ -86,10 +97,22 @@ impl Replicas {
             self.check_replica(machine.expect("a running node has a machine"), running);
         }
         let live = with_log(&running);
+        if self.lock().expects_failover {
+            return;
+        }
         if let Some(node) = self.lock().quorums.unsafe_candidate(&live) {
             let violation = format_args!("{live:?} could elect node {node}, which lacks entries");
             self.journal.violated(violation);
         }
+    }
+
+    pub(crate) fn expect_failover(&self) {
+        self.lock().expects_failover = true;
+    }
+
+    /// The last entry that the first history has committed.
+    pub(crate) fn last_applied_before_failover(&self) -> Option<LogId> {
+        self.lock().applied.range(..(1, LogIndex(0))).next_back().map(|(_, (entry, _))| *entry)
     }
 
     /// The last committed membership.
@@ -140,7 +163,8 @@ impl Replicas {
             self.check_log_matching(machine, log);
         }
         if let Some(group) = &running.group {
-            self.check_status(node, &group.status(), running.log.as_ref());
+            let standbys: Vec<u64> = Regions::of(group).standbys().iter().map(|id| id.0).collect();
+            self.check_status(node, &group.status(), &standbys, running.log.as_ref());
         }
     }
 
@@ -152,7 +176,8 @@ impl Replicas {
         if before == Some(vote) {
             return;
         }
-        let leader = match vote.committed {
+        // The vote that fences a replica names no node.
+        let leader = match vote.committed && vote.node != 0 {
             true => *seen.leaders.entry(Term(vote.term)).or_insert(vote.node),
             false => vote.node,
         };
@@ -227,7 +252,13 @@ impl Replicas {
         }
     }
 
-    fn check_status(&self, node: u64, status: &raft::Status, log: Option<&Reader>) {
+    fn check_status(
+        &self,
+        node: u64,
+        status: &raft::Status,
+        standbys: &[u64],
+        log: Option<&Reader>,
+    ) {
         let ordered = status.purged <= status.applied
             && status.applied <= status.committed
             && status.committed <= status.last;
@@ -242,8 +273,12 @@ impl Replicas {
         let decreased = status.applied < replica.applied || status.committed < replica.committed;
         (replica.applied, replica.committed) = (status.applied, status.committed);
         let role = replica.role.replace(status.role);
-        let committed = seen.applied.last_key_value().map(|(_, (entry, _))| *entry);
-        let diverged = seen.quorums.has_diverged(node, &status.members, self.journal.now());
+        let epoch = epoch_of(status.role.term.0);
+        let mut history = seen.applied.range((epoch, LogIndex(0))..(epoch + 1, LogIndex(0)));
+        let committed = history.next_back().map(|(_, (entry, _))| *entry);
+        let active = status.members.iter().map(|member| (member.node_id.0, member.voter));
+        let diverged = !seen.expects_failover
+            && seen.quorums.has_diverged(node, &active.collect(), standbys, self.journal.now());
         drop(seen);
         if diverged {
             let members = &status.members;
@@ -298,7 +333,7 @@ impl Replicas {
     ) {
         let mut seen = self.lock();
         let (mut other, mut unsafe_change) = (None, None);
-        match seen.applied.entry(entry.index) {
+        match seen.applied.entry(place(entry)) {
             Entry::Occupied(known) => {
                 let (id, known) = known.get();
                 if *id != entry || known != result {
@@ -307,7 +342,9 @@ impl Replicas {
             }
             Entry::Vacant(slot) => {
                 slot.insert((entry, result.to_owned()));
-                unsafe_change = seen.quorums.commit(entry, members);
+                if epoch_of(entry.term.0) == 0 {
+                    unsafe_change = seen.quorums.commit(entry, members);
+                }
             }
         }
         drop(seen);
@@ -321,10 +358,10 @@ impl Replicas {
         }
     }
 
-    pub(crate) fn digest(&self, node: u64, index: LogIndex, digest: Digest) {
-        let known = *self.lock().digests.entry(index).or_insert(digest);
+    pub(crate) fn digest(&self, node: u64, entry: LogId, digest: Digest) {
+        let known = *self.lock().digests.entry(place(entry)).or_insert(digest);
         if known != digest {
-            let violation = format_args!("the state of node {node} differs after entry {index}");
+            let violation = format_args!("the state of node {node} differs after entry {entry}");
             self.journal.violated(violation);
         }
     }

@@ -25,6 +25,7 @@ use crate::operator::Operator;
 use crate::plan::Plan;
 use crate::platform::host;
 use crate::recorder::Recorder;
+use crate::regions::Failover;
 use crate::replicas::Replicas;
 use crate::startup::start_machine;
 use crate::world::World;
@@ -40,6 +41,11 @@ const LINK_CAPACITY: usize = 4096;
 const TAIL_LINES: usize = 30;
 /// With fewer acknowledged messages the result is unknown.
 const MIN_ACKNOWLEDGED: u64 = 100;
+
+/// Seeds that are a multiple of this have standbys.
+const STANDBY_SEEDS: u64 = 4;
+/// How long the faults go on after the first request for a failover.
+const FAILOVER_PERIOD: Duration = Duration::from_secs(5);
 
 static PANIC: Mutex<Option<String>> = Mutex::new(None);
 
@@ -68,7 +74,11 @@ pub(crate) fn run(args: &Args) -> u8 {
 impl Run<'_> {
     fn new(args: &Args) -> Self {
         let mut random = StdRng::seed_from_u64(args.seed);
-        let plan = Arc::new(Plan::draw(&mut random));
+        let mut plan = Plan::draw(&mut random);
+        if args.seed.is_multiple_of(STANDBY_SEEDS) {
+            plan = plan.with_standbys(&mut random);
+        }
+        let plan = Arc::new(plan);
         let journal = Journal::default();
         journal.note("plan", format_args!("{plan:?}"));
         let world = World {
@@ -102,7 +112,45 @@ impl Run<'_> {
         Run { seed: args.seed, sim, world, faults, operator }
     }
 
+    /// One at a time and before any fault, so that each gets the id of its machine.
+    fn add_standbys(&mut self) {
+        for _ in 0..self.world.plan.standbys {
+            let id = start_machine(&mut self.sim, Origin::Standby, &self.world);
+            self.wait_until("a standby joins", |run| {
+                let group = run.world.machines.get(id).running().and_then(|running| running.group);
+                group.is_some_and(|group| group.has_caught_up())
+            });
+        }
+    }
+
+    fn fail_over(&mut self) {
+        let now = self.sim.elapsed();
+        let mut failover = Failover::new(StdRng::seed_from_u64(self.seed), self.world.clone(), now);
+        self.faults.resume(&mut self.sim, failover.links(), now);
+        let faults_end = now + FAILOVER_PERIOD;
+        while self.sim.elapsed() < faults_end && self.is_valid() {
+            let now = self.sim.elapsed();
+            self.faults.step(&mut self.sim, now);
+            failover.step(now);
+            self.tick();
+        }
+        self.faults.heal(&mut self.sim);
+        let deadline = self.sim.elapsed() + RECOVERY_TIMEOUT;
+        while self.sim.elapsed() < deadline && self.is_valid() && !failover.has_leader() {
+            failover.step(self.sim.elapsed());
+            self.tick();
+        }
+        self.wait_until("the standbys have a leader", |_| failover.has_leader());
+        self.wait_until("the old region is superseded", |_| failover.has_settled());
+        self.wait_until("the NameServers know the promoted leader", Self::is_leader_registered);
+        if self.is_valid() {
+            failover.check_nothing_is_gone();
+        }
+    }
+
     fn execute(&mut self, time: Duration) {
+        self.add_standbys();
+        let time = time + self.sim.elapsed();
         while self.sim.elapsed() < time && self.is_valid() {
             let now = self.sim.elapsed();
             self.faults.step(&mut self.sim, now);
@@ -146,6 +194,9 @@ impl Run<'_> {
             let groups = [&self.world.deliveries, &self.world.ordered];
             let groups = groups.map(|group| (group.name, group.fifo));
             self.world.recorder.check(self.seed, TOPIC, self.world.plan.queues, &groups);
+        }
+        if self.is_valid() && self.world.plan.standbys > 0 {
+            self.fail_over();
         }
     }
 

@@ -12,6 +12,7 @@ use broker::registration::Registration;
 use broker::state::Machine;
 use broker::{config, leadership};
 use futures::future::pending;
+use raft::internal::join_as_standby;
 use raft::{Config, Group, NodeId, Secret};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -59,6 +60,7 @@ impl Node {
             Origin::Join { members } => {
                 (BTreeMap::new(), members.iter().copied().map(address).collect())
             }
+            Origin::Standby => (BTreeMap::new(), vec![address(1)]),
         };
         let mut config = Config::new(NodeId(self.id), BROKER, peers, self.client_addr(), &self.dir);
         config.join = join;
@@ -113,8 +115,11 @@ impl Node {
             Machine::open(store, world.plan.segment_size, move |effects| notifier.notify(effects));
         let machine = machine.map_err(|error| Failure { refusal: None, text: chain(&error) })?;
         let state = machine.state();
-        let observed = Observed::new(self.id, machine, world.replicas.clone());
-        let config = self.config(&world.plan, &world.cuts);
+        let observed = Observed::new(self.clone(), machine, world.replicas.clone());
+        let mut config = self.config(&world.plan, &world.cuts);
+        if matches!(self.origin, Origin::Standby) {
+            join_as_standby(&mut config, &[]).await.map_err(|error| Failure::from(&error))?;
+        }
         let platform = config.platform.clone();
         let group = Group::start(config, observed).await.map_err(|error| Failure::from(&error))?;
         self.started(group.clone(), state.clone());
