@@ -69,7 +69,7 @@ pub(super) fn loss_rows() -> Rows {
         "standbys up",
         "lag",
         "missing messages",
-        heading("complete until"),
+        heading("complete until (UTC)"),
     ])
 }
 
