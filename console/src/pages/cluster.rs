@@ -35,8 +35,9 @@ pub(super) struct Replica {
 pub(super) struct Standbys {
     pub(super) all: usize,
     pub(super) connected: usize,
-    pub(super) lag_ms: u64,
-    messages: u64,
+    /// `None` if no standby has reported since the leader started.
+    pub(super) lag_ms: Option<u64>,
+    messages: Option<u64>,
 }
 
 impl Group {
@@ -71,11 +72,12 @@ impl Group {
     /// `None` without standbys, and without a leader.
     pub(super) fn standbys(&self) -> Option<Standbys> {
         let leader = self.leader()?;
-        Some(Standbys {
-            all: leader.ids("standbyNodes").count(),
+        let all = leader.ids("standbyNodes").count();
+        (all > 0).then(|| Standbys {
+            all,
             connected: leader.ids("standbyNodesConnected").count(),
-            lag_ms: leader.number("standbyLagMillis")?,
-            messages: leader.number("standbyLagMessages")?,
+            lag_ms: leader.number("standbyLagMillis"),
+            messages: leader.number("standbyLagMessages"),
         })
     }
 
@@ -142,8 +144,8 @@ impl Group {
             standbys => self.standbys().map(|it| context! {
                 all => it.all,
                 connected => it.connected,
-                lag => format::seconds(it.lag_ms),
-                messages => format::number(it.messages),
+                lag => it.lag_ms.map_or_else(|| "?".to_owned(), format::seconds),
+                messages => it.messages.map_or_else(|| "?".to_owned(), format::number),
             }),
             change => &self.raft.change,
             replicas => replicas.collect::<Value>(),

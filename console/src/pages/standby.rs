@@ -2,7 +2,7 @@
 
 use super::{
     checks::{Check, Level, UNKNOWN},
-    cluster::Group,
+    cluster::{Group, Standbys},
 };
 use crate::view::format;
 
@@ -12,8 +12,10 @@ const BEHIND_MS: u64 = 60_000;
 /// `None` unless a broker group has standbys.
 pub(super) fn check(groups: &[Group]) -> Option<Check> {
     let all: Vec<_> = groups.iter().map(Group::standbys).collect();
-    let worst = all.iter().flatten().map(|it| it.lag_ms).max()?;
-    let mut check = Check::new("Standby lag", Some(format::seconds(worst)), UNKNOWN);
+    all.iter().flatten().next()?;
+    let lags: Option<Vec<u64>> = all.iter().flatten().map(|it| it.lag_ms).collect();
+    let worst = lags.and_then(|lags| lags.into_iter().max());
+    let mut check = Check::new("Standby lag", worst.map(format::seconds), UNKNOWN);
     for (group, standbys) in groups.iter().zip(all) {
         let name = group.name();
         match standbys {
@@ -27,10 +29,10 @@ pub(super) fn check(groups: &[Group]) -> Option<Check> {
                 "**Too few standbys of {0} are connected for a failover.** Run `mqadmin standbyStatus`.",
                 &[&name],
             ),
-            Some(it) if it.lag_ms > BEHIND_MS => check.report(
+            Some(Standbys { lag_ms: Some(lag_ms), .. }) if lag_ms > BEHIND_MS => check.report(
                 Level::Warning,
                 "**The standby of {0} is {1} behind.** Check the link between the regions.",
-                &[&name, &format::span(it.lag_ms)],
+                &[&name, &format::span(lag_ms)],
             ),
             Some(_) | None => {}
         }

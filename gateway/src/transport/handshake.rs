@@ -53,7 +53,10 @@ impl ClusterSecret {
         let ours: Block = rand::random();
         send(stream, &[&MAGIC[..], &ours].concat()).await?;
         let theirs = read_nonce(stream).await.map_err(|_| {
-            io::Error::new(io::ErrorKind::Unsupported, "the peer has no cluster secret in use")
+            io::Error::new(
+                io::ErrorKind::Unsupported,
+                "the peer has no cluster secret in use, or has just stopped",
+            )
         })?;
         let transcript = [ours, theirs, stream.channel_binding()?];
         send(stream, &mac(&self.0[0], "dialler", &transcript).finalize().into_bytes()).await?;

@@ -110,16 +110,20 @@ fn to_wire(member: Member) -> registry::Member {
     }
 }
 
-/// The loss of a standby as this node counts it; `None` unless this node leads.
+/// The loss of a standby as this node counts it. `None` unless this node leads, and knows where
+/// that standby's log ends.
 fn counted_loss(shared: &Shared, standby: &Replica) -> Option<Loss> {
-    shared.role.borrow().is_leader().then_some(())?;
+    // A promoted leader's count says nothing about the failover that the caller has yet to learn of.
+    let is_standby = shared.local.regions.is_standby(NodeId(standby.node_id));
+    (is_standby && shared.role.borrow().is_leader()).then_some(())?;
     let metrics = shared.consensus.get()?.raft.data_metrics();
     let matched = *metrics.borrow_watched().replication.as_ref()?.get(&standby.node_id)?;
     // A new leader has no position for a standby that it cannot reach.
     let index = matched.map(|id| id.index()).or(standby.last.map(|id| id.index));
+    let index = index.or(standby.is_connected.then_some(0))?;
     let stamp = (standby.last_stamp_ms > 0).then_some(Timestamp(standby.last_stamp_ms));
     let now = shared.clock.wall();
-    Some(shared.reports.known().tally.loss_after(index.unwrap_or(0), stamp, now))
+    Some(shared.reports.known().tally.loss_after(index, stamp, now))
 }
 
 pub(super) fn backlog(shared: &Shared, standby: &Replica, counted_index: u64) -> Option<Backlog> {

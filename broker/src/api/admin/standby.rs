@@ -86,20 +86,20 @@ pub fn failover_commands() -> Vec<Vec<Bytes>> {
 
 fn to_response(broker: &Broker, page: Lost) -> ReadLostMessagesResponse {
     let mut response = ReadLostMessagesResponse::default();
-    match page {
-        Lost::Messages(topic, found) => {
-            response.topic = topic.to_string();
-            for (found, classic) in found {
-                let mut message = BrowsedMessage::default();
-                message.stored = Some(stored(broker.name(), found));
-                message.flag = classic.flag;
-                message.reserved_properties = classic.properties;
-                response.messages.push(message);
-            }
+    let (topic, found) = match page {
+        Lost::Messages(topic, found) => (topic, found),
+        Lost::Unresolved(id, topic, half) => {
+            response.unresolved_transaction_ids.push(id.to_string());
+            (topic, vec![*half])
         }
-        Lost::Unresolved(ids) => {
-            response.unresolved_transaction_ids = ids.iter().map(ToString::to_string).collect();
-        }
+    };
+    response.topic = topic.to_string();
+    for (found, classic) in found {
+        let mut message = BrowsedMessage::default();
+        message.stored = Some(stored(broker.name(), found));
+        message.flag = classic.flag;
+        message.reserved_properties = classic.properties;
+        response.messages.push(message);
     }
     response
 }

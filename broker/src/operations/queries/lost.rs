@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 
+use commitlog::position::LogOffset;
 use proto::classic::Classic;
 use proto::{QueueId, QueueOffset, TagFilter, Timestamp, Topic, TransactionId, queues};
 use raft::internal::LostEntries;
@@ -18,7 +19,8 @@ const SCANNED_TIMERS: usize = 10_000;
 /// A page of what was lost.
 pub(crate) enum Lost {
     Messages(Topic, Vec<(Found, Classic)>),
-    Unresolved(Vec<TransactionId>),
+    /// A half message whose transaction has no outcome.
+    Unresolved(TransactionId, Topic, Box<(Found, Classic)>),
 }
 
 /// Takes each page, and breaks to end the scan.
@@ -43,13 +45,13 @@ impl QueryOps {
             let page = self.view.transactions(None, false, after, MAX_RESULTS);
             let Some(last) = page.last() else { return Ok(()) };
             after = last.number;
-            let ids = page.iter().filter(|half| half.position >= lost.start);
-            let ids = ids.map(|half| TransactionId {
-                broker: self.replica.name().clone(),
-                number: half.number,
-            });
-            if sink(Lost::Unresolved(ids.collect())).is_break() {
-                return Ok(());
+            for half in page.into_iter().filter(|half| half.position >= lost.start) {
+                let id = TransactionId { broker: self.replica.name().clone(), number: half.number };
+                let stored = (half.position, half.len);
+                let message = self.unqueued(&half.topic, half.queue, stored, half.born)?;
+                if sink(Lost::Unresolved(id, half.topic, Box::new(message))).is_break() {
+                    return Ok(());
+                }
             }
         }
     }
@@ -115,22 +117,28 @@ impl QueryOps {
                     next = Some(timer.timer);
                     break;
                 }
-                let (message, classic) =
-                    self.messages.unqueued(topic, timer.position, timer.len)?;
-                bytes += message.body.len() as u64;
-                let entry = QueueEntry {
-                    offset: QueueOffset(0),
-                    position: timer.position,
-                    len: timer.len,
-                    tag_hash: 0,
-                    visible: timer.sent,
-                };
-                found.push((Found { queue: timer.queue, entry, message }, classic));
+                let stored = (timer.position, timer.len);
+                let message = self.unqueued(topic, timer.queue, stored, timer.sent)?;
+                bytes += message.0.message.body.len() as u64;
+                found.push(message);
             }
             if sink(Lost::Messages(topic.clone(), found)).is_break() {
                 return Ok(ControlFlow::Break(()));
             }
         }
         Ok(ControlFlow::Continue(()))
+    }
+
+    /// A half or delayed message, which has no offset.
+    fn unqueued(
+        &self,
+        topic: &Topic,
+        queue: QueueId,
+        (position, len): (LogOffset, u32),
+        visible: Timestamp,
+    ) -> Result<(Found, Classic), Error> {
+        let (message, classic) = self.messages.unqueued(topic, position, len)?;
+        let entry = QueueEntry { offset: QueueOffset(0), position, len, tag_hash: 0, visible };
+        Ok((Found { queue, entry, message }, classic))
     }
 }

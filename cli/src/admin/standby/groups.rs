@@ -21,6 +21,7 @@ use tonic::{Code, Request, Response, Status};
 use crate::admin::session::nodes::{self, Node};
 use crate::admin::session::{MAX_RESPONSE_BYTES, Session};
 use crate::failure::Failure;
+use crate::output::Report;
 
 /// For connecting to a replica and reading its status. One that is down must not delay a failover.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(4);
@@ -179,7 +180,7 @@ impl Group {
         self.unreachable.values().cloned().collect::<Vec<_>>().join("; ")
     }
 
-    fn is_active_member(&self, node_id: u64) -> bool {
+    pub(super) fn is_active_member(&self, node_id: u64) -> bool {
         self.active.members.iter().any(|member| member.node_id == node_id)
     }
 
@@ -242,6 +243,19 @@ pub(super) fn all_or_none<T>(checks: Vec<Result<T, Failure>>) -> Result<Vec<T>, 
         true => Err(Failure::Rejected(text)),
         false => Err(Failure::NotDone(text)),
     }
+}
+
+/// Fails the command if a change did not go through for every broker group.
+pub(super) fn with_failures(report: Report, failures: &[&str]) -> Report {
+    match failures.is_empty() {
+        true => report,
+        false => report.not_done(format!("{}. The command can be repeated", failures.join(". "))),
+    }
+}
+
+/// It names the NameServer, because `-n` may list those of both regions.
+pub(super) fn already_active(session: &Session, broker: &str) -> String {
+    format!("{broker} is already active in the region of {}", session.address)
 }
 
 pub(super) fn text_of(failure: &Failure) -> &str {

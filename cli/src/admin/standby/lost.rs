@@ -46,17 +46,19 @@ impl Export {
         let partial =
             partial.with_context(|| format!("create a directory in {}", parent.display()))?;
 
-        let mut counts = BTreeMap::<Topic, usize>::new();
+        let mut counts = BTreeMap::<Part, usize>::new();
         let mut unresolved = Vec::new();
         for source in &sources {
             read(session, source, |page| {
-                unresolved.extend(page.unresolved_transaction_ids);
                 if page.messages.is_empty() {
                     return Ok(());
                 }
                 let topic: Topic = page.topic.parse()?;
-                *counts.entry(topic.clone()).or_default() += page.messages.len();
-                let path = partial.path().join(file_name(&topic));
+                let is_unresolved = !page.unresolved_transaction_ids.is_empty();
+                unresolved.extend(page.unresolved_transaction_ids);
+                let part = Part { topic: topic.clone(), is_unresolved };
+                let path = partial.path().join(part.file_name());
+                *counts.entry(part).or_default() += page.messages.len();
                 let mut out = BufWriter::new(File::options().create(true).append(true).open(path)?);
                 for message in page.messages {
                     serde_json::to_writer(&mut out, &Record::of(&topic, message))?;
@@ -66,8 +68,8 @@ impl Export {
             })
             .await?;
         }
-        for topic in counts.keys() {
-            File::open(partial.path().join(file_name(topic)))?.sync_all()?;
+        for part in counts.keys() {
+            File::open(partial.path().join(part.file_name()))?.sync_all()?;
         }
         File::open(partial.path())?.sync_all()?;
         fs::rename(partial.path(), &self.dir)
@@ -79,13 +81,13 @@ impl Export {
     fn report(
         &self,
         sources: &[&Replica],
-        counts: &BTreeMap<Topic, usize>,
+        counts: &BTreeMap<Part, usize>,
         unresolved: &[String],
     ) -> Report {
         let mut rows = Rows::new(["topic", "messages", "file"]);
         let mut topics = Vec::new();
-        for (topic, count) in counts {
-            let file = self.dir.join(file_name(topic)).display().to_string();
+        for (part @ Part { topic, .. }, count) in counts {
+            let file = self.dir.join(part.file_name()).display().to_string();
             topics.push(json!({ "topic": topic.as_str(), "messages": count, "file": file }));
             rows.push([topic.to_string(), count.to_string(), file]);
         }
@@ -102,14 +104,27 @@ impl Export {
         match unresolved.len() {
             0 => report,
             count => report.line(format!(
-                "{count} half messages are left out, because their transactions have no outcome; --json lists them"
+                "{count} are half messages without an outcome, in the *.unresolved.jsonl files. \
+                 Import only those whose transactions their producers have committed"
             )),
         }
     }
 }
 
-fn file_name(topic: &Topic) -> String {
-    format!("{topic}.jsonl")
+/// The messages of one file.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Part {
+    topic: Topic,
+    /// Half messages whose transactions have no outcome.
+    is_unresolved: bool,
+}
+
+impl Part {
+    /// No topic's name has a dot.
+    fn file_name(&self) -> String {
+        let kind = if self.is_unresolved { ".unresolved" } else { "" };
+        format!("{}{kind}.jsonl", self.topic)
+    }
 }
 
 /// The superseded replica with the longest log, of each broker group that has one.

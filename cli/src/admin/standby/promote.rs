@@ -7,7 +7,8 @@ use proto::standby_rpc::{GetStatusRequest, GetStatusResponse, PromoteRequest, Pr
 use serde_json::{Value, json};
 
 use super::groups::{
-    Group, Replica, Selection, all_or_none, await_routes, change_request, text_of,
+    Group, Replica, Selection, all_or_none, already_active, await_routes, change_request, text_of,
+    with_failures,
 };
 use super::status::{loss_json, loss_rows, problem, push_loss};
 use crate::admin::session::Session;
@@ -53,10 +54,13 @@ impl Promote {
         }
         for group in groups.iter().filter(|it| plans.iter().all(|plan| plan.group.name != it.name))
         {
-            preview = preview.line(format!("{} is active in this region already", group.name));
+            preview = preview.line(already_active(session, &group.name));
         }
-        if self.dry_run || plans.is_empty() {
+        if plans.is_empty() {
             return Ok(preview);
+        }
+        if self.dry_run {
+            return Ok(preview.line("The checks have passed. Nothing was promoted."));
         }
         if !self.confirmation.is_given() {
             crate::terminal::show(&preview.text());
@@ -86,12 +90,7 @@ impl Promote {
         report = tier.into_iter().fold(report, Report::line);
         let failures: Vec<&str> =
             leaders.iter().filter_map(|it| it.as_ref().err()).map(text_of).collect();
-        Ok(match failures.is_empty() {
-            true => report,
-            false => {
-                report.not_done(format!("{}. The command can be repeated", failures.join(". ")))
-            }
-        })
+        Ok(with_failures(report, &failures))
     }
 
     /// `None` if the broker group is active in this region.
@@ -155,7 +154,8 @@ async fn unlisted(session: &Session, peer: &Replica, id: u64) -> Result<Replica,
     let failed = |why: String| {
         Failure::NotDone(format!("{broker}: node {id} has the longest log, but {why}"))
     };
-    let standby = peer.status.standbys.iter().find(|it| it.node_id == id);
+    let mut members = peer.status.view.iter().flat_map(|it| it.standbys.iter().chain(&it.active));
+    let standby = members.find(|it| it.node_id == id);
     let standby = standby.ok_or_else(|| failed("its address is unknown".to_owned()))?;
     let node = Node::at(broker, id, &standby.client_address);
     Replica::reach(session, node).await.map_err(|error| failed(format!("{error:#}")))

@@ -93,7 +93,7 @@ async fn lost_messages(session: &Session, groups: &[Group]) -> String {
     let mut count = 0;
     for replica in groups.iter().filter_map(|group| group.superseded().next()) {
         let counted = lost::read(session, replica, |page| {
-            count += page.messages.len() + page.unresolved_transaction_ids.len();
+            count += page.messages.len();
             Ok(())
         });
         if counted.await.is_err() {

@@ -51,7 +51,10 @@ impl Status {
 
 /// From a standby if this NameServer has one, so that it works without the active region.
 async fn status_of(session: &Session, group: &Group) -> Result<GetStatusResponse> {
-    if let Some(standby) = group.replicas.iter().find(|it| it.standing() != Standing::Superseded) {
+    let is_standby = |it: &&Replica| {
+        it.standing() != Standing::Superseded && !group.is_active_member(it.node.node_id)
+    };
+    if let Some(standby) = group.replicas.iter().find(is_standby) {
         return Ok(standby.status.clone());
     }
     let from_leader = match group.leader() {
@@ -76,7 +79,8 @@ pub(super) fn loss_rows() -> Rows {
 pub(super) fn push_loss(rows: &mut Rows, status: &GetStatusResponse) {
     let leader = status.view.as_ref().map_or(0, |view| view.leader_id);
     let up = status.standbys.iter().filter(|it| it.is_connected).count();
-    let of_loss = |text: fn(Loss) -> String| status.loss.map_or_else(|| "-".to_owned(), text);
+    let absent = if status.standbys.is_empty() { "-" } else { "unknown" };
+    let of_loss = |text: fn(Loss) -> String| status.loss.map_or_else(|| absent.to_owned(), text);
     rows.push([
         status.broker_name.clone(),
         if leader == 0 { "out of reach".to_owned() } else { format!("node {leader}") },

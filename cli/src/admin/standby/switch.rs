@@ -10,7 +10,8 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::groups::{
-    Group, Replica, Selection, all_or_none, await_routes, change_request, text_of,
+    Group, Replica, Selection, all_or_none, already_active, await_routes, change_request, text_of,
+    with_failures,
 };
 use crate::admin::session::Session;
 use crate::admin::ui::confirmation::Confirmation;
@@ -68,11 +69,14 @@ impl Switch {
                     "failed"
                 }
                 None if names.contains(&name.as_str()) => {
-                    lines.push(format!("{name} can be switched"));
+                    lines.push(format!(
+                        "{name} can be switched to the region of {}",
+                        session.address
+                    ));
                     "ready"
                 }
                 None => {
-                    lines.push(format!("{name} is active in this region already"));
+                    lines.push(already_active(session, name));
                     "active"
                 }
             };
@@ -82,12 +86,7 @@ impl Switch {
         await_routes(session, &leaders).await;
         let report = Report::new(json!({ "brokers": json, "errors": failures }));
         let report = lines.into_iter().fold(report, Report::line);
-        Ok(match failures.is_empty() {
-            true => report,
-            false => {
-                report.not_done(format!("{}. The command can be repeated", failures.join(". ")))
-            }
-        })
+        Ok(with_failures(report, &failures))
     }
 
     /// The standby to ask; `None` if the broker group is active in this region.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use proto::v2::MessageType;
+use raftmq_client::{ClientConfig, Message};
 use tests::cluster::{CATCH_UP, DRAIN};
 use tests::consumer::Consumer;
 use tests::{Cluster, Producer, eventually};
@@ -84,7 +85,7 @@ async fn a_failover_loses_what_the_lag_showed_and_the_first_region_gives_it_back
         .await;
     regions.expect(second, "promoteStandby", 1, "missing messages").await;
     regions.expect(second, "promoteStandby --yes", 0, "broker-a is promoted").await;
-    regions.expect(second, "promoteStandby --yes", 0, "active in this region already").await;
+    regions.expect(second, "promoteStandby --yes", 0, "already active in the region of").await;
     assert_eq!(set(regions.stored(second).await), replicated);
     standbys[2].start();
     until_ready(&standbys[2]).await;
@@ -199,4 +200,40 @@ async fn a_standby_that_was_down_with_the_longest_log_keeps_it() {
     assert_eq!(regions.producer(second).send(3, 1).await, 3);
     assert_eq!(regions.stored(second).await.len(), 6);
     regions.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restarted_leader_does_not_guess_the_loss_and_a_lost_half_message_is_exported() {
+    let regions = Regions::start(Cluster::of(1), 1, &[]).await;
+    let (first, second) = (regions.at_first(), regions.at_second());
+    let (old, standby) = (&regions.first.nodes[0], &regions.second[0].nodes[0]);
+    regions.first.topic_of("payments", 1, MessageType::Transaction).await;
+    assert_eq!(regions.producer(first).send(5, 1).await, 5);
+    regions.until_nothing_is_missing(second).await;
+    standby.kill();
+    let config = ClientConfig::new(&first.to_string()).unwrap();
+    let producer =
+        raftmq_client::Producer::builder(config).topic("payments").build().await.unwrap();
+    let open = producer.send_transactional(Message::new("payments", "undecided")).await.unwrap();
+    old.restart();
+    until_ready(old).await;
+    regions.until_status(first, "it leads again", |it| it["leader_id"] == 1).await;
+    assert!(regions.json(first, "standbyStatus").await["brokers"][0]["loss"].is_null());
+    regions.expect(first, "standbyStatus", 0, "unknown").await;
+
+    old.kill();
+    standby.start();
+    regions.until_status(second, "it is back", |it| it["standbys"][0]["connected"] == true).await;
+    regions.expect(second, "promoteStandby --yes", 0, "is promoted").await;
+    old.start();
+    regions.until_superseded(first, 1).await;
+    let dir = regions.first.scratch.path().join("lost");
+    let line = format!("exportLostMessages --dir {}", dir.display());
+    regions.expect(first, &line, 0, "1 are half messages without an outcome").await;
+    let file = dir.join("payments.unresolved.jsonl");
+    assert!(fs::read_to_string(&file).unwrap().contains(r#""body":"undecided""#));
+    drop(open);
+    let line = format!("importMessages -t payments -f {}", file.display());
+    regions.expect(second, &line, 0, "1").await;
+    regions.expect(second, "printMsg -t payments", 0, "undecided").await;
 }

@@ -42,7 +42,7 @@ async fn a_standby_is_in_no_route_and_serves_no_client() {
     regions
         .expect(regions.at_second(), "promoteStandby --yes", 1, "in contact with a leader")
         .await;
-    regions.expect(first, "promoteStandby --yes", 0, "active in this region already").await;
+    regions.expect(first, "promoteStandby --yes", 0, "already active in the region of").await;
     regions
         .expect(regions.at_second(), "exportLostMessages --dir lost", 1, "no replica here")
         .await;
@@ -85,7 +85,7 @@ async fn a_planned_switch_and_the_way_back_lose_nothing() {
             .expect(second, "switchToStandby -b broker-a --yes", 0, "broker-a is switched")
             .await;
         regions.expect(second, "switchToStandby --yes", 0, "broker-b is switched").await;
-        regions.expect(second, "switchToStandby --yes", 0, "active in this region already").await;
+        regions.expect(second, "switchToStandby --yes", 0, "already active in the region of").await;
         regions.until_nothing_is_missing(first).await;
         eventually("no route names the first region", ELECTION, async || {
             let routes = routed(&regions, first).await;
