@@ -25,13 +25,17 @@ pub(super) fn report(shared: &Shared) -> Report {
     report
 }
 
-/// The leader, if a quorum has acknowledged it recently and this node is in contact with it.
-fn confirmed_leader(shared: &Shared) -> Option<NodeId> {
-    let is_confirmed = |node: &NodeId| match *node == shared.local.node {
+/// Whether a quorum has acknowledged `node` as the leader recently, and this node is in contact
+/// with it. That may have been in an earlier term.
+fn is_confirmed_leader(shared: &Shared, node: NodeId) -> bool {
+    match node == shared.local.node {
         true => shared.local.leads_quorum(),
-        false => shared.presence.is_alive(*node) && shared.presence.leads_quorum(*node),
-    };
-    members::all(shared).into_iter().map(|member| member.node_id).find(is_confirmed)
+        false => shared.presence.is_alive(node) && shared.presence.leads_quorum(node),
+    }
+}
+
+fn sees_leader(shared: &Shared) -> bool {
+    members::all(shared).into_iter().any(|member| is_confirmed_leader(shared, member.node_id))
 }
 
 pub(super) fn replica(shared: &Shared) -> Replica {
@@ -48,7 +52,7 @@ pub(super) fn replica(shared: &Shared) -> Replica {
     replica.term = consensus.log.vote().map_or(0, |vote| vote.leader_id().term);
     replica.last = last.map(|id| raft_rpc::LogId { term: id.term.0, index: id.index.0 });
     replica.last_stamp_ms = consensus.log.last_stamp();
-    replica.sees_leader = confirmed_leader(shared).is_some();
+    replica.sees_leader = sees_leader(shared);
     replica.is_suspect = consensus.suspect_flag.is_suspect();
     replica.is_complete = local.members().borrow().contains_key(&local.node)
         && consensus.receiver.remover.is_complete();
@@ -61,7 +65,7 @@ pub(super) fn replica(shared: &Shared) -> Replica {
 }
 
 fn own_loss(shared: &Shared, end: LogEnd) -> Option<Loss> {
-    let has_leader = confirmed_leader(shared).is_some();
+    let has_leader = sees_leader(shared);
     let known = shared.reports.known();
     match &known.backlog {
         Some(heard) if has_leader && heard.is_recent() => heard.value.backlog.loss,
@@ -85,8 +89,10 @@ pub(super) fn view(shared: &Shared) -> View {
     } else {
         shared.local.applied_members.get().promotion().cloned()
     };
-    view.term = shared.role.borrow().term.0;
-    view.leader_id = confirmed_leader(shared).map_or(0, |leader| leader.0);
+    // NameServers take the two as a pair.
+    let role = *shared.role.borrow();
+    view.term = role.term.0;
+    view.leader_id = role.leader.filter(|it| is_confirmed_leader(shared, *it)).map_or(0, |it| it.0);
     for member in members::all(shared) {
         match position.standbys.contains(&member.node_id) {
             true => view.standbys.push(to_wire(member)),
