@@ -84,8 +84,8 @@ impl Method {
         }
     }
 
-    /// Whether nodes use this RPC before they share a group, or with a node of unknown id; its handler then validates the
-    /// content.
+    /// Whether nodes use this RPC before they share a group, or with a node of unknown id;
+    /// its handler then validates the content.
     fn before_group(self) -> bool {
         match self {
             Method::Hello

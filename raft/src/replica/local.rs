@@ -194,8 +194,11 @@ impl LocalNode {
         self.log.get().map(|log| log.watermarks.marks()).unwrap_or_default()
     }
 
-    /// Refuses the entries of a leader whose history may lack what this node has committed.
+    /// Refuses the entries of a leader whose history may lack what this node has committed, or
+    /// that a failover has superseded.
     pub(crate) fn check_epoch(&self, vote: Option<&rpc::Vote>) -> Result<(), tonic::Status> {
+        let own = self.log.get().and_then(|log| log.vote());
+        RegionState::check_leader_is_not_behind(vote, own.map_or(0, |it| it.leader_id().term))?;
         self.regions.check_leader(vote, || {
             let log = self.log.get().filter(|log| log.last().is_some())?;
             Some(log.watermarks.applied_id().map_or(0, |id| id.term.0))

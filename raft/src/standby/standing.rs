@@ -176,6 +176,18 @@ impl RegionState {
         Ok(())
     }
 
+    /// Refuses a leader from before the epoch of this node's vote. Raft would reject its entries,
+    /// but believe its commit index, which the new history need not have.
+    pub(crate) fn check_leader_is_not_behind(
+        vote: Option<&rpc::Vote>,
+        own_term: u64,
+    ) -> Result<(), Status> {
+        match vote.is_some_and(|vote| epoch_of(vote.term) < epoch_of(own_term)) {
+            true => Err(Status::unavailable("a failover has superseded this leader")),
+            false => Ok(()),
+        }
+    }
+
     fn update(&self, change: impl FnOnce(&mut Position)) {
         self.position.send_if_modified(|position| {
             let before = position.clone();

@@ -46,6 +46,12 @@ async fn a_failover_loses_what_the_lag_showed_and_the_first_region_gives_it_back
         (own.last == last).then_some(()).ok_or(own.to_string())
     })
     .await;
+    let sent_ms = proto::clock::wall_now().0;
+    regions
+        .until_status(first, "the leader knows that", |it| {
+            it["loss"]["complete_until_ms"].as_u64() > Some(sent_ms)
+        })
+        .await;
     standbys[1].kill();
     standbys[2].kill();
     regions
