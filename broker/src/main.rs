@@ -199,6 +199,9 @@ async fn run(
         tracing::info!("shutdown requested during startup");
         return Ok(());
     };
+    if let Err(error) = commitlog::internal::release_program_pages() {
+        tracing::debug!(%error, "the pages that start-up used stay resident");
+    }
     let ended = tokio::select! {
         error = internal::wait_for_failure(&mut server) => Err(anyhow::Error::from(error)),
         _ = terminate.recv() => Ok(()),

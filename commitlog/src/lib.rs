@@ -91,3 +91,9 @@ pub use shared::{State, SyncStats};
 pub use sim::{Fault, Loss, SimDisk};
 pub use verify::{Extent, SegmentLinks, check_segment};
 pub use writer::{ManualWriter, Writer};
+
+/// For the workspace's own crates.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::mmap::release_program_pages;
+}
