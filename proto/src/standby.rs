@@ -1,4 +1,4 @@
-//! What the replicas, the backup and the tools share about standbys.
+//! Shared definitions for standbys, used by the replicas, the backup and the tools.
 
 use crate::standby_rpc::Standing;
 

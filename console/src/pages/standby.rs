@@ -1,4 +1,4 @@
-//! What a loss of the active region would cost, from the leaders' runtime tables.
+//! The health check for standby lag, from the leaders' runtime tables.
 
 use super::{
     checks::{Check, Level, UNKNOWN},

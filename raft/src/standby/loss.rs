@@ -1,4 +1,4 @@
-//! What a failover would lose: the leader's count for each standby, and a standby's own estimate
+//! Replication lag of standbys: the leader's count for each one, and a standby's own estimate
 //! once the leader is out of reach.
 
 use std::collections::VecDeque;

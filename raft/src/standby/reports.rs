@@ -1,4 +1,4 @@
-//! What this node has heard from the replicas of both regions, and from its application.
+//! The latest status reports from the replicas of both regions, and from the application.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};

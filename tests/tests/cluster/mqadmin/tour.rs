@@ -161,7 +161,8 @@ impl Tour {
 
     async fn standby(&mut self) {
         let regions = Regions::start(Cluster::of(1), 1, &[]).await;
-        let (first, second) = (regions.at_first(), regions.at_second());
+        let first = regions.at_first();
+        let second = regions.at_second();
         self.step_at(&second.to_string(), "standbyStatus").await;
         let standby = &regions.second[0].nodes[0];
         standby.kill();

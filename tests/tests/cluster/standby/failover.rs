@@ -28,7 +28,8 @@ async fn export(regions: &Regions, nameserver: std::net::SocketAddr) -> Vec<Stri
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failover_loses_what_the_lag_showed_and_the_first_region_gives_it_back() {
     let regions = Regions::start(Cluster::of(3).alone(), 3, &[]).await;
-    let (first, second) = (regions.at_first(), regions.at_second());
+    let first = regions.at_first();
+    let second = regions.at_second();
     let standbys = &regions.second[0].nodes;
     regions.first.topic_of("reminders", 1, MessageType::Delay).await;
     let producer = regions.producer(first);
@@ -135,7 +136,8 @@ async fn a_failover_loses_what_the_lag_showed_and_the_first_region_gives_it_back
 #[tokio::test(flavor = "multi_thread")]
 async fn a_forced_failover_stops_the_living_leader_and_can_be_reversed_by_another() {
     let regions = Regions::start(Cluster::of(1), 1, &[]).await;
-    let (first, second) = (regions.at_first(), regions.at_second());
+    let first = regions.at_first();
+    let second = regions.at_second();
     let old = &regions.first.nodes[0];
     assert_eq!(regions.producer(first).send(5, 1).await, 5);
     regions.until_nothing_is_missing(second).await;
@@ -172,7 +174,8 @@ async fn a_forced_failover_stops_the_living_leader_and_can_be_reversed_by_anothe
 #[tokio::test(flavor = "multi_thread")]
 async fn a_standby_that_was_down_with_the_longest_log_keeps_it() {
     let regions = Regions::start(Cluster::of(1), 3, &[]).await;
-    let (first, second) = (regions.at_first(), regions.at_second());
+    let first = regions.at_first();
+    let second = regions.at_second();
     let standbys = &regions.second[0].nodes;
     standbys[0].kill();
     standbys[1].kill();
@@ -211,8 +214,10 @@ async fn a_standby_that_was_down_with_the_longest_log_keeps_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restarted_leader_does_not_guess_the_loss_and_a_lost_half_message_is_exported() {
     let regions = Regions::start(Cluster::of(1), 1, &[]).await;
-    let (first, second) = (regions.at_first(), regions.at_second());
-    let (old, standby) = (&regions.first.nodes[0], &regions.second[0].nodes[0]);
+    let first = regions.at_first();
+    let second = regions.at_second();
+    let old = &regions.first.nodes[0];
+    let standby = &regions.second[0].nodes[0];
     regions.first.topic_of("payments", 1, MessageType::Transaction).await;
     assert_eq!(regions.producer(first).send(5, 1).await, 5);
     regions.until_nothing_is_missing(second).await;

@@ -34,7 +34,8 @@ async fn until(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restarted_standby_region_admits_its_operator_and_names_what_its_bucket_lacks() {
     let stores = Scratch::new();
-    let (lost_tier, copy) = (stores.path().join("tier"), stores.path().join("copy"));
+    let lost_tier = stores.path().join("tier");
+    let copy = stores.path().join("copy");
     let backups = url(&stores.path().join("backup"));
     let shared = [("backup.url", &*backups), ("backup.interval", "1s"), ("tier.local_time", "1s")];
     let plan = shared.iter().fold(Cluster::of(1), |plan, (key, value)| plan.set(key, value));
@@ -49,7 +50,8 @@ async fn a_restarted_standby_region_admits_its_operator_and_names_what_its_bucke
     regions.nameserver.process().set_extra(security);
     let standby = regions.second[0].nodes[0].clone();
     standby.sign_as(secured.admin);
-    let (first, second) = (regions.at_first(), regions.at_second());
+    let first = regions.at_first();
+    let second = regions.at_second();
 
     // The copy of the bucket gets the first object, and not the second.
     regions.expect(first, "updateTopic -t events -w 1 --retentionMs forever", 0, "").await;

@@ -69,7 +69,8 @@ async fn a_standby_is_in_no_route_and_serves_no_client() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_planned_switch_and_the_way_back_lose_nothing() {
     let regions = Regions::start(Cluster::of(3).groups(2).alone(), 3, &[]).await;
-    let (first, second) = (regions.at_first(), regions.at_second());
+    let first = regions.at_first();
+    let second = regions.at_second();
     let is_done = AtomicBool::new(false);
     let sending = async {
         let producer = regions.producer(first);
