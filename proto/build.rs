@@ -101,7 +101,8 @@ fn extensible_admin_types(set: &FileDescriptorSet) -> Vec<String> {
 fn admin_rpcs(set: &FileDescriptorSet) -> String {
     let file = set.file.iter().find(|file| file.name() == ADMIN).expect("it was compiled");
     let rpc = |method: &MethodDescriptorProto| {
-        let (name, function) = (method.name(), method.name().to_snake_case());
+        let name = method.name();
+        let function = method.name().to_snake_case();
         format!("{name} {function}({name}Request) -> {name}Response;\n")
     };
     let rpcs: String = file.service[0].method.iter().map(rpc).collect();

@@ -208,7 +208,8 @@ mod tests {
             (&b"RMQE"[..], 1, &expected.concat()[..])
         );
 
-        let (bases, members) = (vec![Base { id: "b".into(), end: 12 }], vec!["c".into()]);
+        let bases = vec![Base { id: "b".into(), end: 12 }];
+        let members = vec!["c".into()];
         let head = Head { bases, members, unused: true, diverged: vec!["d".into()], ..head };
         let added = b"\x32\x05\x0a\x01b\x10\x0c\x3a\x01c\x40\x01\x4a\x01d";
         assert_eq!(&HEAD_KIND.encode(&head)[bytes.len()..], added);

@@ -37,7 +37,8 @@ fn main() {
 /// Memory and time of an empty state, and of one with many queues.
 fn idle() {
     let dir = tempfile::tempdir_in(".").unwrap();
-    let (before, started) = (memory("VmRSS:"), Instant::now());
+    let before = memory("VmRSS:");
+    let started = Instant::now();
     let kv = Arc::new(Rocks::open(&RocksConfig::new(dir.path())).unwrap());
     let mut log = Log::new(State::open(kv, SEGMENT).unwrap());
     let opened = started.elapsed();
@@ -134,7 +135,9 @@ impl Log {
 }
 
 fn measure<R>(what: &str, messages: u64, kv: &Rocks, work: impl FnOnce() -> R) -> R {
-    let (cpu, written, started) = (cpu_micros(), written_bytes(), Instant::now());
+    let cpu = cpu_micros();
+    let written = written_bytes();
+    let started = Instant::now();
     let result = work();
     let elapsed = started.elapsed();
     kv.flush(Durable::Now).unwrap();
@@ -207,7 +210,8 @@ fn ack(popped: &Outcome) -> Option<Bytes> {
     let handles =
         granted.iter().map(|g| Handle { queue: g.queue, offset: g.offset, delivery: g.delivery });
     let handles: Vec<_> = handles.collect();
-    let (group, topic) = ("audit".parse().unwrap(), topic());
+    let group = "audit".parse().unwrap();
+    let topic = topic();
     (!handles.is_empty()).then(|| encode(&Command::Ack(Ack { group, topic, handles })))
 }
 

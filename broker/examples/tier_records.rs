@@ -27,7 +27,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 async fn main() {
     let args: Vec<_> = std::env::args().collect();
     std::fs::create_dir_all(&args[1]).unwrap();
-    let (dir, count) = (tempfile::tempdir_in(&args[1]).unwrap(), args[2].parse().unwrap());
+    let dir = tempfile::tempdir_in(&args[1]).unwrap();
+    let count = args[2].parse().unwrap();
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let setup = Setup { dir: dir.path(), address: listener.local_addr().unwrap().to_string() };
     drop(listener);
@@ -35,7 +36,8 @@ async fn main() {
     write_records(&dir.path().join("data/state"), count);
     let after = setup.measure(count).await;
     for (index, name) in ["start time, ms", "resident memory, MiB"].into_iter().enumerate() {
-        let (before, after) = (before[index], after[index]);
+        let before = before[index];
+        let after = after[index];
         println!(
             "{name}: {after:.0} with {count} object records, {before:.0} without; ratio {:.2}",
             after / before
@@ -67,7 +69,8 @@ impl Setup<'_> {
     async fn measure(&self, records: u64) -> [f64; 2] {
         let mut samples = [Vec::new(), Vec::new()];
         for _ in 0..RUNS {
-            let (began, broker) = (Instant::now(), self.start());
+            let began = Instant::now();
+            let broker = self.start();
             while std::net::TcpStream::connect(&self.address).is_err()
                 || self.mqadmin(&["updateTopic", "-t", "history"]).is_none()
             {
@@ -107,15 +110,17 @@ impl Setup<'_> {
 
 /// Gives the last topic `count` offloaded objects, one for each past second.
 fn write_records(state: &Path, count: u64) {
-    let (kv, mut batch, mut topic) =
-        (Rocks::open(&RocksConfig::new(state)).unwrap(), Batch::default(), Vec::new());
+    let kv = Rocks::open(&RocksConfig::new(state)).unwrap();
+    let mut batch = Batch::default();
+    let mut topic = Vec::new();
     let mut visit = |key: &[u8], _: &[u8]| {
         topic = key[1..].to_vec();
         Ok(ControlFlow::Continue(()))
     };
     kv.scan(Family::State, &[0x02], &[0x03], &mut visit).unwrap();
     let key = |prefix: u8, rest: &[u8]| [&[prefix], &topic[..], rest].concat();
-    let (epoch, mut value) = (proto::clock::wall_now().0 - count * 1000, Vec::new());
+    let epoch = proto::clock::wall_now().0 - count * 1000;
+    let mut value = Vec::new();
     for number in 0..count {
         value.clear();
         let time = epoch + number * 1000;

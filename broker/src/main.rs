@@ -92,7 +92,8 @@ fn serve(args: &Args) -> anyhow::Result<()> {
     }
     listener::raise_open_file_limit();
     let workers = start_threads("broker", effective.workers())?;
-    let (core, control) = (start_threads("raft-core", 1)?, start_threads("raft-control", 1)?);
+    let core = start_threads("raft-core", 1)?;
+    let control = start_threads("raft-control", 1)?;
     let runtimes = Runtimes::new(core.handle().clone(), control.handle().clone());
     let apply = start_threads("raft-apply", 1)?;
     let runtimes = runtimes.with_apply(apply.handle().clone());

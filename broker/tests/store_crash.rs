@@ -123,7 +123,8 @@ fn open(path: &Path) -> State {
 fn a_killed_broker_comes_back_as_it_was_with_little_to_repeat() {
     let log = log(3000);
     let dir = tempfile::tempdir().unwrap();
-    let (live, killed) = (dir.path().join("live"), dir.path().join("killed"));
+    let live = dir.path().join("live");
+    let killed = dir.path().join("killed");
     fs::create_dir(&killed).unwrap();
     let mut state = open(&live);
     let mut expected = vec![];
@@ -169,7 +170,8 @@ fn copy_is_unstable(live: &Path, killed: &Path) -> bool {
 fn check_everything(state: &State, again: &State) {
     for queue in (0..4).map(QueueId) {
         let all = |state: &State| state.scan(&topic(), queue, QueueOffset(0), usize::MAX).unwrap();
-        let (was, is) = (all(state), all(again));
+        let was = all(state);
+        let is = all(again);
         assert_eq!(was.len(), 64 * 750 - if queue.0 == 3 { 64 } else { 0 });
         assert_eq!(was, is);
     }

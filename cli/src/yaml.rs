@@ -101,10 +101,12 @@ impl Loader<'_> {
     }
 
     fn mapping(&mut self, depth: usize) -> Result<Value> {
-        let (mut entries, mut merged) = (Vec::<(String, usize, Node)>::new(), Vec::new());
+        let mut entries = Vec::<(String, usize, Node)>::new();
+        let mut merged = Vec::new();
         let mut lines = HashMap::new();
         while let Some(key) = self.node(depth)? {
-            let (name, line) = (key.text()?.to_owned(), key.line);
+            let name = key.text()?.to_owned();
+            let line = key.line;
             let value = self.node(depth)?.with_context(|| format!("line {line}: no value"))?;
             if name == "<<" {
                 merged.extend(value.items().iter().cloned());

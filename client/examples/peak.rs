@@ -44,7 +44,8 @@ async fn main() -> anyhow::Result<()> {
         .subscribe("orders", "*")
         .concurrency(WORKERS)
         .listen(move |message| {
-            let (mine, own) = (Arc::clone(&mine), message.body().starts_with(run.as_bytes()));
+            let mine = Arc::clone(&mine);
+            let own = message.body().starts_with(run.as_bytes());
             async move {
                 if own {
                     tokio::time::sleep(WORK).await;

@@ -76,7 +76,9 @@ async fn main() -> anyhow::Result<()> {
     let consumer = PushConsumer::builder(config, "savings")
         .subscribe("transfers", "*")
         .listen(move |message| {
-            let (once, deposits, tx) = (Arc::clone(&once), Arc::clone(&deposits), tx.clone());
+            let once = Arc::clone(&once);
+            let deposits = Arc::clone(&deposits);
+            let tx = tx.clone();
             async move {
                 let mine = format!("{run}-");
                 if !message.property("transfer").is_some_and(|id| id.starts_with(&mine)) {
@@ -117,7 +119,8 @@ async fn main() -> anyhow::Result<()> {
     }
     consumer.close().await;
     producer.close().await;
-    let (left, saved) = (bank.balance.load(Ordering::SeqCst), savings.load(Ordering::SeqCst));
+    let left = bank.balance.load(Ordering::SeqCst);
+    let saved = savings.load(Ordering::SeqCst);
     println!("bank {left}, savings {saved}");
     ensure!(left + saved == 100, "money was lost or made");
     println!("done");

@@ -115,7 +115,8 @@ async fn access_points(client: Arc<Client>) {
 /// Watches the leaders at any access point that serves the topology.
 async fn topology(client: Arc<Client>) {
     loop {
-        let (mut unsupported, mut access) = (0, client.access_points());
+        let mut unsupported = 0;
+        let mut access = client.access_points();
         client.sort_by_health(&mut access);
         for address in &access {
             match watch(&client, address).await {

@@ -287,7 +287,8 @@ impl Client {
     /// The first queue from `picked` on whose broker group is healthy, or `picked` if there is
     /// none.
     pub(crate) fn first_healthy(&self, queues: &[RoutedQueue], picked: usize) -> usize {
-        let (groups, now) = (lock(&self.groups), Instant::now());
+        let groups = lock(&self.groups);
+        let now = Instant::now();
         let mut round_robin = (0..queues.len()).map(|step| (picked + step) % queues.len());
         let is_healthy = |at: &usize| groups.is_healthy(queues[*at].queue.broker_name(), now);
         round_robin.find(is_healthy).unwrap_or(picked)

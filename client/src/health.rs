@@ -78,7 +78,9 @@ mod tests {
 
     #[test]
     fn a_failed_address_is_avoided_until_it_answers_or_time_passes() {
-        let (mut health, now, a) = (Health::default(), Instant::now(), "a");
+        let mut health = Health::default();
+        let now = Instant::now();
+        let a = "a";
         assert!(health.is_healthy(a, now));
         health.record_failure(a, now);
         assert!(!health.is_healthy(a, now));
@@ -89,7 +91,9 @@ mod tests {
 
     #[test]
     fn slowness_counts_only_when_asked_for() {
-        let (mut health, now, a) = (Health::default(), Instant::now(), "a");
+        let mut health = Health::default();
+        let now = Instant::now();
+        let a = "a";
         health.record_success(a, Duration::from_secs(2), false, now);
         assert!(health.is_healthy(a, now));
         health.record_success(a, Duration::from_millis(549), true, now);
@@ -101,7 +105,8 @@ mod tests {
 
     #[test]
     fn the_well_come_first_and_keep_their_order() {
-        let (mut health, now) = (Health::default(), Instant::now());
+        let mut health = Health::default();
+        let now = Instant::now();
         health.record_failure(address(1).as_str(), now + Duration::from_secs(1));
         health.record_failure(address(3).as_str(), now);
         let mut all = [1, 2, 3, 4].map(address);

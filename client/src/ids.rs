@@ -80,7 +80,8 @@ mod tests {
 
     #[test]
     fn client_ids_differ_and_are_valid() {
-        let (one, other) = (client_id(), client_id());
+        let one = client_id();
+        let other = client_id();
         assert_ne!(one, other);
         assert!(one.parse::<proto::ClientId>().is_ok());
     }

@@ -54,7 +54,9 @@ impl MessageView {
             system.receipt_handle = None;
             system.delivery_attempt = None;
             system.dead_letter_queue = None;
-            let (body, queue, address) = (Body::Plain(body), queue.clone(), address.clone());
+            let body = Body::Plain(body);
+            let queue = queue.clone();
+            let address = address.clone();
             messages.push(Self { body, properties, system, queue, address });
         }
         Ok(())
@@ -94,7 +96,8 @@ impl MessageView {
             .and_then(|text| text.parse::<proto::ReceiptHandle>().ok());
         let broker_name = handle.as_ref().map_or(broker_name, |handle| handle.broker.as_str());
         let queue = MessageQueue::new(&topic, broker_name, system.queue_id);
-        let (properties, address) = (wire.user_properties, address.clone());
+        let properties = wire.user_properties;
+        let address = address.clone();
         Ok(Self { body, properties, system, queue, address })
     }
 
@@ -264,10 +267,12 @@ mod tests {
         (system.queue_offset, system.delivery_attempt) = (Some(99), Some(5));
         system.receipt_handle = Some("handle".into());
         system.dead_letter_queue = Some(v2::DeadLetterQueue::default());
-        let (mut part, mut views) = (Vec::new(), Vec::new());
+        let mut part = Vec::new();
+        let mut views = Vec::new();
         batch::append(&mut part, proto::QueueOffset(7), Timestamp(9), &sent.encode_to_vec());
         batch::finish(&mut part);
-        let (queue, address) = (MessageQueue::new("t", "a", 2), "h:1".parse().unwrap());
+        let queue = MessageQueue::new("t", "a", 2);
+        let address = "h:1".parse().unwrap();
         MessageView::decode_batch(&part.into(), &queue, &address, &mut views).unwrap();
         let [view] = &views[..] else { panic!("{views:?}") };
         assert_eq!((view.message_id(), &view.body()[..], view.queue()), ("m", &b"x"[..], &queue));

@@ -183,7 +183,8 @@ mod tests {
 
     #[test]
     fn two_retries_the_first_of_them_at_once() {
-        let (mut attempts, backoff) = (Attempts::new(3, true), Backoff::default());
+        let mut attempts = Attempts::new(3, true);
+        let backoff = Backoff::default();
         let error = || refused(Code::HaNotAvailable);
         assert_eq!(delay(attempts.failed(error(), &backoff)), Some(Duration::ZERO));
         assert_eq!(delay(attempts.failed(error(), &backoff)), Some(INITIAL_BACKOFF));
@@ -203,7 +204,8 @@ mod tests {
 
     #[test]
     fn a_definite_end_does_not_hide_an_unknown_attempt() {
-        let (mut attempts, backoff) = (Attempts::new(3, true), Backoff::default());
+        let mut attempts = Attempts::new(3, true);
+        let backoff = Backoff::default();
         assert!(delay(attempts.failed(refused(Code::ProxyTimeout), &backoff)).is_some());
         let next = attempts.failed(refused(Code::TopicNotFound), &backoff);
         let RetryDecision::GiveUp(end) = next else { panic!("repeated") };
@@ -213,7 +215,8 @@ mod tests {
 
     #[test]
     fn an_overloaded_server_is_given_time() {
-        let (mut attempts, backoff) = (Attempts::new(4, true), Backoff::default());
+        let mut attempts = Attempts::new(4, true);
+        let backoff = Backoff::default();
         let error = || refused(Code::TooManyRequests);
         assert_eq!(delay(attempts.failed(error(), &backoff)), Some(INITIAL_BACKOFF));
         assert_eq!(delay(attempts.failed(error(), &backoff)), Some(INITIAL_BACKOFF * 2));

@@ -256,7 +256,8 @@ mod tests {
     #[test]
     fn a_client_certificate_needs_tls_and_a_key_that_is_never_shown() {
         let pem = |kind| format!("-----BEGIN {kind}-----\nhush\n-----END {kind}-----\n");
-        let (chain, key) = (pem("CERTIFICATE"), pem("PRIVATE KEY"));
+        let chain = pem("CERTIFICATE");
+        let key = pem("PRIVATE KEY");
         let swapped = ClientCertificate::from_pem(key.as_bytes(), chain.as_bytes()).unwrap_err();
         assert!(swapped.to_string().contains("private key"), "{swapped}");
         let certificate = ClientCertificate::from_pem(chain.as_bytes(), key.as_bytes()).unwrap();

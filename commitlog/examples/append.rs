@@ -56,7 +56,9 @@ fn raw(dir: &Path, body: usize, time: Duration) -> Result<Run, Failure> {
     let size = 256_u64 << 20;
     rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, size)?;
     let data = vec![7; body + 64];
-    let (mut latencies, mut at, start) = (Vec::new(), 0, Instant::now());
+    let mut latencies = Vec::new();
+    let mut at = 0;
+    let start = Instant::now();
     while start.elapsed() < time {
         let began = Instant::now();
         file.write_all_at(&data, at)?;
@@ -79,10 +81,13 @@ fn log(dir: &Path, body: usize, in_flight: u64, time: Duration) -> Result<Run, F
     let (log, _) = CommitLog::open(Config::default(), FileDisk::new(&dir)?, identity())?;
     let body = Bytes::from(vec![7; body]);
     let (sender, done) = mpsc::channel();
-    let (mut latencies, mut next, start) = (Vec::new(), 0, Instant::now());
+    let mut latencies = Vec::new();
+    let mut next = 0;
+    let start = Instant::now();
     while start.elapsed() < time || (latencies.len() as u64) < next {
         if start.elapsed() < time && next - (latencies.len() as u64) < in_flight {
-            let (sender, began) = (sender.clone(), Instant::now());
+            let sender = sender.clone();
+            let began = Instant::now();
             let record = Record::new(LogId::new(1, next), Kind::Batch, 0, body.clone());
             log.append(
                 vec![record],

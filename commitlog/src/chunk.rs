@@ -64,8 +64,10 @@ impl ChunkVerifier {
         bytes: &[u8],
         entries: &mut Vec<EntryInfo>,
     ) -> Result<Option<usize>, Error> {
-        let (at, filled) = (self.at, self.at.0 % self.segment_size);
-        let (base, room) = (LogOffset(at.0 - filled), self.segment_size - filled);
+        let at = self.at;
+        let filled = self.at.0 % self.segment_size;
+        let base = LogOffset(at.0 - filled);
+        let room = self.segment_size - filled;
         let failed = |mismatch| corrupt(base, at, mismatch);
         if filled == 0 {
             let Some(header) = bytes.get(..SEGMENT_HEADER_LEN) else { return Ok(None) };

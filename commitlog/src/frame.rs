@@ -139,7 +139,8 @@ impl FrameHeader {
         if magic != FRAME_MAGIC {
             return Err(Mismatch::new(Check::Magic, FRAME_MAGIC, magic));
         }
-        let (expected, actual) = (u32_at(bytes, 4), crc32fast::hash(&bytes[8..]));
+        let expected = u32_at(bytes, 4);
+        let actual = crc32fast::hash(&bytes[8..]);
         if expected != actual {
             return Err(Mismatch::new(Check::HeaderCrc, expected, actual));
         }

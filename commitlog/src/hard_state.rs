@@ -132,7 +132,8 @@ impl HardState {
         }
         let has = |bit| bytes[12] & bit != 0;
         let purged = LogId { term: Term(u64_at(bytes, 72)), index: LogIndex(u64_at(bytes, 80)) };
-        let (at, dirty_end) = (LogOffset(u64_at(bytes, 120)), LogOffset(u64_at(bytes, 128)));
+        let at = LogOffset(u64_at(bytes, 120));
+        let dirty_end = LogOffset(u64_at(bytes, 128));
         let replacing = PendingReplacement {
             first: LogOffset(u64_at(bytes, 144)),
             end: LogOffset(u64_at(bytes, 152)),

@@ -113,7 +113,8 @@ impl SegmentHeader {
         if magic != SEGMENT_MAGIC {
             return Err(corrupt(Check::Magic, SEGMENT_MAGIC.into(), magic.into()));
         }
-        let (expected, actual) = (u32_at(bytes, 4), crc32fast::hash(&bytes[8..SEGMENT_HEADER_LEN]));
+        let expected = u32_at(bytes, 4);
+        let actual = crc32fast::hash(&bytes[8..SEGMENT_HEADER_LEN]);
         if expected != actual {
             return Err(corrupt(Check::HeaderCrc, expected.into(), actual.into()));
         }

@@ -117,7 +117,8 @@ pub fn segment(
     let limit = (base + header.segment_size).min(base + file.size().map_err(io("read"))?);
     let mut cursor = Cursor::reading(file, base, first_frame(base), limit);
     let mut tail = Tail::at_start_of(&header);
-    let (mut entries, mut problem) = (0, None::<(LogOffset, Error)>);
+    let mut entries = 0;
+    let mut problem = None::<(LogOffset, Error)>;
     loop {
         let at = cursor.at();
         let entry = match cursor.next_checked() {
@@ -150,6 +151,8 @@ pub fn segment(
         }
     }
     let last = tail.last.filter(|_| entries > 0);
-    let (prev, first, end) = (header.prev, header.first_index, tail.end);
+    let prev = header.prev;
+    let first = header.first_index;
+    let end = tail.end;
     Ok(SegmentInfo { base, prev, first, last, end, entries, problem })
 }

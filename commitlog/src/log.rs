@@ -162,7 +162,8 @@ impl CommitLog {
     }
 
     fn check_body(&self, record: &Record) -> Result<(), Error> {
-        let (len, limit) = (record.body.len() as u64, u64::from(self.shared.config.max_body));
+        let len = record.body.len() as u64;
+        let limit = u64::from(self.shared.config.max_body);
         if len > limit {
             return Err(Error::TooLarge { len, limit });
         }
@@ -415,7 +416,8 @@ impl Inner {
         disk: &Arc<dyn Disk>,
         done: Done,
     ) -> Result<Append, Error> {
-        let (mut tail, mut last) = (self.tail, self.last);
+        let mut tail = self.tail;
+        let mut last = self.last;
         let mut ops = Vec::with_capacity(records.len());
         let mut offsets = Vec::with_capacity(records.len());
         for record in &records {

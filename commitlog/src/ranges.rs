@@ -129,7 +129,8 @@ fn read_segment(reads: &[FileRead], mode: ReadMode) -> Result<Option<Bytes>, Err
     let segment = &reads[0].segment;
     let file = segment.file()?;
     let mut buffer = vec![0; reads.iter().map(FileRead::len).sum()];
-    let (mut rest, mut prefetched) = (&mut buffer[..], false);
+    let mut rest = &mut buffer[..];
+    let mut prefetched = false;
     for (index, read) in reads.iter().enumerate() {
         let part = rest.split_off_mut(..read.len()).expect("the buffer holds all reads");
         let position = read.span.start - segment.base();
@@ -143,7 +144,8 @@ fn read_segment(reads: &[FileRead], mode: ReadMode) -> Result<Option<Bytes>, Err
             for near in
                 reads[index..].chunk_by(|a, b| a.is_followed_by(b.span.start, MAX_PREFETCH_GAP))
             {
-                let (start, end) = (near[0].span.start, near[near.len() - 1].span.end);
+                let start = near[0].span.start;
+                let end = near[near.len() - 1].span.end;
                 file.prefetch(start - segment.base(), end - start);
             }
             prefetched = true;

@@ -42,7 +42,8 @@ impl Reader {
     /// `Purged` if the first entry is purged; `Corrupt` or `Io` if it cannot be read.
     pub fn frames(&self, range: Range<LogIndex>, max_bytes: usize) -> Result<Vec<Frame>, Error> {
         self.retry_on_change(|| {
-            let (next, end) = (range.start, range.end);
+            let next = range.start;
+            let end = range.end;
             let mut batch = FrameBatch { frames: Vec::new(), bytes: 0, next, end, max_bytes };
             self.gather(&mut batch)?;
             Ok(batch.frames)
@@ -52,7 +53,8 @@ impl Reader {
     /// Like [`Self::frames`], without reading the disk; `None` if the first entry is not in memory.
     #[must_use]
     pub fn cached_frames(&self, range: Range<LogIndex>, max_bytes: usize) -> Option<Vec<Frame>> {
-        let (next, end) = (range.start, range.end);
+        let next = range.start;
+        let end = range.end;
         let mut batch = FrameBatch { frames: Vec::new(), bytes: 0, next, end, max_bytes };
         matches!(self.more(&mut batch), Ok(Source::Memory)).then_some(batch.frames)
     }
@@ -175,7 +177,8 @@ pub(crate) fn segment_for(
     else {
         return Err(Error::OutOfRange { offset, len, start, end: inner.written });
     };
-    let (start, end) = (segment.base() + SEGMENT_HEADER, segment.limit());
+    let start = segment.base() + SEGMENT_HEADER;
+    let end = segment.limit();
     if offset < start || offset + len > end {
         return Err(Error::OutOfRange { offset, len, start, end });
     }

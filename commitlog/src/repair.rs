@@ -104,7 +104,8 @@ impl RepairCopy {
             let name = &self.name;
             move |source| Error::io(action, name, source)
         };
-        let (mut from, mut patches) = (None, 0);
+        let mut from = None;
+        let mut patches = 0;
         loop {
             let found =
                 verify_segment(&self.disk, &self.name, self.group, self.segment_size, self.extent);
@@ -168,7 +169,8 @@ pub fn repair_closed(
     verified: &VerifiedCopy,
 ) -> Result<(), Error> {
     let Extent { base, len, .. } = verified.extent;
-    let (copy, name) = (repair_copy_name(base), segment_name(base));
+    let copy = repair_copy_name(base);
+    let name = segment_name(base);
     let io = |action| move |source| Error::io(action, &segment_name(base), source);
     let to = disk.open(&copy).map_err(io("open"))?;
     if len < segment_size && disk.list().map_err(io("list"))?.contains(&name) {
@@ -262,7 +264,8 @@ impl Writer {
         let name = repair_copy_name(extent.base);
         let verified = verify_segment(&shared.disk, &name, group, size, extent)?;
         if verified.segment.header != own.header {
-            let (expected, found) = (own.header.chain, verified.segment.header.chain);
+            let expected = own.header.chain;
+            let found = verified.segment.header.chain;
             return Err(corrupt(
                 extent.base,
                 extent.base,

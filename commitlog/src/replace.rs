@@ -149,7 +149,8 @@ pub(crate) fn finish_replacement(disk: &dyn Disk, hard: &mut HardStateFile) -> R
     // The removals must be durable before the names are reused.
     sync()?;
     for &base in &incoming {
-        let (from, to) = (incoming_name(base), segment_name(base));
+        let from = incoming_name(base);
+        let to = segment_name(base);
         if wanted(base) {
             disk.rename(&from, &to).map_err(|e| Error::io("rename", &from, e))?;
         } else {

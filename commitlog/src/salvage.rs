@@ -96,13 +96,14 @@ impl Salvage {
 
     /// Returns the number of bytes to skip.
     fn scan_one(&mut self, offset: u64, bytes: &[u8]) -> Result<u64, Error> {
-        let (limit, room) = (self.limit.log_id, self.segment_size - offset % self.segment_size);
+        let limit = self.limit.log_id;
+        let room = self.segment_size - offset % self.segment_size;
         if room == self.segment_size {
             if let Ok(header) = SegmentHeader::decode(bytes, LogOffset(offset))
                 && header.first_index <= limit.index.next()
             {
-                let (next_index, term) =
-                    (header.first_index.0, header.prev.unwrap_or_default().term);
+                let next_index = header.first_index.0;
+                let term = header.prev.unwrap_or_default().term;
                 let link = Link { offset, next_index, term, chain: header.chain };
                 self.fill(link)?;
                 self.tail = Some(Link { offset: offset + SEGMENT_HEADER, ..link });
@@ -133,10 +134,12 @@ impl Salvage {
 
     fn advance(&mut self, header: &FrameHeader, raw: &[u8; HEADER_LEN]) -> Link {
         let FrameHeader { log_id, stamp, body_crc, offset, .. } = *header;
-        let (end, base) = (offset + header.frame_len(), offset.0 - offset.0 % self.segment_size);
+        let end = offset + header.frame_len();
+        let base = offset.0 - offset.0 % self.segment_size;
         self.result.last_entries.pop_if(|earlier| earlier.end.0 > base);
         self.result.last_entries.push(EntryInfo { log_id, stamp, body_crc, end });
-        let (next_index, chain) = (log_id.index.0 + 1, FrameHeader::chain_of(raw));
+        let next_index = log_id.index.0 + 1;
+        let chain = FrameHeader::chain_of(raw);
         *self.tail.insert(Link { offset: end.0, next_index, term: log_id.term, chain })
     }
 
@@ -218,7 +221,8 @@ impl Span {
         let mut spans = Vec::new();
         while !hole.is_empty() {
             let base = hole.start - hole.start % segment_size;
-            let (first, limit) = (base + SEGMENT_HEADER, base + segment_size);
+            let first = base + SEGMENT_HEADER;
+            let limit = base + segment_size;
             let frames = hole.start.max(first)..hole.end.min(limit);
             let needed = !frames.is_empty() && (frames.start == first || frames.end < limit);
             let lost_header = (hole.start == base).then_some(LogOffset(base));
@@ -245,7 +249,9 @@ mod tests {
 
     /// A log of several segments and terms, and the range of each frame.
     fn log() -> (Vec<u8>, Vec<Range<u64>>, LogId) {
-        let (mut tail, mut ops, mut frames) = (Tail::EMPTY, Vec::new(), Vec::new());
+        let mut tail = Tail::EMPTY;
+        let mut ops = Vec::new();
+        let mut frames = Vec::new();
         for index in 0..60 {
             let body = vec![7; size(index * 131 % 600)].into();
             let record = Record::new(LogId::new(index / 9, index), Kind::Batch, index, body);

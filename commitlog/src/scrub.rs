@@ -85,7 +85,8 @@ impl Reader {
         let end = segment.limit().min(synced);
         let cursor = Cursor::reading(file.clone(), base, first_frame(base), end);
         let tail = Tail::at_start_of(&segment.header);
-        let (crc, state) = (crc32fast::Hasher::new(), State::Header);
+        let crc = crc32fast::Hasher::new();
+        let state = State::Header;
         let reader = self.clone();
         Ok(Scrub { reader, generation, segment, file, cursor, tail, end, sealed, crc, state })
     }
@@ -160,7 +161,8 @@ impl Scrub {
 
     /// Verifies that only zeros follow a padding header.
     fn padding(&mut self, at: LogOffset, bytes: u64) -> Result<u64, Error> {
-        let (base, limit) = (self.segment.base(), self.segment.limit());
+        let base = self.segment.base();
+        let limit = self.segment.limit();
         let headed = limit - at >= FRAME_HEADER && at == self.cursor.at();
         let from = if headed { at + FRAME_HEADER } else { at };
         let len = CHUNK.min(bytes.max(1)).min(limit.0.saturating_sub(from.0));

@@ -167,7 +167,8 @@ impl Inner {
 
     /// `purged <= committed <= last`, where they are known.
     pub(crate) fn assert_marks(&self) {
-        let (purged, last) = (self.purged.map(|id| id.index), self.last.map(|id| id.index));
+        let purged = self.purged.map(|id| id.index);
+        let last = self.last.map(|id| id.index);
         assert!(purged <= last, "purged {purged:?} is past last {last:?}");
         assert!(
             self.synced <= self.written,

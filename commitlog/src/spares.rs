@@ -88,7 +88,8 @@ impl Spares {
 
     /// Turns a removed segment's file into a spare.
     pub(crate) fn recycle(&mut self, base: LogOffset) -> Result<(), Error> {
-        let (old, new) = (segment_name(base), self.request().name);
+        let old = segment_name(base);
+        let new = self.request().name;
         self.disk.rename(&old, &new).map_err(|e| Error::io("rename", &old, e))?;
         let file = self.disk.open(&new).map_err(|e| Error::io("open", &new, e))?;
         self.put(Spare { name: new, file, used: true });

@@ -70,7 +70,8 @@ impl Reader {
     /// # Errors
     /// `Missing` if there is no such segment, `Corrupt` or `Io` if it cannot be read.
     pub fn checksum(&self, extent: Extent) -> Result<u32, Error> {
-        let (base, name) = (extent.base, segment_name(extent.base));
+        let base = extent.base;
+        let name = segment_name(extent.base);
         let found = self.shared.inner().segments.get(&base.0).cloned();
         let segment = found.ok_or_else(|| Error::Missing { file: name.clone() })?;
         let io = |action| {

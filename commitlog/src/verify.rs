@@ -111,7 +111,8 @@ pub(crate) fn segment_header(
         return Err(Error::ForeignGroup { expected, found: header.group_id });
     }
     if header.segment_size != segment_size {
-        let (expected, found) = (segment_size, header.segment_size);
+        let expected = segment_size;
+        let found = header.segment_size;
         return Err(Error::SegmentSize { expected, found });
     }
     if len != segment_size {

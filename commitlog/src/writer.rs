@@ -209,7 +209,8 @@ impl Writer {
         let group = self.gather(first);
         let mut ops = Vec::new();
         let mut dones = Vec::with_capacity(group.len());
-        let (mut end, mut force) = (LogOffset(0), false);
+        let mut end = LogOffset(0);
+        let mut force = false;
         for append in group {
             self.unsynced_bytes += append.bytes;
             ops.extend(append.ops);
@@ -454,7 +455,8 @@ impl Writer {
         let purged = inner.purged?.index;
         let below = inner.pins.bound(below);
         let mut oldest = inner.segments.values();
-        let (first, second) = (oldest.next()?, oldest.next()?);
+        let first = oldest.next()?;
+        let second = oldest.next()?;
         if first.limit() > below || second.header.first_index > purged.next() {
             return None;
         }

@@ -138,7 +138,8 @@ impl Step {
                 result
             }
             Self::Resend(request) => {
-                let (broker, chosen) = (request.broker_name.clone(), request.offsets.len() as u64);
+                let broker = request.broker_name.clone();
+                let chosen = request.offsets.len() as u64;
                 let count = api.call(request).await?.count;
                 let result = match count == chosen {
                     true => "Dead letters resent on {0}: {1}.",

@@ -114,7 +114,8 @@ impl Audit {
         drop(recent);
         let Subject { user, source, operation } = of;
         let event = if enforced { "refused" } else { "would be refused" };
-        let (user, reason) = (printable(user), printable(&why.to_string()));
+        let user = printable(user);
+        let reason = printable(&why.to_string());
         warn!(target: TARGET, user, %source, operation, reason, suppressed, "{event}");
     }
 }

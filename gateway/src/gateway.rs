@@ -62,7 +62,8 @@ impl<L: Local, D: Directory> Gateway<L, D> {
         local: L,
         directory: D,
     ) -> Self {
-        let (local, directory) = (Arc::new(local), Arc::new(directory));
+        let local = Arc::new(local);
+        let directory = Arc::new(directory);
         let access_point = start(security, config, capacity, local.clone(), directory.clone());
         Self { access_point, local, directory }
     }

@@ -87,8 +87,8 @@ impl Security {
     /// A setting is invalid, or one of the files cannot be used.
     pub fn load(config: SecurityConfig<'_>, addresses: Vec<String>) -> Result<Self, SecurityError> {
         config.validate()?;
-        let (is_on, enforce) =
-            (config.auth.mode != AuthMode::Off, config.auth.mode == AuthMode::Enforce);
+        let is_on = config.auth.mode != AuthMode::Off;
+        let enforce = config.auth.mode == AuthMode::Enforce;
         let transport = Transport::load(transport::Settings {
             tls_mode: config.tls_mode,
             certificate: given(config.certificate_file).zip(given(config.key_file)),
@@ -98,7 +98,8 @@ impl Security {
             secret_file: given(&config.auth.secret_file).filter(|_| is_on),
             require_secret: enforce,
         })?;
-        let (audit, clock) = (Arc::<Audit>::default(), config.auth.clock_rule()?);
+        let audit = Arc::<Audit>::default();
+        let clock = config.auth.clock_rule()?;
         let authorizer = is_on.then(|| Authorizer::new(enforce, clock, Arc::clone(&audit)));
         Ok(Self {
             transport,

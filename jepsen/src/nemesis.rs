@@ -90,7 +90,8 @@ async fn on_each<T, C: FromIterator<T> + Send + 'static>(
     indices: &Indices,
     action: impl Fn(&Tools, usize) -> Result<T> + Send + 'static,
 ) -> Result<C> {
-    let (tools, indices) = (Arc::clone(tools), indices.clone());
+    let tools = Arc::clone(tools);
+    let indices = indices.clone();
     let run = move || indices.into_iter().map(|index| action(&tools, index)).collect();
     tokio::task::spawn_blocking(run).await?
 }

@@ -52,7 +52,8 @@ pub fn page(plan: &Plan, record: &Record, results: &Results, slices: &[Slice]) -
 }
 
 fn figure(title: &str, subtitle: &str, svg: &str) -> String {
-    let (title, subtitle) = (escape(title), escape(subtitle));
+    let title = escape(title);
+    let subtitle = escape(subtitle);
     format!("<section><h2>{title} <small>{subtitle}</small></h2>{svg}</section>\n")
 }
 
@@ -113,7 +114,8 @@ pub fn index(runs: &[(String, Results)]) -> String {
         );
     }
     let count = |valid| runs.iter().filter(|(_, j)| j.valid == valid).count();
-    let (valid, invalid) = (count(Validity::Valid), count(Validity::Invalid));
+    let valid = count(Validity::Valid);
+    let invalid = count(Validity::Invalid);
     let body = format!(
         "<header><h1>{} runs</h1><p>{valid} valid, {invalid} invalid, {} unknown</p></header>\
          <section><table><tr><th>verdict</th><th>run</th><th>seed</th><th>operations</th>\

@@ -40,7 +40,8 @@ pub struct Metrics {
 impl Default for Metrics {
     fn default() -> Self {
         let mut registry = Registry::with_prefix("raftmq_namesrv");
-        let (accepted, refused) = (Counter::default(), Counter::default());
+        let accepted = Counter::default();
+        let refused = Counter::default();
         let forwarded = Counter::default();
         let help = "Client requests forwarded to brokers";
         registry.register("forwarded_calls", help, forwarded.clone());

@@ -344,7 +344,8 @@ impl Group {
         // Reports of one process can arrive out of order.
         match self.nodes.get(&node_id) {
             Some(node) if node.boot_id == report.boot_id && report.term < node.claim.term => {
-                let (known, reported) = (node.claim.term, report.term);
+                let known = node.claim.term;
+                let reported = report.term;
                 Err(RegisterError::StaleTerm { node_id, known, reported })
             }
             Some(_) | None => Ok(()),

@@ -60,7 +60,8 @@ fn refused(registry: &mut Registry, now: Instant, report: &RegisterRequest) -> S
 
 #[test]
 fn a_broker_that_speaks_only_newer_versions_is_told_so() {
-    let (mut registry, now) = (Registry::default(), Instant::now());
+    let mut registry = Registry::default();
+    let now = Instant::now();
     let newer = RegisterRequest { wire_oldest: 2, wire_newest: 3, ..report(1, 1, 1) };
     let text = refused(&mut registry, now, &newer);
     assert!(text.contains("2 to 3") && text.contains("this release 1"), "{text}");
@@ -317,7 +318,8 @@ fn changes() -> RegisterRequest {
 
 #[test]
 fn topic_changes_apply_only_to_their_base_version() {
-    let (mut registry, now) = (Registry::default(), Instant::now());
+    let mut registry = Registry::default();
+    let now = Instant::now();
     assert!(
         registry.register_since(now, &changes(), Some(1), None).topics_wanted,
         "after a restart"

@@ -142,7 +142,8 @@ impl NameServer {
         let state = Arc::new(State::new(boot_id));
         let metrics = Arc::new(Metrics::default());
         let gateway = self.gateway(boot_id, &state)?;
-        let (security, transport) = (&self.security, self.security.transport());
+        let security = &self.security;
+        let transport = self.security.transport();
         metrics.add_security(security);
         metrics.add_capacity(gateway.capacity());
         let mut tasks = JoinSet::new();
@@ -239,7 +240,8 @@ impl NameServer {
         let listen = &self.config.listen;
         let mut config = gateway::Config::new(format!("namesrv {listen} {boot_id:016x}"), boot_id);
         config.route_mode = self.config.route_mode()?;
-        let (limits, directory) = (&self.config.limits, Arc::clone(state.directory()));
+        let limits = &self.config.limits;
+        let directory = Arc::clone(state.directory());
         config.clients_max = limits.clients;
         let capacity = Capacity::new(limits.long_polls, limits.send_bytes, limits.receive_bytes);
         Ok(Gateway::start_limited(&self.security, config, capacity, NoLocal, directory))

@@ -257,7 +257,8 @@ fn round_trip(format: Compression, variant: u8, plain: &[u8]) {
     use lz4_flex::frame::{BlockMode, FrameEncoder, FrameInfo};
     use ruzstd::encoding::{CompressionLevel, compress_to_vec};
     let [at, change, plain @ ..] = plain else { return };
-    let (mut packed, level) = (Vec::new(), flate2::Compression::fast());
+    let mut packed = Vec::new();
+    let level = flate2::Compression::fast();
     match format {
         Compression::Zlib => {
             flate2::read::ZlibEncoder::new(plain, level).read_to_end(&mut packed).unwrap();

@@ -44,7 +44,8 @@ fuzz_target!(|input: &[u8]| {
 
 /// The frames before the first error, and whether there is one.
 fn frames(bytes: &[u8], chunk: usize) -> (Vec<Frame>, bool) {
-    let (mut input, mut frames) = (BytesMut::new(), Vec::new());
+    let mut input = BytesMut::new();
+    let mut frames = Vec::new();
     for chunk in bytes.chunks(chunk) {
         input.extend_from_slice(chunk);
         while let Some(frame) = Frame::decode(&mut input).transpose() {

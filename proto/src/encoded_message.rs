@@ -197,7 +197,8 @@ impl<'a> EncodedMessage<'a> {
         mut server_fields: v2::SystemProperties,
     ) -> Result<Bytes, Malformed> {
         if topic.is_dead_letters() {
-            let (topic, message_id) = (v2::Resource::decode(self.topic)?.name, self.message_id);
+            let topic = v2::Resource::decode(self.topic)?.name;
+            let message_id = self.message_id;
             let message_id = message_id.to_owned();
             server_fields.dead_letter_queue = Some(v2::DeadLetterQueue { topic, message_id });
         }
@@ -210,7 +211,8 @@ impl<'a> EncodedMessage<'a> {
             server_fields.born_timestamp = server_fields.store_timestamp;
         }
         let topic = topic.to_resource();
-        let (topic_len, server_len) = (topic.encoded_len(), server_fields.encoded_len());
+        let topic_len = topic.encoded_len();
+        let server_len = server_fields.encoded_len();
         let system_len = self.system.len() + server_len;
         let parts = [topic_len, system_len, self.body.len()];
         let len =
@@ -403,7 +405,8 @@ mod tests {
         system.body_encoding = system.body_encoding.max(v2::Encoding::Identity.into());
         system.born_timestamp = system.born_timestamp.or(system.store_timestamp);
         if topic.is_dead_letters() {
-            let (topic, message_id) = ("old".into(), system.message_id.clone());
+            let topic = "old".into();
+            let message_id = system.message_id.clone();
             system.dead_letter_queue = Some(v2::DeadLetterQueue { topic, message_id });
         }
         message.topic = Some(topic.to_resource());

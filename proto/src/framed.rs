@@ -71,7 +71,8 @@ impl Kind {
         if word(0)? != self.magic {
             return Err(InvalidFile::Damaged("it has a wrong magic number"));
         }
-        let (version, len) = (u32::from_le_bytes(word(8)?), u32::from_le_bytes(word(12)?));
+        let version = u32::from_le_bytes(word(8)?);
+        let len = u32::from_le_bytes(word(12)?);
         if u32::from_le_bytes(word(4)?) != crc32fast::hash(&bytes[8..]) {
             return Err(InvalidFile::Damaged("its checksum does not match"));
         }

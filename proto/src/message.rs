@@ -111,7 +111,8 @@ impl Default for Rules {
 
 /// Decodes the messages of a request. Their bodies are slices of the request, not copies.
 pub fn decode(request: &SendMessageRequest) -> Result<Vec<v2::Message>, InvalidMessage> {
-    let (found, max) = (request.messages.len(), limits::MESSAGES_PER_SEND);
+    let found = request.messages.len();
+    let max = limits::MESSAGES_PER_SEND;
     if found == 0 {
         return Err(InvalidMessage::NoMessage);
     }
@@ -176,7 +177,8 @@ pub fn check_classic(
             return Err(InvalidMessage::TransactionNotAlone);
         }
     }
-    let (found, max) = (messages.iter().map(|message| message.body.len()).sum(), rules.max_body);
+    let found = messages.iter().map(|message| message.body.len()).sum();
+    let max = rules.max_body;
     if found > max { Err(InvalidMessage::BodyTooLarge { found, max }) } else { Ok(()) }
 }
 
@@ -290,14 +292,16 @@ fn check_properties(
     system: &v2::SystemProperties,
 ) -> Result<(), InvalidMessage> {
     let properties = &message.user_properties;
-    let (found, max) = (properties.len(), limits::USER_PROPERTIES);
+    let found = properties.len();
+    let max = limits::USER_PROPERTIES;
     if found > max {
         return Err(InvalidMessage::TooManyProperties { found, max });
     }
     let user: usize = properties.iter().map(|(key, value)| key.len() + value.len()).sum();
     let tag = system.tag.as_ref().map_or(0, String::len);
     let keys: usize = system.keys.iter().map(String::len).sum();
-    let (found, max) = (user + tag + keys, limits::PROPERTIES_BYTES);
+    let found = user + tag + keys;
+    let max = limits::PROPERTIES_BYTES;
     if found > max {
         return Err(InvalidMessage::PropertiesTooLarge { found, max });
     }

@@ -68,7 +68,8 @@ pub async fn connect(address: &str) -> io::Result<TcpStream> {
 }
 
 async fn connect_any(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
-    let (mut attempts, mut untried) = (JoinSet::new(), addresses.iter());
+    let mut attempts = JoinSet::new();
+    let mut untried = addresses.iter();
     let mut error = io::Error::from(ErrorKind::AddrNotAvailable);
     loop {
         if let Some(address) = untried.next() {
@@ -160,7 +161,8 @@ fn look_up(host: &str, max_age: Duration) -> watch::Receiver<Name> {
         is_due
     });
     if is_due {
-        let (host, updated) = (host.to_owned(), name.clone());
+        let host = host.to_owned();
+        let updated = name.clone();
         let spawned = std::thread::Builder::new().name("dns".to_owned()).spawn(move || {
             let found = (host, 0).to_socket_addrs().map(Iterator::collect);
             updated.send_modify(|it| it.finish(found));
@@ -197,7 +199,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let bound = TcpSocket::new_v4().unwrap();
         bound.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-        let (open, closed) = (listener.local_addr().unwrap(), bound.local_addr().unwrap());
+        let open = listener.local_addr().unwrap();
+        let closed = bound.local_addr().unwrap();
         assert_eq!(connect_any(&[closed, open]).await.unwrap().peer_addr().unwrap(), open);
         let error = connect_any(&[closed, closed]).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::ConnectionRefused);

@@ -142,7 +142,8 @@ mod tests {
 
     #[test]
     fn a_proof_holds_for_its_secret_and_its_time() {
-        let (ours, theirs) = (secret("sixteen bytes or more"), secret("sixteen other bytes"));
+        let ours = secret("sixteen bytes or more");
+        let theirs = secret("sixteen other bytes");
         let token = ours.token(NOW);
         let check = |secret: &OperatorSecret, ms: u64| secret.check(Some(&token), Timestamp(ms));
         assert_eq!(check(&ours, NOW.0), Ok(()));

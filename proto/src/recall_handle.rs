@@ -80,7 +80,8 @@ impl FromStr for RecallHandle {
     type Err = InvalidRecallHandle;
 
     fn from_str(text: &str) -> Result<Self, InvalidRecallHandle> {
-        let (found, max) = (text.len(), limits::RECALL_HANDLE_BYTES);
+        let found = text.len();
+        let max = limits::RECALL_HANDLE_BYTES;
         if found == 0 {
             return Err(InvalidRecallHandle::Empty);
         }
@@ -109,9 +110,11 @@ impl FromStr for RecallHandle {
 pub(crate) fn parse_classic(text: &str) -> Option<RecallHandle> {
     let text = String::from_utf8(URL_SAFE.decode(text).ok()?).ok()?;
     let mut words = text.strip_prefix("v1 ")?.splitn(4, ' ');
-    let (topic, broker) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+    let topic = words.next()?.parse().ok()?;
+    let broker = words.next()?.parse().ok()?;
     let (due, number) = words.next()?.split_once('.')?;
-    let (due, number) = (Timestamp(due.parse().ok()?), number.parse().ok()?);
+    let due = Timestamp(due.parse().ok()?);
+    let number = number.parse().ok()?;
     Some(RecallHandle { broker, topic, due, number, message_id: words.next()?.parse().ok()? })
 }
 
@@ -120,7 +123,8 @@ fn parse(mut rest: &[u8]) -> Result<RecallHandle, InvalidRecallHandle> {
     let rest = &mut rest;
     let due = Timestamp(u64::from_be_bytes(take(rest)?));
     let number = u64::from_be_bytes(take(rest)?);
-    let (broker, topic) = (text(rest)?, text(rest)?);
+    let broker = text(rest)?;
+    let topic = text(rest)?;
     Ok(RecallHandle {
         broker: broker.parse()?,
         topic: topic.parse()?,
@@ -165,7 +169,8 @@ mod tests {
             due: u64, number: u64, broker in "[a-z][a-z0-9-]{0,60}", topic in "[a-zA-Z0-9_-]{1,100}",
             id in "[0-9A-F]{1,34}",
         ) {
-            let (broker, topic) = (broker.parse().unwrap(), topic.parse().unwrap());
+            let broker = broker.parse().unwrap();
+            let topic = topic.parse().unwrap();
             let due = Timestamp(due);
             let handle = RecallHandle { broker, topic, due, number, message_id: id.parse().unwrap() };
             prop_assert_eq!(handle.to_string().parse(), Ok(handle));
@@ -193,7 +198,8 @@ mod tests {
         assert_eq!(parse("!"), Err(InvalidRecallHandle::Base64));
         assert_eq!(parse("AgAA"), Err(InvalidRecallHandle::Version(2)));
         assert_eq!(parse("AQ"), Err(InvalidRecallHandle::Truncated));
-        let (found, max) = (2000, limits::RECALL_HANDLE_BYTES);
+        let found = 2000;
+        let max = limits::RECALL_HANDLE_BYTES;
         assert_eq!(parse(&"A".repeat(2000)), Err(InvalidRecallHandle::TooLong { found, max }));
     }
 

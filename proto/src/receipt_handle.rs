@@ -61,7 +61,8 @@ pub fn group_hash(group: &ConsumerGroup) -> u32 {
 impl ReceiptHandle {
     /// Whether the text names this broker group. It reads no further, so the handle may be invalid.
     pub fn names_broker(text: &str, broker: &BrokerName) -> bool {
-        let (name, mut bytes) = (broker.as_str().as_bytes(), [0; 192]);
+        let name = broker.as_str().as_bytes();
+        let mut bytes = [0; 192];
         let start = text.get(..(FIXED_BYTES + name.len()).div_ceil(3) * 4);
         start.is_some_and(|start| URL_SAFE_NO_PAD.decode_slice(start, &mut bytes).is_ok())
             && usize::from(bytes[FIXED_BYTES - 1]) == name.len()
@@ -76,7 +77,8 @@ impl ReceiptHandle {
 
 impl fmt::Display for ReceiptHandle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (broker, topic) = (self.broker.as_str(), self.topic.as_str());
+        let broker = self.broker.as_str();
+        let topic = self.topic.as_str();
         let broker_length = u8::try_from(broker.len()).expect("broker names are under 128 bytes");
         let mut bytes =
             Vec::with_capacity(FIXED_BYTES + broker.len() + topic.len() + CHECKSUM_BYTES);
@@ -97,7 +99,8 @@ impl FromStr for ReceiptHandle {
     type Err = InvalidReceiptHandle;
 
     fn from_str(text: &str) -> Result<Self, InvalidReceiptHandle> {
-        let (found, max) = (text.len(), limits::RECEIPT_HANDLE_BYTES);
+        let found = text.len();
+        let max = limits::RECEIPT_HANDLE_BYTES;
         if found > max {
             return Err(InvalidReceiptHandle::TooLong { found, max });
         }
@@ -171,7 +174,8 @@ mod tests {
     fn the_broker_of_a_handle_is_read_from_its_start() {
         let names = [1, 2, 3, limits::BROKER_NAME_CHARS].map(|n| "b".repeat(n).parse().unwrap());
         for broker in &names {
-            let (broker, topic) = (BrokerName::clone(broker), "b".parse().unwrap());
+            let broker = BrokerName::clone(broker);
+            let topic = "b".parse().unwrap();
             let handle = ReceiptHandle { broker, topic, ..handle() };
             for name in &names {
                 assert_eq!(

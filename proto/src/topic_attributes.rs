@@ -73,7 +73,9 @@ pub fn parse(attributes: &str) -> Result<AttributeChanges, InvalidAttribute> {
 }
 
 fn invalid(name: &str, value: &str, expected: &str) -> InvalidAttribute {
-    let (name, value, expected) = (name.to_owned(), value.to_owned(), expected.to_owned());
+    let name = name.to_owned();
+    let value = value.to_owned();
+    let expected = expected.to_owned();
     InvalidAttribute::Value { name, value, expected }
 }
 

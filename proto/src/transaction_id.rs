@@ -64,7 +64,8 @@ impl FromStr for TransactionId {
     type Err = InvalidTransactionId;
 
     fn from_str(text: &str) -> Result<Self, InvalidTransactionId> {
-        let (found, max) = (text.len(), limits::TRANSACTION_ID_BYTES);
+        let found = text.len();
+        let max = limits::TRANSACTION_ID_BYTES;
         if text.trim().is_empty() {
             return Err(InvalidTransactionId::Empty);
         }

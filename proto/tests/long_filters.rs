@@ -24,6 +24,7 @@ fn minus_signs_cost_no_more_than_plus_signs() {
         };
         (0..5).map(parse).min().expect("five runs")
     };
-    let (minus, plus) = (fastest("-"), fastest("+"));
+    let minus = fastest("-");
+    let plus = fastest("+");
     assert!(minus < 20 * plus, "{minus:?} against {plus:?}");
 }

@@ -133,7 +133,8 @@ fn measure(nodes: &[Node], proposers: usize, duration: Duration) {
     let mut latencies = runtime.block_on(async {
         let tasks: Vec<_> = (0..proposers)
             .map(|_| {
-                let (group, stop) = (group.clone(), stop.clone());
+                let group = group.clone();
+                let stop = stop.clone();
                 tokio::spawn(async move {
                     let body = Bytes::from(vec![7; BODY]);
                     let mut latencies = Vec::new();

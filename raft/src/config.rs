@@ -123,7 +123,8 @@ impl Config {
         self.timing.validate()?;
         self.limits.validate(self.segment_size)?;
         if self.snapshot_rate < SNAPSHOT_RATE_MIN {
-            let (rate, min) = (self.snapshot_rate, SNAPSHOT_RATE_MIN);
+            let rate = self.snapshot_rate;
+            let min = SNAPSHOT_RATE_MIN;
             return Err(Error::SnapshotRate { rate, min });
         }
         Ok(listen)

@@ -252,7 +252,8 @@ impl Connection {
     /// # Panics
     /// Unless the request succeeds.
     pub async fn ok(&mut self, request: Frame) -> Frame {
-        let (code, response) = (request.code, self.call(request).await);
+        let code = request.code;
+        let response = self.call(request).await;
         assert_eq!(response.code, 0, "request {code}: {}", response.remark);
         response
     }

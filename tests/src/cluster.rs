@@ -469,7 +469,8 @@ impl Cluster {
             }
         }
         for node in &self.nodes {
-            let (running, active) = (node.is_running(), node.is_active());
+            let running = node.is_running();
+            let active = node.is_active();
             if !running {
                 node.start();
             } else if !active {

@@ -32,7 +32,8 @@ impl BrokerGroup {
     pub async fn leader_after(&self, term: u64) -> (Arc<Node>, Status) {
         let condition = format!("{} has a leader after term {term}", self.name);
         eventually(&condition, ELECTION, async || {
-            let (mut statuses, mut report) = (Vec::new(), String::new());
+            let mut statuses = Vec::new();
+            let mut report = String::new();
             for node in &self.nodes {
                 let status = node.status().await;
                 report.push_str(&match &status {

@@ -10,7 +10,8 @@ pub(crate) fn once(directory: &Path, sources: &Path, install: impl FnOnce()) {
     fs::create_dir_all(directory.parent().expect("a parent")).expect("a directory for clients");
     let lock = File::create(directory.with_added_extension("lock")).expect("a lock file");
     lock.lock().expect("a file lock");
-    let (stamp, wanted) = (directory.join("installed"), checksum(sources).to_string());
+    let stamp = directory.join("installed");
+    let wanted = checksum(sources).to_string();
     if fs::read_to_string(&stamp).is_ok_and(|found| found == wanted) {
         return;
     }

@@ -51,7 +51,8 @@ impl ObjectStore {
 
     async fn start(name: &str, arguments: &[&str], environment: &[&str], scheme: &str) -> Self {
         let scratch = Scratch::new();
-        let (dir, log) = (scratch.path().display().to_string(), scratch.path().join("log"));
+        let dir = scratch.path().display().to_string();
+        let log = scratch.path().join("log");
         let program = binaries::target().join("object-stores/bin").join(name);
         let arguments = arguments.iter().map(Into::into).collect();
         let mut process = Process::new(name.to_owned(), program, arguments, log);

@@ -50,7 +50,8 @@ impl PortMapping {
     pub async fn new(from: SocketAddr, to: SocketAddr) -> Self {
         let port = TcpListener::bind(from).await.expect("a free port");
         let link = Arc::new(Link::default());
-        let (mut accepting, shared) = (JoinSet::new(), Arc::clone(&link));
+        let mut accepting = JoinSet::new();
+        let shared = Arc::clone(&link);
         accepting.spawn(async move {
             let mut open = JoinSet::new();
             loop {
@@ -110,7 +111,8 @@ impl Link {
     async fn relay(self: Arc<Self>, mut outer: TcpStream, to: SocketAddr) -> io::Result<()> {
         let mut inner = TcpStream::connect(to).await?;
         outer.set_nodelay(true).and(inner.set_nodelay(true))?;
-        let ((from_outer, to_outer), (from_inner, to_inner)) = (outer.split(), inner.split());
+        let (from_outer, to_outer) = outer.split();
+        let (from_inner, to_inner) = inner.split();
         let used = Mutex::new(Instant::now());
         let both = futures::future::try_join(
             self.copy(from_outer, to_inner, &used),
@@ -155,7 +157,8 @@ impl Link {
 
     /// When `len` more bytes have been transmitted; `None` if their connection is forgotten.
     fn transmit(&self, len: usize, used: &Mutex<Instant>) -> Option<Instant> {
-        let (mut link, mut used) = (self.conditions(), used.lock().expect("no holder panics"));
+        let mut link = self.conditions();
+        let mut used = used.lock().expect("no holder panics");
         if link.idle_limit.is_some_and(|limit| used.elapsed() > limit) {
             self.forgotten.fetch_add(1, Ordering::Relaxed);
             return None;

@@ -145,7 +145,8 @@ impl Producer {
         let left = Arc::new(AtomicU32::new(u32::try_from(count).expect("a test's messages fit")));
         let mut senders = tokio::task::JoinSet::new();
         for _ in 0..at_once {
-            let (producer, left) = (self.clone(), Arc::clone(&left));
+            let producer = self.clone();
+            let left = Arc::clone(&left);
             senders.spawn(async move {
                 let mut done = 0;
                 while take_one(&left) {
@@ -167,7 +168,8 @@ impl Producer {
         let left = Arc::new(AtomicU32::new(batches));
         let mut senders = tokio::task::JoinSet::new();
         for _ in 0..at_once {
-            let (producer, left) = (self.clone(), Arc::clone(&left));
+            let producer = self.clone();
+            let left = Arc::clone(&left);
             senders.spawn(async move {
                 while take_one(&left) {
                     producer.send_batch(size).await;

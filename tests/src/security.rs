@@ -42,7 +42,8 @@ impl Secured {
     /// When `initSecurity` fails.
     pub async fn lay_out(plan: ClusterBuilder) -> Self {
         let cluster = plan.lay_out().await;
-        let (dir, host) = (cluster.scratch.path().join("keys"), cluster.access_points()[0].ip());
+        let dir = cluster.scratch.path().join("keys");
+        let host = cluster.access_points()[0].ip();
         let command = format!("initSecurity --dir {} --hosts {host}", dir.display());
         let arguments: Vec<&str> = command.split(' ').collect();
         let program = binaries::program("mqadmin");

@@ -35,7 +35,8 @@ impl<'a> Written<'a> {
             let written = after - before;
             #[allow(clippy::cast_precision_loss, reason = "a ratio of a few hundred MiB")]
             let ratio = written as f64 / bodies as f64;
-            let (mib, of) = (written / MIB, bodies / MIB);
+            let mib = written / MIB;
+            let of = bodies / MIB;
             eprintln!("{node:?} wrote {mib} MiB for {of} MiB of bodies: {ratio:.3} ({label})");
             assert!(
                 ratio > LEAST,

@@ -48,7 +48,8 @@ const COUNT: usize = 60;
 async fn works(language: Language) {
     let cluster = Cluster::of(3).nameservers(2).start().await;
     cluster.topic("orders", 4).await;
-    let (access_point, name) = (cluster.nameservers[0].address.to_string(), language.name());
+    let access_point = cluster.nameservers[0].address.to_string();
+    let name = language.name();
     let start = |mode: &str, options: &[(&str, &str)]| {
         let mut all = vec![("endpoints", access_point.as_str()), ("topic", "orders")];
         all.extend(options);
@@ -148,8 +149,8 @@ fn the_sdk_and_mqbench_work_with_apache_rocketmq() {
 
         server.group("mqbench").await;
         server.topic("bench", 2, MessageType::Normal).await;
-        let (mqbench, scratch) =
-            (tests::binaries::program("mqbench"), tests::scratch::Scratch::new());
+        let mqbench = tests::binaries::program("mqbench");
+        let scratch = tests::scratch::Scratch::new();
         for load in ["produce --batch 8 --in-flight 4", "consume"] {
             let line = format!(
                 "{load} --endpoint {PROXY} --topic bench --warm-up 0s --duration 3s --json"

@@ -51,11 +51,13 @@ pub async fn choose(
     id: Option<&str>,
     until: Option<Timestamp>,
 ) -> Result<Backup, Error> {
-    let (mut backups, url) = (list(store, broker).await?, store.url(broker));
+    let mut backups = list(store, broker).await?;
+    let url = store.url(broker);
     if backups.is_empty() {
         return Err(Error::Refused(format!("there is no backup at {url}")));
     }
-    let (mut all, mut members) = (String::new(), BTreeMap::new());
+    let mut all = String::new();
+    let mut members = BTreeMap::new();
     for backup in &backups {
         let addresses = backup.members().await;
         let unused = if backup.head.unused { "; no message since its restore" } else { "" };

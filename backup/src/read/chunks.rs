@@ -59,7 +59,8 @@ pub(super) type Contents = (Bytes, Vec<EntryInfo>);
 /// Pieces for all of `required`, and for the log beyond it as far as it is contiguous. `chunks` are
 /// sorted by their start.
 pub(crate) fn plan(chunks: &[Piece], required: Range<u64>) -> Vec<Piece> {
-    let (mut at, mut pieces) = (required.start, Vec::new());
+    let mut at = required.start;
+    let mut pieces = Vec::new();
     let mut chunks = chunks.iter().peekable();
     loop {
         let begun = std::iter::from_fn(|| chunks.next_if(|chunk| chunk.range.start <= at));
@@ -105,7 +106,8 @@ impl Backup {
     }
 
     pub(crate) async fn read_piece(&self, piece: &Piece) -> Result<Bytes, Error> {
-        let (store, name) = (self.store_of(piece), piece.name());
+        let store = self.store_of(piece);
+        let name = piece.name();
         let chunk = piece.chunk.as_ref().ok_or_else(|| Error::Missing { url: store.url(&name) })?;
         Ok(piece.slice(&read_data(&store, &name, chunk.end - chunk.start).await?))
     }

@@ -139,7 +139,8 @@ impl Backup {
         self.require_readable()?;
         let mut damage = Vec::from_iter(self.head_damage.clone());
         if !damage.is_empty() && !options.allow_partial {
-            let (url, problem) = (self.store.url(""), damage.remove(0));
+            let url = self.store.url("");
+            let problem = damage.remove(0);
             return Err(Error::Corrupt { url, problem });
         }
         let until = options.until.map_or(u64::MAX, |until| until.0);
@@ -206,7 +207,8 @@ impl Download<'_> {
     /// Downloads a generation and the log after it.
     async fn generation(&mut self, generation: &Generation) -> Result<Downloaded, Error> {
         let Backup { id, store, head, .. } = self.backup;
-        let (snapshots, name) = (self.backup.snapshots(), generation.manifest_name());
+        let snapshots = self.backup.snapshots();
+        let name = generation.manifest_name();
         let mut manifest = read_manifest(&snapshots, &name).await?.snapshot;
         let required = generation.log_start..head.end_of(generation).entry.end;
         let next = head.generations.iter().find(|next| next.time > self.until);
@@ -292,13 +294,14 @@ impl Download<'_> {
         required: Range<u64>,
         files: &LogFiles<'_>,
     ) -> Result<(BTreeMap<u64, Entry>, Vec<Range<LogOffset>>), Error> {
-        let (backup, Entry { term, index, stamp, end: replay_from, .. }) =
-            (self.backup, generation.entry);
+        let backup = self.backup;
+        let Entry { term, index, stamp, end: replay_from, .. } = generation.entry;
         let covered = LogOffset(required.start)..LogOffset(replay_from);
         let salvage = Salvage::new(files.segment_size, covered, LogId::new(term, index), stamp);
         let mut salvage = self.salvages.then_some(salvage);
         let inconsistent = |error: commitlog::Error| backup.store.corrupt("log", error.to_string());
-        let (local, mut last_entries) = (|piece: &Piece| files.find(piece), BTreeMap::new());
+        let local = |piece: &Piece| files.find(piece);
+        let mut last_entries = BTreeMap::new();
         let mut note = |entry: EntryInfo| {
             let last: &mut Entry = last_entries.entry(files.base(entry.end.0 - 1)).or_default();
             *last = std::cmp::max_by_key(*last, entry.into(), |entry| entry.end);

@@ -27,7 +27,8 @@ pub(super) struct LogFiles<'a> {
 impl LogFiles<'_> {
     /// Keeps the segments of an earlier download of `source` from `start` on. Returns their size.
     pub(super) fn resume(&self, source: &str, start: u64) -> Result<u64, Error> {
-        let (marker, first) = (self.dir.join(SOURCE), segment_name(LogOffset(start)));
+        let marker = self.dir.join(SOURCE);
+        let first = segment_name(LogOffset(start));
         let is_same = fs::read(&marker).is_ok_and(|found| found == source.as_bytes());
         let kept = retain(&self.dir.join(directory::LOG), |name| is_same && *name >= *first)?;
         fs::write(&marker, source).map_err(Error::file(marker))?;
@@ -43,7 +44,8 @@ impl LogFiles<'_> {
     }
 
     fn read(&self, offset: u64, len: u64) -> io::Result<Vec<u8>> {
-        let (file, at) = (File::open(self.path(offset))?, offset % self.segment_size);
+        let file = File::open(self.path(offset))?;
+        let at = offset % self.segment_size;
         if file.metadata()?.len() < at + len {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }

@@ -60,13 +60,15 @@ impl Backup {
     /// # Errors
     /// The store fails. Damage is part of the result.
     pub async fn verify(&self, on_progress: &mut dyn FnMut(u64, u64)) -> Result<Verified, Error> {
-        let (generations, snapshots) = (&self.head.generations, self.snapshots());
+        let generations = &self.head.generations;
+        let snapshots = self.snapshots();
         if generations.is_empty() && self.head_damage.is_none() {
             let damage = vec![format!("{} has no restore point", self.store.url(""))];
             return Ok(Verified { damage, ..Verified::default() });
         }
-        let (mut findings, mut parts, mut segment_size) =
-            (Findings::default(), BTreeMap::new(), None);
+        let mut findings = Findings::default();
+        let mut parts = BTreeMap::new();
+        let mut segment_size = None;
         for generation in generations {
             let index = generation.entry.index;
             let manifest = read_manifest(&snapshots, &generation.manifest_name()).await;
@@ -75,7 +77,8 @@ impl Backup {
             let files = manifest.snapshot.state.iter();
             parts.extend(files.flat_map(|file| generation.parts(file)).map(|part| (part, index)));
         }
-        let (chunks, mut pieces) = (self.chunks().await?, Vec::new());
+        let chunks = self.chunks().await?;
+        let mut pieces = Vec::new();
         let mut planned = 0;
         for first in self.runs() {
             let required = first.log_start.max(planned)..self.head.end_of(first).entry.end;
@@ -125,13 +128,15 @@ pub fn verify_directory(
     let path = dir.join(directory::MANIFEST);
     let manifest = directory::decode_manifest(&std::fs::read(&path).map_err(Error::file(&path))?)
         .map_err(|invalid| Error::Refused(format!("{}: {invalid}", path.display())))?;
-    let (state, log) = (dir.join(directory::STATE), dir.join(directory::LOG));
+    let state = dir.join(directory::STATE);
+    let log = dir.join(directory::LOG);
     let state =
         manifest.state.iter().map(|it| (state.join(directory::state_name(it)), it.len, it.crc));
     let log =
         manifest.segments.iter().map(|it| (log.join(directory::segment_name(it)), it.len, it.crc));
     let files: Vec<_> = state.chain(log).collect();
-    let (mut verified, total) = (Verified::default(), files.iter().map(|(_, len, _)| len).sum());
+    let mut verified = Verified::default();
+    let total = files.iter().map(|(_, len, _)| len).sum();
     for (path, len, crc) in files {
         let url = path.display().to_string();
         let damage = match checksum(&path, len) {
@@ -148,7 +153,8 @@ pub fn verify_directory(
 
 /// The length and CRC-32 of at most the first `len` bytes of a file. Blocks.
 pub(crate) fn checksum(path: &Path, len: u64) -> io::Result<(u64, u32)> {
-    let (mut file, mut buffer) = (File::open(path)?.take(len), vec![0; 1 << 20]);
+    let mut file = File::open(path)?.take(len);
+    let mut buffer = vec![0; 1 << 20];
     let mut hasher = crc32fast::Hasher::new();
     loop {
         match file.read(&mut buffer)? {

@@ -285,7 +285,8 @@ impl Store {
     ) -> Result<(), Error> {
         /// Names held in memory.
         const BATCH: usize = 1000;
-        let (mut objects, mut batch) = (self.list(dir), Vec::new());
+        let mut objects = self.list(dir);
+        let mut batch = Vec::new();
         while let Some((name, _)) = objects.try_next().await? {
             batch.extend(is_garbage(&name).then_some(name));
             if batch.len() == BATCH {

@@ -61,7 +61,8 @@ impl Session<'_> {
 
     async fn is_due(&self, last: Timestamp) -> bool {
         let Some(newest) = self.newest().filter(|it| it.gap.is_none()) else { return true };
-        let (age, span) = (self.leader.now().since(last), self.leader.span());
+        let age = self.leader.now().since(last);
+        let span = self.leader.span();
         let purged = span.start.saturating_sub(newest.log_start);
         if age >= self.schedule.snapshot_interval
             || (age >= MIN_EARLY_INTERVAL && purged > (span.end - span.start) / PURGED_FRACTION)

@@ -19,7 +19,9 @@ pub(super) async fn own_backup(
 ) -> Result<(String, Head), Error> {
     let group = leader.group_id().to_string();
     let epoch = epoch_of(leader.term());
-    let (mut own, mut predecessors, mut diverged) = (Vec::new(), Vec::new(), Vec::new());
+    let mut own = Vec::new();
+    let mut predecessors = Vec::new();
+    let mut diverged = Vec::new();
     let mut unreadable = Vec::new();
     for backup in &backups {
         let end = backup.head.end;
@@ -98,7 +100,8 @@ async fn last_common_entry(
     from: u64,
 ) -> Result<Option<Entry>, Error> {
     let known = backup.head.generations.iter().map(|it| it.entry).chain([backup.head.end.entry]);
-    let (mut common, mut until) = (None, None);
+    let mut common = None;
+    let mut until = None;
     for entry in known.filter(|entry| entry.end > from).collect::<Vec<_>>() {
         if !leader.has(entry).await? {
             until = Some(entry.end);

@@ -138,7 +138,8 @@ impl Session<'_> {
 
     /// Reports a backup with entries that the broker group has lost, until it is deleted.
     pub(super) async fn report_divergence(&self) {
-        let (ids, mut found) = (self.head.borrow().diverged.clone(), None);
+        let ids = self.head.borrow().diverged.clone();
+        let mut found = None;
         for id in ids {
             if !matches!(self.parent.child(&id).get(HEAD).await, Err(Error::Missing { .. })) {
                 found = Some(format!(

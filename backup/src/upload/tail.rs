@@ -39,7 +39,8 @@ enum Round {
 impl Session<'_> {
     /// Returns if retention has overtaken the upload.
     pub(super) async fn follow_tail(&self) {
-        let (mut is_flush, window) = (false, AtomicU64::new(MIN_WINDOW));
+        let mut is_flush = false;
+        let window = AtomicU64::new(MIN_WINDOW);
         loop {
             let began = Instant::now();
             match self.status.retry(Task::Tail, || self.upload_round(&window)).await {
@@ -56,7 +57,8 @@ impl Session<'_> {
     }
 
     async fn next_round(&self, last: Instant) {
-        let (position, size) = (self.tail.borrow().position, self.leader.segment_size());
+        let position = self.tail.borrow().position;
+        let size = self.leader.segment_size();
         // A sealed segment does not wait, because deleting a topic may purge it at once.
         let due_at =
             (position + PARALLEL_CHUNKS / 2 * PART_BYTES).min((position / size + 1) * size);
@@ -72,7 +74,8 @@ impl Session<'_> {
         let now = self.leader.now();
         let log_end = self.leader.span().end;
         let Tail { mut position, mut end, .. } = *self.tail.borrow();
-        let (start, max_bytes) = (position, window.swap(MIN_WINDOW, Relaxed));
+        let start = position;
+        let max_bytes = window.swap(MIN_WINDOW, Relaxed);
         let applied = self.leader.read_entry(self.leader.applied().0).await?;
         let target = applied.map_or(position, |entry| entry.end);
         let mut uploads = Vec::new();
@@ -94,7 +97,8 @@ impl Session<'_> {
         }
         let began = Instant::now();
         try_join_all(uploads).await?;
-        let (bytes, took) = (position - start, millis(began.elapsed()));
+        let bytes = position - start;
+        let took = millis(began.elapsed());
         // The time of a small upload is its latency, so only a slow round shrinks the window.
         let floor = if took > millis(ROUND_TIME) { MIN_WINDOW } else { max_bytes };
         let next_window =

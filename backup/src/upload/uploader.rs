@@ -69,7 +69,8 @@ async fn resume<'a>(
     }
 
     let parent = store.child(leader.broker_name());
-    let (store, lost_from) = (parent.child(&id), head.latest().filter(|_| has_gap));
+    let store = parent.child(&id);
+    let lost_from = head.latest().filter(|_| has_gap);
     let directory = parent.clone();
     blocking(move || directory.create_private()).await?;
     let session = Session {

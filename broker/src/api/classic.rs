@@ -108,22 +108,25 @@ async fn run(broker: &Arc<Broker>, request: Request, deadline: Instant) -> Resul
             response.messages = broker.delivery.classic_pop(pop, deadline).await?;
         }
         Operation::Ack(it) => {
-            let (group, topic) = (it.group.parse()?, it.topic.parse()?);
+            let group = it.group.parse()?;
+            let topic = it.topic.parse()?;
             let results =
                 broker.delivery.ack(group, topic, &[&it.receipt_handle], deadline).await?;
             results.into_iter().collect::<Result<(), _>>()?;
         }
         Operation::ChangeInvisible(change) => {
-            let (it, invisible) =
-                (change.delivery.unwrap_or_default(), Duration::from_millis(change.invisible_ms));
-            let (group, topic) = (it.group.parse()?, it.topic.parse()?);
+            let it = change.delivery.unwrap_or_default();
+            let invisible = Duration::from_millis(change.invisible_ms);
+            let group = it.group.parse()?;
+            let topic = it.topic.parse()?;
             broker
                 .delivery
                 .change_invisible(group, topic, &it.receipt_handle, invisible, deadline)
                 .await?;
         }
         Operation::QueryOffset(query) => {
-            let (group, queue) = (query.group.parse()?, physical(query.queue.as_ref())?);
+            let group = query.group.parse()?;
+            let queue = physical(query.queue.as_ref())?;
             match Box::pin(broker.dead_letters.move_to_retry_topic(&group, &queue, deadline)).await
             {
                 // At a limit, the consumer starts at the first unacknowledged message instead.
@@ -138,7 +141,8 @@ async fn run(broker: &Arc<Broker>, request: Request, deadline: Instant) -> Resul
         }
         Operation::Commit(request) => {
             let named = queue(request.queue.as_ref())?;
-            let (group, offset) = (request.group.parse()?, QueueOffset(request.offset));
+            let group = request.group.parse()?;
+            let offset = QueueOffset(request.offset);
             if request.rewind == CARRIED_COMMIT
                 && broker.offsets.defer_commit(&group, &named, offset)
             {
@@ -149,7 +153,8 @@ async fn run(broker: &Arc<Broker>, request: Request, deadline: Instant) -> Resul
             return broker.offsets.classic_commit(commit, request.rewind(), deadline).await;
         }
         Operation::Bounds(bounds) => {
-            let (queue, time) = (physical(bounds.queue.as_ref())?, bounds.time_ms.map(Timestamp));
+            let queue = physical(bounds.queue.as_ref())?;
+            let time = bounds.time_ms.map(Timestamp);
             return broker.offsets.bounds(&queue, time, deadline).await;
         }
         Operation::Locate(classic::Locate { ticket, topic, message_id }) => {
@@ -164,8 +169,8 @@ async fn run(broker: &Arc<Broker>, request: Request, deadline: Instant) -> Resul
             response.messages = broker.queries.classic_query(query(request)?, deadline).await?;
         }
         Operation::SendBack(back) => {
-            let (group, queue): (ConsumerGroup, _) =
-                (back.group.parse()?, queue(back.queue.as_ref())?);
+            let group: ConsumerGroup = back.group.parse()?;
+            let queue = queue(back.queue.as_ref())?;
             let offset = QueueOffset(back.offset);
             if !broker.catalog.has_option(&group, |options| options.retries_disabled) {
                 broker.dead_letters.send_back(group.clone(), &queue, back, deadline).await?;
@@ -255,7 +260,8 @@ fn wire(queue: &Queue) -> classic::Queue {
 }
 
 fn locks(broker: &Broker, wire: &classic::Locks) -> Result<QueueLocks, Error> {
-    let (found, max) = (wire.queues.len(), QueueLocks::MAX_QUEUES);
+    let found = wire.queues.len();
+    let max = QueueLocks::MAX_QUEUES;
     if found > max {
         return Err(Error::TooManyEntries { found, max });
     }

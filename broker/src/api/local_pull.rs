@@ -50,7 +50,8 @@ impl LocalPull for BrokerPull {
                     Ok(_) | Err(_) => return PullStep::Forward,
                 },
             };
-        let (metrics, took) = (&self.broker.replica.metrics, self.start.elapsed());
+        let metrics = &self.broker.replica.metrics;
+        let took = self.start.elapsed();
         match self.state.began_at_leader() {
             true => metrics.call_completed(REMOTING, Rpc::Pull, status.code, took),
             false => metrics.count_call(REMOTING, Rpc::Pull, status.code, took),

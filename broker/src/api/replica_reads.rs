@@ -13,7 +13,8 @@ impl ReplicaReads for GrpcAdapter {
         &self,
         request: Request<ReadIndexRequest>,
     ) -> Result<Response<ReadIndexResponse>, Status> {
-        let (broker, deadline) = (&self.broker, Caller::of(&request).deadline);
+        let broker = &self.broker;
+        let deadline = Caller::of(&request).deadline;
         let request = request.into_inner();
         let term = broker.replica.role.borrow().term;
         if request.broker_name != broker.name().as_str() {

@@ -260,7 +260,8 @@ mod tests {
 
     #[test]
     fn a_request_ends_as_its_entries_do() {
-        let (ok, stale) = (ok(), of(&Error::StaleHandle));
+        let ok = ok();
+        let stale = of(&Error::StaleHandle);
         assert_eq!(common(std::slice::from_ref(&stale)), stale);
         assert_eq!(common(&[ok.clone(), ok.clone()]), ok);
         assert_eq!(common(&[ok, stale]).code, 30000);

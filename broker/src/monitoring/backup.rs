@@ -21,7 +21,8 @@ pub(crate) struct BackupMetrics {
 
 impl BackupMetrics {
     pub(crate) fn new(clock: Arc<LogClock>) -> Self {
-        let (status, booted) = (Status::default(), clock.wall());
+        let status = Status::default();
+        let booted = clock.wall();
         BackupMetrics { status, clock, booted, leading_since: Mutex::default() }
     }
 

@@ -25,7 +25,8 @@ pub(crate) struct ClassicCounts {
 impl ClassicCounts {
     pub(crate) fn of<'a>(connections: impl Iterator<Item = &'a Client>) -> Self {
         let mut counts = Self::default();
-        let (mut producers, mut consumers) = (BTreeSet::new(), BTreeSet::new());
+        let mut producers = BTreeSet::new();
+        let mut consumers = BTreeSet::new();
         for client in connections {
             for group in &client.producer_groups {
                 if producers.insert((&client.client_id, group)) {

@@ -81,7 +81,8 @@ impl Evictions {
         cause: EvictionCause,
         messages: u64,
     ) {
-        let (consumer_group, topic) = (Name(group), Name(topic.clone()));
+        let consumer_group = Name(group);
+        let topic = Name(topic.clone());
         let labels = GroupLabels { consumer_group, topic, cause: cause.as_str() };
         self.unread.get_or_create(&labels).inc_by(messages);
     }

@@ -176,7 +176,8 @@ impl BrokerGroupStats {
         let mut registry = base.registry();
         self.consuming(&mut registry);
         let lags = by_type.priority_lags.iter().map(|((group, topic, priority), lag)| {
-            let (consumer_group, topic) = (Name(group.clone()), Name(topic.clone()));
+            let consumer_group = Name(group.clone());
+            let topic = Name(topic.clone());
             (OfPriority { consumer_group, topic, priority: *priority }, *lag)
         });
         let help = "Messages of a priority that are not consumed";

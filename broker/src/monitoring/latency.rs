@@ -101,7 +101,8 @@ fn distribution(counts: &[u64; BUCKETS]) -> String {
 
 /// In ms, interpolated within its bucket; at most the last bound.
 fn quantile(counts: &[u64; BUCKETS], share: f64) -> f64 {
-    let (mut rank, mut lower) = (counts.iter().sum::<u64>() as f64 * share, 0.0);
+    let mut rank = counts.iter().sum::<u64>() as f64 * share;
+    let mut lower = 0.0;
     for (count, upper) in counts.iter().map(|count| *count as f64).zip(BOUNDS.map(f64::from)) {
         if rank <= count {
             return lower + (upper - lower) * rank / count.max(1.0);

@@ -26,7 +26,8 @@ impl NameServerStates {
 
     /// For the runtime table, as `ADDRESS=VALUE,ADDRESS=VALUE`.
     pub(crate) fn entries(&self) -> [(&'static str, String); 2] {
-        let (mut states, mut expiries) = (Vec::new(), Vec::new());
+        let mut states = Vec::new();
+        let mut expiries = Vec::new();
         for (address, (state, expiry)) in &*self.lock() {
             states.push(format!("{address}={state}"));
             expiries.extend(expiry.map(|time| format!("{address}={time}")));

@@ -77,7 +77,8 @@ struct Counter {
 
 impl Counter {
     fn new(now: Count) -> Self {
-        let (taken, samples) = (Count::default(), [Count::default()].into());
+        let taken = Count::default();
+        let samples = [Count::default()].into();
         Self { now, taken, samples, hours: VecDeque::new(), midnights: [0; 2] }
     }
 
@@ -268,7 +269,8 @@ impl Rates {
     }
 
     pub(crate) fn flows(&self) -> BTreeMap<Series, Flow> {
-        let (state, now) = (self.state(), Instant::now());
+        let state = self.state();
+        let now = Instant::now();
         let flows: Vec<_> =
             state.counters.keys().map(|series| (series.clone(), state.flow(series, now))).collect();
         // Sends wait for the lock, so sort without it.
@@ -278,7 +280,8 @@ impl Rates {
 
     /// A consumer group's deliveries per second from each topic, over the last minute.
     pub(crate) fn delivery_rates(&self, group: &ConsumerGroup) -> Vec<(Topic, f64)> {
-        let (state, now) = (self.state(), Instant::now());
+        let state = self.state();
+        let now = Instant::now();
         let rate = |series: &Series| match series {
             Series::Delivered(to, topic) if to == group => {
                 Some((topic.clone(), state.flow(series, now).messages_per_second))
@@ -310,7 +313,8 @@ impl RateState {
     }
 
     fn flow(&self, series: &Series, now: Instant) -> Flow {
-        let (counter, (more, elapsed)) = (&self.counters[series], self.since(series, MINUTE, now));
+        let counter = &self.counters[series];
+        let (more, elapsed) = self.since(series, MINUTE, now);
         Flow {
             messages_per_second: more.messages as f64 / elapsed.as_secs_f64(),
             bytes_per_second: more.bytes as f64 / elapsed.as_secs_f64(),
@@ -351,7 +355,8 @@ mod tests {
 
     #[test]
     fn a_burst_counts_for_a_minute_and_is_taken_once() {
-        let (begun, topic) = (Instant::now(), "t".parse().unwrap());
+        let begun = Instant::now();
+        let topic = "t".parse().unwrap();
         let rates = Rates::begun_at(Timestamp(0), begun);
         send(&rates, &topic);
         rates.sample_at(begun + TICK, Timestamp(0));
@@ -406,7 +411,8 @@ mod tests {
     fn what_was_idle_for_a_day_is_forgotten_and_what_is_of_a_day_is_no_more() {
         let begun = Instant::now();
         let rates = Rates::begun_at(Timestamp(0), begun);
-        let (idle, busy): (Topic, Topic) = ("idle".parse().unwrap(), "busy".parse().unwrap());
+        let idle: Topic = "idle".parse().unwrap();
+        let busy: Topic = "busy".parse().unwrap();
         send(&rates, &idle);
         for hour in 1..=30 {
             send(&rates, &busy);

@@ -562,7 +562,8 @@ mod tests {
     #[test]
     fn the_page_names_what_was_counted() {
         let base = NodeLabels { cluster: "c".into(), node_id: "broker-a".into() };
-        let (metrics, topic) = (Metrics::new(base), "t".parse().unwrap());
+        let metrics = Metrics::new(base);
+        let topic = "t".parse().unwrap();
         metrics.rpc_completed(Rpc::Send, 20_000, Duration::from_millis(3));
         metrics.sent((&topic, MessageType::Fifo), 2048, [1000, 24].into_iter());
         metrics.delivered(

@@ -115,17 +115,20 @@ fn message_type(kind: MessageType) -> &'static str {
 impl Events {
     pub(crate) fn new(base: NodeLabels, detail: Detail) -> Self {
         let mut registry = base.registry();
-        let (messages_in, bytes_in) = (NamedFamily::default(), NamedFamily::default());
+        let messages_in = NamedFamily::default();
+        let bytes_in = NamedFamily::default();
         registry.register("messages_in", "Messages stored", messages_in.clone());
         registry.register(
             "throughput_in",
             "Bytes of messages stored, as received",
             bytes_in.clone(),
         );
-        let (messages_out, bytes_out) = (NamedFamily::default(), NamedFamily::default());
+        let messages_out = NamedFamily::default();
+        let bytes_out = NamedFamily::default();
         registry.register("messages_out", "Messages delivered", messages_out.clone());
         registry.register("throughput_out", "Body bytes of messages delivered", bytes_out.clone());
-        let (commits, rollbacks) = (NamedFamily::default(), NamedFamily::default());
+        let commits = NamedFamily::default();
+        let rollbacks = NamedFamily::default();
         registry.register("commit_messages", "Transactions committed", commits.clone());
         registry.register("rollback_messages", "Transactions rolled back", rollbacks.clone());
         let timers_in = NamedFamily::default();

@@ -46,7 +46,8 @@ pub(super) async fn run(
     transport: Transport,
 ) {
     let nodes = NodeAdmin::with_transport(transport);
-    let (mut seen, mut turn_at) = (Leaders::default(), Instant::now());
+    let mut seen = Leaders::default();
+    let mut turn_at = Instant::now();
     loop {
         sleep(CHECK_INTERVAL).await;
         let current = leaders(&broker, &directory).await;

@@ -107,7 +107,8 @@ fn predecessor(status: &Status) -> Option<NodeId> {
 impl HttpEndpoints for NodeEndpoints {
     fn metrics(&self) -> String {
         let status = self.broker.replica.group.status();
-        let (kept, now) = (self.broker.view.retention_stats(), self.broker.view.clock().wall());
+        let kept = self.broker.view.retention_stats();
+        let now = self.broker.view.clock().wall();
         let oldest_ms = kept.since.map_or(0, |since| millis(now.since(since)));
         self.broker.remove_deleted_series();
         let stats = self.broker.leader_stats().unwrap_or_else(|error| {

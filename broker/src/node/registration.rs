@@ -66,7 +66,8 @@ impl Registration {
     }
 
     pub(crate) fn start_reporters(&self, reached: &watch::Receiver<u64>) -> Reporters {
-        let (mut tasks, mut attempted) = (JoinSet::new(), Vec::new());
+        let mut tasks = JoinSet::new();
+        let mut attempted = Vec::new();
         for address in &self.name_servers {
             let reporter = Reporter {
                 registration: self.clone(),
@@ -271,13 +272,15 @@ impl Reporter {
     fn next_request(&mut self) -> Request<RegisterRequest> {
         // The role is read first: a node reports itself as leader only once its state is current.
         let report = self.registration.report();
-        let (view, base) = (self.registration.broker.view(), self.feed.version);
+        let view = self.registration.broker.view();
+        let base = self.feed.version;
         let (mut update, mut has_topics) = self.feed.read(view);
         if !has_topics && !self.accepts_changes && self.feed.version != base {
             self.feed = RouteFeed::default();
             (update, has_topics) = self.feed.read(view);
         }
-        let (topics, topics_version) = (update.to_wire(), self.feed.version);
+        let topics = update.to_wire();
+        let topics_version = self.feed.version;
         let mut request =
             Request::new(RegisterRequest { topics_version, has_topics, topics, ..report });
         if !has_topics {

@@ -25,7 +25,8 @@ pub(crate) struct StartupEndpoints {
 impl StartupEndpoints {
     /// Reports the progress of `startup`.
     pub(crate) fn new(broker_name: &str, node_id: u64, startup: Startup) -> Arc<Self> {
-        let (broker_name, node_id) = (broker_name.to_owned(), node_id.into());
+        let broker_name = broker_name.to_owned();
+        let node_id = node_id.into();
         Arc::new(StartupEndpoints { broker_name, node_id, startup, node: OnceLock::new() })
     }
 

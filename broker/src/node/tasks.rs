@@ -41,6 +41,7 @@ pub fn start(broker: &Arc<Broker>, leader_tasks: &mut JoinSet<()>) {
         leader_tasks
             .spawn(dead_letters::task::run_offloaded(Arc::clone(&broker.dead_letters)).boxed());
     }
-    let (waiting, view) = (Arc::clone(&broker.replica.waiting), broker.view().clone());
+    let waiting = Arc::clone(&broker.replica.waiting);
+    let view = broker.view().clone();
     leader_tasks.spawn(async move { waiting.watch_due_times(|| view.now()).await }.boxed());
 }

@@ -38,7 +38,8 @@ pub(super) async fn open(
 ) -> Result<Option<Arc<Tier>>> {
     let Some(url) = &config.tier.url else {
         let tier = &state.read().tier;
-        let (objects, url) = (tier.live_objects(), &tier.header.url);
+        let objects = tier.live_objects();
+        let url = &tier.header.url;
         ensure!(
             objects == 0,
             "tier.url is not set, but {objects} objects at {url} hold messages of this broker group; set it again"

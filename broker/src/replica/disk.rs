@@ -99,7 +99,8 @@ impl Disk {
         let mut logged = self.logged.lock().expect("no holder panics");
         for ReplicaDisk { node, space, .. } in &replicas {
             let Some(space) = *space else { continue };
-            let (before, now) = (logged.insert(*node, self.usage_of(space)), self.usage_of(space));
+            let before = logged.insert(*node, self.usage_of(space));
+            let now = self.usage_of(space);
             let used = space.used_percent();
             match (before.unwrap_or(Usage::Fine), now) {
                 (before, now) if before == now => {}
@@ -263,7 +264,8 @@ pub(crate) fn space_at(path: &Path) -> Option<Space> {
     match rustix::fs::statvfs(path) {
         Ok(found) => {
             let used = found.f_blocks.saturating_sub(found.f_bfree);
-            let (total, free) = (used + found.f_bavail, found.f_bavail);
+            let total = used + found.f_bavail;
+            let free = found.f_bavail;
             Some(Space { total: total * found.f_frsize, free: free * found.f_frsize })
         }
         Err(error) => {
@@ -366,7 +368,8 @@ mod tests {
     #[test]
     fn a_full_majority_refuses_sends_until_one_has_space() {
         let disk = seen(100 * GIB, 50 * GIB);
-        let (fine, full) = (replica(1, true, 50 * GIB), |node| replica(node, true, 2 * GIB));
+        let fine = replica(1, true, 50 * GIB);
+        let full = |node| replica(node, true, 2 * GIB);
         disk.observe_replicas(vec![fine, full(2), full(3)]);
         assert!(disk.is_full());
         let down = |node| ReplicaDisk { space: None, ..full(node) };

@@ -93,7 +93,8 @@ impl<'a> MessageReader<'a> {
     /// The next batch, which ends before a message without a checksum.
     fn ranges_from(&self, index: usize) -> Vec<CheckedRange> {
         let rest = self.messages[index..].iter().zip(&self.checksums[index..]).take(BATCH_MESSAGES);
-        let (mut ranges, mut bytes) = (Vec::with_capacity(rest.len()), 0);
+        let mut ranges = Vec::with_capacity(rest.len());
+        let mut bytes = 0;
         for (message, checksum) in rest {
             bytes += u64::from(message.len);
             let fits = ranges.is_empty() || bytes <= BATCH_BYTES;

@@ -143,7 +143,8 @@ impl ReplicaReads {
 
     /// Returns the topics that have a new conflict.
     pub(crate) fn set_conflicts(&self, wire: &Conflicts) -> HashSet<Topic> {
-        let (mut all, mut new) = (HashMap::<_, HashSet<_>>::new(), HashSet::new());
+        let mut all = HashMap::<_, HashSet<_>>::new();
+        let mut new = HashSet::new();
         for conflict in &wire.conflicts {
             if let (Ok(group), Ok(topic)) =
                 (conflict.group.parse(), conflict.topic.parse::<Topic>())
@@ -166,7 +167,8 @@ mod tests {
 
     #[tokio::test]
     async fn only_a_recent_round_that_began_after_a_pull_confirms_it() {
-        let (reads, now) = (ReplicaReads::new(Reads::Replica), Instant::now());
+        let reads = ReplicaReads::new(Reads::Replica);
+        let now = Instant::now();
         reads.begin_round();
         let round = reads.next_round();
         let confirm = || reads.confirm(round, now + IDLE_AFTER).now_or_never();

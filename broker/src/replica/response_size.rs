@@ -169,7 +169,8 @@ mod tests {
     fn the_budget_counts_decompressed_bytes() {
         let budget = Budget::new(3000);
         let response = || ResponseSize::new(u64::MAX, u64::MAX, budget.take(STORED as usize));
-        let (mut first, mut second) = (response(), response());
+        let mut first = response();
+        let mut second = response();
         assert!(add(&mut first, 2000) && !add(&mut second, 2000) && second.is_refused());
         assert_eq!(budget.used(), 2100);
         assert!(!add(&mut first, 2000) && !first.is_refused(), "it is only cut short");

@@ -92,7 +92,8 @@ impl Args {
     /// The flags that were set, as keys and values.
     pub(super) fn assignments(&self) -> Vec<(&'static str, String)> {
         let several = |given: &Vec<String>| (!given.is_empty()).then(|| given.join(","));
-        let (listen, advertise) = (several(&self.listen), several(&self.advertise));
+        let listen = several(&self.listen);
+        let advertise = several(&self.advertise);
         let given = [
             ("broker_name", &self.broker_name),
             ("node_id", &self.node_id),

@@ -149,7 +149,8 @@ impl Convert {
 
     /// The lines that are equal on all replicas.
     fn shared_lines(&self, mut old: Properties) -> Result<String> {
-        let (mut peers, mut name_servers) = (Vec::new(), Vec::new());
+        let mut peers = Vec::new();
+        let mut name_servers = Vec::new();
         for (node, host) in self.hosts.iter().enumerate() {
             peers.push(format!("n{node}-{}", address(host, self.port_of(node, RAFT_PORT)?)));
             if !self.hosts[..node].contains(host) {

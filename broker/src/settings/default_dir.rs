@@ -51,7 +51,8 @@ mod tests {
     #[test]
     fn the_relative_directory_is_used_only_if_it_was_meant_for_a_broker() {
         let home = tempfile::tempdir().unwrap();
-        let (relative, fixed) = (home.path().join("data"), home.path().join(NAME));
+        let relative = home.path().join("data");
+        let fixed = home.path().join(NAME);
         let chosen = || {
             let mut warnings = Vec::new();
             (choose(&relative, Some(home.path()), &mut warnings).unwrap(), warnings.len())

@@ -120,7 +120,8 @@ impl EffectiveConfig {
 
     /// The startup settings with their help texts, as a file that `--config` reads.
     pub fn print(&self) -> String {
-        let (mut values, defaults) = (self.config.flat(), Config::default().flat());
+        let mut values = self.config.flat();
+        let defaults = Config::default().flat();
         values.retain(|key, value| {
             !HIDDEN.contains(&key.as_str()) || defaults.get(key) != Some(value)
         });
@@ -158,7 +159,8 @@ impl EffectiveConfig {
     /// Every setting, in the order of `--print-config`.
     pub fn entries(&self, live: &BTreeMap<String, String>) -> Vec<Entry> {
         let merged = self.overridden(live);
-        let (values, defaults) = (merged.config.flat(), Config::default().flat());
+        let values = merged.config.flat();
+        let defaults = Config::default().flat();
         let refused = |key: &str| merged.refused.iter().any(|(refused, _)| refused == key);
         let origin = |key: &str| {
             if live.contains_key(key) && !refused(key) {
@@ -287,7 +289,8 @@ mod tests {
         assert_eq!(grace(&effective.config), 90);
         assert!(effective.print().contains("loses nothing.\nretention_grace = \"90s\"\n\n"));
         let listed = |live| origin(&effective.entries(live), KEY);
-        let (none, overrides) = (none(), live(&[(KEY, "2m"), ("max_delay", "1h")]));
+        let none = none();
+        let overrides = live(&[(KEY, "2m"), ("max_delay", "1h")]);
         assert_eq!(listed(&none), ("90s".into(), "--set".into()));
 
         assert!(effective.check(&none, KEY, Some("long")).is_err());

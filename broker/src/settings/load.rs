@@ -57,7 +57,8 @@ fn resolve(
         Ok(false) | Err(_) => Config::default(),
     };
     let mut config = apply(&mut layers, &preset)?;
-    let (mut origins, mut warnings) = (layers.origins, layers.warnings);
+    let mut origins = layers.origins;
+    let mut warnings = layers.warnings;
     for setting in files.iter_mut().flat_map(|file| file.optional.drain(..)) {
         if let Entry::Vacant(unset) = origins.entry(setting.key.clone()) {
             let origin = setting.origin.clone();
@@ -79,7 +80,8 @@ fn resolve(
     let texts = config.texts();
     warnings.extend(files.into_iter().flat_map(|file| file.into_warnings(&texts)));
     if config.dev {
-        let (plain, preset) = (Config::default().flat(), Config::dev().flat());
+        let plain = Config::default().flat();
+        let preset = Config::dev().flat();
         let set = preset.into_iter().filter(|(key, value)| plain.get(key) != Some(value));
         for (key, _) in set {
             origins.entry(key).or_insert_with(|| "--dev".to_owned());
@@ -237,7 +239,8 @@ mod tests {
             write!(file, "{text}").expect("write");
             file
         };
-        let (conf, off) = (file("brokerName=b\nlistenPort=20911"), file("[remoting]\nvip = false"));
+        let conf = file("brokerName=b\nlistenPort=20911");
+        let off = file("[remoting]\nvip = false");
         let [conf, off] = [&conf, &off].map(|file| file.path().to_str().expect("a path"));
         let vip = |list: &[&str]| load(&args(list), []).expect("good settings").remoting.vip;
         let on_10911 = [&of_three()[..], &["--listen", "127.0.0.1:10911"]].concat();

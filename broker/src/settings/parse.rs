@@ -65,7 +65,8 @@ pub(super) fn optional<T>(
 
 pub(super) fn duration(text: &str, range: RangeInclusive<Duration>) -> Result<Duration, String> {
     parse_duration(text).ok().filter(|time| range.contains(time)).ok_or_else(|| {
-        let (min, max) = (format_duration(*range.start()), format_duration(*range.end()));
+        let min = format_duration(*range.start());
+        let max = format_duration(*range.end());
         format!("expected a duration from {min} to {max}")
     })
 }

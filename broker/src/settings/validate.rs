@@ -112,8 +112,8 @@ impl Config {
     fn check_addresses(&self) -> Result<(), ConfigError> {
         self.check_listeners()?;
         let tls = &self.tls;
-        let (has_certificate, has_key) =
-            (!tls.certificate_file.as_os_str().is_empty(), !tls.key_file.as_os_str().is_empty());
+        let has_certificate = !tls.certificate_file.as_os_str().is_empty();
+        let has_key = !tls.key_file.as_os_str().is_empty();
         if has_certificate != has_key {
             return Err(ConfigError::Conflict {
                 left: "tls.certificate_file",
@@ -136,7 +136,8 @@ impl Config {
 
     /// Each listener needs its own port and one advertised address.
     fn check_listeners(&self) -> Result<(), ConfigError> {
-        let (listen, advertise) = (&self.listen.0, &self.advertise.0);
+        let listen = &self.listen.0;
+        let advertise = &self.advertise.0;
         if listen.is_empty() {
             let hint = "give --listen HOST:PORT, where clients connect";
             return Err(ConfigError::Missing { key: "listen", hint });
@@ -186,7 +187,8 @@ impl Config {
             };
             if !self.raft_advertise.is_empty() && !self.raft_peers.0.iter().any(is_own) {
                 let why = "an initial voter advertises its address in raft_peers";
-                let (own, peers) = (self.raft_advertise.clone(), self.raft_peers.clone().into());
+                let own = self.raft_advertise.clone();
+                let peers = self.raft_peers.clone().into();
                 return conflict("raft_advertise", own, "raft_peers", peers, why);
             }
             return Ok(());

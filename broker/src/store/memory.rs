@@ -161,7 +161,8 @@ fn decode(mut bytes: &[u8]) -> Result<Records, TryGetError> {
     let mut records = Records::default();
     while bytes.has_remaining() {
         let family = usize::from(bytes.try_get_u8()?);
-        let (key, value) = (bytes.try_get_u32()? as usize, bytes.try_get_u32()? as usize);
+        let key = bytes.try_get_u32()? as usize;
+        let value = bytes.try_get_u32()? as usize;
         let short = TryGetError { requested: key + value, available: bytes.len() };
         if bytes.len() < key + value || family >= records.len() {
             return Err(short);

@@ -108,7 +108,8 @@ impl<K: Ord + Copy + Send + 'static, T: Send + Sync + 'static> Cache<K, T> {
 
     /// The bytes that may be loaded before a reader waits for them. More would evict unread values.
     pub(super) fn spare_bytes(&self) -> usize {
-        let (slots, now) = (self.lock(), Instant::now());
+        let slots = self.lock();
+        let now = Instant::now();
         let unread = slots.by_key.values().filter(|it| it.is_unread && now < it.needed_until());
         (self.limit / 2).saturating_sub(unread.map(|it| it.bytes).sum())
     }
@@ -121,17 +122,21 @@ impl<K: Ord + Copy + Send + 'static, T: Send + Sync + 'static> Cache<K, T> {
         is_unread: bool,
         load: impl FnOnce() -> BoxFuture<'static, Result<Loaded<T>, TierError>>,
     ) -> Load<T> {
-        let (mut slots, used) = (self.lock(), Instant::now());
+        let mut slots = self.lock();
+        let used = Instant::now();
         if let Some(slot) = slots.by_key.get_mut(&key) {
             (slot.used, slot.is_unread) = (used, slot.is_unread || is_unread);
             return Load(slot.load.0.clone());
         }
-        let ((sender, receiver), bytes) = (watch::channel(None), bytes.max(MIN_SLOT_BYTES));
+        let (sender, receiver) = watch::channel(None);
+        let bytes = bytes.max(MIN_SLOT_BYTES);
         let slot =
             Slot { load: Load(receiver.clone()), bytes, used, is_unread, is_followed: false };
         slots.by_key.insert(key, slot);
         drop(slots);
-        let (slots, limit, load) = (Arc::clone(&self.slots), self.limit, load());
+        let slots = Arc::clone(&self.slots);
+        let limit = self.limit;
+        let load = load();
         let task = async move {
             let (result, lifetime) = match load.await {
                 Ok(Loaded::Intact(value)) => (Ok(Arc::new(value)), None),

@@ -70,8 +70,10 @@ impl Tier {
 
     /// An error comes with the blocks that cannot be read.
     async fn compare(&self, object: &Object) -> Result<(), (Error, Vec<BlockInfo>)> {
-        let (name, record) = (ObjectName::of(object).to_string(), &object.record);
-        let (all, mut verifier) = (0..record.size.into(), Verifier::new(record));
+        let name = ObjectName::of(object).to_string();
+        let record = &object.record;
+        let all = 0..record.size.into();
+        let mut verifier = Verifier::new(record);
         let unreadable = |error| (error, Index::lost(record).blocks);
         let read = self.store.visit_range(&name, all.clone(), &mut |it| verifier.update(it)).await;
         match self.counted(read) {
@@ -164,7 +166,8 @@ impl Tier {
 
     /// The damaged objects that this replica has met, unless they were dropped or replaced since.
     pub(crate) fn damaged(&self) -> Vec<(Object, DamagedObject)> {
-        let (known, mut current) = (lock(&self.damaged).clone(), Vec::new());
+        let known = lock(&self.damaged).clone();
+        let mut current = Vec::new();
         for (id, mut damage) in known {
             let object = self.state.read().tier.live_object(id).ok().flatten();
             if let Some(object) = object.filter(|it| names(&damage, it)) {

@@ -116,10 +116,12 @@ impl Index {
 
     /// Stands in for an unreadable index: a block without bytes for each queue.
     pub(super) fn lost(record: &ObjectRecord) -> Self {
-        let (mut index, mut ordinal) = (Self::default(), 0);
+        let mut index = Self::default();
+        let mut ordinal = 0;
         for (queue, (&first_offset, &count)) in (0..).zip(record.starts.iter().zip(&record.counts))
         {
-            let (part, last_time) = (Part::default(), record.last_time);
+            let part = Part::default();
+            let last_time = record.last_time;
             let block = BlockInfo { part, queue, first_offset, count, ordinal, last_time };
             index.blocks.extend((count > 0).then_some(block));
             ordinal += count;
@@ -195,8 +197,8 @@ impl Block {
                 None => (0, 0, info.last_time, Bytes::new()),
             };
             let base = if len == 0 { QueueEntry::OFFLOADED_LOST } else { QueueEntry::OFFLOADED };
-            let (offset, position) =
-                (QueueOffset(info.first_offset + number), base + (first + number));
+            let offset = QueueOffset(info.first_offset + number);
+            let position = base + (first + number);
             messages.push((
                 QueueEntry { offset, position, len, tag_hash, visible: Timestamp(time) },
                 message,
@@ -241,7 +243,8 @@ impl ObjectWriter {
         message: &[u8],
         key_hashes: impl IntoIterator<Item = u64>,
     ) {
-        let (len, blocks) = (size(MESSAGE_HEADER + message.len()), &mut self.index.blocks);
+        let len = size(MESSAGE_HEADER + message.len());
+        let blocks = &mut self.index.blocks;
         if blocks.last().is_none_or(|it| it.queue != queue.0 || it.part.len + len > BLOCK_BYTES) {
             blocks.push(BlockInfo {
                 part: Part { start: size(self.bytes.len()), ..Part::default() },
@@ -278,10 +281,12 @@ impl ObjectWriter {
                 bytes.put_u64(*hash);
                 bytes.put_u32(*ordinal);
             }
-            let (first_hash, last_hash) = (page[0].0, page[page.len() - 1].0);
+            let first_hash = page[0].0;
+            let last_hash = page[page.len() - 1].0;
             index.pages.push(KeyPage { part: last_part(&bytes, start), first_hash, last_hash });
         }
-        let (start, index) = (bytes.len(), INDEX.encode(&index));
+        let start = bytes.len();
+        let index = INDEX.encode(&index);
         bytes.put_slice(&index);
         bytes.put_u32(size(index.len()));
         let part = last_part(&bytes, start);

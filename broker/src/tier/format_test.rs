@@ -14,7 +14,9 @@ fn object(messages: &[&[u8]]) -> (ObjectRecord, Bytes) {
     let mut writer = ObjectWriter::new(&"t".parse().unwrap(), 0);
     for queue in [0, 1].map(QueueId) {
         for (at, message) in (5..).zip(messages) {
-            let (offset, position, visible) = (QueueOffset(at), LogOffset(0), Timestamp(at));
+            let offset = QueueOffset(at);
+            let position = LogOffset(0);
+            let visible = Timestamp(at);
             writer.add(
                 queue,
                 &QueueEntry { offset, position, len: 0, tag_hash: 3, visible },

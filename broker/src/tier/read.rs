@@ -80,7 +80,8 @@ impl Tier {
     pub(super) fn index(self: &Arc<Self>, object: &Object) -> Load<Index> {
         let part = Part::index_of(&object.record);
         self.indexes.get_or_load(object.record.serial, 2 * part.len as usize, false, || {
-            let (tier, object) = (Arc::clone(self), object.clone());
+            let tier = Arc::clone(self);
+            let object = object.clone();
             async move {
                 let lost = Index::lost(&object.record);
                 match tier.read_part(&object, part, &lost.blocks).await? {
@@ -103,7 +104,8 @@ impl Tier {
         let key =
             ((object.id.topic, QueueId(info.queue), info.offsets().end), info.offsets().start);
         self.blocks.get_or_load(key, info.memory(), is_unread, || {
-            let (tier, object) = (Arc::clone(self), object.clone());
+            let tier = Arc::clone(self);
+            let object = object.clone();
             async move {
                 let bytes = match info.part.len {
                     0 => None,

@@ -66,7 +66,8 @@ impl Tier {
         (topic, queue, mut offset): EntryKey,
         bytes: u64,
     ) -> Result<(), TierError> {
-        let (mut left, mut wanted) = (bytes.min(self.blocks.spare_bytes() as u64), Vec::new());
+        let mut left = bytes.min(self.blocks.spare_bytes() as u64);
+        let mut wanted = Vec::new();
         for step in 0..WINDOW_BLOCKS {
             if left == 0 {
                 break;

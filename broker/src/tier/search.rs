@@ -116,7 +116,8 @@ impl Tier {
         hash: u64,
     ) -> Result<Option<(Object, Vec<u32>)>, TierError> {
         let Some(object) = self.state.read().tier.live_object(id)? else { return Ok(None) };
-        let (index, mut found) = (self.index(&object).wait().await?, Vec::new());
+        let index = self.index(&object).wait().await?;
+        let mut found = Vec::new();
         for page in &index.pages {
             if (page.first_hash..=page.last_hash).contains(&hash) {
                 let page = self.read_part(&object, page.part, &[]).await?.unwrap_or_default();

@@ -62,7 +62,8 @@ async fn a_deleted_topic_is_gone_for_all_and_a_new_one_of_the_name_is_empty() {
     client.sent(&[message("t", "old-1", "old"), message("t", "old-2", "old")]).await;
     let held = client.receive(poll("g", "t")).await.messages;
     assert_eq!(held.len(), 2);
-    let (other, another) = (node.client("d").await, node.client("e").await);
+    let other = node.client("d").await;
+    let another = node.client("e").await;
     let waiting = [other.begin(poll("g", "t")).await, another.begin(poll("g", "t")).await];
 
     assert_eq!(change(&client, Change::DeleteTopic("t".into())).await, None);
@@ -291,7 +292,8 @@ async fn the_same_name_in_two_namespaces_is_two_topics() {
 }
 
 fn live(key: &str, value: Option<&str>) -> Change {
-    let (key, value) = (key.to_owned(), value.map(str::to_owned));
+    let key = key.to_owned();
+    let value = value.map(str::to_owned);
     Change::PutLiveSetting(LiveSetting { key, value, ..Default::default() })
 }
 

@@ -225,7 +225,8 @@ impl Client {
         topic: &str,
         entries: Vec<AckMessageEntry>,
     ) -> AckMessageResponse {
-        let (group, topic) = (Some(resource(group)), Some(resource(topic)));
+        let group = Some(resource(group));
+        let topic = Some(resource(topic));
         let request = self.request(AckMessageRequest { group, topic, entries });
         self.rpc.clone().ack_message(request).await.unwrap().into_inner()
     }

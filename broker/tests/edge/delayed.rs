@@ -185,7 +185,8 @@ async fn what_an_outage_left_behind_comes_in_order_and_no_faster_than_allowed() 
     let node = node.restart_at(restarted).await;
 
     let view = node.server().broker().view();
-    let (topic, queue) = ("t".parse().unwrap(), proto::QueueId(0));
+    let topic = "t".parse().unwrap();
+    let queue = proto::QueueId(0);
     let fired = eventually("all have fired", || async {
         let (_, entries) = view.queue_page(&topic, queue, proto::QueueOffset(0), 2000).unwrap();
         (entries.len() as u64 == COUNT).then_some(entries)
@@ -208,7 +209,8 @@ async fn what_an_outage_left_behind_comes_in_order_and_no_faster_than_allowed() 
 
 /// Lists all delayed messages of the topic, in pages of two.
 async fn listed(client: &Client, within: (u64, u64)) -> Vec<Timer> {
-    let (mut all, mut from) = (Vec::new(), TimerPlace { due_ms: within.0, number: 0 });
+    let mut all = Vec::new();
+    let mut from = TimerPlace { due_ms: within.0, number: 0 };
     loop {
         let request = ListTimersRequest {
             topic: "t".into(),
@@ -234,7 +236,8 @@ async fn listed(client: &Client, within: (u64, u64)) -> Vec<Timer> {
 async fn what_waits_is_listed_with_what_takes_it_back() {
     let node = Node::start().await;
     let client = node.client("c").await;
-    let (near, far) = (ahead(3600), ahead(7200));
+    let near = ahead(3600);
+    let far = ahead(7200);
     sent(&client, delayed("t", "far", far)).await;
     let batch: Vec<Message> = (0..4).map(|n| delayed("t", &format!("near-{n}"), near)).collect();
     client.sent(&batch).await;

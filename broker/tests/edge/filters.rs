@@ -73,7 +73,8 @@ async fn sql_sees_properties_and_tags_and_the_rest_counts_as_consumed() {
 #[tokio::test]
 async fn a_wanted_message_is_found_behind_many_unwanted_ones_and_wakes_a_poll() {
     let node = Node::start().await;
-    let (client, producer) = (node.client("c").await, node.client("p").await);
+    let client = node.client("c").await;
+    let producer = node.client("p").await;
     for first in (0..3000).step_by(1000) {
         let batch: Vec<_> = (first..first + 1000).map(|price| priced("t", price)).collect();
         client.sent(&batch).await;
@@ -103,7 +104,8 @@ async fn members_that_poll_at_once_share_what_is_wanted() {
         ..sql("g", "t", "TAGS = 'even' AND price >= 500")
     };
     let member = |n: usize| {
-        let (node, poll) = (&node, poll.clone());
+        let node = &node;
+        let poll = poll.clone();
         async move {
             let client = node.client(&format!("member-{n}")).await;
             let mut found = Vec::new();

@@ -47,7 +47,8 @@ impl Node {
 
     /// Makes lowered retention limits apply at once.
     pub(crate) async fn without_retention_grace(self) -> Node {
-        let (key, value) = ("log.retention_grace".to_owned(), Some("0s".to_owned()));
+        let key = "log.retention_grace".to_owned();
+        let value = Some("0s".to_owned());
         self.server
             .broker()
             .put_live_setting(key, value, 0, Instant::now() + TIMEOUT)

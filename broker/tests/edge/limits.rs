@@ -96,8 +96,8 @@ async fn a_message_at_a_limit_arrives_as_it_was() {
         let got = &received.messages[0];
         assert!(got.body == message.body, "{name}");
         assert_eq!(got.user_properties, message.user_properties, "{name}");
-        let (got, sent) =
-            (got.system_properties.as_ref(), message.system_properties.as_ref().unwrap());
+        let got = got.system_properties.as_ref();
+        let sent = message.system_properties.as_ref().unwrap();
         let got = got.unwrap();
         assert_eq!((&got.tag, &got.keys), (&sent.tag, &sent.keys), "{name}");
         assert_eq!(got.message_id, sent.message_id, "{name}");

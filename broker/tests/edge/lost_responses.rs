@@ -71,7 +71,8 @@ async fn wait_until_confirmed(node: &Node) {
 #[tokio::test]
 async fn an_answer_that_is_given_up_in_the_middle_is_there_again_at_once() {
     let node = Node::start().await;
-    let (gone, stays) = (node.slow_client("gone").await, node.client("stays").await);
+    let gone = node.slow_client("gone").await;
+    let stays = node.client("stays").await;
     send_large(&stays, 0, MANY).await;
     abandon_response(&gone, renewed("g")).await;
     let again = within("all of it comes again", stays.receive_all("g", "t", MANY)).await;
@@ -86,7 +87,8 @@ async fn an_answer_that_is_given_up_in_the_middle_is_there_again_at_once() {
 #[tokio::test]
 async fn what_was_read_to_its_end_stays_where_it_is() {
     let node = Node::start().await;
-    let (client, other) = (node.client("c").await, node.client("d").await);
+    let client = node.client("c").await;
+    let other = node.client("d").await;
     send_large(&client, 0, MANY).await;
     client.receive_all("g", "t", MANY).await;
     wait_until_confirmed(&node).await;
@@ -128,7 +130,8 @@ async fn a_long_worker_beside_polls_that_it_gives_up_keeps_its_message() {
 #[tokio::test]
 async fn order_is_kept_over_answers_that_are_given_up() {
     let node = Node::start().await;
-    let (gone, stays) = (node.slow_client("gone").await, node.client("stays").await);
+    let gone = node.slow_client("gone").await;
+    let stays = node.client("stays").await;
     send_large_in_order(&stays).await;
     for _ in 0..3 {
         abandon_response(&gone, poll("g", "t")).await;
@@ -147,7 +150,8 @@ async fn order_is_kept_over_answers_that_are_given_up() {
 #[tokio::test]
 async fn a_late_call_takes_nothing_from_the_client_that_asked_again() {
     let node = Node::start().await;
-    let (client, late) = (node.client("c").await, node.slow_client("c").await);
+    let client = node.client("c").await;
+    let late = node.slow_client("c").await;
     send_large_in_order(&client).await;
     let attempt = ReceiveMessageRequest { attempt_id: Some("once".into()), ..poll("g", "t") };
     let held = client.receive(attempt.clone()).await.messages;
@@ -170,7 +174,8 @@ async fn many_polls_that_are_given_up_lose_nothing_and_repeat_nothing() {
     const MESSAGES: usize = 200;
     const POLLS: usize = 40;
     let node = Node::start().await;
-    let (nervous, producer) = (node.client("nervous").await, node.client("p").await);
+    let nervous = node.client("nervous").await;
+    let producer = node.client("p").await;
     // Polls are cancelled at varying moments while messages arrive.
     let polls: FuturesUnordered<_> = (0..POLLS)
         .map(|n| {

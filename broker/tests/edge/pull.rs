@@ -77,13 +77,15 @@ fn nothing(code: i32, next: i64) -> Pulled {
 }
 
 async fn commit(client: &Client, group: &str, offset: i64) -> i32 {
-    let (group, message_queue) = (Some(resource(group)), Some(queue(0)));
+    let group = Some(resource(group));
+    let message_queue = Some(queue(0));
     let request = client.request(UpdateOffsetRequest { group, message_queue, offset });
     client.rpc.clone().update_offset(request).await.unwrap().into_inner().status.unwrap().code
 }
 
 async fn committed(client: &Client, group: &str) -> (i32, i64) {
-    let (group, message_queue) = (Some(resource(group)), Some(queue(0)));
+    let group = Some(resource(group));
+    let message_queue = Some(queue(0));
     let request = client.request(GetOffsetRequest { group, message_queue });
     let response = client.rpc.clone().get_offset(request).await.unwrap().into_inner();
     (response.status.unwrap().code, response.offset)
@@ -256,7 +258,8 @@ async fn offsets_are_found_by_place_and_by_time() {
     assert_eq!(offset_of(&client, End, None).await, (OK, 3));
     let at = |ms: i64| {
         let ms = stored.seconds * 1000 + i64::from(stored.nanos) / 1_000_000 + ms;
-        let (seconds, nanos) = (ms / 1000, i32::try_from(ms % 1000 * 1_000_000).unwrap());
+        let seconds = ms / 1000;
+        let nanos = i32::try_from(ms % 1000 * 1_000_000).unwrap();
         Some(prost_types::Timestamp { seconds, nanos })
     };
     assert_eq!(offset_of(&client, Timestamp, at(-60_000)).await, (OK, 0));

@@ -27,8 +27,8 @@ async fn a_message_arrives_with_all_that_clients_need() {
     assert_eq!(received.status.code, OK);
     assert!(received.has_delivery_time);
     let got = &received.messages[0];
-    let (system, before) =
-        (got.system_properties.as_ref().unwrap(), sent.system_properties.as_ref().unwrap());
+    let system = got.system_properties.as_ref().unwrap();
+    let before = sent.system_properties.as_ref().unwrap();
     assert_eq!((got.topic.as_ref(), &got.body), (sent.topic.as_ref(), &sent.body));
     assert_eq!(got.user_properties, sent.user_properties);
     assert_eq!((&system.message_id, &system.tag), (&before.message_id, &before.tag));
@@ -67,7 +67,8 @@ async fn every_consumer_group_receives_every_message() {
 #[tokio::test]
 async fn a_waiting_poll_wakes_when_a_message_arrives() {
     let node = Node::start().await;
-    let (consumer, producer) = (node.client("c").await, node.client("p").await);
+    let consumer = node.client("c").await;
+    let producer = node.client("p").await;
     let waiting = consumer.begin(poll("g", "t")).await;
     wait_for_pollers(&node, 1).await;
     producer.sent(&[message("t", "id", "body")]).await;
@@ -287,7 +288,8 @@ async fn batch_sizes_are_brought_into_range() {
 async fn a_poll_that_others_outran_finds_what_is_ready_although_its_time_to_wait_is_over() {
     // The first pop is paused, so the other one enters the log before it.
     let node = Node::with(|config| config.fault.hold = "before Pop 300ms".into()).await;
-    let (one, other) = (node.client("one").await, node.client("other").await);
+    let one = node.client("one").await;
+    let other = node.client("other").await;
     one.sent(&[message("t", "1", "body"), message("t", "2", "body")]).await;
     // A client that does not long-poll leaves only its request timeout.
     let receive = async |client: &Client| {
@@ -305,7 +307,8 @@ async fn a_poll_that_others_outran_finds_what_is_ready_although_its_time_to_wait
 #[tokio::test]
 async fn a_cancelled_poll_takes_nothing_along() {
     let node = Node::start().await;
-    let (gone, stays) = (node.client("gone").await, node.client("stays").await);
+    let gone = node.client("gone").await;
+    let stays = node.client("stays").await;
     let waiting = gone.begin(poll("g", "t")).await;
     wait_for_pollers(&node, 1).await;
     drop(waiting);

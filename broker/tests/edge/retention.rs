@@ -47,7 +47,9 @@ async fn pull(client: &Client, offset: i64) -> (i32, Vec<String>, Option<i64>) {
         long_polling_timeout: Some(to_wire(Duration::ZERO)),
     };
     let response = client.rpc.clone().pull_message(client.request(request)).await.unwrap();
-    let (mut code, mut bodies, mut next) = (0, vec![], None);
+    let mut code = 0;
+    let mut bodies = vec![];
+    let mut next = None;
     let mut response = response.into_inner();
     while let Some(part) = response.next().await {
         match part.unwrap().content.unwrap() {

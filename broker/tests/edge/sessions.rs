@@ -49,7 +49,8 @@ async fn connections(client: &Client) -> ListConnectionsResponse {
 #[tokio::test]
 async fn consumers_are_listed_and_their_conflicts_named() {
     let node = Node::start().await;
-    let (a, b) = (node.client("consumer-a").await, node.client("consumer-b").await);
+    let a = node.client("consumer-a").await;
+    let b = node.client("consumer-b").await;
     let _a = introduce(&a, "x").await;
     let _b = introduce(&b, "y").await;
     let listed = eventually("both are listed", || async {
@@ -68,7 +69,8 @@ async fn consumers_are_listed_and_their_conflicts_named() {
 #[tokio::test]
 async fn what_a_client_held_by_renewal_is_free_soon_after_its_good_bye() {
     let node = Node::start().await;
-    let (leaving, staying) = (node.client("leaving").await, node.client("staying").await);
+    let leaving = node.client("leaving").await;
+    let staying = node.client("staying").await;
     let telemetry = introduce(&leaving, "*").await;
     eventually("it is listed", || async {
         (connections(&leaving).await.connections.len() == 1).then_some(())

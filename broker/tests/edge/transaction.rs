@@ -272,7 +272,8 @@ async fn a_message_may_ask_to_be_left_alone_for_longer() {
     let found = listed(&client, false).await;
     let waits: Vec<_> = found.iter().map(|t| t.next_check_ms - t.born_ms).collect();
     assert_eq!(waits, [3_600_000, 50]);
-    let (a, b) = (half("t", "a"), half("t", "b"));
+    let a = half("t", "a");
+    let b = half("t", "b");
     let refused = client.send(&[a, b]).await;
     assert_eq!(refused.status.unwrap().code, 40016, "transactional messages go alone");
     node.stop().await;

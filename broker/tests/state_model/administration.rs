@@ -160,7 +160,8 @@ impl Model {
         let queues = (0..topic.readable).map(QueueId);
         let messages: u64 =
             queues.filter(|q| !self.is_drained(&c.topic, *q)).map(|q| held(&q)).sum();
-        let (delayed, half) = (self.timers_of(&c.topic), self.transactions.of(&c.topic));
+        let delayed = self.timers_of(&c.topic);
+        let half = self.transactions.of(&c.topic);
         if (messages, delayed, half) != (0, 0, 0) {
             return Err(Rejection::TopicNotDrained { messages, delayed, half });
         }
@@ -268,7 +269,8 @@ pub(crate) fn step(
             Command::PutRetention(PutRetention { topic: topic(t), retention })
         }),
         2 => (topics.clone(), 0..QUEUES, 0..12_u64).prop_map(|(t, queue, to)| {
-            let (queue, to) = (QueueId(queue), QueueOffset(to));
+            let queue = QueueId(queue);
+            let to = QueueOffset(to);
             Command::Expire(Expire { topic: topic(t), queue, to })
         }),
         1 => topics.clone().prop_map(|t| Command::CloseQueues(CloseQueues { topic: topic(t) })),

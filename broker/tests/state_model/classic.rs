@@ -86,8 +86,9 @@ impl Model {
         if matches!(outcome, Outcome::OffsetCommitted { offset } if offset <= to) {
             return Ok(outcome);
         }
-        let (group, topic, queues) =
-            (c.group.clone(), c.topic.clone(), vec![(c.queue, ResetTo::Offset(to))]);
+        let group = c.group.clone();
+        let topic = c.topic.clone();
+        let queues = vec![(c.queue, ResetTo::Offset(to))];
         self.reset_offsets(
             at,
             &ResetOffsets { group: group.clone(), topic: topic.clone(), queues },

@@ -155,9 +155,11 @@ impl World {
 
     /// Adds an entry. Returns the id of its deliveries, and where it ends.
     fn log(&mut self, command: &Command) -> (u64, u64) {
-        let (index, bytes) = (self.entries.len() as u64, Bytes::from(command.encode().concat()));
+        let index = self.entries.len() as u64;
+        let bytes = Bytes::from(command.encode().concat());
         assert_eq!(Command::decode(bytes.clone()).as_ref(), Ok(command));
-        let (position, len) = (LogOffset(index * 1000), bytes.len() as u64);
+        let position = LogOffset(index * 1000);
+        let len = bytes.len() as u64;
         let payload = Payload::Batch(vec![raft::Command { position, bytes }]);
         self.entries.push(Entry { log_id: LogId::new(1, index), stamp: self.now, payload });
         (index << 20, position.0 + len)
@@ -235,7 +237,9 @@ impl World {
         let sync =
             SyncLite { group: group(0), topic: topic(0), client: client(me), action, lite_topics };
         self.log(&Command::Lite(LiteCommand::Sync(sync)));
-        let (mut after, mut revoked, mut seeks) = (self.subscriptions.clone(), vec![], vec![]);
+        let mut after = self.subscriptions.clone();
+        let mut revoked = vec![];
+        let mut seeks = vec![];
         let GroupAttributes { exclusive, reset_on_takeover, reset_on_unsubscribe, .. } =
             self.attributes;
         for name in 0..NAMES {
@@ -324,7 +328,9 @@ impl World {
             attempt_id: None,
             picks: vec![pick],
         }));
-        let (now, due, lite) = (self.now, self.now + INVISIBLE_MS, self.topics.get_mut(&name)?);
+        let now = self.now;
+        let due = self.now + INVISIBLE_MS;
+        let lite = self.topics.get_mut(&name)?;
         if !self.subscriptions.contains(&(name, me)) || lite.held.iter().any(|held| now < held.due)
         {
             return Some(Outcome::Popped { granted: vec![] });
@@ -364,7 +370,8 @@ impl World {
         let held = lite.held.first_mut().filter(|held| self.now < held.due)?;
         let handle =
             Handle { queue: lite.queue, offset: QueueOffset(held.offset), delivery: held.delivery };
-        let (group, topic) = (group(0), topic(0));
+        let group = group(0);
+        let topic = topic(0);
         let (command, outcome) = if suspend {
             (held.due, held.suspended) = (self.now + 10, true);
             let change = ChangeInvisible { group, topic, handle, invisible_ms: 10 };
@@ -421,9 +428,11 @@ proptest! {
         events in prop::collection::vec(replica::event(), 1..30),
     ) {
         let world = World::of(&steps);
-        let (entries, outcomes) = (world.entries.clone(), world.outcomes.clone());
+        let entries = world.entries.clone();
+        let outcomes = world.outcomes.clone();
         let log = Log { entries, outcomes, model: Model::default(), stamp: world.now };
-        let (mut plain, mut other) = (Replica::in_memory(&log), Replica::in_memory(&log));
+        let mut plain = Replica::in_memory(&log);
+        let mut other = Replica::in_memory(&log);
         plain.run(&[]);
         other.run(&events);
         world.check(&other);

@@ -205,7 +205,8 @@ proptest! {
         events in prop::collection::vec(replica::event(), 1..20),
     ) {
         let log = Log::of(&entries);
-        let (mut plain, mut other) = (Replica::in_memory(&log), Replica::in_memory(&log));
+        let mut plain = Replica::in_memory(&log);
+        let mut other = Replica::in_memory(&log);
         plain.run(&[]);
         other.run(&events);
         other.check_views();
@@ -239,7 +240,8 @@ proptest! {
         log in log_with_retries(),
         events in prop::collection::vec(replica::event(), 1..20),
     ) {
-        let (mut plain, mut other) = (Replica::in_memory(&log), Replica::in_memory(&log));
+        let mut plain = Replica::in_memory(&log);
+        let mut other = Replica::in_memory(&log);
         plain.run(&[]);
         other.run(&events);
         other.check_views();

@@ -360,7 +360,8 @@ impl Model {
         picks: impl Iterator<Item = (QueueId, Range<QueueOffset>, Vec<QueueOffset>)>,
     ) -> Result<(), Rejection> {
         let known = self.topics.get(topic).ok_or(Rejection::TopicNotFound)?;
-        let (config, queues) = (&known.config, known.readable);
+        let config = &known.config;
+        let queues = known.readable;
         if !matches!(config.permission, v2::Permission::Read | v2::Permission::ReadWrite) {
             return Err(Rejection::TopicNotReadable);
         }

@@ -138,7 +138,8 @@ pub(crate) fn check(state: &State, model: &Model, place: &ProgressKey, now: Time
     assert_eq!(state.pending_reset(group, topic, *queue), pending);
 
     let messages = &model.topics[topic].queues[queue.0 as usize];
-    let (mut ready, mut in_flight) = (0, 0);
+    let mut ready = 0;
+    let mut in_flight = 0;
     let min = QueueOffset(model.min_of(topic, *queue));
     for message in messages.iter().filter(|message| min <= message.offset) {
         let held = model.held.get(&(place.clone(), message.offset.0));

@@ -216,7 +216,8 @@ impl Model {
         let dlq = self.topics.get_mut(&name).unwrap();
         let at_end = dlq.queues[0].len() as u64;
         self.origins.insert((name.clone(), at_end), (place.1.clone(), place.2));
-        let (offset, visible) = (QueueOffset(at_end), Timestamp(at.stamp));
+        let offset = QueueOffset(at_end);
+        let visible = Timestamp(at.stamp);
         dlq.queues[0].push(QueueEntry { offset, visible, ..entry });
         self.copy_retry(&(place.1.clone(), place.2, entry.offset), (name, QueueId(0), offset));
     }
@@ -268,7 +269,8 @@ impl Model {
             let topic = self.topics.get_mut(&name).unwrap();
             let id = QueueId(queue.0 % topic.config.queues.max(1));
             let queue = &mut topic.queues[id.0 as usize];
-            let (offset, visible) = (QueueOffset(queue.len() as u64), Timestamp(at.stamp));
+            let offset = QueueOffset(queue.len() as u64);
+            let visible = Timestamp(at.stamp);
             queue.push(QueueEntry { offset, visible, ..*entry });
             self.copy_retry(&(c.topic.clone(), c.queue, entry.offset), (name, id, offset));
             count += 1;

@@ -93,7 +93,9 @@ pub(crate) fn resolve(step: &Step, model: &Model) -> Command {
         } => {
             let place = |queue| (group(g), topic(t), QueueId(queue));
             let picks = picks.iter().map(|step| pick(step, model, &place(step.queue))).collect();
-            let (group, topic, client) = (group(g), topic(t), client(c));
+            let group = group(g);
+            let topic = topic(t);
+            let client = client(c);
             Command::PopFifo(PopFifo {
                 group,
                 topic,
@@ -111,7 +113,8 @@ pub(crate) fn resolve(step: &Step, model: &Model) -> Command {
             Command::DeadLetter(DeadLetter { group, topic, handle })
         }
         Step::Redrive { topic: t, queue, from, count } => {
-            let (topic, queue) = (topic(t), QueueId(queue));
+            let topic = topic(t);
+            let queue = QueueId(queue);
             let next = model.redriven.get(&(topic.clone(), queue)).copied().unwrap_or_default();
             let from = QueueOffset(next.saturating_add_signed(from.into()));
             Command::Redrive(Redrive { topic, queue, from, count })

@@ -118,7 +118,8 @@ impl<'a> Replica<'a> {
 
     /// Checks every query against the model.
     pub(crate) fn check_views(&self) {
-        let (state, model) = (self.state(), &self.log.model);
+        let state = self.state();
+        let model = &self.log.model;
         assert_eq!(state.log_time(), Timestamp(self.log.entries.last().unwrap().stamp));
         let memberships = self.log.entries.iter().filter_map(|entry| match &entry.payload {
             Payload::Membership(bytes) => Some(bytes),
@@ -152,7 +153,8 @@ impl<'a> Replica<'a> {
     }
 
     fn check_queue(&self, t: usize, queue: QueueId) {
-        let (state, topic) = (self.state(), topic(t));
+        let state = self.state();
+        let topic = topic(t);
         let known = self.log.model.topics.get(&topic);
         let readable = |m: &&crate::model::TopicModel| queue.0 < m.readable;
         let Some(expected) = known.filter(readable).map(|m| &m.queues[queue.0 as usize]) else {
@@ -192,7 +194,8 @@ impl<'a> Replica<'a> {
     }
 
     fn check_progress(&self, g: usize, t: usize, queue: QueueId) {
-        let (state, model) = (self.state(), &self.log.model);
+        let state = self.state();
+        let model = &self.log.model;
         let place = (group(g), topic(t), queue);
         let known = model.topics.get(&place.1);
         let readable = |m: &&crate::model::TopicModel| queue.0 < m.readable;
@@ -220,7 +223,8 @@ impl<'a> Replica<'a> {
     }
 
     fn check_due(&self, g: usize, t: usize) {
-        let (state, model) = (self.state(), &self.log.model);
+        let state = self.state();
+        let model = &self.log.model;
         let now = self.log.stamp;
         let mut all = vec![];
         for queue in (0..QUEUES).map(QueueId) {

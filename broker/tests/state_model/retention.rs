@@ -91,7 +91,8 @@ impl Model {
                 all.extend(entries.iter().filter(|entry| min <= entry.offset.0).map(|entry| {
                     let reference =
                         Reference::Entry { topic: topic.clone(), queue, offset: entry.offset };
-                    let (position, len) = (entry.position.0, entry.len.into());
+                    let position = entry.position.0;
+                    let len = entry.len.into();
                     LiveReference { reference, topic: topic.clone(), position, len }
                 }));
             }
@@ -102,10 +103,12 @@ impl Model {
     }
 
     pub(crate) fn relocate(&mut self, at: ApplyContext, c: &Relocate) -> Outcome {
-        let (mut references, mut bytes) = (0, 0);
+        let mut references = 0;
+        let mut bytes = 0;
         for (number, message) in c.messages.iter().enumerate() {
             let rest: u64 = c.messages[number..].iter().map(|m| m.bytes.len() as u64).sum();
-            let (from, to) = (message.from.0, at.end - rest);
+            let from = message.from.0;
+            let to = at.end - rest;
             let mut moved = 0;
             for reference in &message.references {
                 moved += u32::from(self.relocate_one(reference, from, to));

@@ -21,7 +21,8 @@ pub(crate) type Retries = BTreeMap<EntryKey, Retry>;
 const GROUP: usize = GROUPS.len() - 1;
 
 pub(crate) fn step() -> impl Strategy<Value = Step> {
-    let (retries, letters) = (retry_topic(&group(GROUP)), dead_letter_topic(&group(GROUP)));
+    let retries = retry_topic(&group(GROUP));
+    let letters = dead_letter_topic(&group(GROUP));
     let own = || prop::sample::select(vec![retries.clone(), letters.clone()]);
     let entry = (prop_oneof![Just(topic(0)), own()], prop::bool::weighted(0.1), 0..3_u64);
     let delay = prop::option::of(prop::sample::select(vec![0_u64, 0, 50, 60_000]));
@@ -57,7 +58,8 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
             Command::PutTopic(PutTopic { topic: retries.clone(), config, create_only: false })
         });
     let redrive = (0..3_u64).prop_map(move |from| {
-        let (topic, from) = (letters.clone(), QueueOffset(from));
+        let topic = letters.clone();
+        let from = QueueOffset(from);
         Command::Redrive(Redrive { topic, queue, from, count: 1 })
     });
     let fire = Just(Command::Fire(Fire { most: 9 }));
@@ -71,7 +73,8 @@ impl Model {
         at: ApplyContext,
         c: &SendBack,
     ) -> Result<Outcome, Rejection> {
-        let (retries, letters) = (retry_topic(&c.group), dead_letter_topic(&c.group));
+        let retries = retry_topic(&c.group);
+        let letters = dead_letter_topic(&c.group);
         if [&retries, &letters].iter().any(|to| self.sent_before(at, to, c.dedupe).is_some()) {
             return Ok(Outcome::Done);
         }
@@ -106,8 +109,8 @@ impl Model {
         let queues = known.readable;
         let entries = known.queues[..queues as usize].get(queue.0 as usize);
         let entries = entries.ok_or(Rejection::QueueNotFound { queues })?;
-        let (min, max) =
-            (QueueOffset(self.min_of(topic, *queue)), QueueOffset(entries.len() as u64));
+        let min = QueueOffset(self.min_of(topic, *queue));
+        let max = QueueOffset(entries.len() as u64);
         let entry = entries.iter().find(|entry| entry.offset == *offset && min <= *offset);
         entry.copied().ok_or(Rejection::OffsetOutOfRange { min, max })
     }

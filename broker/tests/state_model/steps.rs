@@ -186,7 +186,8 @@ fn permission() -> impl Strategy<Value = v2::Permission> {
 pub(crate) fn step() -> impl Strategy<Value = Step> {
     // The first of each is the most likely, so that steps interact.
     let often = |count| prop_oneof![2 => Just(0), 1 => 0..count];
-    let (topics, groups) = (often(TOPICS.len()), often(GROUPS.len()));
+    let topics = often(TOPICS.len());
+    let groups = often(GROUPS.len());
     let clients = often(CLIENTS.len());
     let ms = || prop::sample::select(vec![0_u64, 100, 60_000, 600_000]);
     // Closing a topic is rare: nothing can be sent to it then.
@@ -339,7 +340,9 @@ fn resolve(step: &Step, model: &Model, now: u64) -> Option<Command> {
         Step::Pop { group: g, topic: t, client: c, auto_renew, invisible_ms, picks } => {
             let place = |queue| (group(g), topic(t), QueueId(queue));
             let picks = picks.iter().map(|step| pick(step, model, &place(step.queue))).collect();
-            let (group, topic, client) = (group(g), topic(t), client(c));
+            let group = group(g);
+            let topic = topic(t);
+            let client = client(c);
             Command::Pop(Pop { group, topic, client, auto_renew, invisible_ms, picks })
         }
         Step::Ack { handles } => {
@@ -355,8 +358,11 @@ fn resolve(step: &Step, model: &Model, now: u64) -> Option<Command> {
             Command::ChangeInvisible(ChangeInvisible { group, topic, handle, invisible_ms })
         }
         Step::Renew { group: g, topic: t, queue, client: c, trusted_since, invisible_ms } => {
-            let (group, topic, client) = (group(g), topic(t), client(c));
-            let (queue, trusted_since) = (QueueId(queue), Timestamp(trusted_since));
+            let group = group(g);
+            let topic = topic(t);
+            let client = client(c);
+            let queue = QueueId(queue);
+            let trusted_since = Timestamp(trusted_since);
             Command::Renew(Renew { group, topic, queue, client, trusted_since, invisible_ms })
         }
         Step::Commit { group: g, topic: t, queue, offset } => {

@@ -117,7 +117,8 @@ impl Model {
         });
         ready.sort_by_key(|n| (self.timers[*n].due, *n));
         ready.truncate(c.most as usize);
-        let (mut due, mut dropped) = (vec![], 0);
+        let mut due = vec![];
+        let mut dropped = 0;
         for number in ready {
             let timer = &mut self.timers[number];
             timer.status =
@@ -253,7 +254,8 @@ pub(crate) fn resolve(step: &Step, model: &Model, now: u64) -> Command {
                 false => {
                     let number = which.index(model.timers.len());
                     let timer = &model.timers[number];
-                    let (due, number) = (Timestamp(timer.due), number as u64);
+                    let due = Timestamp(timer.due);
+                    let number = number as u64;
                     (TimerId { due, number }, timer.topic.clone().unwrap_or(topic(0)))
                 }
             };

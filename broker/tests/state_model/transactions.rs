@@ -264,7 +264,8 @@ impl Model {
 
 impl Replica<'_> {
     pub(crate) fn check_transactions(&self) {
-        let (state, expected) = (self.state(), &self.log.model.transactions.pending);
+        let state = self.state();
+        let expected = &self.log.model.transactions.pending;
         let parked = expected.values().filter(|half| half.parked).count();
         let counts = state.unresolved();
         assert_eq!((counts.pending, counts.parked), (expected.len() - parked, parked));

@@ -56,7 +56,8 @@ mod tests {
                 }
                 (bit_set, set)
             };
-            let ((sent, sent_set), (got, got_set)) = (bit_set(&sent), bit_set(&got));
+            let (sent, sent_set) = bit_set(&sent);
+            let (got, got_set) = bit_set(&got);
             prop_assert_eq!(sent.count(), sent_set.len() as u64);
             prop_assert_eq!(sent.missing_from(&got), sent_set.difference(&got_set).count() as u64);
         }

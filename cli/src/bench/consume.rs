@@ -257,7 +257,8 @@ impl Receiver {
             Ack::Together => vec![entries],
         };
         let ack = async |entries: Vec<v2::AckMessageEntry>| {
-            let (began, count) = (Instant::now(), entries.len() as u64);
+            let began = Instant::now();
+            let count = entries.len() as u64;
             let outcome = ack(&self.client, &args.group, &self.shared.topic, entries).await;
             let ended = Instant::now();
             let mut counters = self.shared.counters();

@@ -69,7 +69,8 @@ async fn write(
     waiting: PendingResponses,
     timeout_ms: u32,
 ) {
-    let (mut next, mut batch) = (0, Vec::with_capacity(MAX_BATCH));
+    let mut next = 0;
+    let mut batch = Vec::with_capacity(MAX_BATCH);
     while submitted.recv_many(&mut batch, MAX_BATCH).await > 0 {
         let mut sends = Vec::with_capacity(batch.len());
         {

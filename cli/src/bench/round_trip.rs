@@ -72,7 +72,9 @@ pub(super) async fn run(
     for queue in brokers {
         let client = waiting.clone();
         let topic = load.topic.clone();
-        let (args, queue, arrived) = (Arc::clone(&args), queue.clone(), arrived.clone());
+        let args = Arc::clone(&args);
+        let queue = queue.clone();
+        let arrived = arrived.clone();
         consumers.spawn(async move {
             let consumer = Consumer { client, topic, args, queue, run };
             consumer.run(arrived).await;
@@ -96,7 +98,8 @@ async fn measure(
 ) -> Result<RoundTrips> {
     let template = produce::template(load, run, 0)?;
     let mut client = sender.clone();
-    let (mut sends, mut end_to_end) = (Latencies::new(), Latencies::new());
+    let mut sends = Latencies::new();
+    let mut end_to_end = Latencies::new();
     for number in 0..WARM_UP + args.samples {
         let due = Instant::now();
         let messages = vec![template.message(Stamp { number, due })];

@@ -193,7 +193,8 @@ pub(super) async fn both(
     while consumers.missing(&stored) > 0 && ended.elapsed() < args.drain {
         time::sleep(POLL).await;
     }
-    let (missing, drained) = (consumers.missing(&stored), ended.elapsed());
+    let missing = consumers.missing(&stored);
+    let drained = ended.elapsed();
     let consumed = consumers.stop().await?;
 
     let seconds = produced.sends.seconds;
@@ -202,7 +203,8 @@ pub(super) async fn both(
         .into_iter()
         .for_each(|measurement| results.push(measurement));
     if let Some(end_to_end) = consumed.send_to_receive {
-        let (address, cluster) = (&target.address, &target.cluster);
+        let address = &target.address;
+        let cluster = &target.cluster;
         let mut end_to_end =
             Measurement::of_latency("send to receive", address, cluster, load, end_to_end, seconds);
         (end_to_end.in_flight, end_to_end.batch) = (load.in_flight, load.batch);
@@ -249,7 +251,8 @@ pub(super) async fn send_to_receive(
         round_trip::run(load, args, &target.clients[0], &waiting[0], &target.queues, target.run)
             .await?;
     let seconds = began.elapsed().as_secs_f64();
-    let (address, cluster) = (&target.address, &target.cluster);
+    let address = &target.address;
+    let cluster = &target.cluster;
     results.push(Measurement::of_latency("send", address, cluster, load, trips.send, seconds));
     let end_to_end = trips.send_to_receive;
     results.push(Measurement::of_latency(

@@ -47,7 +47,8 @@ fn topics_and_groups_are_deleted_and_quotas_set() {
         ..Default::default()
     };
     let retire = |force| {
-        let (topic, broker_name) = ("orders".into(), "broker-b".into());
+        let topic = "orders".into();
+        let broker_name = "broker-b".into();
         Change::RetireTopic(admin::RetireTopic { topic, broker_name, force })
     };
     let expected = [

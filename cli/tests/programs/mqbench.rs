@@ -103,7 +103,8 @@ fn batches_count_their_messages() {
     let echo = Echo::start();
     let found = json(&format!("produce -e {} {SHORT} --batch 50 --keys --tag t", echo.address));
     let figure = &found["figures"][0];
-    let (requests, messages) = (number(&figure["requests"]), number(&figure["messages"]));
+    let requests = number(&figure["requests"]);
+    let messages = number(&figure["messages"]);
     assert!((messages - 50.0 * requests).abs() < 0.5 && requests > 0.0, "{figure}");
 }
 
@@ -144,7 +145,8 @@ fn one_at_a_time_is_one_in_flight() {
 
 #[test]
 fn the_hop_compares_two_nodes() {
-    let (direct, other) = (Echo::start(), Echo::start());
+    let direct = Echo::start();
+    let other = Echo::start();
     let found =
         json(&format!("hop {SHORT} --leader {} --access-point {}", direct.address, other.address));
     assert_eq!(found["ratios"].as_array().unwrap().len(), 2);

@@ -64,7 +64,8 @@ impl Users for FakeUsers {
         &self,
         request: Request<ListUsersRequest>,
     ) -> Result<Response<ListUsersResponse>, Status> {
-        let (name, mut users) = (request.into_inner().name, self.0.lock().unwrap().users.clone());
+        let name = request.into_inner().name;
+        let mut users = self.0.lock().unwrap().users.clone();
         users.retain(|user| name.is_empty() || user.name == name);
         Ok(Response::new(ListUsersResponse { error: None, users }))
     }
@@ -83,7 +84,8 @@ impl Fixture {
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
         let runtime = runtime.worker_threads(1).enable_all().build().unwrap();
         let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
-        let (users, address) = (FakeUsers::default(), listener.local_addr().unwrap());
+        let users = FakeUsers::default();
+        let address = listener.local_addr().unwrap();
         let state = Arc::clone(&users.0);
         let record = move |request: Request<()>| {
             let header = request.metadata().get(proto::header::AUTHORIZATION);

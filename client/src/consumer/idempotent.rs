@@ -236,7 +236,8 @@ mod tests {
     #[tokio::test]
     async fn what_failed_is_done_again() {
         let once = once();
-        let (success, failure) = (ConsumeResult::Success, ConsumeResult::Failure);
+        let success = ConsumeResult::Success;
+        let failure = ConsumeResult::Failure;
         assert_eq!(consume(&once, message("1", None), failure).await, (failure, true));
         assert_eq!(consume(&once, message("1", None), success).await, (success, true));
     }

@@ -87,14 +87,16 @@ impl LiteSubscriptions {
         group: &str,
         topic: String,
     ) -> Result<Self, Error> {
-        let (client, group) = (Arc::clone(client), group.to_owned());
+        let client = Arc::clone(client);
+        let group = group.to_owned();
         let lite =
             Self(Arc::new(Inner { client, group, topic, calling: tokio::sync::Mutex::new(()) }));
         if let Err(error) = lite.sync_all().await {
             lite.0.client.close().await;
             return Err(error);
         }
-        let (task, mut stopped) = (lite.clone(), lite.0.client.stopped());
+        let task = lite.clone();
+        let mut stopped = lite.0.client.stopped();
         tokio::spawn(async move {
             while tokio::time::timeout(SYNC_INTERVAL, stopped.wait_for(|stop| *stop)).await.is_err()
             {
@@ -161,7 +163,8 @@ impl LiteSubscriptions {
             offset_option,
         };
         let call = |address: Address| async move {
-            let (request, wait) = (request.clone(), client.config.request_timeout);
+            let request = request.clone();
+            let wait = client.config.request_timeout;
             let response = client.unary(&address, request, wait, |mut rpc, request| async move {
                 rpc.sync_lite_subscription(request).await
             });

@@ -110,7 +110,8 @@ mod tests {
     fn a_file_keeps_offsets_across_processes() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("offsets");
-        let (one, other) = (MessageQueue::new("t", "a", 0), MessageQueue::new("t", "a", 1));
+        let one = MessageQueue::new("t", "a", 0);
+        let other = MessageQueue::new("t", "a", 1);
         let store = FileOffsets::open(&path).unwrap();
         assert_eq!(store.load(&one).unwrap(), None);
         store.save(&one, 7).unwrap();

@@ -59,7 +59,8 @@ impl Prefetcher {
             }
             let queue = state.routed.queue.clone();
             if !self.queues.contains_key(&queue) {
-                let (seeks, filter) = (state.seeks, state.filter.clone());
+                let seeks = state.seeks;
+                let filter = state.filter.clone();
                 let task = self.pulls.spawn(pull(Arc::clone(reader), state));
                 self.queues.insert(queue, InFlightPull { seeks, filter, task });
             }

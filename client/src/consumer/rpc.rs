@@ -84,7 +84,8 @@ async fn receive_at(
     request.metadata_mut().insert(header::BULK_RECEIVE, MetadataValue::from_static("1"));
     let response = rpc.receive_message(request);
     let mut parts = timeout(wait, response).await.map_err(late)?.map_err(failed)?.into_inner();
-    let (mut status, mut messages) = (None, Vec::new());
+    let mut status = None;
+    let mut messages = Vec::new();
     let broker = receive.routed.queue.broker_name();
     let collect = async {
         while let Some(part) = parts.message().await? {

@@ -131,7 +131,8 @@ impl Batcher {
     ) -> Result<(), Error> {
         let units = (encoded.len() / BYTES_PER_PERMIT + 1).min(self.max_units);
         let units = u32::try_from(units).unwrap_or(u32::MAX);
-        let (messages, bytes) = (Arc::clone(&self.messages), Arc::clone(&self.bytes));
+        let messages = Arc::clone(&self.messages);
+        let bytes = Arc::clone(&self.bytes);
         let full = || Error::Overloaded { in_flight: self.max_messages };
         let (message, bytes) = if wait {
             let message = messages.acquire_owned().await.map_err(|_| Error::Closed)?;

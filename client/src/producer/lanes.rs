@@ -80,7 +80,8 @@ impl<T> Lanes<T> {
         let lane = self.ready.pop_front()?;
         let waiting = self.lanes.get_mut(&lane)?;
         waiting.listed = false;
-        let (mut batch, mut bytes) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut bytes = 0;
         while let Some((_, size)) = waiting.items.front() {
             let full = batch.len() >= self.limits.messages || bytes + size > self.limits.bytes;
             if full && !batch.is_empty() {

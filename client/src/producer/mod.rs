@@ -146,12 +146,15 @@ impl Producer {
     /// group.
     pub async fn send_batch(&self, messages: Vec<Message>) -> Result<Vec<SendReceipt>, Error> {
         let turn = self.0.turn.fetch_add(1, Ordering::Relaxed);
-        let (mut encoded, mut ids, mut queue) = (Vec::new(), Vec::new(), None);
+        let mut encoded = Vec::new();
+        let mut ids = Vec::new();
+        let mut queue = None;
         let mut topic: Option<String> = None;
         for message in messages {
             let prepared = self.prepare(message, &self.0.options.selector, turn, false).await?;
             if let Some(one) = topic.as_ref().filter(|one| **one != prepared.outgoing.topic) {
-                let (one, other) = (one.parse()?, prepared.outgoing.topic.parse()?);
+                let one = one.parse()?;
+                let other = prepared.outgoing.topic.parse()?;
                 return Err(proto::InvalidMessage::MixedTopics { one, other }.into());
             }
             topic.get_or_insert_with(|| prepared.outgoing.topic.clone());
@@ -166,7 +169,8 @@ impl Producer {
             (results, Some(error)) if results.is_empty() => return Err(error),
             (_, Some(error)) => return Err(Error::AfterUnknown { last: Box::new(error) }),
         };
-        let (mut receipts, mut ids) = (Vec::with_capacity(ids.len()), ids.into_iter());
+        let mut receipts = Vec::with_capacity(ids.len());
+        let mut ids = ids.into_iter();
         for (entries, address) in results {
             for (entry, id) in entries.into_iter().zip(&mut ids) {
                 receipts.push(receipt(address.as_str(), id, entry)?);
@@ -374,7 +378,8 @@ impl Producer {
         (picked, fixed): (usize, bool),
         repeatable: bool,
     ) -> Batch {
-        let (max_attempts, streamed) = (self.0.options.attempts, self.0.options.streamed);
+        let max_attempts = self.0.options.attempts;
+        let streamed = self.0.options.streamed;
         Batch { topic, messages, picked, fixed, max_attempts, repeatable, streamed }
     }
 }

@@ -80,7 +80,8 @@ impl Outgoing {
         }
         let encoded = wire.encode_to_vec().into();
         let message_id = wire.system_properties.map(|system| system.message_id).unwrap_or_default();
-        let (topic, message_group) = (message.topic, message.message_group.or(message.lite_topic));
+        let topic = message.topic;
+        let message_group = message.message_group.or(message.lite_topic);
         Ok(Self { topic, message_group, priority: message.priority, message_id, encoded })
     }
 }
@@ -106,7 +107,8 @@ mod tests {
         change: impl Fn(&mut EncodeContext<'_>),
     ) -> Result<v2::Message, Error> {
         let config = ClientConfig::new("h:1").unwrap().namespace("shop");
-        let (settings, route) = (ServerSettings::default(), Route::default());
+        let settings = ServerSettings::default();
+        let route = Route::default();
         let mut context = EncodeContext {
             config: &config,
             settings: &settings,
@@ -156,13 +158,12 @@ mod tests {
     fn a_type_that_the_topic_does_not_take_is_refused_unless_the_server_checks_nothing() {
         let fifo = || Message::new("orders", "x").message_group("g");
         let route = Route { accepts: vec![v2::MessageType::Normal], ..Default::default() };
-        let (strict, lax) = (
-            ServerSettings::default(),
-            ServerSettings { validate_type: false, ..Default::default() },
-        );
+        let strict = ServerSettings::default();
+        let lax = ServerSettings { validate_type: false, ..Default::default() };
         let send = |settings: &ServerSettings| {
             let config = ClientConfig::new("h:1").unwrap();
-            let (route, compress_from) = (&route, None);
+            let route = &route;
+            let compress_from = None;
             let context = EncodeContext {
                 config: &config,
                 settings,

@@ -137,7 +137,8 @@ impl Streams {
         if let Some(known) = streams.get(address).filter(|known| known.is_usable()) {
             return known.clone();
         }
-        let (client, to) = (Arc::clone(client), address.clone());
+        let client = Arc::clone(client);
+        let to = address.clone();
         // A separate task, so that it continues if the first caller is cancelled.
         let opening = tokio::spawn(async move { open(&client, &to).await });
         let stream = async move { opening.await.unwrap_or(Err(Error::Closed)) }.boxed().shared();
@@ -175,8 +176,8 @@ async fn open(client: &Client, address: &Address) -> Result<Stream, Error> {
     let (submit, submitted) = mpsc::channel(QUEUE_CAPACITY);
     let responses = PendingResponses::default();
     let writer = write(submitted, outgoing);
-    let (reader, waiting) =
-        (read(opened.into_inner(), Arc::clone(&responses)), Arc::clone(&responses));
+    let reader = read(opened.into_inner(), Arc::clone(&responses));
+    let waiting = Arc::clone(&responses);
     tokio::spawn(async move {
         let mut reader = pin!(reader);
         tokio::select! {
@@ -247,7 +248,8 @@ async fn write(mut submitted: mpsc::Receiver<SendOne>, outgoing: mpsc::Sender<Se
                 None => return,
             },
         };
-        let (mut bytes, mut sends) = (size(&first), vec![first]);
+        let mut bytes = size(&first);
+        let mut sends = vec![first];
         while left.is_none() && sends.len() < MAX_BATCH {
             let Ok(one) = submitted.try_recv() else { break };
             bytes += size(&one);

@@ -150,7 +150,8 @@ async fn messages_come_as_a_stream() {
 /// The death of an access point costs a simple consumer nothing but a moment.
 #[tokio::test]
 async fn a_simple_consumer_survives_the_death_of_an_access_point() {
-    let (mut first, second) = (server(1), server(1));
+    let mut first = server(1);
+    let second = server(1);
     let consumer = SimpleConsumer::builder(config(&[&first, &second]), "billing")
         .subscribe("orders", "*")
         .build()
@@ -167,14 +168,19 @@ async fn a_simple_consumer_survives_the_death_of_an_access_point() {
 #[tokio::test]
 async fn a_push_consumer_consumes_everything_within_its_bounds() {
     let server = server(200);
-    let (seen, running, most) =
-        (Seen::default(), Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
-    let (see, run, max) = (seen.clone(), Arc::clone(&running), Arc::clone(&most));
+    let seen = Seen::default();
+    let running = Arc::new(AtomicUsize::new(0));
+    let most = Arc::new(AtomicUsize::new(0));
+    let see = seen.clone();
+    let run = Arc::clone(&running);
+    let max = Arc::clone(&most);
     let consumer = push(&server)
         .concurrency(4)
         .max_cached(16)
         .listen(move |message| {
-            let (see, run, max) = (see.clone(), Arc::clone(&run), Arc::clone(&max));
+            let see = see.clone();
+            let run = Arc::clone(&run);
+            let max = Arc::clone(&max);
             async move {
                 max.fetch_max(run.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
                 tokio::time::sleep(Duration::from_millis(1)).await;
@@ -253,12 +259,15 @@ async fn an_acknowledgement_is_repeated_until_it_is_known() {
 #[tokio::test]
 async fn closing_loses_no_acknowledgement() {
     let server = server(50);
-    let (seen, go) = (Seen::default(), Arc::new(Notify::new()));
-    let (see, gate) = (seen.clone(), Arc::clone(&go));
+    let seen = Seen::default();
+    let go = Arc::new(Notify::new());
+    let see = seen.clone();
+    let gate = Arc::clone(&go);
     let consumer = push(&server)
         .concurrency(3)
         .listen(move |message| {
-            let (see, gate) = (see.clone(), Arc::clone(&gate));
+            let see = see.clone();
+            let gate = Arc::clone(&gate);
             async move {
                 see.add(body(&message));
                 gate.notified().await;
@@ -284,7 +293,8 @@ async fn closing_loses_no_acknowledgement() {
 async fn at_most_once_acknowledges_first() {
     let server = server(5);
     let seen = Seen::default();
-    let (see, state) = (seen.clone(), Arc::clone(&server.state));
+    let see = seen.clone();
+    let state = Arc::clone(&server.state);
     let consumer = push(&server)
         .at_most_once(true)
         .listen(move |message| {
@@ -314,10 +324,12 @@ async fn ordered_messages_wait_for_each_other_within_their_group() {
     }
     let seen = Seen::default();
     let failures = Arc::new(AtomicUsize::new(2));
-    let (see, left) = (seen.clone(), failures);
+    let see = seen.clone();
+    let left = failures;
     let consumer = push(&server)
         .listen(move |message| {
-            let (see, left) = (see.clone(), Arc::clone(&left));
+            let see = see.clone();
+            let left = Arc::clone(&left);
             async move {
                 let fails = &message.body()[..] == b"4"
                     && left
@@ -427,7 +439,8 @@ async fn a_push_consumer_changes_its_subscriptions() {
 /// The death of the access point costs a push consumer no message.
 #[tokio::test]
 async fn a_push_consumer_survives_the_death_of_an_access_point() {
-    let (mut first, second) = (server(3), server(0));
+    let mut first = server(3);
+    let second = server(0);
     let seen = Seen::default();
     let see = seen.clone();
     let consumer = PushConsumer::builder(config(&[&first, &second]), "billing")

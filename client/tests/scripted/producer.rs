@@ -126,7 +126,8 @@ async fn what_cannot_work_does_not_start() {
 /// When an access point dies, the next one takes over within the send.
 #[tokio::test]
 async fn the_death_of_an_access_point_costs_no_send() {
-    let (mut first, second) = (normal(), normal());
+    let mut first = normal();
+    let second = normal();
     let producer =
         Producer::builder(config(&[&first, &second])).topic("orders").build().await.unwrap();
     producer.send(Message::new("orders", "one")).await.unwrap();
@@ -141,7 +142,8 @@ async fn the_death_of_an_access_point_costs_no_send() {
 /// A retry prefers another broker, and the one that failed is left alone for a while.
 #[tokio::test]
 async fn a_retry_prefers_another_broker() {
-    let (a, b) = (normal(), normal());
+    let a = normal();
+    let b = normal();
     let brokers =
         vec![("a".to_owned(), a.address.clone(), 2), ("b".to_owned(), b.address.clone(), 2)];
     a.state().topics.get_mut("orders").unwrap().brokers = brokers;
@@ -171,7 +173,8 @@ async fn a_batch_is_one_request() {
 #[tokio::test]
 async fn submitted_messages_share_requests_with_and_without_streams() {
     // However slow the machine is, the server is slower.
-    let (unary, stream) = (Duration::from_millis(100), Duration::from_millis(20));
+    let unary = Duration::from_millis(100);
+    let stream = Duration::from_millis(20);
     for (server, hold) in
         [(ScriptedBroker::start(), unary), (ScriptedBroker::with_streams(), stream)]
     {
@@ -420,7 +423,8 @@ async fn closing_loses_nothing() {
 #[tokio::test]
 async fn access_points_are_found_by_http() {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    let (mut first, second) = (normal(), normal());
+    let mut first = normal();
+    let second = normal();
     let listed = Arc::new(Mutex::new(first.address.clone()));
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/rocketmq/nsaddr", listener.local_addr().unwrap());
@@ -469,7 +473,8 @@ async fn a_half_message_carries_its_recovery_duration() {
 /// A topic moves while no call fails, so only the periodic refresh can notice.
 #[tokio::test]
 async fn a_moved_topic_is_found_after_the_route_refresh_interval() {
-    let (a, b) = (normal(), normal());
+    let a = normal();
+    let b = normal();
     let producer = async |interval| {
         let config = ClientConfig::new(&a.address).unwrap().request_timeout(mocks::TIMEOUT);
         let config = config.route_refresh_interval(interval);

@@ -220,7 +220,8 @@ fn what_is_reserved_is_never_refused() {
     node.append(records(1, 0..1, 300)).unwrap();
     let used: usize = disk.names().iter().map(|name| disk.contents(name).unwrap().len()).sum();
     disk.set_capacity(Some(3 * used as u64));
-    let (mut next, mut body) = (1, 300_usize);
+    let mut next = 1;
+    let mut body = 300_usize;
     let three = |body: usize| 3 * (2 * 64 + body as u64);
     while node.log.reserve(three(body), 3).is_ok() {
         node.append(records(1, next..next + 3, body)).unwrap();
@@ -313,7 +314,8 @@ fn readers_of_what_is_removed_get_it_whole_or_are_told() {
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let read = scope.spawn(|| {
-            let (mut held, mut gone) = (Vec::new(), 0_u64);
+            let mut held = Vec::new();
+            let mut gone = 0_u64;
             while !stop.load(Ordering::Relaxed) || gone == 0 {
                 for from in (0..400).step_by(20) {
                     match reader.frames(LogIndex(from)..LogIndex(400), 1000) {

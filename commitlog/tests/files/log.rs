@@ -79,7 +79,8 @@ fn positions_are_the_same_however_entries_were_grouped() {
 
 #[test]
 fn replicas_have_the_same_bytes_after_truncation_and_recycling() {
-    let (left, right) = (SimDisk::new(), SimDisk::new());
+    let left = SimDisk::new();
+    let right = SimDisk::new();
     let mut straight = Node::open(&left).unwrap();
     straight.append(records(1, 0..12, 500)).unwrap();
     straight.append(records(3, 12..40, 500)).unwrap();

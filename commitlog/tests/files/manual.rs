@@ -31,7 +31,8 @@ fn a_log_without_a_thread_works_when_it_is_told_to() {
 #[test]
 fn disks_take_files_in_and_give_them_out() {
     let dir = tempfile::tempdir().unwrap();
-    let (outside, inside) = (dir.path().join("outside"), dir.path().join("inside"));
+    let outside = dir.path().join("outside");
+    let inside = dir.path().join("inside");
     std::fs::write(&outside, b"new").unwrap();
     let disks: [Box<dyn Disk>; 2] =
         [Box::new(SimDisk::new()), Box::new(FileDisk::new(inside).unwrap())];

@@ -15,7 +15,8 @@ fn halves(reader: &Reader) -> Vec<(CheckedRange, Bytes)> {
         let len = frame.record.body.len() / 2;
         [0, len].map(|at| {
             let bytes = frame.record.body.slice(at..at + len);
-            let (len, crc) = (len.try_into().unwrap(), crc32fast::hash(&bytes));
+            let len = len.try_into().unwrap();
+            let crc = crc32fast::hash(&bytes);
             (CheckedRange::new(frame.position + at as u64, len, crc), bytes)
         })
     });

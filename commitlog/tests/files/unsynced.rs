@@ -21,7 +21,8 @@ fn open(disk: &SimDisk, flush: Flush) -> Result<Node, Error> {
 /// survive when the disk stops.
 fn run_workload(disk: &SimDisk, flush: Flush, all: &[Record]) -> usize {
     let Ok(mut node) = open(disk, flush) else { return 0 };
-    let (mut acked, mut voted) = (0, 0);
+    let mut acked = 0;
+    let mut voted = 0;
     for (until, vote) in [(3, false), (70, false), (71, false), (90, true), (170, false)] {
         let from = node.log.state().last.map_or(0, |last| last.index.0 + 1);
         let from = usize::try_from(from).unwrap();

@@ -46,7 +46,8 @@ pub(super) async fn fill(ctx: &mut RequestContext) -> Result<(), Problem> {
 }
 
 pub(super) async fn put(ctx: &mut RequestContext) -> Result<Plan, Problem> {
-    let (existing, form) = (find(ctx).await?, &ctx.params);
+    let existing = find(ctx).await?;
+    let form = &ctx.params;
     let name = form.text("name").to_owned();
     let page = link("/group", &[("name", &name)]);
     let (title, back) = match existing {

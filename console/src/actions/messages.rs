@@ -38,7 +38,8 @@ pub(super) fn send(ctx: &RequestContext) -> Result<Plan, Problem> {
         Some((name, value)) => Ok((name.trim().to_owned(), value.trim().to_owned())),
         None => Err(Problem::invalid(tr("properties: write NAME=VALUE on each line"))),
     });
-    let (now, id) = (wall_now(), hex::encode_upper(rand::random::<[u8; 16]>()));
+    let now = wall_now();
+    let id = hex::encode_upper(rand::random::<[u8; 16]>());
     let due = form.duration("delay")?.map(|delay| now.plus(delay));
     let system = SystemProperties {
         message_id: id.clone(),
@@ -102,8 +103,8 @@ pub(super) fn redrive(form: &Params) -> Result<Plan, Problem> {
 }
 
 pub(super) fn resend(form: &Params) -> Result<Plan, Problem> {
-    let (group, selected) =
-        (form.required::<ConsumerGroup>("group")?.to_string(), selection(form)?);
+    let group = form.required::<ConsumerGroup>("group")?.to_string();
+    let selected = selection(form)?;
     let count: usize = selected.values().map(Vec::len).sum();
     let lines = selected.iter().map(|(broker, offsets)| {
         format!("{broker}: {}", offsets.iter().map(u64::to_string).collect::<Vec<_>>().join(", "))

@@ -89,7 +89,8 @@ pub(crate) async fn confirm(mut ctx: RequestContext) -> Response {
         return ctx.fail(Problem::new(StatusCode::GONE, why));
     };
     ctx.api.scope.cluster.clone_from(&plan.cluster);
-    let (shown, action) = (plan.to_value(), plan.title.english());
+    let shown = plan.to_value();
+    let action = plan.title.english();
     let (results, failure) = plan.execute(&ctx.api).await;
     // The gateway audits each change of the plan, but no sends.
     let outcome = failure.as_ref().map_or("done", |problem| &problem.message);

@@ -22,10 +22,12 @@ use crate::{
 const PREVIEWED: usize = 128;
 
 pub(super) async fn reset(ctx: &RequestContext) -> Result<Plan, Problem> {
-    let (api, form) = (&ctx.api, &ctx.params);
+    let api = &ctx.api;
+    let form = &ctx.params;
     let group = form.required::<ConsumerGroup>("group")?.to_string();
     let topic = form.required::<Topic>("topic")?.to_string();
-    let (broker, queue_id) = (form.text("broker"), form.optional::<u32>("queue")?);
+    let broker = form.text("broker");
+    let queue_id = form.optional::<u32>("queue")?;
     let (to, title, target) = match (form.text("to"), form.time("time")?, form.optional("offset")?)
     {
         ("begin", ..) => {
@@ -53,7 +55,8 @@ pub(super) async fn reset(ctx: &RequestContext) -> Result<Plan, Problem> {
     if described.queues.is_empty() {
         return Err(Problem::invalid(text("topic {0} has no such queue", &[&topic])));
     }
-    let (topic_name, progress) = (&topic, &progress.queues);
+    let topic_name = &topic;
+    let progress = &progress.queues;
     let rows = for_rows(described.queues.iter().take(PREVIEWED).map(|queue| async move {
         let place = (&queue.broker_name, queue.queue_id);
         let current = progress.iter().find(|it| (&it.broker_name, it.queue_id) == place);

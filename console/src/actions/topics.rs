@@ -37,7 +37,8 @@ async fn existing(ctx: &RequestContext) -> Result<Option<TopicInfo>, Problem> {
 }
 
 pub(super) async fn fill(ctx: &mut RequestContext) -> Result<(), Problem> {
-    let (existing, form) = (existing(ctx).await?, &mut ctx.params);
+    let existing = existing(ctx).await?;
+    let form = &mut ctx.params;
     let Some(topic) = existing else {
         form.set("queues", DEFAULT_QUEUES);
         form.check(MessageType::Normal.as_str_name(), true);
@@ -75,7 +76,8 @@ pub(super) async fn put(ctx: &RequestContext) -> Result<Plan, Problem> {
         _ => form.duration("retention")?.map_or(0, millis),
     };
     let bytes = form.size("retention_bytes")?.unwrap_or(0);
-    let (queues, broker_names) = (form.required("queues")?, form.list("brokers"));
+    let queues = form.required("queues")?;
+    let broker_names = form.list("brokers");
 
     let existing = existing(ctx).await?;
     let create_only = existing.is_none();
@@ -163,7 +165,8 @@ async fn warn_of_expiry(api: &Api, plan: Plan, request: PreviewRetentionRequest)
 pub(super) async fn delete(ctx: &RequestContext) -> Result<Plan, Problem> {
     let name = ctx.params.required::<Topic>("name")?.to_string();
     let queues = ctx.api.call(DescribeTopicRequest { topic: name.clone() }).await?.queues;
-    let (title, back) = (text("Delete topic {0}", &[&name]), link("/topic", &[("name", &name)]));
+    let title = text("Delete topic {0}", &[&name]);
+    let back = link("/topic", &[("name", &name)]);
     Ok(Plan::new(title, back, Step::Delete(Change::DeleteTopic(name)))
         .leading_to("/topics".to_owned())
         .warning("Its messages and every consumer group's offsets in it are deleted. This cannot be undone.")

@@ -20,10 +20,8 @@ use crate::{
 fn plan(form: &Params, title: &'static str, change: Change) -> Result<Plan, Problem> {
     let name: String = form.required("name")?;
     acl::check_user_name(&name).map_err(Problem::invalid)?;
-    let (title, back) = (
-        text(title, &[&name, &form.text("resource")]),
-        link("/users", &[("cluster", form.text("cluster"))]),
-    );
+    let title = text(title, &[&name, &form.text("resource")]);
+    let back = link("/users", &[("cluster", form.text("cluster"))]);
     let step = Step::ChangeUser(ChangeUserRequest { name, change: Some(change) });
     let mut plan = Plan::new(title, back, step).detail("Cluster", form.text("cluster"));
     plan.cluster = form.optional("cluster")?;
@@ -42,7 +40,8 @@ pub(super) async fn fill(ctx: &mut RequestContext) -> Result<(), Problem> {
 }
 
 pub(super) fn put(form: &Params) -> Result<Plan, Problem> {
-    let (super_user, disabled) = (form.has("super_user"), form.has("disabled"));
+    let super_user = form.has("super_user");
+    let disabled = form.has("disabled");
     let key = form.raw("password");
     let secret = (!key.is_empty()).then(|| Secret { key: key.to_owned() });
     let plan = if form.has("edit") {

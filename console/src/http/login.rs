@@ -17,7 +17,8 @@ use crate::{locale::text, view};
 /// The user of the request's session, if it has a valid one.
 pub(super) fn access(app: &App, headers: &HeaderMap, peer: Peer) -> Option<Access> {
     let token = cookie(headers, &app.cookie_name)?;
-    let (mut session, authorizer) = (app.sessions.get(token)?, app.authorizer.as_ref()?);
+    let mut session = app.sessions.get(token)?;
+    let authorizer = app.authorizer.as_ref()?;
     let access = session.verify(authorizer, peer).ok();
     let access = access.filter(|_| session.refresh(authorizer.users()));
     if access.is_none() {
@@ -61,7 +62,8 @@ pub(crate) async fn log_in(
         Ok(form) => form,
         Err(problem) => return (problem.status, problem.message).into_response(),
     };
-    let (user, next) = (form.text("user"), form.text("next"));
+    let user = form.text("user");
+    let next = form.text("next");
     if !authorizer.is_ready() {
         authorizer.until_ready(HOLD).await;
     }

@@ -40,8 +40,8 @@ impl FromRequest<Arc<App>> for RequestContext {
             let next = wanted.map_or("", |wanted| wanted.as_str());
             return Err(Redirect::to(&link("/login", &[("next", next)])).into_response());
         }
-        let (api, path) =
-            (Api::new(Arc::clone(&app.services), access, peer.ip), request.uri().path().into());
+        let api = Api::new(Arc::clone(&app.services), access, peer.ip);
+        let path = request.uri().path().into();
         let mut ctx = Self {
             app: Arc::clone(app),
             api,
@@ -113,7 +113,8 @@ impl RequestContext {
     /// Not generic, so that the sorting is compiled once.
     fn indexed_table(&self, name: &str, total: usize, row: &dyn Fn(usize) -> Value) -> Value {
         let field = if name == "page" { "sort".to_owned() } else { format!("{name}_sort") };
-        let (mut rows, by) = (Vec::from_iter(0..total), self.params.text(&field));
+        let mut rows = Vec::from_iter(0..total);
+        let by = self.params.text(&field);
         let attribute = by.trim_start_matches('-');
         if !attribute.is_empty() {
             let key = |it: &usize| row(*it).get_attr(attribute).unwrap_or_default();
@@ -133,7 +134,8 @@ impl RequestContext {
         let size = usize::from(PAGE_ROWS);
         let pages = total.div_ceil(size).max(1);
         let number = self.or_report(self.params.optional(name)).unwrap_or(1).clamp(1, pages);
-        let (start, end) = ((number - 1) * size, total.min(number * size));
+        let start = (number - 1) * size;
+        let end = total.min(number * size);
         let to = |number: usize| self.link_with(name, &number.to_string());
         let pager = context! {
             total,

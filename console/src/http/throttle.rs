@@ -66,7 +66,8 @@ mod tests {
 
     #[test]
     fn an_address_waits_after_a_burst_whatever_others_do() {
-        let (throttle, start) = (Throttle::default(), Instant::now());
+        let throttle = Throttle::default();
+        let start = Instant::now();
         let attempt = |address: &str, at, outcome: Result<(), ()>| {
             throttle.attempt(address.parse().unwrap(), at, || outcome)
         };

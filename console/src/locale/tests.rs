@@ -21,7 +21,8 @@ fn folder(name: &str) -> Vec<String> {
 /// Splits a text into the parts outside and inside of the delimiters.
 fn split(text: &str, open: &str, close: &str) -> (String, String) {
     let mut parts = text.split(open);
-    let (mut outside, mut inside) = (parts.next().unwrap().to_owned(), String::new());
+    let mut outside = parts.next().unwrap().to_owned();
+    let mut inside = String::new();
     for (inner, outer) in parts.map(|part| part.split_once(close).unwrap()) {
         outside.extend([" ", outer]);
         inside.extend([inner, "\n"]);
@@ -63,7 +64,8 @@ fn every_text_is_translated_and_every_translation_is_used() {
     }
     used.retain(|text| !text.ends_with("iB") && text != "ConsoleLogin");
     let translated: BTreeSet<_> = CHINESE.keys().cloned().collect();
-    let (missing, unused) = (&used - &translated, &translated - &used);
+    let missing = &used - &translated;
+    let unused = &translated - &used;
     assert!(missing.is_empty() && unused.is_empty(), "missing: {missing:#?}\nunused: {unused:#?}");
     for (english, chinese) in CHINESE.iter() {
         for mark in ["{0}", "{1}", "{2}", "{3}", "{4}", "**", "`"] {

@@ -261,7 +261,8 @@ fn certificates(replicas: &[Named<'_>], own: Option<Timestamp>) -> Check {
     if let Some(time) = own {
         servers.entry(time.0).or_insert_with(|| [tr("this server")].into());
     }
-    let (now, first) = (wall_now().0, servers.keys().next().copied());
+    let now = wall_now().0;
+    let first = servers.keys().next().copied();
     let mut check =
         Check::new("First certificate expiry", first.map(format::relative), tr("none configured"));
     for (time, names) in servers.into_iter().take_while(|it| it.0 < now + CERTIFICATE_WARNING_MS) {

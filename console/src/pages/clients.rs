@@ -81,7 +81,8 @@ pub(super) fn row(client: &Connection) -> Value {
 }
 
 pub(crate) async fn list(ctx: RequestContext) -> Response {
-    let (mut listed, matches) = (ctx.api.read(ListConnectionsRequest {}).await, ctx.search());
+    let mut listed = ctx.api.read(ListConnectionsRequest {}).await;
+    let matches = ctx.search();
     listed.connections.retain(|client| {
         let texts = [&client.client_id, &client.address, &client.group];
         texts.into_iter().chain(client.topics.keys()).any(|text| matches(text))

@@ -214,7 +214,8 @@ impl Replica {
     }
 
     fn backup(&self) -> Option<Value> {
-        let (latest, error) = (self.number("backupTimestamp"), self.entry("backupError"));
+        let latest = self.number("backupTimestamp");
+        let error = self.entry("backupError");
         self.backup_health().map(|health| context! { health, latest, error })
     }
 

@@ -31,7 +31,8 @@ const EXPORT_BYTES: usize = 64 << 20;
 static EXPORTS: Semaphore = Semaphore::const_new(2);
 
 pub(crate) async fn list(ctx: RequestContext) -> Response {
-    let (listed, matches) = (ctx.api.stats(stats::of_groups()).await, ctx.search());
+    let listed = ctx.api.stats(stats::of_groups()).await;
+    let matches = ctx.search();
     let mut groups = stats::by_group(&listed.groups);
     groups.retain(|name, it| it.dead_letters > 0 && matches(name));
     let queues = ctx.table("page", groups.into_values().collect(), GroupTotals::to_value);
@@ -72,7 +73,8 @@ pub(crate) async fn export(ctx: RequestContext) -> Response {
 /// With the field `all`, the dead letters that match the filters; else the selected ones.
 async fn json_lines(ctx: &RequestContext) -> Result<String, Problem> {
     let group: ConsumerGroup = ctx.params.required("group")?;
-    let (topic, mut lines) = (format!("{DEAD_LETTER_PREFIX}{group}"), String::new());
+    let topic = format!("{DEAD_LETTER_PREFIX}{group}");
+    let mut lines = String::new();
     let mut add = |letter: BrowsedMessage| {
         lines += &json_line(&group, letter);
         (lines.len() <= EXPORT_BYTES).then_some(()).ok_or_else(|| {
@@ -103,8 +105,8 @@ async fn json_lines(ctx: &RequestContext) -> Result<String, Problem> {
 }
 
 fn json_line(group: &ConsumerGroup, letter: BrowsedMessage) -> String {
-    let (stored, info) =
-        (letter.stored.unwrap_or_default(), letter.dead_letter.unwrap_or_default());
+    let stored = letter.stored.unwrap_or_default();
+    let info = letter.dead_letter.unwrap_or_default();
     let message = stored.message.unwrap_or_default();
     let system = message.system_properties.clone().unwrap_or_default();
     let mut line = json!({

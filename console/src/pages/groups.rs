@@ -49,8 +49,10 @@ pub(crate) async fn list(ctx: RequestContext) -> Response {
         api.read(ListConnectionsRequest {}),
         api.stats(stats::of_groups()),
     );
-    let (mut groups, matches) = (listed.groups, ctx.search());
-    let (totals, mut members) = (stats::by_group(&measured.groups), HashMap::<&str, usize>::new());
+    let mut groups = listed.groups;
+    let matches = ctx.search();
+    let totals = stats::by_group(&measured.groups);
+    let mut members = HashMap::<&str, usize>::new();
     for client in connected.connections.iter().filter(|it| clients::is_member(it, &it.group)) {
         *members.entry(&client.group).or_default() += 1;
     }

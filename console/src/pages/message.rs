@@ -48,7 +48,8 @@ pub(super) async fn browsed_at(
     queue_id: u32,
     offset: u64,
 ) -> Result<Option<BrowsedMessage>, Problem> {
-    let (mut request, mut end) = (BrowseMessagesRequest::default(), MessageCursor::default());
+    let mut request = BrowseMessagesRequest::default();
+    let mut end = MessageCursor::default();
     (end.broker_name, end.queue_id, end.offset) =
         (broker.into(), queue_id, offset.saturating_add(1));
     (request.topic, request.broker_name) = (topic.into(), broker.into());
@@ -92,8 +93,10 @@ pub(crate) async fn show(ctx: RequestContext) -> Response {
 
 async fn details(ctx: &RequestContext) -> Result<Value, Problem> {
     let params = &ctx.params;
-    let (topic, broker) = (params.required::<Topic>("topic")?.to_string(), params.text("broker"));
-    let (queue_id, offset) = (params.required("queue")?, params.required("offset")?);
+    let topic = params.required::<Topic>("topic")?.to_string();
+    let broker = params.text("broker");
+    let queue_id = params.required("queue")?;
+    let offset = params.required("offset")?;
     let Some(stored) = at(&ctx.api, &topic, broker, queue_id, offset).await? else {
         let why = text(
             "queue {0} of {1} has no message at offset {2}; it may have expired",
@@ -108,7 +111,8 @@ async fn details(ctx: &RequestContext) -> Result<Value, Problem> {
     (request.topic, request.broker_name) = (topic.clone(), stored.broker_name.clone());
     (request.queue_id, request.offset) = (queue_id, offset);
     let retries = ctx.api.read(request).await.tracks;
-    let (group, mut letter) = (topic.strip_prefix(DEAD_LETTER_PREFIX), None);
+    let group = topic.strip_prefix(DEAD_LETTER_PREFIX);
+    let mut letter = None;
     ctx.api.check_operator_secret().await;
     if group.is_some() {
         letter = ctx

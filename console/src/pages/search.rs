@@ -22,7 +22,8 @@ use crate::{
 const FOUND: u32 = 500;
 
 pub(crate) async fn show(ctx: RequestContext) -> Response {
-    let (params, topic) = (&ctx.params, ctx.params.text("topic"));
+    let params = &ctx.params;
+    let topic = ctx.params.text("topic");
     let is_search =
         ["id", "key", "tag", "sql", "body", "from", "until"].iter().any(|it| params.has(it));
     let group = topic.strip_prefix(DEAD_LETTER_PREFIX);
@@ -95,7 +96,8 @@ async fn browse(ctx: &RequestContext, topic: &str) -> Result<Value, Problem> {
 }
 
 fn parse_cursor(text: &str) -> Option<MessageCursor> {
-    let (mut parts, mut cursor) = (text.splitn(4, ':'), MessageCursor::default());
+    let mut parts = text.splitn(4, ':');
+    let mut cursor = MessageCursor::default();
     cursor.stored_ms = parts.next()?.parse().ok()?;
     cursor.queue_id = parts.next()?.parse().ok()?;
     cursor.offset = parts.next()?.parse().ok()?;

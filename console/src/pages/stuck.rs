@@ -66,7 +66,8 @@ async fn oldest_unconsumed(api: &Api, queues: &[QueueProgress]) -> Option<Value>
     if !api.is_complete() || !api.may(&Permission::topic(&queue.topic, Actions::GET)) {
         return None;
     }
-    let (id, offset) = (queue.queue_id, queue.committed_offset);
+    let id = queue.queue_id;
+    let offset = queue.committed_offset;
     let stored = message::at(api, &queue.topic, &queue.broker_name, id, offset).await.ok()??;
     is_old(stored.stored_ms).then(|| message::row(&queue.topic, &stored))
 }

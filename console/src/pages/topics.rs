@@ -48,7 +48,8 @@ pub(crate) async fn list(ctx: RequestContext) -> Response {
     request.with_topics = true;
     let (listed, measured) = join!(ctx.api.read(ListTopicsRequest {}), ctx.api.stats(request));
     let totals = stats::by_topic(&measured.topics);
-    let (mut topics, matches) = (listed.topics, ctx.search());
+    let mut topics = listed.topics;
+    let matches = ctx.search();
     topics.retain(|topic| matches(name(topic)));
     // Retry and dead-letter topics come last.
     topics.sort_by_key(|topic| name(topic).starts_with('%'));
@@ -73,7 +74,8 @@ pub(crate) async fn show(ctx: RequestContext) -> Response {
     let Some(topic) = &described.topic else {
         return ctx.render("topic.html", context! { name });
     };
-    let (queues, mut connections) = (described.queues, connected.connections);
+    let queues = described.queues;
+    let mut connections = connected.connections;
     connections.retain(|client| client.topics.contains_key(&name));
     let groups = stats::by_group(&measured.groups).into_iter().collect();
     let groups = ctx.table("groups", groups, |(group, totals): &(&str, stats::GroupTotals<'_>)| {

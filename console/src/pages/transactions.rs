@@ -30,7 +30,8 @@ pub(crate) async fn list(ctx: RequestContext) -> Response {
     if !open.is_empty() {
         ctx.api.check_operator_secret().await;
     }
-    let (more, matches) = (continuations(&open), ctx.search());
+    let more = continuations(&open);
+    let matches = ctx.search();
     open.retain(|it| {
         [&it.transaction_id, &it.message_id, &it.client_id].iter().any(|it| matches(it))
     });

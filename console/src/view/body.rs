@@ -28,7 +28,10 @@ pub(crate) fn text(body: &[u8], bytes: usize) -> String {
 /// keys and round large numbers.
 pub(crate) fn json(body: &[u8]) -> Option<String> {
     serde_json::from_str::<IgnoredAny>(str::from_utf8(body).ok()?).ok()?;
-    let (mut out, mut depth, mut in_string, mut escaped) = (String::new(), 0_usize, false, false);
+    let mut out = String::new();
+    let mut depth = 0_usize;
+    let mut in_string = false;
+    let mut escaped = false;
     let line = |depth: usize| format!("\n{}", "  ".repeat(depth.min(INDENT_LEVELS)));
     for c in text(body, SHOWN_BYTES).chars() {
         if in_string {
@@ -68,8 +71,10 @@ pub(crate) fn hex(body: &[u8]) -> String {
     for (row, bytes) in body[..body.len().min(SHOWN_BYTES)].chunks(HEX_COLUMNS).enumerate() {
         let digits: Vec<_> = bytes.chunks(1).map(hex::encode).collect();
         let ascii = |byte: &u8| if (b' '..=b'~').contains(byte) { char::from(*byte) } else { '.' };
-        let (digits, ascii) = (digits.join(" "), bytes.iter().map(ascii).collect::<String>());
-        let (offset, width) = (row * HEX_COLUMNS, 3 * HEX_COLUMNS);
+        let digits = digits.join(" ");
+        let ascii = bytes.iter().map(ascii).collect::<String>();
+        let offset = row * HEX_COLUMNS;
+        let width = 3 * HEX_COLUMNS;
         writeln!(out, "{offset:08x}  {digits:width$} {ascii}").expect("a String takes any text");
     }
     out

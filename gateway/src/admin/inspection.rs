@@ -164,7 +164,8 @@ mod tests {
     fn page(broker: &str, times: &[u64], next: Option<u64>) -> Page {
         let mut messages = Vec::new();
         for &stored_ms in times {
-            let (mut message, broker_name) = (BrowsedMessage::default(), broker.to_owned());
+            let mut message = BrowsedMessage::default();
+            let broker_name = broker.to_owned();
             message.stored = Some(StoredMessage { broker_name, stored_ms, ..Default::default() });
             messages.push(message);
         }

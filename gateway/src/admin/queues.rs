@@ -40,7 +40,8 @@ impl Fanout {
         caller: &Caller,
         request: GroupProgressRequest,
     ) -> Result<GroupProgressResponse, Error> {
-        let (group, of_all_topics) = (request.group.clone(), request.topic.is_empty());
+        let group = request.group.clone();
+        let of_all_topics = request.topic.is_empty();
         let responses =
             self.call_all::<calls::GroupProgress>(caller, request, |a| a.error.take()).await?;
         let error = responses.error_unless_known();

@@ -403,7 +403,8 @@ impl Admin for Fanout {
         &self,
         request: Request<GetTrafficRequest>,
     ) -> Result<Response<GetTrafficResponse>, Status> {
-        let (caller, name) = (caller(&request), request.get_ref().broker_name.clone());
+        let caller = caller(&request);
+        let name = request.get_ref().broker_name.clone();
         let found = self.call_if_known::<calls::GetTraffic>(&caller, &name, request.into_inner());
         respond!(GetTrafficResponse, found.await)
     }
@@ -412,7 +413,8 @@ impl Admin for Fanout {
         &self,
         request: Request<DescribeClientsRequest>,
     ) -> Result<Response<DescribeClientsResponse>, Status> {
-        let (caller, name) = (caller(&request), request.get_ref().broker_name.clone());
+        let caller = caller(&request);
+        let name = request.get_ref().broker_name.clone();
         let found =
             self.call_if_known::<calls::DescribeClients>(&caller, &name, request.into_inner());
         respond!(DescribeClientsResponse, found.await)
@@ -520,7 +522,8 @@ impl Admin for Fanout {
         &self,
         request: Request<TrackRetriesRequest>,
     ) -> Result<Response<TrackRetriesResponse>, Status> {
-        let (caller, name) = (caller(&request), request.get_ref().broker_name.clone());
+        let caller = caller(&request);
+        let name = request.get_ref().broker_name.clone();
         let found = self.call_if_known::<calls::TrackRetries>(&caller, &name, request.into_inner());
         respond!(TrackRetriesResponse, found.await)
     }
@@ -529,7 +532,8 @@ impl Admin for Fanout {
         &self,
         request: Request<ResendDeadLettersRequest>,
     ) -> Result<Response<ResendDeadLettersResponse>, Status> {
-        let (caller, request) = (caller(&request), request.into_inner());
+        let caller = caller(&request);
+        let request = request.into_inner();
         let response = async {
             let group = vec![self.one_group(&caller, &request.broker_name).await?];
             // Each dead letter is resent once, so a retry is safe.

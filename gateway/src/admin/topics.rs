@@ -181,7 +181,8 @@ impl Fanout {
                 } else {
                     let all = others.iter().chain([&group]).cloned().collect();
                     self.copy_subscriptions(caller, Some(&topic), all, &group).await?;
-                    let (topic, broker_name) = (topic.to_string(), group.to_string());
+                    let topic = topic.to_string();
+                    let broker_name = group.to_string();
                     Change::RetireTopic(RetireTopic { topic, broker_name, force })
                 };
                 self.change_at(caller, &group, ChangeRequest { change: Some(change) }).await?;

@@ -261,7 +261,8 @@ impl Access {
             .permissions
             .as_deref()
             .map_or_else(|| vec![Permission::super_user()], <[_]>::to_vec);
-        let (source, operation) = (self.source.to_string(), self.operation.to_string());
+        let source = self.source.to_string();
+        let operation = self.operation.to_string();
         Some(Grant { user, key_id, source, operation, permissions })
     }
 
@@ -392,7 +393,8 @@ mod tests {
         let authorizer = Authorizer::new(enforce, clock, Arc::default());
         let time = jiff::Timestamp::from_millisecond(signed_at.cast_signed()).unwrap().to_string();
         let mac = Hmac::<sha1::Sha1>::new_from_slice(key.as_bytes()).unwrap().chain_update(&time);
-        let (content, code) = (&[time.as_bytes()], &mac.finalize().into_bytes());
+        let content = &[time.as_bytes()];
+        let code = &mac.finalize().into_bytes();
         let signature = Signature { user: "app", content, code, time: Some(&time) };
         let mut access = authorizer.authenticate(Ok(signature), [127, 0, 0, 1].into());
 

@@ -102,7 +102,8 @@ pub fn read_initial_user(path: &Path) -> Result<Record, InvalidSetting> {
 
 /// The keys and values of a flat mapping in turn, as written: a key such as `007` stays text.
 fn scalars(yaml: &str) -> Result<Vec<String>, ScanError> {
-    let (mut parser, mut scalars) = (Parser::new_from_str(yaml), Vec::new());
+    let mut parser = Parser::new_from_str(yaml);
+    let mut scalars = Vec::new();
     loop {
         match parser.next_token()?.0 {
             Event::Scalar(text, ..) => scalars.push(text),

@@ -57,7 +57,9 @@ impl Account {
     pub(crate) const STALLED: &str = "a client does not read its responses, and limits.receive_bytes is nearly reached; closing the connection";
 
     pub(super) fn new(budget: &Arc<Budget>) -> Arc<Self> {
-        let (budget, held, released) = (Arc::clone(budget), 0.into(), 0.into());
+        let budget = Arc::clone(budget);
+        let held = 0.into();
+        let released = 0.into();
         Arc::new(Self { budget, held, released, opened: Notify::new() })
     }
 
@@ -76,7 +78,8 @@ impl Account {
 
     /// Counts the bytes if this connection may hold them.
     pub(crate) fn try_charge(self: &Arc<Self>, bytes: usize) -> Option<Charge> {
-        let (held, used) = (self.held(), self.budget.used());
+        let held = self.held();
+        let used = self.budget.used();
         let limit = match held {
             _ if self.is_light(held + bytes) => self.budget.bound(),
             0 => self.eighths(SMALL_ONLY),
@@ -112,7 +115,8 @@ impl Account {
             if self.held() == 0 {
                 self.opened.notified().await;
             }
-            let (released, held) = (self.released.load(Relaxed), self.held());
+            let released = self.released.load(Relaxed);
+            let held = self.held();
             sleep(STALL_TIME).await;
             if self.is_stalled(self.released.load(Relaxed).wrapping_sub(released), held) {
                 return;

@@ -155,7 +155,8 @@ impl Clients {
         now: Instant,
     ) -> Result<bool, Full> {
         self.touch(id, now);
-        let (user, size) = (self.user(id), 1 + identity.settings.encoded_len() / SETTINGS_BYTES);
+        let user = self.user(id);
+        let size = 1 + identity.settings.encoded_len() / SETTINGS_BYTES;
         let entry = self.entries.get_mut(id);
         let Some(entry) = entry.filter(|entry| self.shares.resize(user, entry.size, size)) else {
             return Err(Full { max: self.max });
@@ -473,7 +474,8 @@ mod tests {
 
     #[test]
     fn a_session_that_missed_a_departure_must_start_anew() {
-        let (start, mut clients) = (Instant::now(), Clients::new(10, false));
+        let start = Instant::now();
+        let mut clients = Clients::new(10, false);
         for n in 0..=DEPARTURES_MAX {
             clients.terminate(&id(&format!("c{n}")), "");
         }
@@ -507,7 +509,8 @@ mod tests {
 
     #[test]
     fn one_user_cannot_fill_the_table_with_ids_or_with_settings() {
-        let (now, mut clients) = (Instant::now(), Clients::new(100, true));
+        let now = Instant::now();
+        let mut clients = Clients::new(100, true);
         let mut register = |id: &str, bytes: usize| {
             let client_properties = [("k".to_owned(), "v".repeat(bytes))].into();
             let settings = Settings { client_properties, ..Settings::default() };

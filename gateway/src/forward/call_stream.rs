@@ -112,7 +112,8 @@ async fn run<S: Streamed>(channel: Channel, state: Weak<Mutex<State<S>>>) {
     let set = |next| state.upgrade().map(|state| *lock(&state) = next);
     let (queue, queued) = mpsc::channel(QUEUED_CALLS);
     let written = Arc::new(Mutex::new(Some(BTreeMap::new())));
-    let (register, mut next_id) = (Arc::clone(&written), 0);
+    let register = Arc::clone(&written);
+    let mut next_id = 0;
     let frames = ReceiverStream::new(queued)
         .ready_chunks(FRAME_CALLS)
         .scan((), move |(), chunk| ready(frame::<S>(chunk, &register, &mut next_id)));

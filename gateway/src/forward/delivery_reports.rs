@@ -38,7 +38,8 @@ struct ReportLog {
 
 impl DeliveryReports {
     pub(crate) fn new(access_point: u64) -> Self {
-        let (calls, changes) = (AtomicU64::new(0), watch::Sender::new(0));
+        let calls = AtomicU64::new(0);
+        let changes = watch::Sender::new(0);
         Self { access_point, calls, log: Mutex::default(), changes }
     }
 
@@ -110,7 +111,8 @@ mod tests {
     #[test]
     fn each_call_has_a_name_of_its_own() {
         let reports = DeliveryReports::new(7);
-        let (first, second) = (reports.next_call_id(), reports.next_call_id());
+        let first = reports.next_call_id();
+        let second = reports.next_call_id();
         assert_eq!((first.access_point, second.access_point), (7, 7));
         assert_ne!(first, second);
     }

@@ -186,7 +186,8 @@ impl Forwarder {
             }
         }
         let Some(group) = groups.first() else { return Err(Refusal::NoGroup { waited: hold }) };
-        let (retry, can_reroute) = (Retry::Idempotent, false);
+        let retry = Retry::Idempotent;
+        let can_reroute = false;
         let context =
             ForwardContext { caller, metadata: &metadata, group, retry, hold, can_reroute };
         self.call::<O>(&context, request).await

@@ -352,7 +352,8 @@ impl Operation for DescribeTopic {
             return Ok(None);
         }
         let placement = response.placement.iter().map(|p| (p.broker_name.as_str(), p.queues));
-        let (permission, version) = (response.permission, response.version);
+        let permission = response.permission;
+        let version = response.version;
         TopicRoute::checked(topic, permission, &response.accepts, placement, version)
             .map(Some)
             .map_err(|error| Status::data_loss(error.to_string()))
@@ -412,8 +413,10 @@ mod tests {
     #[test]
     fn only_a_long_poll_that_finds_no_leader_at_its_end_is_called_empty() {
         let lost = || Refusal::Lost { group: "broker-a".parse().expect("valid") };
-        let (little, enough) = (Duration::from_secs(1), LONG_POLL_MIN - LONG_POLL_SLACK);
-        let (short, long) = (Duration::from_secs(3), 2 * LONG_POLL_MIN);
+        let little = Duration::from_secs(1);
+        let enough = LONG_POLL_MIN - LONG_POLL_SLACK;
+        let short = Duration::from_secs(3);
+        let long = 2 * LONG_POLL_MIN;
         let is_empty = |refusal| refusal == Refusal::PollEnded;
         assert!(is_empty(ReceiveMessage::final_error(lost(), little, long)));
         assert!(!is_empty(ReceiveMessage::final_error(lost(), enough, long)));

@@ -31,7 +31,9 @@ pub(super) async fn buffer<T: prost::Message + 'static>(
     account: &Arc<Account>,
     origin: Origin,
 ) -> Result<Option<Parts<T>>, Status> {
-    let (mut buffered, mut own, mut error) = (Vec::new(), 0, None);
+    let mut buffered = Vec::new();
+    let mut own = 0;
+    let mut error = None;
     while error.is_none() {
         match parts.next().await {
             None if buffered.is_empty() => return Err(Status::aborted("the response is empty")),

@@ -41,7 +41,9 @@ impl ReceiveCall {
         group: &BrokerName,
         auto_renew: bool,
     ) -> Self {
-        let (reports, group, id) = (Arc::clone(reports), group.clone(), reports.next_call_id());
+        let reports = Arc::clone(reports);
+        let group = group.clone();
+        let id = reports.next_call_id();
         Self { reports, group, id, passed: 0, read: false, settled: false, auto_renew }
     }
 
@@ -113,7 +115,8 @@ impl Stream for TrackedStream {
             None => {
                 self.call.read = true;
                 if let Some(id) = self.delivery_id.take().filter(|_| !self.truncated) {
-                    let (call, passed) = (id | DELIVERY_REPORT, self.call.passed);
+                    let call = id | DELIVERY_REPORT;
+                    let passed = self.call.passed;
                     self.call
                         .reports
                         .push(&self.call.group, session::Answer { call, passed, read: true });

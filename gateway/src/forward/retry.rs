@@ -346,7 +346,8 @@ mod tests {
 
     #[test]
     fn a_reroutable_request_tries_the_known_leaders_without_waiting() {
-        let (now, view) = (Instant::now(), view(Some("c1")));
+        let now = Instant::now();
+        let view = view(Some("c1"));
         let mut attempts = attempts(Retry::Idempotent, now).with_reroute(true);
         for (target, hint) in
             [(Some(Target::Local), None), (remote("c1"), Some("c2")), (remote("c2"), Some("c1"))]

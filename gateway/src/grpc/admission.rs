@@ -84,7 +84,8 @@ where
         if let Some(Ok(None)) = admitted {
             return Either::Left(self.inner.call(request));
         }
-        let (authorizer, inner) = (Arc::clone(authorizer), self.inner.clone());
+        let authorizer = Arc::clone(authorizer);
+        let inner = self.inner.clone();
         Either::Right(Box::pin(async move {
             if admitted.is_none() {
                 authorizer.until_ready(HOLD).await;
@@ -109,7 +110,8 @@ fn admit(
 ) -> Result<Option<Access>, Denial> {
     let peer = request.extensions().get::<ConnectionInfo>().and_then(|info| info.peer);
     let source = peer.map_or(Ipv4Addr::UNSPECIFIED.into(), |peer| peer.ip());
-    let (headers, path) = (request.headers(), request.uri().path());
+    let headers = request.headers();
+    let path = request.uri().path();
     if is_node(request) {
         let access = match headers.get(hop::GRANT) {
             Some(grant) => {

@@ -65,7 +65,9 @@ async fn serve(service: BoxService, io: Io, state: Arc<State>, mut stop: watch::
     let released = state.released();
     let serves_clients = Arc::clone(&state.serves_clients);
     drop(state);
-    let (info, executor, service) = (io.connect_info(), Executor::default(), Mutex::new(service));
+    let info = io.connect_info();
+    let executor = Executor::default();
+    let service = Mutex::new(service);
     let public_calls = Arc::new(Semaphore::new(PUBLIC_CALLS));
     let handler = hyper::service::service_fn(|request: Request<Incoming>| {
         let mut request = request.map(Body::new);

@@ -52,7 +52,8 @@ impl Messages {
         }
         let mut message = Vec::new();
         self.fill(&mut message, PREFIX_BYTES).await?;
-        let (found, max) = ((&message[1..]).get_u32() as usize, self.max);
+        let found = (&message[1..]).get_u32() as usize;
+        let max = self.max;
         if found > max {
             return Err(Exceeded::Bytes { found, max }.into());
         }

@@ -17,7 +17,9 @@ pub(super) async fn report(
     closed: impl Future<Output = ()>,
 ) -> Infallible {
     services.push("");
-    let (mut closed, mut reported, mut is_closed) = (pin!(closed), None, false);
+    let mut closed = pin!(closed);
+    let mut reported = None;
+    let mut is_closed = false;
     loop {
         let status = match !is_closed && is_ready() {
             true => ServingStatus::Serving,

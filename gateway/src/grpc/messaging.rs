@@ -351,7 +351,8 @@ impl MessagingService for AccessPoint {
         &self,
         request: Request<PullMessageRequest>,
     ) -> Result<Response<Self::PullMessageStream>, Status> {
-        let (offset, is_blank) = (request.get_ref().offset, request.get_ref().group.is_none());
+        let offset = request.get_ref().offset;
+        let is_blank = request.get_ref().group.is_none();
         let accounts = self.accounts_of(&request);
         let Authorized { caller, metadata, message, .. } = match Authorized::new(request) {
             Ok(request) => request,

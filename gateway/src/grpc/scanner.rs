@@ -93,7 +93,8 @@ pub(super) struct Scanner<'a> {
 
 impl<'a> Scanner<'a> {
     pub(super) fn new(root: &'a Shape, limit: Limit) -> Self {
-        let (open, expect) = (Vec::new(), Expect::Prefix);
+        let open = Vec::new();
+        let expect = Expect::Prefix;
         Self { limit, root, open, at: 0, skip: 0, expect, number: (0, 0), entries: 0 }
     }
 
@@ -136,7 +137,8 @@ impl<'a> Scanner<'a> {
             return Ok(());
         }
         let length = std::mem::take(&mut self.number).0 & u64::from(u32::MAX);
-        let (found, max) = (usize::try_from(length).unwrap_or(usize::MAX), self.limit.bytes);
+        let found = usize::try_from(length).unwrap_or(usize::MAX);
+        let max = self.limit.bytes;
         if found > max {
             return Err(Exceeded::Bytes { found, max });
         }

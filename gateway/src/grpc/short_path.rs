@@ -84,7 +84,8 @@ async fn serve(
 /// Reads the one message of a unary call. The body fails once that exceeds its RPC's limit.
 async fn read(body: &mut Body) -> Result<Bytes, Status> {
     // A message that arrives in one frame is not copied.
-    let (mut first, mut joined) = (Bytes::new(), BytesMut::new());
+    let mut first = Bytes::new();
+    let mut joined = BytesMut::new();
     while let Some(frame) = body.frame().await {
         let Ok(data) = frame?.into_data() else { continue };
         if first.is_empty() && joined.is_empty() {

@@ -128,7 +128,9 @@ impl Acceptor {
 
     async fn spawn_setup(&self, socket: TcpStream, peer: SocketAddr) {
         let Some(slot) = self.slots.acquire(peer).await else { return };
-        let (setup, ready, number) = (Arc::clone(&self.setup), self.ready.clone(), self.number);
+        let setup = Arc::clone(&self.setup);
+        let ready = self.ready.clone();
+        let number = self.number;
         let established = self.slots.unless_evicted(peer, async move {
             let Ok(result) =
                 timeout(SETUP_TIMEOUT, Box::pin(setup.run(socket, number, slot))).await

@@ -39,7 +39,8 @@ impl ConnectionSetup {
         slot: OwnedSemaphorePermit,
     ) -> io::Result<Io> {
         socket.set_nodelay(true)?;
-        let (mut peer, local) = (canonical(socket.peer_addr()?), canonical(socket.local_addr()?));
+        let mut peer = canonical(socket.peer_addr()?);
+        let local = canonical(socket.local_addr()?);
         let mut unread = Vec::new();
         if self.proxies.iter().any(|proxy| proxy.contains(peer.ip()))
             && matches!(Stream::first_byte(&socket).await?, b'P' | b'\r')

@@ -64,7 +64,8 @@ impl Slots {
         let (sender, evicted) = oneshot::channel();
         let mut evictable = self.lock();
         evictable.next += 1;
-        let (slots, number) = (Arc::clone(self), evictable.next);
+        let slots = Arc::clone(self);
+        let number = evictable.next;
         evictable.connections.insert(number, sender);
         async move {
             let output = tokio::select! {

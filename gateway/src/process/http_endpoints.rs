@@ -83,7 +83,8 @@ async fn accept(transport: Transport, listener: TcpListener, endpoints: Arc<dyn 
             }
         };
         let Some(slot) = slots.acquire(peer).await else { continue };
-        let (endpoints, keys) = (Arc::clone(&endpoints), transport.keys());
+        let endpoints = Arc::clone(&endpoints);
+        let keys = transport.keys();
         tokio::spawn(slots.unless_evicted(peer, async move {
             let _slot = slot;
             let secured = async {

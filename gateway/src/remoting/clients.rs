@@ -193,7 +193,8 @@ impl Clients {
             warned => warned.replace((Instant::now(), 0)).map_or(0, |(_, suppressed)| suppressed),
         };
         // The remark of a response is bounded.
-        let (peer, reason) = (connection.peer, Frame::from(rejection.clone()).remark);
+        let peer = connection.peer;
+        let reason = Frame::from(rejection.clone()).remark;
         warn!(
             %peer, ?reason, suppressed,
             "heartbeat of a classic client refused; its consumers get no queues"
@@ -361,7 +362,8 @@ impl Clients {
 
     /// Waits until all changes so far are announced to these groups' leaders, or until a timeout.
     pub(super) async fn await_announced(&self, groups: &[BrokerName]) {
-        let (version, mut announced) = (*self.version.borrow(), self.announced.subscribe());
+        let version = *self.version.borrow();
+        let mut announced = self.announced.subscribe();
         let is_announced = |versions: &HashMap<BrokerName, u64>| {
             groups.iter().all(|group| versions.get(group).copied().unwrap_or(0) >= version)
         };

@@ -56,7 +56,8 @@ impl Dispatcher {
         lanes: Arc<Lanes>,
         connection: &Arc<Connection>,
     ) -> Self {
-        let (server, connection) = (Arc::clone(server), Arc::clone(connection));
+        let server = Arc::clone(server);
+        let connection = Arc::clone(connection);
         let is_trusted = server.authorizer.as_ref().is_none_or(|it| !it.enforces());
         Self {
             server,
@@ -85,7 +86,8 @@ impl Dispatcher {
         let frame = header.to_bare_frame(body);
         let caller = Caller { peer, local, listener, access, ..Caller::this_node(deadline) };
         self.sequence += 1;
-        let (server, connection) = (Arc::clone(&self.server), Arc::clone(&self.connection));
+        let server = Arc::clone(&self.server);
+        let connection = Arc::clone(&self.connection);
         let mut call =
             Call { server, connection, frame, caller, sequence: self.sequence, received };
         if let Some(access) = call.caller.access.as_mut().filter(|access| !access.is_known())
@@ -151,7 +153,8 @@ impl Dispatcher {
 fn finish(call: &Call, outcome: Outcome) {
     match outcome {
         Err(rejection) if would_be_misread(&call.frame, &rejection) => {
-            let (code, peer) = (call.frame.code, call.caller.peer);
+            let code = call.frame.code;
+            let peer = call.caller.peer;
             debug!(code, %peer, ?rejection, "request left to time out");
         }
         outcome => call.respond(outcome),

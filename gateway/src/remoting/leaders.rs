@@ -183,8 +183,8 @@ impl Leaders {
             hold,
             can_reroute: false,
         };
-        let (forwarder, request) =
-            (&self.0.inner.forwarder, Request { operation: Some(operation) });
+        let forwarder = &self.0.inner.forwarder;
+        let request = Request { operation: Some(operation) };
         let mut response = match bulk {
             true => forwarder.call::<Classic<true>>(&context, request).await?,
             false => forwarder.call::<Classic<false>>(&context, request).await?,

@@ -44,7 +44,8 @@ pub(super) fn write(
     let mut transcoder = Transcoder::new(topic, store_host, cluster);
     for Stored { message, ticket } in messages {
         let borrowed = BorrowedMessage::read(&message).map_err(Rejection::failed)?;
-        let (start, location @ (_, offset, _)) = (out.len(), borrowed.location());
+        let start = out.len();
+        let location @ (_, offset, _) = borrowed.location();
         if !transcoder.append(&borrowed, location, ticket, &mut out) {
             let delivery = Delivery { ticket, store_host, cluster, half: false };
             record::write(&decode(message)?, delivery, &mut out).map_err(Rejection::failed)?;
@@ -77,7 +78,8 @@ pub(super) fn popped(
     for Stored { message, ticket } in messages {
         let mut message = decode(message)?;
         stamp(&mut message).ok_or_else(|| Rejection::failed("a popped message has no handle"))?;
-        let (start, delivery) = (out.len(), Delivery { ticket, store_host, cluster, half: false });
+        let start = out.len();
+        let delivery = Delivery { ticket, store_host, cluster, half: false };
         record::write(&message, delivery, &mut out).map_err(Rejection::failed)?;
         if !keep_last(&mut out, start) {
             break;
@@ -93,7 +95,8 @@ pub(super) fn half(
     store_host: SocketAddr,
     cluster: &str,
 ) -> Result<Vec<u8>, Rejection> {
-    let (delivery, mut out) = (Delivery { ticket, store_host, cluster, half: true }, Vec::new());
+    let delivery = Delivery { ticket, store_host, cluster, half: true };
+    let mut out = Vec::new();
     record::write(message, delivery, &mut out).map_err(Rejection::failed)?;
     Ok(out)
 }

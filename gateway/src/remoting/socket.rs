@@ -132,7 +132,8 @@ async fn read(
     mut reader: impl AsyncRead + Unpin,
 ) -> io::Result<()> {
     let mut dispatcher = Dispatcher::new(server, lanes, connection);
-    let (mut input, mut header) = (BytesMut::new(), Header::default());
+    let mut input = BytesMut::new();
+    let mut header = Header::default();
     let mut read_bytes = MIN_READ_BYTES;
     loop {
         let mut share = None;

@@ -43,8 +43,8 @@ pub(super) async fn join<T>(
     let relay = Arc::<Relay>::default();
     let waker = Waker::from(Arc::clone(&relay));
     // `reading` may use up the task's budget.
-    let (mut reading, mut writing) =
-        (pin!(maybe_done(reading)), pin!(maybe_done(unconstrained(writing))));
+    let mut reading = pin!(maybe_done(reading));
+    let mut writing = pin!(maybe_done(unconstrained(writing)));
     poll_fn(|context| {
         relay.0.take();
         let has_read = reading.as_mut().poll(context).is_ready();

@@ -37,7 +37,8 @@ impl AccessPoint {
         let wait = request.long_polling_timeout.as_ref().and_then(clock::duration);
         let wait = wait.unwrap_or(limits::LONG_POLL_MAX).min(limits::LONG_POLL_MAX);
         let hold = wait.max(self.inner.config.hold);
-        let (retry, can_reroute) = (Retry::Idempotent, false);
+        let retry = Retry::Idempotent;
+        let can_reroute = false;
         let context = ForwardContext { caller, metadata, group: &group, retry, hold, can_reroute };
         self.poll::<PullMessage>(&context, (request, Arc::clone(account)), |(request, _)| {
             request.long_polling_timeout = Some(prost_types::Duration::default());
@@ -114,7 +115,8 @@ impl AccessPoint {
         // membership change propagates. Every leader knows every member, so another can take over
         // if it fails.
         let hosts: Vec<_> = route.placement.iter().map(|(name, _)| name.clone()).collect();
-        let (hold, forwarder) = (self.inner.config.hold, &self.inner.forwarder);
+        let hold = self.inner.config.hold;
+        let forwarder = &self.inner.forwarder;
         let query = (group.clone(), route.topic.clone());
         let members = forwarder.call_any::<ListMembers>(caller, &hosts, query, hold).await?;
         let read_counts = self.inner.queue_configs.read_counts(forwarder, route).await;
@@ -139,7 +141,8 @@ fn share(
         (0..*queues).map(move |id| (name.clone(), QueueId(id)))
     };
     let queues: Vec<_> = placement.iter().flat_map(ids).collect();
-    let (each, more) = (queues.len() / members.len(), queues.len() % members.len());
+    let each = queues.len() / members.len();
+    let more = queues.len() % members.len();
     let start = each * at + at.min(more);
     let end = start + each + usize::from(at < more);
     queues[start..end].to_vec()

@@ -91,9 +91,10 @@ pub(super) async fn fetch(
     topic: &Topic,
     group: &BrokerName,
 ) -> Option<QueueConfig> {
-    let (caller, metadata) =
-        (&Caller::this_node(Instant::now() + LEADER_TIMEOUT), &MetadataMap::new());
-    let (retry, hold) = (Retry::Idempotent, LEADER_TIMEOUT);
+    let caller = &Caller::this_node(Instant::now() + LEADER_TIMEOUT);
+    let metadata = &MetadataMap::new();
+    let retry = Retry::Idempotent;
+    let hold = LEADER_TIMEOUT;
     let context = ForwardContext { caller, metadata, group, retry, hold, can_reroute: true };
     let mut request = ListQueueConfigsRequest::default();
     request.topic = topic.to_string();

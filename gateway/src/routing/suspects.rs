@@ -80,7 +80,8 @@ mod tests {
 
     #[test]
     fn a_group_is_passed_over_until_one_request_finds_it_answering() {
-        let (suspects, now) = (Suspects::default(), Instant::now());
+        let suspects = Suspects::default();
+        let now = Instant::now();
         let names = ["broker-a", "broker-b"].map(|name| name.parse().expect("valid"));
         let [a, b]: &[BrokerName; 2] = &names;
         assert!(!suspects.should_skip(a, 7, true, now));
@@ -96,7 +97,8 @@ mod tests {
 
     #[test]
     fn a_new_leader_is_not_suspected() {
-        let (suspects, now) = (Suspects::default(), Instant::now());
+        let suspects = Suspects::default();
+        let now = Instant::now();
         let a: BrokerName = "broker-a".parse().expect("valid");
         suspects.add(&a, 7, now);
         assert!(!suspects.should_skip(&a, 8, true, now));

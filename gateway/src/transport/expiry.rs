@@ -158,7 +158,8 @@ mod tests {
     fn warnings_start_30_days_ahead_or_in_the_last_quarter() {
         for (days, first_warning) in [(730, 700), (4, 3)] {
             let expiry = Expiry::of_chain(Path::new("f"), &[certificate("n", "ca", 0..days)]);
-            let (soon, end) = (first_warning * DAY_SECONDS, days * DAY_SECONDS);
+            let soon = first_warning * DAY_SECONDS;
+            let end = days * DAY_SECONDS;
             let statuses = [-1, 0, soon, soon + 1, end, end + 1].map(|at| expiry.0[0].status(at));
             assert_eq!(statuses, [NotYetValid, Valid, Valid, ExpiresSoon, ExpiresSoon, Expired]);
         }
@@ -166,7 +167,8 @@ mod tests {
 
     #[test]
     fn only_the_issuing_ca_counts_and_one_in_use_blocks_no_reload() {
-        let (path, now) = (Path::new("f"), 50 * DAY_SECONDS);
+        let path = Path::new("f");
+        let now = 50 * DAY_SECONDS;
         let with = |roots: &[Certificate]| {
             let mut expiry = Expiry::of_chain(path, &[certificate("n", "ca", 0..100)]);
             expiry.add_ca(path, roots, now);

@@ -53,7 +53,9 @@ impl Transport {
 
     async fn watch(self, mut hangups: Signal) {
         let has_files = self.settings().files().next().is_some();
-        let (mut warned, mut seen, mut refused) = (Warned::default(), None, None);
+        let mut warned = Warned::default();
+        let mut seen = None;
+        let mut refused = None;
         loop {
             self.keys().expiry.warn(&mut warned, expiry::now());
             let is_hangup = tokio::select! {

@@ -324,7 +324,8 @@ async fn a_brokers_setting_is_changed_where_it_is_asked_for_under_one_version() 
     let (directory, a, b) = two_groups().await;
     let admin = AdminFanout::new(directory);
     let put = async |broker_name: &str| {
-        let (key, value) = ("max_delay".to_owned(), Some("1h".to_owned()));
+        let key = "max_delay".to_owned();
+        let value = Some("1h".to_owned());
         let setting = LiveSetting { key, value, broker_name: broker_name.into(), version: 0 };
         let change = Some(Change::PutLiveSetting(setting));
         let response = admin.change(Request::new(ChangeRequest { change })).await;

@@ -123,8 +123,10 @@ async fn heartbeats_and_good_byes_are_fine_from_anybody() {
 
 #[tokio::test]
 async fn a_new_leader_is_told_of_every_client_again() {
-    let (old, new) = (ScriptedBroker::leading("broker-a"), ScriptedBroker::leading("broker-a"));
-    let (mut old_node, new_node) = (start_broker(&old), start_broker(&new));
+    let old = ScriptedBroker::leading("broker-a");
+    let new = ScriptedBroker::leading("broker-a");
+    let mut old_node = start_broker(&old);
+    let new_node = start_broker(&new);
     let (access, directory) = access_point();
     lead(&directory, 1, &old_node);
     let mut telemetry = TelemetryClient::open(&access.address).await;

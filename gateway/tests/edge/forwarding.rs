@@ -45,7 +45,8 @@ struct Failover {
 
 impl Failover {
     fn of(old: &ScriptedBroker, new: &ScriptedBroker) -> Self {
-        let (old, new) = (start_broker(old), start_broker(new));
+        let old = start_broker(old);
+        let new = start_broker(new);
         let (access, directory) = access_point();
         let failover = Self { old, new, access, directory };
         failover.publish(1, &failover.old);
@@ -72,7 +73,8 @@ fn two_groups(
     (a, b): (&ScriptedBroker, &ScriptedBroker),
     hosts: &[&str],
 ) -> (LoopbackServer, LoopbackServer, LoopbackServer) {
-    let (node_a, node_b) = (start_broker(a), start_broker(b));
+    let node_a = start_broker(a);
+    let node_b = start_broker(b);
     let (access, directory) = access_point_holding(2 * TIMEOUT);
     publish(
         &directory,
@@ -104,7 +106,8 @@ async fn a_send_reaches_the_leader_with_what_the_client_said_of_itself() {
 
 #[tokio::test]
 async fn a_send_whose_leader_dies_is_held_and_done_by_the_next() {
-    let (old, new) = (ScriptedBroker::leading("broker-a"), ScriptedBroker::leading("broker-a"));
+    let old = ScriptedBroker::leading("broker-a");
+    let new = ScriptedBroker::leading("broker-a");
     old.state().script.push_back(Script::Hang);
     let mut failover = Failover::of(&old, &new);
     let mut producer = client(&failover.access.address).await;
@@ -121,7 +124,8 @@ async fn a_send_whose_leader_dies_is_held_and_done_by_the_next() {
 
 #[tokio::test]
 async fn a_send_that_cannot_be_recognised_again_ends_as_unknown() {
-    let (old, new) = (ScriptedBroker::leading("broker-a"), ScriptedBroker::leading("broker-a"));
+    let old = ScriptedBroker::leading("broker-a");
+    let new = ScriptedBroker::leading("broker-a");
     old.state().script.push_back(Script::Hang);
     let mut failover = Failover::of(&old, &new);
     let mut producer = client(&failover.access.address).await;
@@ -138,7 +142,8 @@ async fn a_send_that_cannot_be_recognised_again_ends_as_unknown() {
 
 #[tokio::test]
 async fn a_leader_that_is_cut_off_is_left_as_soon_as_another_leads() {
-    let (old, new) = (ScriptedBroker::leading("broker-a"), ScriptedBroker::leading("broker-a"));
+    let old = ScriptedBroker::leading("broker-a");
+    let new = ScriptedBroker::leading("broker-a");
     old.state().script.push_back(Script::Hang);
     let failover = Failover::of(&old, &new);
     let mut producer = client(&failover.access.address).await;
@@ -251,7 +256,8 @@ async fn a_client_that_leaves_takes_its_poll_along() {
 
 #[tokio::test]
 async fn a_poll_moves_to_the_next_leader() {
-    let (old, new) = (ScriptedBroker::leading("broker-a"), ScriptedBroker::leading("broker-a"));
+    let old = ScriptedBroker::leading("broker-a");
+    let new = ScriptedBroker::leading("broker-a");
     old.state().polls = Poll::Hold;
     let mut failover = Failover::of(&old, &new);
     let mut consumer = client(&failover.access.address).await;
@@ -268,7 +274,8 @@ async fn a_poll_moves_to_the_next_leader() {
 /// A client gets no empty response before a leader has checked for messages.
 #[tokio::test]
 async fn a_short_poll_moves_to_the_next_leader_too_however_late_it_is() {
-    let (old, new) = (ScriptedBroker::leading("broker-a"), ScriptedBroker::leading("broker-a"));
+    let old = ScriptedBroker::leading("broker-a");
+    let new = ScriptedBroker::leading("broker-a");
     old.state().polls = Poll::Hold;
     let mut failover = Failover::of(&old, &new);
     let mut consumer = client(&failover.access.address).await;
@@ -377,7 +384,8 @@ async fn a_poll_without_a_leader_ends_with_one_status() {
 
 #[tokio::test]
 async fn messages_that_may_go_anywhere_take_turns_among_the_groups_with_a_leader() {
-    let (a, b) = (ScriptedBroker::leading("broker-a"), ScriptedBroker::leading("broker-b"));
+    let a = ScriptedBroker::leading("broker-a");
+    let b = ScriptedBroker::leading("broker-b");
     let (_node_a, _node_b, access) = two_groups((&a, &b), &["broker-a", "broker-b", "broker-c"]);
     let mut producer = client(&access.address).await;
     for n in 0..60 {
@@ -391,7 +399,8 @@ async fn messages_that_may_go_anywhere_take_turns_among_the_groups_with_a_leader
 
 #[tokio::test]
 async fn a_group_that_just_lost_its_leader_is_passed_over() {
-    let (a, b) = (ScriptedBroker::leading("broker-a"), ScriptedBroker::leading("broker-b"));
+    let a = ScriptedBroker::leading("broker-a");
+    let b = ScriptedBroker::leading("broker-b");
     let (mut node_a, _node_b, access) = two_groups((&a, &b), &["broker-a", "broker-b"]);
     node_a.kill();
     let mut producer = client(&access.address).await;
@@ -420,7 +429,8 @@ fn handle(broker: &str) -> String {
 
 #[tokio::test]
 async fn receipt_handles_find_their_group() {
-    let (a, b) = (ScriptedBroker::leading("broker-a"), ScriptedBroker::leading("broker-b"));
+    let a = ScriptedBroker::leading("broker-a");
+    let b = ScriptedBroker::leading("broker-b");
     let (_node_a, _node_b, access) = two_groups((&a, &b), &[]);
     let handles = [handle("broker-b"), "garbage".into(), handle("broker-a")];
     let entries = handles
@@ -464,8 +474,10 @@ fn end(id: &str) -> v2::EndTransactionRequest {
 
 #[tokio::test]
 async fn the_end_of_a_transaction_goes_to_the_broker_that_its_id_names() {
-    let (a, b) = (ScriptedBroker::leading("broker-a"), ScriptedBroker::leading("broker-b"));
-    let (a_node, b_node) = (start_broker(&a), start_broker(&b));
+    let a = ScriptedBroker::leading("broker-a");
+    let b = ScriptedBroker::leading("broker-b");
+    let a_node = start_broker(&a);
+    let b_node = start_broker(&b);
     let (access, directory) = access_point();
     let groups = [("broker-a", &a_node.address), ("broker-b", &b_node.address)];
     let groups = groups.map(|(name, at)| group(name, 1, Some(at), &[at]));
@@ -553,7 +565,8 @@ async fn sends_share_a_stream_and_do_not_wait_for_each_other() {
 
 #[tokio::test]
 async fn a_streamed_send_follows_the_hint_of_a_former_leader() {
-    let (old, new) = (ScriptedBroker::leading("broker-a"), ScriptedBroker::leading("broker-a"));
+    let old = ScriptedBroker::leading("broker-a");
+    let new = ScriptedBroker::leading("broker-a");
     let failover = Failover::of(&old, &new);
     open_the_stream(&failover.access, &old).await;
     old.state().script.push_back(Script::LeaderError(LeaderError::NotLeader {

@@ -26,7 +26,8 @@ async fn over_tls(
 ) -> Result<MessagingServiceClient<Channel>, tonic::transport::Error> {
     let target = address.to_owned();
     let connect = tower::service_fn(move |_: http::Uri| {
-        let (tls, target) = (tls.clone(), target.clone());
+        let tls = tls.clone();
+        let target = target.clone();
         async move {
             let socket = TcpStream::connect(&target).await?;
             let name = ServerName::try_from("localhost").expect("a name");
@@ -54,7 +55,8 @@ async fn plaintext_and_tls_share_the_port() {
 async fn a_certificate_from_files_is_shown_to_clients_that_verify() {
     let directory = tempfile::tempdir().expect("a directory");
     let made = rcgen::generate_simple_self_signed(vec!["localhost".into()]).expect("a certificate");
-    let (chain, key) = (directory.path().join("chain.pem"), directory.path().join("key.pem"));
+    let chain = directory.path().join("chain.pem");
+    let key = directory.path().join("key.pem");
     std::fs::write(&chain, made.cert.pem()).expect("a file");
     std::fs::write(&key, made.signing_key.serialize_pem()).expect("a file");
     let tls = TlsConfig::from_files(&chain, &key).expect("both are fine");

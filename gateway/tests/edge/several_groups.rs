@@ -25,7 +25,8 @@ struct TwoGroups {
 
 impl TwoGroups {
     fn new() -> Self {
-        let (a, b) = (ScriptedBroker::leading("broker-a"), ScriptedBroker::leading("broker-b"));
+        let a = ScriptedBroker::leading("broker-a");
+        let b = ScriptedBroker::leading("broker-b");
         let nodes = vec![start_broker(&a), start_broker(&b)];
         let (access, directory) = access_point();
         let cluster = Self { a, b, access, directory, nodes };

@@ -125,7 +125,8 @@ impl<'a> Index<'a> {
             verdict.anomalies.push(Anomaly::NoAttempt { group, message: receive.message });
         }
         for (group, what) in &self.garbage {
-            let (group, what) = ((*group).to_owned(), (*what).to_owned());
+            let group = (*group).to_owned();
+            let what = (*what).to_owned();
             verdict.anomalies.push(Anomaly::Garbage { group, what });
         }
     }
@@ -143,7 +144,8 @@ impl<'a> Index<'a> {
             }
             let known = *place_of.entry(message).or_insert(place);
             if known != place {
-                let (first, second) = (known.clone(), place.clone());
+                let first = known.clone();
+                let second = place.clone();
                 verdict.anomalies.push(Anomaly::StoredTwice { message, first, second });
             }
         }
@@ -185,7 +187,8 @@ impl<'a> Index<'a> {
         for (queue, offsets) in offsets {
             let end = offsets.last().copied().unwrap_or(0);
             for offset in (0..end).filter(|o| !offsets.contains(o)) {
-                let (group, queue) = (group.to_owned(), queue.clone());
+                let group = group.to_owned();
+                let queue = queue.clone();
                 verdict.anomalies.push(Anomaly::Gap { group, queue, offset });
             }
         }

@@ -131,7 +131,8 @@ fn receiving_a_refused_or_unsent_message_is_a_phantom() {
 
 #[test]
 fn two_messages_at_one_offset_are_found() {
-    let (kept, moved) = (Message::new(1, 4), Message::new(1, 6));
+    let kept = Message::new(1, 4);
+    let moved = Message::new(1, 6);
     let mut events = clean();
     for event in &mut events {
         if let Action::Receive { message, place: Some(p), .. } = &mut event.action
@@ -156,7 +157,8 @@ fn one_send_at_two_positions_is_found() {
         let place = Some(again.clone());
         events.push(at(1500, Action::Receive { group: group.into(), message, place, attempt: 1 }));
     }
-    let (first, second) = (place(message), again);
+    let first = place(message);
+    let second = again;
     let twice = Anomaly::StoredTwice { message, first, second };
     assert_eq!(anomalies(events), [twice.clone(), twice]);
 }

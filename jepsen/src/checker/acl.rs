@@ -19,7 +19,9 @@ pub(crate) fn check(ctx: &CheckContext<'_>) -> Finding {
             _ => {}
         }
     }
-    let (mut finding, mut served, mut refused) = (Finding::default(), 0, 0);
+    let mut finding = Finding::default();
+    let mut served = 0;
+    let mut refused = 0;
     for probe in &ctx.record.ops {
         let Call::Probe { user, .. } = &probe.call else { continue };
         let Some((grants, revocations)) = changes.get(user.as_str()) else { continue };

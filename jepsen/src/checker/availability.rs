@@ -159,7 +159,8 @@ fn recovery(band: &FaultInterval, next: Option<u64>, sent: &[u64], last_attempt:
     let last = sent.partition_point(|at| *at <= until);
     // The first send after the fault ends a gap that outlasts it. Downtime before the fault does
     // not count.
-    let (mut since, mut gap) = (began, 0);
+    let mut since = began;
+    let mut gap = 0;
     for at in &sent[first..(last + 1).min(sent.len())] {
         gap = gap.max(next.map_or(*at, |next| next.min(*at)) - since);
         since = *at;
@@ -199,7 +200,8 @@ fn overlaps_state_reset(ctx: &CheckContext<'_>, band: &FaultInterval) -> bool {
 
 pub(crate) fn check(ctx: &CheckContext<'_>) -> Finding {
     let mut finding = Finding::default();
-    let (busy, late) = (is_busy(ctx), wake_up_latency(ctx).min(WAKE_UP_US_MAX));
+    let busy = is_busy(ctx);
+    let late = wake_up_latency(ctx).min(WAKE_UP_US_MAX);
     // A leadership transfer or an election takes several wake-ups, and each may be late.
     let torn = ctx.timeline.bands.iter().any(|band| band.class.starts_with("torn"));
     let slack = WAKE_UPS * late / 1000 + if torn { TORN_SLACK_MS } else { 0 };

@@ -107,7 +107,8 @@ fn digests(ctx: &CheckContext<'_>, healed: u64, finding: &mut Finding) {
     if !unreported.is_empty() {
         finding.doubt(format!("{unreported:?} reported no digest after the last heal"));
     }
-    let (least, most) = (applied.values().min(), applied.values().max());
+    let least = applied.values().min();
+    let most = applied.values().max();
     if least != most {
         finding.doubt(format!("replicas had applied different entries at the end: {applied:?}"));
     }

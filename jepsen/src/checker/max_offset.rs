@@ -68,7 +68,9 @@ fn not_stale(ctx: &CheckContext<'_>, key: Key, bounds: &Bounds<'_>, finding: &mu
     max_offsets.sort_by_key(|(op, _)| op.began);
     let mut acked = bounds.acked.iter().peekable();
     // Offsets are dense, so the number of acknowledged messages is a lower bound too.
-    let (mut least, mut count, mut by) = (0, 0, None);
+    let mut least = 0;
+    let mut count = 0;
+    let mut by = None;
     for (op, offset) in max_offsets {
         while let Some((_, end, send)) = acked.next_if(|(time, _, _)| *time < op.began) {
             count += 1;

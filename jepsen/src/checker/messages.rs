@@ -105,7 +105,8 @@ fn origins(ctx: &CheckContext<'_>, sightings: &[Sighting<'_>], finding: &mut Fin
                 finding.add(Kind::Phantom, ops, || format!("{id} was read before it was sent"));
             }
             Some(sent) if sent.key != seen.key && reported.insert(id) => {
-                let (to, at) = (ctx.plan.queue(sent.key), ctx.plan.queue(seen.key));
+                let to = ctx.plan.queue(sent.key);
+                let at = ctx.plan.queue(seen.key);
                 let ops = sent.ops(ctx.record).chain([seen.op]);
                 finding.add(Kind::Phantom, ops, || format!("{id} was sent to {to}, read in {at}"));
             }
@@ -259,7 +260,8 @@ fn batches(ctx: &CheckContext<'_>, places: &Places<'_>, finding: &mut Finding) {
         let torn = !complete || !contiguous;
         if torn && !offsets.is_empty() {
             finding.add(Kind::BatchTorn, [op], || {
-                let (seen, of) = (offsets.len(), ids.len());
+                let seen = offsets.len();
+                let of = ids.len();
                 format!("{seen} of a batch's {of} messages are at {offsets:?}")
             });
         }

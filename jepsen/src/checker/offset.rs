@@ -68,7 +68,8 @@ fn values(of: &str, register: &Register<'_>, reassigned: bool, finding: &mut Fin
             finding.doubt(format!("{of} was set to {offset} twice, so it cannot be checked"));
             return;
         }
-        let (began, ended) = (op.began, op.effective_until());
+        let began = op.began;
+        let ended = op.effective_until();
         let value = Some(*offset);
         unique.push(UniqueWriteOp { id: ops.len(), write: true, value, began, ended });
         ops.push(op);
@@ -83,7 +84,8 @@ fn values(of: &str, register: &Register<'_>, reassigned: bool, finding: &mut Fin
             });
             return;
         }
-        let (began, ended) = (op.began, op.ended);
+        let began = op.began;
+        let ended = op.ended;
         unique.push(UniqueWriteOp { id: ops.len(), write: false, value: *value, began, ended });
         ops.push(op);
     }
@@ -101,11 +103,13 @@ fn values(of: &str, register: &Register<'_>, reassigned: bool, finding: &mut Fin
                 format!("{of} was {} before that was committed", value(read))
             }
             Violation::Overlap { first, second } => {
-                let (one, two) = (value(&first[0]), value(&second[0]));
+                let one = value(&first[0]);
+                let two = value(&second[0]);
                 format!("{of} would have to be {one} and {two} at once")
             }
             Violation::Within { inner, outer } => {
-                let (one, two) = (value(&inner[0]), value(&outer[0]));
+                let one = value(&inner[0]);
+                let two = value(&outer[0]);
                 format!("{of} was {one} during an interval in which it had to be {two}")
             }
         });

@@ -53,7 +53,8 @@ fn dense(
 ) -> bool {
     let mut good = true;
     for pair in entries.windows(2) {
-        let (one, two) = (pair[0].offset, pair[1].offset);
+        let one = pair[0].offset;
+        let two = pair[1].offset;
         let kind = if two <= one {
             Kind::IntNonmonotonicPoll
         } else if one + 1 < two {

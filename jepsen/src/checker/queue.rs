@@ -85,7 +85,8 @@ fn losses(
 
 /// The position of a lost message relative to its sender's delivered messages.
 fn part(ctx: &CheckContext<'_>, id: Message, arrived: impl Fn(&Message) -> bool) -> &'static str {
-    let (first, last) = (Message(id.sender() << 32), Message(id.sender() << 32 | 0xffff_ffff));
+    let first = Message(id.sender() << 32);
+    let last = Message(id.sender() << 32 | 0xffff_ffff);
     let before = ctx.sends.by_id.range(first..id).any(|(other, _)| arrived(other));
     let after = ctx.sends.by_id.range(id..=last).any(|(other, _)| arrived(other));
     match (before, after) {

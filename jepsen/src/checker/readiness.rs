@@ -11,7 +11,8 @@ pub(super) fn check(ctx: &CheckContext<'_>, finding: &mut Finding) {
     let ops = &ctx.record.ops;
     for seen in &ctx.record.observations {
         let Observation::StayedReady { node, ms } = &seen.what else { continue };
-        let (from, quarter) = (seen.time.saturating_sub(ms * MS), ms * MS / 4);
+        let from = seen.time.saturating_sub(ms * MS);
+        let quarter = ms * MS / 4;
         let window = ops[ops.partition_point(|op| op.began < from)..].iter();
         let sends = window
             .take_while(|op| op.began <= seen.time)

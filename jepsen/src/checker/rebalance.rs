@@ -35,7 +35,8 @@ struct Interval {
 }
 
 fn intervals(ctx: &CheckContext<'_>, group: &Group) -> Vec<Interval> {
-    let (settle, timeout) = (ctx.plan.limits.rebalance_ms * MS, ctx.plan.limits.silence_ms * MS);
+    let settle = ctx.plan.limits.rebalance_ms * MS;
+    let timeout = ctx.plan.limits.silence_ms * MS;
     let mut members: BTreeSet<String> = BTreeSet::new();
     let mut intervals = Vec::new();
     // Adding queues triggers a rebalance, as a membership change does.

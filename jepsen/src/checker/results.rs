@@ -117,7 +117,8 @@ pub fn check_with(plan: &Plan, record: &Record, only: &[String]) -> Results {
     for name in only.iter().filter(|name| !property.contains_key(*name)) {
         coverage.doubt(format!("checker {name} applies to no workload of this run"));
     }
-    let (mut lifecycle, mut availability) = (lifecycle::check(&ctx), availability::check(&ctx));
+    let mut lifecycle = lifecycle::check(&ctx);
+    let mut availability = availability::check(&ctx);
     let stopped = plan.beyond_model && lifecycle.is_stopped();
     if availability::is_busy(&ctx) {
         let timed = property.values_mut().chain([&mut lifecycle, &mut availability]);

@@ -64,7 +64,8 @@ fn add(ctx: &CheckContext<'_>, node: Option<&str>, finding: &mut Finding) -> boo
         if let Some(longest) = longest.filter(|longest| limit * MS < length(*longest)) {
             found = true;
             finding.add(Kind::Standstill, [longest.first, longest.last], || {
-                let (ms, target) = (length(longest) / MS, node.unwrap_or("any node"));
+                let ms = length(longest) / MS;
+                let target = node.unwrap_or("any node");
                 format!("no send to {target} succeeded for {ms} ms without a fault (limit {limit})")
             });
         }

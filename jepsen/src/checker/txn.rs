@@ -219,7 +219,8 @@ fn transaction_checks(
     finding: &mut Finding,
 ) {
     let limits = &ctx.plan.limits;
-    let (timeout, interval) = (limits.transaction_timeout_ms * MS, limits.check_interval_ms * MS);
+    let timeout = limits.transaction_timeout_ms * MS;
+    let interval = limits.check_interval_ms * MS;
     let slack = limits.redelivery_ms * MS;
     finding.count("checks", transfer.checks.len());
     let ends = [Resolution::Commit, Resolution::Rollback].map(|how| transfer.confirmed(how));

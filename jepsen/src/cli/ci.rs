@@ -180,7 +180,8 @@ const THRESHOLDS: Thresholds = Thresholds {
 /// unreadable. The latest runs that were not valid move to [`FAILED`].
 fn clear(store: &Path) -> Result<()> {
     let Ok(entries) = fs::read_dir(store) else { return Ok(()) };
-    let (failed, mut has_failed) = (store.join(FAILED), false);
+    let failed = store.join(FAILED);
+    let mut has_failed = false;
     for entry in entries {
         let path = entry?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -210,7 +211,8 @@ fn is_valid(leg: &Path) -> bool {
 }
 
 pub(super) fn ci(campaign: &Campaign, short: bool) -> Result<u8> {
-    let (began, plan) = (Instant::now(), if short { SHORT } else { FULL });
+    let began = Instant::now();
+    let plan = if short { SHORT } else { FULL };
     let classes = plan.composites.iter().flat_map(|leg| leg.1.split(',')).flat_map(Class::of);
     if let Some(code) = campaign.unmet_needs(&classes.collect::<Vec<_>>())? {
         return Ok(code);
@@ -220,7 +222,8 @@ pub(super) fn ci(campaign: &Campaign, short: bool) -> Result<u8> {
     fs::create_dir_all(&campaign.store)?;
     let simulation = (!short).then(|| Simulation::start(campaign)).transpose()?;
     let mut random = seeds(campaign);
-    let (mut done, mut codes) = (Vec::new(), vec![UNKNOWN; plan.composites.len()]);
+    let mut done = Vec::new();
+    let mut codes = vec![UNKNOWN; plan.composites.len()];
     for index in (0..plan.composites.len()).cycle() {
         let reached = plan.thresholds.are_reached(&Totals::of(&done));
         if is_conclusive(&codes, reached) || LIMIT < began.elapsed() {

@@ -181,7 +181,8 @@ pub(super) fn clean(disks: &Path) -> Result<u8> {
 }
 
 pub(super) fn run(json: bool) -> Result<u8> {
-    let (machine, abilities) = (machine(), abilities());
+    let machine = machine();
+    let abilities = abilities();
     if json {
         let all = serde_json::json!({"machine": machine, "abilities": abilities});
         println!("{}", serde_json::to_string_pretty(&all)?);

@@ -40,8 +40,8 @@ pub(super) struct Shrink {
 }
 
 pub(super) fn run(args: &Shrink) -> Result<u8> {
-    let (plan, schedule) =
-        (RunDir::open(&args.dir)?.plan, read::<Schedule>(&args.dir, "schedule.json")?);
+    let plan = RunDir::open(&args.dir)?.plan;
+    let schedule = read::<Schedule>(&args.dir, "schedule.json")?;
     let kinds: BTreeSet<Kind> =
         read::<Results>(&args.dir, "results.json")?.kinds().into_keys().collect();
     let refused = if kinds.is_empty() {
@@ -69,7 +69,8 @@ pub(super) fn run(args: &Shrink) -> Result<u8> {
         attempt.reproduces(count, steps)
     })?;
     let path = args.dir.join(SHRUNK);
-    let (before, after) = (schedule.steps.len(), steps.len());
+    let before = schedule.steps.len();
+    let after = steps.len();
     fs::write(&path, serde_json::to_string_pretty(&Schedule { steps })?)
         .with_context(|| path.display().to_string())?;
     println!("{after} of {before} faults remain after trying {count} smaller schedules:");
@@ -117,7 +118,8 @@ impl Attempt<'_> {
         let text = serde_json::to_string_pretty(&Schedule { steps: steps.to_vec() })?;
         fs::write(&schedule, text).with_context(|| schedule.display().to_string())?;
         let log = File::create(store.join("jepsen.log"))?;
-        let (mut failures, mut left) = (0, self.args.repeats);
+        let mut failures = 0;
+        let mut left = self.args.repeats;
         while failures < self.args.shows && self.args.shows <= failures + left {
             if self.until < Instant::now() {
                 return Ok(None);

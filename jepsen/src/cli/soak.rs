@@ -143,9 +143,12 @@ impl Part {
             Self::Scenarios(work) => (work, SCENARIOS_SECONDS_MIN, scenarios(work)),
         };
         let nemesis: Vec<String> = nemesis;
-        let (workload, nemesis) = (workload.to_owned(), nemesis.join(","));
+        let workload = workload.to_owned();
+        let nemesis = nemesis.join(",");
         let seed = random.random_range(0..1 << 32);
-        let (interval, rate, crowds) = (INTERVAL, RATE, Some(crowds));
+        let interval = INTERVAL;
+        let rate = RATE;
+        let crowds = Some(crowds);
         // A second fault on three nodes would take the majority.
         let lanes = if nodes < 5 { 1 } else { 2 };
         Some(RunSpec {
@@ -193,7 +196,8 @@ pub(super) fn soak(campaign: &Campaign, minutes: u64, resume: bool) -> Result<u8
         false => (Checkpoint::create(&campaign.store)?, Vec::new()),
     };
     let mut random = seeds(campaign);
-    let (began, time) = (Instant::now(), Duration::from_secs(minutes * 60));
+    let began = Instant::now();
+    let time = Duration::from_secs(minutes * 60);
     let required = if minutes < 60 { &Thresholds::NONE } else { &HOUR };
     let earlier: Duration = done.iter().map(|run| run.took).sum();
     for part in ROUND.into_iter().cycle().skip(done.len()) {
@@ -245,7 +249,8 @@ mod tests {
 
     #[test]
     fn a_soak_may_be_extended_by_half() {
-        let (hour, minutes) = (Duration::from_secs(3_600), |n: u64| Duration::from_secs(60 * n));
+        let hour = Duration::from_secs(3_600);
+        let minutes = |n: u64| Duration::from_secs(60 * n);
         for may_extend in [false, true] {
             assert_eq!(left(minutes(50), hour, may_extend), 600 - OVERHEAD_S);
         }
@@ -256,7 +261,8 @@ mod tests {
 
     #[test]
     fn classes_are_drawn_evenly() {
-        let (mut counts, mut random) = (BTreeMap::new(), StdRng::seed_from_u64(1));
+        let mut counts = BTreeMap::new();
+        let mut random = StdRng::seed_from_u64(1);
         let mut seen = vec![BTreeSet::new(); 6];
         for (workload, nodes) in [3, 5, 3, 3, 3, 3].into_iter().enumerate().cycle().take(18) {
             let drawn = draw(&counts, &seen[workload], &mut random, (nodes, SECONDS), false);

@@ -30,7 +30,8 @@ pub(super) async fn timed<T>(
 pub(super) fn check_error(error: Option<admin::Error>) -> Result<(), Failure> {
     use admin::error::Fate;
     let Some(error) = error else { return Ok(()) };
-    let (code, message) = (0, error.message.clone());
+    let code = 0;
+    let message = error.message.clone();
     Err(match error.fate() {
         Fate::Rejected => Failure::Rejected { code, message },
         Fate::NotDone => Failure::NotDone { code, message },
@@ -39,7 +40,8 @@ pub(super) fn check_error(error: Option<admin::Error>) -> Result<(), Failure> {
 }
 
 pub(super) async fn parked(rpc: &Rpc) -> Result<Response, Failure> {
-    let (mut txs, mut after) = (Vec::new(), String::new());
+    let mut txs = Vec::new();
+    let mut after = String::new();
     loop {
         let request =
             admin::ListTransactionsRequest { parked_only: true, after, ..Default::default() };

@@ -342,7 +342,8 @@ fn batch(ids: &[Message], more: &[(&str, &str)]) -> Bytes {
     const FIXED_BYTES: u32 = 22;
     let mut out = Vec::new();
     for id in ids {
-        let (body, text) = (body_of(*id), text(*id, more));
+        let body = body_of(*id);
+        let text = text(*id, more);
         let body_length = u32::try_from(body.len()).expect("a small body");
         let text_length = u16::try_from(text.len()).expect("few properties");
         out.put_u32(FIXED_BYTES + body_length + u32::from(text_length));

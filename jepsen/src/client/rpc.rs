@@ -124,7 +124,8 @@ impl Rpc {
 
     /// The access point, in the form that route queries carry.
     fn endpoints(&self) -> v2::Endpoints {
-        let (host, port) = (self.address.ip().to_string(), i32::from(self.address.port()));
+        let host = self.address.ip().to_string();
+        let port = i32::from(self.address.port());
         let scheme =
             if self.address.is_ipv4() { v2::AddressScheme::IPv4 } else { v2::AddressScheme::IPv6 };
         v2::Endpoints { scheme: scheme.into(), addresses: vec![v2::Address { host, port }] }
@@ -227,7 +228,8 @@ impl Rpc {
 
         request.long_polling_timeout = Some(duration(poll));
         let mut stream = call!(self.receive_message(request), poll + DEADLINE);
-        let (mut messages, mut status) = (Vec::new(), None);
+        let mut messages = Vec::new();
+        let mut status = None;
         while let Some(part) = stream.message().await.map_err(|e| Failure::of_error(&e))? {
             match part.content {
                 Some(Content::Status(value)) => status = Some(value),
@@ -379,7 +381,9 @@ impl Rpc {
             long_polling_timeout: Some(duration(wait)),
         };
         let mut parts = call!(self.pull_message(request), wait + DEADLINE);
-        let (mut status, mut messages, mut next) = (None, Vec::new(), offset);
+        let mut status = None;
+        let mut messages = Vec::new();
+        let mut next = offset;
         while let Some(part) = parts.message().await.map_err(|e| Failure::of_error(&e))? {
             match part.content {
                 Some(Content::Status(value)) => status = Some(value),
@@ -401,13 +405,15 @@ impl Rpc {
         queue: &v2::MessageQueue,
         offset: i64,
     ) -> Result<(), Failure> {
-        let (group, message_queue) = (Some(resource(group)), Some(queue.clone()));
+        let group = Some(resource(group));
+        let message_queue = Some(queue.clone());
         let request = v2::UpdateOffsetRequest { group, message_queue, offset };
         ok(call!(self.update_offset(request)).status.as_ref())
     }
 
     pub async fn get_offset(&self, group: &str, queue: &v2::MessageQueue) -> Result<i64, Failure> {
-        let (group, message_queue) = (Some(resource(group)), Some(queue.clone()));
+        let group = Some(resource(group));
+        let message_queue = Some(queue.clone());
         let request = v2::GetOffsetRequest { group, message_queue };
         let response = call!(self.get_offset(request));
         ok(response.status.as_ref())?;

@@ -309,7 +309,8 @@ impl Wire {
         let queue = self.wire_queue(key);
         let (messages, _) =
             rpc.pull_some(group, &queue, (signed(from), self.poll_batch), Duration::ZERO).await?;
-        let (mut entries, mut corrupt) = (Vec::new(), Vec::new());
+        let mut entries = Vec::new();
+        let mut corrupt = Vec::new();
         for message in messages {
             let properties = message.system_properties.unwrap_or_default();
             let offset = unsigned(properties.queue_offset.unwrap_or(-1));
@@ -369,7 +370,8 @@ impl Wire {
             attempt_id: attempt_id.cloned(),
             ..Default::default()
         };
-        let (mut deliveries, mut corrupt) = (Vec::new(), Vec::new());
+        let mut deliveries = Vec::new();
+        let mut corrupt = Vec::new();
         for message in rpc.receive(request, Duration::from_millis(wait_ms)).await? {
             let properties = message.system_properties.unwrap_or_default();
             let Some(id) = body::message(&message.body) else {
@@ -431,7 +433,8 @@ impl Wire {
             broker: self.wire_queue(0).broker,
             accept_message_types: Vec::new(),
         };
-        let (mut ids, mut next) = (Vec::new(), 0);
+        let mut ids = Vec::new();
+        let mut next = 0;
         loop {
             let (messages, after) = match rpc.pull(READERS, &queue, next, Duration::ZERO).await {
                 Ok(read) => read,

@@ -125,7 +125,8 @@ impl Disk {
         let file = fs::File::create(&filler)?;
         let mode = rustix::fs::FallocateFlags::empty();
         // Rounding leaves some space, so allocate ever smaller pieces.
-        let (mut at, mut piece) = (0, bytes);
+        let mut at = 0;
+        let mut piece = bytes;
         while 4096 <= piece {
             match rustix::fs::fallocate(&file, mode, at, piece) {
                 Ok(()) => at += piece,

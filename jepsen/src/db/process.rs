@@ -46,7 +46,8 @@ impl Process {
     /// Configures the process without starting it.
     #[must_use]
     pub fn new(name: String, program: PathBuf, arguments: Vec<OsString>, log: PathBuf) -> Self {
-        let (extra, prefix) = (Vec::new(), Vec::new());
+        let extra = Vec::new();
+        let prefix = Vec::new();
         Self { name, program, arguments, extra, log, prefix, child: None, paused: false }
     }
 

@@ -48,7 +48,8 @@ pub fn elle(record: &Record, mut to: impl Write) -> io::Result<Exported> {
     let mut exported = Exported::default();
     let mut readers: BTreeMap<(u64, Key), Reader<'_>> = BTreeMap::new();
     let mut lines: Vec<(u64, Value)> = Vec::new();
-    let (appends, ends) = (appends(record), ends(record));
+    let appends = appends(record);
+    let ends = ends(record);
     for op in &record.ops {
         if let Some(kind) = appends.get(&op.index) {
             let key = op.call.key();
@@ -113,7 +114,8 @@ fn ends(record: &Record) -> BTreeMap<Key, u64> {
 fn read(key: Key, reader: &mut Reader<'_>, lines: &mut Vec<(u64, Value)>) -> u64 {
     let Some((op, len)) = reader.last.take() else { return 0 };
     reader.exported_len = len;
-    let (invoked, completed) = (json!([["r", key, null]]), json!([["r", key, reader.list[..len]]]));
+    let invoked = json!([["r", key, null]]);
+    let completed = json!([["r", key, reader.list[..len]]]);
     pair(op, "ok", &invoked, &completed, lines);
     1
 }

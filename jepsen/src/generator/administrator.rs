@@ -43,7 +43,8 @@ impl Generator for Administrator {
             _ if draining => Call::List { set },
             0 => Call::Write { register, value: random.random_range(0..5) },
             1 if self.conditions => {
-                let (expected, value) = (random.random_range(0..5), random.random_range(0..5));
+                let expected = random.random_range(0..5);
+                let value = random.random_range(0..5);
                 Call::Cas { register, expected, value }
             }
             1..4 => Call::Read { register },

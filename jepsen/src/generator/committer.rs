@@ -28,7 +28,8 @@ pub struct Committer {
 impl Committer {
     #[must_use]
     pub fn new(group: &str, keys: Keys, nth: u32, of: u32) -> Self {
-        let (next, ends) = (BTreeMap::new(), BTreeMap::new());
+        let next = BTreeMap::new();
+        let ends = BTreeMap::new();
         Self { group: group.into(), keys, nth, of, bounded: false, next, ends }
     }
 }
@@ -36,7 +37,8 @@ impl Committer {
 impl Generator for Committer {
     fn call(&mut self, _: u64, draining: bool, random: &mut StdRng) -> Option<Call> {
         let nth = random.random_range(0..self.keys.count);
-        let (group, key) = (self.group.clone(), self.keys.nth(nth));
+        let group = self.group.clone();
+        let key = self.keys.nth(nth);
         let mine = nth % self.of == self.nth;
         if draining || !mine || random.random_bool(0.5) {
             return Some(Call::Query { group, key });

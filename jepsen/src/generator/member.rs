@@ -36,7 +36,8 @@ impl Member {
     fn read(&mut self, random: &mut StdRng) -> Option<Call> {
         let nth = random.random_range(0..self.share.len().max(1));
         let (key, position) = self.share.iter_mut().nth(nth)?;
-        let (group, key) = (self.presence.group.clone(), *key);
+        let group = self.presence.group.clone();
+        let key = *key;
         Some(match position.next {
             None => Call::Resume { group, key },
             Some(next) if position.committed < next && random.random_bool(0.25) => {

@@ -36,7 +36,8 @@ impl Generator for OrderlyConsumer {
             return Some(Call::Ack { group, id, handle });
         }
         self.turn += 1;
-        let (key, wait_ms) = (self.keys.nth(self.turn), self.wait_ms);
+        let key = self.keys.nth(self.turn);
+        let wait_ms = self.wait_ms;
         Some(Call::Receive { group, key, invisible_ms: LOCK_MS, wait_ms, attempt_id: None })
     }
 

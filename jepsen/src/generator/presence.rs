@@ -94,7 +94,8 @@ impl Presence {
 
     fn changes(&mut self, change: Change) -> Action {
         self.inside = change == Change::Join;
-        let (group, member) = (self.group.clone(), self.member.clone());
+        let group = self.group.clone();
+        let member = self.member.clone();
         Action::Change(Call::Member { group, member, change })
     }
 }
@@ -109,7 +110,8 @@ mod tests {
     fn a_member_joins_leaves_and_settles() {
         let mut random = StdRng::seed_from_u64(1);
         let mut member = Presence::new("billing", "member-1", 60_000 * MS);
-        let (mut changes, mut rests) = (Vec::new(), 0);
+        let mut changes = Vec::new();
+        let mut rests = 0;
         for now in (0..90_000 * MS).step_by(100 * usize::try_from(MS).expect("small")) {
             match member.turn(now, &mut random) {
                 Action::Change(Call::Member { change, .. }) => changes.push((now, change)),

@@ -61,7 +61,9 @@ mod tests {
     #[test]
     fn a_majority_stays_healthy_unless_the_fault_is_exclusive() {
         let mut budget = Budget::of(3);
-        let (one, two, all) = (BTreeSet::from([0]), BTreeSet::from([1]), BTreeSet::from([0, 1, 2]));
+        let one = BTreeSet::from([0]);
+        let two = BTreeSet::from([1]);
+        let all = BTreeSet::from([0, 1, 2]);
         assert!(budget.reserve(1, &one, false));
         assert!(!budget.reserve(2, &two, false), "two of three");
         assert!(!budget.reserve(2, &one, false), "already impaired");

@@ -50,7 +50,8 @@ pub(super) async fn skew(
         }
         Class::ClockStrobe => {
             let since = Instant::now();
-            let (by, mut is_skewed) = (by.min(5_000), false);
+            let by = by.min(5_000);
+            let mut is_skewed = false;
             while since.elapsed() < lasts {
                 is_skewed = !is_skewed;
                 for index in indices {

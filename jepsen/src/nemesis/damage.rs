@@ -126,9 +126,11 @@ fn choose(
     node: &Member,
     fractions: [f64; 2],
 ) -> Result<Option<(PathBuf, Corruption)>> {
-    let ([which, fraction], truncates) = (fractions, class.package() == "truncate");
+    let [which, fraction] = fractions;
+    let truncates = class.package() == "truncate";
     let data = node.disk()?.data();
-    let (log, state) = (data.join("raft/log"), data.join("state"));
+    let log = data.join("raft/log");
+    let state = data.join("state");
     let inside = |path: PathBuf| {
         let at = match truncates || HEADER_FLIP_SHARE < fraction {
             true => offset_at(written(&path)?, SEGMENT_HEADER, fraction),

@@ -27,7 +27,8 @@ pub async fn run(tools: &Arc<Tools>, schedule: &Schedule) -> Result<()> {
     let start = Instant::now();
     let mut steps = JoinSet::new();
     for (fault, step) in (1..).zip(schedule.steps.clone()) {
-        let (tools, budget) = (Arc::clone(tools), Arc::clone(&budget));
+        let tools = Arc::clone(tools);
+        let budget = Arc::clone(&budget);
         steps.spawn(async move {
             sleep_until(start + Duration::from_millis(step.at_ms)).await;
             let active = Active { fault, tools: &tools, budget: &budget, step };
@@ -97,7 +98,8 @@ impl Active<'_> {
 
     /// Chooses the victims and reserves them in the budget.
     async fn choose_victims(&self, random: &mut StdRng) -> Option<Victims> {
-        let (class, nodes) = (self.step.class, self.tools.cluster.nodes.len());
+        let class = self.step.class;
+        let nodes = self.tools.cluster.nodes.len();
         if class.needs_five() && nodes < 5 {
             return None;
         }
@@ -108,7 +110,8 @@ impl Active<'_> {
             true => damage::corruptible(nodes, self.tools.seed),
             false => (0..nodes).collect(),
         };
-        let (mut victims, nameservers) = (Victims::default(), self.tools.cluster.nameservers.len());
+        let mut victims = Victims::default();
+        let nameservers = self.tools.cluster.nameservers.len();
         match self.step.target {
             Target::Leader => {
                 let other = || (0..nodes).find(|index| !impaired.contains(index));

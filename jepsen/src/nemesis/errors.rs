@@ -44,7 +44,8 @@ pub(super) async fn arm(
         let node = &tools.cluster.nodes[*index];
         node.let_end(true);
         let fault = format!("fault.disk={call} {}", random.random_range(range.clone()));
-        let (before, stopped) = (node.says(TRIGGERED), node.says(LOG_STOPS));
+        let before = node.says(TRIGGERED);
+        let stopped = node.says(LOG_STOPS);
         node.set_extra(vec!["--set".into(), fault.into()]);
         node.start();
         if victims.leader {
@@ -58,7 +59,8 @@ pub(super) async fn arm(
         // After a read error, the node fetches the data from a peer and continues.
         let stops = class != Class::ErrorRead;
         if stops && !processes::wait_for_log(node, LOG_STOPS, stopped, STOP_TIMEOUT).await {
-            let (node, what) = (node.name.clone(), format!("a failed {call}"));
+            let node = node.name.clone();
+            let what = format!("a failed {call}");
             tools.recorder.observe(Observation::Unnoticed { node, what });
         }
     }

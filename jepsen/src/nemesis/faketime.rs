@@ -110,7 +110,8 @@ impl ClockFiles {
 
     /// Replaces a node's clock offset atomically.
     pub(super) fn set(&self, index: usize, offset: &str) -> Result<()> {
-        let (file, next) = (&self.files[index], self.files[index].with_extension("next"));
+        let file = &self.files[index];
+        let next = self.files[index].with_extension("next");
         // The library keeps its rate until it is given another.
         let speed = if offset.contains('x') { "" } else { " x1" };
         fs::write(&next, format!("{offset}{speed}\n"))?;

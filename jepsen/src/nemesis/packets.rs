@@ -42,10 +42,12 @@ pub(super) async fn hold(
             Late { least: delay, most: delay }
         }
     };
-    let (with, on) = (Arc::clone(tools), indices.clone());
+    let with = Arc::clone(tools);
+    let on = indices.clone();
     let begun = tokio::task::spawn_blocking(move || {
         for index in on {
-            let (switch, machine) = (with.cluster.switch, with.cluster.machine(index));
+            let switch = with.cluster.switch;
+            let machine = with.cluster.machine(index);
             let before = out_of_order_packets(&with, index)?;
             let hold = Hold::begin(switch, machine, late)?;
             let mut held = with.holds.0.lock().expect("no holder panics");

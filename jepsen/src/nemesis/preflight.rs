@@ -32,7 +32,8 @@ pub fn missing(classes: &[Class], programs: &Path) -> Vec<String> {
     }
     let hooked = classes.iter().find(|class| class.need() == Need::Build);
     if let Some(class) = hooked.filter(|_| !has_fault_hooks(programs)) {
-        let (class, directory) = (class.name(), programs.display());
+        let class = class.name();
+        let directory = programs.display();
         missing.push(format!("{class} needs broker-faults in {directory}: run `make build`"));
     }
     missing

@@ -34,7 +34,8 @@ pub(super) async fn wait_for_log(
 /// Kills the nodes concurrently with SIGKILL.
 pub(super) async fn kill(tools: &Arc<Tools>, indices: &Indices) -> Result<()> {
     let kills = indices.iter().map(|index| {
-        let (tools, index) = (Arc::clone(tools), *index);
+        let tools = Arc::clone(tools);
+        let index = *index;
         tokio::task::spawn_blocking(move || tools.cluster.nodes[index].kill())
     });
     for kill in kills.collect::<Vec<_>>() {
@@ -103,7 +104,8 @@ pub(super) async fn roll(tools: &Tools, program: Option<&Path>) -> Result<()> {
 }
 
 pub(super) async fn kill_nameservers(tools: &Arc<Tools>, indices: &Indices) -> Result<()> {
-    let (tools, indices) = (Arc::clone(tools), indices.clone());
+    let tools = Arc::clone(tools);
+    let indices = indices.clone();
     let kill = move || indices.iter().for_each(|nth| tools.cluster.nameservers[*nth].kill());
     Ok(tokio::task::spawn_blocking(kill).await?)
 }

@@ -22,9 +22,10 @@ pub(super) async fn storm(tools: &Arc<Tools>, lasts_ms: u64, random: &mut StdRng
     let since = Instant::now();
     while since.elapsed() < Duration::from_millis(lasts_ms) {
         let nodes = &tools.cluster.nodes;
-        let (via, wanted) =
-            (random.random_range(0..nodes.len()), random.random_range(0..nodes.len()));
-        let (rpc, node_id) = (tools.cluster.rpc(&nodes[via]), nodes[wanted].id());
+        let via = random.random_range(0..nodes.len());
+        let wanted = random.random_range(0..nodes.len());
+        let rpc = tools.cluster.rpc(&nodes[via]);
+        let node_id = nodes[wanted].id();
         transfer_to(&rpc, tools.cluster.broker_name(), node_id).await;
         tokio::time::sleep(Duration::from_millis(random.random_range(STORM_INTERVAL_MS))).await;
     }

@@ -65,7 +65,8 @@ impl Switch {
 
     /// Adds a machine.
     pub fn plug_in(self, machine: u8) -> Result<()> {
-        let (namespace, address) = (namespace(machine), self.address(machine));
+        let namespace = namespace(machine);
+        let address = self.address(machine);
         run("ip", &format!("netns add {namespace}"))?;
         let port = self.port(machine);
         run("ip", &format!("link add {port} type veth peer name eth0 netns {namespace}"))?;

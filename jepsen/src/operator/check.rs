@@ -232,7 +232,8 @@ pub(super) fn check(history: &[Line], required: &[Action]) -> Verdict {
 impl Verdict {
     /// Adds an anomaly, unless there are no cases.
     fn add(&mut self, kind: Kind, subject: &str, mut cases: Vec<String>) {
-        let (subject, count) = (subject.to_owned(), cases.len());
+        let subject = subject.to_owned();
+        let count = cases.len();
         cases.truncate(MAX_EXAMPLES);
         if count > 0 {
             self.anomalies.push(Anomaly { kind, subject, count, examples: cases });

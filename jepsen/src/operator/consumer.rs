@@ -75,7 +75,8 @@ impl<'a> Consumer<'a> {
         if let Presence::From(stage) = presence {
             stages.reached(stage).await;
         }
-        let (mut has_started, mut quiet_since) = (false, None);
+        let mut has_started = false;
+        let mut quiet_since = None;
         loop {
             let is_draining = stages.has_reached(Stage::Draining);
             if is_draining {

@@ -41,7 +41,8 @@ pub(super) async fn inject(
     loop {
         round.shuffle(&mut random);
         for fault in round {
-            let (is_leader, follower) = (random.random(), random.random_range(0..2));
+            let is_leader = random.random();
+            let follower = random.random_range(0..2);
             let index = on(cluster, move |cluster| Ok(pick(cluster, is_leader, follower))).await?;
             let action = match fault {
                 Fault::Full(percent) => {

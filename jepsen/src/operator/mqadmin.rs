@@ -46,7 +46,8 @@ impl Mqadmin<'_> {
         deletes: &[Placement],
     ) -> Result<Outcome> {
         let outcome = self.run(line).await?;
-        let (what, deletes) = (format!("mqadmin {line}"), deletes.to_vec());
+        let what = format!("mqadmin {line}");
+        let deletes = deletes.to_vec();
         self.history.record(Event::Nemesis { action, what, deletes, outcome: outcome.clone() });
         Ok(outcome)
     }

@@ -72,7 +72,8 @@ impl Canvas {
                 (value.max(from) / from).ln() / (to / from).ln().max(f64::MIN_POSITIVE)
             }
         };
-        let (top, bottom) = (self.top(), height - BOTTOM);
+        let top = self.top();
+        let bottom = height - BOTTOM;
         bottom - (bottom - top) * share.clamp(0.0, 1.0)
     }
 
@@ -115,9 +116,11 @@ impl Canvas {
 
     fn faults(&self, height: f64, svg: &mut String) {
         for (band, lane) in &self.bands {
-            let (from, to) = (self.x(band.began), self.x(band.settled.min(self.end)));
+            let from = self.x(band.began);
+            let to = self.x(band.settled.min(self.end));
             let colour = lane % COLOURS;
-            let (width, tall) = ((to - from).max(1.0), height - BOTTOM);
+            let width = (to - from).max(1.0);
+            let tall = height - BOTTOM;
             let y = 4.0 + LANE * *lane as f64;
             let what = escape(&format!(
                 "{} of {} from {} to {} ms",

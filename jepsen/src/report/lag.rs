@@ -21,7 +21,8 @@ pub(super) fn lag(ctx: &CheckContext<'_>, canvas: &Canvas) -> String {
     let lines: Vec<(&str, Steps)> = unseen(ctx).into_iter().take(GROUPS).collect();
     let most = lines.iter().flat_map(|(_, points)| points).map(|(_, n)| *n).max().unwrap_or(1);
     let (scale, ticks) = linear(canvas, most as f64, HEIGHT);
-    let (mut body, mut legend) = (String::new(), String::new());
+    let mut body = String::new();
+    let mut legend = String::new();
     for (colour, (group, points)) in lines.iter().enumerate() {
         let every = points.len().div_ceil(POINTS).max(1);
         // Keep the maximum of each chunk, so that short spikes stay visible.

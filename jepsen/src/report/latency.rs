@@ -45,7 +45,8 @@ pub(super) fn raw(ctx: &CheckContext<'_>, canvas: &Canvas) -> String {
             kinds.push(name);
             kinds.len() - 1
         });
-        let (x, y) = (canvas.x(op.ended), canvas.y(millis(op), SCALE, HEIGHT));
+        let x = canvas.x(op.ended);
+        let y = canvas.y(millis(op), SCALE, HEIGHT);
         dots.entry((outcome(op), kind % SHAPES)).or_default().insert((pixel(x), pixel(y)));
     }
     let mut body = String::new();

@@ -30,8 +30,10 @@ pub(super) fn ribbon(ctx: &CheckContext<'_>, canvas: &Canvas) -> String {
     for (nth, (from, node, term)) in terms.iter().enumerate() {
         let Some(row) = ctx.plan.nodes.iter().position(|n| n == node) else { continue };
         let to = terms.get(nth + 1).map_or(canvas.end(), |(next, ..)| *next);
-        let (x, width) = (canvas.x(*from), (canvas.x(to) - canvas.x(*from)).max(1.0));
-        let (y, colour) = (top + ROW * row as f64 + 3.0, term % COLOURS);
+        let x = canvas.x(*from);
+        let width = (canvas.x(to) - canvas.x(*from)).max(1.0);
+        let y = top + ROW * row as f64 + 3.0;
+        let colour = term % COLOURS;
         put(
             &mut body,
             format_args!(

@@ -23,7 +23,8 @@ const OUTCOMES: [(&str, &str); 5] = [
 ];
 
 pub(super) fn lost(ctx: &CheckContext<'_>, canvas: &Canvas) -> String {
-    let (seen, read) = (seen(ctx), read(ctx));
+    let seen = seen(ctx);
+    let read = read(ctx);
     let mut unread = 0;
     let by_key = ctx.sends.by_key();
     let rows = by_key.len().min(ROWS);

@@ -28,7 +28,8 @@ pub(super) fn recoveries(results: &Results) -> String {
     for ((class, leader), recoveries) in &classes {
         let mut gaps: Vec<u64> = recoveries.iter().map(|r| r.gap_ms).collect();
         gaps.sort_unstable();
-        let (median, longest) = (gaps[(gaps.len() - 1) / 2], gaps[gaps.len() - 1]);
+        let median = gaps[(gaps.len() - 1) / 2];
+        let longest = gaps[gaps.len() - 1];
         let allowed = recoveries.iter().filter_map(|r| r.allowed_ms).min();
         let alone = recoveries.iter().filter(|r| r.alone).map(|r| r.gap_ms).max();
         let is_over = alone.zip(allowed).is_some_and(|(alone, allowed)| allowed < alone);

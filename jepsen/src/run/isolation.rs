@@ -38,8 +38,8 @@ pub async fn enter(run: &str, disks: &Path, arguments: &[String]) -> Result<Opti
 }
 
 async fn run_isolated(run: &str, arguments: &[String]) -> Result<Option<u8>> {
-    let (mut interrupt, mut terminate) =
-        (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
     let mut command = tokio::process::Command::new("setpriv");
     command.args(["--pdeathsig", "KILL", "unshare"]).args(unshare_arguments());
     command.args(["--pid", "--fork", "--kill-child", "--mount-proc"]);

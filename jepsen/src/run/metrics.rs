@@ -35,7 +35,8 @@ pub(super) fn measure(
     for member in cluster.members() {
         let path = dir.join(format!("{}.metrics.jsonl", member.name));
         let mut file = File::create(&path).with_context(|| path.display().to_string())?;
-        let (address, recorder) = (member.metrics(), Arc::clone(recorder));
+        let address = member.metrics();
+        let recorder = Arc::clone(recorder);
         measuring.spawn(async move {
             let mut known = BTreeMap::new();
             loop {

@@ -172,7 +172,8 @@ impl Monitor {
     pub async fn look(self: Arc<Self>) {
         let mut seen: BTreeSet<(u64, usize)> = BTreeSet::new();
         let mut started_over = vec![0; self.cluster.nodes.len()];
-        let (mut committed, mut stranded_polls) = (0, 0);
+        let mut committed = 0;
+        let mut stranded_polls = 0;
         let mut probes: tokio::task::JoinSet<()> = (0..self.cluster.nodes.len())
             .map(|node| super::readiness::probe(self.cluster.clone(), node, self.recorder.clone()))
             .collect();

@@ -441,8 +441,10 @@ impl Session<'_> {
             let inbox = Arc::new(Mutex::new(inbox));
             for nth in 0..CONCURRENT_CHECKS {
                 let numbers = (count + RESPONDER_PROCESSES + nth, processes);
-                let (ledger, recorder) = (Arc::clone(ledger), Arc::clone(recorder));
-                let (inbox, points) = (Arc::clone(&inbox), (points.clone(), classic()));
+                let ledger = Arc::clone(ledger);
+                let recorder = Arc::clone(recorder);
+                let inbox = Arc::clone(&inbox);
+                let points = (points.clone(), classic());
                 let topic = "txn-0".into();
                 listening.spawn(respond_to_checks(inbox, points, topic, ledger, numbers, recorder));
             }

@@ -30,7 +30,8 @@ pub(super) fn create_store(scratch: &Path) -> Result<[(String, String); 2]> {
 /// Records [`COUNTS`] after the final reads. The bytes are those of the replica that fetched least,
 /// since each one has served a replay.
 pub(super) async fn record_counts(cluster: &Cluster, recorder: &Recorder) {
-    let (mut offloaded, mut fetched) = (0, u64::MAX);
+    let mut offloaded = 0;
+    let mut fetched = u64::MAX;
     for node in &cluster.nodes {
         offloaded = offloaded.max(offloaded_messages(cluster, node).await.unwrap_or(0));
         fetched = fetched.min(fetched_bytes(node).await.unwrap_or(0));

@@ -30,7 +30,8 @@ pub(super) async fn respond_to_checks(
         let client = Process::Client(process);
         let call = Call::Check { tx };
         recorder.record(client, Body::Invoke { call, node: Some(node.clone()) });
-        let (id, transaction) = (&check.message_id, &check.transaction);
+        let id = &check.message_id;
+        let transaction = &check.transaction;
         let result = match (resolution, &mut remoting) {
             // A classic producer also responds when it does not know yet.
             (_, Some(classic)) => classic.answer_check(rpc.address(), &check, resolution).await,

@@ -174,7 +174,8 @@ mod tests {
         };
         assert!(failed(Call::Query { group: "g".into(), key: 0 }));
         assert!(!failed(Call::Commit { group: "g".into(), key: 0, offset: 1 }));
-        let (group, attempt_id) = ("g".into(), None);
+        let group = "g".into();
+        let attempt_id = None;
         assert!(!failed(Call::Receive { group, key: 0, invisible_ms: 1, wait_ms: 0, attempt_id }));
     }
 }

@@ -222,7 +222,8 @@ impl WorkloadSpec {
                 let keys = self.topics_of("acl", 1, MessageType::Normal, params);
                 self.reads_to_end(keys);
                 self.producers(3, 1, |sender| Producer::new(sender, keys));
-                let (name, accepts) = (PROBED_TOPIC.to_owned(), MessageType::Normal);
+                let name = PROBED_TOPIC.to_owned();
+                let accepts = MessageType::Normal;
                 self.topics.push(Topic { name, queues: 1, accepts });
                 self.every(TENANT_INTERVAL, (0..TENANTS).map(Tenant::new));
             }
@@ -246,7 +247,8 @@ impl WorkloadSpec {
             ..consumer("lite-audit", keys)
         });
 
-        let (name, broker) = (format!("{}-0", lite::PRIORITY), params.broker_name.to_owned());
+        let name = format!("{}-0", lite::PRIORITY);
+        let broker = params.broker_name.to_owned();
         let keys =
             Keys { from: u32::try_from(self.keys.len()).expect("few queues"), count: QUEUES };
         self.keys.extend((0..QUEUES).map(|id| Queue {
@@ -271,7 +273,8 @@ impl WorkloadSpec {
             queues: QUEUES,
             accepts: MessageType::Normal,
         });
-        let (first, all) = (Keys { from, count: QUEUES }, Keys { from, count: MORE_QUEUES });
+        let first = Keys { from, count: QUEUES };
+        let all = Keys { from, count: MORE_QUEUES };
         self.extensions.push(Call::Extend { key: from, from: QUEUES, to: MORE_QUEUES });
         self.reads_to_end(all);
         self.group("rebalance-billing", all, |g| {

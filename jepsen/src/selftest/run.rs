@@ -53,7 +53,8 @@ pub fn run(
     jobs.extend(setups.into_iter().map(Job::Control));
     jobs.extend(simulated.iter().copied().map(Job::Simulated));
     fs::create_dir_all(&config.store).with_context(|| config.store.display().to_string())?;
-    let (jobs, report) = (Mutex::new(jobs), Mutex::new(Report::default()));
+    let jobs = Mutex::new(jobs);
+    let report = Mutex::new(Report::default());
     let work = || -> Result<()> {
         loop {
             let Some(job) = jobs.lock().expect("no holder panics").pop_front() else {

@@ -58,7 +58,9 @@ impl Found {
 /// Tries seeds until the bug is detected, then repeats that seed without the bug.
 pub(super) fn find(config: &Place, bug: &'static Simulated) -> Result<Found> {
     let began = Instant::now();
-    let (shown, right_without, is_broken) = (None, None, false);
+    let shown = None;
+    let right_without = None;
+    let is_broken = false;
     let mut found = Found { bug, seeds: 0, shown, right_without, is_broken, seconds: 0 };
     while found.shown.is_none()
         && !found.is_broken

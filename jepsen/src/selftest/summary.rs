@@ -134,7 +134,8 @@ impl Report {
         table.load_style(presets::UTF8_HORIZONTAL_ONLY);
         table.set_header(["", "bug", "run", "expected", "found", "seeds", "s", "without", ""]);
         for outcome in &self.outcomes {
-            let (case, last) = (outcome.case, outcome.tries.last());
+            let case = outcome.case;
+            let last = outcome.tries.last();
             let expected: Vec<&str> = case.expects.iter().map(|kind| kind.name()).collect();
             let without = self.control(&case.setup).map_or("", |tried| match tried.code {
                 0 => "valid",

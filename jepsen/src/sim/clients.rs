@@ -149,7 +149,8 @@ impl Clients {
             recorder.ok(min, Response::MinOffset { offset: stored.start });
             self.world.journal.count("reads");
             if stored.end < known {
-                let (node, end) = (self.node.id, stored.end);
+                let node = self.node.id;
+                let end = stored.end;
                 let violation =
                     format!("stale read: node {node} ends queue {queue} at {end}, not {known}");
                 self.world.journal.violated(violation);
@@ -245,7 +246,8 @@ impl Clients {
                     self.read_all(queue);
                     self.world.ledger.expires(queue, to);
                     self.world.ordered.expires(queue, to);
-                    let (topic, to) = (self.topic.clone(), QueueOffset(to));
+                    let topic = self.topic.clone();
+                    let to = QueueOffset(to);
                     let expire = Expire { topic, queue: QueueId(queue), to };
                     // A failure is retried in the next round.
                     let _ = self.propose(&Command::Expire(expire)).await;

@@ -73,7 +73,8 @@ impl Clients {
         invisible_ms: u64,
         pop: &Command,
     ) {
-        let (acks_before, recorder) = (deliveries.ack_count(), &self.world.recorder);
+        let acks_before = deliveries.ack_count();
+        let recorder = &self.world.recorder;
         let receive = recorder.invoke(Call::Receive {
             group: deliveries.name.to_owned(),
             key: queue.0,
@@ -118,7 +119,8 @@ impl Clients {
     /// Releases a message, or changes its invisible duration.
     async fn change_invisible(&self, deliveries: &Deliveries, grant: &Granted, id: Message) {
         let invisible_ms = if rand::random() { 0 } else { rand::random_range(INVISIBLE_MS) };
-        let (recorder, group) = (&self.world.recorder, deliveries.name.to_owned());
+        let recorder = &self.world.recorder;
+        let group = deliveries.name.to_owned();
         let receipt = delivery(grant, id).handle;
         let invocation =
             recorder.invoke(Call::ChangeInvisible { group, id, handle: receipt, invisible_ms });
@@ -154,7 +156,8 @@ impl Clients {
         let handles = granted.iter().map(|(grant, _)| handle(grant)).collect();
         let recorder = &self.world.recorder;
         let invoke = |(grant, id): &(Granted, Message)| {
-            let (id, handle) = (*id, delivery(grant, *id).handle);
+            let id = *id;
+            let handle = delivery(grant, id).handle;
             recorder.invoke(Call::Ack { group: deliveries.name.to_owned(), id, handle })
         };
         let acks: Vec<Invocation> = granted.iter().map(invoke).collect();
@@ -192,7 +195,8 @@ impl Clients {
         }
         let Some(progress) = self.state.read().progress(&group, &self.topic, queue) else { return };
         if progress.committed.0 < known {
-            let (queue, at) = (queue.0, progress.committed);
+            let queue = queue.0;
+            let at = progress.committed;
             let violation = format_args!("the commit of queue {queue} fell from {known} to {at}");
             self.world.journal.violated(violation);
         }

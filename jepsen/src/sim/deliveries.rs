@@ -70,7 +70,9 @@ impl Deliveries {
     /// Records a delivery. `acks_before` is [`Self::ack_count`] at the start of the receive.
     pub(crate) fn delivered(&self, granted: &Granted, id: Message, acks_before: usize) {
         self.journal.count(if self.fifo { FIFO_DELIVERIES } else { "deliveries" });
-        let (name, position, since) = (self.name, position(granted), granted.since);
+        let name = self.name;
+        let position = position(granted);
+        let since = granted.since;
         if self.lock().acked.get(&position).is_some_and(|sequence| *sequence < acks_before) {
             let violation =
                 format!("{name}: {position:?} is redelivered after its ack, at {since}");
@@ -102,7 +104,8 @@ impl Deliveries {
         leases.push(lease);
         drop(inner);
         if let Some(other) = other {
-            let (name, queue) = (self.name, granted.queue);
+            let name = self.name;
+            let queue = granted.queue;
             let violation = format!("{name}, queue {queue}: {lease:?} overlaps {other:?}");
             self.journal.violated(violation);
         }

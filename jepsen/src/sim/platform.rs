@@ -89,7 +89,8 @@ impl Platform for SimPlatform {
     }
 
     fn channel(&self, peer: &Endpoint) -> Channel {
-        let (cuts, from) = (self.cuts.clone(), self.node.id);
+        let cuts = self.cuts.clone();
+        let from = self.node.id;
         peer.connect_with_connector_lazy(tower::service_fn(move |uri: tonic::transport::Uri| {
             let cuts = cuts.clone();
             async move {

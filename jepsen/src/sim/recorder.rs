@@ -66,7 +66,8 @@ impl Recorder {
     /// Records a definite failure.
     #[allow(clippy::needless_pass_by_value, reason = "an operation completes once")]
     pub(crate) fn fail(&self, invocation: Invocation) {
-        let (name, failure) = (invocation.name.to_owned(), Failure::default());
+        let name = invocation.name.to_owned();
+        let failure = Failure::default();
         self.record(Some(invocation.process), Body::Fail { name, failure });
     }
 

@@ -186,7 +186,8 @@ impl Replicas {
             self.journal.violated(format_args!("node {node} revokes {before:?} for {vote:?}"));
         }
         if leader != vote.node {
-            let (term, other) = (vote.term, vote.node);
+            let term = vote.term;
+            let other = vote.node;
             self.journal
                 .violated(format_args!("term {term} has two leaders, {leader} and {other}"));
         }
@@ -332,7 +333,8 @@ impl Replicas {
         members: Option<Membership>,
     ) {
         let mut seen = self.lock();
-        let (mut other, mut unsafe_change) = (None, None);
+        let mut other = None;
+        let mut unsafe_change = None;
         match seen.applied.entry(place(entry)) {
             Entry::Occupied(known) => {
                 let (id, known) = known.get();

@@ -35,7 +35,8 @@ impl Clients {
         let ledger = &self.world.ledger;
         let repeated = rand::random_ratio(1, 2);
         let (serial, first) = ledger.next(repeated);
-        let (command, recorder) = (self.command(serial), &self.world.recorder);
+        let command = self.command(serial);
+        let recorder = &self.world.recorder;
         let invocation = recorder.invoke(call(serial, &command));
         match self.propose(&command).await {
             Ok(Outcome::Appended { messages, .. }) => {
@@ -80,7 +81,8 @@ impl Clients {
 
     fn command(&self, serial: Serial) -> Command {
         let queue = u32::try_from(serial % u64::from(self.world.plan.queues)).expect("few queues");
-        let (topic, queue) = (self.topic.clone(), QueueId(queue));
+        let topic = self.topic.clone();
+        let queue = QueueId(queue);
         let message = NewMessage {
             tag_hash: 0,
             key_hashes: vec![serial],
@@ -119,7 +121,8 @@ impl Clients {
             return self.world.journal.violated(violation);
         };
         let Some(verdict) = verdict else { return };
-        let (tx, recorder) = (Message(serial), &self.world.recorder);
+        let tx = Message(serial);
+        let recorder = &self.world.recorder;
         let resolution = match verdict {
             Verdict::Commit => Resolution::Commit,
             Verdict::Rollback => Resolution::Rollback,
@@ -149,7 +152,8 @@ impl Clients {
 
     /// Recalls a delayed message, which succeeds if it is not yet due.
     async fn recall(&self, serial: Serial, timer: TimerId) {
-        let (ledger, recorder) = (&self.world.ledger, &self.world.recorder);
+        let ledger = &self.world.ledger;
+        let recorder = &self.world.recorder;
         let invocation = recorder.invoke(Call::Recall { id: Message(serial) });
         ledger.recall_started(serial);
         let recall = Recall { topic: self.topic.clone(), timer };

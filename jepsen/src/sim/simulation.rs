@@ -289,7 +289,8 @@ impl Run<'_> {
 
     fn is_consumed(&self) -> bool {
         let Some(state) = self.leader_state() else { return false };
-        let (state, topic) = (state.read(), TOPIC.parse().expect("a valid name"));
+        let state = state.read();
+        let topic = TOPIC.parse().expect("a valid name");
         self.world.consuming().all(|deliveries| {
             let group = deliveries.group();
             (0..self.world.plan.queues).all(|queue| {
@@ -310,8 +311,10 @@ impl Run<'_> {
             println!("seed {}: {}: {error}", args.seed, path.display());
             return HARNESS;
         }
-        let (seed, seconds) = (args.seed, self.sim.elapsed().as_secs_f64());
-        let (nodes, summary) = (self.world.machines.all().len(), journal.summary());
+        let seed = args.seed;
+        let seconds = self.sim.elapsed().as_secs_f64();
+        let nodes = self.world.machines.all().len();
+        let summary = journal.summary();
         let fingerprint = journal.fingerprint();
         let details =
             format!("{nodes} nodes, {seconds:.1} s, {summary}, journal {fingerprint:016x}");

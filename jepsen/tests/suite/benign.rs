@@ -48,7 +48,8 @@ fn early_one(e: &Edit) -> (Message, u64) {
 
 /// Adds a delivery to `billing` with these invocation and completion times.
 fn slow_delivery(e: &mut Edit, (began, ended): (u64, u64), id: Message) {
-    let (group, attempt_id) = ("billing".into(), None);
+    let group = "billing".into();
+    let attempt_id = None;
     let call = Call::Receive { group, key: 0, invisible_ms: 1_000, wait_ms: 0, attempt_id };
     let delivery = Delivery { id, offset: None, key: None, handle: 77, attempt: 1 };
     let answer = Response::Receive { deliveries: vec![delivery], corrupt: Vec::new() };
@@ -156,8 +157,10 @@ fn changes() -> Vec<Benign> {
             let at = sent + 100 * MS;
             let delivery = Delivery { id, offset: None, key: None, handle: 77, attempt: 1 };
             for (at, deliveries) in [(at, vec![delivery]), (at + 5 * MS, vec![])] {
-                let (group, attempt_id) = ("billing".into(), Some("again".into()));
-                let (invisible_ms, wait_ms) = (1_000, 0);
+                let group = "billing".into();
+                let attempt_id = Some("again".into());
+                let invisible_ms = 1_000;
+                let wait_ms = 0;
                 let call = Call::Receive { group, key: 0, invisible_ms, wait_ms, attempt_id };
                 let answer = Response::Receive { deliveries, corrupt: Vec::new() };
                 e.insert(at, at + MS, call, Outcome::Ok(answer));
@@ -167,7 +170,8 @@ fn changes() -> Vec<Benign> {
         ("an indeterminate receive that leased a message", Workload::Queue, |e| {
             let (id, sent) = early_one(e);
             e.withhold("billing", id);
-            let (group, attempt_id) = ("billing".into(), None);
+            let group = "billing".into();
+            let attempt_id = None;
             let call =
                 Call::Receive { group, key: 0, invisible_ms: 40_000, wait_ms: 20, attempt_id };
             e.insert(sent + MS, sent + 300 * MS, call, unknown());
@@ -183,7 +187,8 @@ fn changes() -> Vec<Benign> {
             let send = e.find(|op| {
                 op.is_ok() && (23_200..23_800).contains(&due(op)) && !recalled(sends(op)[0])
             });
-            let (id, key) = (sends(&send)[0], send.call.key().unwrap());
+            let id = sends(&send)[0];
+            let key = send.call.key().unwrap();
             e.withhold("billing", id);
             deliver_and_ack(e, 28 * SECOND, key, id);
             let ready = e
@@ -247,7 +252,8 @@ fn changes() -> Vec<Benign> {
             make_indeterminate(e, &op);
         }),
         ("a half message that may not exist", Workload::Txn, |e| {
-            let (tx, key) = (Message::new(77, 1), 0);
+            let tx = Message::new(77, 1);
+            let key = 0;
             let call = Call::Prepare { tx, key, from: 0, to: 1, amount: 5 };
             e.insert(9 * SECOND, 12 * SECOND, call, unknown());
         }),
@@ -285,7 +291,8 @@ fn changes() -> Vec<Benign> {
         ("a late commit of an old offset", Workload::Rebalance, |e| {
             let commits = e.all(|op| op.is_ok() && matches!(op.call, Call::Commit { .. }));
             let first = commits.first().unwrap();
-            let (call, outcome) = (first.call.clone(), first.outcome.clone());
+            let call = first.call.clone();
+            let outcome = first.outcome.clone();
             e.insert(29 * SECOND, 29 * SECOND + MS, call, outcome);
         }),
         ("a crashed member that keeps its queues until it times out", Workload::Rebalance, |e| {
@@ -350,7 +357,8 @@ fn changes() -> Vec<Benign> {
         }),
         ("an expected exit", Workload::Meta, |e| {
             let last = e.events().last().unwrap().clone();
-            let (node, status) = ("n1".into(), "signal 9".into());
+            let node = "n1".into();
+            let status = "signal 9".into();
             let body = Body::Observed(Observation::Exit { node, expected: true, status });
             e.events().push(jepsen::history::Event { index: last.index + 1_000_000, body, ..last });
         }),

@@ -81,7 +81,8 @@ impl Edit {
     /// Appends an observation.
     pub fn observe(&mut self, seen: Observation) {
         let last = self.history.events.last().expect("an event").clone();
-        let (index, process) = (last.index + 1_000_000, Process::Observer);
+        let index = last.index + 1_000_000;
+        let process = Process::Observer;
         self.history.events.push(Event { index, process, body: Body::Observed(seen), ..last });
     }
 
@@ -110,7 +111,8 @@ impl Edit {
         id: Message,
         offset: Option<u64>,
     ) -> u64 {
-        let (group, attempt_id) = (group.to_owned(), None);
+        let group = group.to_owned();
+        let attempt_id = None;
         let call = Call::Receive { group, key, invisible_ms: 1_000, wait_ms: 0, attempt_id };
         let handle = 1_000_000 + self.added;
         let delivery = Delivery { id, offset, key: None, handle, attempt: 1 };
@@ -167,7 +169,8 @@ impl Edit {
                 *id
             };
         };
-        let (at_one, at_two) = (self.offset(one), self.offset(two));
+        let at_one = self.offset(one);
+        let at_two = self.offset(two);
         for event in &mut self.history.events {
             match &mut event.body {
                 Body::Ok(Response::Poll { entries, .. }) => {

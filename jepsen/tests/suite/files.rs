@@ -69,8 +69,8 @@ fn golden() -> Vec<(Event, &'static str)> {
 #[test]
 fn events_match_their_golden_lines() {
     for (event, line) in golden() {
-        let (written, golden): (Value, Value) =
-            (serde_json::from_str(&event.to_line()).unwrap(), serde_json::from_str(line).unwrap());
+        let written: Value = serde_json::from_str(&event.to_line()).unwrap();
+        let golden: Value = serde_json::from_str(line).unwrap();
         assert_eq!(written, golden);
         assert_eq!(Event::from_line(line).unwrap(), event);
     }

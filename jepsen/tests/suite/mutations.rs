@@ -57,7 +57,9 @@ fn each_mutation_is_reported_as_its_anomaly() {
         let results = check(&edit.close());
         let found = results.kinds();
         if results.valid != Validity::Invalid || !found.contains_key(&mutation.kind) {
-            let (name, kind, valid) = (mutation.name, mutation.kind, results.valid);
+            let name = mutation.name;
+            let kind = mutation.kind;
+            let valid = results.valid;
             missed.push(format!("{name}: {kind} expected, {valid} with {found:?}"));
         }
     }

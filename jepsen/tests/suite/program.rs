@@ -105,7 +105,8 @@ fn an_anomaly_fails_and_is_reported_with_its_excerpt_and_command() {
 #[test]
 fn an_unknown_run_exits_with_2_and_a_broken_history_with_3() {
     let dir = tempfile::tempdir().unwrap();
-    let (doubt, broken) = (dir.path().join("doubt"), dir.path().join("broken"));
+    let doubt = dir.path().join("doubt");
+    let broken = dir.path().join("broken");
     let mut edit = Edit::of(&recorded(Workload::Queue));
     edit.events().retain(|event| !event.to_line().contains("drained_group"));
     store(&edit.close(), &doubt);
@@ -146,7 +147,8 @@ fn checkers_can_be_selected_and_wrong_usage_exits_with_64() {
 #[test]
 fn the_index_lists_all_runs() {
     let dir = tempfile::tempdir().unwrap();
-    let (good, bad) = (dir.path().join("offset/kill/1"), dir.path().join("queue/kill/7"));
+    let good = dir.path().join("offset/kill/1");
+    let bad = dir.path().join("queue/kill/7");
     store(&recorded(Workload::Offset), &good);
     store(&with_phantom(), &bad);
     jepsen(&["check", path(&good), path(&bad)]);

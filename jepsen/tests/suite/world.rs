@@ -160,7 +160,8 @@ pub fn run(plan: Plan, mut clients: Vec<Box<dyn Generator>>, seed: u64) -> Histo
             let draining = QUIET < time;
             match clients[client].call(time, draining, &mut world.random) {
                 Some(call) => {
-                    let (there, back) = (world.latency(), world.latency());
+                    let there = world.latency();
+                    let back = world.latency();
                     let wait = if world.broker.waits(&call, time + there) { 20 * MS } else { 0 };
                     let at = time + there + wait;
                     steps[client] = Some(Step { began: time, call, ends: at + back });
@@ -216,7 +217,8 @@ impl World {
             self.observe(end, Observation::DrainedKey { key });
         }
         for node in &plan.nodes {
-            let (node, digest) = (node.clone(), "5ca1ab1e".into());
+            let node = node.clone();
+            let digest = "5ca1ab1e".into();
             self.observe(end, Observation::Digest { node, applied: 4711, digest });
         }
         self.observe(end, Observation::Members { voters: plan.nodes.clone() });

@@ -52,7 +52,8 @@ impl RegistryService {
         let base = base.and_then(|it| it.to_str().ok()?.parse().ok());
         let response = self.state.register_since(report, base, standby);
         self.metrics.count_report(response.refused.is_empty());
-        let (broker_name, node_id) = (&report.broker_name, report.node_id);
+        let broker_name = &report.broker_name;
+        let node_id = report.node_id;
         let reason = &response.refused;
         if reason.is_empty() {
             debug!(%broker_name, node_id, term = report.term, "broker registered");

@@ -48,7 +48,8 @@ impl Rule {
 
 /// Whether `rules` give `permission` to a client at `source`, in the cluster of this name.
 pub fn allows(rules: &[Rule], permission: &Permission, cluster: &str, source: IpAddr) -> bool {
-    let (mut allowed, mut denied) = (0, 0);
+    let mut allowed = 0;
+    let mut denied = 0;
     for rule in rules {
         let from_source =
             || rule.sources.is_empty() || rule.sources.iter().any(|range| range.contains(source));
@@ -137,7 +138,8 @@ impl fmt::Display for Permission {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let actions = Actions(self.actions).names().join(" or ");
         // A name comes from a request, and may be far longer than any valid one.
-        let (name, max) = (&self.name, limits::GROUP_TOPIC_CHARS);
+        let name = &self.name;
+        let max = limits::GROUP_TOPIC_CHARS;
         match self.kind() {
             Kind::Super => f.write_str("the rights of a super user"),
             Kind::Cluster => write!(f, "{actions} on the cluster"),

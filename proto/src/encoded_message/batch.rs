@@ -48,10 +48,12 @@ pub fn read(batch: &Bytes) -> Result<Vec<(QueueOffset, Timestamp, Bytes)>, Malfo
     if !is_batch(covered) || crc32fast::hash(covered) != u32::from_be_bytes(*crc) {
         return Err(Malformed);
     }
-    let (mut rest, mut messages) = (&covered[1..], Vec::new());
+    let mut rest = &covered[1..];
+    let mut messages = Vec::new();
     while !rest.is_empty() {
         let mut head = rest.split_off(..ENTRY_HEAD_BYTES).ok_or(Malformed)?;
-        let (offset, stored) = (QueueOffset(head.get_u64()), Timestamp(head.get_u64()));
+        let offset = QueueOffset(head.get_u64());
+        let stored = Timestamp(head.get_u64());
         let message = rest.split_off(..head.get_u32() as usize).ok_or(Malformed)?;
         messages.push((offset, stored, batch.slice_ref(message)));
     }

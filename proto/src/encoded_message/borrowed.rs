@@ -45,7 +45,8 @@ impl<'a> BorrowedMessage<'a> {
     /// # Errors
     /// The bytes are not a valid message. Not every malformed message is detected.
     pub fn read(encoded: &'a [u8]) -> Result<Self, Malformed> {
-        let (mut message, mut rest) = (Self { encoded, ..Self::default() }, encoded);
+        let mut message = Self { encoded, ..Self::default() };
+        let mut rest = encoded;
         while let Some(Field { number, value, .. }) = Field::next(&mut rest)? {
             match number {
                 field::USER_PROPERTIES => message.has_user_properties = true,

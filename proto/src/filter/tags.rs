@@ -44,7 +44,8 @@ impl FromStr for TagFilter {
     type Err = InvalidFilter;
 
     fn from_str(expression: &str) -> Result<Self, InvalidFilter> {
-        let (found, max) = (expression.len(), limits::FILTER_BYTES);
+        let found = expression.len();
+        let max = limits::FILTER_BYTES;
         if found > max {
             return Err(InvalidFilter::TooLong { found, max });
         }
@@ -57,7 +58,8 @@ impl FromStr for TagFilter {
             .filter(|t| !t.is_empty())
             .map(Into::into)
             .collect();
-        let (found, max) = (tags.len(), limits::FILTER_TAGS);
+        let found = tags.len();
+        let max = limits::FILTER_TAGS;
         if found == 0 {
             return Err(InvalidFilter::NoTag);
         }

@@ -203,7 +203,9 @@ fn without_defaults<const N: usize>(
 }
 
 fn invalid(name: &str, value: &str, expected: &str) -> InvalidAttribute {
-    let (name, value, expected) = (name.to_owned(), value.to_owned(), expected.to_owned());
+    let name = name.to_owned();
+    let value = value.to_owned();
+    let expected = expected.to_owned();
     InvalidAttribute::Value { name, value, expected }
 }
 

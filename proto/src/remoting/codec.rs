@@ -24,7 +24,8 @@ impl Header {
         }
         let rest = length.checked_sub(4).ok_or(InvalidFrame::Truncated)?;
         let Ok(word) = head.try_get_u32() else { return Ok(None) };
-        let (kind, header_length) = (word.to_be_bytes()[0], (word & 0xff_ffff) as usize);
+        let kind = word.to_be_bytes()[0];
+        let header_length = (word & 0xff_ffff) as usize;
         let form = match kind {
             0 => Serialization::Json,
             1 => Serialization::Binary,

@@ -100,7 +100,8 @@ mod tests {
         let levels: DelayLevels = "1s 20m  3h 1d".parse().unwrap();
         let seconds = |level| levels.get(level).map(|(level, delay)| (level, delay.as_secs()));
         let found = [-1, 0, 1, 2, 3, 4, 5].map(seconds);
-        let (day, others) = (Some((4, 86_400)), [(1, 1), (2, 1200), (3, 10_800)].map(Some));
+        let day = Some((4, 86_400));
+        let others = [(1, 1), (2, 1200), (3, 10_800)].map(Some);
         assert_eq!(found, [None, None, others[0], others[1], others[2], day, day]);
         for text in ["", " ", "5", "s", "1s,2s", "-1s", "1.5s", "100ms", "1w", "99999999999d"] {
             assert!(text.parse::<DelayLevels>().is_err(), "{text}");

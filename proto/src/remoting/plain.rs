@@ -59,7 +59,8 @@ impl PlainEncoder {
             return None;
         }
         let found = Properties::parse(text)?;
-        let (id, keys) = (found.id?, || found.keys.into_iter().flat_map(|keys| keys.split(' ')));
+        let id = found.id?;
+        let keys = || found.keys.into_iter().flat_map(|keys| keys.split(' '));
         if MessageId::check(id).is_err() || keys().any(str::is_empty) || keys().count() > MAX_KEYS {
             return None;
         }

@@ -101,7 +101,8 @@ pub struct Parts<'a> {
 pub fn split<'a>(input: &mut &'a [u8]) -> Option<Parts<'a>> {
     let size = input.get(..4)?.get_u32() as usize;
     let record = input.split_off(..size)?;
-    let (magic, offset) = (record.get(4..8)?.get_u32(), record.get(20..28)?.get_u64());
+    let magic = record.get(4..8)?.get_u32();
+    let offset = record.get(20..28)?.get_u64();
     let sys_flag = record.get(36..40)?.get_i32();
     let stored = record.get(if sys_flag & BORN_HOST_V6 == 0 { 56..64 } else { 68..76 })?.get_u64();
     let ipv6_hosts = (sys_flag & (BORN_HOST_V6 | STORE_HOST_V6)).count_ones();
@@ -110,7 +111,8 @@ pub fn split<'a>(input: &mut &'a [u8]) -> Option<Parts<'a>> {
         let length = usize::try_from(rest.try_get_uint(length_bytes).ok()?).ok()?;
         rest.split_off(..length)
     };
-    let (body, _topic) = (field(4)?, field(if magic == MAGIC_LONG_TOPIC { 2 } else { 1 })?);
+    let body = field(4)?;
+    let _topic = field(if magic == MAGIC_LONG_TOPIC { 2 } else { 1 })?;
     Some(Parts { offset, stored: Timestamp(stored), body, properties: field(2)? })
 }
 
@@ -187,7 +189,8 @@ mod tests {
     #[test]
     fn properties_are_found_behind_hosts_and_topics_of_either_length() {
         for (host, topic) in [("10.0.0.1:1", "t"), ("[::1]:1", &"t".repeat(200))] {
-            let (at, mut bytes) = ((Timestamp(1), host.parse().unwrap()), Vec::new());
+            let at = (Timestamp(1), host.parse().unwrap());
+            let mut bytes = Vec::new();
             let record = Record {
                 topic,
                 queue: 1,

@@ -76,7 +76,8 @@ proptest! {
 
     #[test]
     fn frames_survive_any_split(frames in prop::collection::vec(frames(), 1..4), chunk in 1..64_usize) {
-        let (mut input, mut read) = (BytesMut::new(), Vec::new());
+        let mut input = BytesMut::new();
+        let mut read = Vec::new();
         for chunk in frames.iter().flat_map(bytes_of).collect::<Vec<_>>().chunks(chunk) {
             input.extend_from_slice(chunk);
             while let Some(frame) = Frame::decode(&mut input).unwrap() {
@@ -257,7 +258,8 @@ fn the_value_of_a_repeated_field_that_is_signed_is_the_one_that_is_read() {
     let fields = [("b", "first"), ("Signature", "AQ=="), ("a", "x"), ("b", "last")];
     let mut header = Header::default();
     for serialization in [Serialization::Json, Serialization::Binary] {
-        let (frame, mut bytes) = (Frame { serialization, ..Frame::new(310) }, Vec::new());
+        let frame = Frame { serialization, ..Frame::new(310) };
+        let mut bytes = Vec::new();
         frame.append_head(&fields, &mut bytes).unwrap();
         frame.append_head(&[], &mut bytes).unwrap();
         let mut input = BytesMut::from(&bytes[..]);

@@ -25,7 +25,8 @@ pub fn replay_restored<S: StateMachine>(
     let store = SnapshotStore::open(&config.data_dir, restored.group)?;
     let snapshot = store.current().ok_or(snapshot::Error::Malformed("it is missing"))?;
     let log = open_log(config, restored.group, restored.segment_size)?;
-    let (first, end) = (snapshot.manifest.last.index.next(), restored.last.index.next());
+    let first = snapshot.manifest.last.index.next();
+    let end = restored.last.index.next();
     let mut replay = || -> Result<(), Error> {
         state.install(&snapshot.state())?;
         let members = membership::decode(snapshot.manifest.membership.clone());

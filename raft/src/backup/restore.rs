@@ -143,7 +143,8 @@ impl Source {
         let manifest = layout::decode_manifest(&bytes)
             .map_err(|source| RestoreError::Manifest { path, source })?;
         if manifest.broker_name != broker_name {
-            let (found, expected) = (manifest.broker_name, broker_name.to_owned());
+            let found = manifest.broker_name;
+            let expected = broker_name.to_owned();
             return Err(RestoreError::OtherBroker { path: dir.to_owned(), found, expected });
         }
         let group = to_group_id(&manifest.group_id).expect("a manifest that was read has one");
@@ -309,9 +310,10 @@ impl Target<'_> {
             let to = log_dir.join(incoming_name(base));
             fs::rename(staging.join(&name), &to).map_err(failed("rename to", &to))?;
         }
-        let (first, last) =
-            (&manifest.segments[0], &manifest.segments[manifest.segments.len() - 1]);
-        let (first, end) = (LogOffset(first.base), LogOffset(last.base + last.len));
+        let first = &manifest.segments[0];
+        let last = &manifest.segments[manifest.segments.len() - 1];
+        let first = LogOffset(first.base);
+        let end = LogOffset(last.base + last.len);
         wait(|done| log.replace(Replacement { first, end, last: self.log_last() }, done))
     }
 
@@ -390,7 +392,8 @@ impl Target<'_> {
         let frames = log.reader().frames(last.index..last.index.next(), 0)?;
         let stamp = frames.first().map_or(0, |frame| frame.record.stamp);
         let members = members_of(self.config)?;
-        let (mut records, mut log_id) = (Vec::new(), LogId { index: last.index.next(), ..last });
+        let mut records = Vec::new();
+        let mut log_id = LogId { index: last.index.next(), ..last };
         if !self.commands.is_empty() {
             let body = batch::encode(self.commands.iter().map(Vec::as_slice));
             records.push(Record::new(log_id, Kind::Batch, stamp, body));

@@ -59,7 +59,8 @@ impl<'a> StagedRestore<'a> {
     /// As [`Self::begin`].
     pub fn resume(config: &'a Config) -> Result<Self, RestoreError> {
         config.validate()?;
-        let (raft, log) = (&config.data_dir, config.data_dir.join(LOG_DIR));
+        let raft = &config.data_dir;
+        let log = config.data_dir.join(LOG_DIR);
         if Self::is_interrupted(raft)? {
             for dir in [raft, &log] {
                 clear(dir, &[LOG_DIR, RESTORE_DIR])?;
@@ -70,7 +71,8 @@ impl<'a> StagedRestore<'a> {
             require_empty(&log)?;
         }
         let staged = StagedRestore { config, is_resumable: true };
-        let (dir, segments) = (staged.dir(), log.join(RESTORE_DIR).join(BACKUP));
+        let dir = staged.dir();
+        let segments = log.join(RESTORE_DIR).join(BACKUP);
         let link = || {
             fs::create_dir_all(&dir)?;
             fs::create_dir_all(&segments)?;

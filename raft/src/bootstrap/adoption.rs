@@ -48,7 +48,8 @@ impl Adoption {
         if self.local.group.get().is_some() {
             return Ok(());
         }
-        let (broker_name, node) = (self.local.broker_name.clone(), self.local.node);
+        let broker_name = self.local.broker_name.clone();
+        let node = self.local.node;
         Identity { broker_name, group, node, joined, has_log: false, synced: SyncStatus::Always }
             .store(&self.data_dir)?;
         self.local.group.set(group).expect("only set under the lock");

@@ -141,7 +141,8 @@ fn conflict(local: &LocalInfo, peer: NodeId, report: &PeerReport) -> Option<Refu
         PeerReport::Info(info) => info,
     };
     if info.broker_name != local.broker_name {
-        let (expected, found) = (local.broker_name.clone(), info.broker_name.clone());
+        let expected = local.broker_name.clone();
+        let found = info.broker_name.clone();
         return Some(Refusal::WrongBroker { addr, expected, found });
     }
     if info.node != peer {
@@ -149,7 +150,8 @@ fn conflict(local: &LocalInfo, peer: NodeId, report: &PeerReport) -> Option<Refu
     }
     let formed = matches!(info.data_state, DataState::Formed(_));
     if !formed && info.peers != local.peers {
-        let (ours, theirs) = (format_peers(&local.peers), format_peers(&info.peers));
+        let ours = format_peers(&local.peers);
+        let theirs = format_peers(&info.peers);
         return Some(Refusal::PeerListsDiffer { peer, ours, theirs });
     }
     None

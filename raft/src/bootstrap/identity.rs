@@ -93,11 +93,13 @@ impl Identity {
             };
         };
         if identity.broker_name != config.broker_name {
-            let (found, expected) = (identity.broker_name, config.broker_name.clone());
+            let found = identity.broker_name;
+            let expected = config.broker_name.clone();
             return Err(Refusal::OtherBroker { path, found, expected }.into());
         }
         if identity.node != config.node_id {
-            let (found, expected) = (identity.node, config.node_id);
+            let found = identity.node;
+            let expected = config.node_id;
             return Err(Refusal::OtherNode { path, found, expected }.into());
         }
         let log = config.data_dir.join(LOG_DIR);
@@ -185,7 +187,8 @@ fn read(path: &Path) -> Result<StoredCopy, Error> {
             // A flipped bit can also change the version; files of all versions end with a checksum.
             let intact = text.ok().filter(|text| has_valid_checksum(text));
             if let Some(found) = intact.and_then(version_of).filter(|found| *found > VERSION) {
-                let (path, supported) = (path.to_owned(), VERSION);
+                let path = path.to_owned();
+                let supported = VERSION;
                 return Err(Refusal::NewerIdentity { path, found, supported }.into());
             }
             Ok(text.and_then(Identity::parse).map_or_else(StoredCopy::Corrupt, StoredCopy::Intact))

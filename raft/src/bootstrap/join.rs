@@ -189,7 +189,8 @@ impl JoinClient {
             ));
         }
         if !response.refused.is_empty() {
-            let (addr, reason) = (addr.to_owned(), response.refused);
+            let addr = addr.to_owned();
+            let reason = response.refused;
             return Ok(JoinReply::Refused(Refusal::MustNotJoin { addr, reason }));
         }
         if let Some(group) = to_group_id(&response.group_id) {

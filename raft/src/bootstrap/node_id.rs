@@ -186,14 +186,16 @@ pub(crate) async fn ask_peers(config: &Config) -> Vec<(String, HelloReply)> {
 /// Sends join requests until a leader decides, and returns the identity that it admitted.
 async fn ask_leader(config: &Config, join_as: JoinAs) -> Result<Identity, Refusal> {
     let client = JoinClient { join_as, ..client_of(config) };
-    let (mut last_logged, mut reason) = (None, "no response yet".to_owned());
+    let mut last_logged = None;
+    let mut reason = "no response yet".to_owned();
     loop {
         let status =
             format!("the data directory is empty, and no leader admits this node: {reason}");
         let _waiting = config.startup.wait_for(status);
         match client.try_members().await {
             JoinOutcome::Admitted(group, node) => {
-                let (broker_name, synced) = (config.broker_name.clone(), SyncStatus::Always);
+                let broker_name = config.broker_name.clone();
+                let synced = SyncStatus::Always;
                 return Ok(Identity {
                     broker_name,
                     group,
@@ -215,10 +217,12 @@ async fn ask_leader(config: &Config, join_as: JoinAs) -> Result<Identity, Refusa
 
 fn client_of(config: &Config) -> JoinClient {
     let local = Arc::new(LocalNode::new(config, None));
-    let (secret, group) = (config.secret.clone(), local.group.clone());
+    let secret = config.secret.clone();
+    let group = local.group.clone();
     let credentials = Credentials::new(config.node_id, &config.broker_name, secret, group);
     let links = Links::new(credentials.clone(), config.platform.clone(), Handle::current());
-    let (seeds, segment_size) = (config.join.clone(), config.segment_size);
+    let seeds = config.join.clone();
+    let segment_size = config.segment_size;
     JoinClient {
         local,
         links: Arc::new(links),

@@ -184,7 +184,8 @@ mod tests {
 
     #[test]
     fn it_goes_on_from_the_last_entry_however_often_it_is_asked() {
-        let (mut often, mut once) = (clock(), clock());
+        let mut often = clock();
+        let mut once = clock();
         assert_eq!((often(0, 61_000, 0), once(0, 61_000, 0)), (61_000, 61_000));
         let asked = (1..=1000).fold(61_000, |last, at| often(at, 1000 + at, last));
         assert_eq!(asked, 61_500);

@@ -41,7 +41,8 @@ impl ClockMonitor {
     async fn update(&self) {
         let mut role = self.transfer.role.subscribe();
         loop {
-            let (voters, own) = (self.voters(), wall_now());
+            let voters = self.voters();
+            let own = wall_now();
             let peers = voters.iter().filter(|node| **node != self.local.node);
             let readings = Readings {
                 own: voters.contains(&self.local.node).then_some(own),

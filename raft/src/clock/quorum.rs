@@ -134,7 +134,8 @@ mod tests {
 
     #[test]
     fn time_follows_a_majority_but_retention_does_not_jump() {
-        let (start, mut time) = (Instant::now(), None);
+        let start = Instant::now();
+        let mut time = None;
         let mut all_show = |ms, wall| {
             let now = start + Duration::from_millis(ms);
             time = GroupTime::update(time, &of_three(wall, &[wall, wall]), Timestamp(0), now);

@@ -169,7 +169,8 @@ impl Machine {
     async fn install(&mut self, snapshot: Snapshot) -> Result<(), Error> {
         let started = Instant::now();
         let mut state = self.state.take().expect("one snapshot is installed at a time");
-        let (store, log) = (self.store.clone(), self.target.clone());
+        let store = self.store.clone();
+        let log = self.target.clone();
         let path = store.installing();
         let work = move || {
             let installed = match snapshot {
@@ -251,8 +252,8 @@ impl Machine {
         entries: Vec<Entry>,
     ) -> Result<Vec<Reply>, ApplyError> {
         let mut state = self.state.take().expect("one apply runs at a time");
-        let ((sender, result), (running, ended)) =
-            (mpsc::sync_channel(1), oneshot::channel::<()>());
+        let (sender, result) = mpsc::sync_channel(1);
+        let (running, ended) = oneshot::channel::<()>();
         runtime.spawn(async move {
             let replies = apply_or_fail(&mut *state, entries);
             // Raft may have stopped.

@@ -161,7 +161,8 @@ impl FailureDetector {
     /// this process started it may know only its own vote; the other voters know of other leaders.
     fn leader(&self) -> Option<Leader> {
         let vote = self.log.vote()?;
-        let (term, node) = (vote.leader_id().term, NodeId(vote.leader_id().voted_for));
+        let term = vote.leader_id().term;
+        let node = NodeId(vote.leader_id().voted_for);
         if !vote.is_committed() && term > self.log.born_in_term() {
             return None;
         }
@@ -188,7 +189,8 @@ impl FailureDetector {
 
     /// This node's failure report on a leader that another node suspects to be dead.
     pub(crate) fn report(&self, about: &rpc::WitnessRequest) -> rpc::WitnessResponse {
-        let (term, node) = (about.term, NodeId(about.leader));
+        let term = about.term;
+        let node = NodeId(about.leader);
         let boot_id = Some(about.boot_id).filter(|&boot_id| boot_id != 0);
         // A suspect node cannot vote, so its agreement is worthless. Nor may a new leader be
         // deposed that has replaced the dead one but is not yet known everywhere.

@@ -48,12 +48,15 @@ pub(crate) struct StallMonitor {
 
 impl StallMonitor {
     pub(crate) async fn run(self) {
-        let (mut score, mut before) = (Score::default(), self.sample());
-        let (mut next_search, mut held_until) = (before.at, before.at);
+        let mut score = Score::default();
+        let mut before = self.sample();
+        let mut next_search = before.at;
+        let mut held_until = before.at;
         loop {
             sleep(STALL).await;
             let now = self.sample();
-            let (was_slow, leads) = (score.slow, self.transfer.role.borrow().is_leader());
+            let was_slow = score.slow;
+            let leads = self.transfer.role.borrow().is_leader();
             // The backlog of a node that has just started says nothing about its disk.
             let measured = leads || self.local.has_caught_up();
             if measured {
@@ -162,7 +165,9 @@ mod tests {
 
     impl Node {
         fn new() -> Node {
-            let (at, zero, slow_applies) = (Instant::now(), Some(LogIndex(0)), Duration::ZERO);
+            let at = Instant::now();
+            let zero = Some(LogIndex(0));
+            let slow_applies = Duration::ZERO;
             let sample = Sample {
                 at,
                 last: zero,

@@ -102,7 +102,8 @@ impl LeaderTransfer {
 
     /// Of the voters that can connect to this node and lag least: a preferred one, or the nearest.
     pub(crate) fn best_target(&self) -> Option<NodeId> {
-        let (targets, preferred) = (self.targets(), self.presence.preferred());
+        let targets = self.targets();
+        let preferred = self.presence.preferred();
         self.tracker.refresh(false);
         let statuses = self.tracker.tracks.statuses(&self.presence);
         let bytes = |node| {

@@ -86,7 +86,8 @@ impl Space {
         let frames = frames as u64;
         let bytes = bytes as u64 + frames * 2 * FRAME_HEADER;
         let mut claimed = self.claimed.lock().expect("no holder panics");
-        let (all, count) = (claimed.bytes + bytes + reserved, claimed.frames + frames + 1);
+        let all = claimed.bytes + bytes + reserved;
+        let count = claimed.frames + frames + 1;
         // Any other error has failed the log: the append reports it, and the node stops.
         let log_is_full = matches!(self.log.reserve(all, count), Err(commitlog::Error::DiskFull));
         if log_is_full || !self.state_has_room() {
@@ -156,7 +157,9 @@ mod tests {
         let fill = |bytes| -> Vec<Claim> {
             std::iter::from_fn(|| space.claim_proposal(bytes).ok()).take(10_000).collect()
         };
-        let (sends, acks, deletions) = (fill(1024), fill(200), fill(40));
+        let sends = fill(1024);
+        let acks = fill(200);
+        let deletions = fill(40);
         assert!((100..10_000).contains(&sends.len()), "{}", sends.len());
         assert!(acks.len() > 100 && deletions.len() > 10, "{} {}", acks.len(), deletions.len());
     }

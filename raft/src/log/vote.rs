@@ -27,7 +27,8 @@ pub(crate) fn decode(bytes: &[u8; LEN]) -> Option<RaftVote> {
         field.copy_from_slice(&bytes[at..at + 8]);
         u64::from_le_bytes(field)
     };
-    let (term, node) = (number(0), number(8));
+    let term = number(0);
+    let node = number(8);
     match bytes[16..] {
         [0, 0, 0, 0, 0, 0, 0, 0] => Some(RaftVote::new(term, node)),
         [1, 0, 0, 0, 0, 0, 0, 0] => Some(RaftVote::new_committed(term, node)),

@@ -42,7 +42,8 @@ pub(crate) async fn persist(applied_members: Arc<AppliedMembership>, data_dir: P
         let members: Members =
             applied.nodes.into_iter().map(|(id, node)| (id, node.raft_addr)).collect();
         if !members.is_empty() && members != saved {
-            let (text, dir) = (text(&members), data_dir.clone());
+            let text = text(&members);
+            let dir = data_dir.clone();
             match run_blocking(move || store(&dir, &text)).await {
                 Ok(()) => saved = members,
                 // The old file is better than none, and the next change retries.

@@ -368,13 +368,15 @@ mod tests {
 
     #[test]
     fn members_with_the_same_secret_are_admitted_from_everywhere() {
-        let (one, two) = (node(1, Some(SECRET), Some(7)), node(2, Some(SECRET), Some(7)));
+        let one = node(1, Some(SECRET), Some(7));
+        let two = node(2, Some(SECRET), Some(7));
         assert_eq!(call(&one, &two, REMOTE), Ok(NodeId(1)));
     }
 
     #[test]
     fn without_a_secret_only_loopback_and_authenticated_nodes_are_admitted() {
-        let (one, two) = (node(1, None, Some(7)), node(2, None, Some(7)));
+        let one = node(1, None, Some(7));
+        let two = node(2, None, Some(7));
         assert_eq!(call(&one, &two, LOOPBACK), Ok(NodeId(1)));
         assert_eq!(call(&one, &two, REMOTE), Err(Code::PermissionDenied));
         assert_eq!(call(&one, &two, Peer { address: None, ..REMOTE }), Err(Code::PermissionDenied));
@@ -395,7 +397,8 @@ mod tests {
 
     #[test]
     fn a_call_of_a_release_with_other_wire_versions_is_refused_whatever_it_asks() {
-        let (one, two) = (node(1, Some(SECRET), Some(7)), node(2, Some(SECRET), Some(7)));
+        let one = node(1, Some(SECRET), Some(7));
+        let two = node(2, Some(SECRET), Some(7));
         for method in [Method::Hello, Method::Join, Method::Append, Method::Vote, Method::Refill] {
             let call = |wire: Option<&str>| {
                 let mut request = Request::new(());
@@ -439,7 +442,8 @@ mod tests {
 
     #[test]
     fn a_code_is_good_for_one_method_and_one_addressee() {
-        let (one, two) = (node(1, Some(SECRET), Some(7)), node(2, Some(SECRET), Some(7)));
+        let one = node(1, Some(SECRET), Some(7));
+        let two = node(2, Some(SECRET), Some(7));
         let mut request = Request::new(());
         one.sign(&mut request, two.node, Method::Heartbeat);
         let refused = two.verify(request.metadata(), LOOPBACK, Method::Append).unwrap_err();
@@ -452,7 +456,8 @@ mod tests {
 
     #[test]
     fn a_peer_proves_the_secret_for_the_callers_nonce() {
-        let (one, two) = (node(1, Some(SECRET), None), node(2, Some(SECRET), None));
+        let one = node(1, Some(SECRET), None);
+        let two = node(2, Some(SECRET), None);
         let liar = node(2, Some(OTHER_SECRET), None);
         let asked = nonce();
         assert!(one.is_valid_token(NodeId(2), &asked, &two.token(&asked)));

@@ -141,7 +141,8 @@ impl Client {
     }
 
     fn timed_out(&self, action: RPCTypes, after: Duration) -> RpcError {
-        let (id, target) = (self.shared.node.0, self.target.0);
+        let id = self.shared.node.0;
+        let target = self.target.0;
         RPCError::Timeout(Timeout { action, id, target, timeout: after })
     }
 
@@ -273,7 +274,8 @@ impl Client {
                 return Ok(stream::iter([Ok(outcome)]).boxed());
             }
         }
-        let (this, use_grpc) = (&*self, is_single && is_small(&first));
+        let this = &*self;
+        let use_grpc = is_single && is_small(&first);
         let responses =
             this.open_stream(stream::iter([first]).chain(input).boxed(), use_grpc).await?;
         let results = stream::unfold(Some(responses), move |responses| async move {
@@ -292,7 +294,8 @@ impl Client {
     ) -> Result<Responses, RpcError> {
         let sent = OutstandingRequests::default();
         let outstanding = sent.clone();
-        let (boot_id, acks) = (self.shared.boot_id, self.shared.acks.clone());
+        let boot_id = self.shared.boot_id;
+        let acks = self.shared.acks.clone();
         let outbound = paced(input).map(move |message| {
             outstanding.push(Outstanding {
                 id: acks.next_request(message.vote.leader_id().term),

@@ -113,7 +113,8 @@ mod tests {
 
     #[test]
     fn entries_never_wait_and_move_the_commit_index_once_an_interval() {
-        let (mut pacer, start) = (Pacer::default(), Instant::now());
+        let mut pacer = Pacer::default();
+        let start = Instant::now();
         let later = start + COMMIT_INTERVAL;
         let mut sent = |asked, now| pacer.admit(request(asked), now).as_ref().map(shape);
         assert_eq!(sent((0, 1, 0), start), Some((0, 1, 0)));

@@ -107,7 +107,8 @@ pub(crate) fn to_append_request(
 fn to_entry(record: rpc::LogRecord) -> Result<LogEntry, Malformed> {
     let found = crc32fast::hash(&record.body);
     if found != record.body_crc {
-        let (index, expected) = (record.index, record.body_crc);
+        let index = record.index;
+        let expected = record.body_crc;
         return Err(Malformed::Checksum { index, expected, found });
     }
     let payload = match record.kind {

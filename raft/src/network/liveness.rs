@@ -71,7 +71,8 @@ mod tests {
     #[test]
     fn an_idle_stream_is_pinged_only_after_a_progress_notice() {
         let start = Instant::now();
-        let (mut stream, idle) = (Liveness::new(TIMEOUT, start), start + KEEP_ALIVE_INTERVAL);
+        let mut stream = Liveness::new(TIMEOUT, start);
+        let idle = start + KEEP_ALIVE_INTERVAL;
         stream.heard(false, start);
         assert_eq!(stream.check(None, idle), Action::Wait);
         stream.heard(true, start);

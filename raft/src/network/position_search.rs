@@ -86,7 +86,8 @@ mod tests {
     async fn search(end: u64, steps: &[u64]) -> (Vec<Option<Outcome>>, usize) {
         // In the future once it is set, so that it stays recent however slowly the test runs.
         let recent = Instant::now() + Duration::from_secs(3600);
-        let (mut search, requests) = (PositionSearch::default(), Cell::new(0));
+        let mut search = PositionSearch::default();
+        let requests = Cell::new(0);
         let mut outcomes = Vec::new();
         for index in steps {
             let batch = Batch { stamp: 0, body: vec![0; SMALL_BYTES + 1].into(), body_crc: 0 };

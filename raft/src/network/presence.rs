@@ -500,7 +500,8 @@ impl Watcher {
             Some(_) if kind == Some(io::ErrorKind::ConnectionRefused) => DialResult::Refused,
             Some(error) => {
                 if matches!(before, None | Some(io::ErrorKind::ConnectionRefused)) {
-                    let (peer, address) = (self.link.node, &self.link.addr);
+                    let peer = self.link.node;
+                    let address = &self.link.addr;
                     tracing::warn!(%peer, %address, %error, "cannot resolve or reach a peer");
                 }
                 DialResult::Inconclusive

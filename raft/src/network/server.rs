@@ -90,7 +90,8 @@ impl Server {
     ) -> Result<Boxed<rpc::AppendResponse>, Status> {
         let consensus = self.consensus()?;
         let detector = consensus.detector.clone();
-        let (local, log) = (self.local.clone(), consensus.log.clone());
+        let local = self.local.clone();
+        let log = consensus.log.clone();
         let space = consensus.space.clone();
         let problem = Arc::new(OnceLock::new());
         let first_error = problem.clone();

@@ -68,7 +68,8 @@ mod tests {
 
     #[test]
     fn only_a_later_request_of_the_same_term_confirms_a_read() {
-        let (acks, group) = (TermAcks::default(), voters(&[[1, 2, 3]]));
+        let acks = TermAcks::default();
+        let group = voters(&[[1, 2, 3]]);
         let earlier = acks.next_request(7);
         let read = acks.next_sequence();
         acks.record(NodeId(2), earlier);
@@ -82,7 +83,8 @@ mod tests {
 
     #[test]
     fn a_read_needs_both_majorities_of_a_joint_membership_and_no_learner() {
-        let (acks, joint) = (TermAcks::default(), voters(&[[1, 2, 3], [3, 4, 5]]));
+        let acks = TermAcks::default();
+        let joint = voters(&[[1, 2, 3], [3, 4, 5]]);
         let confirmed_after = |peer| {
             acks.record(NodeId(peer), acks.next_request(7));
             acks.has_quorum(&joint, 1, 7, 0)

@@ -84,7 +84,9 @@ impl Rounds {
         let barrier = self.barrier.clone();
         let wanted = barrier.wanted.load(Ordering::SeqCst);
         let deadline = Instant::now() + barrier.quorum_timeout;
-        let (mut due, mut everyone, mut skipped) = (true, false, !self.probes.is_empty());
+        let mut due = true;
+        let mut everyone = false;
+        let mut skipped = !self.probes.is_empty();
         while let Some(term) = barrier.leading_term() {
             let changed = barrier.acks.changed.notified();
             let now = Instant::now();
@@ -127,7 +129,8 @@ impl Rounds {
             None => HEDGE_DELAY,
             Some(_) => Duration::MAX,
         });
-        let (mut asked, mut heartbeat) = (BTreeSet::from([leader]), false);
+        let mut asked = BTreeSet::from([leader]);
+        let mut heartbeat = false;
         for node in others {
             if !everyone && membership::is_quorum(members.membership(), &asked) {
                 break;
@@ -147,7 +150,8 @@ impl Rounds {
 
     fn probe(&mut self, node: u64, term: u64) {
         let before = self.voters.insert(node, Voter::InFlight);
-        let (links, acks) = (self.links.clone(), self.barrier.acks.clone());
+        let links = self.links.clone();
+        let acks = self.barrier.acks.clone();
         let probe = async move {
             let client = match before {
                 Some(Voter::Connected { client, .. }) => Some(client),
@@ -159,7 +163,8 @@ impl Rounds {
             let Some(client) = client else {
                 return Ok(Voter::Declined { until: Instant::now() + RENEGOTIATE_DELAY });
             };
-            let (request, sent_at) = (acks.next_request(term), Instant::now());
+            let request = acks.next_request(term);
+            let sent_at = Instant::now();
             let (stored, client) = client.probe().await?;
             if stored != term {
                 return Err(io::Error::other(format!("the peer is in term {stored}")));

@@ -39,7 +39,8 @@ struct Corruption {
 
 impl Corruption {
     fn of(error: &commitlog::Error, before: Option<Corruption>) -> Option<Corruption> {
-        let (base, description) = (corrupt_segment(error)?, ErrorChain(error).to_string());
+        let base = corrupt_segment(error)?;
+        let description = ErrorChain(error).to_string();
         let copies = before
             .filter(|before| before.description == description)
             .map_or(0, |before| before.copies);

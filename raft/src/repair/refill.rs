@@ -105,7 +105,8 @@ pub(crate) async fn refill(shared: &Shared, gap: LogGap, target: Target<'_>) -> 
          not continue from the local state"
     ));
     let Target { store, log, state } = target;
-    let (started, deadline) = (Instant::now(), Instant::now() + TIMEOUT);
+    let started = Instant::now();
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         for (peer, link) in &peers {
             let target = Target { store, log, state: &mut *state };

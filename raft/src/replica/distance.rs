@@ -17,7 +17,8 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Calls `on_update` with the round trip to the nearest quorum. Runs until dropped.
 pub(crate) async fn run(shared: Shared, raft: RaftNode, on_update: impl Fn(Duration)) {
-    let (mut changed, mut warn_at) = (shared.presence.changed(), BTreeMap::new());
+    let mut changed = shared.presence.changed();
+    let mut warn_at = BTreeMap::new();
     loop {
         let peers = shared.presence.round_trips();
         let members = raft.server_metrics().borrow_watched().membership_config.clone();

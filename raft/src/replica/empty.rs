@@ -48,7 +48,8 @@ impl EmptyNode {
     /// Waits until every peer but the `lost` ones is empty or newly restored. Returns `false` as
     /// soon as one has data. [`Config::startup`] and the log report the wait, with `remedy`.
     pub async fn are_peers_empty(&self, lost: &[NodeId], remedy: &str) -> bool {
-        let (mut unknown, mut last_logged) = (self.config.peers.clone(), None);
+        let mut unknown = self.config.peers.clone();
+        let mut last_logged = None;
         unknown.retain(|node, _| *node != self.config.node_id && !lost.contains(node));
         loop {
             let peers = format_peers(&unknown);

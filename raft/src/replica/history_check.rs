@@ -20,8 +20,9 @@ const INTERVAL: Duration = Duration::from_secs(10);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) async fn run(shared: Shared) {
-    let (mut changed, mut compared, mut since) =
-        (shared.presence.changed(), BTreeSet::new(), Instant::now());
+    let mut changed = shared.presence.changed();
+    let mut compared = BTreeSet::new();
+    let mut since = Instant::now();
     loop {
         changed.mark_unchanged();
         let members = shared.local.members().borrow().clone();
@@ -43,7 +44,8 @@ pub(super) async fn run(shared: Shared) {
 
 /// `None` if nothing is learned: the peer is of an earlier release, or a log is purged too far.
 async fn compare(shared: &Shared, peer: NodeId) -> Option<()> {
-    let (local, link) = (&shared.local, shared.links.latest(peer)?);
+    let local = &shared.local;
+    let link = shared.links.latest(peer)?;
     let applied = local.marks().applied?;
     let request = hello_with_entry(&link, local, &shared.credentials, Some(applied));
     let reply = timeout(REQUEST_TIMEOUT, request).await.ok()?.ok()?;

@@ -93,7 +93,8 @@ pub(crate) async fn open<S: StateMachine>(
         failure: shared.failure.clone(),
         stats: shared.stats.clone(),
     };
-    let (state_has_room, reserve) = (state_machine.room(), shared.reserve.clone());
+    let state_has_room = state_machine.room();
+    let reserve = shared.reserve.clone();
     let room = Box::new(move || !reserve.is_lent() && state_has_room());
     let machine = Machine::new(state_machine, context)?;
     let voters = shared.local.applied_members.get().nodes.len().max(config.peers.len());
@@ -305,7 +306,8 @@ pub(crate) fn store_sync_status(
     group: GroupId,
     synced: SyncStatus,
 ) -> Result<(), Error> {
-    let (broker_name, node) = (config.broker_name.clone(), config.node_id);
+    let broker_name = config.broker_name.clone();
+    let node = config.node_id;
     let found = bootstrap::identity::Identity::load(config)?;
     let joined = found.as_ref().is_some_and(|found| found.joined);
     let identity =

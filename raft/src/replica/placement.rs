@@ -23,7 +23,8 @@ impl<O: Send + 'static> Group<O> {
     /// [`Group::transfer_leader`] on an operator's request: until the next election, the new leader
     /// has no [`Group::alternative_leaders`].
     pub async fn pin_leader(&self, to: Option<NodeId>) -> Result<NodeId, TransferError> {
-        let (local, term) = (&self.shared().local, self.shared().role.borrow().term.0);
+        let local = &self.shared().local;
+        let term = self.shared().role.borrow().term.0;
         let pinned = if to == Some(local.node) { term } else { term + 1 };
         let before = local.pinned_term.swap(pinned, Ordering::Relaxed);
         let transferred = self.transfer_leader(to).await;
@@ -43,7 +44,8 @@ impl<O: Send + 'static> Group<O> {
             return Vec::new();
         }
         let members = consensus.raft.server_metrics().borrow_watched().membership_config.clone();
-        let (mut peers, preferred) = (self.round_trips(), shared.presence.preferred());
+        let mut peers = self.round_trips();
+        let preferred = shared.presence.preferred();
         let near = to_quorum(members.membership(), group.leader, &peers) + TOLERANCE;
         let has_preference = shared.config.preferred_leader || !preferred.is_empty();
         peers.retain(|(node, round_trip)| {

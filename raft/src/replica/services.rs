@@ -141,10 +141,13 @@ impl Services {
         );
         if let Some(suspect) = suspect {
             let limit = shared.config.timing.suspect_for;
-            let (config, local) = (shared.config.clone(), shared.local.clone());
+            let config = shared.config.clone();
+            let local = shared.local.clone();
             let failure = shared.failure.clone();
-            let (suspect_flag, raft) = (suspect_flag.clone(), raft.clone());
-            let (links, credentials) = (shared.links.clone(), shared.credentials.clone());
+            let suspect_flag = suspect_flag.clone();
+            let raft = raft.clone();
+            let links = shared.links.clone();
+            let credentials = shared.credentials.clone();
             tasks.spawn(async move {
                 tokio::select! {
                     biased;
@@ -199,7 +202,8 @@ impl Services {
             transfer: changer.transfer.clone(),
         };
         tasks.spawn(stalls.run());
-        let (clock, local) = (shared.clock.clone(), shared.local.clone());
+        let clock = shared.clock.clone();
+        let local = shared.local.clone();
         tasks.spawn(
             ClockMonitor { clock, log: log.clone(), local, transfer: changer.transfer.clone() }
                 .run(),

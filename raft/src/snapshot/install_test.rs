@@ -101,7 +101,8 @@ impl Replica {
     }
 
     fn snapshot(&self) -> std::sync::Arc<StoredSnapshot> {
-        let (number, applied) = (self.state.path.clone(), self.state.applied());
+        let number = self.state.path.clone();
+        let applied = self.state.applied();
         let checkpoint: Checkpoint = Box::new(move |into| {
             fs::create_dir(into).unwrap();
             fs::copy(number, into.join("number")).unwrap();

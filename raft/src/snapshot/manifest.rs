@@ -89,7 +89,8 @@ impl Manifest {
     pub(crate) fn meta(&self) -> Result<SnapshotMetaOf<TypeConfig>, Error> {
         let stored = membership::decode(self.membership.clone())
             .map_err(|_| Error::Malformed("membership"))?;
-        let (log_id, membership) = (stored.log_id, stored.membership);
+        let log_id = stored.log_id;
+        let membership = stored.membership;
         Ok(SnapshotMetaOf::<TypeConfig> {
             last_log_id: Some(to_raft(self.last)),
             last_membership: StoredMembershipOf::<TypeConfig>::new(log_id.map(to_raft), membership),

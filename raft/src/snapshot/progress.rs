@@ -114,7 +114,8 @@ mod tests {
 
     #[test]
     fn a_transfer_is_seen_until_it_ends_and_a_later_one_outlives_it() {
-        let (transfers, peer) = (Arc::<Transfers>::default(), NodeId(3));
+        let transfers = Arc::<Transfers>::default();
+        let peer = NodeId(3);
         let first = TransferGuard::start(&transfers, peer, 400, 100);
         assert_eq!(first.sent(30) + first.sent(10), 70);
         let seen = transfers.to(peer).expect("the transfer is in progress");

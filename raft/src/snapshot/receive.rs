@@ -155,7 +155,8 @@ impl Receiver {
     }
 
     async fn begin(&self, offer: Offer) -> Result<(Staging, Vec<Part>, Pin), Error> {
-        let (store, log) = (self.store.clone(), self.log.clone());
+        let store = self.store.clone();
+        let log = self.log.clone();
         let segment_size = self.segment_size;
         run_blocking(move || {
             let pin = log.pin();

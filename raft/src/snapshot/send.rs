@@ -361,7 +361,9 @@ impl Progress {
             return;
         }
         self.logged_at = Instant::now();
-        let (peer, total, after) = (self.peer, self.total, self.guard.elapsed());
+        let peer = self.peer;
+        let total = self.total;
+        let after = self.guard.elapsed();
         tracing::info!(peer, sent, total, ?after, "snapshot transfer in progress");
     }
 }

@@ -274,7 +274,8 @@ impl Staging {
             let found = files::crc(&path)?;
             if found != wanted.crc {
                 files::remove_file(&path)?;
-                let (file, expected) = (wanted.name.clone(), wanted.crc);
+                let file = wanted.name.clone();
+                let expected = wanted.crc;
                 return Err(Error::Checksum { file, expected, found });
             }
             return files::rename(&path, &self.dir(STATE).join(key(wanted)));

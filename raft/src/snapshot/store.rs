@@ -46,7 +46,8 @@ pub(crate) struct StoredSnapshot {
 
 impl StoredSnapshot {
     fn new(dir: PathBuf, manifest: Manifest) -> Arc<StoredSnapshot> {
-        let (obsolete, corrupt) = (AtomicBool::new(false), AtomicBool::new(false));
+        let obsolete = AtomicBool::new(false);
+        let corrupt = AtomicBool::new(false);
         Arc::new(StoredSnapshot { dir, manifest, obsolete, corrupt })
     }
 
@@ -76,7 +77,8 @@ impl StoredSnapshot {
         if found == file.crc {
             return Ok(());
         }
-        let (file, expected) = (file.name.clone(), file.crc);
+        let expected = file.crc;
+        let file = file.name.clone();
         Err(Error::Checksum { file, expected, found })
     }
 }

@@ -225,7 +225,8 @@ fn who_came_back_without_its_data_counts_for_no_quorum() {
     let mut cluster = Cluster::running(3);
     cluster.propose("x");
     cluster.converged();
-    let (leader, lost) = (cluster.leader(), cluster.follower());
+    let leader = cluster.leader();
+    let lost = cluster.follower();
     let other = cluster.follower_but(lost);
     cluster.node(lost).kill();
     cluster.wipe(lost);

@@ -117,7 +117,8 @@ fn a_leader_killed_under_load_loses_nothing_that_it_acknowledged() {
         let deadline = Instant::now() + TIMEOUT;
         let (sender, acknowledged) = std::sync::mpsc::channel();
         for proposer in 0..32 {
-            let (group, sender) = (node.group().clone(), sender.clone());
+            let group = node.group().clone();
+            let sender = sender.clone();
             node.runtime().spawn(async move {
                 for number in 0.. {
                     let command = format!("{round}/{proposer}/{number}");

@@ -29,7 +29,8 @@ fn a_commit_confirms_earlier_tickets_at_once_and_no_later_ones() {
 #[test]
 fn after_a_transfer_only_the_new_leader_confirms_its_tickets() {
     let cluster = Cluster::running(3);
-    let (old, new) = (&cluster.nodes[&cluster.leader()], &cluster.nodes[&cluster.follower()]);
+    let old = &cluster.nodes[&cluster.leader()];
+    let new = &cluster.nodes[&cluster.follower()];
     cluster.propose("x");
     let tickets = (old.group().read_ticket(), new.group().read_ticket());
     old.runtime().block_on(old.group().transfer_leader(Some(new.id()))).unwrap();
@@ -59,7 +60,8 @@ fn a_read_waits_until_committed_entries_are_applied() {
 #[test]
 fn either_follower_confirms_reads_while_its_raft_thread_is_blocked() {
     let cluster = Cluster::on_own_threads(3);
-    let (leader, first) = (cluster.leader(), cluster.follower());
+    let leader = cluster.leader();
+    let first = cluster.follower();
     let followers = [first, cluster.follower_but(first)].map(|id| &cluster.nodes[&id]);
     let _blocked = followers.map(Node::block_core);
     for follower in followers {

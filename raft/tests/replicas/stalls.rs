@@ -25,7 +25,8 @@ fn a_slow_leader_is_replaced_unless_all_are_slow() {
     for node in cluster.nodes.values() {
         *node.machine.delay.lock().unwrap() = SLOW_APPLY;
     }
-    let (term, until) = (cluster.nodes[&next].status().term, Instant::now() + OBSERVATION);
+    let term = cluster.nodes[&next].status().term;
+    let until = Instant::now() + OBSERVATION;
     while Instant::now() < until {
         cluster.propose("x");
         assert_eq!(cluster.nodes[&cluster.leader()].status().term, term);

@@ -80,7 +80,8 @@ fn the_status_names_the_members_with_their_client_addresses() {
 fn a_follower_names_the_leader_and_proposes_nothing() {
     support::logging();
     let cluster = Cluster::running(3);
-    let (leader, follower) = (cluster.leader(), cluster.follower());
+    let leader = cluster.leader();
+    let follower = cluster.follower();
     let error = cluster.nodes[&follower].propose("x").unwrap_err();
     let ProposeError::NotLeader { leader: Some(member) } = error else { panic!("{error:?}") };
     assert_eq!(member.node_id, NodeId(leader));
@@ -199,7 +200,8 @@ fn leadership_is_handed_over_on_request() {
     support::logging();
     let mut cluster = Cluster::running(3);
     cluster.propose("before");
-    let (old, target) = (cluster.leader(), cluster.follower());
+    let old = cluster.leader();
+    let target = cluster.follower();
     let node = &cluster.nodes[&old];
     let taken = node.runtime().block_on(node.group().transfer_leader(Some(NodeId(target))));
     assert_eq!(taken, Ok(NodeId(target)));

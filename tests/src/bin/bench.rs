@@ -116,8 +116,9 @@ async fn delays(cluster: &Cluster) -> Result<String> {
         }
     }
     late.sort_unstable();
-    let (p50, p99, most) =
-        (late[late.len() / 2], late[late.len() * 99 / 100], late[late.len() - 1]);
+    let p50 = late[late.len() / 2];
+    let p99 = late[late.len() * 99 / 100];
+    let most = late[late.len() - 1];
     Ok(format!(
         "== {COUNT} delayed messages, one each {APART:?}\n\
          received {p50:.1?} after their time at p50, {p99:.1?} at p99, {most:.1?} at most"
@@ -131,14 +132,16 @@ fn commands(endpoint: &str) -> Result<String> {
     let mut ours = Command::new(binaries::program("mqadmin"));
     ours.args(["topicList", "-n", endpoint]);
     let mut nothing = Command::new("true");
-    let (mut took, mut floor) = (Vec::new(), Vec::new());
+    let mut took = Vec::new();
+    let mut floor = Vec::new();
     for _ in 0..TIMES {
         took.push(run_once(&mut ours)?);
         floor.push(run_once(&mut nothing)?);
     }
     took.sort_unstable();
     floor.sort_unstable();
-    let (took, floor) = (took[TIMES / 2], floor[TIMES / 2]);
+    let took = took[TIMES / 2];
+    let floor = floor[TIMES / 2];
     let ratio = took.as_secs_f64() / floor.as_secs_f64();
     Ok(format!(
         "== a command of mqadmin, median of {TIMES}\n\

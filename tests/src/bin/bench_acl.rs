@@ -74,7 +74,8 @@ async fn rate(cluster: &Cluster, leader: SocketAddr, flags: &str, seconds: u64) 
     let line =
         format!("produce --endpoint {leader} --topic {TOPIC} --duration {seconds}s --json {flags}");
     let arguments: Vec<&str> = line.split_whitespace().collect();
-    let (program, budget) = (binaries::program("mqbench"), Duration::from_secs(seconds + 60));
+    let program = binaries::program("mqbench");
+    let budget = Duration::from_secs(seconds + 60);
     let (status, output) = run_to_end(&program, &arguments, cluster.scratch.path(), budget).await;
     ensure!(status.success(), "{line}: {output}");
     let report: serde_json::Value = serde_json::from_str(&output).context(output)?;

@@ -87,7 +87,8 @@ async fn run(name_server: &str, words: &[&str]) -> Result<Value> {
         stopped: AtomicBool::new(false),
     });
     let mut tasks = Tasks::new();
-    let (producer, group) = (load.producer().await?, format!("group-{}", rand::random::<u32>()));
+    let producer = load.producer().await?;
+    let group = format!("group-{}", rand::random::<u32>());
     let counter = match kind {
         "produce" => {
             load.send(&producer, u64::MAX, &mut tasks);
@@ -123,10 +124,12 @@ impl Load {
     async fn measure(&self, counter: &AtomicU64, mut tasks: Tasks) -> Result<Value> {
         until(|| counter.load(Relaxed) > 0, &mut tasks).await?;
         println!("@ begin");
-        let (first, began) = (counter.load(Relaxed), Instant::now());
+        let first = counter.load(Relaxed);
+        let began = Instant::now();
         let is_over = || counter.load(Relaxed) >= self.most || began.elapsed() >= self.duration;
         until(is_over, &mut tasks).await?;
-        let (messages, seconds) = (counter.load(Relaxed) - first, began.elapsed().as_secs_f64());
+        let messages = counter.load(Relaxed) - first;
+        let seconds = began.elapsed().as_secs_f64();
         println!("@ end");
         self.stopped.store(true, Relaxed);
         let mut latencies = Vec::new();
@@ -144,7 +147,8 @@ impl Load {
 
     fn send(self: &Arc<Self>, producer: &Producer, max_lag: u64, tasks: &mut Tasks) {
         for _ in 0..self.in_flight {
-            let (load, producer) = (Arc::clone(self), producer.clone());
+            let load = Arc::clone(self);
+            let producer = producer.clone();
             tasks.spawn(async move {
                 let message = || Message::new(&*load.topic, load.body.clone());
                 let mut latencies = Vec::new();
@@ -182,7 +186,8 @@ impl Load {
         let builder = builder.subscribe(&*self.topic, "*").max_batch(batch);
         let consumer = builder.build().await?;
         for _ in 0..calls {
-            let (load, consumer) = (Arc::clone(self), consumer.clone());
+            let load = Arc::clone(self);
+            let consumer = consumer.clone();
             tasks.spawn(async move {
                 while !load.stopped.load(Relaxed) {
                     let messages = consumer.receive(batch, TIMEOUT).await?;

@@ -77,7 +77,8 @@ impl Load {
                 }),
                 [_, _, "commit", broker, queue, offset] => {
                     // Clients send -1 for a queue without an offset.
-                    let (queue, offset) = (queue.parse().expect("a queue"), offset.parse().ok());
+                    let queue = queue.parse().expect("a queue");
+                    let offset = offset.parse().ok();
                     history.commits.extend(offset.map(|offset| (broker.to_owned(), queue, offset)));
                 }
                 _ => history.failures.push(line.to_owned()),

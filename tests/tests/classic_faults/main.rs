@@ -56,7 +56,8 @@ async fn transfer_leadership(cluster: &Cluster, to: &Node) {
 /// Each time, the leader stays dead until all clients work again.
 async fn kill_leaders(cluster: &Cluster, run: &mut Run) {
     for _ in 0..ROUNDS {
-        let (before, (leader, _)) = (run.mark(), cluster.leader().await);
+        let before = run.mark();
+        let (leader, _) = cluster.leader().await;
         leader.kill();
         run.resumes(&before).await;
         leader.start();

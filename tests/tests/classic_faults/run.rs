@@ -39,7 +39,8 @@ impl Run {
     pub(crate) async fn start(cluster: &Cluster) -> Self {
         let addresses: Vec<SocketAddr> = cluster.nameservers.iter().map(|it| it.address).collect();
         let name_servers: Vec<_> = addresses[1..].iter().map(ToString::to_string).collect();
-        let (mut loads, mut queues) = (Vec::new(), Vec::new());
+        let mut loads = Vec::new();
+        let mut queues = Vec::new();
         for version in &*VERSIONS {
             let topic = format!("java-{}", version.0.replace('.', "-"));
             cluster.topic(&topic, QUEUES).await;
@@ -69,8 +70,8 @@ impl Run {
             }
             probe
         });
-        let (started, broker) =
-            (loads.iter().map(Load::histories).collect(), cluster.broker_name.clone());
+        let started = loads.iter().map(Load::histories).collect();
+        let broker = cluster.broker_name.clone();
         Self { loads, broker, started, probing, stop_probing, gaps: BTreeMap::new() }
     }
 
@@ -123,7 +124,8 @@ impl Run {
             for client in PRODUCERS.into_iter().chain(CONSUMERS) {
                 let gaps = self.gaps.get_mut(&(load.version, client)).expect("a fault");
                 gaps.sort_unstable();
-                let (p50, max) = (gaps[gaps.len() / 2], gaps[gaps.len() - 1]);
+                let p50 = gaps[gaps.len() / 2];
+                let max = gaps[gaps.len() - 1];
                 let failed = &sent[client].failures[started[client].failures.len()..];
                 eprintln!(
                     "  {} {client:8} gap p50 {p50:5} ms, max {max:5} ms; {} messages, {} failed",

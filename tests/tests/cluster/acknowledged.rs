@@ -85,7 +85,8 @@ async fn old_leader_truncates_its_conflicting_tail() {
     let mut attempts = tokio::task::JoinSet::new();
     for _ in 0..20 {
         let (number, message) = producer.next_message();
-        let (rpc, ledger) = (rpc.clone(), cluster.ledger.clone());
+        let rpc = rpc.clone();
+        let ledger = cluster.ledger.clone();
         attempts.spawn(async move {
             let began = ledger.now();
             let result = rpc.send(&[message], DEADLINE).await;

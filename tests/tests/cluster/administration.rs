@@ -163,7 +163,8 @@ async fn replicated_setting_survives_failover_and_restart() {
 async fn log_level_changes_per_node_at_runtime() {
     const LINE: &str = "connection closed before its first request";
     let cluster = Cluster::of(1).start().await;
-    let (nameserver, node) = (&cluster.nameservers[0], &cluster.nodes[0]);
+    let nameserver = &cluster.nameservers[0];
+    let node = &cluster.nodes[0];
     let all = format!("{};{}", nameserver.address, node.addresses.client);
     // A connection that closes immediately is logged only at debug level.
     let connect = |address: SocketAddr| drop(TcpStream::connect(address).expect("it listens"));

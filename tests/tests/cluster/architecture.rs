@@ -275,7 +275,8 @@ fn the_state_machine_uses_no_clock_and_no_io() {
     ];
     // Injected bugs, which release builds do not contain.
     let injected = ["broker/src/machine/apply/entries.rs", "broker/src/machine/timers/fire.rs"];
-    let (mut checked, mut found) = (BTreeSet::new(), Vec::new());
+    let mut checked = BTreeSet::new();
+    let mut found = Vec::new();
     for path in sources("broker") {
         let name = relative(&path);
         // The adapter to Raft times each apply for a warning.

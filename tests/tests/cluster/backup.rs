@@ -39,7 +39,8 @@ async fn restore(cluster: &Cluster, node: &Node, from: &Path) -> (i32, String) {
 
 /// Restores `node` as a member of a group with these peers.
 async fn restore_for(cluster: &Cluster, node: &Node, from: &Path, peers: &str) -> (i32, String) {
-    let (id, dir) = (node.id.to_string(), node.directory().display().to_string());
+    let id = node.id.to_string();
+    let dir = node.directory().display().to_string();
     let from = from.to_str().expect("a plain path");
     let arguments = [
         "restore",
@@ -153,7 +154,8 @@ async fn invalid_restore_is_refused_and_names_the_file() {
     assert_eq!(producer.send(300, 8).await, 300);
     let first = take_backup(&cluster, &backup_dir).await;
 
-    let (node, other) = (&cluster.nodes[0], &cluster.nodes[1]);
+    let node = &cluster.nodes[0];
+    let other = &cluster.nodes[1];
     node.stop().await;
     let (code, output) = restore(&cluster, node, &backup_dir).await;
     assert_ne!(code, 0, "a directory in use was overwritten");
@@ -217,7 +219,8 @@ async fn invalid_restore_is_refused_and_names_the_file() {
 /// Forms a ready single-node group from the only surviving replica, as the manual describes.
 async fn restore_as_single_node(cluster: &mut Cluster, survivor: &Node) {
     let backup_dir = cluster.scratch.path().join("kept");
-    let (endpoint, to) = (survivor.addresses.client.to_string(), backup_dir.display().to_string());
+    let endpoint = survivor.addresses.client.to_string();
+    let to = backup_dir.display().to_string();
     let copy = format!("backup -b broker-a --to {to} --without-leader");
     let here: &Cluster = cluster;
     eventually("the backup succeeds", JOIN_TIMEOUT, async || {

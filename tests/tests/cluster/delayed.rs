@@ -180,7 +180,9 @@ async fn messages_are_delivered_on_time_unless_recalled() {
     let waited = delivered_ids.iter().filter(|id| !handles[*id].is_empty());
     let late: Vec<_> = waited.map(|id| arrived.lateness(id, due[id])).collect();
     let of = |percent| percentile(late.clone(), percent);
-    let (p50, p99, worst) = (of(50), of(99), of(100));
+    let p50 = of(50);
+    let p99 = of(99);
+    let worst = of(100);
     eprintln!("lateness: p50 {p50:?}, p99 {p99:?}, max {worst:?}");
     tests::assert_timing!(
         p50 <= LATE_P50,
@@ -206,7 +208,8 @@ async fn past_time_is_delivered_now_and_excessive_delay_is_refused() {
     delay_topic(&cluster, "later", 1).await;
     let (leader, _) = cluster.leader().await;
     let rpc = leader.rpc();
-    let (now, day) = (wall_now(), Duration::from_hours(24));
+    let now = wall_now();
+    let day = Duration::from_hours(24);
     let soon = now.plus(Duration::from_secs(2));
     let batch = [
         delayed("later", 1, now.plus(39 * day), 64),
@@ -266,7 +269,8 @@ async fn deliveries_and_recalls_survive_failover() {
     delay_topic(&cluster, "later", 3).await;
     let rpcs: Vec<Rpc> = cluster.nodes.iter().map(|node| node.rpc()).collect();
     let mut consumer = cluster.consumer("audit", "later");
-    let (mut due, mut recalls) = (BTreeMap::new(), Recalls::new());
+    let mut due = BTreeMap::new();
+    let mut recalls = Recalls::new();
     // The earliest time at which each pending message was due and had a leader.
     let mut deliverable_at = BTreeMap::new();
     let mut arrived = Arrivals::default();

@@ -147,7 +147,8 @@ fn image_starts_a_dev_broker_configured_by_environment() {
 /// Uses the generated files and printed settings with mutual TLS, in every tool that connects.
 #[tokio::test(flavor = "multi_thread")]
 async fn tools_connect_to_a_broker_set_up_by_init_security() {
-    let (scratch, host) = (Scratch::new(), Host::reserve());
+    let scratch = Scratch::new();
+    let host = Host::reserve();
     let addresses = Addresses::beside(host.free_port(), host);
     let address = addresses.client.to_string();
     let run = |line: &str| {
@@ -175,11 +176,13 @@ async fn tools_connect_to_a_broker_set_up_by_init_security() {
     let arguments =
         ["--broker-name", "broker-a", "--raft-peers", &peers, "--set", "tls.mode=mutual"];
     let arguments = arguments.map(Into::into).into_iter().chain(["--config".into(), config.into()]);
-    let (data, log) = (scratch.path().join("data"), scratch.path().join("broker.log"));
+    let data = scratch.path().join("data");
+    let log = scratch.path().join("broker.log");
     let node = Node::new(1, addresses, data, log, arguments.collect());
     node.start();
 
-    let (user, ca) = ("--credentials-file s/admin.yml", "--tls-ca-file s/ca.pem");
+    let user = "--credentials-file s/admin.yml";
+    let ca = "--tls-ca-file s/ca.pem";
     let certificate = "--tls-certificate-file s/later.pem --tls-key-file s/later.key";
     let create = format!("mqadmin updateTopic -t orders -w 1 {user} {ca} {certificate}");
     eventually("the topic is created", SOON, async || run(&create)).await;

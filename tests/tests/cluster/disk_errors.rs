@@ -72,10 +72,12 @@ async fn eio_loses_no_acknowledged_message() {
         faulty.extend(["--set".into(), format!("fault.disk={fault}").into()]);
         node.set_arguments(faulty);
         node.start();
-        let (sender, fault_logged) = (producer.clone(), Arc::new(AtomicBool::new(false)));
+        let sender = producer.clone();
+        let fault_logged = Arc::new(AtomicBool::new(false));
         let stop = Arc::clone(&fault_logged);
         let load = tokio::spawn(async move {
-            let (mut sent, mut done) = (0, 0);
+            let mut sent = 0;
+            let mut done = 0;
             while sent < 400 || !stop.load(Ordering::Relaxed) {
                 done += sender.send(20, 4).await;
                 sent += 20;

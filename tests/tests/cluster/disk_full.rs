@@ -131,7 +131,8 @@ async fn broker_survives_a_disk_filled_by_another_writer() {
     const BACKLOG: usize = 100_000;
     let plan = Cluster::of(1).set("log.segment_size", "64MiB").set("log.disk_high", "100");
     let cluster = plan.set("log.disk_full", "95").alone().lay_out().await;
-    let (mount, node) = (Mount::new(600 * MIB), &cluster.nodes[0]);
+    let mount = Mount::new(600 * MIB);
+    let node = &cluster.nodes[0];
     mount.serve(node.directory());
     cluster.nameservers.iter().for_each(tests::nameserver::NameServer::start);
     node.start();
@@ -148,7 +149,8 @@ async fn broker_survives_a_disk_filled_by_another_writer() {
     consumers.join_all().await;
     assert!(cluster.ledger.received("billing") > 1_000, "stored messages are not delivered");
     // Query the process before asserting, so that a panic does not poison its lock.
-    let (runs, tail) = (node.is_running(), node.process().tail());
+    let runs = node.is_running();
+    let tail = node.process().tail();
     assert!(runs, "{tail}");
     mount.empty();
     wait_for_sends(&producer).await;
@@ -255,8 +257,8 @@ async fn messages_are_evicted_only_when_a_majority_is_short_of_disk() {
     let plan = Cluster::of(3).set("log.disk_high", "85").set("log.disk_full", "90");
     let (cluster, mounts) = with_small_followers(plan, 2, 200).await;
     cluster.topic("orders", 1).await;
-    let (leader, producer) =
-        (cluster.leader().await.0, cluster.producer("orders").with_bodies_of(BODY));
+    let leader = cluster.leader().await.0;
+    let producer = cluster.producer("orders").with_bodies_of(BODY);
     assert_eq!(producer.send(1, 1).await, 1);
     let consumed = receive(&cluster, "billing", "orders", CATCH_UP).await;
     cluster.consumer("billing", "orders").ack(&consumed).await.expect("acknowledged");

@@ -183,7 +183,8 @@ async fn exchange(cluster: &Cluster, library: &Library, kind: MessageType) {
     let language = library.language.name();
     let topic = &format!("{language}-{}", kind.as_str_name().to_lowercase());
     cluster.topic_of(topic, 4, kind).await;
-    let (ours, theirs) = (&format!("{topic}-ours"), &format!("{topic}-theirs"));
+    let ours = &format!("{topic}-ours");
+    let theirs = &format!("{topic}-theirs");
     consumer_group(cluster, ours, kind).await;
     consumer_group(cluster, theirs, kind).await;
 
@@ -215,7 +216,8 @@ async fn exchange(cluster: &Cluster, library: &Library, kind: MessageType) {
 
     // The official client receives every message.
     let simple = library.simple(&Subscription::of(theirs, topic)).await.expect("it starts");
-    let (start, mut read) = (Instant::now(), Arrivals::new());
+    let start = Instant::now();
+    let mut read = Arrivals::new();
     while expected.missing(&read) > 0 {
         assert!(
             start.elapsed() < DELIVERY_TIMEOUT,

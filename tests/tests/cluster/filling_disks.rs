@@ -49,7 +49,8 @@ impl Outcomes {
 }
 
 async fn fill(cluster: &Cluster) -> Outcomes {
-    let (outcomes, addresses) = (RefCell::new(Outcomes::default()), cluster.access_points());
+    let outcomes = RefCell::new(Outcomes::default());
+    let addresses = cluster.access_points();
     let grpc = async |sender: usize| {
         let address = addresses[sender % addresses.len()];
         let producer = Producer::new(&[address], "orders", &cluster.ledger).with_bodies_of(BODY);

@@ -62,14 +62,16 @@ async fn follower_serves_pulls_and_forwards_offsets_beyond_its_end() {
     cluster.replicas_agree().await;
     let (leader, _) = cluster.leader().await;
     let follower = cluster.followers().await.remove(0);
-    let (queue, rpc) = (queue(&follower, "orders").await, follower.rpc());
+    let queue = queue(&follower, "orders").await;
+    let rpc = follower.rpc();
 
     assert_eq!(pull_all(&rpc, "audit", &queue).await.len(), 300);
     assert!(pulls(&follower).await > 0, "the follower served no pull");
     assert_eq!(pulls(&leader).await, 0, "a pull was forwarded to the leader");
 
     // A long poll on the follower is woken by a new message.
-    let (waiting, polled_queue) = (follower.rpc(), queue.clone());
+    let waiting = follower.rpc();
+    let polled_queue = queue.clone();
     let waits = tokio::spawn(async move { waiting.pull("audit", &polled_queue, 300, WAIT).await });
     assert_eq!(producer.send_one().await, Outcome::Done);
     let (messages, next) = waits.await.expect("it finishes").expect("a response");
@@ -108,7 +110,8 @@ fn location(stored: &StoredMessage) -> (u32, u64, u64, u64, &[u8]) {
 /// Looks a message up by id, key, time and offset.
 async fn assert_found_by_all_queries(node: &Node, stored: &StoredMessage, reading: Reading) {
     let system = stored.message.as_ref().and_then(|m| m.system_properties.clone());
-    let (queue_id, offset) = (stored.queue_id, stored.offset);
+    let queue_id = stored.queue_id;
+    let offset = stored.offset;
     let lookups = [
         (By::MessageId(system.expect("system properties").message_id), 0),
         (By::Key("a key".into()), 0),
@@ -176,7 +179,8 @@ async fn follower_read_mode_serves_queries_unless_latest_is_requested() {
     assert_found_by_all_queries(&follower, &stored, Reading::Latest).await;
     assert_eq!(queries(&leader).await, before + 4);
 
-    let (id, broker) = (stored.offset.to_string(), follower.addresses.client.to_string());
+    let id = stored.offset.to_string();
+    let broker = follower.addresses.client.to_string();
     let command = format!("queryMsgByOffset -t orders -b broker-a -i 0 -o {id} --applied");
     let (code, text) = tests::mqadmin::run(&cluster, &broker, &command, tests::mqadmin::SOON).await;
     assert!(code == 0 && text.contains("a key"), "{code}: {text}");

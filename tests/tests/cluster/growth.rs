@@ -67,7 +67,8 @@ fn quota(messages_per_second: u64) -> Change {
 }
 
 fn retire(broker: &str, force: bool) -> Change {
-    let (topic, broker_name) = (TOPIC.to_owned(), broker.to_owned());
+    let topic = TOPIC.to_owned();
+    let broker_name = broker.to_owned();
     Change::RetireTopic(admin::RetireTopic { topic, broker_name, force })
 }
 
@@ -130,7 +131,8 @@ async fn broker_groups_are_added_and_retired_under_load() {
     let (stop, stopped) = tokio::sync::watch::channel(false);
     let mut senders = tokio::task::JoinSet::new();
     for _ in 0..2 {
-        let (producer, stopped) = (producer.clone(), stopped.clone());
+        let producer = producer.clone();
+        let stopped = stopped.clone();
         senders.spawn(async move {
             while !*stopped.borrow() {
                 assert_eq!(producer.send_one().await, Outcome::Done);

@@ -27,12 +27,14 @@ struct TwoNetworks {
 impl TwoNetworks {
     async fn start() -> Self {
         let cluster = Cluster::of(3).set("route.mode", "direct").lay_out().await;
-        let (listeners, published) = (cluster.host.sibling(1), cluster.host.sibling(2));
+        let listeners = cluster.host.sibling(1);
+        let published = cluster.host.sibling(2);
         let second = || (listeners.free_port(), published.free_port());
         let mut outside = Vec::new();
         for node in &cluster.nodes {
             let (listener, published) = second();
-            let (listen, advertise) = (listener.to_string(), published.to_string());
+            let listen = listener.to_string();
+            let advertise = published.to_string();
             let extra = ["--listen", &listen, "--advertise", &advertise];
             node.process().set_extra(extra.map(Into::into).into());
             outside.push(PortMapping::new(published, listener).await);
@@ -87,8 +89,8 @@ async fn clients_get_the_addresses_of_their_own_network() {
         for access_point in access_points {
             // Right after startup a node knows only the first address of its peers.
             eventually(&format!("{access_point} names the network"), ELECTION, async || {
-                let (route, tools) =
-                    (route_addresses(access_point).await?, status_addresses(access_point).await?);
+                let route = route_addresses(access_point).await?;
+                let tools = status_addresses(access_point).await?;
                 if route == [all[leader].clone()].into() && tools == all {
                     Ok(())
                 } else {

@@ -143,8 +143,8 @@ async fn push_consumers_share_lite_topics_in_order_over_two_broker_groups() {
 async fn an_exclusive_subscription_moves_to_the_newest_subscriber_and_ends_with_it() {
     let cluster = Cluster::of(1).nameservers(1).start().await;
     let producer = chat(&cluster, "", ",+lite.sub.model=Exclusive").await;
-    let ((first, of_first), (second, of_second)) =
-        (lite_consumer(&cluster).await, lite_consumer(&cluster).await);
+    let (first, of_first) = lite_consumer(&cluster).await;
+    let (second, of_second) = lite_consumer(&cluster).await;
     for name in ["a", "b"] {
         of_first.subscribe(name, LiteOffset::Committed).await.expect("subscribed");
     }

@@ -100,7 +100,8 @@ fn settings(binary: &str, arguments: &[&str], live: &[&str]) -> String {
     let output = output.expect("it runs");
     assert!(output.status.success(), "{output:?}");
     let mut table = format!("\n## {binary}\n\n| key | default | effect |\n|---|---|---|\n");
-    let (mut section, mut description) = (String::new(), Vec::new());
+    let mut section = String::new();
+    let mut description = Vec::new();
     for line in String::from_utf8_lossy(&output.stdout).lines() {
         if let Some(comment) = line.strip_prefix("# ") {
             description.push(comment.to_owned());
@@ -228,7 +229,9 @@ fn assert_buildable(line: &str) {
 fn the_readmes_commands_work() {
     on_loopback_only("manual::the_readmes_commands_work", async {
         let scratch = Scratch::new();
-        let (mut cluster, mut servers, mut clients) = (None, Vec::new(), 0);
+        let mut cluster = None;
+        let mut servers = Vec::new();
+        let mut clients = 0;
         for (at, line) in readme_commands().into_iter().enumerate() {
             let directory = scratch.path().join(at.to_string());
             if line.starts_with("make ") || line.starts_with("cargo ") {

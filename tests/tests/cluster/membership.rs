@@ -318,7 +318,8 @@ async fn unsafe_membership_changes_are_refused() {
     let endpoint = cluster.nameservers[0].address.to_string();
     let followers = cluster.followers().await;
     followers[0].kill();
-    let (alive, dead) = (followers[1].id, followers[0].id);
+    let alive = followers[1].id;
+    let dead = followers[0].id;
     let refused = [
         (format!("removePeer -b broker-a -i {alive} --yes"), "2 of its 2 voters"),
         ("promote -b broker-a -i 9".to_owned(), "not a member"),

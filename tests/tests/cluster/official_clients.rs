@@ -42,7 +42,8 @@ impl<'a> Launcher<'a> {
         all.extend(options);
         let environment: Vec<(&str, &str)> =
             self.environment.iter().map(|(k, v)| (k.as_str(), v.as_str())).collect();
-        let (directory, names) = (self.cluster.scratch.path(), self.names.as_deref());
+        let directory = self.cluster.scratch.path();
+        let names = self.names.as_deref();
         Official::start(language, mode, directory, &all, &environment, names)
     }
 
@@ -66,7 +67,8 @@ impl<'a> Launcher<'a> {
         group: &str,
         count: usize,
     ) -> Official {
-        let (count, seconds) = (count.to_string(), TIMEOUT.as_secs().to_string());
+        let count = count.to_string();
+        let seconds = TIMEOUT.as_secs().to_string();
         let options =
             [("topic", topic), ("group", group), ("count", &count), ("seconds", &seconds)];
         let mut consumer = self.start(language, mode, &options);
@@ -215,7 +217,8 @@ async fn kill_leaders_under_load(mode: &str, kills: usize) {
     let mut failures = Vec::new();
     for (producer, mut gaps) in producers.iter().zip(gaps) {
         gaps.sort_unstable();
-        let (p50, worst) = (gaps[gaps.len() / 2], gaps[gaps.len() - 1]);
+        let p50 = gaps[gaps.len() / 2];
+        let worst = gaps[gaps.len() - 1];
         let failed = producer.of("failed");
         eprintln!(
             "{}: write gap over {kills} kills of the leader: p50 {p50} ms, max {worst} ms; {} sends, {} failed",

@@ -28,8 +28,8 @@ async fn changes_and_backups_need_the_secret_but_queries_do_not() {
     let (leader, _) = cluster.leader().await;
     let follower = cluster.followers().await.remove(0);
     let nameserver = cluster.nameservers[0].address.to_string();
-    let (leader, follower) =
-        (leader.addresses.client.to_string(), follower.addresses.client.to_string());
+    let leader = leader.addresses.client.to_string();
+    let follower = follower.addresses.client.to_string();
 
     // Every node rejects both a missing and a wrong secret.
     for endpoint in [&nameserver, &leader, &follower] {

@@ -58,7 +58,8 @@ fn assert_in_order(client: &Official) {
 #[tokio::test(flavor = "multi_thread")]
 async fn official_clients_send_and_receive_in_order() {
     let cluster = set_up(&["python-push", "node-push", "python-simple"]).await;
-    let (count, groups) = (COUNT.to_string(), MESSAGE_GROUPS.to_string());
+    let count = COUNT.to_string();
+    let groups = MESSAGE_GROUPS.to_string();
     let all = (2 * COUNT).to_string();
     for language in [Language::Python, Language::Node] {
         let options = [

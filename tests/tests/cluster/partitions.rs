@@ -18,7 +18,8 @@ const MAX_GAP_WITH_ELECTION: Duration = Duration::from_millis(3_500);
 
 /// Sends one by one, with retries, until `until`. Returns the longest gap between successes.
 async fn longest_gap(producer: &Producer, until: Instant) -> Duration {
-    let (mut longest, mut last) = (Duration::ZERO, Instant::now());
+    let mut longest = Duration::ZERO;
+    let mut last = Instant::now();
     while last < until {
         assert_eq!(producer.send_one().await, Outcome::Done);
         longest = longest.max(last.elapsed());

@@ -51,7 +51,8 @@ async fn backlog_does_not_slow_producers_and_drains_under_load() {
     let waiting = tests::scaled(6_000, 60_000);
     producer.send_batches(waiting, 64, 8).await;
     let behind = latencies(&producer, 2_000, 16).await;
-    let (before, after) = (percentile(&empty, 99), percentile(&behind, 99));
+    let before = percentile(&empty, 99);
+    let after = percentile(&behind, 99);
     eprintln!(
         "sends with 16 in flight, 1 KiB, 3 replicas, sync flush: p50 {:?} and p99 {before:?} without a \
          backlog, p50 {:?} and p99 {after:?} behind {waiting} messages",
@@ -65,7 +66,8 @@ async fn backlog_does_not_slow_producers_and_drains_under_load() {
     );
 
     let stop = Arc::new(AtomicBool::new(false));
-    let (sender, stopped) = (producer.clone(), Arc::clone(&stop));
+    let sender = producer.clone();
+    let stopped = Arc::clone(&stop);
     let sends = tokio::spawn(async move {
         let mut done = 0_u64;
         while !stopped.load(Ordering::Relaxed) {
@@ -78,8 +80,8 @@ async fn backlog_does_not_slow_producers_and_drains_under_load() {
     let backlog = cluster.ledger.acknowledged();
     let mut consumers = tokio::task::JoinSet::new();
     for _ in 0..8 {
-        let (mut consumer, ledger) =
-            (cluster.consumer("offline", "orders"), Arc::clone(&cluster.ledger));
+        let mut consumer = cluster.consumer("offline", "orders");
+        let ledger = Arc::clone(&cluster.ledger);
         consumers.spawn(async move {
             while ledger.received("offline") < backlog {
                 assert!(start.elapsed() < 2 * DRAIN, "the backlog is not drained");
@@ -119,7 +121,8 @@ async fn overload_is_refused_early_with_bounded_memory() {
     let mut burst = tokio::task::JoinSet::new();
     for _ in 0..128 {
         let rpc = Rpc::new(leader.addresses.client);
-        let (producer, ledger) = (producer.clone(), Arc::clone(&cluster.ledger));
+        let producer = producer.clone();
+        let ledger = Arc::clone(&cluster.ledger);
         burst.spawn(async move {
             let mut refused = 0_u64;
             for _ in 0..8 {

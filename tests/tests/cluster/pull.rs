@@ -34,7 +34,8 @@ async fn queue(cluster: &Cluster, topic: &str, id: i32) -> v2::MessageQueue {
 }
 
 pub(crate) async fn pull_all(rpc: &Rpc, group: &str, queue: &v2::MessageQueue) -> Vec<v2::Message> {
-    let (mut all, mut next) = (Vec::new(), 0);
+    let mut all = Vec::new();
+    let mut next = 0;
     loop {
         let (messages, after) = rpc.pull(group, queue, next, NO_WAIT).await.expect("pulls");
         if messages.is_empty() {
@@ -71,7 +72,8 @@ async fn committed_offsets_survive_failover_and_never_decrease() {
 
     for round in 1..=3_i64 {
         let (old, status) = cluster.leader().await;
-        let (task_queue, task_points) = (queue.clone(), points.clone());
+        let task_queue = queue.clone();
+        let task_points = points.clone();
         let done = Arc::clone(&acknowledged);
         let committer = tokio::spawn(async move {
             for offset in (round - 1) * 100 + 1..=round * 100 {
@@ -192,7 +194,8 @@ async fn pull_consumer_follows_an_offset_reset() {
     rpc.update_offset("audit", &queue, 50).await.expect("commits");
     // A long poll at the end of the queue is notified too.
     let waiting = {
-        let (rpc, queue) = (rpc.clone(), queue.clone());
+        let rpc = rpc.clone();
+        let queue = queue.clone();
         tokio::spawn(async move { rpc.pull("audit", &queue, 50, Duration::from_secs(15)).await })
     };
     let request = ResetOffsetsRequest {
@@ -239,7 +242,8 @@ async fn broadcasting_clients_each_read_all_messages() {
     let end = pull_all(&follower, "everybody", &queues[0]).await.len();
     let end = i64::try_from(end).expect("in range");
     let waiting = {
-        let (rpc, queue) = (follower.clone(), queues[0].clone());
+        let rpc = follower.clone();
+        let queue = queues[0].clone();
         tokio::spawn(async move { rpc.pull("g", &queue, end, Duration::from_secs(15)).await })
     };
     cluster.producer("orders").send(20, 4).await;
@@ -260,7 +264,8 @@ async fn queues_are_assigned_among_pull_consumers() {
     let cluster = Cluster::of(3).start().await;
     cluster.topic("orders", 4).await;
     let points = cluster.access_points();
-    let (first, second) = (Rpc::with_id(points[0], "a"), Rpc::with_id(points[1], "b"));
+    let first = Rpc::with_id(points[0], "a");
+    let second = Rpc::with_id(points[1], "b");
     let push = Rpc::with_id(points[0], "c");
     let all = BTreeSet::from([0, 1, 2, 3]);
     let halves = (BTreeSet::from([0, 1]), BTreeSet::from([2, 3]));
@@ -312,7 +317,8 @@ async fn queues_of_a_crashed_member_are_reassigned_after_its_session() {
     let cluster = Cluster::of(1).start().await;
     cluster.topic("orders", 4).await;
     let point = cluster.nameservers[0].address;
-    let (crashing, alive) = (Rpc::with_id(point, "a"), Rpc::with_id(point, "b"));
+    let crashing = Rpc::with_id(point, "a");
+    let alive = Rpc::with_id(point, "b");
     // The session counts from the member's last request, so it cannot have begun before this.
     let announced = Instant::now();
     let stream =
@@ -352,7 +358,9 @@ async fn backlogs_are_exact_at_any_moment() {
     cluster.topic("orders", 4).await;
     let producer = cluster.producer("orders");
     let mut consumer = cluster.consumer("audit", "orders");
-    let (mut sent, mut delivered, mut held) = (0, 0, Vec::new());
+    let mut sent = 0;
+    let mut delivered = 0;
+    let mut held = Vec::new();
     for round in 0..12 {
         if round == 6 {
             let (old, status) = cluster.leader().await;
@@ -513,7 +521,8 @@ async fn stopping_node_never_returns_a_false_empty_pull() {
     let ended = Arc::new(AtomicBool::new(false));
     let mut pulls = tokio::task::JoinSet::new();
     for _ in 0..8 {
-        let (rpc, queue) = (Rpc::new(follower.addresses.client), queue.clone());
+        let rpc = Rpc::new(follower.addresses.client);
+        let queue = queue.clone();
         let ended = Arc::clone(&ended);
         pulls.spawn(async move {
             let mut responses = 0;

@@ -23,7 +23,8 @@ async fn guarantees_hold_under_random_kills_pauses_and_restarts() {
 
     let mut clients = tokio::task::JoinSet::new();
     for _ in 0..4 {
-        let (producer, stopped) = (cluster.producer("orders"), stopped.clone());
+        let producer = cluster.producer("orders");
+        let stopped = stopped.clone();
         clients.spawn(async move {
             while !*stopped.borrow() {
                 producer.send_one().await;
@@ -32,7 +33,8 @@ async fn guarantees_hold_under_random_kills_pauses_and_restarts() {
     }
     // One group consumes throughout, so that the checker can detect messages that later disappear.
     for _ in 0..2 {
-        let (mut consumer, stopped) = (cluster.consumer("live", "orders"), stopped.clone());
+        let mut consumer = cluster.consumer("live", "orders");
+        let stopped = stopped.clone();
         clients.spawn(async move { consumer.consume_until(stopped).await });
     }
 

@@ -68,7 +68,8 @@ async fn set_retention(cluster: &Cluster, topic: &str, ms: u64) {
 /// Receives and acks until all `expected` messages have arrived intact.
 async fn assert_receives(cluster: &Cluster, group: &str, topic: &str, expected: &BTreeSet<String>) {
     let mut consumer = cluster.consumer(group, topic);
-    let (mut received, start) = (BTreeSet::new(), Instant::now());
+    let mut received = BTreeSet::new();
+    let start = Instant::now();
     while received.len() < expected.len() {
         assert!(start.elapsed() < DRAIN, "{topic}: {received:?} of {expected:?}");
         let Ok(got) = consumer.receive(BATCH, INVISIBLE, POLL).await else {
@@ -247,7 +248,10 @@ async fn read_the_oldest(
     stop: watch::Receiver<bool>,
 ) -> (usize, usize) {
     let (leader, _) = cluster.leader().await;
-    let (rpc, mut first, mut intact, mut expired) = (leader.rpc(), 0, 0, 0);
+    let rpc = leader.rpc();
+    let mut first = 0;
+    let mut intact = 0;
+    let mut expired = 0;
     while !*stop.borrow() {
         match rpc.pull("slow", queue, first, POLL).await {
             Ok((messages, _)) => {

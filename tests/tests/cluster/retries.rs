@@ -50,7 +50,8 @@ async fn release_all(cluster: &Cluster, count: usize) -> BTreeMap<String, Vec<u3
     let mut consumer = cluster.consumer("audit", "orders");
     let (leader, _) = cluster.leader().await;
     let rpc = leader.rpc();
-    let (mut attempts, start) = (BTreeMap::<String, Vec<u32>>::new(), Instant::now());
+    let mut attempts = BTreeMap::<String, Vec<u32>>::new();
+    let start = Instant::now();
     let mut deliveries = 0;
     while deliveries < 2 * count {
         assert!(start.elapsed() < DRAIN, "{deliveries} deliveries");
@@ -72,7 +73,8 @@ async fn release_all(cluster: &Cluster, count: usize) -> BTreeMap<String, Vec<u3
 
 async fn consume(cluster: &Cluster, group: &str, topic: &str, count: usize) -> usize {
     let mut consumer = cluster.consumer(group, topic);
-    let (mut received, start) = (0, Instant::now());
+    let mut received = 0;
+    let start = Instant::now();
     while received < count && start.elapsed() < DRAIN {
         let got = consumer.receive(BATCH, INVISIBLE, POLL).await.expect("a receive succeeds");
         assert!(got.iter().all(|delivery| delivery.message.is_some()), "a body was changed");

@@ -184,7 +184,8 @@ async fn nothing_is_lost_when_the_leader_dies() {
     let awaiting = {
         let producer = producer.clone();
         tokio::spawn(async move {
-            let (mut gap, mut last) = (Duration::ZERO, Instant::now());
+            let mut gap = Duration::ZERO;
+            let mut last = Instant::now();
             for n in 0..SENDS / 10 {
                 let message = Message::new("orders", format!("awaited-{n}"));
                 producer.send(message).await.expect("stored after retries");
@@ -332,12 +333,14 @@ async fn delays_and_transactions_survive_a_leader_kill() {
         let message = Message::new("later", body).deliver_after(SKIPPED + due);
         producer.send(message).await.expect("stored")
     };
-    let (keep, drop) = (delayed("keep").await, delayed("drop").await);
+    let keep = delayed("keep").await;
+    let drop = delayed("drop").await;
     assert!(keep.recall_handle().is_some());
     let half = async |body: &'static str| {
         producer.send_transactional(Message::new("transfers", body)).await.expect("stored")
     };
-    let (commit, rollback) = (half("commit").await, half("rollback").await);
+    let commit = half("commit").await;
+    let rollback = half("rollback").await;
     // These stay open until a transaction check.
     let _open = (half("open, done").await, half("open, undone").await);
 
@@ -410,7 +413,8 @@ async fn simple_consumers_honour_filters_and_start_positions() {
         if start == StartFrom::Last {
             send("after".to_owned(), "a", 1).await;
         }
-        let (mut all, begun) = (BTreeSet::new(), Instant::now());
+        let mut all = BTreeSet::new();
+        let begun = Instant::now();
         while begun.elapsed() < Duration::from_secs(1) || all.is_empty() {
             let got = consumer.receive(32, INVISIBLE).await.expect("received");
             for result in consumer.ack_all(&got).await {
@@ -452,9 +456,11 @@ async fn pull_consumers_resume_after_a_leader_kill() {
         let builder = PullConsumer::builder(config(&cluster), "readers").subscribe("audit", "*");
         builder.build().await.expect("it starts")
     };
-    let (one, other) = (member().await, member().await);
+    let one = member().await;
+    let other = member().await;
     wait("the queues are shared", DRAIN, async || {
-        let (mine, yours) = (one.assigned(), other.assigned());
+        let mine = one.assigned();
+        let yours = other.assigned();
         let apart = mine.iter().all(|queue| !yours.contains(queue));
         if apart && mine.len() == 2 && yours.len() == 2 { Ok(()) } else { Err((mine, yours)) }
     })

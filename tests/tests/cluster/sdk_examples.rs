@@ -50,8 +50,10 @@ async fn every_example_succeeds_twice() {
     let nameservers = cluster.nameservers[0].address.to_string();
     for example in EXAMPLES.into_iter().chain(EXAMPLES) {
         let output = run(example, &nameservers).await;
-        let (stdout, stderr) = (output.stdout, output.stderr);
-        let (stdout, stderr) = (String::from_utf8_lossy(&stdout), String::from_utf8_lossy(&stderr));
+        let stdout = output.stdout;
+        let stderr = output.stderr;
+        let stdout = String::from_utf8_lossy(&stdout);
+        let stderr = String::from_utf8_lossy(&stderr);
         assert!(
             output.status.success() && stdout.ends_with("done\n"),
             "{example}: {stdout}{stderr}"

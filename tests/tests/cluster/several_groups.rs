@@ -114,7 +114,8 @@ async fn produce(rpcs: Vec<Rpc>, workload: Arc<Workload>, group: u32) {
 
 /// Consumes in order from one broker group.
 async fn consume(rpcs: Vec<Rpc>, workload: Arc<Workload>, broker: String) {
-    let (mut at, mut calls) = (0, 0);
+    let mut at = 0;
+    let mut calls = 0;
     while !workload.finished.load(Ordering::Relaxed) {
         let rpc = &rpcs[at % rpcs.len()];
         let attempt = format!("{}-{calls}", rpc.client_id());
@@ -275,7 +276,8 @@ async fn queues_of_all_broker_groups_are_assigned_to_pull_consumers() {
     let cluster = Cluster::of(1).groups(2).start().await;
     cluster.topic(TOPIC, 2).await;
     let point = cluster.nameservers[0].address;
-    let (first, second) = (Rpc::with_id(point, "a"), Rpc::with_id(point, "b"));
+    let first = Rpc::with_id(point, "a");
+    let second = Rpc::with_id(point, "b");
     let queues = |names: &[&str]| -> BTreeSet<(String, i32)> {
         names.iter().flat_map(|name| (0..2).map(|id| ((*name).to_owned(), id))).collect()
     };
@@ -366,7 +368,9 @@ async fn unordered_traffic_continues_while_a_broker_group_is_down() {
     let mut senders = tokio::task::JoinSet::new();
     let mut more_senders = || {
         for _ in 0..SENDERS {
-            let (producer, gap, stopped) = (producer.clone(), Arc::clone(&gap), stopped.clone());
+            let producer = producer.clone();
+            let gap = Arc::clone(&gap);
+            let stopped = stopped.clone();
             senders.spawn(async move {
                 while !*stopped.borrow() {
                     let fate = producer.send_one().await;

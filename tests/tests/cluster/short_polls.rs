@@ -20,7 +20,8 @@ async fn a_short_poll_gets_messages_through_a_follower() {
         let mut consumer = Consumer::new(&point, &group, "orders", &cluster.ledger);
         let description = format!("{follower:?} delivers messages");
         eventually(&description, ELECTION, async || {
-            let (invisible, poll) = (Duration::from_secs(30), Duration::from_millis(200));
+            let invisible = Duration::from_secs(30);
+            let poll = Duration::from_millis(200);
             let found = consumer.receive(32, invisible, poll).await.map_err(|e| e.to_string())?;
             if found.is_empty() { Err("nothing".to_owned()) } else { Ok(()) }
         })
@@ -47,7 +48,8 @@ async fn stopping_node_never_returns_a_false_empty_poll() {
         polls.spawn(async move {
             let mut responses = 0;
             while !ended.load(Ordering::Relaxed) {
-                let (invisible, poll) = (Duration::from_secs(30), Duration::from_millis(200));
+                let invisible = Duration::from_secs(30);
+                let poll = Duration::from_millis(200);
                 if let Ok(found) = consumer.receive(1, invisible, poll).await {
                     assert!(!found.is_empty(), "after {responses} responses");
                     responses += 1;

@@ -188,7 +188,8 @@ async fn raft_status_shows_snapshot_progress_and_eta() {
         assert_eq!(of(earlier, "total_bytes"), of(later, "total_bytes"));
     }
     let last = seen.last().expect("three");
-    let (sent, total) = (of(last, "sent_bytes"), of(last, "total_bytes"));
+    let sent = of(last, "sent_bytes");
+    let total = of(last, "total_bytes");
     let rate = of(last, "bytes_per_second");
     assert!(sent < total && total > SEGMENT, "{last}");
     assert!((1..=RATE * 3 / 2).contains(&rate), "{last}");

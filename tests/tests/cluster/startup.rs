@@ -205,7 +205,8 @@ async fn a_wrong_secret_is_refused() {
         std::fs::write(&path, text).expect("a secret file");
         path
     };
-    let (right, wrong) = (file("right", "correct horse battery staple"), file("wrong", "guess"));
+    let right = file("right", "correct horse battery staple");
+    let wrong = file("wrong", "guess");
     for (node, secret) in cluster.nodes.iter().zip([&right, &right, &right]) {
         let mut arguments = cluster.arguments(&cluster.broker_name, cluster.peers());
         arguments.extend(["--raft-secret-file".into(), secret.into()]);

@@ -142,11 +142,13 @@ async fn otlp_export_decodes_with_the_official_classes() {
 async fn nameserver_exports_metrics_and_logs_json() {
     let collector = Collector::default();
     let endpoint = format!("otlp.endpoint=http://127.0.0.1:{}", collector.listen().await);
-    let (scratch, listen) = (Scratch::new(), Host::reserve().free_port().to_string());
+    let scratch = Scratch::new();
+    let listen = Host::reserve().free_port().to_string();
     let arguments = ["--listen", &listen, "--set", &endpoint, "--set", "otlp.interval=1s"];
     let arguments = arguments.into_iter().chain(["--set", "tracing.format=json"]);
     let arguments: Vec<OsString> = arguments.map(OsString::from).collect();
-    let (program, log) = (binaries::program("namesrv"), scratch.path().join("namesrv.log"));
+    let program = binaries::program("namesrv");
+    let log = scratch.path().join("namesrv.log");
     let mut nameserver = Process::new("namesrv".into(), program, arguments, log);
     nameserver.start();
     let metrics = eventually("its metrics arrive", ELECTION, async || {

@@ -171,7 +171,8 @@ struct Applications {
 impl Applications {
     fn of(cluster: &Arc<Cluster>) -> Arc<Self> {
         let producer = cluster.producer(TOPIC);
-        let (plans, ended) = (Mutex::default(), Mutex::default());
+        let plans = Mutex::default();
+        let ended = Mutex::default();
         Arc::new(Self { cluster: Arc::clone(cluster), producer, plans, ended })
     }
 

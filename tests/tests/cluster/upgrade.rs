@@ -217,7 +217,8 @@ async fn rolling_upgrade_works_under_load_and_cannot_be_undone() {
     cluster.topic("orders", 4).await;
     let producer = Arc::new(cluster.producer("orders"));
     let (stop, stopped) = tokio::sync::watch::channel(false);
-    let (sender, until) = (Arc::clone(&producer), stopped.clone());
+    let sender = Arc::clone(&producer);
+    let until = stopped.clone();
     let load = tokio::spawn(async move {
         let mut sent = 0;
         while !*until.borrow() {

@@ -91,8 +91,10 @@ async fn console_follows_classic_clients_and_their_dead_letters_across_a_leader_
     let cluster = plan.lay_out().await;
     let console = [start(&cluster).await];
     cluster.topic("orders", 1).await;
-    let (a, b) = (&cluster.groups[0], &cluster.groups[1]);
-    let (mut one, mut two) = (member(a, "one", "*").await, member(b, "two", "paid || open").await);
+    let a = &cluster.groups[0];
+    let b = &cluster.groups[1];
+    let mut one = member(a, "one", "*").await;
+    let mut two = member(b, "two", "paid || open").await;
     let _two_at_a = member(a, "two", "paid || open").await;
     // `nightly` has only ever seen broker-a, and is offline.
     one.ok(of_queue(15, "nightly").with("commitOffset", 0)).await;
@@ -154,7 +156,8 @@ fn certificate(scratch: &Scratch, days: u64) -> [(&'static str, String); 2] {
 #[tokio::test(flavor = "multi_thread")]
 async fn console_warns_of_disks_and_certificates_and_offers_no_change_that_needs_the_secret() {
     let scratch = Scratch::new();
-    let (files, secret) = (scratch.path().display(), scratch.path().join("secret"));
+    let files = scratch.path().display();
+    let secret = scratch.path().join("secret");
     fs::write(&secret, "the secret of the operators").expect("a file");
     let mut plan = Cluster::of(1)
         .nameservers(2)

@@ -38,9 +38,11 @@ const GROUPS: [&str; 4] = [
 async fn observe(endpoints: &str, hosts: &str) -> BTreeMap<String, String> {
     let class_path = official::java_class_path();
     let java = classic::java(&class_path, &[], &[hosts], &["Scenarios", endpoints]).await;
-    let (program, scratch) = (Language::Go.installed().join("client"), Scratch::new());
+    let program = Language::Go.installed().join("client");
+    let scratch = Scratch::new();
     // The library logs below its home directory.
-    let (home, program) = (format!("HOME={}", scratch.path().display()), program.to_string_lossy());
+    let home = format!("HOME={}", scratch.path().display());
+    let program = program.to_string_lossy();
     let arguments = [home.as_str(), &*program, "scenarios", "--endpoints", endpoints];
     let (_, go) = run_to_end(Path::new("env"), &arguments, scratch.path(), GO_TIMEOUT).await;
     parse(&format!("{java}\n{go}"))

@@ -59,7 +59,8 @@ fn the_classic_cpp_client_works() {
         let name_server = cluster.nameservers[0].address.to_string();
         // The library writes its logs and broadcast offsets there.
         let home = format!("HOME={}", cluster.scratch.path().display());
-        let (python, script) = (python.to_string_lossy(), script.to_string_lossy());
+        let python = python.to_string_lossy();
+        let script = script.to_string_lossy();
         join_all(["sends", "pull", "retries", "orderly", "broadcast"].map(async |scenario| {
             cluster.topic(scenario, 1).await;
             let arguments = [&*home, &python, &script, &name_server, scenario];
@@ -138,8 +139,8 @@ async fn the_classic_java_client_finds_name_servers_in_all_four_ways() {
     // Set in every run: the default address server is on the internet.
     let domain = format!("rocketmq.namesrv.domain={}", listener.local_addr().expect("its port"));
     let run = async |setter: &str, environment: &[&str], properties: &[&str]| {
-        let (properties, main) =
-            ([properties, &[&domain]].concat(), ["Scenarios", setter, "discovery"]);
+        let properties = [properties, &[&domain]].concat();
+        let main = ["Scenarios", setter, "discovery"];
         let output = classic::java(&class_path, environment, &properties, &main).await;
         classic::assert_passed(&output, &["discovery"]);
     };

@@ -183,7 +183,8 @@ pub(crate) fn request(code: i32, fields: &str) -> Frame {
 }
 
 fn access_control(home: &RocketMq, is_version_4: bool) -> String {
-    let (operator, application) = (secret_key("operator"), secret_key("application"));
+    let operator = secret_key("operator");
+    let application = secret_key("application");
     if is_version_4 {
         let accounts = format!(
             "accounts:\n- accessKey: operator\n  secretKey: {operator}\n  admin: true\n\

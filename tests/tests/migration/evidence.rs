@@ -25,7 +25,8 @@ fn passes(case: impl Future<Output = ()>) -> impl Future<Output = bool> {
 
 #[test]
 fn with_rocketmq_5_5() {
-    let (servers, class_path) = (rocketmq::install(), classic::install_load(classic::CURRENT));
+    let servers = rocketmq::install();
+    let class_path = classic::install_load(classic::CURRENT);
     on_loopback_only("evidence::with_rocketmq_5_5", async {
         let mut apache = Apache::start(servers, Layout::TwoMasters).await;
         for topic in ["orders", "popped", "delayed", "filtered", "traced", "%RETRY%billing"] {

@@ -11,7 +11,8 @@ use crate::{
 
 #[test]
 fn with_rocketmq_5_5() {
-    let (servers, class_path) = (rocketmq::install(), classic::install_load(classic::CURRENT));
+    let servers = rocketmq::install();
+    let class_path = classic::install_load(classic::CURRENT);
     on_loopback_only("fixed_queues::with_rocketmq_5_5", async {
         let apache = Apache::start(servers, Layout::Single).await;
         apache.topic("assigned", "").await;

@@ -36,13 +36,15 @@ impl Load {
         (class_path, go): &(String, PathBuf),
         home: &Path,
     ) -> Self {
-        let (sending, at) = (home.join("sending"), home.display());
+        let sending = home.join("sending");
+        let at = home.display();
         let hosts = apache.home.hosts_property();
         let java = format!(
             "java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Duser.home={at} -D{hosts} -cp {class_path} MoveLoad"
         );
         let clients = [("java", java), ("go", go.display().to_string())].map(|(name, program)| {
-            let (name_servers, secret) = (NAME_SERVERS.join(";"), secret_key("application"));
+            let name_servers = NAME_SERVERS.join(";");
+            let secret = secret_key("application");
             let line = format!(
                 "HOME={at} {program} {name_servers} application {secret} {}",
                 sending.display()
@@ -112,8 +114,8 @@ impl Load {
     /// the last send to another broker.
     pub(crate) async fn await_sends_to(&self, prefix: &str) -> u64 {
         // A request does not tell its broker.
-        let (now, is_there) =
-            (wall_now().0, |broker: &str| broker == "-" || broker.starts_with(prefix));
+        let now = wall_now().0;
+        let is_there = |broker: &str| broker == "-" || broker.starts_with(prefix);
         eventually("sends arrive", TIMEOUT, async || {
             tokio::time::sleep(std::time::Duration::from_secs(1)).await;
             let histories = self.histories();
@@ -159,8 +161,9 @@ impl Load {
         .await;
         assert!(self.clients.iter_mut().all(Process::is_running));
         for topic in ["ordered", "go-ordered"] {
-            let (History { sent, got }, mut seen, mut last) =
-                (&histories[topic], BTreeSet::new(), BTreeMap::new());
+            let History { sent, got } = &histories[topic];
+            let mut seen = BTreeSet::new();
+            let mut last = BTreeMap::new();
             // A rebalance may deliver a message again.
             for (_, number) in
                 got.iter().filter(|(_, number)| sent.contains_key(number) && seen.insert(*number))

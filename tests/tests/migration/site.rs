@@ -70,7 +70,8 @@ impl Site {
     pub(crate) async fn await_masters(&self) {
         for group in &self.cluster.groups {
             eventually("the leader is the master", TIMEOUT, async || {
-                let (found, leader) = (master(&group.name).await?, group.leader().await.0);
+                let found = master(&group.name).await?;
+                let leader = group.leader().await.0;
                 if found == leader.addresses.client.to_string() { Ok(()) } else { Err(found) }
             })
             .await;

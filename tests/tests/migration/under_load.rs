@@ -59,7 +59,8 @@ fn a_controller_cluster_of_5_5_moves_under_faults() {
 }
 
 fn run(servers: String, java: &str, layout: Layout, cluster: &str, test: &str) {
-    let (programs, has_faults) = (classic::install_move_loads(java), layout != Layout::MasterSlave);
+    let programs = classic::install_move_loads(java);
+    let has_faults = layout != Layout::MasterSlave;
     on_loopback_only(&format!("under_load::{test}"), async {
         let mut apache = Apache::start(servers, layout).await;
         for topic in TOPICS {
@@ -94,7 +95,8 @@ fn run(servers: String, java: &str, layout: Layout, cluster: &str, test: &str) {
                     apache.restart_name_servers().await;
                 }
             };
-            let (began, command) = (wall_now().0, format!("{action} --all --wait 400"));
+            let began = wall_now().0;
+            let command = format!("{action} --all --wait 400");
             let (output, ()) = tokio::join!(site.move_topic(&command, 0), faults);
             let took = wall_now().0 - began;
             let effect = load.await_sends_to(sends_to).await.saturating_sub(began);
@@ -111,7 +113,8 @@ fn run(servers: String, java: &str, layout: Layout, cluster: &str, test: &str) {
         while wall_now().0 < until {
             load.await_sends_to("broker-").await;
         }
-        let (summary, failed) = (load.verify().await, load.failed_sends());
+        let summary = load.verify().await;
+        let failed = load.failed_sends();
         eprintln!("{summary}{test}: {} failed sends", failed.len());
         assert!(has_faults || failed.is_empty(), "{failed:#?}");
         site.cluster.no_panics();

@@ -93,7 +93,8 @@ async fn reports(site: &Site, error: &str) {
 fn minio_with_tls_virtual_hosts_and_encryption() {
     on_loopback_only("minio_with_tls_virtual_hosts_and_encryption", async {
         let scratch = Scratch::new();
-        let (dir, hosts) = (scratch.path().join("tls"), scratch.path().join("hosts"));
+        let dir = scratch.path().join("tls");
+        let hosts = scratch.path().join("hosts");
         let mut init = Command::new(binaries::program("mqadmin"));
         init.args(["initSecurity", "--hosts", "backups.s3.test", "--dir"]).arg(&dir);
         assert!(init.output().unwrap().status.success());
@@ -174,7 +175,8 @@ fn seaweedfs() {
 #[test]
 fn minio_with_a_leader_change_a_hang_and_503() {
     on_loopback_only("minio_with_a_leader_change_a_hang_and_503", async {
-        let (_store, proxy) = (ObjectStore::minio(None).await, Proxy::start().await);
+        let _store = ObjectStore::minio(None).await;
+        let proxy = Proxy::start().await;
         let url = format!("{URL}?endpoint=http://{}&encryption=AES256", proxy::ADDRESS);
         let plan = Cluster::of(3).set("backup.snapshot_interval", "5s");
         let site = Site::start(plan, &url, &["AWS_TIMEOUT=8s"]).await;
@@ -209,8 +211,8 @@ fn minio_with_wrong_credentials() {
         let url = format!("{URL}?endpoint=http://{ADDRESS}");
         let mut site = Site::start(Cluster::of(1), &url, &[]).await;
         site.backed_up().await;
-        let (node, empty) =
-            (site.nodes()[0].clone(), site.cluster.lay_out_group(1).nodes[0].clone());
+        let node = site.nodes()[0].clone();
+        let empty = site.cluster.lay_out_group(1).nodes[0].clone();
         site.cluster.groups.pop();
 
         site.set_environment(&["AWS_SECRET_ACCESS_KEY=not-the-key"]);

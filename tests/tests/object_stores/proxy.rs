@@ -70,9 +70,10 @@ async fn forward(
     counts: watch::Sender<Counts>,
 ) -> io::Result<()> {
     let mut store = TcpStream::connect(object_store::ADDRESS).await?;
-    let ((mut from_client, mut to_client), (mut from_store, mut to_store)) =
-        (client.split(), store.split());
-    let (uploading, response_mode) = (AtomicBool::new(false), mode.clone());
+    let (mut from_client, mut to_client) = client.split();
+    let (mut from_store, mut to_store) = store.split();
+    let uploading = AtomicBool::new(false);
+    let response_mode = mode.clone();
     let requests = async {
         let mut buffer = vec![0; 1 << 16];
         loop {

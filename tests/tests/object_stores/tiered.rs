@@ -25,7 +25,8 @@ fn proxied(brokers: u64) -> ClusterBuilder {
 
 /// MinIO behind the proxy, with 40 offloaded messages.
 async fn start(plan: ClusterBuilder) -> (ObjectStore, Proxy, Site) {
-    let (store, proxy) = (ObjectStore::minio(None).await, Proxy::start().await);
+    let store = ObjectStore::minio(None).await;
+    let proxy = Proxy::start().await;
     let site = Site::start(plan, "", &["AWS_TIMEOUT=8s"]).await;
     site.send(0..40).await;
     site.offload(40).await;
@@ -55,7 +56,8 @@ async fn finish(site: Site, store: &ObjectStore, count: u64) {
 async fn works_without_the_store(site: &Site, problem: &str) {
     site.set_local_time(1).await;
     site.send(40..80).await;
-    let (rpc, mut consumer) = (site.rpc().await, site.cluster.consumer("billing", TOPIC));
+    let rpc = site.rpc().await;
+    let mut consumer = site.cluster.consumer("billing", TOPIC);
     let (pulled, received, ()) =
         tokio::join!(pull(&rpc, 0, 0), consumer.receive(32, HOUR, POLL), pulls(&rpc, 40..80));
     assert_read_failed(&pulled.unwrap_err());
@@ -164,7 +166,8 @@ fn an_outage_fills_the_disk_and_evicts_nothing() {
         node.start();
         site.send(40..44).await;
 
-        let (rpc, mut count) = (node.rpc(), 44);
+        let rpc = node.rpc();
+        let mut count = 44;
         let refusal = eventually("a send is refused", CATCH_UP, async || {
             let sent = rpc.send(&[message(count, 256 << 10)], CATCH_UP).await;
             count += u64::from(sent.is_ok());

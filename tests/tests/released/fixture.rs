@@ -36,7 +36,8 @@ const LISTINGS: [&str; 14] = [
 
 pub(crate) async fn write(fixture: &Path) {
     let store = Scratch::new();
-    let (bucket, tier) = (store.path().join("bucket"), store.path().join("tier"));
+    let bucket = store.path().join("bucket");
+    let tier = store.path().join("tier");
     let plan = plan().set("backup.url", &bucket_url(store.path())).set("backup.interval", "1s");
     let mut cluster = plan.set("tier.url", &format!("file://{}", tier.display())).lay_out().await;
     let node = cluster.nodes[0].clone();
@@ -80,8 +81,8 @@ pub(crate) async fn write(fixture: &Path) {
     admin(&cluster, "snapshotNow -b broker-a").await;
     deliveries(&cluster, &mut expected).await;
     // A release that refuses this setting has no grace period.
-    let (at, line) =
-        (node.addresses.client.to_string(), "updateBrokerConfig -k log.retention_grace -v 0s");
+    let at = node.addresses.client.to_string();
+    let line = "updateBrokerConfig -k log.retention_grace -v 0s";
     tests::mqadmin::run(&cluster, &at, line, CATCH_UP).await;
     wait_for(&cluster, "topicStatus -t trimmed", "\"min_offset\":1").await;
     level_6::write(&mut cluster).await;

@@ -66,7 +66,8 @@ async fn queues(cluster: &Cluster) {
 }
 
 async fn resent_dead_letter(cluster: &Cluster) {
-    let ((group, topic), bodies) = (REFUNDS, ["resent", "not-resent"]);
+    let (group, topic) = REFUNDS;
+    let bodies = ["resent", "not-resent"];
     cluster.topic(topic, 1).await;
     for body in bodies {
         send(cluster, message(topic, MessageType::Normal, body)).await;

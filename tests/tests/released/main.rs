@@ -77,7 +77,8 @@ async fn upgrade_from(commit: &str) {
     }
     // The clients know one NameServer, so sends fail while that one restarts.
     let failed_before = load.failed();
-    let (mqadmin, endpoint) = (released("bin/mqadmin"), cluster.nameservers[0].address.to_string());
+    let mqadmin = released("bin/mqadmin");
+    let endpoint = cluster.nameservers[0].address.to_string();
     for node in &cluster.nodes {
         assert!(node.stop().await.success());
         node.process().set_program(program("broker"));

@@ -177,7 +177,9 @@ async fn feed(
     while at < len {
         let data = backup.read(number, at, chunk.min(len - at)).await;
         let data = data.map_err(|error| refusal(&error))?;
-        let (file, crc, next) = (part.file, crc32fast::hash(&data), at + data.len() as u64);
+        let file = part.file;
+        let crc = crc32fast::hash(&data);
+        let next = at + data.len() as u64;
         send(responses, Step::Chunk(Chunk { file, at, crc, data })).await?;
         at = next;
     }

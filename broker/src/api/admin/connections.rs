@@ -11,8 +11,10 @@ use crate::operations::Broker;
 use crate::operations::clients::{Client, Conflict, Subscriptions};
 
 pub(super) fn list(broker: &Broker) -> ListConnectionsResponse {
-    let (mut connections, classic) = (classic_connections(broker), classic_members(broker));
-    let (clients, now) = (broker.clients.registry(), Instant::now());
+    let mut connections = classic_connections(broker);
+    let classic = classic_members(broker);
+    let clients = broker.clients.registry();
+    let now = Instant::now();
     connections.extend(clients.iter().map(|(id, client)| connection(id, client, now)));
     connections.sort_by(|a, b| a.client_id.cmp(&b.client_id));
     let grpc = clients.iter().filter_map(|(id, it)| Some((it.group.as_ref()?, id, &it.topics)));
@@ -36,7 +38,8 @@ fn classic_members(broker: &Broker) -> Vec<(ConsumerGroup, ClientId, Subscriptio
     for (_, client) in broker.clients.classic.find(|client| !client.consumers.is_empty()) {
         members.extend(client.consumers.iter().filter_map(|it| {
             let topics: Subscriptions = it.subscriptions.iter().filter_map(subscription).collect();
-            let (group, id) = (it.group.parse().ok()?, client.client_id.parse().ok()?);
+            let group = it.group.parse().ok()?;
+            let id = client.client_id.parse().ok()?;
             (!topics.is_empty()).then_some((group, id, topics))
         }));
     }

@@ -14,7 +14,8 @@ use crate::operations::Broker;
 use crate::replica::{Error, LiteError};
 
 pub(super) async fn put_attributes(broker: &Broker, wire: admin::Attributes) -> Result<(), Error> {
-    let (name, values) = (&wire.name, &wire.values);
+    let name = &wire.name;
+    let values = &wire.values;
     let attributes = match wire.kind() {
         LimitedKind::Topic => Attributes::Topic(
             name.parse()?,

@@ -23,7 +23,8 @@ pub(super) fn traffic(
     request: &GetTrafficRequest,
 ) -> Result<GetTrafficResponse, Error> {
     let mut response = GetTrafficResponse::default();
-    let (group, topic) = (request.group.parse(), request.topic.parse());
+    let group = request.group.parse();
+    let topic = request.topic.parse();
     let series = match request.kind() {
         Kind::Runtime => {
             response.runtime = node::runtime(broker);
@@ -83,7 +84,8 @@ pub(super) async fn clients(
 
 /// The members of a consumer group, or the producers.
 fn grpc_clients(broker: &Broker, group: Option<&ConsumerGroup>) -> Vec<ClientInfo> {
-    let (clients, mut found) = (broker.clients.registry(), Vec::new());
+    let clients = broker.clients.registry();
+    let mut found = Vec::new();
     for (id, client) in clients.iter().filter(|(_, client)| client.group.as_ref() == group) {
         let mut info = ClientInfo::default();
         (info.client_id, info.address) = (id.to_string(), client.address.clone());

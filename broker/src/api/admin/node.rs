@@ -40,7 +40,8 @@ pub(super) fn stats(broker: &Broker) -> BrokerStatsResponse {
         if let Series::Sent(topic) = &series {
             response.topics.push(TopicFlow { topic: topic.to_string(), flow });
         } else if let Series::Delivered(group, topic) = &series {
-            let (group, topic) = (group.to_string(), topic.to_string());
+            let group = group.to_string();
+            let topic = topic.to_string();
             response.groups.push(GroupFlow { group, topic, flow });
         }
     }
@@ -104,7 +105,8 @@ pub(super) async fn make_snapshot(
         let error = Some(WireError { fate: fate.into(), message });
         MakeSnapshotResponse { error, ..Default::default() }
     };
-    let (name, node) = (broker.name().as_str(), broker.replica.group.status().node_id.0);
+    let name = broker.name().as_str();
+    let node = broker.replica.group.status().node_id.0;
     if (request.broker_name.as_str(), request.node_id) != (name, node) {
         let message = format!("this is node {node} of {name}");
         return refused(Fate::Rejected, message);

@@ -85,7 +85,8 @@ impl LocalAdmin {
         request: TrackRetriesRequest,
     ) -> Result<TrackRetriesResponse, Error> {
         let queue = Queue { topic: request.topic.parse()?, id: QueueId(request.queue_id) };
-        let (mut response, offset) = (TrackRetriesResponse::default(), QueueOffset(request.offset));
+        let mut response = TrackRetriesResponse::default();
+        let offset = QueueOffset(request.offset);
         response.tracks = self.broker().queries.track_retries(queue, offset, deadline()).await?;
         Ok(response)
     }
@@ -94,7 +95,8 @@ impl LocalAdmin {
         &self,
         request: ResendDeadLettersRequest,
     ) -> Result<ResendDeadLettersResponse, Error> {
-        let (mut response, group) = (ResendDeadLettersResponse::default(), request.group.parse()?);
+        let mut response = ResendDeadLettersResponse::default();
+        let group = request.group.parse()?;
         response.count = self
             .broker()
             .dead_letters
@@ -144,7 +146,8 @@ impl LocalAdmin {
         request: TrackMessageRequest,
     ) -> Result<TrackMessageResponse, Error> {
         let topic: Topic = request.topic.parse()?;
-        let (queue, offset) = (QueueId(request.queue_id), QueueOffset(request.offset));
+        let queue = QueueId(request.queue_id);
+        let offset = QueueOffset(request.offset);
         let tracks = self.broker().queries.track(&topic, queue, offset, deadline()).await?;
         Ok(TrackMessageResponse { error: None, tracks: tracks.iter().map(track).collect() })
     }

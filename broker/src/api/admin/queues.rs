@@ -83,7 +83,8 @@ pub(super) async fn add_subscriptions(
     deadline: Instant,
 ) -> Result<(), Error> {
     let parse = |wire: &Subscription| {
-        let (group, topic) = (wire.group.parse()?, wire.topic.parse()?);
+        let group = wire.group.parse()?;
+        let topic = wire.topic.parse()?;
         Ok(Subscribe { group, topic, since: Timestamp(wire.since_ms) })
     };
     let subscriptions = request.subscriptions.iter().map(parse).collect::<Result<_, Error>>()?;

@@ -77,7 +77,8 @@ fn all_groups(broker: &Broker) -> Vec<ConsumerGroup> {
 }
 
 fn topic_stats(broker: &Broker, topic: &Topic, retention_ms: u64) -> TopicStats {
-    let (mut stats, retained) = (TopicStats::default(), broker.view.retained_of(topic));
+    let mut stats = TopicStats::default();
+    let retained = broker.view.retained_of(topic);
     let (sent, time) = broker.replica.metrics.rates().last_minute(&Series::Sent(topic.clone()));
     (stats.topic, stats.broker_name) = (topic.to_string(), broker.name().to_string());
     (stats.bytes, stats.messages) = (retained.bytes, retained.references);
@@ -95,13 +96,16 @@ fn group_stats(
     only: Option<&Topic>,
     with_holders: bool,
 ) -> Result<GroupStats, Error> {
-    let (view, mut stats) = (&broker.view, GroupStats::default());
+    let view = &broker.view;
+    let mut stats = GroupStats::default();
     (stats.group, stats.broker_name) = (group.to_string(), broker.name().to_string());
-    let (now, mut lags) = (view.now(), BTreeMap::<Topic, TopicLag>::new());
+    let now = view.now();
+    let mut lags = BTreeMap::<Topic, TopicLag>::new();
     let mut backlogs = view.backlogs(group, None)?;
     backlogs.retain(|(topic, _)| only.is_none_or(|only| only == topic));
     for (topic, backlog) in backlogs {
-        let (sum, at) = (lags.entry(topic.clone()).or_default(), backlog.progress);
+        let sum = lags.entry(topic.clone()).or_default();
+        let at = backlog.progress;
         sum.lag += backlog.lag();
         sum.in_flight += backlog.in_flight;
         let unconsumed = at.committed.max(at.min)..at.max;

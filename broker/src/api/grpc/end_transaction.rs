@@ -19,7 +19,8 @@ impl GrpcAdapter {
         let outcome = async {
             let topic = Topic::from_resource(request.topic.as_ref())?;
             let verdict = verdict_of(request.resolution)?;
-            let (id, deadline) = (&request.transaction_id, caller.deadline);
+            let id = &request.transaction_id;
+            let deadline = caller.deadline;
             self.broker.transactions.end_transaction(&topic, id, verdict, deadline).await
         };
         let response = match outcome.await {

@@ -68,7 +68,8 @@ impl UserRecords for UserRecordService {
         request: Request<WatchRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
         from_node(request)?;
-        let (broker, changed) = (Arc::clone(&self.0), self.0.view().users_changed());
+        let broker = Arc::clone(&self.0);
+        let changed = self.0.view().users_changed();
         let all = if broker.replica.is_active() {
             // A leader that was deposed must not replace newer records with its own.
             broker.users.read_users(deadline()).await.map_err(|error| refuse(&error))?
@@ -93,7 +94,8 @@ struct Watcher {
 
 impl Watcher {
     async fn next(mut self) -> Option<(Result<Records, Status>, Self)> {
-        let (mut role, mut stopping) = (self.broker.role(), self.broker.replica.stopping());
+        let mut role = self.broker.role();
+        let mut stopping = self.broker.replica.stopping();
         tokio::select! {
             biased;
             Ok(()) = self.changed.changed() => {}

@@ -99,7 +99,8 @@ impl StateMachine for Machine {
     }
 
     fn apply(&mut self, entries: Vec<Entry>) -> Result<Vec<Vec<Outcome>>, ApplyError> {
-        let (begun, count) = (Instant::now(), entries.len());
+        let begun = Instant::now();
+        let count = entries.len();
         let (applied, waited) = {
             let mut state = self.state.write();
             let waited = begun.elapsed();
@@ -109,7 +110,8 @@ impl StateMachine for Machine {
         };
         let took = begun.elapsed();
         if took >= SLOW {
-            let (took_ms, for_readers_ms) = (took.as_millis(), waited.as_millis());
+            let took_ms = took.as_millis();
+            let for_readers_ms = waited.as_millis();
             tracing::warn!(took_ms, for_readers_ms, entries = count, "slow apply");
         }
         if !applied.effects.is_empty() {
@@ -125,7 +127,8 @@ impl StateMachine for Machine {
     fn checkpoint(&self) -> Checkpoint {
         let written = self.state.write().write_changes();
         let kv = self.state.read().store();
-        let (state, must_flush) = (self.state.clone(), Arc::clone(&self.must_flush));
+        let state = self.state.clone();
+        let must_flush = Arc::clone(&self.must_flush);
         Box::new(move |into| {
             written.map_err(CheckpointError::new)?;
             let was_blocked = must_flush.load(Ordering::Relaxed);

@@ -12,7 +12,8 @@ use crate::machine::queues::{NewMessage, Retry};
 
 #[test]
 fn golden() {
-    let (group, topic) = (|| "g".parse().unwrap(), || "t".parse().unwrap());
+    let group = || "g".parse().unwrap();
+    let topic = || "t".parse().unwrap();
     let queue = QueueId(2);
     let queues = vec![Queue { topic: topic(), id: queue }];
     let locks = QueueLocks { group: group(), client: "c".parse().unwrap(), queues };

@@ -372,8 +372,10 @@ fn a_name_that_the_edge_refuses_is_refused_in_the_log_too() {
 /// Changing a byte would make existing logs unreadable: a new layout needs a new tag.
 #[test]
 fn golden() {
-    let (topic, group): (Topic, ConsumerGroup) = ("t".parse().unwrap(), "g".parse().unwrap());
-    let (client, queue): (ClientId, _) = ("c".parse().unwrap(), QueueId(2));
+    let topic: Topic = "t".parse().unwrap();
+    let group: ConsumerGroup = "g".parse().unwrap();
+    let client: ClientId = "c".parse().unwrap();
+    let queue = QueueId(2);
     let handle = Handle { queue, offset: QueueOffset(3), delivery: 4 };
 
     let config = TopicConfig {
@@ -538,8 +540,10 @@ fn golden_timers() {
 
 #[test]
 fn golden_offsets() {
-    let (topic, group): (Topic, ConsumerGroup) = ("t".parse().unwrap(), "g".parse().unwrap());
-    let (queue, offset) = (QueueId(2), QueueOffset(3));
+    let topic: Topic = "t".parse().unwrap();
+    let group: ConsumerGroup = "g".parse().unwrap();
+    let queue = QueueId(2);
+    let offset = QueueOffset(3);
     check(
         &Command::CommitOffset(CommitOffset {
             group: group.clone(),
@@ -599,10 +603,12 @@ fn golden_transactions() {
 
 #[test]
 fn golden_administration() {
-    let (topic, group): (Topic, ConsumerGroup) = ("t".parse().unwrap(), "g".parse().unwrap());
+    let topic: Topic = "t".parse().unwrap();
+    let group: ConsumerGroup = "g".parse().unwrap();
     let quota = Quota { messages_per_second: 1, bytes_per_second: 2 };
     let client = QuotaTarget::Client("c".parse().unwrap());
-    let (queue, to) = (QueueId(2), QueueOffset(3));
+    let queue = QueueId(2);
+    let to = QueueOffset(3);
     let retention = Retention { ms: 4, bytes: 5 };
     let cases = [
         (Command::DeleteTopic(DeleteTopic { topic: topic.clone() }), "3c 0001 74"),
@@ -665,8 +671,10 @@ pub(super) fn check(command: &Command, expected: &str) {
 
 #[test]
 fn commands_of_level_2() {
-    let (group, topic) = (|| "g".parse().unwrap(), || "t".parse().unwrap());
-    let (queue, offset) = (QueueId(1), QueueOffset(2));
+    let group = || "g".parse().unwrap();
+    let topic = || "t".parse().unwrap();
+    let queue = QueueId(1);
+    let offset = QueueOffset(2);
     let handles = vec![Handle { queue, offset, delivery: 3 }];
     let expired = DeadLetterExpired { group: group(), topic: topic(), handles };
     check(

@@ -20,7 +20,8 @@ fn apply(machine: &mut Machine, index: u64, command: &Command) {
 }
 
 fn apply_at(machine: &mut Machine, index: u64, stamp: u64, command: &Command) {
-    let (position, bytes) = (LogOffset(1000 * index), command.encode().concat().into());
+    let position = LogOffset(1000 * index);
+    let bytes = command.encode().concat().into();
     let payload = Payload::Batch(vec![raft::Command { position, bytes }]);
     machine.apply(vec![Entry { log_id: LogId::new(1, index), stamp, payload }]).unwrap();
 }

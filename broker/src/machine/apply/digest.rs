@@ -119,7 +119,8 @@ impl State {
                 fold = fold.word(reset.pending.into());
             }
             for (queue, page, entry) in subscription.in_flight.entries() {
-                let (offset, record) = (page.last(entry.mask), &entry.record);
+                let offset = page.last(entry.mask);
+                let record = &entry.record;
                 if entry.mask.count_ones() > 1 {
                     fold = fold.word(entry.mask);
                 }

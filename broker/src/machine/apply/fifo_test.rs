@@ -36,7 +36,8 @@ fn pop(attempt_id: Option<u64>, n: (u64, u64, u64), deliver: bool) -> Command {
 }
 
 fn dead_letter() -> Command {
-    let (group, topic) = ("g".parse().unwrap(), "t".parse().unwrap());
+    let group = "g".parse().unwrap();
+    let topic = "t".parse().unwrap();
     let handle = Handle { queue: QueueId(2), offset: QueueOffset(3), delivery: 4 };
     Command::DeadLetter(DeadLetter { group, topic, handle })
 }

@@ -15,7 +15,8 @@ use crate::store::{Batch, ConsumerGroupId, Family, Kv, TopicId};
 
 /// Checks that `write` stores exactly these records, each `KEY = VALUE`, and returns the store.
 fn stored(family: Family, write: impl FnOnce(&mut Batch), expected: &[&str]) -> Memory {
-    let (store, mut batch) = (Memory::default(), Batch::default());
+    let store = Memory::default();
+    let mut batch = Batch::default();
     write(&mut batch);
     store.write(&batch).unwrap();
     let mut found = Vec::new();
@@ -44,7 +45,8 @@ fn a_lite_topic() {
         "49 00000001 = 00000008",
     ];
     let store = stored(Family::State, write, &expected);
-    let (mut queues, mut next) = (Vec::new(), Vec::new());
+    let mut queues = Vec::new();
+    let mut next = Vec::new();
     catalog::keys::lite::load_queues(&store, |topic, id, queue| {
         queues.push((topic, id, queue));
         Ok(())
@@ -61,7 +63,9 @@ fn a_lite_topic() {
 
 #[test]
 fn a_lite_subscription() {
-    let (group, client, name) = (ConsumerGroupId(1), "c".parse().unwrap(), "l".parse().unwrap());
+    let group = ConsumerGroupId(1);
+    let client = "c".parse().unwrap();
+    let name = "l".parse().unwrap();
     let write = |batch: &mut Batch| {
         catalog::keys::lite::set_subscription(batch, (group, &client, &name), true);
     };
@@ -99,7 +103,8 @@ fn attributes() {
         "4b 00000001 = 0000000000000008 00 0001 74 00000002 00000003",
         "4c 00000006 = 0000000000000009 01 0001 67 01 0001 74 01 00 01 00000004 00000005",
     ];
-    let (store, mut loaded) = (stored(Family::State, write, &expected), Vec::new());
+    let store = stored(Family::State, write, &expected);
+    let mut loaded = Vec::new();
     catalog::keys::lite::load_attributes(&store, |id, version, it| loaded.push((id, version, it)))
         .unwrap();
     assert_eq!(loaded, records);
@@ -111,7 +116,8 @@ fn a_queue_lock() {
     let lock = locks::keys::Lock { until: Timestamp(3), client: "c".parse().unwrap() };
     let write = |batch: &mut Batch| locks::keys::put(batch, &locked, &lock);
     let expected = ["29 0001 67 0001 74 00000002 = 0000000000000003 0001 63"];
-    let (store, mut loaded) = (stored(Family::State, write, &expected), Vec::new());
+    let store = stored(Family::State, write, &expected);
+    let mut loaded = Vec::new();
     locks::keys::load(&store, |locked, lock| loaded.push((locked, lock))).unwrap();
     assert_eq!(loaded, [(locked, lock)]);
 }

@@ -103,7 +103,9 @@ pub(crate) fn pop(client: &str, picks: Vec<Pick>) -> Pop {
 }
 
 pub(crate) fn append(queue: u32, messages: &[NewMessage]) -> Command {
-    let (topic, queue, messages) = (topic(), QueueId(queue), messages.to_vec());
+    let topic = topic();
+    let queue = QueueId(queue);
+    let messages = messages.to_vec();
     Command::Append(Append { topic, queue, messages })
 }
 
@@ -112,7 +114,9 @@ pub(crate) fn ack(handles: &[Handle]) -> Command {
 }
 
 pub(crate) fn commit(queue: u32, offset: u64) -> Command {
-    let (group, topic, offset) = (group(), topic(), QueueOffset(offset));
+    let group = group();
+    let topic = topic();
+    let offset = QueueOffset(offset);
     Command::CommitOffset(CommitOffset { group, topic, queue: QueueId(queue), offset })
 }
 
@@ -122,8 +126,11 @@ pub(crate) fn reset(queues: &[(u32, ResetTo)]) -> Command {
 }
 
 pub(crate) fn renew(client: &str, queue: u32, invisible_ms: u64) -> Command {
-    let (group, topic, client) = (group(), topic(), client.parse().unwrap());
-    let (queue, trusted_since) = (QueueId(queue), Timestamp(0));
+    let group = group();
+    let topic = topic();
+    let client = client.parse().unwrap();
+    let queue = QueueId(queue);
+    let trusted_since = Timestamp(0);
     Command::Renew(Renew { group, topic, queue, client, trusted_since, invisible_ms })
 }
 
@@ -208,7 +215,9 @@ impl Script {
 
     /// Appends delayed messages for the first queue.
     pub(crate) fn delays(&mut self, messages: &[DelayedMessage]) -> Outcome {
-        let (topic, queue, messages) = (topic(), QueueId(0), messages.to_vec());
+        let topic = topic();
+        let queue = QueueId(0);
+        let messages = messages.to_vec();
         self.execute(Command::AppendDelayed(AppendDelayed { topic, queue, messages }))
     }
 
@@ -259,7 +268,8 @@ impl Script {
     }
 
     pub(crate) fn changes_invisible(&mut self, handle: Handle, invisible_ms: u64) -> Outcome {
-        let (group, topic) = (group(), topic());
+        let group = group();
+        let topic = topic();
         self.execute(Command::ChangeInvisible(ChangeInvisible {
             group,
             topic,
@@ -269,7 +279,8 @@ impl Script {
     }
 
     pub(crate) fn releases(&mut self, client: &str, after_ms: u64) -> Outcome {
-        let (client, group) = (client.parse().unwrap(), group());
+        let client = client.parse().unwrap();
+        let group = group();
         self.execute(Command::Release(Release { client, group, after_ms }))
     }
 

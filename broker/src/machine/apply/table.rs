@@ -226,7 +226,8 @@ const UNKNOWN: u32 = LEVEL + 1;
 
 /// Feature levels by tag. A reused tag or an impossible level fails the build.
 const LEVELS: [u32; 256] = {
-    let (mut levels, mut rows) = ([UNKNOWN; 256], Command::ROWS);
+    let mut levels = [UNKNOWN; 256];
+    let mut rows = Command::ROWS;
     while let [row, rest @ ..] = rows {
         assert!(1 <= row.level && row.level <= LEVEL, "a command has a wrong level");
         let mut tag = row.tags[0] as usize;
@@ -346,7 +347,8 @@ mod tests {
         let subscribe =
             Subscribe { group: "g".parse().unwrap(), topic: topic.clone(), since: Timestamp(258) };
         let queues = PutQueues { topic: topic.clone(), config, counts };
-        let (group, options) = (subscribe.group.clone(), Bytes::from_static(b"\x10\x01"));
+        let group = subscribe.group.clone();
+        let options = Bytes::from_static(b"\x10\x01");
         let commands: [(Command, &[u8]); 5] = [
             (
                 Command::PutTopicOptions(PutTopicOptions {

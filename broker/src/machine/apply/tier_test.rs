@@ -200,8 +200,8 @@ fn a_dead_letter_brings_its_offloaded_message_back() {
         script.execute(Command::DeadLetter(letter.clone())),
         Outcome::Rejected(Rejection::NeedsMessage)
     );
-    let (command, entry) =
-        (FailureCommand::DeadLetter(letter), (id(&script, 0).topic, QUEUE, QueueOffset(1)));
+    let command = FailureCommand::DeadLetter(letter);
+    let entry = (id(&script, 0).topic, QUEUE, QueueOffset(1));
     let copy = WithMessage { command, entry, tag_hash: 4, bytes: "hello".into() };
     assert_eq!(script.execute(Command::WithMessage(Box::new(copy))), Outcome::DeadLettered);
     let entry =
@@ -234,8 +234,8 @@ fn golden_commands() {
     };
     let handle = Handle { queue: QueueId(3), offset: QueueOffset(4), delivery: 5 };
     let letter = DeadLetter { group: "g".parse().unwrap(), topic: "t".parse().unwrap(), handle };
-    let (command, entry) =
-        (FailureCommand::DeadLetter(letter), (id.topic, handle.queue, handle.offset));
+    let command = FailureCommand::DeadLetter(letter);
+    let entry = (id.topic, handle.queue, handle.offset);
     let dropped = Dropped { time: Timestamp(9), end: id };
     for (command, expected) in [
         (

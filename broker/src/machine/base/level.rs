@@ -82,7 +82,8 @@ impl Encoding for RaiseLevel {
     }
 
     fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let (found, supported) = (input.u32()?, supported_level());
+        let found = input.u32()?;
+        let supported = supported_level();
         match found <= supported {
             true => Ok(Self { level: found }),
             false => Err(DecodeError::NewerLevel { found, supported }),

@@ -45,7 +45,8 @@ mod tests {
     #[test]
     fn changes_are_listed_until_they_overflow() {
         let mut script = Script::with_messages(1);
-        let (start, state) = (script.state.topics_version(), &mut script.state);
+        let start = script.state.topics_version();
+        let state = &mut script.state;
         for count in 0..=CAPACITY {
             assert_eq!(state.catalog.topics_changed_since(start).map(Iterator::count), Some(count));
             state.catalog.topic_changed(&mut state.core, topic());

@@ -62,7 +62,8 @@ mod tests {
     use crate::machine::base::limits;
 
     fn put(version: u64, key: &str, value: Option<&str>) -> Command {
-        let (key, value) = (key.to_owned(), value.map(str::to_owned));
+        let key = key.to_owned();
+        let value = value.map(str::to_owned);
         Command::PutLiveSetting(PutLiveSetting { version, key, value })
     }
 

@@ -22,7 +22,8 @@ impl Catalog {
             return Ok(Outcome::TopicPut { created: false, version });
         }
 
-        let (now, created) = (core.stamp, known.is_none());
+        let now = core.stamp;
+        let created = known.is_none();
         let id = match known {
             Some((id, _)) => id,
             None => self.add_topic(core, name.clone(), config.clone()),

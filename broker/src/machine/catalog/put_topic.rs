@@ -87,7 +87,8 @@ impl Catalog {
 
     /// Writes a queue's head record.
     pub(crate) fn put_head(&mut self, core: &mut Core, topic: TopicId, queue: QueueId) {
-        let (batch, known) = (&mut core.batch, self.topics.get(topic));
+        let batch = &mut core.batch;
+        let known = self.topics.get(topic);
         match known.lite().get(queue) {
             Some(lite) => keys::lite::put_queue(batch, topic, queue, lite),
             None => keys::queue_head::put(batch, topic, queue, known.any_head(queue)),

@@ -20,7 +20,8 @@ fn put(read: u32, write: u32, version: u64) -> Command {
 }
 
 fn subscribe(group: &str, since: u64) -> Command {
-    let (group, since) = (group.parse().unwrap(), Timestamp(since));
+    let group = group.parse().unwrap();
+    let since = Timestamp(since);
     Command::AddSubscriptions(AddSubscriptions(vec![Subscribe { group, topic: topic(), since }]))
 }
 

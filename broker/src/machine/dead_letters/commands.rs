@@ -53,7 +53,8 @@ impl Encoding for DeadLetterExpired {
     }
 
     fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let (group, topic) = (input.name("consumer group")?, input.name("topic")?);
+        let group = input.name("consumer group")?;
+        let topic = input.name("topic")?;
         Ok(Self { group, topic, handles: input.list(20, Input::handle)? })
     }
 }
@@ -178,8 +179,11 @@ impl Encoding for AppendDeadLetter {
     }
 
     fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let (group, topic) = (input.name("consumer group")?, input.name("topic")?);
-        let (queue, attempts, len) = (input.queue()?, input.u32()?, input.u32()?);
+        let group = input.name("consumer group")?;
+        let topic = input.name("topic")?;
+        let queue = input.queue()?;
+        let attempts = input.u32()?;
+        let len = input.u32()?;
         let header = input.message_header()?;
         let message = NewMessage { bytes: input.take(len as usize)?, ..header };
         Ok(Self { group, topic, queue, attempts, message })
@@ -229,8 +233,10 @@ impl Encoding for SendBack {
     }
 
     fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let (group, topic) = (input.name("consumer group")?, input.name("topic")?);
-        let (queue, offset) = (input.queue()?, input.offset()?);
+        let group = input.name("consumer group")?;
+        let topic = input.name("topic")?;
+        let queue = input.queue()?;
+        let offset = input.offset()?;
         let delay_ms = input.flag("delay")?.then(|| input.u64()).transpose()?;
         let retry = Retry { reconsume_times: input.u32()?, origin_id: input.name("message id")? };
         let (dedupe, key_hashes) = input.dedupe_and_keys()?;
@@ -271,7 +277,8 @@ impl Encoding for MoveRetries {
     }
 
     fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let (group, from) = (input.name("consumer group")?, input.offset()?);
+        let group = input.name("consumer group")?;
+        let from = input.offset()?;
         let retries = input.list(11, |it| {
             Ok(MovedRetry { topic: it.name("topic")?, queue: it.queue()?, attempts: it.u32()? })
         })?;

@@ -57,7 +57,9 @@ impl DeadLetterApplier<'_> {
         if let Some(visible) =
             self.subscriptions.block_ready_at(self.catalog, at.stamp, &place, delivery.order)
         {
-            let (group, topic, queue) = (c.group.clone(), c.topic.clone(), place.queue);
+            let group = c.group.clone();
+            let topic = c.topic.clone();
+            let queue = place.queue;
             self.core.effects.push(Effect::Visible { group, topic, queue, at: visible });
         }
         Ok(Outcome::DeadLettered)

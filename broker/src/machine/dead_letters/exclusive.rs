@@ -30,7 +30,8 @@ impl DeadLetters {
     /// Restricts the last message of a queue to one consumer group.
     pub(super) fn make_exclusive(&mut self, core: &mut Core, place: EntryKey, to: Recipient) {
         let adjacent = self.range_before(place).filter(|(_, end, of)| (*end, *of) == (place.2, to));
-        let (first, end) = (adjacent.map_or(place, |(first, ..)| first), place.2.next());
+        let first = adjacent.map_or(place, |(first, ..)| first);
+        let end = place.2.next();
         self.exclusive.insert(first, (end, to));
         keys::exclusive::put(&mut core.batch, first, end, to);
     }

@@ -42,7 +42,8 @@ impl DeadLetterApplier<'_> {
                     requeue::end(next, at.stamp, next.attempt.saturating_sub(1));
                 });
             }
-            let (group, topic) = (c.group.clone(), c.topic.clone());
+            let group = c.group.clone();
+            let topic = c.topic.clone();
             self.core.effects.push(Effect::Visible { group, topic, queue, at: at.stamp });
         }
         Ok(Outcome::Done)

@@ -51,8 +51,8 @@ impl DeadLetterApplier<'_> {
         from: EntryKey,
         retry: &MovedRetry,
     ) -> Result<bool, store::Error> {
-        let (found, attempts) =
-            (self.queues.entries_at(self.catalog, from.0, from.1, &[from.2])?[0], retry.attempts);
+        let found = self.queues.entries_at(self.catalog, from.0, from.1, &[from.2])?[0];
+        let attempts = retry.attempts;
         let target = self.catalog.topics.find(&retry.topic).filter(|(id, topic)| {
             *id != from.0 && topic.readable() > 0 && self.subscriptions.get(group, *id).is_some()
         });
@@ -95,7 +95,8 @@ mod tests {
             queue: QUEUE,
             attempts: *attempts,
         };
-        let (from, retries) = (QueueOffset(from), targets.iter().map(retry).collect());
+        let from = QueueOffset(from);
+        let retries = targets.iter().map(retry).collect();
         Command::MoveRetries(MoveRetries { group: group(), from, retries })
     }
 
@@ -108,7 +109,8 @@ mod tests {
 
     #[test]
     fn retries_move_once_with_their_attempts_and_never_into_a_foreign_topic() {
-        let (mut script, retries) = (Script::with_messages(1), remoting::retry_topic(&group()));
+        let mut script = Script::with_messages(1);
+        let retries = remoting::retry_topic(&group());
         script.execute(commit(0, 1));
         script.execute(put_topic(retries.as_str(), config(1, 1)));
         script.execute(put_topic("foreign", config(1, 1)));

@@ -25,7 +25,8 @@ impl DeadLetterApplier<'_> {
         let Some(head) = dlq.head(c.queue) else {
             return Ok(Outcome::Rejected(Rejection::QueueNotFound { queues }));
         };
-        let (min, max) = (head.min, head.max);
+        let min = head.min;
+        let max = head.max;
         let next = self.dead_letters.redriven.get(&(topic, c.queue)).copied().unwrap_or_default();
         if c.from != next {
             return Ok(Outcome::Rejected(Rejection::StaleRedrive { next }));
@@ -75,7 +76,9 @@ impl DeadLetterApplier<'_> {
             return Ok(false);
         };
         let found = self.queues.entries_at(self.catalog, place.0, place.1, &[place.2])?[0];
-        let (position, len, tag_hash) = (found.position, found.len, found.tag_hash);
+        let position = found.position;
+        let len = found.len;
+        let tag_hash = found.tag_hash;
         self.queues.retained.add(topic, position, 1, len.into());
         let offset = self.enqueue_existing(
             topic,

@@ -18,10 +18,8 @@ impl DeadLetterApplier<'_> {
         let Some((topic, letters)) = self.catalog.topics.find(&name) else {
             return Ok(Outcome::Rejected(Rejection::TopicNotFound));
         };
-        let (held, next) = (
-            letters.offsets(QUEUE).unwrap_or_default(),
-            self.dead_letters.redriven_to(self.catalog, &name, QUEUE),
-        );
+        let held = letters.offsets(QUEUE).unwrap_or_default();
+        let next = self.dead_letters.redriven_to(self.catalog, &name, QUEUE);
         let mut count = 0;
         for offset in c.offsets.iter().filter(|it| held.contains(it) && **it >= next) {
             let letter = (topic, QUEUE, *offset);
@@ -60,7 +58,8 @@ mod tests {
 
     #[test]
     fn a_dead_letter_returns_once_across_resends_a_restart_and_a_redrive() {
-        let (mut script, letters) = (Script::with_messages(5), dead_letter_topic(&group()));
+        let mut script = Script::with_messages(5);
+        let letters = dead_letter_topic(&group());
         for held in script.pops_range(0..5) {
             let letter = DeadLetter { group: group(), topic: topic(), handle: handle(&held) };
             script.execute(Command::DeadLetter(letter));

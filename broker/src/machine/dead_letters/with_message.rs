@@ -58,7 +58,8 @@ impl Encoding for Box<WithMessage> {
             value => return Err(DecodeError::UnknownValue { field: "command", value }),
         };
         let entry = (TopicId(input.u32()?), input.queue()?, input.offset()?);
-        let (tag_hash, len) = (input.u64()?, input.u32()?);
+        let tag_hash = input.u64()?;
+        let len = input.u32()?;
         Ok(Box::new(WithMessage { command, entry, tag_hash, bytes: input.take(len as usize)? }))
     }
 
@@ -79,7 +80,8 @@ impl DeadLetterApplier<'_> {
         if c.bytes.is_empty() {
             self.queues.mark_lost(self.core, position..at.end);
         }
-        let (offset, tag_hash) = (c.entry.2, c.tag_hash);
+        let offset = c.entry.2;
+        let tag_hash = c.tag_hash;
         self.supplied =
             Some((c.entry, QueueEntry { offset, position, len, tag_hash, visible: at.stamp }));
         match c.command {

@@ -26,7 +26,8 @@ impl State {
         c.lost.into_iter().for_each(|range| self.queues.mark_lost(&mut self.core, range));
         let lost = self.transactions.iter().filter(|(_, half)| self.queues.is_lost(half.position));
         for transaction in lost.map(|(number, _)| number).collect::<Vec<_>>() {
-            let (verdict, by) = (Verdict::Rollback, Resolver::Administrator);
+            let verdict = Verdict::Rollback;
+            let by = Resolver::Administrator;
             self.transaction_applier()
                 .end_transaction(at, EndTransaction { transaction, verdict, by });
         }
@@ -143,9 +144,11 @@ mod tests {
 
     #[test]
     fn a_lost_message_stays_lost_when_it_is_relocated() {
-        let (mut script, offset) = (Script::with_messages(1), QueueOffset(0));
+        let mut script = Script::with_messages(1);
+        let offset = QueueOffset(0);
         let entry = |script: &Script| script.state.entry(&topic(), QUEUE, offset).unwrap().unwrap();
-        let (from, len) = (entry(&script).position, entry(&script).len);
+        let from = entry(&script).position;
+        let len = entry(&script).len;
         script.execute(Command::EndHistory(EndHistory { lost: vec![from..from + 1] }));
         let references = vec![Reference::Entry { topic: topic(), queue: QUEUE, offset }];
         let moved = RelocatedMessage { from, references, bytes: vec![0; len as usize].into() };

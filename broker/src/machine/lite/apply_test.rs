@@ -44,7 +44,8 @@ fn send(script: &mut Script, name: &str) {
 }
 
 fn dead_letter(script: &mut Script, offset: u64) {
-    let (from, to) = (QueueOffset(offset), QueueOffset(offset + 1));
+    let from = QueueOffset(offset);
+    let to = QueueOffset(offset + 1);
     let fresh = vec![FifoFresh { offset: from, block: 0, deliver: true }];
     let popped = script.execute(Command::PopFifo(PopFifo {
         group: group(),
@@ -61,7 +62,8 @@ fn dead_letter(script: &mut Script, offset: u64) {
 }
 
 fn expire_idle(script: &mut Script, before: u64) {
-    let (queues, idle_before) = (vec![FIRST_QUEUE], Timestamp(before));
+    let queues = vec![FIRST_QUEUE];
+    let idle_before = Timestamp(before);
     script.execute(Command::Lite(LiteCommand::Expire { topic: topic(), queues, idle_before }));
 }
 
@@ -112,7 +114,8 @@ fn a_dead_letter_is_redriven_to_its_lite_topic_while_that_exists() {
     send(&mut script, "a");
     dead_letter(&mut script, 0);
     let redrive = |from| {
-        let (topic, from) = (dead_letter_topic(&group()), QueueOffset(from));
+        let topic = dead_letter_topic(&group());
+        let from = QueueOffset(from);
         Command::Redrive(Redrive { topic, queue: QueueId(0), from, count: 1 })
     };
     assert_eq!(script.execute(redrive(0)), Outcome::Redriven { count: 1, next: QueueOffset(1) });

@@ -182,7 +182,8 @@ impl Input {
     }
 
     fn sync_lite(&mut self) -> Result<SyncLite, DecodeError> {
-        let (group, topic) = (self.name("consumer group")?, self.name("topic")?);
+        let group = self.name("consumer group")?;
+        let topic = self.name("topic")?;
         let client = self.name("client id")?;
         let action = match (self.u8()?, self.u64()?) {
             (0, 0) => LiteAction::Add(LiteStart::Committed),

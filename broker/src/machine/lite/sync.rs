@@ -82,7 +82,8 @@ impl LiteApplier<'_> {
             if let Some(queue) =
                 topic.and_then(|topic| self.catalog.topics.get(topic).lite().id(name))
             {
-                let (group, client) = (c.group.clone(), c.client.clone());
+                let group = c.group.clone();
+                let client = c.client.clone();
                 self.core.effects.push(Effect::LiteChanged { group, client, queue });
             }
         }
@@ -147,7 +148,8 @@ impl LiteApplier<'_> {
         let Some(topic) = topic else { return Ok(()) };
         let parent = self.catalog.topics.get(topic);
         let Some(queue) = parent.lite().id(name) else { return Ok(()) };
-        let (place, head) = ((group, topic, queue), *parent.head(queue).expect("it exists"));
+        let place = (group, topic, queue);
+        let head = *parent.head(queue).expect("it exists");
         let to = match start {
             LiteStart::Committed => return Ok(()),
             LiteStart::Offset(offset) => QueueOffset(offset),
@@ -164,7 +166,8 @@ impl LiteApplier<'_> {
                 self.queues.offset_at(self.catalog, parent.name(), queue, time)?.expect("it exists")
             }
         };
-        let (name, topic) = (self.catalog.groups.name(group).clone(), parent.name().clone());
+        let name = self.catalog.groups.name(group).clone();
+        let topic = parent.name().clone();
         self.offset_applier().reset_queue(at, place, to.clamp(head.min, head.max), false);
         self.core.effects.push(Effect::Visible { group: name, topic, queue, at: at.stamp });
         Ok(())

@@ -33,7 +33,8 @@ pub(crate) fn delete(batch: &mut Batch, locked: &Locked) {
 }
 
 pub(crate) fn load(kv: &dyn Kv, mut visit: impl FnMut(Locked, Lock)) -> Result<(), Error> {
-    let (from, below) = ([store::prefix::QUEUE_LOCK], [store::prefix::QUEUE_LOCK + 1]);
+    let from = [store::prefix::QUEUE_LOCK];
+    let below = [store::prefix::QUEUE_LOCK + 1];
     kv.scan(Family::State, &from, &below, &mut |key, value| {
         let parsed = parse(&key[1..], value);
         let (locked, lock) = parsed.map_err(|problem| corrupt("queue lock", problem, key))?;
@@ -51,7 +52,8 @@ fn key((group, queue): &Locked) -> Vec<u8> {
 }
 
 fn parse(mut key: &[u8], mut value: &[u8]) -> Result<(Locked, Lock), &'static str> {
-    let (group, topic) = (store::text::name(&mut key)?, store::text::name(&mut key)?);
+    let group = store::text::name(&mut key)?;
+    let topic = store::text::name(&mut key)?;
     let id = QueueId(key.try_get_u32().map_err(|_| "key is too short")?);
     let until = Timestamp(value.try_get_u64().map_err(|_| "value is too short")?);
     Ok(((group, Queue { topic, id }), Lock { until, client: store::text::name(&mut value)? }))

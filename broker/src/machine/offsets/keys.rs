@@ -39,7 +39,8 @@ pub(crate) fn load(kv: &dyn Kv) -> Result<RestorePoints, Error> {
             return Err(corrupt("restore point", "key or value has a wrong length", key));
         }
         let mut ids = &key[1..];
-        let (end, time) = (QueueOffset(value.get_u64()), Timestamp(value.get_u64()));
+        let end = QueueOffset(value.get_u64());
+        let time = Timestamp(value.get_u64());
         points.insert((TopicId(ids.get_u32()), QueueId(ids.get_u32())), RestorePoint { end, time });
         Ok(ControlFlow::Continue(()))
     })?;
@@ -53,7 +54,8 @@ mod tests {
 
     #[test]
     fn golden() {
-        let (kv, mut batch) = (Memory::new(), Batch::default());
+        let kv = Memory::new();
+        let mut batch = Batch::default();
         let queue = (TopicId(1), QueueId(2));
         let point = RestorePoint { end: QueueOffset(3), time: Timestamp(4) };
         put(&mut batch, queue, point);

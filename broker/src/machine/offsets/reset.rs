@@ -41,7 +41,9 @@ impl OffsetApplier<'_> {
         let to = c.offset.max(known.head(c.queue).expect("the commit found it").min);
         if to < committed {
             self.reset_queue(at, (group, topic, c.queue), to, false);
-            let (group, topic, queue) = (c.group.clone(), c.topic.clone(), c.queue);
+            let group = c.group.clone();
+            let topic = c.topic.clone();
+            let queue = c.queue;
             self.core.effects.push(Effect::Visible { group, topic, queue, at: at.stamp });
         }
         Outcome::OffsetCommitted { offset: to.min(committed) }
@@ -110,7 +112,9 @@ mod tests {
     }
 
     fn follow(script: &mut Script, id: u64) -> Outcome {
-        let (group, topic, queue) = (group(), topic(), QueueId(0));
+        let group = group();
+        let topic = topic();
+        let queue = QueueId(0);
         script.execute(Command::FollowReset(FollowReset { group, topic, queue, reset: id }))
     }
 

@@ -57,7 +57,8 @@ impl PopApplier<'_> {
         let mut queues: Vec<_> = granted.iter().map(|granted| granted.queue).collect();
         queues.dedup();
         for queue in queues {
-            let (group, topic) = (c.group.clone(), c.topic.clone());
+            let group = c.group.clone();
+            let topic = c.topic.clone();
             self.core.effects.push(Effect::Visible { group, topic, queue, at: due });
         }
         Ok(Outcome::Popped { granted })
@@ -96,7 +97,8 @@ impl PopApplier<'_> {
                 delivery.since = at.stamp.max(Timestamp(delivery.since.0 + 1));
                 delivery.auto_renew = to.auto_renew;
             });
-            let (attempt, before) = (delivery.attempt, delivery.attempt);
+            let attempt = delivery.attempt;
+            let before = delivery.attempt;
             let grant = Grant { offset, attempt, before };
             let first = granted.len();
             self.locate(at, to, queue, &[grant], &mut granted)?;

@@ -131,7 +131,8 @@ impl Input {
                 Ok(FifoRedelivery { offset: i.offset()?, delivery: i.u64()?, block: i.u64()? })
             })?,
             fresh: self.list(17, |i| {
-                let (offset, block) = (i.offset()?, i.u64()?);
+                let offset = i.offset()?;
+                let block = i.u64()?;
                 Ok(FifoFresh { offset, block, deliver: i.flag("deliver")? })
             })?,
         })

@@ -58,7 +58,8 @@ impl Dedupe {
         max_sends: u64,
     ) -> Result<Self, store::Error> {
         let window = frontier.dedupe_next.saturating_sub(max_sends)..frontier.dedupe_next;
-        let (mut index, mut seek_points) = (Fingerprints::new(), VecDeque::new());
+        let mut index = Fingerprints::new();
+        let mut seek_points = VecDeque::new();
         // The latest send of each id that may be repeated, so that no id takes many slots.
         let mut matches = BTreeMap::new();
         let mut next = None;
@@ -97,7 +98,8 @@ impl Dedupe {
         for (id, number) in matches {
             index.insert(index.of(id), number, &window);
         }
-        let (stored, digest) = (window.end, frontier.dedupe_digest);
+        let stored = window.end;
+        let digest = frontier.dedupe_digest;
         Ok(Self {
             kv,
             max_sends,
@@ -157,7 +159,8 @@ impl Dedupe {
         let mut sends = Vec::new();
         let by_stamp = self.pending[self.batched..].chunk_by(|a, b| a.1 == b.1);
         for record in by_stamp.flat_map(|all| all.chunks(RECORD_MAX)) {
-            let (first, stamp) = (self.stored + self.batched as u64, record[0].1);
+            let first = self.stored + self.batched as u64;
+            let stamp = record[0].1;
             sends.clear();
             sends.extend(record.iter().map(|(send, _)| *send));
             keys::dedupe::put(batch, first, stamp, &sends);

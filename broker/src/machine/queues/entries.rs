@@ -101,7 +101,8 @@ impl Queues {
             a.queue == b.queue && a.offset < b.offset && b.offset.0 - a.offset.0 <= MAX_GAP
         }) {
             let found = rest.split_off_mut(..close.len()).expect("one for each message");
-            let (first, last) = (close[0], close[close.len() - 1]);
+            let first = close[0];
+            let last = close[close.len() - 1];
             let Some(head) = topic.head(first.queue) else { continue };
             let start = topic.local_start(first.queue);
             let offsets = first.offset.max(start).0..last.offset.next().min(head.max).0;
@@ -183,7 +184,8 @@ impl Queues {
             return Ok(None);
         };
         // Times never decrease along a queue.
-        let (mut low, mut high) = (state.local_start(queue).0, offsets.end.0);
+        let mut low = state.local_start(queue).0;
+        let mut high = offsets.end.0;
         while low < high {
             let middle = low + (high - low) / 2;
             let entry = self.entries_at(catalog, id, queue, &[QueueOffset(middle)])?[0];

@@ -94,7 +94,8 @@ impl MessageKeys {
         assert_eq!(counters.sealed + open.len() as u64, counters.next, "the key log is complete");
         let found = keys::message_key::blocks_and_summaries(kv)?;
         let summaries = found.iter().filter(|(_, is)| **is).map(|(block, _)| *block).collect();
-        let (blocks, run) = (found.into_keys().collect(), Default::default());
+        let blocks = found.into_keys().collect();
+        let run = Default::default();
         Ok(Self {
             written: open.len(),
             open,
@@ -327,7 +328,8 @@ impl MessageKeys {
         let open = open.filter(|k| k.topic == topic && k.hash == hash);
         let open = open.filter(|k| wanted(k.queue, k.offset));
         let mut found: Vec<_> = open.map(|k| (k.queue, k.offset)).take(limit).collect();
-        let (mut summary, mut places) = (u64::MAX, 0);
+        let mut summary = u64::MAX;
+        let mut places = 0;
         for block in self.blocks.iter().rev().copied() {
             if found.len() >= limit {
                 break;

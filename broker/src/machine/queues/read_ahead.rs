@@ -125,7 +125,8 @@ mod tests {
         let entry =
             |n| Entry { position: LogOffset(n), len: 1, tag_hash: 0, visible: Timestamp(0) };
         let entries: Vec<_> = (0..STORED).map(entry).collect();
-        let (kv, mut batch) = (Memory::new(), Batch::default());
+        let kv = Memory::new();
+        let mut batch = Batch::default();
         keys::consume_queue::put(&mut batch, QUEUE.0, QUEUE.1, QueueOffset(0), entries.iter());
         kv.write(&batch).unwrap();
         kv
@@ -142,7 +143,8 @@ mod tests {
 
     #[test]
     fn one_seek_serves_eight_pulls() {
-        let (cache, empty) = (ReadAhead::default(), Memory::new());
+        let cache = ReadAhead::default();
+        let empty = Memory::new();
         read(&cache, &filled(), 0..32).unwrap();
         (1..8).for_each(|pull| read(&cache, &empty, 32 * pull..32 * pull + 32).unwrap());
         assert!(read(&cache, &empty, 256..288).unwrap_err().is_corruption());
@@ -150,7 +152,8 @@ mod tests {
 
     #[test]
     fn overlapping_reads_are_complete_and_the_cache_is_bounded() {
-        let (cache, kv) = (ReadAhead::default(), filled());
+        let cache = ReadAhead::default();
+        let kv = filled();
         for offsets in [50..51, 40..70, 55..3000, 0..STORED] {
             read(&cache, &kv, offsets).unwrap();
         }

@@ -89,7 +89,9 @@ mod tests {
     #[test]
     fn the_oldest_entries_give_way_wherever_they_are() {
         let mut tails = Tails::default();
-        let (topic, busy, quiet) = (TopicId(0), QueueId(0), QueueId(1));
+        let topic = TopicId(0);
+        let busy = QueueId(0);
+        let quiet = QueueId(1);
         tails.push(topic, quiet, entry(0));
         (0..MAX_ENTRIES + 10).for_each(|n| tails.push(topic, busy, entry(n)));
         tails.shrink();

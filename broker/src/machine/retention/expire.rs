@@ -66,7 +66,8 @@ mod tests {
     use crate::machine::base::AckOutcome;
 
     fn expire(to: u64) -> Command {
-        let (topic, queue) = (topic(), QueueId(0));
+        let topic = topic();
+        let queue = QueueId(0);
         Command::Expire(Expire { topic, queue, to: QueueOffset(to) })
     }
 

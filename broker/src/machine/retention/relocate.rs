@@ -18,7 +18,8 @@ impl State {
     ) -> Result<Outcome, store::Error> {
         let bytes: u64 = c.messages.iter().map(|m| m.bytes.len() as u64).sum();
         let mut to = LogOffset(at.end.0 - bytes);
-        let (mut references, mut carried) = (0, 0);
+        let mut references = 0;
+        let mut carried = 0;
         for message in &c.messages {
             let len = u32::try_from(message.bytes.len()).expect("a message is below 4 GiB");
             let mut moved = 0;

@@ -79,7 +79,8 @@ mod tests {
     #[test]
     fn a_slot_is_given_to_another_client_after_its_last_use() {
         let mut clients = Clients::default();
-        let (a, b): (ClientId, ClientId) = ("a".parse().unwrap(), "b".parse().unwrap());
+        let a: ClientId = "a".parse().unwrap();
+        let b: ClientId = "b".parse().unwrap();
         let slot = clients.take(&a);
         assert_eq!(clients.take(&a), slot);
         clients.release(slot);

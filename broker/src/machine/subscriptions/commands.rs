@@ -194,7 +194,8 @@ impl Encoding for Requeue {
             group: input.name("consumer group")?,
             topic: input.name("topic")?,
             deliveries: input.list(32, |input| {
-                let (handle, since) = (input.handle()?, Timestamp(input.u64()?));
+                let handle = input.handle()?;
+                let since = Timestamp(input.u64()?);
                 Ok(RequeuedDelivery { handle, since, attempt: input.u32()? })
             })?,
         })

@@ -245,8 +245,8 @@ impl InFlight {
         &self,
         until: Timestamp,
     ) -> impl Iterator<Item = (QueueId, QueueOffset, &Record)> {
-        let (pages, blocks) =
-            (move || self.due.range(..=last(until)), move || self.blocks.ready(until));
+        let pages = move || self.due.range(..=last(until));
+        let blocks = move || self.blocks.ready(until);
         let mut queues = BTreeSet::new();
         queues.extend(pages().map(|it| it.1).chain(blocks().map(|it| it.1)));
         queues.into_iter().rev().flat_map(move |queue| {

@@ -36,7 +36,8 @@ impl InFlightApplier<'_> {
             count += 1;
         }
         for queue in visible {
-            let (group, topic) = (c.group.clone(), c.topic.clone());
+            let group = c.group.clone();
+            let topic = c.topic.clone();
             self.core.effects.push(Effect::Visible { group, topic, queue, at: at.stamp });
         }
         Outcome::GivenBack { count }

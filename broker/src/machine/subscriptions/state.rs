@@ -199,7 +199,8 @@ impl Subscriptions {
             }
             for Entry { mask, record } in subscription.in_flight.page(queue, page) {
                 if mask & dirty.written != 0 {
-                    let (last, client) = (place(page.last(*mask)), self.client(record.client));
+                    let last = place(page.last(*mask));
+                    let client = self.client(record.client);
                     keys::in_flight::put_record(batch, &last, *mask, &record.delivery, client);
                 }
             }
@@ -437,7 +438,8 @@ impl Subscriptions {
         place: keys::progress::ProgressKey,
         end: QueueOffset,
     ) -> u32 {
-        let ((group, topic, queue), mut count) = (place, 0);
+        let (group, topic, queue) = place;
+        let mut count = 0;
         while let Some(first) = self.get(group, topic).and_then(|s| s.in_flight.first_of(queue))
             && first < end
         {
@@ -448,7 +450,8 @@ impl Subscriptions {
     }
 
     fn insert(&mut self, place: keys::progress::ProgressKey, page: Page, entry: Entry) {
-        let ((group, _, queue), shared) = (place, self.shared);
+        let (group, _, queue) = place;
+        let shared = self.shared;
         let before = self.change(place, |subscription| {
             let progress = subscription.of_mut(queue);
             assert!(page.last(entry.mask) < progress.next, "in flight means below next");
@@ -476,7 +479,8 @@ impl Subscriptions {
         let (group, _, queue) = place;
         let removed = self.change(place, |subscription| {
             let old = subscription.in_flight.remove(queue, page, mask)?;
-            let (progress, count) = (subscription.of_mut(queue), (old.mask & mask).count_ones());
+            let progress = subscription.of_mut(queue);
+            let count = (old.mask & mask).count_ones();
             progress.in_flight -= count;
             if old.record.delivery.attempt == 0 {
                 progress.waiting -= count;

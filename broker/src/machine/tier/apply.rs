@@ -188,7 +188,8 @@ impl TierApplier<'_> {
 
     /// Drops the first objects of a topic, as far as all their messages have expired.
     pub(crate) fn drop_expired(&mut self, id: TopicId) -> Result<(), store::Error> {
-        let (mut topic, known) = (self.topic(id), self.catalog.topics.get(id));
+        let mut topic = self.topic(id);
+        let known = self.catalog.topics.get(id);
         let mut end = topic.first;
         while end < topic.next {
             let record = self.tier.object(id, end)?.record;

@@ -123,7 +123,8 @@ pub(super) fn load_header(kv: &dyn Kv) -> Result<TierHeader, Error> {
 
 pub(super) fn load_topics(kv: &dyn Kv) -> Result<BTreeMap<TopicId, TieredTopic>, Error> {
     let mut topics = BTreeMap::new();
-    let (from, below) = ([prefix::TIERED_TOPIC], [prefix::TIERED_TOPIC + 1]);
+    let from = [prefix::TIERED_TOPIC];
+    let below = [prefix::TIERED_TOPIC + 1];
     kv.scan(Family::State, &from, &below, &mut |key, value| {
         topics.insert(TopicId(fields(key, 4)?.get_u32()), decode(key, value)?);
         Ok(ControlFlow::Continue(()))

@@ -24,7 +24,8 @@ pub(crate) struct TierState {
 
 impl TierState {
     pub(crate) fn load(kv: &Arc<dyn Kv>, catalog: &mut Catalog) -> Result<Self, store::Error> {
-        let (header, topics) = (keys::load_header(&**kv)?, keys::load_topics(&**kv)?);
+        let header = keys::load_header(&**kv)?;
+        let topics = keys::load_topics(&**kv)?;
         for (id, topic) in &topics {
             if catalog.topics.find_id(*id).is_some() {
                 catalog.topics.get_mut(*id).offloaded_to.clone_from(&topic.offloaded_to);

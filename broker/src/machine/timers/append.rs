@@ -125,7 +125,8 @@ mod tests {
             delayed(300, message("sooner")),
         ]);
         let queued = |offset| {
-            let (queue, offset) = (QueueId(0), QueueOffset(offset));
+            let queue = QueueId(0);
+            let offset = QueueOffset(offset);
             ScheduleResult::Queued(AppendResult { queue, offset, repeated: false })
         };
         let messages = vec![waits(500, 0), queued(0), queued(1), waits(300, 1)];
@@ -160,7 +161,8 @@ mod tests {
         // A message that was enqueued immediately is not delayed when its send is retried.
         let late = || delayed(400, sent(2));
         let placed = |repeated| {
-            let (queue, offset) = (QueueId(0), QueueOffset(1));
+            let queue = QueueId(0);
+            let offset = QueueOffset(1);
             [ScheduleResult::Queued(AppendResult { queue, offset, repeated })]
         };
         assert_eq!(script.delayed(&[late()]), placed(false));
@@ -173,7 +175,8 @@ mod tests {
         let mut script = Script::with_queues(1);
         let sent = || NewMessage { dedupe: Some(1), ..message("m") };
         script.delays(&[delayed(500, sent())]);
-        let (topic, queue) = (topic(), QueueId(0));
+        let topic = topic();
+        let queue = QueueId(0);
         let append = Append { topic, queue, messages: vec![sent()] };
         let messages = vec![AppendResult { queue, offset: QueueOffset(0), repeated: false }];
         let stamp = Timestamp(0);

@@ -12,7 +12,8 @@ use crate::store;
 
 impl TimerApplier<'_> {
     pub(crate) fn fire(&mut self, at: ApplyContext, c: Fire) -> Result<Outcome, store::Error> {
-        let (mut due, mut dropped) = (Vec::new(), 0);
+        let mut due = Vec::new();
+        let mut dropped = 0;
         let mut reached = BTreeSet::new();
         let now = if Bug::B12.is_injected() { proto::clock::wall_now() } else { at.stamp };
         for _ in 0..c.most {
@@ -117,12 +118,14 @@ mod tests {
         script.execute(Command::DeleteTopic(DeleteTopic { topic: topic() }));
         script.execute(put_topic("orders", config(2, 2)));
         assert_eq!(script.recalls(500, 0), RecallOutcome::Unknown, "of the topic that was");
-        let (queue_one, messages) = (QueueId(1), vec![delayed(600, message("n"))]);
+        let queue_one = QueueId(1);
+        let messages = vec![delayed(600, message("n"))];
         let append = AppendDelayed { topic: topic(), queue: queue_one, messages };
         script.execute(Command::AppendDelayed(append));
         script.execute(put_topic("orders", config(1, 3)));
         let fired = script.at(900).execute(Command::Fire(Fire { most: 9 }));
-        let (stamp, due) = (Timestamp(900), vec![Timestamp(600)]);
+        let stamp = Timestamp(900);
+        let due = vec![Timestamp(600)];
         assert_eq!(fired, Outcome::Fired { stamp, due, dropped: 1 });
         assert_eq!(script.recalls(500, 0), RecallOutcome::Unknown, "it was not delivered");
         let script = script.restarted();

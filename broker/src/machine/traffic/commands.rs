@@ -155,7 +155,8 @@ mod tests {
 
     #[test]
     fn golden() {
-        let (group, topic): (ConsumerGroup, Topic) = ("g".parse().unwrap(), "t".parse().unwrap());
+        let group: ConsumerGroup = "g".parse().unwrap();
+        let topic: Topic = "t".parse().unwrap();
         let all: [(Series, &[u8]); 9] = [
             (Series::Put, b"\0"),
             (Series::Got, b"\x01"),

@@ -51,7 +51,8 @@ pub(crate) fn load(kv: &dyn Kv, mut visit: impl FnMut(Slot, Series, Count)) -> R
 }
 
 pub(crate) fn record((span, number): Slot, series: &Series, count: Count) -> (BytesMut, BytesMut) {
-    let (mut key, mut value) = (BytesMut::new(), BytesMut::new());
+    let mut key = BytesMut::new();
+    let mut value = BytesMut::new();
     key.put_u8(store::prefix::TRAFFIC);
     key.put_u8(span as u8);
     key.put_u64(number);
@@ -64,7 +65,8 @@ fn parse(key: &[u8], value: &[u8]) -> Option<(Slot, Series, Count)> {
     let mut key = Input(Bytes::copy_from_slice(key.get(1..)?));
     let mut value = Input(Bytes::copy_from_slice(value));
     let slot = (*Span::ALL.get(usize::from(key.u8().ok()?))?, key.u64().ok()?);
-    let (series, count) = (Series::decode(&mut key).ok()?, Count::decode(&mut value).ok()?);
+    let series = Series::decode(&mut key).ok()?;
+    let count = Count::decode(&mut value).ok()?;
     Some((slot, key.end(series).ok()?, value.end(count).ok()?))
 }
 
@@ -74,7 +76,8 @@ mod tests {
 
     #[test]
     fn golden() {
-        let (slot, series) = ((Span::Hour, 258), Series::Sent("t".parse().unwrap()));
+        let slot = (Span::Hour, 258);
+        let series = Series::Sent("t".parse().unwrap());
         let count = Count { messages: 2, bytes: 3, calls: 1 };
         let (key, value) = record(slot, &series, count);
         assert_eq!(&key[..], b"\x50\x01\0\0\0\0\0\0\x01\x02\x06\0\x01t");

@@ -117,7 +117,8 @@ impl Traffic {
         at: ApplyContext,
         c: &RecordTraffic,
     ) -> Outcome {
-        let (history, batch) = (&mut self.history, &mut core.batch);
+        let history = &mut self.history;
+        let batch = &mut core.batch;
         for (slot, counts) in history.expire(at.stamp) {
             counts.keys().for_each(|series| keys::delete(batch, slot, series));
         }
@@ -137,7 +138,8 @@ mod tests {
 
     #[test]
     fn counts_survive_a_restart_and_expire_with_their_slots() {
-        let (mut script, sent) = (Script::new(), Series::Sent(topic()));
+        let mut script = Script::new();
+        let sent = Series::Sent(topic());
         let counts = vec![(Series::Put, Count::ONE), (sent.clone(), Count::ONE)];
         let command = Command::RecordTraffic(RecordTraffic { id: 1, counts });
         // Every half hour for three days.
@@ -161,7 +163,8 @@ mod tests {
 
     #[test]
     fn totals_are_counted_beyond_the_limit_of_series() {
-        let (mut history, now) = (History::default(), Timestamp(0));
+        let mut history = History::default();
+        let now = Timestamp(0);
         let sent = |nth| Series::Sent(format!("t{nth}").parse().unwrap());
         for series in (0..=MAX_SERIES).map(sent).chain([sent(0), Series::Put]) {
             history.add(now, &(series, Count::ONE), |_, _| ());

@@ -41,7 +41,8 @@ mod tests {
 
     #[test]
     fn golden() {
-        let (store, mut batch) = (Memory::default(), Batch::default());
+        let store = Memory::default();
+        let mut batch = Batch::default();
         let record = Record { name: "ak".into(), version: 7, account: None };
         put(&mut batch, &record);
         store.write(&batch).unwrap();

@@ -42,8 +42,8 @@ impl State {
                 })
                 .take(limit)
                 .collect();
-            let (group, topic) =
-                (self.catalog.groups.name(group), self.catalog.topics.get(topic).name());
+            let group = self.catalog.groups.name(group);
+            let topic = self.catalog.topics.get(topic).name();
             (!handles.is_empty()).then(|| DeadLetterExpired {
                 group: group.clone(),
                 topic: topic.clone(),

@@ -211,7 +211,8 @@ impl State {
         idle_before: Timestamp,
         (since, before): (Timestamp, Timestamp),
     ) -> Expiry {
-        let (mut expiry, mut messages) = (Expiry::default(), 0);
+        let mut expiry = Expiry::default();
+        let mut messages = 0;
         let all = self.catalog.topic(topic).into_iter().flat_map(|parent| parent.lite().from(from));
         for (scanned, (queue, lite)) in all.enumerate() {
             if scanned == SCAN || messages >= DELETED_MESSAGES {

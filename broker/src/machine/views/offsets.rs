@@ -59,7 +59,8 @@ impl State {
         topic: &Topic,
         queue: QueueId,
     ) -> Option<QueueOffset> {
-        let (group, topic) = (self.catalog.groups.id(group)?, self.catalog.topics.id(topic)?);
+        let group = self.catalog.groups.id(group)?;
+        let topic = self.catalog.topics.id(topic)?;
         let known = self.subscriptions.get(group, topic)?.of(queue).known;
         known.then(|| self.subscriptions.committed(&self.catalog, (group, topic, queue)))
     }
@@ -81,7 +82,8 @@ impl State {
         topic: &Topic,
         queue: QueueId,
     ) -> Option<Reset> {
-        let (group, topic) = (self.catalog.groups.id(group)?, self.catalog.topics.id(topic)?);
+        let group = self.catalog.groups.id(group)?;
+        let topic = self.catalog.topics.id(topic)?;
         self.subscriptions.reset(group, topic, queue).filter(|reset| reset.pending)
     }
 

@@ -71,7 +71,8 @@ impl State {
     /// Computes retention statistics. Iterates over every segment.
     #[must_use]
     pub fn retention_stats(&self) -> RetentionStats {
-        let (floor, mark) = (self.queues.retained.floor(), self.queues.retained.mark());
+        let floor = self.queues.retained.floor();
+        let mark = self.queues.retained.mark();
         let none = RetentionStats {
             floor,
             end: mark.end,
@@ -132,7 +133,8 @@ impl State {
                 return Ok((head.min < end).then_some(end));
             }
         }
-        let (mut low, mut high) = (start.0, head.max.0.min(start.0.saturating_add(most)));
+        let mut low = start.0;
+        let mut high = head.max.0.min(start.0.saturating_add(most));
         while low < high {
             let middle = low + (high - low) / 2;
             let entry =
@@ -180,7 +182,8 @@ impl State {
                 pages.insert(queue, page);
             }
         }
-        let (mut gone, mut to) = (0, BTreeMap::new());
+        let mut gone = 0;
+        let mut to = BTreeMap::new();
         for _ in 0..most {
             let is_due = |visible| gone < excess && until.is_none_or(|until| visible <= until);
             let Some((_, queue)) = oldest.pop_first().filter(|it| is_due(it.0)) else { break };
@@ -203,7 +206,8 @@ impl State {
     /// expire. `pressed` skips the condition on the next segment.
     #[must_use]
     pub fn relocation_candidate(&self, share: u64, pressed: bool) -> Option<(LogOffset, LiveRefs)> {
-        let (segment, end) = (self.queues.retained.segment(), self.queues.retained.mark().end);
+        let segment = self.queues.retained.segment();
+        let end = self.queues.retained.mark().end;
         let mut segments = self.queues.retained.segments();
         let (base, live) = segments.next()?;
         let is_sparse = |live: LiveRefs| live.bytes.saturating_mul(share) < segment;
@@ -265,7 +269,8 @@ impl State {
         for (number, half) in self.transactions.after(after).take(most) {
             last = Some(number);
             if self.is_in(base, half.position) {
-                let (position, len) = (half.position, half.len);
+                let position = half.position;
+                let len = half.len;
                 found.push(MessageLocation { position, len, reference: Reference::Half(number) });
             }
         }
@@ -324,7 +329,8 @@ impl State {
         most: usize,
         found: &mut Vec<MessageLocation>,
     ) -> Result<ReferenceCursor, store::Error> {
-        let (mut left, mut next) = (most, ReferenceCursor::Done);
+        let mut left = most;
+        let mut next = ReferenceCursor::Done;
         timers::keys::timer::scan(&*self.core.kv, from, |id, timer| {
             if left == 0 {
                 next = ReferenceCursor::Timer(id);
@@ -333,7 +339,8 @@ impl State {
             left -= 1;
             let wanted = self.catalog.topics.find_id(timer.topic).is_some();
             if wanted && self.is_in(base, timer.position) {
-                let (position, len) = (timer.position, timer.len);
+                let position = timer.position;
+                let len = timer.len;
                 found.push(MessageLocation { position, len, reference: Reference::Timer(id) });
             }
             ControlFlow::Continue(())
@@ -400,7 +407,9 @@ mod tests {
         let state = &script.state;
         for (base, live) in state.live_segments() {
             for most in [1, 2, 99] {
-                let (mut all, mut walk, mut steps) = (vec![], ReferenceCursor::BEGIN, 0);
+                let mut all = vec![];
+                let mut walk = ReferenceCursor::BEGIN;
+                let mut steps = 0;
                 while walk != ReferenceCursor::Done {
                     let (found, next) = state.references_in(base, walk, most).unwrap();
                     all.extend(found);

@@ -54,8 +54,8 @@ impl State {
         let Some(Object { record, .. }) = self.object_of(topic, queue, offset)? else {
             return Ok(self.entry(topic, queue, offset)?.map(|entry| entry.visible));
         };
-        let (range, span) =
-            (record.range(queue), record.last_time.saturating_sub(record.first_time));
+        let range = record.range(queue);
+        let span = record.last_time.saturating_sub(record.first_time);
         let steps = (range.end.0 - range.start.0 - 1).max(1);
         Ok(Some(Timestamp(
             record.first_time + span.saturating_mul(offset.0 - range.start.0) / steps,
@@ -100,7 +100,8 @@ impl State {
         topic: TopicId,
         mut bytes: u64,
     ) -> Result<Vec<(QueueId, QueueOffset)>, store::Error> {
-        let (cold, mut ends) = (self.tier.cold(topic), Vec::new());
+        let cold = self.tier.cold(topic);
+        let mut ends = Vec::new();
         for number in cold.start..cold.end.min(cold.start + MAX_EXPIRED_OBJECTS) {
             let record = self.tier.object(topic, number)?.record;
             let Some(left) = bytes.checked_sub(record.message_bytes.into()) else { break };

@@ -84,7 +84,8 @@ impl State {
         let Some(wanted) = self.catalog.topics.id(topic) else {
             return Ok(TimerPage::default());
         };
-        let (mut page, mut left) = (TimerPage::default(), scanned);
+        let mut page = TimerPage::default();
+        let mut left = scanned;
         timers::keys::timer::scan(&*self.core.kv, from, |id, timer| {
             if id.due > until {
                 return ControlFlow::Break(());

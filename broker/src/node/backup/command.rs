@@ -23,7 +23,8 @@ impl Restore {
         let started = Instant::now();
         let job = self.into_job()?;
         let restored = job.run(print).with_context(|| format!("restore {}", job.from.display()))?;
-        let (node, name) = (job.raft.node_id, &job.raft.broker_name);
+        let node = job.raft.node_id;
+        let name = &job.raft.broker_name;
         let mut out = io::stdout().lock();
         writeln!(
             out,

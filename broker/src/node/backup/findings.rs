@@ -24,7 +24,8 @@ pub(super) fn lost_messages(
     lost: &[Range<LogOffset>],
 ) -> Result<Vec<String>, store::Error> {
     let first_after = |at: LogOffset| lost.get(lost.partition_point(|range| range.end <= at));
-    let (mut offsets, mut lines) = (BTreeMap::<_, BTreeSet<u64>>::new(), Vec::new());
+    let mut offsets = BTreeMap::<_, BTreeSet<u64>>::new();
+    let mut lines = Vec::new();
     for (base, _) in state.live_segments() {
         let is_affected = first_after(base).is_some_and(|it| it.start < base + state.segment());
         let mut cursor = if is_affected { ReferenceCursor::BEGIN } else { ReferenceCursor::Done };
@@ -49,8 +50,8 @@ pub(super) fn lost_messages(
                     }
                     Reference::Timer(id) => {
                         lines.extend(timers::keys::timer::get(&*state.store(), id)?.map(|timer| {
-                            let (topic, due) =
-                                (state.catalog.topics.get(timer.topic).name(), format_time(id.due));
+                            let topic = state.catalog.topics.get(timer.topic).name();
+                            let due = format_time(id.due);
                             format!("lost: topic {topic}, a delayed message due at {due}")
                         }));
                     }
@@ -63,7 +64,8 @@ pub(super) fn lost_messages(
         let lite = state.topic(&topic).and_then(|it| it.lite().get(queue));
         let place = lite.map_or(format!("queue {queue}"), |it| format!("lite topic {}", it.name));
         for run in Vec::from_iter(offsets).chunk_by(|a, b| a + 1 == *b) {
-            let (first, last) = (run[0], run[run.len() - 1]);
+            let first = run[0];
+            let last = run[run.len() - 1];
             lines.push(format!("lost: topic {topic}, {place}, offsets {first} to {last}"));
         }
     }
@@ -76,7 +78,8 @@ pub(super) fn outdated_objects(
     config: &EffectiveConfig,
     now: Timestamp,
 ) -> Option<String> {
-    let (objects, url) = (state.tier.live_objects(), &state.tier.header.url);
+    let objects = state.tier.live_objects();
+    let url = &state.tier.header.url;
     (objects > 0 && state.log_time().plus(config.config.backup.keep) < now).then(|| format!(
 "this restore point is older than backup.keep, so some of its {objects} objects at {url} \
              may have been deleted; run mqadmin verifyTier --quick after the start"))
@@ -89,8 +92,8 @@ pub(super) fn expiring_messages(
     now: Timestamp,
 ) -> Result<Vec<String>, store::Error> {
     let live = state.live_settings().map(|(key, value)| (key.to_owned(), value.to_owned()));
-    let (settings, mut lines) =
-        (tunables(&config.overridden(&live.collect()).config).retention, Vec::new());
+    let settings = tunables(&config.overridden(&live.collect()).config).retention;
+    let mut lines = Vec::new();
     for topic in state.topics().filter(|_| !config.is_retention_paused()) {
         let name = topic.name();
         let Some(ms) = retention_time(&settings, name, topic.retention().ms) else { continue };

@@ -53,7 +53,8 @@ impl Operator {
 
 /// Runs until dropped, and works while this node leads.
 pub(crate) async fn run(broker: Arc<Broker>, directory: Arc<RemoteDirectory>, operator: Operator) {
-    let (mut agreed, mut suspected) = (Vec::new(), Vec::new());
+    let mut agreed = Vec::new();
+    let mut suspected = Vec::new();
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let history = broker.view().read(|state| state.queues.history().map(|it| it.began));

@@ -147,7 +147,8 @@ impl RestoreJob {
         progress: &mut Progress,
     ) -> Result<Downloaded> {
         let Selection { until, backup_id, allow_partial, .. } = &self.selection;
-        let (store, name) = (Store::open(url)?, &self.raft.broker_name);
+        let store = Store::open(url)?;
+        let name = &self.raft.broker_name;
         let backup = raftmq_backup::choose(&store, name, backup_id.as_deref(), *until).await?;
         (progress.print)(Note::Progress(format!("restoring backup {backup}")));
         ensure!(
@@ -188,7 +189,8 @@ impl RestoreJob {
         }
         warnings.extend(space::eviction_warning(&self.data_dir, &self.config.config));
         warnings.into_iter().map(Note::Warning).for_each(progress.print);
-        let (time, digest) = (format_time(state.log_time()), state.digest());
+        let time = format_time(state.log_time());
+        let digest = state.digest();
         (progress.print)(Note::Progress(format!(
             "the last entry is from {time}; state digest {digest}"
         )));
@@ -233,7 +235,8 @@ impl DownloadTarget for Target<'_> {
 
     fn check_state(&mut self, snapshot: &Manifest) -> Result<Option<String>, Error> {
         // RocksDB needs the files under their own names.
-        let (from, path) = (self.dir.join(layout::STATE), self.dir.join("checkpoint"));
+        let from = self.dir.join(layout::STATE);
+        let path = self.dir.join("checkpoint");
         let link = || {
             fs::create_dir_all(&path)?;
             data_dir::empty(&path)?;

@@ -28,7 +28,9 @@ pub(super) fn check(
     }
     for (path, needed) in needs.into_values() {
         if let Some(space) = space_at(&path).filter(|space| space.free < needed) {
-            let (path, needed, free) = (path.display(), needed.div_ceil(1 << 20), space.free >> 20);
+            let path = path.display();
+            let needed = needed.div_ceil(1 << 20);
+            let free = space.free >> 20;
             return Err(format!(
                 "not enough free space: {path} needs {needed} MiB, and has {free} MiB"
             ));

@@ -27,8 +27,10 @@ pub(crate) async fn prepare(
     raft: &raft::Config,
     data_dir: &DataDir,
 ) -> Result<Option<BackupTask>> {
-    let (config, dir) = (&effective.config, &effective.config.data_dir);
-    let (url, from) = (config.backup.url.clone(), config.restore.from.clone());
+    let config = &effective.config;
+    let dir = &effective.config.data_dir;
+    let url = config.backup.url.clone();
+    let from = config.restore.from.clone();
     let selection = Selection::default().or_settings(effective);
     let lost = config.restore.lost_nodes.clone();
     ensure!(
@@ -46,7 +48,8 @@ pub(crate) async fn prepare(
     let founder = raft::bootstrap_node_id(raft).await?;
     match (founder.map(|node_id| raft::Config { node_id, ..raft.clone() }), from) {
         (Some(raft), Some(from)) => {
-            let (from, config) = (from.to_string().into(), effective.clone());
+            let from = from.to_string().into();
+            let config = effective.clone();
             let job = RestoreJob { from, selection, config, raft, data_dir: data_dir.try_clone()? };
             Box::pin(restore_if_all_empty(job, &lost)).await.context("restore.from")?;
         }
@@ -79,7 +82,8 @@ fn skip_restore(data_dir: &DataDir) -> Result<()> {
 
 async fn restore_if_all_empty(job: RestoreJob, lost: &[NodeId]) -> Result<()> {
     const REMEDY: &str = "start it, or give up its data with restore.lost_nodes";
-    let (peers, startup) = (&job.raft.peers, job.raft.startup.clone());
+    let peers = &job.raft.peers;
+    let startup = job.raft.startup.clone();
     ensure!(
         lost.iter().all(|node| peers.contains_key(node)) && 2 * lost.len() < peers.len(),
         "restore.lost_nodes must be a minority of the ids in raft_peers"

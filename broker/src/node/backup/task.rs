@@ -175,7 +175,8 @@ impl Replica for Leader {
     fn snapshot(&self) -> BoxFuture<'_, Result<Box<dyn Snapshot>, ReplicaError>> {
         Box::pin(async {
             let files = self.broker.replica.group.snapshot_files().await?;
-            let (store, dir) = (self.broker.view.read(State::store), files.dir());
+            let store = self.broker.view.read(State::store);
+            let dir = files.dir();
             tokio::task::spawn_blocking(move || store.verify_checkpoint(&dir)).await??;
             let manifest = Manifest {
                 cluster: self.broker.replica.settings.book.config.cluster.clone(),

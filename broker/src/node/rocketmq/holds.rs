@@ -36,7 +36,8 @@ fn holds(state: &State) -> BTreeMap<Topic, Hold> {
         let record = state.catalog.options_of_topic(topic.name())?.migration.as_ref()?;
         (record.is_in_hold_stage() && record.hold_timeout_seconds > 0 && !record.hold_expired).then(
             || {
-                let (config, counts) = (topic.config().clone(), topic.queue_config().counts);
+                let config = topic.config().clone();
+                let counts = topic.queue_config().counts;
                 (topic.name().clone(), Hold { record: record.clone(), config, counts })
             },
         )
@@ -49,7 +50,8 @@ pub(super) async fn run(broker: Arc<Broker>) {
     let mut renewed = BTreeMap::<Topic, (TopicMove, Instant)>::new();
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let (holds, mut releases) = (broker.view().read(holds), Vec::new());
+        let holds = broker.view().read(holds);
+        let mut releases = Vec::new();
         renewed
             .retain(|topic, (record, _)| holds.get(topic).is_some_and(|it| it.record == *record));
         for (topic, hold) in holds {

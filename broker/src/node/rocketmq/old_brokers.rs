@@ -76,7 +76,8 @@ mod tests {
 
     #[test]
     fn brokers_count_as_stopped_only_after_they_missed_a_registration() {
-        let (mut old, start) = (OldBrokers::default(), Instant::now());
+        let mut old = OldBrokers::default();
+        let start = Instant::now();
         for (seconds, cluster, id, expected) in [
             (0, "c-raftmq", 0, Presence::Awaited),
             (30, "c", 0, Presence::Listed),

@@ -132,7 +132,8 @@ struct Registrar {
 
 impl Registrar {
     async fn run(mut self) {
-        let (name_server, mut failing_since) = (self.name_server.clone(), None);
+        let name_server = self.name_server.clone();
+        let mut failing_since = None;
         loop {
             let error = match self.stay_registered().await {
                 Ok(error) => return error!(%error, "not registering with RocketMQ until a restart"),
@@ -151,7 +152,8 @@ impl Registrar {
     /// Runs until the connection fails or the broker's name is taken.
     async fn stay_registered(&mut self) -> Result<NameTaken, Error> {
         let mut connection = Connection::open(&self.name_server).await?;
-        let (mut role, mut topics) = (self.broker.role(), self.broker.view().topics_changed());
+        let mut role = self.broker.role();
+        let mut topics = self.broker.view().topics_changed();
         loop {
             let info = connection.query(ClusterInfo::request()).await?;
             if let Err(taken) = check_name(self.config(), &self.name_server, &info) {
@@ -194,7 +196,8 @@ impl Registrar {
         connection: &mut Connection,
         info: &ClusterInfo,
     ) -> Result<(), Error> {
-        let (status, now) = (self.broker.replica.group.status(), Instant::now());
+        let status = self.broker.replica.group.status();
+        let now = Instant::now();
         let leads = self.broker.replica.leading().is_ok();
         if leads {
             self.led = Some(now);

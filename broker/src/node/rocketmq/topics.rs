@@ -33,7 +33,8 @@ pub(super) struct Topics(BTreeMap<String, Instant>);
 
 impl Topics {
     pub(super) fn table(&mut self, broker: &Broker, old: &OldBrokers, info: &ClusterInfo) -> Table {
-        let (mut table, now) = (implicit_topics(broker, old, info), Instant::now());
+        let mut table = implicit_topics(broker, old, info);
+        let now = Instant::now();
         let mut withheld = Vec::new();
         broker.view().read(|state| {
             for topic in state.topics() {
@@ -41,8 +42,8 @@ impl Topics {
                 if options.is_some_and(|options| options.static_queues.is_some()) {
                     continue;
                 }
-                let (name, own) =
-                    (remoting::topic_name(topic.name().as_str()), topic.queue_config().counts);
+                let name = remoting::topic_name(topic.name().as_str());
+                let own = topic.queue_config().counts;
                 let queues =
                     Queues { read: own.read, write: own.write, perm: perm(own.permission) };
                 // Retries, dead letters and traces are written on every broker.
@@ -83,7 +84,8 @@ fn routed(queues: Queues, stage: Option<Stage>, old: Presence) -> Option<Queues>
 fn implicit_topics(broker: &Broker, old: &OldBrokers, info: &ClusterInfo) -> Table {
     let queues = |count, perm| Queues { read: count, write: count, perm };
     let cluster = &broker.replica.settings.book.config.cluster;
-    let (registered_cluster, name) = (format!("{cluster}{CLUSTER_SUFFIX}"), broker.name().as_str());
+    let registered_cluster = format!("{cluster}{CLUSTER_SUFFIX}");
+    let name = broker.name().as_str();
     // At least two, since a NameServer refuses a first registration with exactly one topic.
     let mut table = Table::from([
         (registered_cluster.clone(), queues(1, INHERIT)),

@@ -43,7 +43,9 @@ pub(super) struct Listeners {
 
 impl Listeners {
     pub(super) async fn bind(config: &Config) -> Result<Self, ServerError> {
-        let (mut ports, mut bound, mut advertised) = (Vec::new(), Vec::new(), Vec::new());
+        let mut ports = Vec::new();
+        let mut bound = Vec::new();
+        let mut advertised = Vec::new();
         for (address, configured) in config.listen.0.iter().zip(config.advertised()) {
             let port = bind("listen", address).await?;
             let at = local_addr("listen", address, &port)?;

@@ -195,7 +195,8 @@ impl Server {
         let guard = Guard::new(secret.clone());
         let mut raft_config = raft_config(&config, &data_dir, &client_addresses)?;
         raft_config.startup = startup;
-        let (system, secured) = (raft_config.platform, security.clone());
+        let system = raft_config.platform;
+        let secured = security.clone();
         raft_config.platform = Arc::new(SecuredPlatform { system, security: secured });
         let is_standby = standby::join(&config, &data_dir, &mut raft_config).await?;
         let auto_replaces = effective.auto_replaces() || is_standby;
@@ -287,14 +288,16 @@ impl Server {
         tasks.spawn(flush::run(Arc::clone(&broker), replayed_from).boxed());
         if let Some(authorizer) = security.authorizer().cloned() {
             broker.clients.authorizer.get_or_init(|| Arc::clone(&authorizer));
-            let (ops, directory) = (Arc::clone(&broker.users), Arc::clone(&directory));
+            let ops = Arc::clone(&broker.users);
+            let directory = Arc::clone(&directory);
             let cluster = config.cluster.clone();
             tasks.spawn(
                 UserSync { ops, authorizer, directory, cluster, initial_user }.run().boxed(),
             );
         }
         if effective.balances_leaders() {
-            let (broker, directory) = (Arc::clone(&broker), Arc::clone(&directory));
+            let broker = Arc::clone(&broker);
+            let directory = Arc::clone(&directory);
             tasks.spawn(balance::run(broker, directory, transport.clone()).boxed());
         }
         let admin = || AdminFanout::with_transport(transport.clone(), Arc::clone(&directory));
@@ -464,7 +467,8 @@ fn try_open_state(
     signals: &Arc<Signals>,
 ) -> Result<OpenedState, store::Error> {
     let rocks = Arc::new(store::Rocks::open(&store::RocksConfig::new(path))?);
-    let (store, damaged) = (Arc::downgrade(&rocks), rocks.corruption_detected());
+    let store = Arc::downgrade(&rocks);
+    let damaged = rocks.corruption_detected();
     let signals = Arc::clone(signals);
     let machine = Machine::open(rocks, segment, move |effects| signals.dispatch(effects))?;
     Ok(OpenedState { machine, store, damaged })
@@ -545,7 +549,8 @@ fn serve(
         Flush::Sync => "sync",
         Flush::Async => "async",
     };
-    let (directory, transport) = (gateway.directory(), security.transport());
+    let directory = gateway.directory();
+    let transport = security.transport();
     let admin = LocalAdmin::new(Arc::clone(broker), config.cluster.clone(), flush);
     let admin = Arc::new(Protected(AdminSwitch::with_transport(
         transport.clone(),

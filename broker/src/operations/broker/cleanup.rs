@@ -71,7 +71,8 @@ impl Metrics {
         has_topic: impl Fn(&Topic) -> bool,
         has_group: impl Fn(&ConsumerGroup) -> bool,
     ) {
-        let (mut topics, mut groups) = (HashSet::new(), HashSet::new());
+        let mut topics = HashSet::new();
+        let mut groups = HashSet::new();
         self.retain(&mut |topic, group| {
             topics.insert(topic.clone());
             groups.extend(group.cloned());
@@ -97,8 +98,9 @@ mod tests {
     use crate::monitoring::{EvictionCause, Sample, Tally};
 
     fn with_every_series() -> Metrics {
-        let (metrics, topic, group) =
-            (Metrics::default(), "t".parse().unwrap(), "g".parse().unwrap());
+        let metrics = Metrics::default();
+        let topic = "t".parse().unwrap();
+        let group = "g".parse().unwrap();
         metrics.sent((&topic, MessageType::Normal), 1, [1].into_iter());
         metrics.delivered((&group, &topic), Tally::of(1), false);
         metrics.delayed(&topic, INTERVAL);

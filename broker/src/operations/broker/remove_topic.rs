@@ -121,7 +121,8 @@ impl Broker {
         closed: Timestamp,
         clients: &[Arc<Client>],
     ) -> BTreeMap<String, u64> {
-        let (queues, mut most) = (self.view.queue_ends(topic), BTreeMap::<_, u64>::new());
+        let queues = self.view.queue_ends(topic);
+        let mut most = BTreeMap::<_, u64>::new();
         for client in clients {
             for member in client.consumers.iter().filter(|member| broadcasts(member)) {
                 if member.subscriptions.iter().all(|to| to.topic != topic.as_str()) {

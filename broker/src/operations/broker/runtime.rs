@@ -14,12 +14,15 @@ pub(crate) const MACHINE_ID: &str = "machineId";
 impl Broker {
     /// The runtime statistics, sorted by name.
     pub fn runtime(&self) -> Vec<(&'static str, String)> {
-        let (status, kept) = (self.replica.group.status(), self.view.retention_stats());
+        let status = self.replica.group.status();
+        let kept = self.view.retention_stats();
         let rates = self.replica.metrics.rates();
         let index = |index: Option<raft::LogIndex>| index.map_or(0, |index| index.0);
         let span = self.replica.group.log_span().map_or(0..0, |span| span.start.0..span.end.0);
-        let (space, unresolved) = (self.replica.disk.space(), self.view.unresolved());
-        let (put, got) = (rates.put(), rates.got());
+        let space = self.replica.disk.space();
+        let unresolved = self.view.unresolved();
+        let put = rates.put();
+        let got = rates.got();
         let average = put.bytes.checked_div(put.messages).unwrap_or(0);
         let member = |member: &raft::Member| format!("{}={}", member.node_id, member.raft_addr);
         let members: Vec<String> = status.members.iter().map(member).collect();
@@ -33,8 +36,8 @@ impl Broker {
             (consumers, clients.iter().count() - consumers)
         };
         let classic = self.classic_counts();
-        let (consumers, producers) =
-            (consumers + classic.all_consumers, producers + classic.application_producers);
+        let consumers = consumers + classic.all_consumers;
+        let producers = producers + classic.application_producers;
         let applied_end = self.view.read(|state| state.applied_end);
         let unapplied = applied_end.filter(|_| status.applied < status.last);
         let unapplied = unapplied.map_or(0, |end| span.end.saturating_sub(end.0));
@@ -126,7 +129,8 @@ const DAYS: [(Series, [&str; 3]); 2] = [
 
 fn rate_entries(rates: &Rates) -> [(&'static str, String); 7] {
     let calls = |series| rates.windows(&series, |count| count.calls).0;
-    let (polls, mut hits) = (calls(Series::Polls), calls(Series::Got));
+    let polls = calls(Series::Polls);
+    let mut hits = calls(Series::Got);
     let mut misses = polls;
     for (hits, misses) in hits.iter_mut().zip(&mut misses) {
         // A response with first and repeated deliveries is counted as two.
@@ -157,7 +161,9 @@ fn percent(percent: u64) -> String {
 /// Formats an uptime as RocketMQ does.
 fn runtime(ms: u64) -> String {
     let seconds = ms / 1000;
-    let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86_400);
+    let minutes = seconds / 60;
+    let hours = seconds / 3600;
+    let days = seconds / 86_400;
     format!(
         "[ {days} days, {} hours, {} minutes, {} seconds ]",
         hours % 24,

@@ -40,7 +40,8 @@ fn add(path: &Path, names: &BTreeSet<String>) -> io::Result<()> {
 
 /// The names for `brokerStatus`; `None` unless this node has joined a RocketMQ cluster.
 pub(super) fn runtime_entry(config: &EffectiveConfig) -> Option<(&'static str, String)> {
-    let (has_joined, path) = (!config.config.rocketmq.namesrv.is_empty(), path(config));
+    let has_joined = !config.config.rocketmq.namesrv.is_empty();
+    let path = path(config);
     has_joined.then(|| match read(&path) {
         Ok(names) => ("rocketmqBrokers", Vec::from_iter(names).join(",")),
         Err(error) => ("rocketmqBrokersError", format!("read {}: {error}", path.display())),
@@ -59,7 +60,8 @@ impl Recorder {
         if names.len() == self.recorded {
             return;
         }
-        let (path, all) = (path(config), names.clone());
+        let path = path(config);
+        let all = names.clone();
         match spawn_blocking(move || add(&path, &all)).await {
             Ok(Ok(())) => *self = Self { recorded: names.len(), has_warned: false },
             Ok(Err(error)) if !self.has_warned => {

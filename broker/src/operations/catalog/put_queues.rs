@@ -27,7 +27,8 @@ impl CatalogOps {
             let why = "deduplicates, so its queues can be changed only through an upgraded node";
             return Err(Error::BadSetting { field: "the topic", why });
         }
-        let (write, permission) = (config.queues, config.permission);
+        let write = config.queues;
+        let permission = config.permission;
         let plain = QueueCounts::plain(write, permission);
         if options.local_time_ms() > 0 {
             check_local_time(&topic, options.local_time_ms())?;
@@ -102,7 +103,8 @@ impl CatalogOps {
         mut subscriptions: Vec<Subscribe>,
         deadline: Instant,
     ) -> Result<(), Error> {
-        let (found, max) = (subscriptions.len(), queues::SUBSCRIPTIONS_PER_REQUEST);
+        let found = subscriptions.len();
+        let max = queues::SUBSCRIPTIONS_PER_REQUEST;
         if found > max {
             return Err(Error::TooManyEntries { found, max });
         }

@@ -31,7 +31,8 @@ pub(crate) async fn run(
     directory: Arc<RemoteDirectory>,
     admin: AdminFanout<Arc<RemoteDirectory>>,
 ) {
-    let (mut sent, mut topics) = (HashSet::<Notice>::new(), ops.view.topics_changed());
+    let mut sent = HashSet::<Notice>::new();
+    let mut topics = ops.view.topics_changed();
     let mut complete_at = None;
     loop {
         let topics_changed = async {

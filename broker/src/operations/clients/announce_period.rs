@@ -29,7 +29,8 @@ mod tests {
 
     #[test]
     fn each_leadership_is_told_anew() {
-        let (start, mut announce_period) = (Instant::now(), AnnouncePeriod::default());
+        let start = Instant::now();
+        let mut announce_period = AnnouncePeriod::default();
         let end = announce_period.end(Term(1), start);
         assert_eq!(end, start + ANNOUNCE_PERIOD);
         assert_eq!(announce_period.end(Term(1), start + ANNOUNCE_PERIOD), end, "once is enough");

@@ -152,7 +152,8 @@ mod tests {
         let client_channels = Arc::new(ClientChannels::default());
         let (old_down, mut old) = mpsc::channel(1);
         let (new_down, mut new) = mpsc::channel(1);
-        let (first, second) = (client_channels.open(old_down), client_channels.open(new_down));
+        let first = client_channels.open(old_down);
+        let second = client_channels.open(new_down);
         client_channels.add_client(first, client("a"));
         client_channels.add_client(second, client("a"));
         let asking = Arc::clone(&client_channels);

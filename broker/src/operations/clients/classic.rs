@@ -138,7 +138,8 @@ impl ClientOps {
         let message = self.messages.half_as_sent(orphan)?;
         let stored = Stored { message, ticket: Ticket::Half(orphan.number).to_bits() };
         for connection in producers.into_iter().take(CHECK_ATTEMPTS) {
-            let (check, until) = (Content::Check(stored.clone()), Instant::now() + CHECK_TIMEOUT);
+            let check = Content::Check(stored.clone());
+            let until = Instant::now() + CHECK_TIMEOUT;
             if self.classic.request_client(connection, check, until).await.is_some() {
                 return Ok(true);
             }

@@ -93,7 +93,8 @@ impl Groups {
     pub(super) fn refresh(&mut self) {
         for name in std::mem::take(&mut self.stale) {
             let group = self.groups.get_mut(&name).expect("only this removes groups");
-            let (mut newest, mut conflicts) = (BTreeMap::new(), BTreeSet::new());
+            let mut newest = BTreeMap::new();
+            let mut conflicts = BTreeSet::new();
             for to in group.members.values().flat_map(|it| &it.consumer().subscriptions) {
                 let known = newest.entry(&to.topic).or_insert(to);
                 conflicts.extend((known.filter != to.filter).then(|| to.topic.clone()));

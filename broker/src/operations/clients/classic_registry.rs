@@ -345,8 +345,10 @@ impl Table {
             let consumers = client.into_iter().flat_map(|client| &client.consumers);
             consumers.map(|consumer| (consumer.group.clone(), topics(consumer))).collect()
         };
-        let (old, new) = (self.clients.remove(&id), new.map(Arc::new));
-        let (before, after) = (shape(old.as_deref()), shape(new.as_deref()));
+        let old = self.clients.remove(&id);
+        let new = new.map(Arc::new);
+        let before = shape(old.as_deref());
+        let after = shape(new.as_deref());
         if let Some(new) = &new {
             *self.processes.entry(process(new).to_owned()).or_default() += 1;
         }
@@ -428,7 +430,8 @@ mod tests {
 
     #[tokio::test]
     async fn members_hear_of_joins_and_departures_but_not_of_new_versions() {
-        let (all, now) = (ClassicClients::default(), Instant::now());
+        let all = ClassicClients::default();
+        let now = Instant::now();
         let notified = async |boot_id| all.pushes(boot_id, now).await.map(|pushes| pushes.len());
         assert!(all.announce(announce(1, 1, false, &[member(1, 5)]), 9, now).is_none());
         assert_eq!(notified(1).await, None);

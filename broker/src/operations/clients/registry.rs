@@ -401,7 +401,8 @@ mod tests {
             clients.announce(&puller, now);
         }
         clients.announce(&consumer("pops", &[("t", "*")]), now);
-        let (group, topic) = ("g".parse().expect("valid"), "t".parse().expect("valid"));
+        let group = "g".parse().expect("valid");
+        let topic = "t".parse().expect("valid");
         assert_eq!(clients.pull_members(&group, &topic, now), [id("a"), id("b")]);
         let later = now + PULL_MEMBER_TIMEOUT;
         clients.seen(&id("b"), later);
@@ -422,7 +423,8 @@ mod tests {
             puller.silent_ms = millis(silent);
             clients.announce(&puller, now);
         };
-        let (group, topic) = ("g".parse().expect("valid"), "t".parse().expect("valid"));
+        let group = "g".parse().expect("valid");
+        let topic = "t".parse().expect("valid");
         announce(&mut clients, PULL_MEMBER_TIMEOUT);
         assert!(clients.pull_members(&group, &topic, now).is_empty());
         announce(&mut clients, Duration::from_secs(5));

@@ -66,7 +66,8 @@ impl DeadLetterOps {
         let queue = Queue { topic: remoting::retry_topic(&group), id: SendBack::QUEUE };
         let held = self.view.queue_range(&queue.topic, queue.id)?;
         let from = self.view.read(|it| it.next_offset(&group, &queue.topic, queue.id));
-        let (from, ops) = (from.max(held.start), Arc::clone(self));
+        let from = from.max(held.start);
+        let ops = Arc::clone(self);
         if from >= held.end {
             return Ok(false);
         }
@@ -118,7 +119,8 @@ impl DeadLetterOps {
                 self.propose_failure(FailureCommand::SendBack(command), deadline).await.map(drop)
             });
             join_all(moves.collect::<Vec<_>>()).await.into_iter().collect::<Result<(), _>>()?;
-            let (group, topic) = (group.clone(), queue.topic.clone());
+            let group = group.clone();
+            let topic = queue.topic.clone();
             let commit = CommitOffset { group, topic, queue: queue.id, offset: last.next() };
             self.replica.propose(&Command::CommitOffset(commit), deadline).await?;
             if batch.len() < BATCH_SIZE {

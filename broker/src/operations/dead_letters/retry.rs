@@ -71,7 +71,8 @@ impl DeadLetterOps {
         let dedupe = request.nonce[..].try_into().ok().map(u128::from_be_bytes);
         let retry =
             Retry { reconsume_times: times.unsigned_abs() + 1, origin_id: origin_id.parse()? };
-        let (topic, queue) = (queue.topic.clone(), queue.id);
+        let topic = queue.topic.clone();
+        let queue = queue.id;
         let back = SendBack { group, topic, queue, offset, delay_ms, retry, dedupe, key_hashes };
         self.propose_failure(FailureCommand::SendBack(back), deadline).await.map(drop)
     }
@@ -107,7 +108,8 @@ impl DeadLetterOps {
         mut message: NewMessage,
         deadline: Instant,
     ) -> Result<u64, Error> {
-        let (topic, letters) = (remoting::retry_topic(&group), dead_letter_topic(&group));
+        let topic = remoting::retry_topic(&group);
+        let letters = dead_letter_topic(&group);
         let attempts = attempts.try_into().unwrap_or_default();
         key_index::shorten(&mut message.key_hashes);
         let letter = AppendDeadLetter { group, topic, queue: SendBack::QUEUE, attempts, message };

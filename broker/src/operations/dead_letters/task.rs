@@ -50,7 +50,8 @@ pub(crate) async fn run_offloaded(ops: Arc<DeadLetterOps>) {
         if !has_moved {
             tokio::time::sleep(INTERVAL).await;
         }
-        let (now, deadline) = (ops.view.now(), Instant::now() + PROPOSAL_TIMEOUT);
+        let now = ops.view.now();
+        let deadline = Instant::now() + PROPOSAL_TIMEOUT;
         let mut moves = Vec::new();
         // Messages whose last read has failed come last, so that they hold up no others.
         let expired = |failing: bool| {

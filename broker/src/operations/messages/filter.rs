@@ -36,7 +36,8 @@ impl MessageOps {
     /// may differ in their properties, so [`Self::read_matching`] alone decides.
     pub(crate) fn prefilter(&self, poll: &ReceiveRequest) -> Option<Prefilter> {
         let Filter::Sql(expression) = &poll.filter else { return None };
-        let (expression, cluster) = (Arc::clone(expression), self.filter_cluster().to_owned());
+        let expression = Arc::clone(expression);
+        let cluster = self.filter_cluster().to_owned();
         (!Retry::may_be_in(&poll.topic)).then_some(Prefilter { expression, cluster })
     }
 

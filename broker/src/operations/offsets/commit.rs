@@ -103,7 +103,8 @@ impl OffsetOps {
             }
             None => self.view.queue_ends(&topic).into_iter().map(|(id, ..)| id).collect(),
         };
-        let (found, max) = (queues.len(), ResetOffsets::MAX_QUEUES);
+        let found = queues.len();
+        let max = ResetOffsets::MAX_QUEUES;
         if found > max {
             return Err(Error::TooManyEntries { found, max });
         }

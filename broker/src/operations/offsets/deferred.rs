@@ -116,9 +116,11 @@ mod tests {
                 .into_iter()
                 .all(|it| deferred.add(it))
         );
-        let (key, other) = ((group(), topic(), QueueId(0)), (group(), topic(), QueueId(2)));
+        let key = (group(), topic(), QueueId(0));
+        let other = (group(), topic(), QueueId(2));
         assert_eq!(deferred.flush(&other).now_or_never(), Some(()));
-        let (mut early, mut late) = (pin!(deferred.flush(&key)), pin!(deferred.flush(&key)));
+        let mut early = pin!(deferred.flush(&key));
+        let mut late = pin!(deferred.flush(&key));
         assert!(poll!(&mut early).is_pending());
         assert_eq!(deferred.next_batch().now_or_never(), Some(vec![commit(0, 9), commit(1, 2)]));
         assert!(poll!(&mut early).is_pending() && poll!(&mut late).is_pending());

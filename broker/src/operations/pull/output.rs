@@ -145,7 +145,8 @@ impl<'a> Writer<'a> {
             _ => None,
         };
         let direct = direct.filter(|_| !Retry::may_be_in(&pull.topic));
-        let (mut transcoder, mut buffer) = (None, Vec::new());
+        let mut transcoder = None;
+        let mut buffer = Vec::new();
         if let (Format::Records { store_host }, Some(_)) = (format, direct) {
             transcoder = Some(Transcoder::new(&pull.topic, store_host, cluster));
             buffer.reserve_exact(
@@ -239,7 +240,8 @@ impl<'a> Writer<'a> {
         if self.buffer.len() < self.buffer.capacity() / 2 {
             self.buffer.shrink_to_fit();
         }
-        let (bytes, body) = (take(&mut self.buffer).into(), take(&mut self.buffered_bodies));
+        let bytes = take(&mut self.buffer).into();
+        let body = take(&mut self.buffered_bodies);
         self.output.parts.push(Packed { bytes, body });
     }
 }

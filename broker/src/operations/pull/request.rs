@@ -121,7 +121,8 @@ impl PullOps {
         open: &mut OpenPull,
         format: Format,
     ) -> Result<Step<Pulled>, Error> {
-        let (protocol, mut waiter) = (format.protocol(), None);
+        let protocol = format.protocol();
+        let mut waiter = None;
         let source = open.source;
         // Keeps the last fetched block cached.
         let mut _block;
@@ -232,7 +233,8 @@ impl PullOps {
         protocol: Protocol,
         pulled: &Pulled,
     ) {
-        let (mut all, bodies) = (Tally::default(), pulled.delivered.iter().map(|(_, body)| *body));
+        let mut all = Tally::default();
+        let bodies = pulled.delivered.iter().map(|(_, body)| *body);
         bodies.clone().for_each(|body| all.add(Tally::of(body)));
         if *source == Source::Leader || protocol == Protocol::Grpc {
             self.replica.metrics.delivered((&pull.group, &pull.topic), all, false);
@@ -288,7 +290,8 @@ impl PullOps {
             return Ok(Pulled::nothing(next));
         };
         let bytes = entries.iter().map(|entry| u64::from(entry.len)).sum::<u64>();
-        let (ops, pull) = (Arc::clone(self), pull.clone());
+        let ops = Arc::clone(self);
+        let pull = pull.clone();
         let read = move |size: &mut ResponseSize| ops.write_output(&pull, &entries, format, size);
         let (Output { parts, messages, cut }, lease) =
             self.replica.read_response((Some(first), bytes), max_bytes, read).await?;

@@ -26,14 +26,17 @@ enum Outcome {
 
 /// Runs until dropped.
 pub(crate) async fn run(ops: Arc<PullOps>, leader: ReadIndexClient) {
-    let (reads, mut roles) = (&ops.replica.replica_reads, ops.replica.role());
-    let (mut pause, mut snapshots) = (INTERVAL, 0);
+    let reads = &ops.replica.replica_reads;
+    let mut roles = ops.replica.role();
+    let mut pause = INTERVAL;
+    let mut snapshots = 0;
     loop {
         tokio::select! {
             () = reads.wanted.notified() => {}
             () = sleep(pause), if !reads.pause_if_idle() => {}
         }
-        let (began, role) = (Instant::now(), *roles.borrow());
+        let began = Instant::now();
+        let role = *roles.borrow();
         let outcome = tokio::select! {
             outcome = round(&ops, &leader, began + MAX_STALENESS) => outcome,
             true = async { roles.wait_for(|now| *now != role).await.is_ok() } => Outcome::NoLeader,
@@ -81,8 +84,8 @@ async fn round(ops: &PullOps, leader: &ReadIndexClient, deadline: Instant) -> Ou
     for topic in response.conflicts.iter().flat_map(|it| reads.set_conflicts(it)) {
         ops.replica.readers.wake_topic(&topic);
     }
-    let (mut roles, responder) =
-        (ops.replica.role(), (response.term, Some(NodeId(response.leader))));
+    let mut roles = ops.replica.role();
+    let responder = (response.term, Some(NodeId(response.leader)));
     let caught_up = async {
         // An index says nothing about a log that has diverged from the leader's.
         let follows = roles.wait_for(|role| (role.term.0, role.leader) == responder).await.is_ok();

@@ -152,7 +152,9 @@ impl QueryOps {
             let unread = self.range_to_browse(request, queue)?;
             heads.extend(advance(Reader { queue, unread, buffer: Vec::new() })?);
         }
-        let (mut page, mut bytes, until) = (Page::default(), 0, Instant::now() + time);
+        let mut page = Page::default();
+        let mut bytes = 0;
+        let until = Instant::now() + time;
         while let Some(((_, queue), (entry, reader))) =
             if request.oldest_first { heads.pop_first() } else { heads.pop_last() }
         {

@@ -53,7 +53,8 @@ impl QueryOps {
         if by_key {
             let unindexed = self.view.entries_by_key(&query.topic, MORE_KEYS, MAX_CANDIDATES)?;
             if !unindexed.is_empty() {
-                let (view, query) = (self.view.clone(), query.clone());
+                let view = self.view.clone();
+                let query = query.clone();
                 let (matches, is_partial) =
                     run_blocking(move || matching(&view, &query, unindexed)).await;
                 found.extend(matches);
@@ -159,8 +160,8 @@ fn matching(
     query: &Query,
     mut candidates: Vec<(QueueId, QueueEntry)>,
 ) -> (Vec<(QueueId, QueueEntry)>, bool) {
-    let (is_full, until) =
-        (candidates.len() == MAX_CANDIDATES, Instant::now() + SEARCH_TIMEOUT / 2);
+    let is_full = candidates.len() == MAX_CANDIDATES;
+    let until = Instant::now() + SEARCH_TIMEOUT / 2;
     candidates.retain(|(_, entry)| {
         (query.from..query.until).contains(&entry.visible)
             && Instant::now() < until

@@ -79,7 +79,8 @@ impl QueryOps {
             }
             found => found?,
         };
-        let (all, mut stored) = (Filter::Tags(TagFilter::ALL), Vec::new());
+        let all = Filter::Tags(TagFilter::ALL);
+        let mut stored = Vec::new();
         let mut size = ResponseSize::unlimited();
         for found in found {
             // A query by id has not decompressed GZIP bodies yet.

@@ -40,7 +40,8 @@ pub(super) fn first_consumed_at(
 ) -> Result<BTreeMap<ConsumerGroup, Timestamp>, ReadError> {
     let names = ["Ack", "CommitOffset", "DeadLetter"];
     let tags = names.map(|name| tag_named(name).expect("it is a command"));
-    let (mut found, mut searched) = (BTreeMap::new(), 0);
+    let mut found = BTreeMap::new();
+    let mut searched = 0;
     let mut next = first_since(log, applied, wanted.visible);
     let goes_on = |searched| searched < MAX_SEARCH_BYTES && Instant::now() < until;
     while next <= applied && goes_on(searched) && !wanted.groups.is_empty() {
@@ -70,7 +71,8 @@ pub(super) fn first_consumed_at(
 
 /// The first entry stamped at or after `time`. An unreadable entry was purged, so it is earlier.
 fn first_since(log: &Reader, applied: LogIndex, time: Timestamp) -> LogIndex {
-    let (mut low, mut high) = (0, applied.0 + 1);
+    let mut low = 0;
+    let mut high = applied.0 + 1;
     while low < high {
         let middle = low + (high - low) / 2;
         let entries = log.entries(LogIndex(middle), 0).unwrap_or_default();

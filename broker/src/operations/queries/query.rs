@@ -128,7 +128,8 @@ impl QueryOps {
         let (candidates, more) = match &query.question {
             MessageQuery::Id(_) | MessageQuery::Key(_) if query.topic.is_dead_letters() => {
                 // They are in no index: the state machine moves them without reading them.
-                let (view, query) = (self.view.clone(), query.clone());
+                let view = self.view.clone();
+                let query = query.clone();
                 run_blocking(move || {
                     scan(&view, &query, most, |entry| may_match(&view, &query, entry))
                 })
@@ -163,7 +164,8 @@ impl QueryOps {
             }
             None => self.view.queue_ends(&query.topic).into_iter().map(|(id, ..)| id).collect(),
         };
-        let (mut found, mut bytes) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut bytes = 0;
         for queue in queues {
             let mut from = self.view.seek(&query.topic, queue, query.from, deadline).await?;
             let end = self.view.seek(&query.topic, queue, query.until, deadline).await?;
@@ -242,7 +244,8 @@ impl QueryOps {
         if wanted.groups.is_empty() || entry.position >= QueueEntry::OFFLOADED {
             return Ok(tracks);
         }
-        let (log, applied) = (self.replica.group.reader(), self.replica.group.status().applied);
+        let log = self.replica.group.reader();
+        let applied = self.replica.group.status().applied;
         // Bounded, so that the results found so far are still returned.
         let until = deadline.min(Instant::now() + SEARCH_TIMEOUT);
         let Ok(Ok(turn)) = timeout_at(until.into(), SEARCHES.acquire()).await else {
@@ -304,7 +307,8 @@ impl QueryOps {
         rows.dedup_by(|(_, lite), (_, sum)| {
             let merges = is_lite(lite.progress.queue);
             if merges {
-                let (sum_at, at) = (&mut sum.progress, lite.progress);
+                let sum_at = &mut sum.progress;
+                let at = lite.progress;
                 sum_at.max.0 += at.max.0;
                 sum_at.next.0 += at.next.0;
                 sum_at.committed.0 += at.committed.0;
@@ -336,8 +340,10 @@ pub(crate) fn scan(
     wanted: impl Fn(&QueueEntry) -> bool,
 ) -> Result<(Vec<(QueueId, QueueEntry)>, bool), Error> {
     const STEP: u64 = 256;
-    let (topic, until) = (&query.topic, Instant::now() + SEARCH_TIMEOUT);
-    let (mut found, mut more) = (Vec::new(), false);
+    let topic = &query.topic;
+    let until = Instant::now() + SEARCH_TIMEOUT;
+    let mut found = Vec::new();
+    let mut more = false;
     'queues: for (queue, ..) in view.queue_ends(topic) {
         let first = view.seek_blocking(topic, queue, query.from)?;
         let mut end = view.seek_blocking(topic, queue, query.until)?;

@@ -39,7 +39,8 @@ impl QueryOps {
         let message =
             self.view.fetching(deadline, || self.messages.classic_message(&queue, offset)).await?;
         let id = message.system_properties.unwrap_or_default().message_id;
-        let (view, until) = (self.view.clone(), Instant::now() + SEARCH_TIMEOUT);
+        let view = self.view.clone();
+        let until = Instant::now() + SEARCH_TIMEOUT;
         let turn = timeout_at(until.into(), SEARCHES.acquire()).await;
         run_blocking(move || {
             let _turn = turn;
@@ -70,7 +71,8 @@ struct Search<'a> {
 impl Search<'_> {
     /// Looks in the order in which a message moves: timer, retry queue, dead-letter queue.
     fn track(&mut self, group: &ConsumerGroup) -> Result<Option<RetryTrack>, Error> {
-        let (retries, letters) = (remoting::retry_topic(group), dead_letter_topic(group));
+        let retries = remoting::retry_topic(group);
+        let letters = dead_letter_topic(group);
         let committed = self.view.committed_offset(group, &retries, QUEUE).unwrap_or_default();
         let due = self.timer(&retries)?;
         let retry = self.latest_in(&retries, committed)?.map(|it| it.visible);

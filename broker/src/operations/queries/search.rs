@@ -39,11 +39,13 @@ impl QueryOps {
             start = Some(entry);
         }
         let is_left = move |entry: &QueueEntry| start.is_none_or(|start| age(entry) >= age(&start));
-        let (hash, by_tag) = (tag_hash(&search.text), search.by_tag);
+        let hash = tag_hash(&search.text);
+        let by_tag = search.by_tag;
         let (mut candidates, _) = if !by_tag && !query.topic.is_dead_letters() {
             self.candidates(&query, hash, Partial::Refused, deadline).await?
         } else {
-            let (view, query) = (self.view.clone(), query.clone());
+            let view = self.view.clone();
+            let query = query.clone();
             let scan = move || {
                 let matches = |entry: &QueueEntry| match by_tag {
                     true => entry.tag_hash == hash,
@@ -85,7 +87,8 @@ impl QueryOps {
         most: usize,
         deadline: Instant,
     ) -> Result<Vec<Found>, Error> {
-        let (mut page, mut size) = (Vec::new(), ResponseSize::unlimited());
+        let mut page = Vec::new();
+        let mut size = ResponseSize::unlimited();
         while page.len() < most
             && size.bytes() < PAGE_BYTES
             && let Some((queue, entry)) = candidates.next()

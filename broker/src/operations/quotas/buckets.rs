@@ -157,7 +157,8 @@ mod tests {
 
     #[test]
     fn a_second_lets_a_seconds_worth_pass() {
-        let (buckets, now) = (Buckets::default(), Instant::now());
+        let buckets = Buckets::default();
+        let now = Instant::now();
         let of = [topic(10, 0)];
         assert_eq!(passed(&buckets, &of, 50, now), 10);
         assert_eq!(passed(&buckets, &of, 50, now + Duration::from_millis(500)), 5);
@@ -167,7 +168,8 @@ mod tests {
 
     #[test]
     fn what_is_too_large_passes_once_and_is_owed() {
-        let (buckets, now) = (Buckets::default(), Instant::now());
+        let buckets = Buckets::default();
+        let now = Instant::now();
         let of = [topic(0, 1000)];
         let large = Load { messages: 1, bytes: 5000 };
         assert_eq!(buckets.take(&of, large, now), Ok(()));
@@ -178,7 +180,8 @@ mod tests {
 
     #[test]
     fn who_owes_stops_all_and_takes_from_nobody() {
-        let (buckets, now) = (Buckets::default(), Instant::now());
+        let buckets = Buckets::default();
+        let now = Instant::now();
         let both = [topic(10, 0), client(1)];
         assert_eq!(buckets.take(&both, ONE, now), Ok(()));
         assert_eq!(buckets.take(&both, ONE, now), Err(both[1].0.clone()));
@@ -187,7 +190,8 @@ mod tests {
 
     #[test]
     fn what_was_delivered_counts_whoever_owes() {
-        let (buckets, now) = (Buckets::default(), Instant::now());
+        let buckets = Buckets::default();
+        let now = Instant::now();
         let of = [client(2)];
         (0..4).for_each(|_| buckets.charge(&of, ONE, now));
         assert!(buckets.take(&of, ONE, now + Duration::from_millis(900)).is_err());
@@ -196,7 +200,8 @@ mod tests {
 
     #[test]
     fn a_new_rate_counts_at_once_and_none_is_no_bound() {
-        let (buckets, now) = (Buckets::default(), Instant::now());
+        let buckets = Buckets::default();
+        let now = Instant::now();
         assert_eq!(passed(&buckets, &[topic(1, 0)], 5, now), 1);
         assert_eq!(passed(&buckets, &[topic(3, 0)], 5, now), 3);
         assert_eq!(passed(&buckets, &[topic(0, 0)], 5, now), 5);

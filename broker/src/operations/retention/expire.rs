@@ -33,7 +33,8 @@ pub(crate) async fn expire(
         let expire = Command::Expire(Expire { topic: topic.clone(), queue, to });
         ops.replica.propose(&expire, Instant::now() + PROPOSAL_TIMEOUT).await.map(|_| eviction)
     }));
-    let (mut proposals, mut result) = (proposals.buffer_unordered(MAX_CONCURRENT), Ok(()));
+    let mut proposals = proposals.buffer_unordered(MAX_CONCURRENT);
+    let mut result = Ok(());
     while result.is_ok()
         && let Some(outcome) = proposals.next().await
     {

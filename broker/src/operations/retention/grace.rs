@@ -67,7 +67,8 @@ mod tests {
 
     /// The values in force for settings at these seconds of a leader's term.
     fn enforced<const N: usize>(version: u64, steps: [(u64, u64); N]) -> [Option<u64>; N] {
-        let (start, mut limit) = (Instant::now(), Limit::default());
+        let start = Instant::now();
+        let mut limit = Limit::default();
         steps.map(|(second, wanted)| {
             let now = start + Duration::from_secs(second);
             let grace = Grace { period: Duration::from_mins(1), now, group_time: Timestamp(NOW) };
@@ -89,7 +90,8 @@ mod tests {
 
     #[test]
     fn setting_the_same_value_again_starts_a_new_period() {
-        let (start, mut limit) = (Instant::now(), Limit::default());
+        let start = Instant::now();
+        let mut limit = Limit::default();
         let steps = [(0, 9, 0), (1, 5, 1), (50, 5, 2), (109, 5, 2), (110, 5, 2), (111, 5, 3)];
         let enforced = steps.map(|(second, wanted, version)| {
             let now = start + Duration::from_secs(second);

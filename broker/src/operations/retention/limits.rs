@@ -50,7 +50,8 @@ impl Limits {
         ops: &RetentionOps,
     ) -> (RetentionSettings, Vec<TopicLimits>) {
         let view = &ops.view;
-        let (mut settings, topics) = (ops.replica.tunables().retention, view.topic_retentions());
+        let mut settings = ops.replica.tunables().retention;
+        let topics = view.topic_retentions();
         let grace = Grace {
             period: ops.retention_grace(),
             now: Instant::now(),
@@ -61,7 +62,8 @@ impl Limits {
         settings.bytes =
             grace.in_force(&mut self.log_bytes, nonzero(settings.bytes), log_version).unwrap_or(0);
 
-        let (mut previous, mut all) = (mem::take(&mut self.topics), Vec::new());
+        let mut previous = mem::take(&mut self.topics);
+        let mut all = Vec::new();
         for (topic, own, queues) in topics {
             tokio::task::consume_budget().await;
             let version = || {

@@ -25,7 +25,8 @@ pub(super) async fn expire_all(
     let count = view.read(|state| state.lite_topic_count(topic));
     let bounds = bounds.unwrap_or_default();
     let idle_before = bounds.0.max(idle_before.unwrap_or_default());
-    let (mut next, mut more) = ((count > 0).then_some(FIRST_QUEUE), false);
+    let mut next = (count > 0).then_some(FIRST_QUEUE);
+    let mut more = false;
     while let Some(from) = next {
         let expiry = view.read(|state| state.lite_expiry(topic, from, idle_before, bounds));
         if !expiry.to_delete.is_empty() {

@@ -44,7 +44,8 @@ impl RetentionOps {
         deadline: Instant,
     ) -> Result<PreviewRetentionResponse, Error> {
         self.replica.catch_up(deadline).await?;
-        let (ops, turn) = (Arc::clone(self), PREVIEWS.acquire().await);
+        let ops = Arc::clone(self);
+        let turn = PREVIEWS.acquire().await;
         run_blocking(move || {
             let _turn = turn;
             let topics = match &request.setting {
@@ -73,7 +74,8 @@ fn of_topic(
 }
 
 fn of_setting(ops: &RetentionOps, setting: &LiveSetting) -> Vec<(Topic, Cutoffs)> {
-    let (view, config) = (&ops.view, &ops.replica.settings.book);
+    let view = &ops.view;
+    let config = &ops.replica.settings.book;
     let mut live = view.live_settings();
     // The change itself will be refused.
     if config.check(&live, &setting.key, setting.value.as_deref()).is_err() {
@@ -107,14 +109,16 @@ fn count(
     topics: Vec<(Topic, Cutoffs)>,
     deadline: Instant,
 ) -> Result<PreviewRetentionResponse, store::Error> {
-    let (view, mut response) = (&ops.view, PreviewRetentionResponse::default());
+    let view = &ops.view;
+    let mut response = PreviewRetentionResponse::default();
     response.grace_ms = millis(ops.retention_grace());
     for (topic, cutoffs) in topics {
         let queues: Vec<QueueId> = view.read(|state| {
             state.topic(&topic).into_iter().flat_map(|it| it.queues_from(QueueId(0))).collect()
         });
         let (retained, bytes) = view.read(|it| (it.retained_of(&topic), it.topic_bytes(&topic)));
-        let (mut by_size, mut share) = (BTreeMap::new(), (0, 1));
+        let mut by_size = BTreeMap::new();
+        let mut share = (0, 1);
         match rules::excess(bytes, cutoffs.bytes).filter(|_| cutoffs.bytes > 0) {
             Some(excess)
                 if retained.bytes == bytes

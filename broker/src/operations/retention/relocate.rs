@@ -50,7 +50,9 @@ pub(super) async fn relocate_oldest(
 /// Relocates the `expected` references into a segment. Returns how many moved.
 async fn segment(ops: &Arc<RetentionOps>, base: LogOffset, expected: u64) -> Result<u64, Error> {
     let mut load = RelocationBatch::default();
-    let (mut walk, mut found, mut moved) = (ReferenceCursor::BEGIN, 0, 0);
+    let mut walk = ReferenceCursor::BEGIN;
+    let mut found = 0;
+    let mut moved = 0;
     // All references to the segment are old, so the scan can stop once they are found.
     while walk != ReferenceCursor::Done && found < expected {
         let (some, next) = ops.view.segment_references(base, walk, MAX_SCANNED)?;
@@ -97,7 +99,8 @@ impl RelocationBatch {
         if self.references == 0 {
             return Ok(0);
         }
-        let (started, bytes) = (Instant::now(), self.bytes);
+        let started = Instant::now();
+        let bytes = self.bytes;
         let messages = self.messages.into_iter().map(|((from, len), all)| {
             let references = all.into_iter().map(|lying| lying.reference).collect();
             let bytes = match ops.view.is_lost(from) {

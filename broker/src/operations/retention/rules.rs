@@ -147,7 +147,8 @@ mod tests {
 
     #[test]
     fn removed_segments_count_until_the_disk_reports_show_them() {
-        let (mut spans, began) = (RecentSpans::default(), Instant::now());
+        let mut spans = RecentSpans::default();
+        let began = Instant::now();
         let mut start = |second, start, end| {
             let now = began + Duration::from_secs(second);
             spans.as_reported(LogOffset(start)..LogOffset(end), now).start.0
@@ -160,7 +161,8 @@ mod tests {
     }
 
     fn kept(floor: u64, end: u64) -> RetentionStats {
-        let (floor, end) = (LogOffset(floor), LogOffset(end));
+        let floor = LogOffset(floor);
+        let end = LogOffset(end);
         RetentionStats { floor, end, segment: 100, ..RetentionStats::default() }
     }
 

@@ -142,13 +142,15 @@ impl Task {
         for limits in &topics {
             // Most topics need no proposal, and thousands would hold up this thread.
             tokio::task::consume_budget().await;
-            let (topic, queues) = (&limits.topic, limits.queues);
+            let topic = &limits.topic;
+            let queues = limits.queues;
             let bounds = rules.bounds(topic, limits.retention.ms);
             let idle = limits.lite_expiration_s.map(|s| Timestamp(now.0.saturating_sub(s * 1000)));
             more |= self.expire_old(topic, queues, bounds, None).await?;
             more |= lite::expire_all(&self.ops, topic, idle, bounds, None).await?;
             if let Some(before) = before {
-                let (bounds, cause) = (Some((before, before)), Some(cause));
+                let bounds = Some((before, before));
+                let cause = Some(cause);
                 if !limits.is_tiered(&self.ops.view) {
                     more |= self.expire_old(topic, queues, bounds, cause).await?;
                 }

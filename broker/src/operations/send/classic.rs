@@ -119,7 +119,8 @@ impl SendOps {
         queue: &Queue,
         config: &mut TopicConfig,
     ) -> Result<Queue, Error> {
-        let (topic, now) = (queue.topic.clone(), self.view.now());
+        let topic = queue.topic.clone();
+        let now = self.view.now();
         let found = self.view.read(|state| {
             state.topic(&topic).map(|known| (known.accepting(now), known.queue_config()))
         });
@@ -145,7 +146,8 @@ impl SendOps {
     ) -> SendOutcome {
         let topic = &queue.topic;
         let _lease = self.admit(&send.messages)?;
-        let (mut encoded, now) = (send.messages, self.view.now());
+        let mut encoded = send.messages;
+        let now = self.view.now();
         let mut decoded = decode(&encoded)?;
         let classic = decoded[0].classic.get_or_insert_default();
         let times = classic.reconsume_times;
@@ -242,7 +244,8 @@ impl SendOps {
 
     /// Refuses a message that some leader of the group could not relocate.
     pub(super) fn check_stored_size(&self, bytes: usize) -> Result<(), Error> {
-        let (max, needed) = (self.replica.classic_settings.max_stored, level::CLASSIC_SETTINGS);
+        let max = self.replica.classic_settings.max_stored;
+        let needed = level::CLASSIC_SETTINGS;
         if bytes > max {
             return Err(Error::TooLarge { bytes, max });
         }

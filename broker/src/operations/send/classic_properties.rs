@@ -90,7 +90,8 @@ impl SendOps {
         if let Some(level) = level {
             put(properties::DELAY, level.to_string());
         } else if due > now {
-            let (ahead, max) = (due.since(now), self.replica.classic_max_delay());
+            let ahead = due.since(now);
+            let max = self.replica.classic_max_delay();
             if ahead > max {
                 return Err(InvalidMessage::DeliveryTime { ahead, max }.into());
             }

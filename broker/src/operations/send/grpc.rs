@@ -146,7 +146,8 @@ impl SendOps {
 
 /// The message group or lite topic of all messages of a request, which go to one queue together.
 fn order_key(messages: &[v2::Message]) -> Result<Option<&str>, Error> {
-    let (group, lite_topic) = (group_of(&messages[0]), lite_topic_of(&messages[0]));
+    let group = group_of(&messages[0]);
+    let lite_topic = lite_topic_of(&messages[0]);
     if messages[1..].iter().any(|message| group_of(message) != group) {
         return Err(Error::MixedMessageGroups);
     }

@@ -34,8 +34,9 @@ impl TierOps {
         let why = "is not from an earlier response";
         let mut from =
             parse_cursor(&request.cursor).ok_or(Error::BadSetting { field: "cursor", why })?;
-        let (mut response, mut ranges, until) =
-            (VerifyTierResponse::default(), 0, Instant::now() + PAGE_TIME);
+        let mut response = VerifyTierResponse::default();
+        let mut ranges = 0;
+        let until = Instant::now() + PAGE_TIME;
         let mut checks = stream::FuturesOrdered::new();
         let concurrency = if request.quick { CONCURRENT_INDEXES } else { CONCURRENT_OBJECTS };
         loop {
@@ -81,7 +82,8 @@ impl TierOps {
         object: Object,
         quick: bool,
     ) -> Result<Option<DamagedObject>, TierError> {
-        let (tier, id) = (Arc::clone(&self.tier), object.id);
+        let tier = Arc::clone(&self.tier);
+        let id = object.id;
         let damage = self.tier.run(async move { tier.verify(&object, quick).await }).await?;
         Ok(damage
             .filter(|_| self.view.read(|state| state.tier.live(id.topic).contains(&id.number))))
@@ -127,7 +129,8 @@ impl TierOps {
         let urls: Vec<_> =
             header.inherited.iter().map(|it| self.tier.store.url(&directory_name(*it))).collect();
         if !urls.is_empty() {
-            let (tier, now) = (Arc::clone(&self.tier), self.view.now());
+            let tier = Arc::clone(&self.tier);
+            let now = self.view.now();
             self.tier.run(async move { tier.check_sole_user(&header, now).await }).await?;
             self.replica
                 .administer(&Command::AdoptObjects(AdoptObjects), Instant::now() + PROPOSAL_TIMEOUT)

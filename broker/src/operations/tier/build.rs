@@ -42,7 +42,9 @@ pub(super) fn build(
         record.counts.iter().map(|it| *it as usize * ObjectWriter::MESSAGE_OVERHEAD).sum();
     let mut writer =
         ObjectWriter::new(topic, record.message_bytes as usize + overhead + INDEX_BYTES);
-    let (mut bytes, mut position, mut indexed) = (0, u64::MAX, Indexed::default());
+    let mut bytes = 0;
+    let mut position = u64::MAX;
+    let mut indexed = Indexed::default();
     for (queue, mut range) in record.ranges() {
         while !range.is_empty() {
             let Some(entries) = local_entries(view, id.topic, queue, &range, PAGE)? else {

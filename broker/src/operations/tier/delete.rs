@@ -30,8 +30,8 @@ pub(super) enum Deleted {
 impl TierOps {
     /// No restore goes back before this time. A backup that is stuck keeps its last restore point.
     fn oldest_restorable(&self) -> Timestamp {
-        let (now, config) =
-            (self.view.clock().retention_time(), &self.replica.settings.book.config.backup);
+        let now = self.view.clock().retention_time();
+        let config = &self.replica.settings.book.config.backup;
         let backed_up = self.replica.metrics.backup.get().and_then(|it| it.status.latest());
         let latest =
             if config.url.is_some() { now.min(backed_up.unwrap_or_default()) } else { now };
@@ -103,7 +103,8 @@ impl TierOps {
     }
 
     async fn delete_some(&self, dropped: Dropped, directories: &[u64]) -> Result<(), Error> {
-        let (end, mut names) = (dropped.end, Vec::new());
+        let end = dropped.end;
+        let mut names = Vec::new();
         let below = self.view.read(|state| {
             let first = state.tier.topics.get(&end.topic).map_or(end.number, |it| it.forgotten);
             let below = end.number.min(first + ForgetObjects::MAX_OBJECTS);
@@ -133,8 +134,9 @@ impl TierOps {
         directory: u64,
         may_be_committed: fn(&State, ObjectName) -> bool,
     ) -> Result<(), TierError> {
-        let (view, store, directory) =
-            (self.view.clone(), self.tier.store.clone(), directory_name(directory));
+        let view = self.view.clone();
+        let store = self.tier.store.clone();
+        let directory = directory_name(directory);
         let is_orphan = move |name: &str| {
             ObjectName::parse(name).is_some_and(|name| {
                 view.read(|it| !may_be_committed(it, name) && !is_recorded(it, name))
@@ -156,7 +158,8 @@ fn may_be_committed(state: &State, ObjectName { id, term, .. }: ObjectName) -> b
 
 /// An unreadable record counts as a match.
 fn is_recorded(state: &State, name: ObjectName) -> bool {
-    let (tier, id) = (&state.tier, name.id);
+    let tier = &state.tier;
+    let id = name.id;
     tier.topics.get(&id.topic).is_some_and(|it| (it.forgotten..it.next).contains(&id.number))
         && tier.object(id.topic, id.number).ok().is_none_or(|it| ObjectName::of(&it) == name)
 }

@@ -80,8 +80,8 @@ impl Pending {
             .collect();
         let oldest = state.oldest_local_time(topic, |queue| ranges[queue.0 as usize].start)?;
         Ok(oldest.map(|oldest| {
-            let (local, next) =
-                (state.retained_of(topic), ObjectId { topic: id, number: state.tier.live(id).end });
+            let local = state.retained_of(topic);
+            let next = ObjectId { topic: id, number: state.tier.live(id).end };
             let average_bytes = local.bytes / local.references.max(1);
             Self { topic: topic.clone(), policy, next, ranges, oldest, average_bytes }
         }))
@@ -114,12 +114,13 @@ impl Pending {
         };
         let mut pages = vec![VecDeque::new(); self.ranges.len()];
         // The queues by the time of their next message, and those whose time is not known yet.
-        let (mut heads, mut messages) = (BTreeSet::new(), 0);
+        let mut heads = BTreeSet::new();
+        let mut messages = 0;
         let mut unknown: Vec<_> = (0..).map(QueueId).take(pages.len()).collect();
         loop {
             for queue in unknown.drain(..) {
-                let (entries, range) =
-                    (&mut pages[queue.0 as usize], &self.ranges[queue.0 as usize]);
+                let entries = &mut pages[queue.0 as usize];
+                let range = &self.ranges[queue.0 as usize];
                 if entries.is_empty() && !range.is_empty() {
                     let Some(more) = local_entries(view, self.next.topic, queue, range, page)?
                     else {

@@ -15,7 +15,8 @@ fn retention_ms(replica: &Replica, topic: &Topic) -> Option<u64> {
 
 /// The messages of a topic that are to be uploaded, now or later.
 pub(super) fn pending(replica: &Replica, topic: &Topic) -> Result<Option<Pending>, Error> {
-    let (view, ms) = (&replica.view, retention_ms(replica, topic));
+    let view = &replica.view;
+    let ms = retention_ms(replica, topic);
     // A topic that is no longer uploaded cannot be evicted while it has objects.
     let is_uploaded = view.tier.as_ref().is_some_and(|tier| {
         view.uploads(topic, ms) || tier.pressure().0 > 0 && view.is_tiered(topic, ms)
@@ -28,7 +29,8 @@ pub(super) fn pending(replica: &Replica, topic: &Topic) -> Result<Option<Pending
 }
 
 pub(crate) fn of_topic(replica: &Replica, topic: &Topic) -> Result<TopicTierStatus, Error> {
-    let (view, mut status) = (&replica.view, TopicTierStatus::default());
+    let view = &replica.view;
+    let mut status = TopicTierStatus::default();
     (status.topic, status.uploads) =
         (topic.to_string(), view.uploads(topic, retention_ms(replica, topic)));
     status.local_time_ms = view.own_local_time_ms(topic).unwrap_or(0);
@@ -54,7 +56,8 @@ pub(crate) fn of_group(
     replica: &Replica,
     only: Option<&Topic>,
 ) -> Result<TierStatusResponse, Error> {
-    let (view, mut status) = (&replica.view, TierStatusResponse::default());
+    let view = &replica.view;
+    let mut status = TierStatusResponse::default();
     for (topic, ..) in view.topic_retentions() {
         if only.is_none_or(|only| *only == topic) {
             status.topics.push(of_topic(replica, &topic)?);

@@ -103,7 +103,9 @@ async fn upload(ops: &Arc<TierOps>) -> Result<Duration, Error> {
     if ops.directory().is_none() {
         return Ok(INTERVAL);
     }
-    let (replica, now, pressure) = (Arc::clone(&ops.replica), ops.view.now(), ops.tier.pressure());
+    let replica = Arc::clone(&ops.replica);
+    let now = ops.view.now();
+    let pressure = ops.tier.pressure();
     let find = move || {
         let mut due = Vec::new();
         for (topic, ..) in replica.view.topic_retentions() {
@@ -126,7 +128,8 @@ async fn upload(ops: &Arc<TierOps>) -> Result<Duration, Error> {
 
 async fn offload(ops: &TierOps) -> Result<Duration, Error> {
     let topics: Vec<_> = ops.view.read(|state| state.tier.topics.keys().copied().collect());
-    let (is_usable, mut jobs) = (ops.directory().is_some() && !ops.is_store_down(), Vec::new());
+    let is_usable = ops.directory().is_some() && !ops.is_store_down();
+    let mut jobs = Vec::new();
     for topic in topics {
         tokio::task::consume_budget().await;
         let due = ops.due_offloads(topic)?.into_iter();
@@ -145,8 +148,8 @@ async fn run_all(
     ops: &TierOps,
     jobs: Vec<BoxFuture<'_, Result<bool, Error>>>,
 ) -> Result<Duration, Error> {
-    let (mut jobs, mut has_more) =
-        (stream::iter(jobs).buffer_unordered(CONCURRENT_TOPICS), Ok::<_, Error>(false));
+    let mut jobs = stream::iter(jobs).buffer_unordered(CONCURRENT_TOPICS);
+    let mut has_more = Ok::<_, Error>(false);
     while (has_more.is_ok() || !ops.is_store_down())
         && let Some(result) = jobs.next().await
     {
@@ -167,7 +170,8 @@ async fn sweep(ops: &TierOps) -> Result<Duration, Error> {
     let Some(directory) = ops.directory() else { return Ok(INTERVAL) };
     // Also keeps the wait for a store that hangs out of the measured time.
     ops.tier.check_as_leader().await?;
-    let (began, keep) = (Instant::now(), ops.replica.settings.book.config.backup.keep);
+    let began = Instant::now();
+    let keep = ops.replica.settings.book.config.backup.keep;
     ops.sweep(directory).await?;
     Ok(keep.max(began.elapsed() * SWEEP_PAUSE_FACTOR).clamp(MIN_SWEEP_INTERVAL, MAX_SWEEP_INTERVAL))
 }

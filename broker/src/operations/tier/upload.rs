@@ -20,10 +20,12 @@ const CLEANUP_TIMEOUT: Duration = Duration::from_secs(1);
 impl TierOps {
     /// Uploads the objects of a topic that are due. Returns whether more may be.
     pub(super) async fn upload_topic(&self, mut pending: Pending) -> Result<bool, Error> {
-        let (topic, view, pressure) =
-            (pending.topic.clone(), self.view.clone(), self.tier.pressure());
+        let topic = pending.topic.clone();
+        let view = self.view.clone();
+        let pressure = self.tier.pressure();
         let plan = move || {
-            let (now, mut objects) = (view.now(), Vec::new());
+            let now = view.now();
+            let mut objects = Vec::new();
             while objects.len() < OBJECTS_PER_ROUND
                 && pending.is_due(now, pressure)
                 && let Some(object) = pending.take_object(&view)?
@@ -49,8 +51,8 @@ impl TierOps {
     pub(super) async fn upload_again(&self, mut object: Object) -> Result<(), Error> {
         self.tier.check_as_leader().await?;
         let topic = self.view.read(|state| {
-            let (known, record) =
-                (state.catalog.topics.find_id(object.id.topic)?, &mut object.record);
+            let known = state.catalog.topics.find_id(object.id.topic)?;
+            let record = &mut object.record;
             for ((start, count), head) in
                 record.starts.iter_mut().zip(&mut record.counts).zip(known.heads())
             {
@@ -82,7 +84,8 @@ impl TierOps {
         (record.directory, record.term, record.nonce) =
             (directory, self.replica.role.borrow().term.0, rand::random());
         let _memory = self.tier.reserve_transfer(record.message_bytes).await;
-        let (view, topic) = (self.view.clone(), topic.clone());
+        let view = self.view.clone();
+        let topic = topic.clone();
         let (bytes, object) =
             run_blocking(move || (build(&view, &topic, &mut object), object)).await;
         let Some(bytes) = bytes? else { return Ok(None) };

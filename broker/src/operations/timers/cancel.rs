@@ -24,7 +24,8 @@ impl TimerOps {
         deadline: Instant,
     ) -> Result<(), Error> {
         self.replica.catch_up(deadline).await?;
-        let (id, until) = (handle.message_id.as_str(), handle.due.plus(TOLERANCE));
+        let id = handle.message_id.as_str();
+        let until = handle.due.plus(TOLERANCE);
         let mut next = Some(TimerId { due: handle.due.minus(TOLERANCE), number: 0 });
         while let Some(from) = next {
             if Instant::now() >= deadline {

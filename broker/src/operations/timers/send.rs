@@ -57,7 +57,8 @@ impl TimerOps {
         let (offset, recall) = match accepted {
             ScheduleResult::Queued(placed) => (Some(placed.offset), None),
             ScheduleResult::Waits { timer: TimerId { due, number }, .. } => {
-                let (broker, topic) = (self.replica.name().clone(), topic.clone());
+                let broker = self.replica.name().clone();
+                let topic = topic.clone();
                 let message_id = message_id.parse()?;
                 (None, Some(RecallHandle { broker, topic, due, number, message_id }))
             }

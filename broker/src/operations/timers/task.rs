@@ -36,7 +36,8 @@ pub(crate) async fn run(ops: Arc<TimerOps>) {
     let view = &ops.view;
     loop {
         view.timer_alarm().arm();
-        let (due, now) = (view.next_timer(), view.now());
+        let due = view.next_timer();
+        let now = view.now();
         match due {
             Some(due) if due <= now => task.fire().await,
             due => {

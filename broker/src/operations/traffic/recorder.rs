@@ -47,7 +47,8 @@ pub(crate) struct Traffic {
 impl Traffic {
     /// The count over the slots of a span, and the time since the first of them began.
     pub(crate) fn window(&self, span: Span, series: &Series) -> (Count, Duration) {
-        let (mut sum, mut start) = (Count::default(), self.now);
+        let mut sum = Count::default();
+        let mut start = self.now;
         for (begin, counts) in self.histories.iter().flat_map(|it| it.kept(span, self.now)) {
             sum = sum.plus(counts.get(series).copied().unwrap_or_default());
             start = start.min(begin);
@@ -113,8 +114,8 @@ impl TrafficOps {
         let (recorded, last_id) =
             self.view.read(|state| (state.traffic.history.clone(), state.traffic.last_id));
         let unapplied = pending.commands.iter().filter(|command| command.id != last_id);
-        let (fresh, mut unrecorded) =
-            (self.replica.metrics.rates().unrecorded(only), History::default());
+        let fresh = self.replica.metrics.rates().unrecorded(only);
+        let mut unrecorded = History::default();
         for entry in unapplied.flat_map(|command| &command.counts).chain(&fresh) {
             if only.is_none_or(|only| *only == entry.0) {
                 unrecorded.add(now, entry, |_, _| ());
@@ -125,7 +126,8 @@ impl TrafficOps {
 
     /// Proposes the counts since the last call, and returns the number of commands that this took.
     pub(crate) async fn record_traffic(&self) -> u32 {
-        let (_turn, mut proposed) = (self.recorder.turn.lock().await, 0);
+        let _turn = self.recorder.turn.lock().await;
+        let mut proposed = 0;
         if self.replica.leading().is_err() || self.replica.disk.is_full() {
             return proposed;
         }
@@ -153,7 +155,8 @@ impl TrafficOps {
                 self.recorder.pending().commands.pop_front();
                 proposed += 1;
             } else {
-                let (now, mut pending) = (self.view.now(), self.recorder.pending());
+                let now = self.view.now();
+                let mut pending = self.recorder.pending();
                 pending.local.expire(now);
                 command.counts.iter().for_each(|it| pending.local.add(now, it, |_, _| ()));
                 pending.commands.pop_front();

@@ -96,7 +96,8 @@ pub(crate) async fn run(ops: Arc<TrafficOps>) {
             previous = None;
             continue;
         }
-        let (tick, started) = (now / INTERVAL_MS + 1, Instant::now());
+        let tick = now / INTERVAL_MS + 1;
+        let started = Instant::now();
         let traffic = ops.replica_traffic(None);
         if let Some((last_tick, then, before)) = previous.take() {
             let seconds = started.duration_since(then).as_secs_f64();
@@ -119,7 +120,8 @@ async fn points(
 ) -> Result<Box<[(Subject, Point)]>, Error> {
     let count = |series| counts.get(&series).copied().unwrap_or(0);
     let total = Point { produced: count(Series::Put), delivered: count(Series::Got), lag: 0 };
-    let (mut points, mut deliveries) = (vec![(Subject::All, total)], HashMap::new());
+    let mut points = vec![(Subject::All, total)];
+    let mut deliveries = HashMap::new();
     for (series, &messages) in &counts {
         if let Series::Sent(topic) = series {
             let point = Point { produced: messages, ..Point::default() };

@@ -36,8 +36,10 @@ pub(crate) async fn run(ops: Arc<TransactionOps>) {
     if Bug::B34.is_injected() && ops.view.next_check(|_| true).is_some() {
         return;
     }
-    let (view, alarm) = (&ops.view, ops.view.check_alarm());
-    let (mut backoffs, mut busy) = (Backoffs::default(), HashSet::new());
+    let view = &ops.view;
+    let alarm = ops.view.check_alarm();
+    let mut backoffs = Backoffs::default();
+    let mut busy = HashSet::new();
     let mut turns = FuturesUnordered::new();
     loop {
         alarm.arm();

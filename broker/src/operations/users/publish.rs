@@ -16,7 +16,8 @@ pub(crate) fn initial_user(config: &Config) -> Result<Option<Record>, InvalidSet
 
 /// Gives the users in this node's state to its authorizer, now and whenever they change.
 pub(crate) fn publish_users(view: &View, security: &Security, config: &Config) {
-    let (authorizer, cluster) = (security.authorizer().cloned(), config.cluster.clone());
+    let authorizer = security.authorizer().cloned();
+    let cluster = config.cluster.clone();
     let data_dir = config.data_dir.clone();
     view.on_users(move |records| match &authorizer {
         Some(authorizer) => authorizer.users().set_own(&cluster, records),

@@ -60,7 +60,8 @@ impl UserSync {
     }
 
     async fn store(&self, record: &Record) -> bool {
-        let (user, deadline) = (&record.name, Instant::now() + PROPOSAL_TIMEOUT);
+        let user = &record.name;
+        let deadline = Instant::now() + PROPOSAL_TIMEOUT;
         match self.ops.put_user(record.clone(), record.version, deadline).await {
             Ok(()) => info!(user, "user stored in this broker group"),
             Err(error) if error.outcome() == ErrorOutcome::Rejected => {

@@ -37,8 +37,10 @@ impl Signals {
         let topics = watch::Sender::new(0);
         let groups = broadcast::Sender::new(GROUP_CHANGES_CAPACITY);
         let live_settings = watch::Sender::new(0);
-        let (checks, timers) = (Alarm::default(), Alarm::default());
-        let (users, on_users) = (watch::Sender::new(0), OnceLock::new());
+        let checks = Alarm::default();
+        let timers = Alarm::default();
+        let users = watch::Sender::new(0);
+        let on_users = OnceLock::new();
         Arc::new(Signals {
             waiting,
             readers,

@@ -233,8 +233,8 @@ impl View {
         let local = self.local_offset_at(topic, queue, time)?;
         let object = self.read(|state| {
             let Some((id, known)) = state.catalog.topics.find(topic) else { return Ok(None) };
-            let (cold, start) =
-                (state.tier.cold(id), known.offsets(queue).unwrap_or_default().start);
+            let cold = state.tier.cold(id);
+            let start = known.offsets(queue).unwrap_or_default().start;
             let number =
                 state.tier.partition_point(id, cold.clone(), |it| it.last_time < time.0)?;
             let is_cold = cold.contains(&number) && known.is_offloaded(queue, start);

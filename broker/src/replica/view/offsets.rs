@@ -105,7 +105,8 @@ impl View {
         (group, topic): (&ConsumerGroup, &Topic),
         rows: &mut Vec<(Topic, Backlog)>,
     ) -> Result<(), Error> {
-        let (now, mut after) = (self.now(), None);
+        let now = self.now();
+        let mut after = None;
         loop {
             after = self.read(|state| {
                 let mut last = None;

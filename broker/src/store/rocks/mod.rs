@@ -253,7 +253,8 @@ impl Kv for Rocks {
         })?;
         {
             let config = RocksConfig { path: into.to_owned(), ..self.config.clone() };
-            let (options, families) = (options(config.memtable_bytes), families(&config));
+            let options = options(config.memtable_bytes);
+            let families = families(&config);
             let opened = DB::open_cf_descriptors_read_only(&options, into, families, false);
             let db = RwLock::new(Some(OpenDb(opened.map_err(store("open the copy of"))?)));
             visit_checkpoint(&Self {

@@ -96,11 +96,13 @@ impl Scope {
 
     async fn list(&self) -> Result<Report> {
         let mut rows = Rows::new(["broker", "backup id", "snapshots", "earliest", "latest"]);
-        let (mut listed, mut damage) = (Vec::new(), Vec::new());
+        let mut listed = Vec::new();
+        let mut damage = Vec::new();
         let mut notes = Vec::new();
         for (broker, backup) in self.backups().await? {
-            let (id, snapshots, points) =
-                (backup.id(), backup.generations(), backup.restore_points());
+            let id = backup.id();
+            let snapshots = backup.generations();
+            let points = backup.restore_points();
             let mut row = |earliest, latest| {
                 rows.push([broker.clone(), id.to_owned(), snapshots.to_string(), earliest, latest]);
             };
@@ -170,13 +172,15 @@ impl Scope {
         }
         bar.finish_and_clear();
         let mut rows = Rows::new(["broker", "backup id", "objects", "size", "result"]);
-        let (mut listed, mut damage) = (Vec::new(), Vec::new());
+        let mut listed = Vec::new();
+        let mut damage = Vec::new();
         for (broker, id, mut verified) in results {
             if let Some(dir) = restore_in.filter(|_| verified.damage.is_empty()) {
                 verified.damage.extend(self.try_restore(&broker, &id, dir).await?);
             }
-            let (objects, bytes, intact) =
-                (verified.objects, verified.bytes, verified.damage.is_empty());
+            let objects = verified.objects;
+            let bytes = verified.bytes;
+            let intact = verified.damage.is_empty();
             listed.push(json!({"broker": broker, "backup_id": id, "objects": objects, "bytes": bytes, "intact": intact}));
             let result = if intact { "intact" } else { "incomplete" };
             rows.push([

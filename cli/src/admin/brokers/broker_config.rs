@@ -36,7 +36,9 @@ pub struct Get {
 
 impl Get {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
-        let (mut json, mut texts, mut errors) = (Vec::new(), Vec::new(), Vec::new());
+        let mut json = Vec::new();
+        let mut texts = Vec::new();
+        let mut errors = Vec::new();
         let nodes = self.of.nodes(session).await?;
         let responses = join_all(nodes.iter().map(|node| config(session, node))).await;
         for (node, response) in nodes.iter().zip(responses) {

@@ -142,7 +142,8 @@ async fn topics_of(session: &Session, broker: &str) -> Result<Vec<String>, Failu
 }
 
 fn waiting(broker: &str, pending: &[Pending]) -> Report {
-    let (mut rows, mut listed) = (Rows::new(["topic", "waiting for"]), Vec::new());
+    let mut rows = Rows::new(["topic", "waiting for"]);
+    let mut listed = Vec::new();
     for it in pending {
         rows.push([it.topic.clone(), it.to_string()]);
         let kind = it.kind().as_str_name().to_lowercase();

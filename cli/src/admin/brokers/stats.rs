@@ -42,7 +42,8 @@ impl BrokerStatus {
             found.push((node, response));
         }
         let mut json = Vec::new();
-        let (mut texts, mut errors) = (Vec::new(), Vec::new());
+        let mut texts = Vec::new();
+        let mut errors = Vec::new();
         for (node, response) in &found {
             let runtime: BTreeMap<&str, &str> = match response {
                 Ok(response) => {
@@ -82,7 +83,9 @@ pub(crate) async fn traffic(
     let nodes: Vec<Node> = groups.iter().flat_map(nodes::nodes).collect();
     let responses = join_all(nodes.iter().map(|node| stats(session, node))).await;
     let header = ["broker", "node", "version", "in TPS", "out TPS", "in today", "out today"];
-    let (mut rows, mut traffic, mut errors) = (Rows::new(header), Vec::new(), Vec::new());
+    let mut rows = Rows::new(header);
+    let mut traffic = Vec::new();
+    let mut errors = Vec::new();
     for (node, response) in nodes.iter().zip(responses) {
         let response = match response {
             Ok(response) => response,
@@ -103,7 +106,8 @@ pub(crate) async fn traffic(
         };
         let stored = today("msgPutTotalTodayNow", "msgPutTotalTodayMorning");
         let delivered = today("msgGetTotalTodayNow", "msgGetTotalTodayMorning");
-        let (into, out) = (rate("putTps"), rate("getFoundTps"));
+        let into = rate("putTps");
+        let out = rate("getFoundTps");
         traffic.push(json!({
             "broker": node.broker,
             "node_id": node.node_id,
@@ -280,7 +284,9 @@ impl BrokerConsumeStats {
             "lag",
             heading("last time (UTC)"),
         ];
-        let (mut rows, mut json, mut total) = (Rows::new(header), Vec::new(), 0);
+        let mut rows = Rows::new(header);
+        let mut json = Vec::new();
+        let mut total = 0;
         let groups = consumer_group::groups(session).await?;
         let bar = progress::bar("consumer groups", groups.len() as u64);
         for group in groups {

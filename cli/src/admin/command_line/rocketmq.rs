@@ -180,7 +180,8 @@ pub(crate) fn with_flags(command: Command) -> Command {
         if let Some(id) = known {
             return command.mut_arg(id, |arg| arg.alias(flag.long));
         }
-        let (accepts, about) = (flag.accepts, flag.about);
+        let accepts = flag.accepts;
+        let about = flag.about;
         let check = move |value: &str| match accepts {
             Anything => Ok(value.to_owned()),
             Only(wanted) if wanted.eq_ignore_ascii_case(value) => Ok(value.to_owned()),

@@ -70,7 +70,8 @@ impl Status {
         }
         let header =
             ["client id", "type", "address", "language", "version", "holds", "again", "oldest", ""];
-        let (mut rows, mut json) = (Rows::new(header), Vec::new());
+        let mut rows = Rows::new(header);
+        let mut json = Vec::new();
         let none = InFlightStats::default();
         let one = |id: &str, connection: Option<&Connection>| {
             let in_flight = in_flight.get(id).unwrap_or(&none);

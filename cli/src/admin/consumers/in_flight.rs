@@ -56,7 +56,8 @@ impl List {
             ]);
         }
         let json: Vec<_> = response.messages.iter().map(as_json).collect();
-        let (group, truncated) = (self.group.as_str(), response.truncated);
+        let group = self.group.as_str();
+        let truncated = response.truncated;
         let json = json!({ "group": group, "messages": json, "truncated": truncated });
         let report = Report::new(json).rows(rows);
         Ok(match truncated {

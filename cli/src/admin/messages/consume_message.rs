@@ -106,7 +106,8 @@ impl Consume {
         }
         let filter = FilterExpression::tag(&self.expression);
         consumer.assign(topic, &queues, filter).await.map_err(|error| failure(&error))?;
-        let (mut ends, mut next) = (BTreeMap::new(), BTreeMap::new());
+        let mut ends = BTreeMap::new();
+        let mut next = BTreeMap::new();
         for queue in &queues {
             if let Some(end) = self.end {
                 ends.insert(queue.clone(), seek_to(consumer, queue, end).await?);
@@ -134,7 +135,9 @@ impl Consume {
             ends.get(message.queue()).is_none_or(|end| message.offset() < *end)
         };
         let most = self.most as usize;
-        let (mut messages, mut empty_polls, mut filtered) = (Vec::new(), 0, 0);
+        let mut messages = Vec::new();
+        let mut empty_polls = 0;
+        let mut filtered = 0;
         while messages.len() < most {
             if filtered >= MAX_FILTERED {
                 bail!(

@@ -44,7 +44,8 @@ impl Check {
         let producer = producer.build().await.map_err(|error| failure(&error))?;
         let body = "x".repeat(usize::try_from(self.size)?);
         let bar = progress::bar("sends", self.amount);
-        let (mut times, mut refused) = (Vec::new(), Vec::new());
+        let mut times = Vec::new();
+        let mut refused = Vec::new();
         for _ in 0..self.amount {
             let started = Instant::now();
             match producer.send(Message::new(self.topic.as_str(), body.clone())).await {

@@ -52,7 +52,8 @@ impl List {
         };
         let first = page(session, all.clone()).await?;
         let waiting = first.stretches.iter().map(|stretch| stretch.waiting).sum::<u64>();
-        let (mut found, mut more) = (Vec::new(), false);
+        let mut found = Vec::new();
+        let mut more = false;
         for stretch in first.stretches {
             let broker: BrokerName = stretch.broker_name.parse()?;
             let mut timers = stretch.timers;

@@ -27,8 +27,10 @@ pub(super) async fn read(
     topic: &str,
     stored: &StoredMessage,
 ) -> Result<Vec<Track>, Failure> {
-    let (topic, broker_name) = (topic.to_owned(), stored.broker_name.clone());
-    let (queue_id, offset) = (stored.queue_id, stored.offset);
+    let topic = topic.to_owned();
+    let broker_name = stored.broker_name.clone();
+    let queue_id = stored.queue_id;
+    let offset = stored.offset;
     let mut retries = TrackRetriesRequest::default();
     (retries.topic, retries.broker_name) = (topic.clone(), broker_name.clone());
     (retries.queue_id, retries.offset) = (queue_id, offset);

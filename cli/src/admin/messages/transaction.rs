@@ -166,7 +166,8 @@ impl Resolve {
             self.confirmation
                 .get(&format!("permanently discard the message of transaction {id}{content}"))?;
         }
-        let (transaction_id, commit) = (self.id.clone(), self.commit);
+        let transaction_id = self.id.clone();
+        let commit = self.commit;
         let request = ResolveTransactionRequest { transaction_id, commit };
         let response =
             session.call(request, |mut c, r| async move { c.resolve_transaction(r).await }).await?;

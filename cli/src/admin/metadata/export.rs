@@ -113,8 +113,8 @@ impl Configs {
         if let Some(why) = settings.failure() {
             anyhow::bail!("nothing was exported: {why}");
         }
-        let (report, text) =
-            (Report::new(settings.json().clone()), format!("{:#}", settings.json()));
+        let report = Report::new(settings.json().clone());
+        let text = format!("{:#}", settings.json());
         let Some(directory) = self.directory else { return Ok(report.document(&text)) };
         let path = directory.join("configs.json");
         std::fs::create_dir_all(&directory)

@@ -122,7 +122,8 @@ fn report(file: &Metadata, plan: &Plan, dry_run: bool) -> Report {
              updateSubGroup and apply"
         ));
     }
-    let (topics, groups) = (count(&plan.topics, Status::New), count(&plan.groups, Status::New));
+    let topics = count(&plan.topics, Status::New);
+    let groups = count(&plan.groups, Status::New);
     let new = format!("{topics} topics and {groups} consumer groups");
     report.line(match dry_run {
         true => format!("dry run: {new} would be created; nothing was changed"),

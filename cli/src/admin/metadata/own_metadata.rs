@@ -97,7 +97,8 @@ struct QuotaEntry {
 impl Metadata {
     pub(super) fn of_raftmq(text: &str) -> Result<Self> {
         let file: File = serde_json::from_str(text)?;
-        let (mut this, mut errors) = (Self::default(), Vec::new());
+        let mut this = Self::default();
+        let mut errors = Vec::new();
         for entry in file.topics {
             let name = format!("topic {:?}", entry.name);
             errors.extend(this.own_topic(entry).err().map(|e| format!("{name}: {e:#}")));

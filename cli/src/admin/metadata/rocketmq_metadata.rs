@@ -126,9 +126,11 @@ impl Metadata {
         }
         let TopicEntry { read_queue_nums: read, write_queue_nums: write, perm, .. } = entry;
         ensure!(perm <= ALL_BITS, "perm {perm} is invalid; 2 is write, 4 is read, 6 is both");
-        let (mut notes, mut lite) = (Vec::new(), AttributeMap::new());
+        let mut notes = Vec::new();
+        let mut lite = AttributeMap::new();
         // In RocketMQ, a topic without a type accepts every type.
-        let (mut kind, mut retention_ms) = ("MIXED".to_owned(), 0);
+        let mut kind = "MIXED".to_owned();
+        let mut retention_ms = 0;
         for (key, value) in entry.attributes.unwrap_or_default() {
             match (key.as_str(), value.as_str()) {
                 ("cleanup.policy", "COMPACTION") => {

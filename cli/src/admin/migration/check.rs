@@ -79,7 +79,8 @@ pub(super) async fn run(
     topics: &[Topic<'_>],
     cache: &mut Cache,
 ) -> Result<BTreeSet<Finding>> {
-    let (mut check, mut sources) = (Check::default(), BTreeMap::new());
+    let mut check = Check::default();
+    let mut sources = BTreeMap::new();
     for topic in topics {
         check.topic = Some(topic.name.to_owned());
         check.topic_kind(topic).await?;
@@ -186,7 +187,8 @@ impl Check {
 
     async fn consumers(&mut self, topic: &Topic<'_>, cache: &mut Cache) -> Result<()> {
         for group in topic.groups().await? {
-            let (name, members) = (&group.name, group.members(topic.name));
+            let name = &group.name;
+            let members = group.members(topic.name);
             self.clients.extend_from_slice(members);
             let pops = match members.first() {
                 None => cache.scans.inventory(topic.old).await.has_popped(topic.name, name),

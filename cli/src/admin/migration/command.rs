@@ -210,7 +210,9 @@ impl MoveTopic {
         client: &Client,
         mut brokers: KnownBrokers,
     ) -> Result<Report> {
-        let (began, mut cache, mut was_complete) = (Instant::now(), Cache::default(), false);
+        let began = Instant::now();
+        let mut cache = Cache::default();
+        let mut was_complete = false;
         loop {
             let old = read_old(client, &mut brokers).await?;
             cache.scans.begin_poll();
@@ -252,7 +254,8 @@ impl MoveTopic {
         client: &Client,
         mut brokers: KnownBrokers,
     ) -> Result<Report> {
-        let (session, began) = (new.session, Instant::now());
+        let session = new.session;
+        let began = Instant::now();
         let mut old = read_old(client, &mut brokers).await?;
         if !old.missing.is_empty() && self.needs_all_brokers(&old, new) {
             old.missing.values().for_each(|reason| print_line(&format!("waiting: {reason}")));
@@ -262,7 +265,8 @@ impl MoveTopic {
             }
         }
         let wait = self.wait().saturating_sub(began.elapsed());
-        let (names, mut cache) = (self.select(&old, new)?, Cache::default());
+        let names = self.select(&old, new)?;
+        let mut cache = Cache::default();
         let (mut topics, mut status) = self.describe(&names, &old, new).await;
         topics.retain(|topic| topic.record.stage() == Stage::NotStarted);
         if goal != Goal::Rollback && !topics.is_empty() {
@@ -305,7 +309,8 @@ impl MoveTopic {
             cache,
             load: target.brokers.keys().map(|name| (name.clone(), new.queues_on(name))).collect(),
         };
-        let (skipped, now) = (&self.skipped, Instant::now());
+        let skipped = &self.skipped;
+        let now = Instant::now();
         let run =
             Run { session, client, skipped, brokers, next_renewal: now, plan, moving, status };
         Ok(Box::pin(run.until(now + wait)).await)
@@ -337,7 +342,8 @@ impl MoveTopic {
         old: &'a OldCluster<'a>,
         new: &'a NewCluster<'a>,
     ) -> (Vec<Topic<'a>>, Status) {
-        let (mut topics, mut status) = (Vec::new(), Status::default());
+        let mut topics = Vec::new();
+        let mut status = Status::default();
         for name in names {
             let topic = Topic::new(name, old, new, &self.skipped);
             let mut record = topic.record.clone();

@@ -35,7 +35,8 @@ impl Topic<'_> {
         let position = |offsets, filter| Position { offsets, filter, tolerated_from_ms };
         let mut readers = Vec::new();
         for group in self.groups().await? {
-            let (name, members) = (&group.name, group.members(self.name));
+            let name = &group.name;
+            let members = group.members(self.name);
             if group.broadcasts() {
                 // They forget their offsets in closed queues.
                 for member in members.iter().filter(|_| !self.is_finished()) {
@@ -91,7 +92,8 @@ impl Topic<'_> {
 
     /// The half messages, delayed messages, retries and unacknowledged messages.
     pub(super) async fn pending(&self, side: Side, cache: &mut Cache) -> Result<Vec<String>> {
-        let (groups, mut left) = (self.groups().await?, Vec::new());
+        let groups = self.groups().await?;
+        let mut left = Vec::new();
         if side == Side::RocketMq {
             let concerns_it = |it: &&Pending| match (&it.topic, &it.group) {
                 (_, Some(group)) if self.skipped.contains(group) => false,

@@ -109,7 +109,8 @@ impl Topic<'_> {
     /// Imports the consumer groups, and makes each start at the topic's first message here,
     /// also one that is offline.
     pub(super) async fn import_groups(&self) -> Result<()> {
-        let (session, mut subscriptions) = (self.new.session, Vec::new());
+        let session = self.new.session;
+        let mut subscriptions = Vec::new();
         import(session, &self.metadata().await?).await?;
         for group in self.old.groups_of(self.name).await?.iter().filter(|it| !it.broadcasts()) {
             let mut subscription = Subscription::default();

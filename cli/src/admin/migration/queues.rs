@@ -93,7 +93,8 @@ impl Topic<'_> {
         unmatched: &mut Unmatched,
     ) -> Lag {
         let Position { offsets, filter, tolerated_from_ms } = position;
-        let (mut lag, mut time_left) = (Lag::default(), SCAN_TIME);
+        let mut lag = Lag::default();
+        let mut time_left = SCAN_TIME;
         for (queue, held) in queues {
             let from = offsets.get(queue).copied().unwrap_or(0).max(held.start);
             if from >= held.end || filter.matches_all() && tolerated_from_ms.is_none() {
@@ -101,7 +102,8 @@ impl Topic<'_> {
                 continue;
             }
             let key = (self.name.to_owned(), queue.clone(), filter.clone());
-            let (known, began) = (unmatched.0.entry(key).or_default(), Instant::now());
+            let known = unmatched.0.entry(key).or_default();
+            let began = Instant::now();
             if !known.contains(&from) {
                 *known = from..from;
             }

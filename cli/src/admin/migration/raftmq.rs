@@ -47,7 +47,8 @@ impl Target {
         let nodes = selector.nodes(session).await?;
         let read = |node| try_join(broker_config::config(session, node), stats(session, node));
         let configs = join_all(nodes.iter().map(read)).await;
-        let (mut target, mut errors) = (Self::default(), BTreeMap::new());
+        let mut target = Self::default();
+        let mut errors = BTreeMap::new();
         for (node, config) in nodes.into_iter().zip(configs) {
             let (entries, runtime) = match config {
                 Ok((config, stats)) => (config.entries, stats.runtime),
@@ -202,12 +203,13 @@ impl<'a> NewCluster<'a> {
         request: Frame,
         parse: impl Fn(&str, Frame) -> Result<T>,
     ) -> Result<T> {
-        let (groups, mut found) =
-            (self.session.broker_groups().await?, Err(anyhow!("no node is known")));
+        let groups = self.session.broker_groups().await?;
+        let mut found = Err(anyhow!("no node is known"));
         let nodes =
             groups.into_iter().find(|it| it.broker_name == broker).unwrap_or_default().members;
         for node in nodes {
-            let (connector, address) = (&self.session.operator.connector, &node.client_address);
+            let connector = &self.session.operator.connector;
+            let address = &node.client_address;
             let response = connector.call_remoting_unchecked(address, request.clone()).await;
             found = response.and_then(|response| parse(address, response));
             if found.is_ok() {

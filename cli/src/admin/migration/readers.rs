@@ -23,7 +23,8 @@ impl Topic<'_> {
         for group in self.groups().await?.iter().filter(|it| !it.broadcasts()) {
             let name = &group.name;
             for host in self.hosts.iter().filter(|host| host.write_queues > 0) {
-                let (broker, mut position) = (&host.broker_name, Position::default());
+                let broker = &host.broker_name;
+                let mut position = Position::default();
                 let subscription = host.subscriptions.iter().find(|it| it.group == *name);
                 if subscription.is_some_and(|it| it.has_consumed != Some(false)) {
                     position.offsets = self.new.committed(name, self.name).await?;
@@ -92,7 +93,8 @@ impl Topic<'_> {
         let brokers = self.brokers(side);
         let mut absent = Vec::new();
         for group in self.groups().await? {
-            let (name, members) = (&group.name, group.members(self.name));
+            let name = &group.name;
+            let members = group.members(self.name);
             if side == Side::RaftMq {
                 for broker in &brokers {
                     let here = self.new.group(broker, name).await?;

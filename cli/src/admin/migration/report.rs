@@ -94,10 +94,11 @@ impl Status {
     }
 
     fn details(&self) -> Report {
-        let (mut rows, mut topics) =
-            (Rows::new(["topic", "stage", "ordered", "waiting for"]), Vec::new());
+        let mut rows = Rows::new(["topic", "stage", "ordered", "waiting for"]);
+        let mut topics = Vec::new();
         for (name, topic) in &self.topics {
-            let (stage, waits) = (topic.stage_name(), &topic.waits);
+            let stage = topic.stage_name();
+            let waits = &topic.waits;
             let TopicMove { ordered, hold_expired, .. } = topic.record;
             topics.push(json!({
                 "topic": name, "stage": stage, "ordered": ordered, "waiting_for": waits,

@@ -74,7 +74,8 @@ impl Topic<'_> {
                 .collect(),
         };
         for address in &self.old.client.name_servers {
-            let (route, mut is_any_writable) = (self.route(address).await?, false);
+            let route = self.route(address).await?;
+            let mut is_any_writable = false;
             for (broker, _) in &brokers {
                 let found = route.is_writable(broker);
                 ensure!(found.is_some(), "the route at {address} lacks the master of {broker}");
@@ -135,7 +136,8 @@ impl Topic<'_> {
             perm: perm(host.allowed()) & !mask,
             topic_sys_flag: 0,
         }));
-        let (client, body) = (self.old.client, json!({ "queueDatas": queues }).to_string());
+        let client = self.old.client;
+        let body = json!({ "queueDatas": queues }).to_string();
         let request = |code| Frame::new(code).with("topic", self.name);
         sleep(REDIRECT_DELAY).await;
         for address in &client.name_servers {

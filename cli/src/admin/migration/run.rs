@@ -85,7 +85,8 @@ impl Run<'_> {
 
     /// Renews the holds of this command's topics when that is due, even while RocketMQ is down.
     async fn renew_holds(&mut self) -> Result<()> {
-        let (now, timeout) = (Instant::now(), self.plan.hold_timeout_seconds);
+        let now = Instant::now();
+        let timeout = self.plan.hold_timeout_seconds;
         if now < self.next_renewal {
             return Ok(());
         }

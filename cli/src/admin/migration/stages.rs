@@ -58,7 +58,8 @@ struct Mover<'a> {
 
 impl Mover<'_> {
     async fn step(mut self) -> Result<Step> {
-        let (stage, goal) = (self.topic.record.stage(), self.plan.goal);
+        let stage = self.topic.record.stage();
+        let goal = self.plan.goal;
         if let Some(ordered) = self.plan.ordered.filter(|it| *it != self.topic.record.ordered) {
             ensure!(
                 stage <= Stage::Announced
@@ -301,7 +302,8 @@ impl Mover<'_> {
     }
 
     async fn roll_back(&mut self) -> Result<Step> {
-        let (mut access, mut next) = (Access::Original, Stage::RolledBack);
+        let mut access = Access::Original;
+        let mut next = Stage::RolledBack;
         if self.topic.record.ordered && !self.plan.force {
             (access, next) = (Access::WriteOnly, Stage::RolledBackHeld);
             if self.topic.sources.iter().any(|source| source.config.perm & READ != 0) {

@@ -53,7 +53,8 @@ pub(super) struct Source<'a> {
 
 impl Source<'_> {
     pub(super) fn config_for(&self, access: Access) -> TopicConfig {
-        let (mut config, original) = (self.config.clone(), &self.original);
+        let mut config = self.config.clone();
+        let original = &self.original;
         config.perm = original.perm
             & !match access {
                 Access::Original => 0,
@@ -91,7 +92,8 @@ impl<'a> Topic<'a> {
         new: &'a NewCluster<'a>,
         skipped: &'a [String],
     ) -> Self {
-        let (mut record, mut sources) = (new.record(name), Vec::new());
+        let mut record = new.record(name);
+        let mut sources = Vec::new();
         let is_untouched = record.stage() <= Stage::Announced;
         for (broker, config) in old.hosts(name) {
             let known = record.sources.iter().find(|it| it.broker_name == broker.name);

@@ -57,7 +57,8 @@ pub struct AddLearner {
 
 impl AddLearner {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
-        let (node_id, raft_address) = (self.node_id, self.raft_address.clone());
+        let node_id = self.node_id;
+        let raft_address = self.raft_address.clone();
         let change = Change::AddLearner(WireAddLearner { node_id, raft_address });
         let broker = &self.group.broker;
         let changed = apply(session, broker, change).await?;
@@ -86,7 +87,8 @@ pub struct Promote {
 
 impl Promote {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
-        let (broker, node) = (&self.group.broker, self.node_id);
+        let broker = &self.group.broker;
+        let node = self.node_id;
         let change = Change::Promote(node);
         let changed = if self.watch {
             apply_when_caught_up(session, broker, node, change, self.catch_up.deadline()).await?
@@ -119,7 +121,8 @@ struct RemovalTexts {
 
 impl RemovalArgs {
     async fn run(self, session: &Session, change: Change, texts: RemovalTexts) -> Result<Report> {
-        let (broker, node) = (&self.group.broker, self.node_id);
+        let broker = &self.group.broker;
+        let node = self.node_id;
         self.confirmation.get(&format!("broker {broker}, node {node}: {}", texts.question))?;
         let changed = apply(session, broker, change).await?;
         let text = format!("broker {broker}: node {node} {}", texts.then);
@@ -135,7 +138,8 @@ pub struct Demote {
 
 impl Demote {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
-        let (question, done) = ("demote it to a learner", "demoted");
+        let question = "demote it to a learner";
+        let done = "demoted";
         let texts = RemovalTexts { question, done, then: "is a learner now" };
         let change = Change::Demote(self.args.node_id);
         self.args.run(session, change, texts).await
@@ -150,7 +154,8 @@ pub struct Remove {
 
 impl Remove {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
-        let (question, done) = ("remove it permanently", "removed");
+        let question = "remove it permanently";
+        let done = "removed";
         let texts = RemovalTexts { question, done, then: "is removed; its id is not used again" };
         let change = Change::Remove(self.args.node_id);
         self.args.run(session, change, texts).await
@@ -177,14 +182,17 @@ impl Replace {
     /// Adds the new node, waits until it has caught up, and makes it a voter in place of the old
     /// one. Repeating the command resumes an interrupted replacement.
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
-        let (broker, old, with) = (&self.group.broker, self.node_id, self.with);
+        let broker = &self.group.broker;
+        let old = self.node_id;
+        let with = self.with;
         self.confirmation.get(&format!(
             "remove node {old} from broker {broker} permanently, once node {with} has caught up"
         ))?;
         let status = raft_status::fetch(session, broker).await?;
         let is_with = |peer: &PeerStatus| peer.node.as_ref().is_some_and(|n| n.node_id == with);
         if !status.members.iter().any(is_with) {
-            let (node_id, raft_address) = (with, String::new());
+            let node_id = with;
+            let raft_address = String::new();
             let add = Change::AddLearner(WireAddLearner { node_id, raft_address });
             apply(session, broker, add).await?;
         }
@@ -210,7 +218,8 @@ pub struct Update {
 
 impl Update {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
-        let (broker, node_id) = (&self.group.broker, self.node_id);
+        let broker = &self.group.broker;
+        let node_id = self.node_id;
         let raft_address = self.raft_address.clone();
         let update = Change::Update(UpdatePeer { node_id, raft_address });
         let changed = apply(session, broker, update).await?;
@@ -233,7 +242,9 @@ pub struct Drain {
 
 impl Drain {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
-        let (broker, node_id, on) = (&self.group.broker, self.node_id, !self.off);
+        let broker = &self.group.broker;
+        let node_id = self.node_id;
+        let on = !self.off;
         let groups = session.broker_groups().await?;
         let group = groups.iter().find(|group| group.broker_name == broker.as_str());
         let member = group.and_then(|g| nodes::nodes(g).find(|node| node.node_id == node_id));

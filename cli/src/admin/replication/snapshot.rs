@@ -35,7 +35,8 @@ impl SnapshotNow {
         let mut json = Vec::new();
         for node in nodes {
             let spinner = progress::spinner(format!("snapshot of {}", node.title()));
-            let (broker_name, node_id) = (node.broker.clone(), node.node_id);
+            let broker_name = node.broker.clone();
+            let node_id = node.node_id;
             let request = MakeSnapshotRequest { broker_name, node_id };
             let node_session = node.session(session).await?;
             let response = node_session

@@ -174,8 +174,8 @@ pub(crate) fn listing(users: &[(String, Account)]) -> (Vec<Value>, Rows) {
     let mut json = Vec::new();
     for (name, account) in users {
         for Policy { resource, actions, source_ips, deny } in &account.policies {
-            let (subject, decision) =
-                (format!("User:{name}"), if *deny { "Deny" } else { "Allow" });
+            let subject = format!("User:{name}");
+            let decision = if *deny { "Deny" } else { "Allow" };
             json.push(json!({
                 "subject": subject,
                 "resource": resource,

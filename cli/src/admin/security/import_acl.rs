@@ -46,7 +46,8 @@ impl Import {
         // The caller's own account goes last: replacing it may revoke the right to continue.
         let is_caller = |name: &str| Some(name) == session.operator.connector.user();
         ordered.sort_by_key(|(name, _)| is_caller(name));
-        let (total, mut changed) = (ordered.len(), 0);
+        let total = ordered.len();
+        let mut changed = 0;
         let bar = progress::bar("accounts", u64::try_from(total)?);
         for (done, (name, account)) in ordered.into_iter().enumerate() {
             let result = users.change(name, Change::Replace(account.clone())).await;

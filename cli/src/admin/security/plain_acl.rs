@@ -51,7 +51,8 @@ impl PlainAcl {
         let mut lines = HashMap::new();
         for node in root.get("accounts")?.map_or(&[][..], Node::items) {
             node.only(&ACCOUNT_KEYS)?;
-            let (name, line) = (node.text_of("accessKey")?, node.line);
+            let name = node.text_of("accessKey")?;
+            let line = node.line;
             // Not quoted: with wrong indentation, the next line continues the value.
             ensure!(
                 acl::check_user_name(name).is_ok(),
@@ -108,7 +109,8 @@ impl PlainAcl {
         };
         let default =
             |key| node.get(key)?.map_or(Ok(&[][..]), |perm| parse_perm(perm.text()?, perm));
-        let (topics, groups) = (default("defaultTopicPerm")?, default("defaultGroupPerm")?);
+        let topics = default("defaultTopicPerm")?;
+        let groups = default("defaultGroupPerm")?;
         let mut policies = Vec::new();
         let mut add = |resource: &str, actions: Vec<&str>, deny| {
             let actions: Vec<_> = actions.into_iter().map(str::to_owned).collect();
@@ -144,7 +146,8 @@ impl PlainAcl {
                 let invalid = || format!("line {}: expected NAME=PERM in {key}", entry.line);
                 let text = entry.text().with_context(invalid)?;
                 let (name, perm) = text.split_once('=').with_context(invalid)?;
-                let (name, perm) = (name.trim(), parse_perm(perm, entry)?);
+                let name = name.trim();
+                let perm = parse_perm(perm, entry)?;
                 if name.contains('*') {
                     let reason = "ACL 1.0 has no wildcards, so it matched nothing";
                     self.not_imported.push(format!("{account}'s {key} entry {name}: {reason}"));
@@ -228,7 +231,8 @@ mod tests {
                 let entry = own.map(|own| format!("{TRACE_TOPIC}={own}")).unwrap_or_default();
                 let file =
                     parse(&format!("  defaultTopicPerm: {default}\n  topicPerms: [{entry}]"));
-                let (file, perm) = (file.unwrap(), own.unwrap_or(default));
+                let file = file.unwrap();
+                let perm = own.unwrap_or(default);
                 assert_eq!(allows(&file, &trace(Actions::SUB)), perm.contains("SUB"), "{file:?}");
                 assert_eq!(allows(&file, &trace(Actions::PUB)), perm.contains("PUB"), "{file:?}");
                 let reported = file.not_imported.iter().any(|it| it.contains("of app to write"));

@@ -53,7 +53,8 @@ impl BrokerSelector {
 
     /// The nodes given by address, and all nodes of the other selected brokers.
     pub(crate) async fn nodes(&self, session: &Session) -> Result<Vec<Node>> {
-        let (names, groups) = (self.brokers(session).await?, session.broker_groups().await?);
+        let names = self.brokers(session).await?;
+        let groups = session.broker_groups().await?;
         let all = groups.iter().filter(|group| names.contains(&group.broker_name)).flat_map(nodes);
         let mut addresses = Vec::new();
         for wanted in self.broker.as_deref().unwrap_or_default().split(',') {

@@ -39,7 +39,9 @@ pub(super) fn describe(report: Report, object: &DamagedObject) -> Report {
     let DamagedObject { name, topic, problem, .. } = object;
     let mut report = report.line(format!("object {name}: {problem}"));
     for range in &object.ranges {
-        let (queue, first, last) = (range.queue_id, range.first_offset, range.last_offset);
+        let queue = range.queue_id;
+        let first = range.first_offset;
+        let last = range.last_offset;
         report = report.line(format!("  topic {topic}, queue {queue}, offsets {first} to {last}"));
     }
     report.line(match (object.skipped, object.is_local) {

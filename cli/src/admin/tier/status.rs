@@ -27,7 +27,8 @@ impl Status {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let brokers = self.selection.brokers(session).await?;
         let results = join_all(brokers.iter().map(|broker| self.read(session, broker))).await;
-        let (mut all, mut errors) = (Vec::new(), Errors::default());
+        let mut all = Vec::new();
+        let mut errors = Errors::default();
         for (broker, result) in brokers.iter().zip(results) {
             match result {
                 Ok(status) => all.push((broker, status)),

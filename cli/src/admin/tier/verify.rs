@@ -34,7 +34,9 @@ impl Verify {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let brokers = self.selection.brokers(session).await?;
         let mut rows = Rows::new(["broker", "objects", "size", "messages", "missing or corrupt"]);
-        let (mut json, mut damaged, mut errors) = (Vec::new(), Vec::new(), Errors::default());
+        let mut json = Vec::new();
+        let mut damaged = Vec::new();
+        let mut errors = Errors::default();
         let counter = progress::counter("objects verified");
         for broker in brokers {
             let mut total = VerifyTierResponse::default();

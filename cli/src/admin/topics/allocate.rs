@@ -35,7 +35,8 @@ impl Allocate {
         for (number, consumer) in consumers.iter().enumerate() {
             let mine = &queues[share(queues.len(), consumers.len(), number)];
             for queue in mine {
-                let (broker, id) = (queue.broker_name.clone(), queue.queue_id.to_string());
+                let broker = queue.broker_name.clone();
+                let id = queue.queue_id.to_string();
                 rows.push([consumer.clone(), broker, id]);
             }
             let queue = |q: &QueueInfo| json!({ "broker": q.broker_name, "queue": q.queue_id });
@@ -91,7 +92,8 @@ async fn queues(session: &Session, topic: &Topic) -> Result<Vec<QueueInfo>> {
 
 /// RocketMQ's AllocateMessageQueueAveragely: the first consumers get the remainder, one queue each.
 fn share(queues: usize, consumers: usize, number: usize) -> std::ops::Range<usize> {
-    let (each, more) = (queues / consumers, queues % consumers);
+    let each = queues / consumers;
+    let more = queues % consumers;
     let from = number * each + number.min(more);
     from..from + each + usize::from(number < more)
 }

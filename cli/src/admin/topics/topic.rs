@@ -131,7 +131,8 @@ impl Update {
         old: Option<&TopicInfo>,
         change: &TopicSpec,
     ) -> Result<Vec<String>> {
-        let (mut request, mut limits) = (PreviewRetentionRequest::default(), Vec::new());
+        let mut request = PreviewRetentionRequest::default();
+        let mut limits = Vec::new();
         if change.retention_ms.or(change.retention_bytes).is_some() {
             let before = retention_of(old);
             let ms = change.retention_ms.unwrap_or(before.ms);
@@ -495,7 +496,8 @@ async fn check_unambiguous(session: &Session, topic: &Topic) -> Result<()> {
     if clusters.len() < 2 {
         return Ok(());
     }
-    let (mut hosts, mut versions) = (Vec::new(), Vec::new());
+    let mut hosts = Vec::new();
+    let mut versions = Vec::new();
     for cluster in clusters {
         let scoped = session.within(Some(cluster.as_str())).await?;
         if let Ok(Some(found)) = find(&scoped, topic).await {

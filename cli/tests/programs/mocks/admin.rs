@@ -363,7 +363,8 @@ impl Admin for FakeAdmin {
         let asked_before = state.members_changed.contains(&change);
         state.members_changed.push(change.clone());
         let waits = matches!(change, admin::change_membership_request::Change::Replace(_));
-        let (fate, message) = (Fate::NotDone.into(), "lags".into());
+        let fate = Fate::NotDone.into();
+        let message = "lags".into();
         let error = (waits && !asked_before).then_some(admin::Error { fate, message });
         Ok(Response::new(admin::ChangeMembershipResponse {
             error,

@@ -124,7 +124,8 @@ async fn consume_in_order(shared: &Shared, message: MessageView) -> bool {
             Some(ConsumeResult::Success) => return shared.acker.ack(message).await,
             Some(ConsumeResult::Failure) if attempt >= settings.attempts => {
                 return retry(DEAD_LETTER_ATTEMPTS, "moved to the dead-letter queue", || async {
-                    let (client, group) = (&shared.client, &shared.group);
+                    let client = &shared.client;
+                    let group = &shared.group;
                     rpc::dead_letter(client, group, &message, attempt, settings.attempts).await
                 })
                 .await;

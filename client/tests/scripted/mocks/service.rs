@@ -97,7 +97,9 @@ impl State {
     }
 
     fn take(&mut self, topic: &str, batch: usize) -> Vec<v2::Message> {
-        let (mut taken, now, mut held) = (Vec::new(), Instant::now(), Vec::new());
+        let mut taken = Vec::new();
+        let now = Instant::now();
+        let mut held = Vec::new();
         let commits = self
             .ended
             .iter()
@@ -231,7 +233,8 @@ impl MessagingMock for Service {
             Some(Script::Lost(code)) => return Err(Status::new(code, "scripted")),
             Some(Script::NoResponse) | None => {}
         }
-        let (service, mut incoming) = (self.clone(), request.into_inner());
+        let service = self.clone();
+        let mut incoming = request.into_inner();
         tokio::spawn(async move {
             while let Ok(Some(command)) = incoming.message().await {
                 let Some(Command::Settings(settings)) = command.command else { continue };

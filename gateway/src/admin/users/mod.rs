@@ -161,7 +161,8 @@ fn account_json(account: Option<&Account>) -> Value {
 }
 
 fn audit_record(request: &Request<ChangeUserRequest>) -> audit::Record {
-    let (message, operation) = (request.get_ref(), ChangeUserRequest::OPERATION);
+    let message = request.get_ref();
+    let operation = ChangeUserRequest::OPERATION;
     let action = match message.change {
         Some(Change::Create(_)) => "CreateUser",
         Some(Change::Replace(_)) => "ReplaceUser",

@@ -55,8 +55,8 @@ impl Operation for PullMessage {
         request: Request<Self::Request>,
     ) -> Result<Self::Response, Status> {
         let (metadata, extensions, (message, account)) = request.into_parts();
-        let (offset, request) =
-            (message.offset, Request::from_parts(metadata, extensions, message));
+        let offset = message.offset;
+        let request = Request::from_parts(metadata, extensions, message);
         let parts = messaging(channel).pull_message(request).await?.into_inner();
         let parts = buffer(Box::pin(parts), &account, Origin::Remote).await?;
         Ok(parts.unwrap_or_else(|| empty_pull(Overload::Responses, offset)))

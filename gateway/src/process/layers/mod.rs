@@ -126,7 +126,8 @@ impl Layers {
         defaults: &BTreeMap<String, Value>,
         path: &Path,
     ) -> Result<(), LayerError> {
-        let (text, file) = (read_text(path)?, path.display().to_string());
+        let text = read_text(path)?;
+        let file = path.display().to_string();
         let malformed = |why: String| LayerError::message(format!("{file}: {why}"));
         let document = toml_edit::ImDocument::parse(text.as_str())
             .map_err(|error| malformed(error.to_string()))?;

@@ -75,7 +75,8 @@ impl Properties {
         if !path.is_file() {
             return Ok(None);
         }
-        let (file, text) = (path.display().to_string(), read_text(path)?);
+        let file = path.display().to_string();
+        let text = read_text(path)?;
         if !text.trim_start().starts_with(['{', '/']) {
             return Ok(None);
         }

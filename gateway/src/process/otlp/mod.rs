@@ -72,7 +72,8 @@ async fn push_periodically(
         ticks.tick().await;
         // On the blocking pool, like a scrape.
         let encoded = run_blocking({
-            let (render, node) = (Arc::clone(&render), node.clone());
+            let render = Arc::clone(&render);
+            let node = node.clone();
             move || request(&render(), &node, started, nanos()).encode_to_vec()
         });
         let body = encoded.await;

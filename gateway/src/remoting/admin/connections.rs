@@ -88,8 +88,8 @@ pub(in crate::remoting) async fn consumer_connections(call: &mut Call) -> Outcom
 
 pub(in crate::remoting) async fn producer_connections(call: &mut Call) -> Outcome {
     call.authorize("GetProducerConnections", [Permission::cluster(Actions::GET)])?;
-    let (group, broker): (String, _) =
-        (call.required("producerGroup")?, call.any_broker_group().await?);
+    let group: String = call.required("producerGroup")?;
+    let broker = call.any_broker_group().await?;
     let mut found = call.at(&broker, Operation::Producers(group.clone())).await?.clients;
     let all = describe_clients(call, &broker, "").await?.clients;
     found.extend(all.into_iter().filter(|it| it.topics.contains_key(&group)).map(as_classic));
@@ -139,7 +139,8 @@ pub(super) async fn describe_clients(
 
 /// As RocketMQ's proxy registers a gRPC client: a producer is in a group named after each topic.
 fn as_classic(info: ClientInfo) -> Client {
-    let (kind, version) = (info.client_type(), info.classic_version.unwrap_or(VERSION));
+    let kind = info.client_type();
+    let version = info.classic_version.unwrap_or(VERSION);
     let language = match info.language.as_str() {
         name if info.classic_version.is_some() => name,
         name @ ("JAVA" | "CPP" | "RUST" | "PYTHON" | "PHP" | "NODE_JS" | "RUBY") => name,
@@ -185,8 +186,8 @@ fn connections(clients: &[Client]) -> Vec<Value> {
 
 /// Relays the request to a member of the group, and returns its response.
 pub(in crate::remoting) async fn running_info(call: &mut Call) -> Outcome {
-    let (group, client_id): (ConsumerGroup, String) =
-        (call.required("consumerGroup")?, call.required("clientId")?);
+    let group: ConsumerGroup = call.required("consumerGroup")?;
+    let client_id: String = call.required("clientId")?;
     call.set_timeout(RUNNING_INFO_TIMEOUT);
     let grpc = describe_clients(call, &call.any_broker_group().await?, group.as_str()).await?;
     if grpc.clients.iter().any(|member| member.client_id == client_id) {

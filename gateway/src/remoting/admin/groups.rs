@@ -90,8 +90,8 @@ struct RequestMode {
 pub(in crate::remoting) async fn set_request_mode(call: &mut Call) -> Outcome {
     call.authorize("SetMessageRequestMode", [])?;
     let request: RequestMode = call.body()?;
-    let (group, topic): (ConsumerGroup, _) =
-        (request.consumer_group.parse()?, remoting::topic(&request.topic)?);
+    let group: ConsumerGroup = request.consumer_group.parse()?;
+    let topic = remoting::topic(&request.topic)?;
     if remoting::retrying_group(&topic).is_some() {
         return Err(Rejection::new(NO_PERMISSION, "a retry topic is always pulled"));
     }
@@ -128,10 +128,12 @@ pub(in crate::remoting) async fn delete(call: &mut Call) -> Outcome {
 }
 
 pub(in crate::remoting) async fn all_configs(call: &mut Call) -> Outcome {
-    let (groups, options) = (list(call).await?, options(call, "").await?);
+    let groups = list(call).await?;
+    let options = options(call, "").await?;
     let names = groups.iter().map(|it| it.group.clone()).collect();
     let attributes = attributes::all(call, LimitedKind::Group, names).await?;
-    let (no_options, no_attributes) = (GroupOptions::default(), AttributeMap::new());
+    let no_options = GroupOptions::default();
+    let no_attributes = AttributeMap::new();
     let entry = |it: &GroupConfig| {
         let options = options.get(&it.group).unwrap_or(&no_options);
         let attributes = attributes.get(&it.group).unwrap_or(&no_attributes);

@@ -100,7 +100,8 @@ pub(in crate::remoting) async fn parent(call: &mut Call) -> Outcome {
 pub(in crate::remoting) async fn topic(call: &mut Call) -> Outcome {
     call.authorize("GetLiteTopicInfo", [Permission::cluster(Actions::GET)])?;
     let topic = lite_parent(call, "parentTopic").await?;
-    let (parent, name): (_, LiteTopic) = (topic.as_str(), call.required("liteTopic")?);
+    let parent = topic.as_str();
+    let name: LiteTopic = call.required("liteTopic")?;
     let mut subscribers = Vec::new();
     for group in Parents::read(call).await?.groups.get(parent).into_iter().flatten() {
         let found = Listing { parent, group, subscriber: Some("") }.find(call, &name).await?;
@@ -397,7 +398,8 @@ impl Listing<'_> {
         call: &mut Call,
         mut take: impl FnMut(LiteTopicInfo) -> bool,
     ) -> Result<u64, Rejection> {
-        let (mut after, until) = (String::new(), Instant::now() + SCAN_TIMEOUT);
+        let mut after = String::new();
+        let until = Instant::now() + SCAN_TIMEOUT;
         while Instant::now() < until {
             let page =
                 self.page(call, ListLiteTopicsRequest { after, ..Default::default() }).await?;

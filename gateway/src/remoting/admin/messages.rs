@@ -83,8 +83,8 @@ pub(in crate::remoting) async fn view(call: &mut Call) -> Outcome {
 
 /// Makes one member of a group consume a message now, regardless of the group's offset.
 pub(in crate::remoting) async fn consume_directly(call: &mut Call) -> Outcome {
-    let (group, client_id): (ConsumerGroup, _) =
-        (call.required("consumerGroup")?, call.required("clientId")?);
+    let group: ConsumerGroup = call.required("consumerGroup")?;
+    let client_id = call.required("clientId")?;
     let member = Permission::group(group.as_str(), Actions::SUB);
     call.authorize("ConsumeMessageDirectly", [member.clone()])?;
     call.set_timeout(CONSUME_TIMEOUT);
@@ -154,7 +154,8 @@ pub(super) async fn store_time(
 }
 
 fn at_offset(queue: &Queue, offset: u64) -> Query {
-    let (topic, by) = (queue.topic.to_string(), Some(By::Offset(offset)));
+    let topic = queue.topic.to_string();
+    let by = Some(By::Offset(offset));
     Query { topic, by, queue_id: queue.id.0, from_ms: 0, until_ms: u64::MAX, max_messages: 1 }
 }
 
@@ -166,8 +167,10 @@ async fn read(
 ) -> Result<Option<Vec<u8>>, Rejection> {
     let topic = query.topic.parse()?;
     let newest_first = call.at(broker, Operation::Query(query)).await?.messages;
-    let (host, cluster) = (call.store_host(broker), call.server.cluster_of(broker));
-    let (mut found, mut bytes) = (Vec::new(), 0);
+    let host = call.store_host(broker);
+    let cluster = call.server.cluster_of(broker);
+    let mut found = Vec::new();
+    let mut bytes = 0;
     for message in newest_first {
         let (record, _) = records::write(vec![message], &topic, host, &cluster)?;
         bytes += record.len();

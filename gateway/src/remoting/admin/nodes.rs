@@ -113,7 +113,8 @@ fn size(bytes: u64) -> String {
 /// One series over the last minute, hour and day.
 pub(in crate::remoting) async fn rates(call: &mut Call) -> Outcome {
     call.authorize("ViewBrokerStatsData", [])?;
-    let (name, key) = (call.text("statsName").to_owned(), call.text("statsKey").to_owned());
+    let name = call.text("statsName").to_owned();
+    let key = call.text("statsKey").to_owned();
     let missing = || Rejection::failed(format!("The stats <{name}> <{key}> not exist"));
     let (topic, group) = key.split_once('@').unwrap_or((&key, ""));
     let kind = match (name.trim_end_matches("_WITHOUT_SYSTEM_TOPIC"), topic) {

@@ -30,7 +30,8 @@ use crate::{
 const ALL_PROGRESS_TIMEOUT: Duration = Duration::from_secs(40);
 
 pub(in crate::remoting) async fn topic_stats(call: &mut Call) -> Outcome {
-    let (topic, broker) = (call.topic()?, call.broker_group().await?);
+    let topic = call.topic()?;
+    let broker = call.broker_group().await?;
     let (queues, rate) = if remoting::retrying_group(&topic).is_some() {
         (vec![retry_queue(call, &topic).await?], None)
     } else {
@@ -61,7 +62,8 @@ pub(super) async fn retry_queue(call: &mut Call, topic: &Topic) -> Result<QueueI
     call.authorize("GetTopicStats", [on_topic(topic, Actions::GET)])?;
     let queue = wire(&Queue { topic: topic.clone(), id: QueueId(0) });
     let bounds = call.at_leader(Operation::Bounds(Bounds { queue, time_ms: None })).await?;
-    let (min_offset, max_offset) = (bounds.min_offset, bounds.max_offset);
+    let min_offset = bounds.min_offset;
+    let max_offset = bounds.max_offset;
     Ok(QueueInfo { min_offset, max_offset, ..QueueInfo::default() })
 }
 
@@ -107,7 +109,9 @@ pub(in crate::remoting) async fn progress(call: &mut Call) -> Outcome {
 
 /// The progress of every consumer group, topic by topic.
 pub(in crate::remoting) async fn all_progress(call: &mut Call) -> Outcome {
-    let (mut groups, mut lag, mut in_flight) = (Vec::new(), 0, 0);
+    let mut groups = Vec::new();
+    let mut lag = 0;
+    let mut in_flight = 0;
     let listed = list(call).await?;
     let only = match call.optional("isOrder")? {
         Some(true) => Some(ordered_topics(call).await?),
@@ -183,7 +187,8 @@ async fn progress_here(
         Wanted::Subscribed(None) | Wanted::OfListedGroup => vec![String::new()],
         Wanted::Listed(topics) => topics.iter().map(Topic::to_string).collect(),
     };
-    let (mut queues, is_absent) = (Vec::new(), activity.is_absent);
+    let mut queues = Vec::new();
+    let is_absent = activity.is_absent;
     for topic in &asked {
         let message = GroupProgressRequest { group: group.to_string(), topic: topic.clone() };
         let request = request(call, message).await?;
@@ -218,8 +223,8 @@ async fn progress_here(
 
     let pulled =
         activity.pull_offsets.iter().map(|it| ((it.topic.clone(), it.queue_id), it.offset));
-    let (pulled, mut topics): (BTreeMap<_, _>, BTreeMap<_, TopicProgress>) =
-        (pulled.collect(), BTreeMap::new());
+    let pulled: BTreeMap<_, _> = pulled.collect();
+    let mut topics: BTreeMap<_, TopicProgress> = BTreeMap::new();
     for mut queue in queues {
         let pulled = pulled.get(&(queue.topic.clone(), queue.queue_id)).copied().unwrap_or(0);
         queue.next_offset = queue.next_offset.max(pulled.min(queue.max_offset));

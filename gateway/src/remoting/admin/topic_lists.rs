@@ -54,7 +54,8 @@ pub(in crate::remoting) async fn system_names(call: &mut Call) -> Outcome {
 
 pub(in crate::remoting) async fn all_configs(call: &mut Call) -> Outcome {
     let topics = admin!(call, admin.list_topics, ListTopicsRequest {}).topics;
-    let (broker, queues) = (call.broker_group().await?, queue_configs(call, "").await?);
+    let broker = call.broker_group().await?;
+    let queues = queue_configs(call, "").await?;
     let queues = queues.iter().filter(|it| it.broker_name == broker.as_str());
     let queues: BTreeMap<_, _> = queues.map(|it| (it.topic.as_str(), it)).collect();
     let names = topics.iter().map(|it| name(it).to_owned()).collect();

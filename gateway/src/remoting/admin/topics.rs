@@ -169,7 +169,8 @@ pub(in crate::remoting) async fn delete(call: &mut Call) -> Outcome {
         if here.iter().any(is_writable) && !others.iter().any(is_writable) {
             make_read_only(call, &[others, here].concat()).await?;
         }
-        let (topic, broker_name) = (topic.to_string(), broker.to_string());
+        let topic = topic.to_string();
+        let broker_name = broker.to_string();
         Change::RetireTopic(RetireTopic { topic, broker_name, force: true })
     };
     admin!(call, admin.change, ChangeRequest { change: Some(change) });

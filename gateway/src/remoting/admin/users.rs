@@ -101,7 +101,8 @@ async fn change(call: &mut Call, name: String, change: Change) -> Outcome {
 
 pub(in crate::remoting) async fn create(call: &mut Call) -> Outcome {
     let user = update_of(call)?;
-    let (super_user, disabled) = (user.super_user(), user.disabled());
+    let super_user = user.super_user();
+    let disabled = user.disabled();
     let account = Account { secret: user.secret, super_user, disabled, policies: Vec::new() };
     change(call, call.required("username")?, Change::Create(account)).await
 }
@@ -119,8 +120,8 @@ pub(in crate::remoting) async fn put_acl(call: &mut Call) -> Outcome {
     acl.policies.iter().try_for_each(|it| check_policy_type(it.policy_type.as_deref()))?;
     let user = user_of(acl.subject.as_deref().unwrap_or(call.text("subject")))?;
     let policy = |entry: Entry| {
-        let (deny, source_ips) =
-            (is(&entry.decision, "Deny", "Allow")?, entry.source_ips.unwrap_or_default());
+        let deny = is(&entry.decision, "Deny", "Allow")?;
+        let source_ips = entry.source_ips.unwrap_or_default();
         Ok(Policy { resource: entry.resource, actions: entry.actions, source_ips, deny })
     };
     let policies = acl.policies.into_iter().flat_map(|it| it.entries).map(policy);

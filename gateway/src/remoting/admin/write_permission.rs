@@ -65,9 +65,11 @@ async fn update_all(
         host.broker_name == broker
             && !host.topic.parse::<Topic>().is_ok_and(|it| queues::is_internal(&it))
     });
-    let (server, mut updates) = (call.server.clone(), Vec::new());
+    let server = call.server.clone();
+    let mut updates = Vec::new();
     for request in hosts.iter().filter_map(update).collect::<Vec<_>>() {
-        let (request, admin) = (super::request(call, request).await?, &server.admin);
+        let request = super::request(call, request).await?;
+        let admin = &server.admin;
         updates.push(async move {
             let error = admin.update_topic(request).await?.into_inner().error;
             error.map_or(Ok(()), |error| Err(Rejection::from(error)))

@@ -9,7 +9,8 @@ use super::{Compression::*, *};
 const FORMATS: [Compression; 4] = [Zlib, Lz4, Zstd, Gzip];
 
 fn compress(format: Compression, plain: &[u8]) -> Vec<u8> {
-    let (mut packed, level) = (Vec::new(), flate2::Compression::fast());
+    let mut packed = Vec::new();
+    let level = flate2::Compression::fast();
     match format {
         Zlib => ZlibEncoder::new(plain, level).read_to_end(&mut packed).unwrap(),
         Gzip => GzEncoder::new(plain, level).read_to_end(&mut packed).unwrap(),

@@ -38,12 +38,13 @@ struct Request {
 pub(in crate::remoting) async fn query(call: &mut Call) -> Outcome {
     call.authorize("QueryAssignment", [])?;
     let request: Request = call.body()?;
-    let (group, topic): (ConsumerGroup, Topic) =
-        (request.consumer_group.parse()?, remoting::topic(&request.topic)?);
+    let group: ConsumerGroup = request.consumer_group.parse()?;
+    let topic: Topic = remoting::topic(&request.topic)?;
     let permissions =
         [Permission::group(group.as_str(), Actions::SUB), on_topic(&topic, Actions::SUB)];
     call.authorize("QueryAssignment", permissions)?;
-    let (leaders, broker) = (&call.server.leaders, call.any_broker_group().await?);
+    let leaders = &call.server.leaders;
+    let broker = call.any_broker_group().await?;
     let broadcasts = constant(&request.message_model, &MESSAGE_MODELS) == Some("BROADCASTING");
     let pops = !broadcasts
         && remoting::retrying_group(&topic).is_none()
@@ -81,11 +82,12 @@ fn allocate<T>(
     index: usize,
     members: usize,
 ) -> Result<Vec<T>, Rejection> {
-    let (each, extra) = (queues.len() / members, queues.len() % members);
+    let each = queues.len() / members;
+    let extra = queues.len() % members;
     match strategy {
         "" | "AVG" => {
-            let (start, count) =
-                (index * each + index.min(extra), each + usize::from(index < extra));
+            let start = index * each + index.min(extra);
+            let count = each + usize::from(index < extra);
             Ok(queues.into_iter().skip(start).take(count).collect())
         }
         "AVG_BY_CIRCLE" => Ok(queues.into_iter().skip(index).step_by(members).collect()),

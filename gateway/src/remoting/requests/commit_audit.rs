@@ -50,7 +50,8 @@ async fn committed(call: &Call, (group, broker, queue): &Key) -> Option<Value> {
     if call.frame.field("bname").is_some_and(|name| name != broker.as_str()) {
         return None;
     }
-    let (group, topic) = (group.to_string(), queue.topic.to_string());
+    let group = group.to_string();
+    let topic = queue.topic.to_string();
     let mut request = Request::new(GroupProgressRequest { group, topic });
     request.set_timeout(READ_TIMEOUT);
     let progress = call.server.admin.group_progress(request).await.ok()?.into_inner();

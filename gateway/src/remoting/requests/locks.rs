@@ -87,10 +87,13 @@ async fn run(
         let queues = topics.iter().flat_map(|(topic, ids)| {
             ids.iter().map(|&id| classic::Queue { topic: topic.to_string(), id })
         });
-        let (group, client_id, queues) = (group.clone(), client_id.clone(), queues.collect());
+        let group = group.clone();
+        let client_id = client_id.clone();
+        let queues = queues.collect();
         parts.push((caller, classic::Locks { group, client_id, queues }));
     }
-    let (leaders, broker) = (&call.server.leaders, &broker);
+    let leaders = &call.server.leaders;
+    let broker = &broker;
     let calls = parts.into_iter().map(|(caller, locks)| async move {
         leaders.call(&caller, broker, operation(locks)).await
     });

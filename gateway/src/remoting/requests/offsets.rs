@@ -20,7 +20,8 @@ use crate::{
 const READ: Actions = Actions::SUB.or(Actions::GET);
 
 pub(in crate::remoting) async fn query(call: &mut Call) -> Outcome {
-    let (group, queue): (ConsumerGroup, _) = (call.required("consumerGroup")?, call.queue()?);
+    let group: ConsumerGroup = call.required("consumerGroup")?;
+    let queue = call.queue()?;
     call.authorize(
         "QueryConsumerOffset",
         [Permission::group(group.as_str(), READ), on_topic(&queue.topic, READ)],
@@ -75,7 +76,8 @@ pub(in crate::remoting) fn repeated_update(call: &mut Call, header: &Header) -> 
 
 /// Stores an offset, whether it is ahead of the group's or behind it, or responds why not.
 pub(in crate::remoting) async fn update(call: &mut Call, change: Option<Change>) -> Outcome {
-    let (group, queue): (ConsumerGroup, _) = (call.required("consumerGroup")?, call.queue()?);
+    let group: ConsumerGroup = call.required("consumerGroup")?;
+    let queue = call.queue()?;
     authorize_update(call, &group, &queue)?;
     let offset: u64 = call.required("commitOffset")?;
     let key = (group, call.broker_group().await?, queue);
@@ -106,7 +108,8 @@ async fn store(
 ) -> Outcome {
     let is_awaited = is_awaited(&call.frame);
     let commit = |rewind: Rewind| {
-        let (group, queue) = (key.0.to_string(), wire(&key.2));
+        let group = key.0.to_string();
+        let queue = wire(&key.2);
         let commit = classic::Commit { group, queue, offset, rewind: rewind.into() };
         call.at(&key.1, Operation::Commit(commit))
     };

@@ -44,7 +44,8 @@ const FROM_END: i32 = 1;
 const REBUILT: &str = "1";
 
 fn authorize(call: &mut Call, name: &'static str) -> Result<(ConsumerGroup, Topic), Rejection> {
-    let (group, topic): (ConsumerGroup, _) = (call.required("consumerGroup")?, call.topic()?);
+    let group: ConsumerGroup = call.required("consumerGroup")?;
+    let topic = call.topic()?;
     let permissions =
         [Permission::group(group.as_str(), Actions::SUB), on_topic(&topic, Actions::SUB)];
     call.authorize(name, permissions).map(|()| (group, topic))
@@ -90,7 +91,8 @@ pub(in crate::remoting) async fn pop(call: &mut Call) -> Outcome {
         .with("restNum", 0)
         // Without this field the client replaces the checkpoints. It does not use the value.
         .with("startOffsetInfo", "0 0 0");
-    let (host, cluster) = (call.store_host(&broker), call.server.cluster_of(&broker));
+    let host = call.store_host(&broker);
+    let cluster = call.server.cluster_of(&broker);
     let stamp = |message: &mut Message| stamp(message, (&broker, &group), now, invisible_ms);
     Ok(response.with_body(records::popped(messages, host, &cluster, stamp)?))
 }
@@ -159,7 +161,8 @@ async fn delivery(
         delivery: delivery.ok_or_else(|| Rejection::invalid("extraInfo is not a checkpoint"))?,
         group_hash: group_hash(&group),
     };
-    let (group, topic) = (group.to_string(), handle.topic.to_string());
+    let group = group.to_string();
+    let topic = handle.topic.to_string();
     let delivery = Delivery { group, topic, receipt_handle: handle.to_string() };
     Ok((handle, delivery))
 }

@@ -63,7 +63,8 @@ pub(in crate::remoting) async fn reply(call: &mut Call) -> Outcome {
         ("storeTimestamp", now),
     ];
     let fields = passed_on.chain(added).map(|(name, value)| (name.to_owned(), value));
-    let (fields, body) = (fields.collect(), call.frame.body.clone());
+    let fields = fields.collect();
+    let body = call.frame.body.clone();
     let request = Some(classic::Frame {
         code: PUSH_REPLY_MESSAGE_TO_CLIENT,
         remark: String::new(),

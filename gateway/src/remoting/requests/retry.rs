@@ -18,7 +18,8 @@ pub(in crate::remoting) async fn send_back(call: &mut Call) -> Outcome {
     let group: ConsumerGroup = call.required("group")?;
     let member = Permission::group(group.as_str(), Actions::SUB);
     call.authorize("SendMessageBack", [member.clone()])?;
-    let (broker, ticket) = (call.broker_group().await?, call.required("offset")?);
+    let broker = call.broker_group().await?;
+    let ticket = call.required("offset")?;
     // `originTopic` is no help: it names the first topic even for a retried message.
     let found = locate_by_any_id(call, &broker, ticket, call.text("originMsgId")).await?;
     let Some((queue, Some(offset))) = found else {

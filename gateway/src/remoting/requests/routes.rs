@@ -118,7 +118,8 @@ pub(in crate::remoting) fn queue_mapping(topic: &str, group: &str, queues: &Stat
 pub(in crate::remoting) async fn cluster(call: &mut Call) -> Outcome {
     call.authorize("GetClusterInfo", [])?;
     let groups = call.server.leaders.groups(&call.caller).await?;
-    let (mut brokers, mut clusters) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
+    let mut brokers = BTreeMap::new();
+    let mut clusters = BTreeMap::<_, Vec<_>>::new();
     for group in &groups {
         let data = broker_data(call, group, groups.len() == 1);
         if data["brokerAddrs"] != json!({}) {
@@ -193,7 +194,8 @@ async fn shares(call: &Call, topic: &Topic) -> Result<Vec<Share>, Rejection> {
     let share = async |(group, writable): (BrokerName, u32), config: Option<QueueConfig>| {
         let options = config.as_ref().and_then(|it| it.options.clone()).unwrap_or_default();
         if let Some(config) = config.as_ref().filter(|config| config.version >= route.version) {
-            let (readable, writable) = (config.read_queues, config.write_queues);
+            let readable = config.read_queues;
+            let writable = config.write_queues;
             return Share { group, readable, writable, perm: perm(config.allowed()), options };
         }
         // The leader is down or behind, or runs a release that has only this request.
@@ -226,7 +228,8 @@ async fn shares(call: &Call, topic: &Topic) -> Result<Vec<Share>, Rejection> {
 /// them. A broker's is created by its first send, such as a probe of `clusterRT`. A cluster's can be
 /// neither written nor read.
 fn groups_named(call: &Call, topic: &Topic) -> Result<Vec<Share>, Rejection> {
-    let (mut groups, name) = (call.server.leaders.view().groups(), topic.as_str());
+    let mut groups = call.server.leaders.view().groups();
+    let name = topic.as_str();
     groups.retain(|group| group.as_str() == name || call.server.cluster_of(group) == name);
     if groups.is_empty() {
         return Err(Refusal::TopicNotFound(topic.clone()).into());
@@ -240,7 +243,8 @@ fn groups_named(call: &Call, topic: &Topic) -> Result<Vec<Share>, Rejection> {
 
 /// Clients send only to broker id 0. Every replica serves them, and forwards if it does not lead.
 fn broker_data(call: &Call, group: &BrokerName, may_be_this_node: bool) -> Value {
-    let (config, listener) = (&call.server.config, call.caller.listener);
+    let config = &call.server.config;
+    let listener = call.caller.listener;
     let this_node = || match config.advertised_at(listener) {
         None => std::net::SocketAddr::new(
             call.caller.local.ip().to_canonical(),

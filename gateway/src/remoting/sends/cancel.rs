@@ -26,8 +26,8 @@ impl Cancellation {
     pub(in crate::remoting) fn of(prepared: &Prepared) -> Option<Self> {
         let Content::Other { send, cancels: true, .. } = &prepared.content else { return None };
         let [only] = &send.messages[..] else { return None };
-        let (message, topic) =
-            (classic::Message::decode(only.clone()).ok()?, &prepared.queue.topic);
+        let message = classic::Message::decode(only.clone()).ok()?;
+        let topic = &prepared.queue.topic;
         let reserved = message.classic?.properties;
         let due = Timestamp::from(&message.system_properties?.delivery_timestamp?);
         let is_timer = delay::PROPERTIES[1..].iter().any(|name| reserved.contains_key(*name));
@@ -51,7 +51,8 @@ impl Cancellation {
                 number: recall::BY_MESSAGE_ID,
                 message_id: self.message_id.clone(),
             };
-            let (topic, recall_handle) = (topic.to_string(), handle.to_string());
+            let topic = topic.to_string();
+            let recall_handle = handle.to_string();
             Operation::Recall(classic::Recall { topic, recall_handle })
         };
         let calls: Vec<_> =

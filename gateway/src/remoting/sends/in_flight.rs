@@ -66,7 +66,8 @@ mod tests {
         let mut batches = InFlight::default();
         let started: Vec<_> = outcomes.chars().map(|it| (batches.start(), it)).collect();
         for (sequence, outcome) in started.into_iter().rev() {
-            let (lane, maybe_stored) = (lane.clone(), outcome == 'u');
+            let lane = lane.clone();
+            let maybe_stored = outcome == 'u';
             match outcome {
                 's' => batches.stored(sequence),
                 _ => batches.failed(Batch {

@@ -131,7 +131,8 @@ impl Preparer {
             now: clock::wall_now(),
             nonce: rand::random(),
         };
-        let (body, own) = (std::mem::take(&mut call.frame.body), text("properties", "i"));
+        let body = std::mem::take(&mut call.frame.body);
+        let own = text("properties", "i");
         let max_times = parse_field(field("maxReconsumeTimes", "l"))?;
         let other = |messages| other_content(call, messages, own, (envelope.nonce, max_times));
         // The C++ client writes 1.

@@ -204,7 +204,8 @@ impl Admin for FakeAdmin {
         &self,
         _: Request<ListInFlightRequest>,
     ) -> RpcResult<ListInFlightResponse> {
-        let (broker_name, topic) = (self.name.to_owned(), "orders".to_owned());
+        let broker_name = self.name.to_owned();
+        let topic = "orders".to_owned();
         let messages = vec![InFlight { broker_name, topic, ..Default::default() }];
         Ok(Response::new(ListInFlightResponse { messages, ..Default::default() }))
     }

@@ -61,7 +61,8 @@ fn a_gap_counts_from_the_start_of_the_fault() {
 
 #[test]
 fn only_a_successful_workload_send_ends_a_gap() {
-    let (tx, sentinel) = (Message::new(9, 1), Message::sentinel(0, 1));
+    let tx = Message::new(9, 1);
+    let sentinel = Message::sentinel(0, 1);
     let half = half(tx);
     let last = Call::Send { key: 0, ids: vec![sentinel], message_group: None, deliver_at: None };
     let run = History::new()

@@ -111,7 +111,8 @@ impl History {
     }
 
     pub(super) fn op(mut self, [began, ended]: [u64; 2], call: Call, outcome: Outcome) -> Self {
-        let (index, completion) = (self.next(began), self.next(ended));
+        let index = self.next(began);
+        let completion = self.next(ended);
         self.record.ops.push(Op {
             index,
             completion: Some(completion),

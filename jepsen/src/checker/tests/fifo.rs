@@ -88,7 +88,8 @@ fn a_dead_lettered_or_expired_message_does_not_block_its_group() {
     assert_eq!(second(delivered, 99), [(Kind::FifoOrder, 1), (Kind::HolViolation, 1)]);
     // A min offset read at 130 still includes it.
     let begin = |offset| (Call::MinOffset { key: 0 }, Response::MinOffset { offset });
-    let ((call, first), (_, next)) = (begin(0), begin(1));
+    let (call, first) = begin(0);
+    let (_, next) = begin(1);
     let expired = three().ok([130, 140], call.clone(), first).ok([300, 310], call, next);
     assert_eq!(second(expired.clone(), 129), held);
     assert_eq!(second(expired, 130), []);
@@ -105,7 +106,8 @@ fn a_dead_lettered_or_expired_message_does_not_block_its_group() {
 
 #[test]
 fn one_consumer_at_a_time_holds_a_message_group() {
-    let (owner, held) = (Kind::FifoDoubleOwner, Kind::HolViolation);
+    let owner = Kind::FifoDoubleOwner;
+    let held = Kind::HolViolation;
     let second = |client, [began, ended]: [u64; 2]| {
         let run = three().gets([100, 110], &[m(1)]).acks([1_060, 1_070], m(1)).by(client);
         run.gets([began, ended], &[m(2)]).check_fifo()

@@ -9,7 +9,8 @@ use crate::history::{Call, Fault, Group, Message, Observation, Outcome, Response
 impl History {
     /// Changes the invisible duration of a delivery.
     fn changes(self, when: [u64; 2], handle: u64, invisible_ms: u64, outcome: Outcome) -> Self {
-        let (group, id) = ("billing".into(), m(1));
+        let group = "billing".into();
+        let id = m(1);
         self.op(when, Call::ChangeInvisible { group, id, handle, invisible_ms }, outcome)
     }
 

@@ -7,7 +7,8 @@ use crate::history::{Call, Change, Entry, Group, Key, Outcome, Response};
 impl History {
     /// A membership change of `billing`.
     fn member(self, when: [u64; 2], member: &str, change: Change, outcome: Outcome) -> Self {
-        let (group, member) = ("billing".into(), member.into());
+        let group = "billing".into();
+        let member = member.into();
         self.op(when, Call::Member { group, member, change }, outcome)
     }
 
@@ -17,7 +18,8 @@ impl History {
 
     /// A member queries its assignment.
     fn reads(self, when: [u64; 2], member: &str, keys: &[Key]) -> Self {
-        let (group, member) = ("billing".into(), member.into());
+        let group = "billing".into();
+        let member = member.into();
         self.ok(
             when,
             Call::Assignment { group, member },
@@ -67,7 +69,8 @@ fn every_queue_has_a_reader_soon_after_a_change() {
     // An assignment query registers its member, even if the join failed.
     assert_owned_from(1_021, &group().reads([20, 21], "a", &[0]));
     // Members of other groups are ignored.
-    let (others, member) = ("audit".into(), "c".into());
+    let others = "audit".into();
+    let member = "c".into();
     let call = Call::Member { group: others, member, change: Change::Join };
     assert_owned_from(1_010, &one().ok([500, 510], call, Response::Member {}));
     let query = |member: &str| Call::Assignment { group: "audit".into(), member: member.into() };

@@ -81,7 +81,8 @@ fn unique(random: &mut StdRng) -> Vec<UniqueWriteOp> {
 
 fn steps(ops: &[UniqueWriteOp]) -> Vec<RegisterOp> {
     let step = |op: &UniqueWriteOp| {
-        let (began, ended) = (op.began, op.ended);
+        let began = op.began;
+        let ended = op.ended;
         let call = match (op.write, op.value) {
             (true, Some(value)) => RegisterCall::Write(value),
             (_, value) => RegisterCall::Read(value),
@@ -94,7 +95,8 @@ fn steps(ops: &[UniqueWriteOp]) -> Vec<RegisterOp> {
 #[test]
 fn zones_agree_with_exhaustive_search() {
     let mut random = StdRng::seed_from_u64(17);
-    let (mut yes, mut no) = (0, 0);
+    let mut yes = 0;
+    let mut no = 0;
     for round in 0..20_000 {
         let ops = unique(&mut random);
         let expected = exhaustive(&steps(&ops), REPLACES);
@@ -107,7 +109,8 @@ fn zones_agree_with_exhaustive_search() {
 #[test]
 fn max_registers_agree_with_exhaustive_search() {
     let mut random = StdRng::seed_from_u64(20);
-    let (mut yes, mut no) = (0, 0);
+    let mut yes = 0;
+    let mut no = 0;
     for round in 0..20_000 {
         let mut ops = unique(&mut random);
         // Written values may repeat.
@@ -124,7 +127,8 @@ fn max_registers_agree_with_exhaustive_search() {
 #[test]
 fn the_bounded_search_agrees_with_exhaustive_search() {
     let mut random = StdRng::seed_from_u64(18);
-    let (mut yes, mut no) = (0, 0);
+    let mut yes = 0;
+    let mut no = 0;
     for round in 0..20_000 {
         let count = random.random_range(2..8);
         let ops: Vec<RegisterOp> = (0..count)
@@ -160,7 +164,8 @@ fn the_bounded_search_agrees_with_exhaustive_search() {
 #[test]
 fn the_search_agrees_with_zones_on_longer_histories() {
     let mut random = StdRng::seed_from_u64(19);
-    let (mut yes, mut no) = (0, 0);
+    let mut yes = 0;
+    let mut no = 0;
     for _ in 0..400 {
         // A linearizable history, in which one read may then be mutated.
         let mut ops = Vec::new();
@@ -168,8 +173,10 @@ fn the_search_agrees_with_zones_on_longer_histories() {
         let mut value = None;
         for n in 0..60 {
             now += random.random_range(1..4);
-            let (before, after) = (random.random_range(0..6), random.random_range(0..6));
-            let (began, ended) = (now.max(before) - before, now + after);
+            let before = random.random_range(0..6);
+            let after = random.random_range(0..6);
+            let began = now.max(before) - before;
+            let ended = now + after;
             let write = random.random_bool(0.4);
             if write {
                 value = Some(n);
@@ -193,7 +200,8 @@ fn the_search_agrees_with_zones_on_longer_histories() {
 fn zones_check_a_history_that_is_too_long_for_the_search() {
     let mut ops = Vec::new();
     for n in 0..200_000 {
-        let (write, value) = (n % 3 == 0, Some(n - n % 3));
+        let write = n % 3 == 0;
+        let value = Some(n - n % 3);
         ops.push(UniqueWriteOp { id: 0, write, value, began: 10 * n + 1, ended: 10 * n + 15 });
     }
     assert_eq!(zones(&ops), Ok(()));

@@ -64,7 +64,8 @@ fn operations_on_the_same_group_register_or_delivery_are_shown() {
         let events = Events::default().op(call.clone(), Body::Ok(answer)).polls(5, &[]);
         events.op(call, Body::Info { name, failure }).shown(&[0])
     };
-    let (group, member) = (String::from("billing"), String::from("a"));
+    let group = String::from("billing");
+    let member = String::from("a");
     let asked = Call::Assignment { group, member };
     assert_eq!(with(asked, Response::Assignment { keys: vec![] }), [0, 1, 4, 5]);
     let read = Call::Read { register: "quota".into() };

@@ -118,8 +118,8 @@ impl Connection {
     async fn open(at: SocketAddr, checks: mpsc::Sender<TransactionCheck>) -> io::Result<Arc<Self>> {
         let stream = TcpStream::connect(at).await?;
         stream.set_nodelay(true)?;
-        let ((input, output), (requests, queued)) =
-            (stream.into_split(), mpsc::unbounded_channel());
+        let (input, output) = stream.into_split();
+        let (requests, queued) = mpsc::unbounded_channel();
         let awaited = Arc::new(Mutex::new(Some(BTreeMap::new())));
         let shared = Arc::clone(&awaited);
         let task = tokio::spawn(async move {
@@ -135,8 +135,8 @@ impl Connection {
 
     /// See [`Connections::call`]. A timeout closes the connection.
     pub(super) async fn call(&self, request: Frame, results: &[i32]) -> Result<Frame, Failure> {
-        let (opaque, (sender, response)) =
-            (self.opaque.fetch_add(1, Ordering::Relaxed), oneshot::channel());
+        let opaque = self.opaque.fetch_add(1, Ordering::Relaxed);
+        let (sender, response) = oneshot::channel();
         lock(&self.awaited).as_mut().map(|awaited| awaited.insert(opaque, sender));
         // A closed connection has dropped `sender`.
         let _ = self.requests.send(Frame { opaque, ..request });

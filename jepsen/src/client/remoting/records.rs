@@ -10,7 +10,8 @@ const STORE_HOST_V6: u32 = 0x20;
 
 /// The intact messages, and descriptions of the others.
 pub(super) fn read(mut input: &[u8]) -> (Vec<Entry>, Vec<String>) {
-    let (mut entries, mut corrupt) = (Vec::new(), Vec::new());
+    let mut entries = Vec::new();
+    let mut corrupt = Vec::new();
     while !input.is_empty() {
         let Some((offset, body)) = next(&mut input) else {
             corrupt.push("a truncated record".to_owned());

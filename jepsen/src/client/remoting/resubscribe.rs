@@ -26,7 +26,8 @@ impl Remoting {
         end: u64,
     ) -> Result<u64, Failure> {
         self.subscriptions += 2;
-        let (group, version) = (format!("changing-{}", self.number), self.subscriptions);
+        let group = format!("changing-{}", self.number);
+        let version = self.subscriptions;
         let connection = self.connections.get(at).await?;
         let subscribe = |tags: &str, version: u64| {
             let to =

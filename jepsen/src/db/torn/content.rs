@@ -100,7 +100,8 @@ impl Step {
     fn tear(&self, file: &File, random: &mut StdRng) -> io::Result<u64> {
         let size = self.random_size(file.metadata()?.len(), random);
         let share = random.random_range(0.0..=1.0);
-        let (mut torn, mut is_lost) = (false, false);
+        let mut torn = false;
+        let mut is_lost = false;
         self.undo(file, size, |at| {
             if at.is_multiple_of(PAGE as u64) {
                 torn = random.random();

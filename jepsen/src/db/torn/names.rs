@@ -57,7 +57,8 @@ impl DirectoryLog {
     pub(super) fn remove(&mut self, at: DirEntry, directories: Vec<u64>) -> io::Result<()> {
         let orphan = self.orphan();
         at.rename_to(&orphan)?;
-        let (moves, undo_bytes) = (vec![(at, orphan.clone())], orphan.size()?);
+        let moves = vec![(at, orphan.clone())];
+        let undo_bytes = orphan.size()?;
         self.changes.push(Change { directories, moves, orphan, undo_bytes });
         Ok(())
     }
@@ -129,7 +130,8 @@ impl DirectoryLog {
         for directory in self.changes.iter().flat_map(|change| &change.directories) {
             *remaining.entry(*directory).or_default() += 1;
         }
-        let (mut stale, mut lost) = (BTreeSet::new(), Vec::new());
+        let mut stale = BTreeSet::new();
+        let mut lost = Vec::new();
         for change in &self.changes {
             for directory in &change.directories {
                 let remaining = remaining.get_mut(directory).expect("all were counted");

@@ -195,7 +195,8 @@ impl Filesystem for Server {
         if !flags.is_empty() {
             return reply.error(Errno::EINVAL);
         }
-        let (from, to) = ((parent.0, name), (new_parent.0, new_name));
+        let from = (parent.0, name);
+        let to = (new_parent.0, new_name);
         reply_empty(self.with(|volume| volume.rename(from, to)), reply);
     }
 
@@ -299,10 +300,14 @@ impl Filesystem for Server {
         match self.with(|volume| volume.statvfs()) {
             Ok(stats) => {
                 let clamp = |n: u64| u32::try_from(n).unwrap_or(u32::MAX);
-                let (size, name, fragment) =
-                    (clamp(stats.f_bsize), clamp(stats.f_namemax), clamp(stats.f_frsize));
-                let (files, unused) = (stats.f_files, stats.f_ffree);
-                let (blocks, free, available) = (stats.f_blocks, stats.f_bfree, stats.f_bavail);
+                let size = clamp(stats.f_bsize);
+                let name = clamp(stats.f_namemax);
+                let fragment = clamp(stats.f_frsize);
+                let files = stats.f_files;
+                let unused = stats.f_ffree;
+                let blocks = stats.f_blocks;
+                let free = stats.f_bfree;
+                let available = stats.f_bavail;
                 reply.statfs(blocks, free, available, files, unused, size, name, fragment);
             }
             Err(error) => reply.error(error),

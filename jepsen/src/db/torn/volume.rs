@@ -117,7 +117,8 @@ impl Volume {
 
     /// Creates a hard link.
     pub(super) fn link(&mut self, number: u64, at: u64, name: &OsStr) -> io::Result<Metadata> {
-        let (file, dir_entry) = (self.file(number)?, self.dir_entry(at, name)?);
+        let file = self.file(number)?;
+        let dir_entry = self.dir_entry(at, name)?;
         let open = format!("/proc/self/fd/{}", file.as_raw_fd());
         linkat(CWD, open, &dir_entry.directory, name, AtFlags::SYMLINK_FOLLOW)?;
         self.names.created(dir_entry, vec![at]);
@@ -137,7 +138,8 @@ impl Volume {
         (at, name): (u64, &OsStr),
         (to, new): (u64, &OsStr),
     ) -> io::Result<()> {
-        let (from, into) = (self.dir_entry(at, name)?, self.dir_entry(to, new)?);
+        let from = self.dir_entry(at, name)?;
+        let into = self.dir_entry(to, new)?;
         let moved = open(&from)?.metadata()?;
         let mut directories = vec![at];
         directories.extend((to != at).then_some(to));
@@ -171,7 +173,8 @@ impl Volume {
     }
 
     pub(super) fn resize(&mut self, number: u64, size: u64) -> io::Result<()> {
-        let (file, now) = (self.file(number)?, self.metadata(number)?.len());
+        let file = self.file(number)?;
+        let now = self.metadata(number)?.len();
         let content = self.content(number, &file);
         match size < now {
             true => content.before_discard(size, now)?,
@@ -195,7 +198,8 @@ impl Volume {
         len: u64,
     ) -> io::Result<()> {
         const HOLE: FallocateFlags = FallocateFlags::PUNCH_HOLE.union(FallocateFlags::KEEP_SIZE);
-        let (file, now) = (self.file(number)?, self.metadata(number)?.len());
+        let file = self.file(number)?;
+        let now = self.metadata(number)?.len();
         let content = self.content(number, &file);
         if flags == HOLE {
             content.before_discard(at, (at + len).min(now))?;

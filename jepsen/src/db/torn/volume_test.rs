@@ -189,7 +189,9 @@ impl Harness {
                 self.model.change([ROOT, made], [((ROOT, NAMES[*name]), Some(made))]);
             }
             Op::Write { at, from, len, byte } => {
-                let (file, from, len) = (file(self, *at)?, usize::from(*from), usize::from(*len));
+                let file = file(self, *at)?;
+                let from = usize::from(*from);
+                let len = usize::from(*len);
                 let bytes = vec![*byte; len];
                 self.volume.write(file, from as u64, &bytes).expect("a write");
                 self.model.write(file, |content| {
@@ -203,7 +205,9 @@ impl Harness {
                 self.model.write(file, |content| content.resize((*size).into(), 0));
             }
             Op::Punch { at, from, len } => {
-                let (file, from, len) = (file(self, *at)?, usize::from(*from), usize::from(*len));
+                let file = file(self, *at)?;
+                let from = usize::from(*from);
+                let len = usize::from(*len);
                 let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
                 let len = len + 1;
                 self.volume.allocate(file, hole, from as u64, len as u64).expect("a hole");
@@ -212,7 +216,8 @@ impl Harness {
                 });
             }
             Op::Link(from, to) => {
-                let (file, (at, name)) = (file(self, *from)?, dir_entry(self, *to)?);
+                let file = file(self, *from)?;
+                let (at, name) = dir_entry(self, *to)?;
                 let linked = self.volume.link(file, at, OsStr::new(name));
                 assert_eq!(linked.is_ok(), self.find(at, name).is_none(), "{linked:?}");
                 linked.ok()?;
@@ -244,7 +249,8 @@ impl Harness {
     /// Skips renames that the kernel never passes on: onto another file type, or onto the same
     /// inode.
     fn rename(&mut self, (at, name): (u64, &str), (to, new): (u64, &str)) -> Option<()> {
-        let (moved, replaced) = (self.find(at, name)?, self.find(to, new));
+        let moved = self.find(at, name)?;
+        let replaced = self.find(to, new);
         let same_kind = replaced.is_none_or(|one| self.is_file(one) == self.is_file(moved));
         // The model's tree has two levels.
         if !same_kind || replaced == Some(moved) || (!self.is_file(moved) && to != ROOT) {
@@ -276,7 +282,8 @@ fn collect(path: &Path, at: u64, tree: &mut Tree, contents: &mut BTreeMap<u64, V
 /// Whether each sector comes from one of the versions, and the size is within their range.
 fn is_made_of(found: &[u8], versions: &[Vec<u8>]) -> bool {
     let sizes = || versions.iter().map(Vec::len);
-    let (least, most) = (sizes().min().unwrap_or(0), sizes().max().unwrap_or(0));
+    let least = sizes().min().unwrap_or(0);
+    let most = sizes().max().unwrap_or(0);
     let is_sector = |(nth, sector): (usize, &[u8])| {
         versions.iter().any(|version| {
             let bytes = version.iter().skip(nth * SECTOR).copied().chain(std::iter::repeat(0));
@@ -323,7 +330,8 @@ proptest! {
         }
         let Harness { volume, model } = harness;
         volume.lose(seed).expect("a power failure");
-        let (mut tree, mut contents) = (Tree::new(), BTreeMap::new());
+        let mut tree = Tree::new();
+        let mut contents = BTreeMap::new();
         collect(&below.path().join("files"), ROOT, &mut tree, &mut contents);
         prop_assert!(model.explains(&tree, 0, &mut Vec::new()), "{tree:?} by {:#?}", model.changes);
         for (file, content) in contents {

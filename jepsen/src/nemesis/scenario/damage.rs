@@ -54,13 +54,15 @@ pub(super) async fn flip_then_elect(scene: &mut Scene) -> Result<bool> {
     let (others, ..) = scene.roles().await?;
     let tools = scene.tools.clone();
     let node = &tools.cluster.nodes[others[0]];
-    let (before, cut) = (node.says(SEGMENT_REPLACED), node.says(LOG_CUT));
+    let before = node.says(SEGMENT_REPLACED);
+    let cut = node.says(LOG_CUT);
     let flipped = scene.inject(Class::FlipLog, &[others[0]]).await?;
     scene.heal(flipped).await?;
     let leads = scene.make_leader(others[0]).await;
     let repaired = wait_for_log(scene, node, SEGMENT_REPLACED, before).await;
     if !repaired && node.says(LOG_CUT) == cut {
-        let (node, what) = (node.name.clone(), "a flipped bit in its log".into());
+        let node = node.name.clone();
+        let what = "a flipped bit in its log".into();
         tools.recorder.observe(Observation::Unnoticed { node, what });
     }
     scene.run_clients(1_000).await;
@@ -69,7 +71,8 @@ pub(super) async fn flip_then_elect(scene: &mut Scene) -> Result<bool> {
 
 pub(super) async fn damaged_voter(scene: &mut Scene) -> Result<bool> {
     let (others, leader, _) = scene.roles().await?;
-    let (lagging, corrupted) = (others[0], others[1]);
+    let lagging = others[0];
+    let corrupted = others[1];
     let tools = scene.tools.clone();
     let node = &tools.cluster.nodes[corrupted];
     let before = node.says(LOG_CUT);
@@ -77,7 +80,8 @@ pub(super) async fn damaged_voter(scene: &mut Scene) -> Result<bool> {
     // reference for the end of the log.
     let ends = |index: usize| LogEnd::of(&tools.cluster.nodes[index]);
     let has_room = || -> Result<bool> {
-        let (end, other) = (ends(corrupted)?, ends(lagging)?);
+        let end = ends(corrupted)?;
+        let other = ends(lagging)?;
         Ok(ROOM_BYTES < end.left()? && end.is_in_file_of(&other))
     };
     scene.wait_for(|| has_room().unwrap_or(false)).await;

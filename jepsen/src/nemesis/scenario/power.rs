@@ -18,7 +18,8 @@ const RECOVERING_MS: u64 = 60;
 /// Forms a majority from a node that missed writes and one that lost its unsynced data.
 async fn isolate_then_cut_power(scene: &mut Scene, isolation: Class) -> Result<bool> {
     let (others, leader, _) = scene.roles().await?;
-    let (gone, crasher) = (others[0], others[1]);
+    let gone = others[0];
+    let crasher = others[1];
     let first = scene.inject(isolation, &[gone]).await?;
     scene.run_clients(3_000).await;
     let (_, term) = scene.leader().await?;

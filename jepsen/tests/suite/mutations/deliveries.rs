@@ -181,7 +181,8 @@ pub fn mutations() -> Vec<Mutation> {
             let op =
                 e.find(|op| delivered(op).len() == 1 && op.began < QUIET && 9 * SECOND < op.began);
             let held = delivered(&op)[0].id;
-            let (group, key) = (message_group(e, held), op.call.key().unwrap());
+            let group = message_group(e, held);
+            let key = op.call.key().unwrap();
             let later = e.find(|send| {
                 matches!(&send.call, Call::Send { message_group, .. } if *message_group == group)
                     && send.is_ok()
@@ -219,7 +220,8 @@ pub fn mutations() -> Vec<Mutation> {
         }),
         txn("a half message was delivered", Kind::EarlyHalf, |e| {
             let prepare = committed(e);
-            let (tx, key) = (sends(&prepare)[0], prepare.call.key().unwrap());
+            let tx = sends(&prepare)[0];
+            let key = prepare.call.key().unwrap();
             e.deliver(prepare.ended + 1, "audit", key, tx, None);
         }),
         txn("a transaction that was rolled back was delivered", Kind::PhantomCommit, |e| {
@@ -244,7 +246,8 @@ pub fn mutations() -> Vec<Mutation> {
         }),
         txn("a transaction was stored twice", Kind::DoubleCommit, |e| {
             let prepare = committed(e);
-            let (tx, key) = (sends(&prepare)[0], prepare.call.key().unwrap());
+            let tx = sends(&prepare)[0];
+            let key = prepare.call.key().unwrap();
             e.deliver(42 * SECOND, "billing", key, tx, Some(90_000));
         }),
         txn("a check long after the end", Kind::CheckAfterResolve, |e| {
@@ -277,7 +280,8 @@ pub fn mutations() -> Vec<Mutation> {
         }),
         delay("delivered late", Kind::Late, |e| {
             let send = acked_delay(e);
-            let (id, key) = (sends(&send)[0], send.call.key().unwrap());
+            let id = sends(&send)[0];
+            let key = send.call.key().unwrap();
             e.withhold("audit", id);
             e.deliver(42 * SECOND, "audit", key, id, None);
         }),
@@ -287,7 +291,8 @@ pub fn mutations() -> Vec<Mutation> {
         }),
         delay("fired twice", Kind::Duplicate, |e| {
             let send = acked_delay(e);
-            let (id, key) = (sends(&send)[0], send.call.key().unwrap());
+            let id = sends(&send)[0];
+            let key = send.call.key().unwrap();
             e.deliver(42 * SECOND, "audit", key, id, Some(90_000));
         }),
         delay("never fired", Kind::LostWrite, |e| {

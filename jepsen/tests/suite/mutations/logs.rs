@@ -87,7 +87,8 @@ pub fn mutations() -> Vec<Mutation> {
             let batch = e.find(|op| op.is_ok() && 1 < sends(op).len());
             let key = batch.call.key();
             let other = e.find(|op| op.is_ok() && sends(op).len() == 1 && op.call.key() == key);
-            let (one, two) = (sends(&batch)[1], sends(&other)[0]);
+            let one = sends(&batch)[1];
+            let two = sends(&other)[0];
             for op in e.all(|op| !read(op).is_empty()) {
                 for entry in e.entries(&op) {
                     entry.id = if entry.id == one {
@@ -187,7 +188,8 @@ pub fn mutations() -> Vec<Mutation> {
         }),
         idem("a retry was stored again", Kind::Duplicate, |e| {
             let op = e.find(|op| op.is_ok() && !sends(op).is_empty());
-            let (id, key) = (sends(&op)[0], op.call.key().unwrap());
+            let id = sends(&op)[0];
+            let key = op.call.key().unwrap();
             e.deliver(42 * SECOND, "audit", key, id, Some(90_000));
         }),
         idem("an acknowledged retry is lost", Kind::LostWrite, |e| {

@@ -43,7 +43,8 @@ pub fn mutations() -> Vec<Mutation> {
         offset("a confirmed commit is gone", Kind::NonLinearizable, |e| {
             let mut commits =
                 e.all(|op| op.is_ok() && commit(op).is_some() && op.call.key() == Some(0));
-            let (last, before) = (commits.pop().unwrap(), commits.pop().unwrap());
+            let last = commits.pop().unwrap();
+            let before = commits.pop().unwrap();
             let reads = e.all(|op| {
                 matches!(op.answer(), Some(Response::Query { offset }) if *offset == commit(&last))
             });
@@ -192,7 +193,8 @@ pub fn mutations() -> Vec<Mutation> {
         meta("a node is ready while all sends fail", Kind::FalselyReady, |e| {
             let end = 3_600 * SECOND;
             for second in 1..=8 {
-                let (at, ids) = (end + u64::from(second) * SECOND, vec![Message::new(77, second)]);
+                let at = end + u64::from(second) * SECOND;
+                let ids = vec![Message::new(77, second)];
                 let call = Call::Send { key: 0, ids, message_group: None, deliver_at: None };
                 let failure = Failure { code: 50_002, text: "no leader".into() };
                 e.insert(at, at + MS, call, Outcome::Failed(failure));

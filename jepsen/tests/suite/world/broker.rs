@@ -196,8 +196,8 @@ impl Broker {
             }
             Call::Assignment { group, member } => {
                 let group = &self.groups[group];
-                let (position, count) =
-                    (group.members.iter().position(|m| m == member), group.members.len());
+                let position = group.members.iter().position(|m| m == member);
+                let count = group.members.len();
                 let position = position.ok_or("no member")?;
                 let mine = group.keys.iter().skip(position).step_by(count);
                 Response::Assignment { keys: mine.copied().collect() }

@@ -31,7 +31,8 @@ const DELAYS: Delays = Delays { wall_start_ms: WALL_START_MS, ends: 0 };
 fn plan(workload: Workload, keys: u32, seed: u64) -> Plan {
     // A receive covers all queues of a topic, so each queue gets its own topic, except where
     // members share them.
-    let (topic, broker) = ("orders", "broker-a");
+    let topic = "orders";
+    let broker = "broker-a";
     let queue = |id| match workload {
         Workload::Rebalance => Queue { topic: topic.into(), broker: broker.into(), id },
         _ => Queue { topic: format!("{topic}-{id}"), broker: broker.into(), id: 0 },

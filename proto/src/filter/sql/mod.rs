@@ -130,7 +130,8 @@ impl FromStr for Expression {
     type Err = InvalidFilter;
 
     fn from_str(text: &str) -> Result<Self, InvalidFilter> {
-        let (found, max) = (text.len(), limits::FILTER_BYTES);
+        let found = text.len();
+        let max = limits::FILTER_BYTES;
         if found > max {
             return Err(InvalidFilter::TooLong { found, max });
         }

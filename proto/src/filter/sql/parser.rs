@@ -64,7 +64,9 @@ impl Parser<'_> {
             return Ok(first);
         }
         let first = boolean(first)?;
-        let (at, mut levels, mut nodes) = (first.at, first.levels, vec![first.node]);
+        let at = first.at;
+        let mut levels = first.levels;
+        let mut nodes = vec![first.node];
         while self.eat(&Token::Keyword(word)) {
             let next = part(self)?;
             let next = boolean(next)?;
@@ -324,7 +326,8 @@ fn ordered(comparison: Comparison, left: Tree, right: Tree) -> Parsed {
 }
 
 fn compare(comparison: Comparison, left: Tree, right: Tree) -> Parsed {
-    let (at, levels) = (left.at, left.levels.max(right.levels));
+    let at = left.at;
+    let levels = left.levels.max(right.levels);
     tree(Node::Compare(comparison, Box::new([left.node, right.node])), at, levels)
 }
 

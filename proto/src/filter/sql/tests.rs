@@ -363,7 +363,8 @@ mod naive {
                 parts[1..].iter().fold(found(&parts[0]), |all, part| either(all, || found(part)))
             }
             Node::Compare(comparison, parts) => {
-                let (left, right) = (found(&parts[0]), found(&parts[1]));
+                let left = found(&parts[0]);
+                let right = found(&parts[1]);
                 match comparison {
                     Comparison::Equal => equal(&left, &right),
                     Comparison::NotEqual => not(equal(&left, &right)),
@@ -378,7 +379,8 @@ mod naive {
                 found => Truth((found == Missing) != *not),
             },
             Node::Between { parts, not } => {
-                let (value, low) = (found(&parts[0]), found(&parts[1]));
+                let value = found(&parts[0]);
+                let low = found(&parts[1]);
                 let high = || found(&parts[2]);
                 match not {
                     false => {

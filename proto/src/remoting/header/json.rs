@@ -232,7 +232,8 @@ fn as_map<S: Serializer>(fields: &[(&str, &str)], out: S) -> Result<S::Ok, S::Er
 
 pub(super) fn write(frame: &Frame, ext_fields: &[(&str, &str)], out: &mut Vec<u8>) {
     let Frame { code, version, opaque, flag, .. } = *frame;
-    let (language, remark) = (&*frame.language, &*frame.remark);
+    let language = &*frame.language;
+    let remark = &*frame.remark;
     let header =
         Sent { code, language, version, opaque, flag, remark, ext_fields, serialization: "JSON" };
     serde_json::to_writer(out, &header).expect("texts and numbers, into a vector");

@@ -38,7 +38,8 @@ pub struct Header {
 impl Header {
     /// A field; an empty one counts as absent.
     pub fn field(&self, name: &str) -> Option<&str> {
-        let (text, name) = (self.text.as_bytes(), name.as_bytes());
+        let text = self.text.as_bytes();
+        let name = name.as_bytes();
         // Most names have one letter, for which a call to memcmp costs more than a loop.
         let is_named =
             |at: &Range<usize>| at.len() == name.len() && text[at.clone()].iter().eq(name);
@@ -62,7 +63,8 @@ impl Header {
 
     /// The frame with this header.
     pub fn to_frame(&self, body: Bytes) -> Frame {
-        let (remark, fields) = (self.remark.clone(), self.to_fields());
+        let remark = self.remark.clone();
+        let fields = self.to_fields();
         Frame { remark, fields, ..self.to_bare_frame(body) }
     }
 

@@ -6,7 +6,8 @@ use std::{fmt::Write as _, iter::Peekable, str::Chars};
 /// unquoted keys, type suffixes of numbers, `Set[...]` and NUL padding. A flat object that is a key
 /// becomes a string. Other faults are left for the parser to report.
 pub(in crate::remoting) fn standardize(text: &str) -> String {
-    let (mut out, mut input) = (String::with_capacity(text.len()), text.chars().peekable());
+    let mut out = String::with_capacity(text.len());
+    let mut input = text.chars().peekable();
     let mut after_value = false;
     // Only flat objects are quoted: each level of nesting would double the backslashes.
     let mut flat_object = None;

@@ -29,7 +29,8 @@ impl<'a> Transcoder<'a> {
         properties::push(&mut constant, properties::CLUSTER, cluster);
         properties::push(&mut constant, properties::REGION, properties::DEFAULT_REGION);
         properties::push(&mut constant, properties::TRACE_ON, "true");
-        let (born_host, properties) = ((Vec::new(), UNKNOWN_HOST), Vec::with_capacity(USUAL_BYTES));
+        let born_host = (Vec::new(), UNKNOWN_HOST);
+        let properties = Vec::with_capacity(USUAL_BYTES);
         Self { topic, store_host, constant, born_host, properties, keys: Vec::new() }
     }
 
@@ -74,7 +75,8 @@ impl<'a> Transcoder<'a> {
         let Self { properties: text, keys, constant, .. } = self;
         text.clear();
         keys.clear();
-        let (mut has_own_keys, mut own_cluster) = (false, None);
+        let mut has_own_keys = false;
+        let mut own_cluster = None;
         let reserved = message.reserved_properties();
         let reserved = reserved.inspect(|(name, value)| {
             has_own_keys |= *name == properties::KEYS.as_bytes();
@@ -155,7 +157,8 @@ mod tests {
             let classic = classic.map(|([flag, compression, reconsume_times], properties)| {
                 Classic { flag, compression, reconsume_times, properties }
             });
-            let (system_properties, body) = (Some(system), body.into());
+            let system_properties = Some(system);
+            let body = body.into();
             Message { topic: None, user_properties, system_properties, body, classic }
         }
     }
@@ -179,7 +182,8 @@ mod tests {
             messages in collection::vec(collection::vec(message(), 1..3), 1..4),
             topic in "ns%ORDERS|RMQ_TRACE_TOPIC|%RETRY%G{130}",
         ) {
-            let (topic, store_host) = (topic.parse().unwrap(), "10.0.0.9:1".parse().unwrap());
+            let topic = topic.parse().unwrap();
+            let store_host = "10.0.0.9:1".parse().unwrap();
             let mut transcoder = Transcoder::new(&topic, store_host, "c");
             for merged in messages {
                 let stored: Vec<u8> = merged.iter().flat_map(Message::encode_to_vec).collect();
@@ -195,7 +199,8 @@ mod tests {
                 let mut expected = Vec::new();
                 record::write(&Message::decode(&*prepared).unwrap(), delivery, &mut expected).unwrap();
                 for encoded in [&*stored, &*prepared] {
-                    let (message, mut out) = (BorrowedMessage::read(encoded).unwrap(), Vec::new());
+                    let message = BorrowedMessage::read(encoded).unwrap();
+                    let mut out = Vec::new();
                     prop_assert!(transcoder.append(&message, LOCATION, 6, &mut out));
                     prop_assert_eq!(parts(&out, &topic), parts(&expected, &topic));
                 }
@@ -218,8 +223,10 @@ mod tests {
             ("orders", with("a", "b\u{2}TAGS\u{1}c")),
             ("orders", with("a", &"b".repeat(properties::RECORD_BYTES - 10))),
         ] {
-            let (topic, encoded) = (topic.parse().unwrap(), message.encode_to_vec());
-            let (message, mut out) = (BorrowedMessage::read(&encoded).unwrap(), Vec::new());
+            let topic = topic.parse().unwrap();
+            let encoded = message.encode_to_vec();
+            let message = BorrowedMessage::read(&encoded).unwrap();
+            let mut out = Vec::new();
             assert!(
                 !Transcoder::new(&topic, UNKNOWN_HOST, "c").append(&message, LOCATION, 6, &mut out)
             );

@@ -283,7 +283,8 @@ mod tests {
 
     #[test]
     fn who_lost_its_data_does_not_count_and_who_has_some_can_be_added() {
-        let (ours, other) = (GroupId(1), GroupId(2));
+        let ours = GroupId(1);
+        let other = GroupId(2);
         let may = |role: ExpectedRole, data_state| role.allows(data_state, Some(ours));
         assert!(may(ExpectedRole::QuorumMember, DataState::Formed(ours)));
         assert!(!may(ExpectedRole::QuorumMember, DataState::Adopted(ours)));

@@ -113,7 +113,8 @@ impl JoinHandler {
         let known =
             KnownNodes { members: &members, up: &up, highest: applied.highest, waiting: &waiting };
         if request.segment_size != self.segment_size {
-            let (ours, theirs) = (self.segment_size, request.segment_size);
+            let ours = self.segment_size;
+            let theirs = request.segment_size;
             return Ok(refused(format!(
                 "log.segment_size is {ours} bytes in this group, and {theirs} there"
             )));
@@ -265,14 +266,16 @@ mod tests {
     const OURS: GroupId = GroupId(7);
 
     fn info(node: u64, data_state: DataState) -> PeerInfo {
-        let (broker_name, peers) = ("broker-a".into(), BTreeMap::new());
+        let broker_name = "broker-a".into();
+        let peers = BTreeMap::new();
         PeerInfo { node: NodeId(node), broker_name, peers, data_state, members: [].into() }
     }
 
     /// Checks a join request against members 1 to 3, with node 3 down, 5 removed and 6 pending.
     fn request(node: u64, data_state: DataState, addr: &str) -> Result<(), String> {
         let members = (1..=3).map(|id| (NodeId(id), format!("r{id}"))).collect();
-        let (raft_addr, client_addr) = ("r6".into(), String::new());
+        let raft_addr = "r6".into();
+        let client_addr = String::new();
         let waiting = [WaitingNode { node_id: NodeId(6), raft_addr, client_addr }];
         let known = KnownNodes {
             members: &members,

@@ -225,7 +225,9 @@ mod tests {
 
     #[test]
     fn who_does_not_come_nearer_has_no_eta() {
-        let (leader, slow, fast) = (NodeId(1), NodeId(2), NodeId(3));
+        let leader = NodeId(1);
+        let slow = NodeId(2);
+        let fast = NodeId(3);
         let tracks = PositionHistories::default();
         let start = Instant::now();
         let end = start + Duration::from_secs(1);

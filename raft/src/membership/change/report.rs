@@ -22,14 +22,15 @@ impl Changer {
         let progress = |member: Member| {
             let tracked = self.tracker.tracks.of(member.node_id, me);
             if member.node_id == me {
-                let (now, lag) = (Some(Duration::ZERO), Some(Lag::default()));
+                let now = Some(Duration::ZERO);
+                let lag = Some(Lag::default());
                 let tracked = ReplicaProgress { matched: last, lag, eta: now, ..tracked };
                 return of(member, tracked, now, true, self.local.drain.is_on());
             }
             let node = member.node_id;
             let heartbeats = heartbeats.get(&node.0).copied().flatten().map(|at| at.elapsed());
-            let (connected, drained) =
-                (self.presence.is_alive(node), self.presence.is_drained(node));
+            let connected = self.presence.is_alive(node);
+            let drained = self.presence.is_drained(node);
             of(member, tracked, heartbeats, connected, drained)
         };
         Some(Replication {

@@ -217,7 +217,8 @@ impl MockState {
 
     fn decode(mut bytes: Bytes) -> MockState {
         let log_id = Some(LogId::new(bytes.get_u64(), bytes.get_u64()));
-        let (last_stamp, floor) = (bytes.get_u64(), LogOffset(bytes.get_u64()));
+        let last_stamp = bytes.get_u64();
+        let floor = LogOffset(bytes.get_u64());
         let digest = bytes.get_u32();
         let membership = bytes.get_u32() as usize;
         let membership = Some(bytes.split_to(membership));
@@ -275,7 +276,8 @@ impl Node {
         let runtime = start_threads(2);
         self.threads = self.own_threads.then(|| [1, 1].map(start_threads));
         self.machine = MockStateMachine::default();
-        let (config, machine) = (self.config.clone(), self.machine.clone());
+        let config = self.config.clone();
+        let machine = self.machine.clone();
         let started = match &self.threads {
             None => runtime.block_on(Group::start(config, machine)),
             Some([core, control]) => {

@@ -35,10 +35,13 @@ where
     F: Fn() -> T + Clone + Send + 'static,
     T: Future<Output = Result<u64, String>> + Send,
 {
-    let (stored, over) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
+    let stored = Arc::new(AtomicU64::new(0));
+    let over = Arc::new(AtomicBool::new(false));
     let callers: Vec<_> = (0..load.in_flight)
         .map(|_| {
-            let (call, stored, over) = (call.clone(), Arc::clone(&stored), Arc::clone(&over));
+            let call = call.clone();
+            let stored = Arc::clone(&stored);
+            let over = Arc::clone(&over);
             tokio::spawn(async move {
                 while !over.load(Ordering::Relaxed) {
                     stored.fetch_add(call().await?, Ordering::Relaxed);
@@ -48,7 +51,9 @@ where
         })
         .collect();
     tokio::time::sleep(load.warm_up).await;
-    let (start, before, processor) = (Instant::now(), stored.load(Ordering::Relaxed), processor()?);
+    let start = Instant::now();
+    let before = stored.load(Ordering::Relaxed);
+    let processor = processor()?;
     tokio::time::sleep(load.measured).await;
     let outcome = Outcome {
         messages: stored.load(Ordering::Relaxed) - before,

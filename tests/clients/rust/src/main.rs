@@ -124,7 +124,8 @@ async fn produce(options: &Options) -> Result<(), Failure> {
 }
 
 async fn measure(options: &Options) -> Result<(), Failure> {
-    let (topic, batch) = (options.text("topic").to_owned(), options.number("batch", 1));
+    let topic = options.text("topic").to_owned();
+    let batch = options.number("batch", 1);
     let size = options.number("size", 1024) as usize;
     let mut producer_options = ProducerOption::default();
     producer_options.set_topics(vec![topic.clone()]);
@@ -137,7 +138,8 @@ async fn measure(options: &Options) -> Result<(), Failure> {
         measured: Duration::from_secs(options.number("seconds", 5)),
     };
     let call = move || {
-        let (producer, topic) = (Arc::clone(&producer), topic.clone());
+        let producer = Arc::clone(&producer);
+        let topic = topic.clone();
         async move {
             let message =
                 || MessageBuilder::builder().set_topic(topic.as_str()).set_body(vec![b'x'; size]).build();
@@ -147,7 +149,8 @@ async fn measure(options: &Options) -> Result<(), Failure> {
         }
     };
     let load::Outcome { messages, took, processor } = load::measure(load, call).await?;
-    let (took_ms, processor_ms) = (took.as_millis() as u64, processor.as_millis() as u64);
+    let took_ms = took.as_millis() as u64;
+    let processor_ms = processor.as_millis() as u64;
     println!("{}", json!({"messages": messages, "took_ms": took_ms, "processor_ms": processor_ms}));
     Ok(())
 }

@@ -101,7 +101,9 @@ impl Server {
         let mut producer = match text(command, "verdict") {
             None => Producer::new(options, client)?,
             Some(verdict) => {
-                let (verdict, asked, started) = (verdict.to_owned(), name.clone(), self.started);
+                let verdict = verdict.to_owned();
+                let asked = name.clone();
+                let started = self.started;
                 let checker = move |_id, message: MessageView| {
                     let event = json!({"event": "asked", "client": asked, "message": view(&message)});
                     report(started, event);
@@ -214,7 +216,8 @@ impl Server {
         let subscriber = self.subscriber_of(command);
         let max = command.get("max").and_then(Value::as_i64).unwrap_or(32) as i32;
         let invisible = millis(command, "invisible_ms");
-        let (topic, filter) = (&subscriber.topic, &subscriber.filter);
+        let topic = &subscriber.topic;
+        let filter = &subscriber.filter;
         let messages = subscriber.consumer.receive_with(topic, filter, max, invisible).await?;
         let mut held = self.held.lock().expect("no holder panics");
         let told = messages.into_iter().map(|message| {
@@ -280,7 +283,8 @@ impl Server {
 
 pub async fn serve(options: Options) -> Result<(), crate::Failure> {
     let started = Instant::now();
-    let (clients, held) = (Mutex::default(), Mutex::default());
+    let clients = Mutex::default();
+    let held = Mutex::default();
     let server = Arc::new(Server { options, started, clients, held });
     report(started, json!({"event": "ready"}));
     let mut lines = BufReader::new(tokio::io::stdin()).lines();
@@ -288,7 +292,8 @@ pub async fn serve(options: Options) -> Result<(), crate::Failure> {
         let command: Value = serde_json::from_str(&line)?;
         let server = Arc::clone(&server);
         tokio::spawn(async move {
-            let (asked, n) = (Arc::clone(&server), command["n"].clone());
+            let asked = Arc::clone(&server);
+            let n = command["n"].clone();
             // The client panics on unknown status codes. A separate task catches that.
             let result = tokio::spawn(async move { asked.answer(&command).await }).await;
             server.tell(&n, result.unwrap_or_else(|panic| Err(Failure::Panicked(panic.to_string()))));

@@ -111,7 +111,8 @@ async fn compare() -> Result<()> {
     for (number, comparison) in COMPARISONS.iter().enumerate() {
         let topic = format!("bench-{number}");
         cluster.topic(&topic, 8).await;
-        let (mut theirs, mut our) = (Measured::default(), Measured::default());
+        let mut theirs = Measured::default();
+        let mut our = Measured::default();
         for _ in 0..ROUNDS {
             let (leader, _) = cluster.leader().await;
             let address = leader.addresses.client.to_string();
@@ -142,7 +143,8 @@ fn show(comparison: &Comparison, theirs: Measured, our: Measured) {
     println!("\n== {}", comparison.title);
     println!("{:<20}{:>12}{:>24}", "", "messages/s", "CPU per message");
     for (name, measured) in [("official", theirs), ("raftmq-client", our)] {
-        let (rate, processor) = (measured.per_second(), measured.processor_us());
+        let rate = measured.per_second();
+        let processor = measured.processor_us();
         println!("{name:<20}{rate:>12.0}{processor:>21.1} µs");
     }
     let rate = our.per_second() / theirs.per_second();

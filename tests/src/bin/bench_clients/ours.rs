@@ -54,7 +54,8 @@ pub(crate) async fn run(options: Options) -> Result<()> {
     };
     let Options { topic, batch, size, by, .. } = options;
     let call = move || {
-        let (producer, topic) = (producer.clone(), topic.clone());
+        let producer = producer.clone();
+        let topic = topic.clone();
         async move {
             let message = || Message::new(&*topic, vec![b'x'; size]);
             let stored = match by {

@@ -53,7 +53,8 @@ async fn measure(cluster: &Cluster, plan: Plan, messages: u64, table: &mut Table
         runs.push((rate, sending.figure().await?));
     }
     runs.sort_by(|one, other| one.0.total_cmp(&other.0));
-    let (slowest, fastest) = (runs[0].0, runs[STEADY_RUNS - 1].0);
+    let slowest = runs[0].0;
+    let fastest = runs[STEADY_RUNS - 1].0;
     let (rate, beside) = runs[STEADY_RUNS / 2];
     let target = format!("{:.0} MB/s", DRAIN / 1e6);
     table.check("the backlog is pulled while sends go on", rated(rate), target, rate >= DRAIN);

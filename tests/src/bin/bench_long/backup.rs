@@ -94,7 +94,8 @@ async fn memory(
             store.process.pause();
         }
         load::fill(cluster, "orders", steps * plan.size.of(1 << 30, 16 << 20)).await?;
-        let (leader, follower) = (cluster.leader().await.0, cluster.followers().await.remove(0));
+        let leader = cluster.leader().await.0;
+        let follower = cluster.followers().await.remove(0);
         let label = format!(
             "peak memory with {} MiB of log, the store {state}",
             load::log_end(&leader).await? >> 20
@@ -123,10 +124,12 @@ async fn restore(cluster: &Cluster, url: &str, table: &mut Table) -> Result<()> 
     let mut took = Duration::ZERO;
     for node in &cluster.nodes {
         node.wipe();
-        let (id, dir) = (node.id.to_string(), node.directory().display().to_string());
+        let id = node.id.to_string();
+        let dir = node.directory().display().to_string();
         let command = [&broker, "restore", "--from", url, "--broker-name", "broker-a"];
         let replica = ["--node-id", &id, "--data-dir", &dir, "--raft-peers", cluster.peers()];
-        let (words, began) = ([&WITH_KEYS[1..], &command, &replica].concat(), Instant::now());
+        let words = [&WITH_KEYS[1..], &command, &replica].concat();
+        let began = Instant::now();
         let (status, output) =
             run_to_end("env".as_ref(), &words, cluster.scratch.path(), TIMEOUT).await;
         ensure!(status.success(), "{output}");

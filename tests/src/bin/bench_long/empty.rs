@@ -26,7 +26,8 @@ pub(crate) async fn run(table: &mut Table) -> Result<()> {
         alone.push(one().await?);
         together.push(three().await?);
     }
-    let (alone, together) = (middle(alone), middle(together));
+    let alone = middle(alone);
+    let together = middle(together);
     let met = alone <= READY;
     table.check("a lone broker, from its start to `/ready`", ms(alone), ms(READY), met);
     let label = "a group of 3, from the last start to the first ack";

@@ -87,7 +87,8 @@ pub(crate) async fn send(producer: &Producer, messages: u64) -> Result<()> {
 async fn query(node: &Node, by: By) -> Result<f64> {
     let request =
         QueryMessagesRequest { topic: TOPIC.to_owned(), by: Some(by), ..Default::default() };
-    let (mut admin, mut times) = (node.rpc().admin(), Vec::new());
+    let mut admin = node.rpc().admin();
+    let mut times = Vec::new();
     for _ in 0..QUERIES {
         let began = Instant::now();
         let found = admin.query_messages(request.clone()).await?.into_inner();

@@ -105,7 +105,8 @@ pub(crate) async fn fill(cluster: &Cluster, topic: &str, bytes: u64) -> Result<D
         let missing = (bytes - end) / STORED * 17 / 16;
         let messages = missing.clamp(*AT_ONCE.start(), *AT_ONCE.end());
         let seconds = messages.div_ceil(PER_SECOND);
-        let (duration, rate) = (format!("{seconds}s"), messages.div_ceil(seconds).to_string());
+        let duration = format!("{seconds}s");
+        let rate = messages.div_ceil(seconds).to_string();
         let arguments = ["produce", "--topic", topic, "--duration", &duration, "--rate", &rate];
         let batches = ["--batch", "64", "--in-flight", "32", "--warm-up", "0s"];
         start(cluster, &[&arguments[..], &batches].concat()).await?.end().await?;
@@ -131,7 +132,8 @@ pub(crate) fn fits(cluster: &Cluster, label: &str, bytes: u64, table: &mut Table
     let free = found.f_bavail * found.f_frsize;
     let needed = bytes * cluster.nodes.len() as u64 + SPARE;
     if needed > free {
-        let (needed, free) = (needed >> 20, free >> 20);
+        let needed = needed >> 20;
+        let free = free >> 20;
         table.note(label, format!("left out: {needed} MiB of disk needed, {free} MiB free"));
     }
     Ok(needed <= free)

@@ -52,7 +52,8 @@ pub(crate) async fn run(plan: Plan, table: &mut Table) -> Result<()> {
     table.check(label, format!("{most} MiB"), target, most <= RESIDENT_MIB);
     let many = load::figure(&cluster, &latency).await?;
     let ratio = many.p50_ms / few.p50_ms;
-    let (now, before) = (load::ms(many.p50_ms), load::ms(few.p50_ms));
+    let now = load::ms(many.p50_ms);
+    let before = load::ms(few.p50_ms);
     let measured = format!("p50 {now}, {before} with 8 queues: {ratio:.1}x");
     table.check("one send at a time", measured, "p50 at most 2x", ratio <= 2.0);
     let follower = cluster.followers().await.remove(0);

@@ -83,7 +83,9 @@ fn package_log() -> Result<PathBuf> {
 
 impl fmt::Display for Input {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (path, lines, count) = (self.path.display(), self.lines.len(), self.count);
+        let path = self.path.display();
+        let lines = self.lines.len();
+        let count = self.count;
         write!(f, "{path}: {lines} lines, a message each")?;
         if lines < count {
             write!(f, ", repeated up to {count} messages")?;

@@ -35,7 +35,8 @@ impl Show {
                 ProgressBar::new(count as u64).with_style(style).with_message(label.to_owned());
             bars.add(bar)
         };
-        let (sent, received) = (bar("acknowledged"), bar("received"));
+        let sent = bar("acknowledged");
+        let received = bar("received");
         let ledger: Arc<Ledger> = Arc::clone(&cluster.ledger);
         let ticking = tokio::spawn(async move {
             loop {

@@ -12,7 +12,8 @@ use super::{product_code, relative, sources};
 fn order() -> Vec<String> {
     let page = fs::read_to_string(repository().join("docs/architecture.md")).expect("the page");
     let drawing = page.split("```layers\n").nth(1).and_then(|rest| rest.split("```").next());
-    let (mut order, mut layer) = (Vec::new(), "");
+    let mut order = Vec::new();
+    let mut layer = "";
     for line in drawing.expect("a drawing of the layers").lines() {
         let mut words = line.split_whitespace().filter(|word| *word != ">").peekable();
         if !line.starts_with(' ') {
@@ -29,7 +30,9 @@ fn order() -> Vec<String> {
 
 /// The paths in a `use` tree: `a::{b, c::d}` has `a::b` and `a::c::d`.
 fn expand(tree: &str) -> Vec<String> {
-    let (mut paths, mut prefixes, mut path) = (Vec::new(), vec![String::new()], String::new());
+    let mut paths = Vec::new();
+    let mut prefixes = vec![String::new()];
+    let mut path = String::new();
     for c in tree.chars().chain([',']).filter(|c| !c.is_whitespace()) {
         let prefix = prefixes.last().expect("balanced braces");
         match c {
@@ -48,7 +51,8 @@ fn expand(tree: &str) -> Vec<String> {
 
 /// The paths into the crate that the code of `module` names, in imports or elsewhere.
 fn paths_in(code: &str, module: &str) -> Vec<String> {
-    let (mut paths, code) = (Vec::new(), code.replace("pub(in crate::", "pub("));
+    let mut paths = Vec::new();
+    let code = code.replace("pub(in crate::", "pub(");
     for statement in code.split(';') {
         let words = statement.split(|c: char| !c.is_alphanumeric() && !"_:".contains(c));
         let is_import = statement.lines().map(str::trim_start).any(|line| {
@@ -60,7 +64,8 @@ fn paths_in(code: &str, module: &str) -> Vec<String> {
         }
     }
     let absolute = |path: &String| {
-        let (mut base, mut rest) = (module, path.strip_prefix("super::")?);
+        let mut base = module;
+        let mut rest = path.strip_prefix("super::")?;
         loop {
             base = base.rsplit_once("::").map_or("", |(parent, _)| parent);
             match rest.strip_prefix("super::") {
@@ -98,7 +103,8 @@ fn the_broker_imports_only_downwards() {
     let rank = |path: &str| {
         order.iter().position(|it| format!("{path}::").starts_with(&format!("{it}::")))
     };
-    let (mut used, mut wrong) = (vec![false; order.len()], Vec::new());
+    let mut used = vec![false; order.len()];
+    let mut wrong = Vec::new();
     for (module, code) in modules() {
         let own = rank(&module).unwrap_or_else(|| panic!("{module} is not in the drawing"));
         // The root of a layer with features ranks above them, and only re-exports their items.
@@ -128,7 +134,8 @@ fn no_feature_adds_methods_to_the_shared_types() {
 #[test]
 fn the_broker_calls_none_of_its_released_forwarders() {
     let forwarders = fs::read_to_string(repository().join("broker/src/compat/broker.rs"));
-    let (forwarders, mut calls) = (forwarders.expect("the forwarders"), Vec::new());
+    let forwarders = forwarders.expect("the forwarders");
+    let mut calls = Vec::new();
     for table in forwarders.split("forward!(").skip(1) {
         let (header, rows) = table.split_once(" {\n").expect("a type");
         let receiver = header.rsplit(' ').next().expect("a type").to_lowercase();

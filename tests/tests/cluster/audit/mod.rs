@@ -26,8 +26,10 @@ fn success(protocol: &str, resource: &str, values: &Value) -> Value {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_without_security_logs_old_and_new_values_as_json() {
     let cluster = Cluster::of(3).set("tracing.format", "json").start().await;
-    let (leader, follower) = (cluster.leader().await.0, cluster.followers().await.remove(0));
-    let (endpoint, id) = (follower.addresses.client.to_string(), follower.id);
+    let leader = cluster.leader().await.0;
+    let follower = cluster.followers().await.remove(0);
+    let endpoint = follower.addresses.client.to_string();
+    let id = follower.id;
     let run = async |line: &str| {
         let (code, output) = mqadmin::run(&cluster, &endpoint, line, mqadmin::TIMEOUT).await;
         assert_eq!(code, 0, "{line}: {output}");
@@ -36,7 +38,9 @@ async fn a_follower_without_security_logs_old_and_new_values_as_json() {
     let check = async |line: &str, action: &str, resource: &str, values: Value| {
         assert_last(&run(line).await, action, &success("grpc", resource, &values));
     };
-    let (topic, group, broker) = ("Topic:orders", "Group:billing", "Broker:broker-a");
+    let topic = "Topic:orders";
+    let group = "Group:billing";
+    let broker = "Broker:broker-a";
 
     let created = json!([null, { "write_queues": 1, "permission": "READ_WRITE" }]);
     check("updateTopic -t orders -w 1", "UpdateTopic", topic, created).await;
@@ -166,7 +170,8 @@ async fn bad_input_leaves_a_line_that_can_be_parsed() {
     assert!(changes(&log).pop().expect("a line")["request"]["truncated"].is_string());
     assert!(log.lines().all(|line| line.len() < 64 << 10));
 
-    let (key, value) = ("otlp.token".to_owned(), Some("hunter2".to_owned()));
+    let key = "otlp.token".to_owned();
+    let value = Some("hunter2".to_owned());
     let setting = admin::LiveSetting { key, value, ..Default::default() };
     let log = change(Change::PutLiveSetting(setting)).await;
     assert_last(&log, "PutLiveSetting", &json!({ "outcome": "rejected" }));

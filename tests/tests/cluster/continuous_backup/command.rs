@@ -17,8 +17,10 @@ async fn it_takes_the_settings_of_the_broker_and_resumes_a_download() {
     assert_eq!(site.cluster.producer("orders").with_bodies_of(BODY).send(600, 8).await, 600);
     site.backed_up().await;
     site.lose_all_disks();
-    let (node, file) = (&site.nodes()[0], store.path().join("broker.toml"));
-    let (peers, url) = (site.cluster.peers(), &site.url);
+    let node = &site.nodes()[0];
+    let file = store.path().join("broker.toml");
+    let peers = site.cluster.peers();
+    let url = &site.url;
     fs::write(
         &file,
         format!("broker_name = 'broker-a'\nraft_peers = '{peers}'\nbackup.url = '{url}'"),
@@ -32,7 +34,8 @@ async fn it_takes_the_settings_of_the_broker_and_resumes_a_download() {
     assert_has(&restore("restore.untill=1").await, "restore.until");
     assert_has(&restore("restore.until=2999-01-01T00:00:00Z").await, "not a restore point");
 
-    let (log, aside) = (objects(&backup, "log"), store.path().join("aside"));
+    let log = objects(&backup, "log");
+    let aside = store.path().join("aside");
     let (downloaded, rest) = log.split_at(log.len() - 2);
     fs::rename(&rest[0], &aside).unwrap();
     assert_has(&restore("restore.until=").await, "is missing");

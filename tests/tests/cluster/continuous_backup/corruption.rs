@@ -34,7 +34,8 @@ async fn send_each(site: &Site, numbers: std::ops::Range<u32>) {
 /// Consumes `old` until nothing is left, and returns the bodies.
 async fn drain(site: &Site, name: &str, is_ordered: bool) -> Vec<String> {
     group(&site.cluster, name, is_ordered, 16).await;
-    let (rpc, mut bodies) = (site.nodes()[0].rpc(), BTreeSet::new());
+    let rpc = site.nodes()[0].rpc();
+    let mut bodies = BTreeSet::new();
     while let batch @ [_, ..] =
         &rpc.receive(push_request(name, "old"), Duration::from_secs(5)).await.unwrap()[..]
     {
@@ -121,7 +122,8 @@ fn is_queue_table(path: &Path) -> bool {
 async fn a_corrupt_state_file_is_not_copied() {
     let store = Scratch::new();
     let (site, _) = start(Cluster::of(1).set("raft.scrub_rate", "0"), &store).await;
-    let (cluster, node) = (&site.cluster, &site.nodes()[0]);
+    let cluster = &site.cluster;
+    let node = &site.nodes()[0];
     cluster.producer("orders").send_batches(6000, 100, 4).await;
     node.stop().await;
     let table =

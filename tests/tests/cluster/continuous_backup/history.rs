@@ -30,7 +30,8 @@ struct Ids {
 }
 
 async fn use_ids(site: &Site, history: u16, due: proto::Timestamp) -> Ids {
-    let (rpc, mut transactions) = (site.nodes()[0].rpc(), Vec::new());
+    let rpc = site.nodes()[0].rpc();
+    let mut transactions = Vec::new();
     let send =
         async |message| rpc.send(slice::from_ref(&message), DEADLINE).await.unwrap().remove(0);
     for number in 0..40 {
@@ -55,7 +56,8 @@ async fn send_classic(connection: &mut Connection, body: &str) -> u64 {
 async fn no_id_of_a_lost_history_names_anything_new() {
     let store = Scratch::new();
     let (site, _) = start(Cluster::of(1), &store).await;
-    let (cluster, due) = (&site.cluster, wall_now().plus(Duration::from_hours(1)));
+    let cluster = &site.cluster;
+    let due = wall_now().plus(Duration::from_hours(1));
     cluster.topic_of("payments", 1, MessageType::Transaction).await;
     cluster.topic_of("reminders", 1, MessageType::Delay).await;
     cluster.topic("legacy", 1).await;
@@ -71,8 +73,9 @@ async fn no_id_of_a_lost_history_names_anything_new() {
         histories.push(use_ids(&site, history, due).await);
     }
 
-    let (new, rpc, mut classic) =
-        (histories.pop().unwrap(), site.nodes()[0].rpc(), connect(cluster).await);
+    let new = histories.pop().unwrap();
+    let rpc = site.nodes()[0].rpc();
+    let mut classic = connect(cluster).await;
     let mut view =
         async |ticket| classic.call(Frame::new(33).with("offset", ticket)).await.code == 0;
     let ack = async |receipt| {
@@ -181,7 +184,8 @@ async fn a_consumer_that_missed_two_restores_skips_nothing() {
 async fn expired_messages_can_be_read_from_an_earlier_moment() {
     let store = Scratch::new();
     let (site, _) = start(Cluster::of(1), &store).await;
-    let (cluster, node) = (&site.cluster, &site.nodes()[0]);
+    let cluster = &site.cluster;
+    let node = &site.nodes()[0];
     let has = async |count: u64| {
         let found = stored(cluster, "orders").await;
         (found.iter().sum::<u64>() == count).then_some(()).ok_or(format!("{found:?}"))

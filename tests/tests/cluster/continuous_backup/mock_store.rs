@@ -50,7 +50,8 @@ pub(crate) async fn serve(vendor: Vendor) -> Arc<Mutex<Bucket>> {
         uploads: BTreeMap::new(),
         head_writes: 0,
     };
-    let (bucket, port) = (Arc::new(Mutex::new(bucket)), TcpListener::bind(ADDRESS).await.unwrap());
+    let bucket = Arc::new(Mutex::new(bucket));
+    let port = TcpListener::bind(ADDRESS).await.unwrap();
     let shared = Arc::clone(&bucket);
     let service = service_fn(move |request: Request<Incoming>| {
         let bucket = Arc::clone(&shared);

@@ -57,7 +57,8 @@ async fn every_missing_or_corrupt_object_is_named() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outage_raises_an_alert_and_holds_back_neither_sends_nor_retention() {
     let store = Scratch::new();
-    let (mount, disk) = (store.path().join("mq"), store.path().join("disk"));
+    let mount = store.path().join("mq");
+    let disk = store.path().join("disk");
     let point_at = |target: &Path| {
         symlink(target, store.path().join("link")).unwrap();
         fs::rename(store.path().join("link"), &mount).unwrap();
@@ -65,7 +66,8 @@ async fn an_outage_raises_an_alert_and_holds_back_neither_sends_nor_retention() 
     fs::create_dir(&disk).unwrap();
     point_at(&disk);
     let (site, _) = start(Cluster::of(1), &store).await;
-    let (cluster, node) = (&site.cluster, &site.nodes()[0]);
+    let cluster = &site.cluster;
+    let node = &site.nodes()[0];
     let (before, digest) = site.moment().await;
     site.backed_up().await;
     let healthy = scrape(cluster).await;

@@ -186,7 +186,8 @@ async fn a_drill_after_a_disaster_is_not_taken_for_production() {
 async fn a_restored_group_is_backed_up_before_its_old_log_is_uploaded_again() {
     let store = Scratch::new();
     let (site, _) = start(Cluster::of(1), &store).await;
-    let (node, producer) = (&site.nodes()[0], site.cluster.producer("orders").with_bodies_of(BODY));
+    let node = &site.nodes()[0];
+    let producer = site.cluster.producer("orders").with_bodies_of(BODY);
     assert_eq!(producer.send(600, 8).await, 600);
     let (time, _) = site.moment().await;
     let first = site.backed_up().await;

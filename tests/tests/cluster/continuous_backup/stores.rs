@@ -12,14 +12,16 @@ use super::site::{Site, TIMEOUT, assert_has};
 use super::{BODY, id_of};
 
 async fn uploads_expires_restores_and_deletes(vendor: Vendor) {
-    let (bucket, began) = (serve(vendor).await, Instant::now());
+    let bucket = serve(vendor).await;
+    let began = Instant::now();
     let plan = ["interval", "snapshot_interval", "keep"].iter();
     let plan = plan.fold(Cluster::of(1), |plan, key| plan.set(&format!("backup.{key}"), "1s"));
     let url = format!("s3://backups/mq?endpoint=http://{ADDRESS}");
     let site = Site::start(plan, &url, &["AWS_SESSION_TOKEN=token"]).await;
     let find =
         |part: &str| bucket.lock().unwrap().objects.keys().find(|it| it.contains(part)).cloned();
-    let (backup, first) = (site.backed_up().await, find("manifest").unwrap());
+    let backup = site.backed_up().await;
+    let first = find("manifest").unwrap();
     assert_eq!(site.cluster.producer("orders").send(100, 8).await, 100);
     eventually("a snapshot expires", TIMEOUT, async || find(&first).map_or(Ok(()), Err)).await;
     site.backed_up().await;

@@ -13,7 +13,8 @@ use crate::operations::prometheus::{assert_fire, scrape};
 
 /// Makes a new broker group of one replica's data, as the manual says, and reads every message.
 async fn continue_from(site: Site, survivor: &Node, store: &Scratch) {
-    let (last, endpoint) = (store.path().join("last"), survivor.addresses.client.to_string());
+    let last = store.path().join("last");
+    let endpoint = survivor.addresses.client.to_string();
     let copy = format!("backup -b broker-a --to {} --without-leader", last.display());
     mqadmin::json(&site.cluster, &endpoint, &copy).await;
     site.cluster.groups[0].kill();
@@ -32,7 +33,8 @@ async fn continue_from(site: Site, survivor: &Node, store: &Scratch) {
 async fn empty_nodes_do_not_restore_without_a_survivor_that_starts_last() {
     let store = Scratch::new();
     let (site, backup) = start(Cluster::of(3), &store).await;
-    let (aside, (survivor, _)) = (store.path().join("aside"), site.cluster.leader().await);
+    let aside = store.path().join("aside");
+    let (survivor, _) = site.cluster.leader().await;
     site.nodes().iter().for_each(|node| node.pause());
     assert!(Command::new("cp").arg("-a").args([&backup, &aside]).status().unwrap().success());
     site.nodes().iter().for_each(|node| node.resume());
@@ -82,7 +84,8 @@ async fn a_node_that_is_declared_lost_is_not_waited_for() {
 async fn an_old_disk_returns(is_graceful: bool) {
     let store = Scratch::new();
     let (site, _) = start(Cluster::of(3), &store).await;
-    let (cluster, copy) = (&site.cluster, store.path().join("volume"));
+    let cluster = &site.cluster;
+    let copy = store.path().join("volume");
     let (leader, _) = cluster.leader().await;
     let [lagging, reverted] = cluster.followers().await.try_into().unwrap();
     let healthy = scrape(cluster).await;

@@ -47,7 +47,8 @@ async fn a_group_at_its_limit_shows_in_log_metric_and_progress() {
     let cluster = Cluster::of(1).alone().start().await;
     cluster.topic("orders", 1).await;
     send(&cluster, &cluster.producer("orders"), LIMIT + 1, |_| {}).await;
-    let (mut hoarder, mut held) = (cluster.consumer("hoarder", "orders"), 0);
+    let mut hoarder = cluster.consumer("hoarder", "orders");
+    let mut held = 0;
     for _ in 0..LIMIT / 32 {
         held += hoarder.receive(32, HOUR, POLL).await.expect("a receive").len();
     }
@@ -66,7 +67,8 @@ async fn groups_that_wait_for_other_tags_add_little_to_the_log() {
     const SENDS: usize = 200;
     let cluster = Cluster::of(1).alone().start().await;
     cluster.topic("orders", 1).await;
-    let (node, producer) = (&cluster.nodes[0], cluster.producer("orders"));
+    let node = &cluster.nodes[0];
+    let producer = cluster.producer("orders");
     let log_end = async || {
         let status =
             tests::http::get_async(node.addresses.metrics, "/status").await.expect("a status");
@@ -95,7 +97,8 @@ async fn groups_that_wait_for_other_tags_add_little_to_the_log() {
         producer.send(SENDS, 1).await;
     };
     tokio::join!(join_all(polls), sends);
-    let (alone, beside) = (middle - start, log_end().await - middle);
+    let alone = middle - start;
+    let beside = log_end().await - middle;
     eprintln!("{SENDS} sends: {alone} log bytes alone, {beside} beside {GROUPS} waiting groups");
     assert!(beside <= 3 * alone, "{alone} became {beside}");
     let progress = admin(&cluster, "consumerProgress -g idle-7").await;

@@ -63,7 +63,8 @@ pub(crate) fn push_request(group: &str, topic: &str) -> v2::ReceiveMessageReques
 /// The entry that acknowledges a received message.
 pub(crate) fn entry(message: &v2::Message) -> v2::AckMessageEntry {
     let system = message.system_properties.as_ref().expect("system properties");
-    let (message_id, receipt_handle) = (system.message_id.clone(), system.receipt_handle().into());
+    let message_id = system.message_id.clone();
+    let receipt_handle = system.receipt_handle().into();
     v2::AckMessageEntry { message_id, receipt_handle, ..Default::default() }
 }
 

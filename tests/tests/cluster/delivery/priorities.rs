@@ -12,7 +12,8 @@ async fn a_high_priority_overtakes_any_number_of_retries() {
     const LOW: usize = 1500;
     let cluster = Cluster::of(1).start().await;
     cluster.topic_of("jobs", 4, MessageType::Priority).await;
-    let (producer, rpc) = (cluster.producer("jobs"), cluster.nameservers[0].rpc());
+    let producer = cluster.producer("jobs");
+    let rpc = cluster.nameservers[0].rpc();
     send(&cluster, &producer, LOW, |it| it.priority = Some(0)).await;
     send(&cluster, &producer, 1, |it| it.priority = Some(3)).await;
     let mut held = Vec::new();
@@ -35,7 +36,8 @@ async fn a_high_priority_overtakes_the_retries_of_an_ordered_group() {
     let cluster = Cluster::of(1).start().await;
     cluster.topic_of("jobs", 4, MessageType::Priority).await;
     group(&cluster, "workers", true, 9).await;
-    let (producer, rpc) = (cluster.producer("jobs"), cluster.nameservers[0].rpc());
+    let producer = cluster.producer("jobs");
+    let rpc = cluster.nameservers[0].rpc();
     send(&cluster, &producer, 32, |it| it.priority = Some(0)).await;
     for held in receive(&cluster, "workers", "jobs", HOUR).await {
         let fail = rpc.change_invisible_duration("workers", "jobs", held.entry(), Duration::ZERO);

@@ -10,7 +10,8 @@ use super::{HOUR, POLL, receive, send, stored};
 async fn one_receive_finds_a_message_in_any_broker_group() {
     let cluster = Cluster::of(1).groups(2).start().await;
     cluster.topic("orders", 1).await;
-    let (producer, mut brokers) = (cluster.producer("orders"), std::collections::BTreeSet::new());
+    let producer = cluster.producer("orders");
+    let mut brokers = std::collections::BTreeSet::new();
     for _ in 0..24 {
         send(&cluster, &producer, 1, |_| {}).await;
         // A new consumer always names the same broker group.

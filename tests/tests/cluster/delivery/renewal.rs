@@ -93,7 +93,8 @@ async fn a_pop_that_commits_after_its_deadline_is_released() {
     let cluster = plan.set("raft.election_timeout_max", "10s").start().await;
     cluster.topic("orders", 1).await;
     send(&cluster, &cluster.producer("orders"), 1, |_| {}).await;
-    let (rpc, followers) = (cluster.leader().await.0.rpc(), cluster.followers().await);
+    let rpc = cluster.leader().await.0.rpc();
+    let followers = cluster.followers().await;
     for node in &followers {
         node.pause();
     }

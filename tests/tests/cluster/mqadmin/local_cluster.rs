@@ -90,7 +90,8 @@ async fn refusal(directory: &Path, host: Host, more: &[&str]) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn each_broker_has_its_own_vip_port_and_keeps_its_address() {
     let _alone = alone().await;
-    let (scratch, host) = (Scratch::new(), Host::reserve());
+    let scratch = Scratch::new();
+    let host = Host::reserve();
     let (cluster, _) = LocalCluster::start(program("mqadmin"), scratch.path(), host, true).await;
     let mut name_server = Connection::open((host.ip(), 9876).into()).await;
     let routed = eventually("three brokers are listed", CATCH_UP, async || {
@@ -118,7 +119,8 @@ async fn each_broker_has_its_own_vip_port_and_keeps_its_address() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_installed_cluster_survives_a_kill_and_keeps_its_data_across_restarts() {
     let _alone = alone().await;
-    let (scratch, host) = (Scratch::new(), Host::reserve());
+    let scratch = Scratch::new();
+    let host = Host::reserve();
     let directory = scratch.path();
     std::fs::create_dir(directory.join("bin")).expect("a directory");
     for name in ["broker", "namesrv", "mqadmin"] {
@@ -157,7 +159,8 @@ async fn an_installed_cluster_survives_a_kill_and_keeps_its_data_across_restarts
 
 #[tokio::test]
 async fn a_busy_port_and_a_bad_setting_are_named() {
-    let (scratch, host) = (Scratch::new(), Host::reserve());
+    let scratch = Scratch::new();
+    let host = Host::reserve();
     let output = refusal(scratch.path(), host, &["--set=no_such_key=1"]).await;
     assert!(output.contains("no_such_key"), "{output}");
     let _busy = TcpListener::bind((host.ip(), 9877)).expect("no server is left");

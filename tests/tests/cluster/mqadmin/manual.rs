@@ -73,7 +73,8 @@ pub(crate) fn write(examples: &Examples) {
 }
 
 fn render(examples: &Examples) -> Vec<(PathBuf, String)> {
-    let (common, mut pages) = (Help::of(&[]).flags, Vec::new());
+    let common = Help::of(&[]).flags;
+    let mut pages = Vec::new();
     let mut index = [HEAD, COMMON_HEAD, &table(&common)].concat();
     for (file, (title, commands)) in PAGES.iter().zip(super::groups()) {
         index += &format!("\n## {title}\n\n| command | purpose |\n|---|---|\n");

@@ -123,7 +123,8 @@ async fn a_change_counts_the_unread_messages_and_asks_at_a_terminal() {
         assert_prints(&cluster, line, text).await;
     }
 
-    let (program, at) = (binaries::program("mqadmin"), cluster.nameservers[0].address);
+    let program = binaries::program("mqadmin");
+    let at = cluster.nameservers[0].address;
     for (flags, reply, prompts, ms) in [
         ("1h", "n", false, 3_600_000),
         ("2", "n", true, 3_600_000),

@@ -101,8 +101,8 @@ async fn a_read_with_a_filter_names_a_missing_object_behind_other_messages() {
     let (cluster, _) = start(store.path(), 1).await;
     admin(&cluster, "sendMessage -t events -p wanted -c paid").await;
     until_topic(&cluster, |topic| topic["offloaded_messages"] == 2).await;
-    let (object, read) =
-        (newest_object(store.path()), "consumeMessage -t events --subExpression paid");
+    let object = newest_object(store.path());
+    let read = "consumeMessage -t events --subExpression paid";
     let [path, aside] = [&*object, "aside"].map(|name| store.path().join(name));
     fs::rename(&path, &aside).expect("the object exists");
     expect(&cluster, read, 3, &[&object, "is missing"]).await;

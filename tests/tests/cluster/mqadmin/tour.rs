@@ -71,7 +71,8 @@ impl Tour {
         };
         let cluster = Cluster::of(3).start().await;
         let endpoint = cluster.nameservers[0].address.to_string();
-        let (schema, printed) = (BTreeMap::new(), BTreeMap::new());
+        let schema = BTreeMap::new();
+        let printed = BTreeMap::new();
         Self { cluster, endpoint, credentials: String::new(), mode, schema, printed }
     }
 
@@ -212,7 +213,8 @@ impl Tour {
         let sent = self.unrecorded("queryMsgByKey -t orders -k order-7").await;
         let sent = &sent["messages"][0];
         let id = sent["id"].as_str().expect("an id").to_owned();
-        let (queue, offset) = (sent["queue"].clone(), sent["offset"].clone());
+        let queue = sent["queue"].clone();
+        let offset = sent["offset"].clone();
         self.step("queryMsgByKey -t orders -k order-7").await;
         self.step("printMsg -t orders -m 3").await;
         self.step("consumeMessage -t orders -c 3").await;
@@ -435,7 +437,8 @@ impl Tour {
     }
 
     async fn local_cluster(&mut self) {
-        let (directory, json) = (self.cluster.scratch.path(), self.mode != Mode::WriteManual);
+        let directory = self.cluster.scratch.path();
+        let json = self.mode != Mode::WriteManual;
         let (local, printed) =
             LocalCluster::start(program("mqadmin"), directory, self.cluster.host, json).await;
         local.interrupt().await;

@@ -48,7 +48,8 @@ async fn a_misspelt_name_gets_a_suggestion_and_creates_nothing() {
     let everything = async || {
         [json(&cluster, &at, "topicList").await, json(&cluster, &at, "consumerProgress").await]
     };
-    let (before, mut wrong) = (everything().await, Vec::new());
+    let before = everything().await;
+    let mut wrong = Vec::new();
     for (line, expected) in REFUSED.map(|it| (it, 1)).into_iter().chain(WARNED.map(|it| (it, 0))) {
         for (name, typo) in [("orders", "ordres"), ("billing", "Biling")] {
             if line.contains(name) {

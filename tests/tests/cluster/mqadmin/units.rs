@@ -42,7 +42,8 @@ fn sizes_have_one_grammar_in_files_variables_and_flags() {
 #[test]
 fn a_tilde_is_expanded_unless_the_literal_path_holds_data() {
     let dir = tempfile::tempdir().unwrap();
-    let (dir, line) = (dir.path(), "broker --dev --data-dir ~/mq --print-config");
+    let dir = dir.path();
+    let line = "broker --dev --data-dir ~/mq --print-config";
     assert_prints(&run(dir, line), &format!("data_dir = {:?}", dir.join("home/mq")));
     assert_prints(&run(dir, "broker --dev --data-dir ~mq/a --print-config"), "only ~/ is expanded");
     let java = run(dir, "broker --dev --data-dir ${user.home}/store --print-config");

@@ -37,7 +37,8 @@ async fn abandoned_messages_raise_alerts() {
     send(&cluster, &cluster.producer("orders"), 100, |_| {}).await;
     receive(&cluster, "audit", "orders", Duration::from_mins(10)).await;
     let due = std::time::UNIX_EPOCH + Duration::from_millis(proto::clock::wall_now().0 + 600_000);
-    let (delayed, transactional) = (cluster.producer("later"), cluster.producer("payments"));
+    let delayed = cluster.producer("later");
+    let transactional = cluster.producer("payments");
     for _ in 0..100 {
         send(&cluster, &delayed, 30, |message| {
             message.set_message_type(MessageType::Delay);
@@ -76,7 +77,8 @@ async fn abandoned_messages_raise_alerts() {
 async fn slow_and_refused_sends_and_elections_raise_alerts() {
     let cluster = Cluster::of(3).start().await;
     cluster.topic("orders", 1).await;
-    let (healthy, producer) = (scrape(&cluster).await, cluster.producer("orders"));
+    let healthy = scrape(&cluster).await;
+    let producer = cluster.producer("orders");
     let followers = cluster.followers().await;
     followers.iter().for_each(|node| node.pause());
     tokio::join!(producer.send_one(), async {
@@ -143,7 +145,8 @@ async fn slow_syncs_raise_an_alert() {
     cluster.nodes[0].process().set_prefix(strace.split(' ').map(str::to_owned).collect());
     cluster.heal();
     cluster.topic("orders", 1).await;
-    let (before, producer) = (scrape(&cluster).await, cluster.producer("orders"));
+    let before = scrape(&cluster).await;
+    let producer = cluster.producer("orders");
     for _ in 0..5 {
         send(&cluster, &producer, 1, |_| {}).await;
     }
@@ -155,7 +158,8 @@ async fn slow_syncs_raise_an_alert() {
 async fn a_replica_that_is_far_behind_raises_an_alert() {
     let cluster = Cluster::of(3).alone().start().await;
     cluster.topic("orders", 1).await;
-    let (healthy, behind) = (scrape(&cluster).await, cluster.followers().await.remove(0));
+    let healthy = scrape(&cluster).await;
+    let behind = cluster.followers().await.remove(0);
     behind.stop().await;
     let producer = cluster.producer("orders").with_bodies_of(1 << 20);
     for _ in 0..65 {

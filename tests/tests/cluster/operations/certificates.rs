@@ -61,8 +61,10 @@ impl<'a> Files<'a> {
                     by: &(CertificateParams, KeyPair)| {
             params.signed_by(key, &Issuer::from_params(&by.0, &by.1)).expect("a certificate").pem()
         };
-        let (node, intermediate) = (params("node", node), params("intermediate", intermediate));
-        let (root, retired) = (params("root", root), params("retired", EXPIRED));
+        let node = params("node", node);
+        let intermediate = params("intermediate", intermediate);
+        let root = params("root", root);
+        let retired = params("retired", EXPIRED);
         let leaf = sign(&node, &intermediate);
         for (name, text) in [
             // As `cat` joins a file that lacks its last line break.
@@ -193,7 +195,8 @@ async fn an_expired_certificate_is_reported_at_start_and_the_node_stays_ready() 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_node_warns_when_the_expiry_comes_near() {
     let cluster = Cluster::of(1).lay_out().await;
-    let (files, node) = (Files::of(&cluster), &cluster.nodes[0]);
+    let files = Files::of(&cluster);
+    let node = &cluster.nodes[0];
     files.write([VALID, -300..900, -300..900]);
     let clock = WallClock::of(node);
     cluster.heal();

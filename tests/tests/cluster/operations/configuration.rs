@@ -265,7 +265,8 @@ fn the_default_data_directory_does_not_depend_on_the_working_directory() {
 
 #[tokio::test]
 async fn rocketmqs_store_is_left_untouched() {
-    let (store, logs) = (tempfile::tempdir().expect("a directory"), std::env::temp_dir());
+    let store = tempfile::tempdir().expect("a directory");
+    let logs = std::env::temp_dir();
     fs::write(store.path().join("lock"), "lock").expect("write");
     fs::create_dir(store.path().join("commitlog")).expect("create");
     let arguments =

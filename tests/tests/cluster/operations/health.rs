@@ -23,7 +23,8 @@ async fn loses_its_quorum(leader_survives: bool) {
     let cluster = Cluster::of(3).start().await;
     shows_roles(&cluster, ["follower", "follower", "leader"]).await;
     let healthy = scrape(&cluster).await;
-    let (leader, followers) = (cluster.leader().await.0, cluster.followers().await);
+    let leader = cluster.leader().await.0;
+    let followers = cluster.followers().await;
     followers[0].kill();
     leader.says(0, "peer is down").await;
     assert!(leader.is_ready().await && followers[1].is_ready().await);
@@ -66,7 +67,8 @@ async fn a_peer_name_that_does_not_resolve_is_logged() {
     // The resolver rejects an empty label without asking a DNS server.
     const PEER: &str = "no..such:40911";
     let cluster = Cluster::of(1).lay_out().await;
-    let (node, secret) = (&cluster.nodes[0], cluster.scratch.path().join("secret"));
+    let node = &cluster.nodes[0];
+    let secret = cluster.scratch.path().join("secret");
     std::fs::write(&secret, "a secret of more than 16 bytes").expect("write");
     let peers = format!("{},2={PEER}", cluster.peers());
     let mut arguments = cluster.arguments(&cluster.broker_name, &peers);

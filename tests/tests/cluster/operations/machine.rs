@@ -23,7 +23,8 @@ async fn idle_connections_leave_descriptors_for_the_log() {
     node.process().set_prefix(vec!["prlimit".into(), "--nofile=128:256".into()]);
     cluster.heal();
     cluster.topic("orders", 1).await;
-    let (rpc, producer) = (node.rpc(), cluster.producer("orders").with_bodies_of(MIB));
+    let rpc = node.rpc();
+    let producer = cluster.producer("orders").with_bodies_of(MIB);
     let send_one = async || rpc.send(&[producer.next_message().1], CATCH_UP).await.expect("a send");
     send_one().await;
     let mut idle = Vec::new();

@@ -49,13 +49,15 @@ pub(crate) fn assert_fire(
     });
     let checks = alerts.iter().flat_map(|alert| {
         let expr = format!("max(ALERTS{{alertname=\"{alert}\",alertstate=\"firing\"}})");
-        let (later, firing) = (format!("{}m", 20 + minutes), json!({ "labels": "{}", "value": 1 }));
+        let later = format!("{}m", 20 + minutes);
+        let firing = json!({ "labels": "{}", "value": 1 });
         [
             json!({ "expr": expr, "eval_time": "19m", "exp_samples": [] }),
             json!({ "expr": expr, "eval_time": later, "exp_samples": [firing] }),
         ]
     });
-    let (input, checks): (Vec<_>, Vec<_>) = (input.collect(), checks.collect());
+    let input: Vec<_> = input.collect();
+    let checks: Vec<_> = checks.collect();
     let test = json!({ "interval": "1m", "input_series": input, "promql_expr_test": checks });
     let file = tempfile::NamedTempFile::new().expect("a file");
     serde_json::to_writer(&file, &json!({ "rule_files": [rules], "tests": [test] }))

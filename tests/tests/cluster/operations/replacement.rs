@@ -175,7 +175,8 @@ async fn replace_peer_works_at_the_same_address() {
     let cluster = Cluster::of(3).start().await;
     cluster.topic(TOPIC, 1).await;
     cluster.producer(TOPIC).send(20, 4).await;
-    let (leader, node) = (cluster.leader().await.0, cluster.followers().await.remove(0));
+    let leader = cluster.leader().await.0;
+    let node = cluster.followers().await.remove(0);
     lose_volume(&node);
     let mut arguments = cluster.arguments(&cluster.broker_name, &leader.addresses.raft.to_string());
     *arguments.iter_mut().find(|flag| *flag == "--raft-peers").expect("a flag") = "--join".into();

@@ -44,7 +44,8 @@ async fn a_leader_with_a_slow_or_hung_disk_transfers_leadership() {
     cluster.topic("orders", 1).await;
     for delay in [Duration::from_secs(2), Duration::from_mins(10)] {
         let (slow, before) = cluster.leader().await;
-        let (syncs, producer) = (SlowSyncs::of(&slow, delay), cluster.producer("orders"));
+        let syncs = SlowSyncs::of(&slow, delay);
+        let producer = cluster.producer("orders");
         let load = async {
             while producer.send(4, 4).await > 0 {
                 tokio::time::sleep(Duration::from_millis(50)).await;

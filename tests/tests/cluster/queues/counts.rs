@@ -14,7 +14,8 @@ use super::{A, B, INVISIBLE, TOPIC, admin, client_config, consume, consumer, sta
 async fn closing_and_reopening_erases_nothing_and_fails_no_stale_send() {
     let cluster = start(1, &[A, B], "-w 4").await;
     admin(&cluster, &format!("updateTopic -t {TOPIC} -b {B} -w 3")).await;
-    let (mut a, mut b) = (Client::of(&cluster, A, "").await, Client::of(&cluster, B, "").await);
+    let mut a = Client::of(&cluster, A, "").await;
+    let mut b = Client::of(&cluster, B, "").await;
     a.send(0..4, 25, "a").await;
     b.send(0..3, 20, "b").await;
     let billing = consumer(&cluster, "billing").await;
@@ -98,7 +99,8 @@ async fn new_queues_are_not_read_before_the_read_count_is_raised() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_permission_is_set_on_one_broker_group() {
     let cluster = start(1, &[A, B], "-w 2").await;
-    let (mut a, mut b) = (Client::of(&cluster, A, "").await, Client::of(&cluster, B, "").await);
+    let mut a = Client::of(&cluster, A, "").await;
+    let mut b = Client::of(&cluster, B, "").await;
     b.update_topic(2, 2, 4).await;
     until_route(&cluster, &[[2, 2, 6], [2, 2, 4]]).await;
     a.send(0..2, 1, "classic").await;

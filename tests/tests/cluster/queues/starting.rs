@@ -84,11 +84,13 @@ async fn a_consumer_that_ran_through_a_restore_gets_the_new_messages() {
     node.kill();
     node.wipe();
     cluster.nameservers[0].restart();
-    let (directory, peers) = (node.directory().display(), cluster.peers());
+    let directory = node.directory().display();
+    let peers = cluster.peers();
     let restore = format!(
         "restore --from {backup} --data-dir {directory} --broker-name {A} --node-id 1 --raft-peers {peers}"
     );
-    let (broker, words) = (binaries::program("broker"), restore.split(' ').collect::<Vec<_>>());
+    let broker = binaries::program("broker");
+    let words = restore.split(' ').collect::<Vec<_>>();
     let (status, output) = run_to_end(&broker, &words, cluster.scratch.path(), DRAIN).await;
     assert!(status.success(), "{output}");
     node.start();

@@ -50,8 +50,8 @@ async fn every_request_needs_a_user_with_its_permissions() {
     secured.user("bob", &["Topic:other", "Group:billing"]).await;
     for address in secured.cluster.access_points() {
         let open = async |user: &str, key: &str| Connection::open(address).await.signing(user, key);
-        let (mut ann, mut bob) =
-            (open("ann", &secret_key("ann")).await, open("bob", &secret_key("bob")).await);
+        let mut ann = open("ann", &secret_key("ann")).await;
+        let mut bob = open("bob", &secret_key("bob")).await;
         let mut cid = open("cid", &secret_key("cid")).await;
         until_served(&mut ann).await;
         eventually("bob is known", ELECTION, async || match bob.call(Frame::new(106)).await {

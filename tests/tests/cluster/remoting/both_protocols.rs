@@ -20,7 +20,8 @@ const RETRIES: &str = "%RETRY%billing";
 const POLL: Duration = Duration::from_secs(5);
 
 async fn receive(cluster: &Cluster, group: &str, count: usize) -> Vec<v2::Message> {
-    let (rpc, mut all) = (cluster.nameservers[0].rpc(), Vec::new());
+    let rpc = cluster.nameservers[0].rpc();
+    let mut all = Vec::new();
     eventually("the messages arrive", CATCH_UP, async || {
         all.extend(rpc.receive(push_request(group, TOPIC), POLL).await.expect("a response"));
         if all.len() >= count { Ok(()) } else { Err(format!("{} of {count}", all.len())) }
@@ -63,7 +64,8 @@ async fn retries_reach_a_pulling_member_of_a_group_in_pop_mode() {
 
 async fn check_move_to_retry_topic(mode: &str) {
     let cluster = Cluster::of(3).set("remoting.default_request_mode", mode).start().await;
-    let (mut classic, rpc) = (connect(&cluster, 1).await, cluster.nameservers[0].rpc());
+    let mut classic = connect(&cluster, 1).await;
+    let rpc = cluster.nameservers[0].rpc();
     for _ in 0..3 {
         classic.ok(send_with("")).await;
     }
@@ -104,7 +106,8 @@ async fn pending_timers(cluster: &Cluster) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_recall_handle_works_over_both_protocols() {
     let cluster = Cluster::of(1).start().await;
-    let (mut classic, rpc) = (connect(&cluster, 1).await, cluster.nameservers[0].rpc());
+    let mut classic = connect(&cluster, 1).await;
+    let rpc = cluster.nameservers[0].rpc();
     let sent = classic.ok(send_with("TIMER_DELAY_SEC=3600")).await;
     assert_eq!(rpc.recall(TOPIC, &sent.fields["recallHandle"]).await.expect("a recall"), "ID");
 
@@ -180,7 +183,8 @@ async fn a_query_finds_every_body_that_is_marked_as_gzip() {
         .expect("gzip");
     let corrupt = [&gzip[..], &[0xff; 4]].concat();
     for (id, body) in [("a", gzip.into()), ("b", zlib(b"plain")), ("c", corrupt.clone().into())] {
-        let (keys, body_encoding) = (vec!["k".into()], v2::Encoding::Gzip.into());
+        let keys = vec!["k".into()];
+        let body_encoding = v2::Encoding::Gzip.into();
         let system = v2::SystemProperties { keys, body_encoding, ..Default::default() };
         cluster.nameservers[0]
             .rpc()

@@ -36,7 +36,8 @@ async fn connect(cluster: &Cluster, fifo: bool) -> Connection {
 }
 
 pub(super) fn zlib(plain: &[u8]) -> Bytes {
-    let (mut packed, level) = (Vec::new(), flate2::Compression::default());
+    let mut packed = Vec::new();
+    let level = flate2::Compression::default();
     flate2::read::ZlibEncoder::new(plain, level).read_to_end(&mut packed).expect("packed");
     packed.into()
 }
@@ -86,7 +87,8 @@ async fn bulk_receives_count_decompressed_bytes() {
     }
     let before = peak_memory(&cluster).await;
 
-    let (ids, largest) = (Mutex::new(BTreeSet::new()), Mutex::new(0));
+    let ids = Mutex::new(BTreeSet::new());
+    let largest = Mutex::new(0);
     let consume = async |_| {
         let config = ClientConfig::new(&cluster.nameservers[0].address.to_string()).expect("valid");
         let consumer = SimpleConsumer::builder(config, GROUP).subscribe(TOPIC, "*");
@@ -184,7 +186,8 @@ async fn a_pull_returns_whole_bodies_and_a_zstd_window_costs_nothing() {
     let cluster = Cluster::of(1).start().await;
     let mut client = connect(&cluster, false).await;
     let two_frames = [zstd(1, b'a'), zstd(1, b'b')].concat();
-    let (bomb, trailing) = (zstd(1024, b'x'), [&two_frames[..], b"rest"].concat());
+    let bomb = zstd(1024, b'x');
+    let trailing = [&two_frames[..], b"rest"].concat();
     let bodies = [
         (two_frames, [vec![b'a'; MIB], vec![b'b'; MIB]].concat()),
         (zstd(3, b'c'), vec![b'c'; 3 * MIB]),
@@ -214,7 +217,8 @@ async fn a_classic_query_counts_decompressed_bytes() {
     let cluster = Cluster::of(1).start().await;
     let mut client = connect(&cluster, false).await;
     let gzip = |plain: &[u8]| {
-        let (mut packed, level) = (Vec::new(), flate2::Compression::default());
+        let mut packed = Vec::new();
+        let level = flate2::Compression::default();
         flate2::read::GzEncoder::new(plain, level).read_to_end(&mut packed).expect("packed");
         packed
     };
@@ -228,7 +232,8 @@ async fn a_classic_query_counts_decompressed_bytes() {
             body_encoding: v2::Encoding::Gzip.into(),
             ..Default::default()
         };
-        let (topic, system_properties) = (Some(resource(TOPIC)), Some(Box::new(system)));
+        let topic = Some(resource(TOPIC));
+        let system_properties = Some(Box::new(system));
         v2::Message { topic, system_properties, body: body.clone(), ..Default::default() }
     };
     let messages: Vec<_> = (0..512).map(message).collect();

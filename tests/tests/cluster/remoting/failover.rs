@@ -23,7 +23,9 @@ async fn sends_offsets_members_and_locks_survive_the_leader() {
     let cluster = Cluster::of(3).start().await;
     cluster.topic(TOPIC, 1).await;
     let open = || Connection::open(cluster.nameservers[0].address);
-    let (mut one, mut other, mut producer) = (open().await, open().await, open().await);
+    let mut one = open().await;
+    let mut other = open().await;
+    let mut producer = open().await;
     until_served(&mut one).await;
     one.ok(heartbeat("one")).await;
     other.ok(heartbeat("other")).await;

@@ -44,7 +44,8 @@ async fn a_foreign_id_fails_like_an_unknown_one_and_sub_allows_queries_by_key() 
     };
     let unknown = requests(ticket(&sent) + 1, half + 1);
     for (foreign, unknown) in requests(ticket(&sent), half).into_iter().zip(unknown) {
-        let (foreign, unknown) = (stranger.call(foreign).await, stranger.call(unknown).await);
+        let foreign = stranger.call(foreign).await;
+        let unknown = stranger.call(unknown).await;
         assert_eq!((foreign.code, &foreign.remark), (unknown.code, &unknown.remark));
         assert!(foreign.code == NO_PERMISSION && !foreign.remark.contains(TOPIC), "{foreign:?}");
     }

@@ -38,7 +38,8 @@ pub(crate) struct Record {
 pub(crate) fn records(mut input: Bytes) -> Vec<Record> {
     let mut all = Vec::new();
     while !input.is_empty() {
-        let (ticket, reconsume_times) = (input.slice(28..).get_u64(), input.slice(72..).get_u32());
+        let ticket = input.slice(28..).get_u64();
+        let reconsume_times = input.slice(72..).get_u32();
         input.advance(84);
         let length = input.get_u32() as usize;
         let body = input.split_to(length);
@@ -64,7 +65,8 @@ pub(super) fn send_with(properties: &str) -> Frame {
 
 pub(super) fn grpc_message(id: &str, body: Bytes, system: v2::SystemProperties) -> v2::Message {
     let system = v2::SystemProperties { message_id: id.into(), ..system };
-    let (topic, system_properties) = (Some(resource(TOPIC)), Some(Box::new(system)));
+    let topic = Some(resource(TOPIC));
+    let system_properties = Some(Box::new(system));
     v2::Message { topic, system_properties, body, ..Default::default() }
 }
 
@@ -114,7 +116,8 @@ async fn a_filter_reads_every_property_that_a_consumer_gets() {
             let pop = pop().with("topic", topic).with("consumerGroup", group);
             pop.with("initMode", 0).with("expType", "SQL92").with("exp", &all)
         };
-        let (plain, fifo) = (format!("plain{number}"), format!("fifo{number}"));
+        let plain = format!("plain{number}");
+        let fifo = format!("fifo{number}");
         cluster.consumer_group(admin::GroupConfig { group: fifo.clone(), ..ordered.clone() }).await;
         for request in [pulled(&all), popped(&plain), popped(&fifo)] {
             let found = records(client.ok(request).await.body);
@@ -187,7 +190,8 @@ async fn a_repeated_delayed_send_gets_the_first_recall_handle() {
         nonce: 0,
     };
     let message = envelope.message(0, &text("DELAY=17"), "x".into()).expect("a message");
-    let (nonce, messages) = (vec![7; 16].into(), vec![message.encode_to_vec().into()]);
+    let nonce = vec![7; 16].into();
+    let messages = vec![message.encode_to_vec().into()];
     let sends = classic::Sends {
         queue: Some(classic::Queue { topic: TOPIC.into(), id: 0 }),
         sends: vec![classic::Send { nonce, messages, max_reconsume_times: None }],
@@ -284,7 +288,8 @@ async fn pop_counts_no_attempt_for_messages_that_do_not_fit_its_response() {
     let mut client = connect(&cluster, 1).await;
     let group = admin::GroupConfig { group: GROUP.into(), max_attempts: 1, ..Default::default() };
     cluster.consumer_group(group).await;
-    let (plain, mut gzip) = (vec![b'x'; 1 << 20], Vec::new());
+    let plain = vec![b'x'; 1 << 20];
+    let mut gzip = Vec::new();
     let level = flate2::Compression::fast();
     flate2::read::GzEncoder::new(&plain[..], level).read_to_end(&mut gzip).expect("packed");
     let message = |number| {

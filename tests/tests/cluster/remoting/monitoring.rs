@@ -109,7 +109,8 @@ async fn a_group_that_is_not_upgraded_counts_at_its_leader() {
 async fn a_classic_client_counts_once_and_its_pulls_and_pops_have_a_rate() {
     let cluster = Cluster::of(3).set("remoting.route", "access-point").start().await;
     cluster.topic(TOPIC, 1).await;
-    let (leader, follower) = (cluster.leader().await.0, cluster.followers().await.remove(0));
+    let leader = cluster.leader().await.0;
+    let follower = cluster.followers().await.remove(0);
     let mut client = open_served(follower.addresses.client).await;
     let mut second = Connection::open(leader.addresses.client).await;
     let mut producer = Connection::open(cluster.nameservers[0].address).await;

@@ -11,7 +11,8 @@ use super::{GROUP, TOPIC, body, heartbeat, open_served};
 async fn metrics_count_classic_clients_and_tools_change_live_settings() {
     let cluster = Cluster::of(1).start().await;
     cluster.topic(TOPIC, 1).await;
-    let (name_server, broker) = (&cluster.nameservers[0], &cluster.nodes[0]);
+    let name_server = &cluster.nameservers[0];
+    let broker = &cluster.nodes[0];
     let counted = async |expected: f64| {
         eventually("the clients are counted", ELECTION, async || {
             let at_broker = broker.metric("raftmq_clients").await.ok();

@@ -47,7 +47,8 @@ async fn a_checkpoint_survives_the_leader_but_not_a_redelivery() {
 
     // As Java rebuilds a checkpoint.
     let changed = client.ok(change_invisible(&second, 60_000)).await.fields;
-    let (time, id) = (&changed["popTime"], &changed["reviveQid"]);
+    let time = &changed["popTime"];
+    let id = &changed["reviveQid"];
     client.ok(ack(&format!("0 {time} 60000 {id} 0 broker-a 0 0"))).await;
     assert_eq!(committed(&mut client).await, "1");
     leader.start();

@@ -65,7 +65,8 @@ pub(super) async fn next_response(connection: &mut Connection) -> Frame {
 async fn the_leader_an_access_point_and_the_sdk_return_the_same_messages() {
     let cluster = Cluster::of(1).start().await;
     let mut direct = started(&cluster, 0).await;
-    let (large, mut gzip) = ("y".repeat(40_000), Vec::new());
+    let large = "y".repeat(40_000);
+    let mut gzip = Vec::new();
     flate2::read::GzEncoder::new(&b"gzip"[..], Default::default())
         .read_to_end(&mut gzip)
         .expect("GZIP");
@@ -89,7 +90,8 @@ async fn the_leader_an_access_point_and_the_sdk_return_the_same_messages() {
         (pull(0).with("subscription", "a || b"), 2),
         (pull(0).with("expressionType", "SQL92").with("subscription", "color = 'red'"), 1),
     ] {
-        let (one, other) = (direct.ok(request.clone()).await, forwarded.ok(request).await);
+        let one = direct.ok(request.clone()).await;
+        let other = forwarded.ok(request).await;
         assert_eq!(records(one.body.clone()).len(), count);
         assert_eq!((one.fields, records(one.body)), (other.fields, records(other.body)));
     }
@@ -114,9 +116,11 @@ async fn waiting_pulls_are_small_limited_and_all_woken() {
     const PULLS: u32 = 9000;
     const ROUND: u32 = 500;
     let cluster = Cluster::of(1).set("limits.long_polls", &PULLS.to_string()).start().await;
-    let (mut client, node) = (started(&cluster, 1).await, &cluster.nodes[0]);
+    let mut client = started(&cluster, 1).await;
+    let node = &cluster.nodes[0];
     assert_eq!(client.call(long_poll(1).with("suspendTimeoutMillis", 50)).await.code, NOT_FOUND);
-    let (mut waiting, mut memory) = (BTreeSet::new(), Vec::new());
+    let mut waiting = BTreeSet::new();
+    let mut memory = Vec::new();
     for round in 1..=PULLS / ROUND {
         for _ in 0..ROUND {
             waiting.insert(client.send(long_poll(1)).await);
@@ -166,7 +170,8 @@ async fn a_waiting_pull_follows_the_leader() {
 async fn the_commit_of_a_pull_precedes_later_commits_queries_and_resets() {
     let cluster = Cluster::of(1).start().await;
     let mut member = started(&cluster, 10).await;
-    let (mut other, rpc) = (connect(&cluster.nodes[0]).await, cluster.nodes[0].rpc());
+    let mut other = connect(&cluster.nodes[0]).await;
+    let rpc = cluster.nodes[0].rpc();
     member.ok(commit(0)).await;
     member.ok(committing(2)).await;
     assert_eq!(committed(&mut other).await, "2");
@@ -197,7 +202,8 @@ async fn followers_serve_classic_pulls_and_take_over_old_backlogs() {
     let cluster = Cluster::of(3).set("read.mode", "follower").start().await;
     let mut producer = started(&cluster, 2).await;
     cluster.replicas_agree().await;
-    let ((leader, _), followers) = (cluster.leader().await, cluster.followers().await);
+    let (leader, _) = cluster.leader().await;
+    let followers = cluster.followers().await;
     let mut client = connect(&followers[0]).await;
     client.ok(heartbeat("one")).await;
     let subscribed = pull(0).with("sysFlag", 0).with("subVersion", 5);

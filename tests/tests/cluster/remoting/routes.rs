@@ -241,7 +241,8 @@ async fn a_broker_group_stays_in_the_route_while_it_can_elect_a_leader() {
     let cluster = Cluster::of(3).start().await;
     cluster.topic(TOPIC, 1).await;
     let at = cluster.nameservers[0].address;
-    let (mut client, route) = (Connection::open(at).await, Frame::new(105).with("topic", TOPIC));
+    let mut client = Connection::open(at).await;
+    let route = Frame::new(105).with("topic", TOPIC);
     let master = |route: &Frame| body(route)["brokerDatas"][0]["brokerAddrs"]["0"].clone();
     eventually("the route has all replicas", ELECTION, async || {
         let route = client.call(route.clone()).await;

@@ -38,7 +38,8 @@ async fn merged_sends_keep_their_order_and_fail_one_by_one() {
     const OVERSIZED: usize = 120;
     let cluster = Cluster::of(3).set("remoting.max_message_size", "64KiB").start().await;
     cluster.topic(TOPIC, 2).await;
-    let (leader, follower) = (cluster.leader().await.0, cluster.followers().await.remove(0));
+    let leader = cluster.leader().await.0;
+    let follower = cluster.followers().await.remove(0);
     let mut observer = open_served(leader.addresses.client).await;
 
     let nodes = [&leader, &leader, &leader, &leader, &follower];
@@ -61,7 +62,8 @@ async fn merged_sends_keep_their_order_and_fail_one_by_one() {
                 assert!(response.remark.contains("remoting.max_message_size"), "{response:?}");
                 continue;
             }
-            let (queue, at) = (nth % 2, offset(response));
+            let queue = nth % 2;
+            let at = offset(response);
             assert!(at > last[queue] && taken[queue].insert(at), "{response:?}");
             assert_eq!(response.fields["transactionId"], format!("{client}-{nth}"));
             assert_eq!(response.fields["queueId"], queue.to_string());
@@ -83,7 +85,8 @@ async fn merged_sends_that_may_be_stored_are_never_reported_as_not_stored() {
     const OUTCOME_UNKNOWN: i32 = 1;
     let cluster = Cluster::of(3).start().await;
     cluster.topic(TOPIC, 2).await;
-    let (leader, followers) = (cluster.leader().await.0, cluster.followers().await);
+    let leader = cluster.leader().await.0;
+    let followers = cluster.followers().await;
     let mut producer = open_served(leader.addresses.client).await;
 
     followers.iter().for_each(|node| node.pause());

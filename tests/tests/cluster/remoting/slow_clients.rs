@@ -52,7 +52,8 @@ async fn until(goal: &str, value: impl AsyncFn() -> anyhow::Result<f64>, holds: 
 #[tokio::test(flavor = "multi_thread")]
 async fn classic_consumers_that_do_not_read_stay_within_the_limit() {
     let cluster = Cluster::of(1).start().await;
-    let (mut bystander, node) = (with_backlog(&cluster).await, &cluster.nodes[0]);
+    let mut bystander = with_backlog(&cluster).await;
+    let node = &cluster.nodes[0];
     let before = node.peak_memory().unwrap();
     let stalled = stalled_consumers(node.addresses.client, 20, 16).await;
     let delivered = async || node.metric("raftmq_delivered_messages_total").await;
@@ -71,7 +72,8 @@ async fn classic_consumers_that_do_not_read_stay_within_the_limit() {
 #[tokio::test(flavor = "multi_thread")]
 async fn stalled_connections_are_closed_when_the_node_needs_their_memory() {
     let cluster = Cluster::of(1).set("limits.receive_bytes", "32MiB").start().await;
-    let (mut bystander, node) = (with_backlog(&cluster).await, &cluster.nodes[0]);
+    let mut bystander = with_backlog(&cluster).await;
+    let node = &cluster.nodes[0];
     let _stalled = stalled_consumers(node.addresses.client, 4, 200).await;
     until("the budget fills", async || node.metric(UNWRITTEN).await, |it| it > 21e6).await;
     bystander.ok(pull(0)).await;
@@ -85,8 +87,8 @@ async fn stalled_connections_are_closed_when_the_node_needs_their_memory() {
 async fn classic_pull_without_free_memory_gets_a_retry_response() {
     const RETRY_IMMEDIATELY: i32 = 20;
     let cluster = Cluster::of(1).set("limits.receive_bytes", "8MiB").start().await;
-    let (mut producer, mut consumer) =
-        (started(&cluster, 0).await, connect(&cluster.nodes[0]).await);
+    let mut producer = started(&cluster, 0).await;
+    let mut consumer = connect(&cluster.nodes[0]).await;
     for _ in 0..16 {
         consumer.send(long_poll(0)).await;
     }
@@ -103,7 +105,8 @@ async fn classic_pull_without_free_memory_gets_a_retry_response() {
 async fn a_grpc_consumer_that_does_not_read_stalls_no_other_at_its_name_server() {
     let cluster = Cluster::of(1).start().await;
     with_backlog(&cluster).await;
-    let (name_server, rpc) = (&cluster.nameservers[0], cluster.nameservers[0].rpc());
+    let name_server = &cluster.nameservers[0];
+    let rpc = cluster.nameservers[0].rpc();
     let request = receive_request(&rpc).await;
     let pull = v2::PullMessageRequest {
         group: Some(resource("stalled")),
@@ -135,7 +138,8 @@ async fn a_burst_of_sends_while_nothing_commits_stays_within_the_limit() {
     started(&cluster, 0).await;
     let node = cluster.followers().await.remove(0);
     let others = || cluster.nodes.iter().filter(|it| it.id != node.id);
-    let (mut bystander, before) = (connect(&node).await, node.peak_memory().unwrap());
+    let mut bystander = connect(&node).await;
+    let before = node.peak_memory().unwrap();
     others().for_each(|it| it.pause());
     let request = send(TOPIC, &"x".repeat(1 << 20));
     let burst = async |_| {
@@ -192,7 +196,8 @@ async fn many_producers_at_a_follower_without_a_leader_stay_within_the_limit() {
 async fn a_name_server_forwards_more_polls_than_one_connection_holds() {
     let cluster = Cluster::of(1).alone().start().await;
     started(&cluster, 1).await;
-    let (address, mut consumers) = (cluster.nameservers[0].address, Vec::new());
+    let address = cluster.nameservers[0].address;
+    let mut consumers = Vec::new();
     for round in 1..=17 {
         let mut consumer = Connection::open(address).await;
         for _ in 0..1000 {

@@ -81,12 +81,14 @@ async fn an_unconfirmed_pull_skips_nothing_with_a_replaced_filter() {
 
 async fn replace_filters(cluster: Cluster) {
     let mut producer = connect(&cluster, 1).await;
-    let (leader, follower) = (cluster.leader().await.0, cluster.followers().await.remove(0));
+    let leader = cluster.leader().await.0;
+    let follower = cluster.followers().await.remove(0);
     let points =
         [leader.addresses.client, follower.addresses.client, cluster.nameservers[0].address];
     let cases = points.into_iter().flat_map(|point| [(point, false), (point, true)]);
     for (offset, (point, inline)) in (0..).zip(cases) {
-        let (mut consumer, version) = (Connection::open(point).await, 10 * (offset + 1));
+        let mut consumer = Connection::open(point).await;
+        let version = 10 * (offset + 1);
         let request = |tags, version| match inline {
             true => push_pull(offset, 0).with("sysFlag", 6).with("subscription", tags),
             false => push_pull(offset, version),
@@ -140,7 +142,8 @@ async fn a_pop_skips_nothing_with_a_replaced_filter() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_receive_skips_nothing_with_a_replaced_filter() {
     let cluster = Cluster::of(1).start().await;
-    let (mut producer, rpc) = (connect(&cluster, 1).await, cluster.nameservers[0].rpc());
+    let mut producer = connect(&cluster, 1).await;
+    let rpc = cluster.nameservers[0].rpc();
     let receive = async |tags: &str, seconds| {
         let mut request = push_request(GROUP, TOPIC);
         request.filter_expression = Some(v2::FilterExpression {

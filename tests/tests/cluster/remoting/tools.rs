@@ -85,7 +85,8 @@ fn records(response: &Frame) -> Vec<(u64, String)> {
     const BODY_AT: usize = 84;
     let length =
         |bytes: &[u8]| u32::from_be_bytes(*bytes.first_chunk().expect("a length")) as usize;
-    let (mut rest, mut found) = (&response.body[..], Vec::new());
+    let mut rest = &response.body[..];
+    let mut found = Vec::new();
     while !rest.is_empty() {
         let ticket = u64::from_be_bytes(*rest[TICKET_AT..].first_chunk().expect("a ticket"));
         let body = &rest[BODY_AT + 4..][..length(&rest[BODY_AT..])];
@@ -99,7 +100,8 @@ fn records(response: &Frame) -> Vec<(u64, String)> {
 async fn pages(tool: &mut Connection, topic: &str, kind: &str, key: &str) -> Vec<String> {
     let query = Frame::new(12).with("topic", topic).with("key", key).with("indexType", kind);
     let query = query.with("maxNum", 2).with("beginTimestamp", 0).with("endTimestamp", i64::MAX);
-    let (mut pages, mut last) = (Vec::new(), String::new());
+    let mut pages = Vec::new();
+    let mut last = String::new();
     for _ in 0..10 {
         let response = tool.call(query.clone().with("lastKey", &last)).await;
         if response.code == NOT_FOUND {
@@ -120,7 +122,8 @@ async fn messages_are_found_by_key_and_tag_page_by_page() {
     let mut tool = open_served(cluster.nameservers[0].address).await;
     let mut tickets = Vec::new();
     for n in 0..7 {
-        let (key, tag) = (if n < 5 { "k" } else { "paid" }, if n == 3 { "k" } else { "paid" });
+        let key = if n < 5 { "k" } else { "paid" };
+        let tag = if n == 3 { "k" } else { "paid" };
         let properties = format!("UNIQ_KEY\u{1}ID\u{2}KEYS\u{1}{key}\u{2}TAGS\u{1}{tag}");
         let message = send(TOPIC, &n.to_string()).with("e", n % 2).with("i", properties);
         tickets.push(ticket(&tool.ok(message).await));
@@ -165,7 +168,8 @@ async fn each_broker_group_describes_its_own_lite_topics() {
         if response.code == 0 { Ok(()) } else { Err(response.remark) }
     })
     .await;
-    let (mut here, mut there) = (Vec::new(), Vec::new());
+    let mut here = Vec::new();
+    let mut there = Vec::new();
     for name in (0..20).map(|n| format!("s{n:02}")) {
         let is_here = body(&tool.ok(of_topic(&name)).await)["shardingToBroker"] == true;
         if is_here { &mut here } else { &mut there }.push(name);

@@ -29,7 +29,8 @@ async fn await_route(directory: &RemoteDirectory, topic: &str, exists: bool) {
 async fn the_bytes_of_a_topic_change_do_not_grow_with_the_number_of_topics() {
     let cluster = Cluster::of(1).lay_out().await;
     let relay = PortMapping::new(cluster.host.free_port(), cluster.nameservers[0].address).await;
-    let (direct, address) = (cluster.nameservers[0].address.to_string(), relay.address.to_string());
+    let direct = cluster.nameservers[0].address.to_string();
+    let address = relay.address.to_string();
     let mut arguments = cluster.arguments(&cluster.broker_name, cluster.peers());
     *arguments.iter_mut().find(|it| **it == *direct).expect("--namesrv") = address.clone().into();
     cluster.nodes[0].set_arguments(arguments);

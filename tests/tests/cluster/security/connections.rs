@@ -38,7 +38,8 @@ async fn mutual_tls_requires_a_certificate_from_the_ca() {
 #[tokio::test(flavor = "multi_thread")]
 async fn sighup_reloads_certificates_and_a_broken_file_changes_nothing() {
     let secured = Secured::start(Cluster::of(1), &["tls.mode=required"]).await;
-    let (node, nameserver) = (&secured.cluster.nodes[0], &secured.cluster.nameservers[0]);
+    let node = &secured.cluster.nodes[0];
+    let nameserver = &secured.cluster.nameservers[0];
     let hang_up = || {
         for pid in [node.process().pid(), nameserver.process().pid()] {
             let pid = Pid::from_raw(pid.expect("it runs").cast_signed()).expect("a pid");
@@ -56,7 +57,8 @@ async fn sighup_reloads_certificates_and_a_broken_file_changes_nothing() {
     };
     let read = |name| std::fs::read_to_string(secured.file(name)).expect("a file");
     let old = read("node.pem");
-    let (dir, host) = (secured.file(""), nameserver.address.ip());
+    let dir = secured.file("");
+    let host = nameserver.address.ip();
     secured
         .admin(&format!("issueCertificate --dir {} --name next --hosts {host}", dir.display()))
         .await;
@@ -97,7 +99,8 @@ async fn the_source_address_comes_from_listed_balancers_only_and_reaches_the_lea
     secured.admin("updateTopic -t orders -w 1").await;
     let app = secured.user("app", &[]).await;
     secured.admin("createAcl -s User:app -r Topic:orders -a Pub -i 192.0.2.0/24 -d Allow").await;
-    let (nameserver, mut tasks) = (secured.cluster.nameservers[0].address, JoinSet::new());
+    let nameserver = secured.cluster.nameservers[0].address;
+    let mut tasks = JoinSet::new();
     let mut via_balancer =
         async |from, source| client(balancer(&mut tasks, from, source, nameserver).await, &app);
     until_sent(&via_balancer("127.0.0.2", "192.0.2.7").await, "orders").await;

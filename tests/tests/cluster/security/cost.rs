@@ -91,8 +91,8 @@ async fn unfinished_requests_of_one_user_leave_room_for_others() {
     const CALLS: usize = 40;
     let secured = Secured::start(Cluster::of(1), &[]).await;
     secured.admin(&format!("updateTopic -t {TOPIC} -w 1")).await;
-    let (guest, owner) =
-        (secured.user("guest", &[]).await, secured.user("owner", &["Topic:orders"]).await);
+    let guest = secured.user("guest", &[]).await;
+    let owner = secured.user("owner", &["Topic:orders"]).await;
     let address = secured.cluster.nameservers[0].address;
     until_sent(&client(address, &owner), TOPIC).await;
 
@@ -139,7 +139,8 @@ async fn idle_connections_do_not_lock_out_new_clients() {
     gateway::listener::raise_open_file_limit();
     let cluster = Cluster::of(1).set("limits.connections", "50").start().await;
     cluster.topic(TOPIC, 1).await;
-    let (node, nameserver) = (&cluster.nodes[0], &cluster.nameservers[0]);
+    let node = &cluster.nodes[0];
+    let nameserver = &cluster.nameservers[0];
     let mut held = Vec::new();
     for (address, count) in [(nameserver.address, 1400), (node.addresses.client, 200)] {
         held.push(idle(address, count).await);

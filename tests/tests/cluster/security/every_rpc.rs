@@ -210,8 +210,8 @@ async fn every_rpc_is_refused_without_the_right_credentials_and_served_with_them
 
     let mut served = std::collections::BTreeSet::new();
     for address in access_points.into_iter().chain([follower.addresses.raft]) {
-        let (plain, node) =
-            (endpoint(address).connect_lazy(), as_node(secured.file("cluster.secret"), address));
+        let plain = endpoint(address).connect_lazy();
+        let node = as_node(secured.file("cluster.secret"), address);
         let allowed = calls
             .iter()
             .filter(|call| address != follower.addresses.raft || is_in(call, &RAFT_PORT));

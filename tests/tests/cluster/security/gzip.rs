@@ -57,7 +57,8 @@ async fn post(
     if let Some(status) = Status::from_header_map(response.headers()) {
         return Err(status);
     }
-    let (mut body, mut messages) = (response.into_body().collect().await?.to_bytes(), Vec::new());
+    let mut body = response.into_body().collect().await?.to_bytes();
+    let mut messages = Vec::new();
     while let Some([_, length @ ..]) = body.first_chunk::<5>().copied() {
         messages.extend(&body.split_to(5 + u32::from_be_bytes(length) as usize)[5..]);
     }
@@ -113,9 +114,11 @@ async fn every_access_point_serves_compressed_calls_and_streams() {
 async fn the_limits_apply_to_the_decompressed_request() {
     let cluster = Cluster::of(1).start().await;
     cluster.topic(TOPIC, 1).await;
-    let (nameserver, rpc) = (&cluster.nameservers[0], cluster.nameservers[0].rpc());
+    let nameserver = &cluster.nameservers[0];
+    let rpc = cluster.nameservers[0].rpc();
     let peak = || peak_memory(nameserver.process().pid().expect("it runs")).expect("its status");
-    let (before, valid) = (peak(), compressed(&send_of(10).encode_to_vec()));
+    let before = peak();
+    let valid = compressed(&send_of(10).encode_to_vec());
     for (data, code, reason) in [
         (compressed(&vec![0; 128 << 20]), Code::OutOfRange, "limit of 16777216"),
         (compressed(&empty_entries(&[1], 4 << 20)), Code::OutOfRange, "entries"),

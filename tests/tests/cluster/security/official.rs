@@ -15,8 +15,8 @@ fn keys(user: &str) -> Option<Keys> {
 
 pub(crate) async fn sign_and_are_refused(languages: &[Language]) {
     let secured = Secured::start(Cluster::of(1), &[]).await;
-    let (cluster, nameserver) =
-        (&secured.cluster, secured.cluster.nameservers[0].address.to_string());
+    let cluster = &secured.cluster;
+    let nameserver = secured.cluster.nameservers[0].address.to_string();
     for language in languages {
         let name = language.name();
         secured.admin(&format!("updateTopic -t {name} -w 1")).await;

@@ -51,7 +51,8 @@ fn find<'a>(set: &'a FileDescriptorSet, name: &str) -> Option<&'a DescriptorProt
 
 /// A message of this type that would take effect. `field` is the field that holds it.
 fn filled(set: &FileDescriptorSet, name: &str, field: &str) -> Vec<u8> {
-    let (mut out, mut oneofs) = (Vec::new(), Vec::new());
+    let mut out = Vec::new();
+    let mut oneofs = Vec::new();
     for inner in find(set, name).map_or(&[][..], |message| &message.field) {
         if inner.oneof_index.is_some() && oneofs.contains(&inner.oneof_index) {
             continue;

@@ -50,7 +50,8 @@ async fn users_and_revocations_survive_failover_restart_and_restore() {
     cluster.groups[0].start();
     assert_access().await;
 
-    let (scratch, backup) = (cluster.scratch.path(), cluster.scratch.path().join("backup"));
+    let scratch = cluster.scratch.path();
+    let backup = cluster.scratch.path().join("backup");
     secured.admin(&format!("backup -b broker-a --to {}", backup.display())).await;
     assert_private(&backup);
     let broker = async |line: String| {
@@ -65,8 +66,10 @@ async fn users_and_revocations_survive_failover_restart_and_restore() {
     for node in &cluster.nodes {
         assert_private(node.directory());
         node.wipe();
-        let (from, dir, id, peers) =
-            (backup.display(), node.directory().display(), node.id, cluster.peers());
+        let from = backup.display();
+        let dir = node.directory().display();
+        let id = node.id;
+        let peers = cluster.peers();
         broker(format!("restore --from {from} --data-dir {dir} --broker-name broker-a --node-id {id} --raft-peers {peers}")).await;
         assert_private(node.directory());
     }
@@ -109,7 +112,8 @@ async fn users_reach_a_group_that_is_added_or_was_down() {
     let app = secured.user("app", &["Topic:orders"]).await;
     secured.cluster.lay_out_group(1);
     let cluster = &secured.cluster;
-    let (first, second) = (&cluster.groups[0], &cluster.groups[1]);
+    let first = &cluster.groups[0];
+    let second = &cluster.groups[1];
     secured.start_group(second, &secured.settings("enforce", &["auth.initial_user_file="])).await;
     let until_stored = async |count: usize| {
         let node = &second.nodes[0];

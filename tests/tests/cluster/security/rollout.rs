@@ -82,7 +82,8 @@ async fn a_queue_lock_keeps_its_holder_between_audit_and_enforce_mode() {
     auditing.process().set_extra(secured.settings("audit", &[]));
     auditing.restart();
     secured.until_admin_is_known().await;
-    let (audit, enforce) = (auditing.address, broker.addresses.client);
+    let audit = auditing.address;
+    let enforce = broker.addresses.client;
 
     assert!(locks(audit, "app", "one", 0).await);
     assert!(locks(enforce, "app", "one", 0).await);

@@ -50,8 +50,10 @@ async fn health_needs_no_credentials_and_follows_readiness() {
         }
     }
 
-    let (node, watch) = (&cluster.nodes[0], call("/grpc.health.v1.Health/Watch", 1, ""));
-    let (client, mut watches) = (Grpc::new(channel(node.addresses.client)), Vec::new());
+    let node = &cluster.nodes[0];
+    let watch = call("/grpc.health.v1.Health/Watch", 1, "");
+    let client = Grpc::new(channel(node.addresses.client));
+    let mut watches = Vec::new();
     for _ in 0..8 {
         watches.push(watch.open(client.clone(), None, &[]).await.expect("a stream"));
     }
@@ -85,7 +87,8 @@ async fn reflection_shows_any_user_the_services_of_that_server() {
     const FILE_OF_SYMBOL: u32 = 4;
     const LIST_SERVICES: u32 = 7;
     let secured = Secured::start(Cluster::of(1), &[]).await;
-    let (user, cluster) = (secured.user("guest", &[]).await, secured.cluster);
+    let user = secured.user("guest", &[]).await;
+    let cluster = secured.cluster;
     for address in cluster.access_points() {
         for version in ["v1", "v1alpha"] {
             let path = format!("/grpc.reflection.{version}.ServerReflection/ServerReflectionInfo");

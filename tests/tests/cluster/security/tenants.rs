@@ -122,7 +122,8 @@ async fn a_revocation_ends_long_polls_and_streams_at_every_node() {
         "deleteUser -u app",
     ] {
         let app = secured.user("app", &["Topic:orders", "Group:billing"]).await;
-        let (mut streams, mut polls) = (Vec::new(), Vec::new());
+        let mut streams = Vec::new();
+        let mut polls = Vec::new();
         for address in cluster.access_points() {
             let rpc = client(address, &app);
             let open = async || {
@@ -158,7 +159,8 @@ async fn a_revocation_ends_long_polls_and_streams_at_every_node() {
 #[tokio::test(flavor = "multi_thread")]
 async fn tenant_administers_only_its_namespace_and_a_reader_creates_nothing() {
     let secured = Secured::start(Cluster::of(1), &[]).await;
-    let (cluster, endpoint) = (&secured.cluster, secured.cluster.nameservers[0].address);
+    let cluster = &secured.cluster;
+    let endpoint = secured.cluster.nameservers[0].address;
     secured.admin("updateBrokerConfig -b broker-a -k auto_create_topics -v true").await;
     secured.admin("updateTopic -t foreign -w 1").await;
     let reader = secured.user("reader", &[]).await;

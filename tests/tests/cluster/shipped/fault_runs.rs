@@ -115,7 +115,8 @@ async fn rolling_upgrade_loses_no_acknowledged_message() {
     for name in ["broker", "namesrv"] {
         fs::copy(program(name), earlier.join(name)).expect("a copy");
     }
-    let (at, earlier) = (store.display().to_string(), earlier.display().to_string());
+    let at = store.display().to_string();
+    let earlier = earlier.display().to_string();
     let flags = ["--workload", "log+offset", "--nemesis", "upgrade", "--prev-bin", &earlier];
     let (status, output) =
         run_to_end(&program("jepsen"), &arguments(&flags, &at), scratch.path(), TIMEOUT).await;
@@ -182,8 +183,8 @@ async fn killed_run_leaves_no_processes() {
     let scratch = Scratch::new();
     let disks = scratch.path().join("disks");
     fs::create_dir(&disks).expect("a directory");
-    let (disks_at, store) =
-        (disks.display().to_string(), scratch.path().join("store").display().to_string());
+    let disks_at = disks.display().to_string();
+    let store = scratch.path().join("store").display().to_string();
     let flags =
         arguments(&["--workload", "log", "--nemesis", "none", "--disks", &disks_at], &store);
     let mut run = Command::new(program("jepsen"))

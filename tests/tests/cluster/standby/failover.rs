@@ -42,8 +42,8 @@ async fn a_failover_loses_what_the_lag_showed_and_the_first_region_gives_it_back
     assert_eq!(producer.send(10, 2).await, 10);
     let (leader, _) = regions.first.leader().await;
     eventually("two standbys have them", CATCH_UP, async || {
-        let (own, last) =
-            (standbys[1].status().await.unwrap(), leader.status().await.unwrap().last);
+        let own = standbys[1].status().await.unwrap();
+        let last = leader.status().await.unwrap().last;
         (own.last == last).then_some(()).ok_or(own.to_string())
     })
     .await;

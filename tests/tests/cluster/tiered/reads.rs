@@ -100,7 +100,8 @@ async fn receives_pops_and_pulls_apply_their_filters() {
     site.fill().await;
     let rpc = site.rpc().await;
     let mut client = open_served(rpc.address()).await;
-    let (tag, sql) = (("TAG", v2::FilterType::Tag), ("SQL92", v2::FilterType::Sql));
+    let tag = ("TAG", v2::FilterType::Tag);
+    let sql = ("SQL92", v2::FilterType::Sql);
     let cases: [(_, _, Vec<u64>); 4] = [
         (tag, "*", (0..120).collect()),
         (tag, "t1", (1..120).step_by(3).collect()),

@@ -22,7 +22,8 @@ async fn backed_up(store: &Store, backup: &Store) -> Site {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_has_the_history_even_of_a_topic_that_was_deleted_later() {
-    let (store, backup) = (Store::new(), Store::new());
+    let store = Store::new();
+    let backup = Store::new();
     let site = backed_up(&store, &backup).await;
     site.lose_all_disks();
     site.restore("").await;
@@ -43,7 +44,8 @@ async fn a_restore_has_the_history_even_of_a_topic_that_was_deleted_later() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_drill_deletes_no_object_of_production_until_it_adopts_them() {
-    let (store, backup) = (Store::new(), Store::new());
+    let store = Store::new();
+    let backup = Store::new();
     let production = backed_up(&store, &backup).await;
     let plan = plan(1, &store.url()).set("restore.from", &backup.url());
     let drill = Site::start(plan, "", &[]).await;

@@ -105,7 +105,8 @@ async fn message_groups_keep_their_order_through_retries_and_dead_letters() {
     site.offload(12).await;
     site.send_all((12..20).map(ordered)).await;
 
-    let (mut consumer, mut seen) = (site.cluster.consumer(GROUP, TOPIC), Vec::new());
+    let mut consumer = site.cluster.consumer(GROUP, TOPIC);
+    let mut seen = Vec::new();
     // While 0 is held, only the other message group is delivered.
     let held = consumer.receive(1, HOUR, POLL).await.unwrap();
     eventually("both message groups end", CATCH_UP, async || {

@@ -76,12 +76,14 @@ pub(super) async fn pull(rpc: &Rpc, queue: u64, offset: u64) -> Result<Vec<u64>,
     let mut route = rpc.query_route(TOPIC).await?.remove(0);
     route.id = queue.try_into().unwrap();
     let end = rpc.query_offset(&route, v2::QueryOffsetPolicy::End).await?;
-    let (mut offset, mut numbers) = (offset.cast_signed(), Vec::new());
+    let mut offset = offset.cast_signed();
+    let mut numbers = Vec::new();
     while offset < end {
         let (messages, next) = rpc.pull("pullers", &route, offset, POLL).await?;
         assert!(next > offset, "queue {queue} looks empty at {offset} of {end}");
         for message in messages {
-            let (n, system) = (number(&message.body), message.system_properties.unwrap());
+            let n = number(&message.body);
+            let system = message.system_properties.unwrap();
             assert_eq!((n % QUEUES, n / QUEUES), (queue, system.queue_offset().cast_unsigned()));
             numbers.push(n);
         }
@@ -119,7 +121,8 @@ impl Site {
     }
 
     pub(super) async fn set_local_time(&self, seconds: u64) {
-        let (key, value) = ("tier.local_time".into(), Some(format!("{seconds}s")));
+        let key = "tier.local_time".into();
+        let value = Some(format!("{seconds}s"));
         let setting = admin::LiveSetting { key, value, ..Default::default() };
         self.change(Change::PutLiveSetting(setting)).await;
         self.until("tier.local_time applies", |it| it.local_time_ms == seconds * 1000).await;
@@ -172,7 +175,8 @@ impl Site {
 
     /// The damaged objects.
     pub(super) async fn verify(&self) -> Result<Vec<admin::DamagedObject>, String> {
-        let (mut damaged, mut cursor) = (Vec::new(), String::new());
+        let mut damaged = Vec::new();
+        let mut cursor = String::new();
         for _ in 0..100 {
             let page =
                 call!(self.verify_tier(VerifyTierRequest {
@@ -207,7 +211,8 @@ impl Site {
         attempt: u32,
     ) -> Vec<Delivery> {
         let expected = Vec::from_iter(expected);
-        let (mut consumer, mut all) = (self.cluster.consumer(group, TOPIC), Vec::new());
+        let mut consumer = self.cluster.consumer(group, TOPIC);
+        let mut all = Vec::new();
         eventually(&format!("{group} receives {}", expected.len()), CATCH_UP, async || {
             all.extend(consumer.receive(BATCH, HOUR, POLL).await.map_err(|it| it.to_string())?);
             (all.len() >= expected.len()).then_some(()).ok_or(format!("{} messages", all.len()))

@@ -13,7 +13,8 @@ use crate::remoting::{of_queue, open_served, send};
 /// Sends a message every 20 ms. Returns the offset, if it was acknowledged, and latency of each.
 async fn paced(cluster: &Cluster, queue: u32, count: usize) -> Vec<(Option<u64>, Duration)> {
     let mut connection = Connection::open(cluster.nodes[0].addresses.client).await;
-    let (mut sent, mut results) = (Vec::new(), vec![None; count]);
+    let mut sent = Vec::new();
+    let mut results = vec![None; count];
     while results.contains(&None) {
         if sent.len() < count {
             sent.push((connection.send(send(TOPIC, "x").with("e", queue)).await, Instant::now()));
@@ -40,7 +41,8 @@ async fn overlapping_sends_keep_their_order_across_a_leader_change() {
     let (leader, _) = start_with_topic(&cluster).await;
     let mut observer = open_served(leader.addresses.client).await;
     fills_pipeline(&leader, 4, async || _ = paced(&cluster, 1, 20).await).await;
-    let (lone, mut several) = (paced(&cluster, 1, 1).await[0].1, paced(&cluster, 1, 40).await);
+    let lone = paced(&cluster, 1, 1).await[0].1;
+    let mut several = paced(&cluster, 1, 40).await;
     several.sort_by_key(|(_, latency)| *latency);
     println!("a lone classic send: {lone:?}; median of overlapping ones: {:?}", several[20].1);
     assert_timing!(several[20].1 <= lone.mul_f64(1.3));

@@ -24,9 +24,11 @@ async fn resolver(cluster: &Cluster, delay: Duration) -> JoinSet<()> {
     let IpAddr::V4(ip) = cluster.host.ip() else { panic!("not IPv4") };
     let socket = Arc::new(UdpSocket::bind("127.0.0.1:53").await.unwrap());
     JoinSet::from_iter([async move {
-        let (mut query, mut responses) = ([0; 512], JoinSet::new());
+        let mut query = [0; 512];
+        let mut responses = JoinSet::new();
         while let Ok((len, from)) = socket.recv_from(&mut query).await {
-            let (mut response, socket) = (query[..len].to_vec(), Arc::clone(&socket));
+            let mut response = query[..len].to_vec();
+            let socket = Arc::clone(&socket);
             response[2..4].copy_from_slice(&[0x81, 0x80]);
             // A query of type A gets one record.
             if response.ends_with(&[0, 1, 0, 1]) {
@@ -53,7 +55,8 @@ fn servers_and_clients_work_with_slow_dns_and_continue_without_it() {
     on_loopback_only(test, async {
         let cluster = Cluster::of(3).lay_out().await;
         let dns = resolver(&cluster, Duration::from_millis(scaled(3500, 5000))).await;
-        let (nameserver, nodes) = (&cluster.nameservers[0], &cluster.nodes);
+        let nameserver = &cluster.nameservers[0];
+        let nodes = &cluster.nodes;
         let peers = nodes.iter().map(|node| format!("{}={}", node.id, name(node.addresses.raft)));
         let peers = peers.collect::<Vec<_>>().join(",");
         let secret = arguments::write_secret(cluster.scratch.path()).unwrap();

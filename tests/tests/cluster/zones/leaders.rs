@@ -61,7 +61,8 @@ async fn a_follower_that_is_seconds_behind_is_not_caught_up() {
 async fn a_transfer_takes_few_round_trips_however_long_the_log_is() {
     let (cluster, relays) = behind_relays(long_timeouts()).await;
     let (_, producer) = start_with_topic(&cluster).await;
-    let (entries, round_trip) = (scaled(300, 8000), Duration::from_millis(100));
+    let entries = scaled(300, 8000);
+    let round_trip = Duration::from_millis(100);
     assert_eq!(producer.send(entries, 1).await, entries);
     relays.iter().for_each(|relay| relay.set_round_trip(round_trip));
     let start = Instant::now();

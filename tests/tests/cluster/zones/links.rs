@@ -79,7 +79,8 @@ async fn entries_are_pipelined_over_a_long_link() {
 
     let large = producer.with_bodies_of(500 << 10);
     fills_pipeline(&leader, 13, async || assert_eq!(large.send(32, 32).await, 32)).await;
-    let (start, count) = (Instant::now(), scaled(32, 512));
+    let start = Instant::now();
+    let count = scaled(32, 512);
     assert_eq!(large.send(count, 32).await, count);
     let mib = count as f64 * 500.0 / 1024.0 / start.elapsed().div_duration_f64(round_trip);
     println!("{mib:.1} MiB in a round trip");
@@ -180,7 +181,8 @@ async fn sends_continue_while_a_follower_catches_up_from_a_slow_disk() {
     let before = leader.status().await.unwrap();
 
     let rate_until = async |is_over: &dyn Fn(u64, Duration) -> bool| {
-        let (start, mut sent) = (Instant::now(), 0.0);
+        let start = Instant::now();
+        let mut sent = 0.0;
         while !is_over(follower.status().await.map_or(0, |it| it.last), start.elapsed()) {
             assert!(start.elapsed() < 2 * CATCH_UP, "the follower does not catch up");
             for _ in 0..20 {

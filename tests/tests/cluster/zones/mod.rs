@@ -18,7 +18,8 @@ const TOPIC: &str = "orders";
 
 /// A cluster that is not started yet, and the relay in front of each node's Raft port.
 pub(crate) async fn behind_relays(plan: ClusterBuilder) -> (Cluster, Vec<PortMapping>) {
-    let (cluster, mut relays) = (plan.lay_out().await, Vec::new());
+    let cluster = plan.lay_out().await;
+    let mut relays = Vec::new();
     for node in &cluster.nodes {
         relays.push(PortMapping::new(cluster.host.free_port(), node.addresses.raft).await);
     }

@@ -44,7 +44,8 @@ struct Comparison<'a> {
 impl Comparison<'_> {
     /// Asserts that every scenario passes against RaftMQ, and differs only as listed.
     fn run(&self) {
-        let (jars, class_path) = (rocketmq::install(), classic::install(classic::CURRENT));
+        let jars = rocketmq::install();
+        let class_path = classic::install(classic::CURRENT);
         let name = format!("differential::{}::{}", self.subject, self.test);
         tests::network::on_loopback_only(&name, async {
             let server = RocketMq::start_classic(jars, self.broker_conf).await;

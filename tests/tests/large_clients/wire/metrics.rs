@@ -160,7 +160,8 @@ fn queries_for_rocketmq_select_the_same_series() {
             }
             cluster.finish().await;
 
-            let (ours, theirs) = (facts(&pages[0]), facts(&pages[1]));
+            let ours = facts(&pages[0]);
+            let theirs = facts(&pages[1]);
             let manual = binaries::repository().join("docs/operations/metrics.md");
             let manual = std::fs::read_to_string(manual).expect("the manual");
             let (_, absent) = manual.split_once("| absent | instead |").expect("a table");

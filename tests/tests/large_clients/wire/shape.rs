@@ -62,7 +62,8 @@ fn add(shape: &mut Shape, path: String, value: &Value) {
 
 /// What RocketMQ writes and RaftMQ does not, or writes otherwise. Further members do no harm.
 pub(super) fn differences(ours: &Received, theirs: &Received) -> BTreeSet<String> {
-    let (ours, theirs) = (shape(ours), shape(theirs));
+    let ours = shape(ours);
+    let theirs = shape(theirs);
     let has_parent = |path: &str| {
         let parent = path.strip_suffix("[]").or_else(|| Some(path.rsplit_once('.')?.0));
         parent.is_none_or(|parent| parent == "header" || ours.contains_key(parent))

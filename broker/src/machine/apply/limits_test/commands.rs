@@ -235,13 +235,18 @@ impl Generator<'_> {
     }
 
     fn level_7(&mut self) -> Command {
-        let (group, topic) = (self.group(), self.topic());
-        let (queue, retries) = (self.queue(&topic), proto::remoting::retry_topic(&group));
+        let group = self.group();
+        let topic = self.topic();
+        let queue = self.queue(&topic);
+        let retries = proto::remoting::retry_topic(&group);
         if let Some(it) = self.any(self.state.unrenewed_responses())
             && self.one_in(2)
         {
             let received = [self.one_of([0, it.id])].into();
-            let (group, topic, client, in_use) = (it.group, it.topic, it.client, [it.id].into());
+            let group = it.group;
+            let topic = it.topic;
+            let client = it.client;
+            let in_use = [it.id].into();
             return Command::ConfirmDeliveries(ConfirmDeliveries {
                 group,
                 topic,
@@ -266,7 +271,8 @@ impl Generator<'_> {
 
     pub(super) fn send(&mut self) -> Command {
         let topic = self.topic();
-        let (queue, message) = (self.queue(&topic), self.message());
+        let queue = self.queue(&topic);
+        let message = self.message();
         match self.random.random_range(0..8) {
             0 => {
                 let messages =
@@ -274,11 +280,13 @@ impl Generator<'_> {
                 Command::AppendDelayed(AppendDelayed { topic, queue, messages })
             }
             1 => {
-                let (client, first_check_ms) = (self.client(), self.ms());
+                let client = self.client();
+                let first_check_ms = self.ms();
                 Command::AppendHalf(AppendHalf { topic, queue, client, first_check_ms, message })
             }
             2 => {
-                let (group, attempts) = (self.group(), self.u32(1));
+                let group = self.group();
+                let attempts = self.u32(1);
                 Command::AppendDeadLetter(AppendDeadLetter {
                     group,
                     topic,
@@ -302,8 +310,11 @@ impl Generator<'_> {
     }
 
     fn pop(&mut self) -> Command {
-        let (group, topic, client) = (self.group(), self.topic(), self.client());
-        let (auto_renew, invisible_ms) = (self.one_in(2), self.ms());
+        let group = self.group();
+        let topic = self.topic();
+        let client = self.client();
+        let auto_renew = self.one_in(2);
+        let invisible_ms = self.ms();
         let picks = self.list(|it| it.pick(&group, &topic));
         if group.as_str() != "g" {
             let attempt_id = self.one_in(3).then(|| self.below(3).into());
@@ -345,10 +356,13 @@ impl Generator<'_> {
     }
 
     fn in_flight(&mut self) -> Command {
-        let (group, invisible_ms) = (self.group(), self.ms());
+        let group = self.group();
+        let invisible_ms = self.ms();
         let held = self.any(self.state.in_flight(&group, None, usize::MAX).unwrap_or_default());
         let Some(held) = held else { return self.pop() };
-        let (topic, client, since) = (held.topic, held.client, held.delivery.since);
+        let topic = held.topic;
+        let client = held.client;
+        let since = held.delivery.since;
         let queue = if self.one_in(10) { self.queue(&topic) } else { held.queue };
         let offset = QueueOffset(self.u64(held.offset.0));
         let handle = Handle { queue, offset, delivery: self.u64(held.delivery.id) };
@@ -380,7 +394,8 @@ impl Generator<'_> {
     }
 
     fn offsets(&mut self) -> Command {
-        let (group, topic) = (self.group(), self.topic());
+        let group = self.group();
+        let topic = self.topic();
         let queue = self.queue(&topic);
         let offset = self.offset(&topic, queue);
         match self.random.random_range(0..9) {
@@ -399,7 +414,8 @@ impl Generator<'_> {
             4 => Command::Expire(Expire { topic, queue, to: offset }),
             5 => self.relocate(),
             kind @ (6 | 7) => {
-                let (topic, queue) = (name(self.one_of(["%DLQ%g", "%DLQ%fifo"])), QueueId(0));
+                let topic = name(self.one_of(["%DLQ%g", "%DLQ%fifo"]));
+                let queue = QueueId(0);
                 let from = QueueOffset(self.u64(self.state.redriven_to(&topic, queue).0));
                 let redrive = Redrive { topic, queue, from, count: self.below(4) };
                 match kind {
@@ -421,7 +437,8 @@ impl Generator<'_> {
 
     /// Relocates the messages of the oldest segment.
     fn relocate(&mut self) -> Command {
-        let (mut cursor, mut messages) = (ReferenceCursor::BEGIN, Vec::new());
+        let mut cursor = ReferenceCursor::BEGIN;
+        let mut messages = Vec::new();
         while cursor != ReferenceCursor::Done {
             let (found, next) = self.state.references_in(self.state.floor(), cursor, 64).unwrap();
             messages.extend(found.into_iter().map(|it| RelocatedMessage {
@@ -444,7 +461,8 @@ impl Generator<'_> {
         match self.random.random_range(0..8) {
             0 | 1 => Command::Fire(Fire { most: self.below(4).min(1000) }),
             2 => {
-                let (topic, first) = (self.topic(), TimerId { due: Timestamp(0), number: 0 });
+                let topic = self.topic();
+                let first = TimerId { due: Timestamp(0), number: 0 };
                 let page = self.state.timer_page(&topic, first, 9, 9).unwrap();
                 let unknown = TimerId { due: self.time(), number: self.u64(0) };
                 let timer = self.any(page.timers).map_or(unknown, |it| it.timer);
@@ -486,7 +504,8 @@ impl Generator<'_> {
                 LiteCommand::Append { lite_topic: self.lite_topic(), append }
             }
             _ => {
-                let (count, time) = (self.u64(1), self.time());
+                let count = self.u64(1);
+                let time = self.time();
                 let start = self.one_of([
                     LiteStart::Committed,
                     LiteStart::Offset(count),
@@ -496,14 +515,16 @@ impl Generator<'_> {
                 let other =
                     self.one_of([LiteAction::Remove, LiteAction::Replace, LiteAction::Clear]);
                 let action = if self.one_in(3) { other } else { LiteAction::Add(start) };
-                let (client, lite_topics) = (self.client(), self.list(Self::lite_topic));
+                let client = self.client();
+                let lite_topics = self.list(Self::lite_topic);
                 LiteCommand::Sync(SyncLite { group, topic, client, action, lite_topics })
             }
         })
     }
 
     fn topics(&mut self) -> Encoded {
-        let (topic, queues) = (name(self.one_of(["a", "b", "c", "d", "%DLQ%g"])), self.below(5));
+        let topic = name(self.one_of(["a", "b", "c", "d", "%DLQ%g"]));
+        let queues = self.below(5);
         let config = self.topic_config(queues);
         let counts =
             QueueCounts { read: self.below(4), write: queues, permission: config.permission };
@@ -514,7 +535,8 @@ impl Generator<'_> {
             3 => Command::RemoveDrainedTopic(RemoveDrainedTopic { topic }).encode(),
             4 | 5 => Command::PutQueues(PutQueues { topic, config, counts }).encode(),
             6 => {
-                let (queues, options) = (PutQueues { topic, config, counts }, Bytes::new());
+                let queues = PutQueues { topic, config, counts };
+                let options = Bytes::new();
                 Command::PutTopicOptions(PutTopicOptions { queues, options }).encode()
             }
             _ => {
@@ -524,8 +546,11 @@ impl Generator<'_> {
     }
 
     fn settings(&mut self) -> Encoded {
-        let (group, topic, version) = (self.group(), self.topic(), self.version());
-        let (key, large) = (self.one_of(["p", "q", "r"]).to_owned(), self.one_of(EXTREMES));
+        let group = self.group();
+        let topic = self.topic();
+        let version = self.version();
+        let key = self.one_of(["p", "q", "r"]).to_owned();
+        let large = self.one_of(EXTREMES);
         let quota = Quota { messages_per_second: large, bytes_per_second: large };
         let quota = PutQuota { of: QuotaTarget::Topic(topic.clone()), quota };
         let command = match self.random.random_range(0..16) {

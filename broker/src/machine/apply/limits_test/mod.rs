@@ -91,14 +91,16 @@ struct Coverage {
 fn generate(random: &mut StdRng, coverage: &mut Coverage, log: &mut Vec<Entry>) -> Vec<Step> {
     let mut state = open(&Arc::new(Memory::new()));
     let first_level = [1, proto::queues::LEVEL - 1, LEVEL][random.random_range(0..3)];
-    let (mut steps, mut stamp) = (Vec::new(), 1_000_000);
+    let mut steps = Vec::new();
+    let mut stamp = 1_000_000;
     for index in 0..ENTRIES {
         let mut generator = Generator { random: &mut *random, state: &state };
         let encoded = match index {
             0 => generator.setup(first_level),
             _ => (0..generator.one_of([1, 1, 2, 4])).map(|_| generator.command()).collect(),
         };
-        let (mut position, mut commands) = (LogOffset(index * ENTRY_BYTES), Vec::new());
+        let mut position = LogOffset(index * ENTRY_BYTES);
+        let mut commands = Vec::new();
         for parts in encoded {
             let bytes = bytes::Bytes::from(parts.concat());
             coverage.tags.insert(bytes[0]);
@@ -209,7 +211,8 @@ fn describe(log: &[Entry]) -> String {
 #[test]
 fn no_log_panics_passes_a_limit_or_makes_replicas_diverge() {
     let logs = std::env::var("STATE_LOGS").map_or(LOGS, |count| count.parse().unwrap());
-    let (mut coverage, mut failed) = (Coverage::default(), Vec::new());
+    let mut coverage = Coverage::default();
+    let mut failed = Vec::new();
     for seed in 0..logs {
         let mut log = Vec::new();
         let run = std::panic::AssertUnwindSafe(|| {

@@ -18,7 +18,8 @@ use crate::store::TopicId;
 
 impl Generator<'_> {
     pub(super) fn tier(&mut self) -> Command {
-        let (name, tier) = (self.topic(), &self.state.tier);
+        let name = self.topic();
+        let tier = &self.state.tier;
         let topic = self.state.catalog.topics.id(&name).unwrap_or(TopicId(0));
         let Some(directory) = tier.header.directory else {
             return Command::OpenTier(OpenTier {

@@ -170,7 +170,8 @@ impl Encoding for PutLiveSetting {
     }
 
     fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let (version, key) = (input.u64()?, input.text("key")?);
+        let version = input.u64()?;
+        let key = input.text("key")?;
         let value = input.flag("value")?.then(|| input.text("value")).transpose()?;
         Ok(Self { version, key, value })
     }

@@ -91,7 +91,8 @@ impl Input {
     }
 
     pub(super) fn topic_config(&mut self) -> Result<TopicConfig, DecodeError> {
-        let (queues, permission) = (self.u32()?, self.permission()?);
+        let queues = self.u32()?;
+        let permission = self.permission()?;
         let accepts = (0..self.u8()?).map(|_| self.message_type()).collect::<Result<_, _>>()?;
         let placement = self.list(6, |i| Ok((i.name("broker name")?, i.u32()?)))?;
         Ok(TopicConfig { queues, permission, accepts, placement, version: self.u64()? })
@@ -199,7 +200,8 @@ impl Encoding for PutQueues {
     }
 
     fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let (topic, config) = (input.name("topic")?, input.topic_config()?);
+        let topic = input.name("topic")?;
+        let config = input.topic_config()?;
         Ok(Self { topic, config, counts: input.counts()? })
     }
 }
@@ -229,7 +231,8 @@ impl Encoding for AddSubscriptions {
 
     fn decode(input: &mut Input) -> Result<Self, DecodeError> {
         let subscribe = |input: &mut Input| {
-            let (group, topic) = (input.name("consumer group")?, input.name("topic")?);
+            let group = input.name("consumer group")?;
+            let topic = input.name("topic")?;
             Ok(Subscribe { group, topic, since: Timestamp(input.u64()?) })
         };
         input.list(14, subscribe).map(Self)

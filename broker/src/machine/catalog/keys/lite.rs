@@ -63,7 +63,8 @@ pub(crate) fn load_queues(
         let mut word = || value.try_get_u64().map_err(|_| SHORT);
         let head =
             QueueHead { min: QueueOffset(word()?), max: QueueOffset(word()?), digest: word()? };
-        let (first, last) = (Timestamp(word()?), Timestamp(word()?));
+        let first = Timestamp(word()?);
+        let last = Timestamp(word()?);
         let queue = QueueId(key.try_get_u32().map_err(|_| SHORT)?);
         visit(TopicId(id), queue, LiteQueue { name: name(value)?, head, first, last })
     })

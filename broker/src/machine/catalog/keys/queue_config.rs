@@ -66,7 +66,8 @@ pub(crate) fn value(config: &QueueConfig) -> [u8; 33] {
 
 fn parse_value(value: &[u8]) -> Option<QueueConfig> {
     let mut rest = &<&[u8; 33]>::try_from(value).ok()?[..];
-    let (read, write) = (rest.get_u32(), rest.get_u32());
+    let read = rest.get_u32();
+    let write = rest.get_u32();
     let permission = Permission::try_from(i32::from(rest.get_u8())).ok()?;
     Some(QueueConfig {
         counts: QueueCounts { read, write, permission },

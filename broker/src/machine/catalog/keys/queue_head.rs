@@ -93,7 +93,8 @@ mod tests {
 
         #[test]
         fn keys_sort_as_numbers(a: (u32, u32), b: (u32, u32)) {
-            let (left, right) = (key(TopicId(a.0), QueueId(a.1)), key(TopicId(b.0), QueueId(b.1)));
+            let left = key(TopicId(a.0), QueueId(a.1));
+            let right = key(TopicId(b.0), QueueId(b.1));
             prop_assert_eq!(left.cmp(&right), a.cmp(&b));
         }
     }

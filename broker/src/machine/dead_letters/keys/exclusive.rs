@@ -50,8 +50,8 @@ pub(crate) fn load(kv: &dyn Kv) -> Result<Ranges, Error> {
                     QueueId(key.try_get_u32()?),
                     QueueOffset(key.try_get_u64()?),
                 );
-                let (end, group) =
-                    (QueueOffset(value.try_get_u64()?), ConsumerGroupId(value.try_get_u32()?));
+                let end = QueueOffset(value.try_get_u64()?);
+                let group = ConsumerGroupId(value.try_get_u32()?);
                 let attempts = if value.is_empty() { 0 } else { value.try_get_u32()? };
                 ranges.insert(first, (end, Recipient { group, attempts }));
                 Ok(ControlFlow::Continue(()))
@@ -70,7 +70,8 @@ mod tests {
     #[test]
     fn golden() {
         for (attempts, suffix) in [(0, &[][..]), (6, &[0, 0, 0, 6])] {
-            let (kv, mut batch) = (store::memory::Memory::new(), Batch::default());
+            let kv = store::memory::Memory::new();
+            let mut batch = Batch::default();
             put(
                 &mut batch,
                 (TopicId(1), QueueId(2), QueueOffset(3)),

@@ -159,7 +159,8 @@ pub fn relocate(
     offsets: &[(QueueOffset, LogOffset)],
 ) -> Result<usize, Error> {
     let Some((from, _)) = offsets.first() else { return Ok(0) };
-    let (mut done, mut new) = (0, None);
+    let mut done = 0;
+    let mut new = None;
     let below = key(topic, queue, QueueOffset(u64::MAX));
     kv.scan(Family::Queue, &key(topic, queue, *from), &below, &mut |key, value| {
         let run = parse(key, value).map_err(|problem| corrupt(RECORD, problem, key))?;
@@ -270,7 +271,8 @@ mod tests {
 
     /// Entries of queue 2 from an offset on, and the longest run among them.
     fn read(kv: &Memory, from: u64) -> (Vec<(u64, Entry)>, usize) {
-        let (mut found, mut longest) = (vec![], 0);
+        let mut found = vec![];
+        let mut longest = 0;
         scan(kv, TopicId(1), QueueId(2), QueueOffset(from), |run| {
             longest = longest.max(run.entries_from(run.first).count());
             found.extend(run.entries_from(QueueOffset(from)).map(|(offset, e)| (offset.0, e)));

@@ -35,8 +35,8 @@ pub(crate) struct History {
 
 impl History {
     pub(crate) fn words(&self) -> [u64; 6] {
-        let (began, Range { start, end }) =
-            (self.began.unwrap_or_default().0, &self.skipped_timers);
+        let began = self.began.unwrap_or_default().0;
+        let Range { start, end } = &self.skipped_timers;
         [began, self.next_id, self.ticket_shift, self.sends, *start, *end]
     }
 }
@@ -82,7 +82,8 @@ impl Histories {
                 });
             }
             prefix::TICKET_SHIFT => {
-                let (topic, queue) = (TopicId(key.try_get_u32()?), QueueId(key.try_get_u32()?));
+                let topic = TopicId(key.try_get_u32()?);
+                let queue = QueueId(key.try_get_u32()?);
                 self.shifts.insert((topic, queue, QueueOffset(key.try_get_u64()?)), word()?);
             }
             _ => drop(self.lost.insert(LogOffset(key.try_get_u64()?), LogOffset(word()?))),
@@ -100,8 +101,9 @@ impl Histories {
 
     /// An earlier history with the same end keeps its shift: this one added nothing.
     pub(crate) fn add_shift(&mut self, batch: &mut Batch, end: QueueEnd, shift: u64) {
-        let (topic, queue, offset) =
-            (end.0.0.to_be_bytes(), end.1.0.to_be_bytes(), end.2.0.to_be_bytes());
+        let topic = end.0.0.to_be_bytes();
+        let queue = end.1.0.to_be_bytes();
+        let offset = end.2.0.to_be_bytes();
         let key = [&[prefix::TICKET_SHIFT][..], &topic, &queue, &offset].concat();
         batch.put(Family::State, &key, &self.shifts.entry(end).or_insert(shift).to_be_bytes());
     }
@@ -136,7 +138,9 @@ mod tests {
 
     #[test]
     fn golden() {
-        let (kv, mut batch, began) = (Memory::new(), Batch::default(), Some(Timestamp(1)));
+        let kv = Memory::new();
+        let mut batch = Batch::default();
+        let began = Some(Timestamp(1));
         let history =
             History { began, next_id: 2, ticket_shift: 3, sends: 4, skipped_timers: 5..6 };
         let mut all = Histories { current: Some(history), ..Histories::default() };

@@ -74,7 +74,8 @@ fn put(batch: &mut Batch, block: u64, mut entries: Vec<u32>, first_chunk: u32) {
 
 /// A bitmap of the run's blocks that may contain the key.
 pub(crate) fn places(kv: &dyn Kv, block: u64, topic: TopicId, hash: u64) -> Result<u32, Error> {
-    let (lowest, highest) = (entry(topic, hash, 0), entry(topic, hash, RUN - 1));
+    let lowest = entry(topic, hash, 0);
+    let highest = entry(topic, hash, RUN - 1);
     let from = keys::message_key::key(block, SUMMARY_TOPIC, lowest.into(), 0);
     let below = keys::message_key::key(block, SUMMARY_TOPIC, u64::MAX, 0);
     let mut places = 0;

@@ -96,8 +96,10 @@ pub(crate) fn load_part(
     most: usize,
     keys: &mut Vec<KeyIndexEntry>,
 ) -> Result<Option<Vec<u8>>, Error> {
-    let (from, below) = (key(block, TopicId(0), 0, 0), key(block + 1, TopicId(0), 0, 0));
-    let (before, mut next) = (keys.len(), None);
+    let from = key(block, TopicId(0), 0, 0);
+    let below = key(block + 1, TopicId(0), 0, 0);
+    let before = keys.len();
+    let mut next = None;
     kv.scan(Family::Keys, resume.unwrap_or(&from), &below, &mut |key, value| {
         if keys.len() - before >= most {
             next = Some(key.to_vec());

@@ -160,7 +160,8 @@ mod tests {
             let mark = RetentionCounters { segment: references, end: LogOffset(base), carried: bytes };
             put_counters(&mut batch, &mark);
             kv.write(&batch).unwrap();
-            let (mut rows, mut starts) = (vec![], vec![]);
+            let mut rows = vec![];
+            let mut starts = vec![];
             load(&kv, |topic, base, live| rows.push((topic, base, live))).unwrap();
             load_starts(&kv, |base, stamp| starts.push((base, stamp))).unwrap();
             prop_assert_eq!(rows, [row]);

@@ -218,7 +218,8 @@ mod tests {
 
     fn delivery(n: [u64; 3], attempt: u32, auto_renew: bool) -> Delivery {
         let [due, since, id] = n;
-        let (due, since) = (Timestamp(due), Timestamp(since));
+        let due = Timestamp(due);
+        let since = Timestamp(since);
         Delivery { due, since, id, attempt, auto_renew, order: None }
     }
 

@@ -76,7 +76,8 @@ fn value(reset: &Reset) -> [u8; 17] {
 fn parse_value(value: &[u8]) -> Option<Reset> {
     let value: &[u8; 17] = value.try_into().ok()?;
     let mut rest = &value[..];
-    let (id, to) = (rest.get_u64(), QueueOffset(rest.get_u64()));
+    let id = rest.get_u64();
+    let to = QueueOffset(rest.get_u64());
     Some(Reset { id, to, pending: rest.get_u8() != 0 })
 }
 

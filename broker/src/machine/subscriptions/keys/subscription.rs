@@ -41,7 +41,9 @@ mod tests {
 
     #[test]
     fn golden() {
-        let (kv, mut batch, mut loaded) = (Memory::new(), Batch::default(), Vec::new());
+        let kv = Memory::new();
+        let mut batch = Batch::default();
+        let mut loaded = Vec::new();
         put(&mut batch, ConsumerGroupId(1), TopicId(2), Timestamp(3));
         kv.write(&batch).unwrap();
         let value = kv.get(Family::State, b"\x35\0\0\0\x01\0\0\0\x02").unwrap().unwrap();

@@ -112,7 +112,8 @@ fn value(timer: &Timer) -> Vec<u8> {
 
 fn parse_value(value: &[u8]) -> Option<Timer> {
     let (mut fixed, mut hashes) = value.split_at_checked(FIXED)?;
-    let (topic, queue) = (TopicId(fixed.get_u32()), fixed.get_u32());
+    let topic = TopicId(fixed.get_u32());
+    let queue = fixed.get_u32();
     let retry = match queue & HAS_RETRY {
         0 => None,
         _ => Some(Box::new(queues::keys::retry::take_value(&mut hashes)?)),

@@ -86,7 +86,8 @@ mod tests {
         #[test]
         fn a_resolution_survives_the_store(at: u64, transaction: u64, topic: u32, commit: bool) {
             let verdict = if commit { Verdict::Commit } else { Verdict::Rollback };
-            let (at, topic) = (Timestamp(at), TopicId(topic));
+            let at = Timestamp(at);
+            let topic = TopicId(topic);
             prop_assert_eq!(parse_key(&key(at, transaction)), Some((at, transaction)));
             let value = value(&Resolution { at, topic, verdict });
             prop_assert_eq!(parse_value(&value), Some((topic, verdict)));

@@ -24,7 +24,8 @@ impl DeliveryOps {
     ) -> Result<Acknowledged, Error> {
         self.replica.leading()?;
         if handles.len() > limits::ACK_ENTRIES {
-            let (found, max) = (handles.len(), limits::ACK_ENTRIES);
+            let found = handles.len();
+            let max = limits::ACK_ENTRIES;
             return Err(Error::TooManyEntries { found, max });
         }
         let parsed: Vec<Result<Handle, Error>> =
@@ -91,7 +92,8 @@ const LATER: Duration = Duration::from_millis(200);
 
 /// B15: proposes the command only after the response was sent.
 fn propose_later(ops: &DeliveryOps, command: &Command, deadline: Instant) {
-    let (group, fault) = (ops.replica.group.clone(), ops.replica.settings.fault.clone());
+    let group = ops.replica.group.clone();
+    let fault = ops.replica.settings.fault.clone();
     let parts = command.encode();
     tokio::spawn(async move {
         tokio::time::sleep(LATER).await;

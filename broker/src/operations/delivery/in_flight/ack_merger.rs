@@ -58,8 +58,8 @@ impl DeliveryOps {
             Entry::Occupied(next) => next.into_mut().push(ack),
             Entry::Vacant(idle) => {
                 idle.insert(vec![ack]);
-                let (group, fault) =
-                    (self.replica.group.clone(), self.replica.settings.fault.clone());
+                let group = self.replica.group.clone();
+                let fault = self.replica.settings.fault.clone();
                 tokio::spawn(Arc::clone(&self.ack_merger).run(group, fault, subscription.clone()));
             }
         }

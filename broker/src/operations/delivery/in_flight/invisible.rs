@@ -35,7 +35,8 @@ impl DeliveryOps {
     ) -> Result<(), Error> {
         self.replica.leading()?;
         if invisible > limits::INVISIBLE_MAX {
-            let (asked, max) = (invisible, limits::INVISIBLE_MAX);
+            let asked = invisible;
+            let max = limits::INVISIBLE_MAX;
             return Err(Error::InvisibleTooLarge { asked, max });
         }
         let parsed = self.handle(handle, &group, &topic)?;

@@ -86,7 +86,8 @@ mod tests {
     const DISCONNECTED: (Timestamp, Timestamp) = (Timestamp(0), Timestamp(10));
 
     fn response(since: u64) -> UnrenewedResponse {
-        let (client, since) = ("c".parse().unwrap(), Timestamp(since));
+        let client = "c".parse().unwrap();
+        let since = Timestamp(since);
         UnrenewedResponse { group: group(), topic: topic(), client, id: 1, since }
     }
 

@@ -53,7 +53,9 @@ impl DeliveryOps {
         if deliveries.is_empty() {
             return;
         }
-        let (group, topic, client) = (poll.group.clone(), poll.topic.clone(), poll.client.clone());
+        let group = poll.group.clone();
+        let topic = poll.topic.clone();
+        let client = poll.client.clone();
         let batch = DeliveryBatch { group, topic, client, deliveries };
         let unseen = ResponseOutcome { passed: 0, read: false };
         if let Some(release) = self.start_release(batch, unseen) {
@@ -68,7 +70,9 @@ impl DeliveryOps {
         if handles.is_empty() {
             return;
         }
-        let (ops, group, topic) = (Arc::clone(self), poll.group.clone(), poll.topic.clone());
+        let ops = Arc::clone(self);
+        let group = poll.group.clone();
+        let topic = poll.topic.clone();
         tokio::spawn(async move {
             // A repeated call gets all deliveries of its attempt id, which no batch size bounds.
             for handles in handles.chunks(limits::ACK_ENTRIES).map(<[_]>::to_vec) {
@@ -90,7 +94,8 @@ impl DeliveryOps {
         }
         self.replica.metrics.undelivered(handles.len());
         let ops = Arc::clone(self);
-        let (group, topic) = (poll.group.clone(), poll.topic.clone());
+        let group = poll.group.clone();
+        let topic = poll.topic.clone();
         tokio::spawn(async move {
             let deadline = Instant::now() + CLEANUP_TIMEOUT;
             let moves = handles.into_iter().map(|handle| {

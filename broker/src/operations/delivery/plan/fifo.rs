@@ -389,7 +389,8 @@ mod tests {
     }
 
     fn pick_request(messages: usize) -> PickRequest<'static> {
-        let (first, filter_state) = (QueueId(0), FilterState::All);
+        let first = QueueId(0);
+        let filter_state = FilterState::All;
         PickRequest { first, messages, bytes: u64::MAX, filter_state, now: Timestamp(0) }
     }
 

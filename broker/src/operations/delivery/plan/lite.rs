@@ -37,7 +37,8 @@ pub(crate) fn plan_lite(
         let names = state.lite_subscriptions(group, client).into_iter().flatten();
         pending.queues.extend(names.filter_map(|name| state.lite_queue(topic, name)));
     }
-    let (mut plan, mut consumed) = (LitePlan::default(), Vec::new());
+    let mut plan = LitePlan::default();
+    let mut consumed = Vec::new();
     let cursor = pending.cursor;
     for &queue in pending.queues.range(cursor..).chain(pending.queues.range(..cursor)) {
         if plan.plan.full {

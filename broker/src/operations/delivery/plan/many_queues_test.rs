@@ -14,11 +14,15 @@ use crate::operations::delivery::pop::reservations::ReservedOffsets;
 const QUEUES: u32 = 66_000;
 
 fn plan(script: &Script, first: u32, filter_state: FilterState<'_>) -> OrderedPlan {
-    let (group, topic, skipped) = (&group(), &topic(), &Skipped::default());
+    let group = &group();
+    let topic = &topic();
+    let skipped = &Skipped::default();
     let queues = QueueView { state: &script.state, tier: None, group, topic, skipped, gate: None };
-    let (first, now) = (QueueId(first), Timestamp(0));
+    let first = QueueId(first);
+    let now = Timestamp(0);
     let request = PickRequest { first, messages: 32, bytes: u64::MAX, filter_state, now };
-    let (reserved, inspected) = (ReservedOffsets::default(), InspectedMessages::default());
+    let reserved = ReservedOffsets::default();
+    let inspected = InspectedMessages::default();
     plan_in_order(&queues, &reserved, &inspected, &request).unwrap()
 }
 

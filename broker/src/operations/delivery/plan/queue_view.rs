@@ -87,7 +87,8 @@ impl Queues for QueueView<'_> {
             if !self.awaits_dead_letter(&due)
                 && let Some(entry) = self.scan(due.queue, due.offset, 1)?.pop()
             {
-                let (queue, delivery) = (due.queue, due.delivery);
+                let queue = due.queue;
+                let delivery = due.delivery;
                 overdue.push(Overdue { queue, entry: Entry::of(&entry), delivery });
             }
         }

@@ -43,7 +43,9 @@ impl DeliveryOps {
         if bytes <= INLINE_BYTES {
             return read(&self.view, &poll.topic, &candidates, expression, poll.batch);
         }
-        let (view, expression, enough) = (self.view.clone(), expression.clone(), poll.batch);
+        let view = self.view.clone();
+        let expression = expression.clone();
+        let enough = poll.batch;
         let topic = poll.topic.clone();
         run_blocking(move || read(&view, &topic, &candidates, &expression, enough)).await
     }
@@ -55,7 +57,8 @@ fn candidates(
     reserved: &ReservedOffsets,
     first: QueueId,
 ) -> Result<(Vec<MessageRef>, u64), Error> {
-    let (mut found, mut bytes) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut bytes = 0;
     for queue in queues.backlogged(first) {
         let room = MAX_MESSAGES_EVALUATED - found.len();
         if room == 0 {

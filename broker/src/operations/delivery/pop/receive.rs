@@ -146,7 +146,8 @@ impl DeliveryOps {
         if config.map_or(Ok(false), |config| self.is_lite_poll(poll, &config))? {
             return Box::pin(self.find_lite(poll, &subscription)).await;
         }
-        let (mut skipped, mut tier_wait) = (Skipped::default(), TierWait::default());
+        let mut skipped = Skipped::default();
+        let mut tier_wait = TierWait::default();
         let flush_at = poll
             .deadline
             .checked_sub(PROPOSAL_RESERVE)
@@ -378,7 +379,8 @@ impl DeliveryOps {
 
     fn proposal(&self, command: &Command, deadline: Instant) -> Proposal {
         let group = self.replica.group.clone();
-        let (fault, parts) = (self.replica.settings.fault.clone(), command.encode());
+        let fault = self.replica.settings.fault.clone();
+        let parts = command.encode();
         Box::pin(async move { propose::propose(&group, &fault, parts, deadline).await })
     }
 
@@ -472,7 +474,8 @@ impl DeliveryOps {
             bytes = bytes.min(granted.first().map_or(0, |first| max.max(first.len.into())));
         }
         let extent = (granted.first().map(|granted| granted.position), bytes);
-        let (ops, asked) = (Arc::clone(self), poll.clone());
+        let ops = Arc::clone(self);
+        let asked = poll.clone();
         let read = move |size: &mut ResponseSize| ops.read_all(&asked, &granted, &plan, body, size);
         match self.replica.read_response(extent, max, read).await {
             Ok((Assembled { messages, unwanted, cut }, lease)) => {
@@ -556,7 +559,8 @@ impl DeliveryOps {
 
     /// Counts the messages of a response in the metrics and against the quotas.
     fn count_delivered(&self, poll: &ReceiveRequest, messages: &[Delivered]) {
-        let (mut first, mut again) = (Tally::default(), Tally::default());
+        let mut first = Tally::default();
+        let mut again = Tally::default();
         for Delivered { message, outgoing } in messages {
             let tally = if outgoing.attempt > 1 { &mut again } else { &mut first };
             tally.add(Tally::of(message.body));

@@ -85,7 +85,8 @@ impl DeliveryOps {
         unread: Vec<MessageRef>,
     ) -> Result<Vec<(LogOffset, bool, u64)>, Error> {
         let cold = unread.first().is_some_and(|first| self.replica.is_cold(first.position));
-        let (view, filter) = (self.view.clone(), self.messages.prefilter(poll));
+        let view = self.view.clone();
+        let filter = self.messages.prefilter(poll);
         let topic = poll.topic.clone();
         let read = move || {
             let inspect = |(position, message)| {

@@ -55,10 +55,12 @@ fn plan(
 
 fn command(ops: &DeliveryOps, responses: &[UnrenewedResponse]) -> Option<ConfirmDeliveries> {
     let UnrenewedResponse { group, topic, client, .. } = responses.first()?.clone();
-    let (cutoffs, now) = (ops.cutoffs_of(&client), ops.view.now());
+    let cutoffs = ops.cutoffs_of(&client);
+    let now = ops.view.now();
     let idle = ops.clients.registry().last_seen(&client).map(|at| at.elapsed() + ROUNDING);
     let (elected, _) = cutoffs;
-    let (mut received, mut in_use) = (BTreeSet::new(), BTreeSet::new());
+    let mut received = BTreeSet::new();
+    let mut in_use = BTreeSet::new();
     for response in responses {
         let age = now.since(response.since);
         let has_called_since = idle.is_some_and(|idle| idle <= age);

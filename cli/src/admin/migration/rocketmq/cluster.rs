@@ -72,7 +72,9 @@ impl<'a> OldCluster<'a> {
             );
             missing.insert(name.clone(), reason);
         }
-        let (mut reads, mut brokers, mut unavailable) = (Vec::new(), Vec::new(), BTreeMap::new());
+        let mut reads = Vec::new();
+        let mut brokers = Vec::new();
+        let mut unavailable = BTreeMap::new();
         for (cluster, name) in names {
             match listings.iter().find_map(|info| info.address(name, 0)) {
                 Some(address) => reads.push(async move {

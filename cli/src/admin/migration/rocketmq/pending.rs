@@ -145,7 +145,8 @@ impl Scans {
     }
 
     async fn scan(&mut self, broker: &OldBroker<'_>, found: &mut Inventory) -> Result<()> {
-        let (name, mut tally) = (&broker.name, Tally::default());
+        let name = &broker.name;
+        let mut tally = Tally::default();
         let mut time_left = SCAN_TIME;
         for queue in system_queues(broker).await? {
             let held = broker.range(queue.topic, queue.id).await?;
@@ -155,7 +156,8 @@ impl Scans {
                 continue;
             }
             let key = (broker.address.clone(), queue.topic.to_owned(), queue.id);
-            let (scan, began) = (self.queues.entry(key).or_default(), Instant::now());
+            let scan = self.queues.entry(key).or_default();
+            let began = Instant::now();
             let outcome = scan.advance(broker, &queue, wanted, began + time_left).await;
             time_left = time_left.saturating_sub(began.elapsed());
             tally.add_scan(queue.kind, scan);
@@ -272,7 +274,8 @@ mod tests {
 
     #[test]
     fn a_failed_scan_does_not_show_that_a_group_never_popped() {
-        let (mut found, mut tally) = (Inventory::default(), Tally::default());
+        let mut found = Inventory::default();
+        let mut tally = Tally::default();
         tally.add(Kind::Popped, "orders", Some("billing"), 1);
         found.add_counts("old-a", tally);
         assert_eq!(found.has_popped("orders", "audit"), Ok(false));

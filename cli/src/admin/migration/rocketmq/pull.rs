@@ -84,7 +84,8 @@ impl Pull<'_> {
         let next =
             response.field("nextBeginOffset").context("a pull has no next offset")?.parse()?;
         ensure!(self.offset < next, "a pull found nothing at offset {}", self.offset);
-        let (mut records, mut messages) = (&response.body[..], Vec::new());
+        let mut records = &response.body[..];
+        let mut messages = Vec::new();
         while !records.is_empty() {
             let parts = record::split(&mut records).context("a pulled message is truncated")?;
             let text = String::from_utf8_lossy(parts.properties);

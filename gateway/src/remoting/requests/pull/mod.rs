@@ -101,7 +101,8 @@ impl Pulls {
             }
             parked.start(PendingPull::new(call.detach(permit, share), broker, request, commit));
         } else {
-            let (parked, change) = (parked.clone(), commit.map(with_change));
+            let parked = parked.clone();
+            let change = commit.map(with_change);
             call.frame.fields = header.to_fields();
             tokio::spawn(async move {
                 let broker = match call.broker_group().await {
@@ -204,7 +205,9 @@ fn start_commit(
     if !is_due {
         return;
     }
-    let (group, queue, rewind) = (key.0.to_string(), wire(&key.2), CARRIED_COMMIT);
+    let group = key.0.to_string();
+    let queue = wire(&key.2);
+    let rewind = CARRIED_COMMIT;
     let commit = Operation::Commit(classic::Commit { group, queue, offset, rewind });
     let server = Arc::clone(&call.server);
     let connection = Arc::clone(&call.connection);

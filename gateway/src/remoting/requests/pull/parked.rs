@@ -86,7 +86,8 @@ impl ParkedPulls {
         mut events: mpsc::UnboundedReceiver<Event>,
     ) {
         let mut parked = BTreeMap::<Key, Box<PendingPull>>::new();
-        let (mut serial, mut resumed) = (0, 0);
+        let mut serial = 0;
+        let mut resumed = 0;
         let mut closed = pin!(connection.reached(Phase::Released));
         let mut users_changed = pin!(next_change_of_users(&server));
         let mut timer = pin!(sleep_until(Instant::now().into()));

@@ -258,8 +258,8 @@ impl PendingPull {
             () = call.connection.filter_changed(self.filter_epoch) => return Ok(None),
             response = call.server.leaders.call(&caller, broker, Operation::Pull(request.to_wire())) => response?,
         };
-        let (host, cluster) =
-            (store_host(&call.server, &call.connection, broker), call.server.cluster_of(broker));
+        let host = store_host(&call.server, &call.connection, broker);
+        let cluster = call.server.cluster_of(broker);
         let topic_id = check_topic(request, &mut response);
         let messages = std::mem::take(&mut response.messages);
         let (records, cut) = records::write(messages, &request.queue.topic, host, &cluster)?;

@@ -97,7 +97,8 @@ impl<'a> TestEnv<'a> {
         consumer: &Simple<'_>,
         subscription: &Subscription,
     ) -> Vec<Incoming> {
-        let (start, mut all) = (Instant::now(), Vec::new());
+        let start = Instant::now();
+        let mut all = Vec::new();
         loop {
             let messages = consumer.receive(BATCH, INVISIBLE).await.expect("a receive succeeds");
             for message in &messages {
@@ -120,7 +121,8 @@ impl<'a> TestEnv<'a> {
     /// Waits until a push consumer's group has consumed everything in the topic.
     pub(super) async fn wait_for(&self, push: &Push<'_>, least: usize, group: &str, topic: &str) {
         eventually("everything is consumed", TIMEOUT, async || {
-            let (left, received) = (self.lag(group, topic).await, push.received().len());
+            let left = self.lag(group, topic).await;
+            let received = push.received().len();
             if left == 0 && received >= least {
                 return Ok(());
             }
@@ -134,7 +136,8 @@ impl<'a> TestEnv<'a> {
         let (leader, _) = self.cluster.leader().await;
         let describe = admin::DescribeTopicRequest { topic: topic.to_owned() };
         let stored = leader.rpc().admin().describe_topic(describe).await.expect("a response");
-        let (group, topic) = (group.to_owned(), topic.to_owned());
+        let group = group.to_owned();
+        let topic = topic.to_owned();
         let request = admin::GroupProgressRequest { group, topic };
         let progress = leader.rpc().admin().group_progress(request).await.expect("a response");
         let progress = progress.into_inner().queues;

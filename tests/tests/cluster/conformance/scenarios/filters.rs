@@ -27,7 +27,8 @@ async fn assert_selects(env: &TestEnv<'_>, wanted: Vec<(Subscription, BTreeSet<&
             let group = format!("{}-push", subscription.group);
             let subscription = Subscription { group, ..subscription.clone() };
             let push = env.push(&subscription).await;
-            let (group, topic) = (&subscription.group, &subscription.topic);
+            let group = &subscription.group;
+            let topic = &subscription.topic;
             env.wait_for(&push, expected.len(), group, topic).await;
             let received = push.received();
             push.close().await.expect("it closes");
@@ -44,7 +45,8 @@ pub(super) async fn tags_select_messages(env: &TestEnv<'_>) {
     let producer = env.producer(&topic).await;
     let long = "t".repeat(10 << 10);
     // "AaAa" and "BBBB" collide in Java's hash. These two collide in the server's (FNV-1a).
-    let (one, other) = ("8yn0iYCKYHlIj4-BwPqk", "GReLUrM4wMqfg9yzV3KQ");
+    let one = "8yn0iYCKYHlIj4-BwPqk";
+    let other = "GReLUrM4wMqfg9yzV3KQ";
     let tags =
         ["a", "b", "AaAa", "BBBB", "Case", "case", "标签", "😱", &long, "*", "c d", one, other];
     for tag in tags {

@@ -27,7 +27,8 @@ pub(super) async fn limits_hold_to_the_byte(env: &TestEnv<'_>) {
     let producer = env.producer(topic).await;
     let message = |case: &str| Outgoing::to(topic, case);
     let with = |case: &str, properties| Outgoing { properties, ..message(case) };
-    let (too_large, three) = (Code::MessagePropertiesTooLarge, PROPERTIES - 200);
+    let too_large = Code::MessagePropertiesTooLarge;
+    let three = PROPERTIES - 200;
     let fits = vec![
         message("tag").tag(&"t".repeat(PROPERTIES)),
         message("key").key(&"k".repeat(PROPERTIES)),

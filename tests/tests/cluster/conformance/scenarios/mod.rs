@@ -121,7 +121,8 @@ pub(crate) async fn run(languages: &[Language]) {
 
 /// Runs one scenario, and returns its failure, if any.
 async fn run_scenario(env: &TestEnv<'_>, scenario: Scenario<'_>) -> Option<String> {
-    let (start, mut label) = (Instant::now(), format!("{} {}", env.name(), scenario.name));
+    let start = Instant::now();
+    let mut label = format!("{} {}", env.name(), scenario.name);
     let result = tokio::time::timeout(TIMEOUT, AssertUnwindSafe(scenario.run).catch_unwind()).await;
     let problem = match result {
         Ok(Ok(())) => None,

@@ -73,7 +73,8 @@ pub(super) async fn an_unacknowledged_head_blocks_its_message_group(env: &TestEn
     send_in_order(&producer, &topic, &["g"], 4).await;
     let group = env.fifo_group("head").await;
     let wanted = Subscription::of(&group, &topic);
-    let (one, other) = (env.simple(&wanted).await, env.simple(&wanted).await);
+    let one = env.simple(&wanted).await;
+    let other = env.simple(&wanted).await;
     let head = one.receive(1, SHORT).await.expect("a receive succeeds");
     assert_eq!(texts(&head), ["g-0"]);
     for consumer in [&one, &other] {

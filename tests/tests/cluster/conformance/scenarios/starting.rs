@@ -91,7 +91,8 @@ pub(super) async fn async_calls_behave_like_sync_calls(env: &TestEnv<'_>) {
     let wrong = Outgoing { asynchronous: true, ..Outgoing::to(topic, "wrong").tag("a\0") };
     refused("NUL in a tag", producer.send(&wrong).await, Code::IllegalMessageTag);
 
-    let (mut delivered, start) = (Vec::new(), Instant::now());
+    let mut delivered = Vec::new();
+    let start = Instant::now();
     while delivered.len() < bodies.len() && start.elapsed() < TIMEOUT {
         let received = consumer.receive_asynchronously(BATCH, INVISIBLE).await;
         for message in received.expect("a receive succeeds") {
@@ -160,7 +161,8 @@ async fn try_receive(env: &TestEnv<'_>, group: &str, topic: &str) -> Result<(), 
 
 /// A request does not create the topic.
 pub(super) async fn missing_topic_is_reported(env: &TestEnv<'_>) {
-    let (topic, missing) = (env.topic("there", MessageType::Normal).await, env.scoped("missing"));
+    let topic = env.topic("there", MessageType::Normal).await;
+    let missing = env.scoped("missing");
     let producer = env.producer(&topic).await;
     let assert_error = |case: &str, result: Result<(), Refusal>| {
         if has(env.language(), Feature::ReportsMissingTopics) {

@@ -66,7 +66,8 @@ pub(super) async fn a_producer_commits_and_rolls_back(env: &TestEnv<'_>) {
 pub(super) async fn transaction_checker_commits(env: &TestEnv<'_>) {
     let topic = env.topic("asked-commit", MessageType::Transaction).await;
     let producer = env.transaction_producer(&topic, Verdict::Commit).await;
-    let (mut expected, mut open) = (BTreeSet::new(), BTreeSet::new());
+    let mut expected = BTreeSet::new();
+    let mut open = BTreeSet::new();
     for n in 0..5 {
         expected.insert(transact(&producer, &topic, format!("at once {n}"), Ending::Commit).await);
         open.insert(transact(&producer, &topic, format!("asked {n}"), Ending::Open).await);
@@ -82,7 +83,8 @@ pub(super) async fn transaction_checker_commits(env: &TestEnv<'_>) {
 pub(super) async fn transaction_checker_rolls_back(env: &TestEnv<'_>) {
     let topic = env.topic("asked-rollback", MessageType::Transaction).await;
     let producer = env.transaction_producer(&topic, Verdict::Rollback).await;
-    let (mut expected, mut open) = (BTreeSet::new(), BTreeSet::new());
+    let mut expected = BTreeSet::new();
+    let mut open = BTreeSet::new();
     for n in 0..5 {
         expected.insert(transact(&producer, &topic, format!("at once {n}"), Ending::Commit).await);
         open.insert(transact(&producer, &topic, format!("asked {n}"), Ending::Open).await);

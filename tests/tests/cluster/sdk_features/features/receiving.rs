@@ -88,7 +88,8 @@ pub(super) async fn messages_arrive_as_a_stream(env: &TestEnv<'_>) {
 
 /// Adds one topic, and removes another.
 pub(super) async fn subscriptions_change(env: &TestEnv<'_>) {
-    let (first, second) = (&env.topic("first").await, &env.topic("second").await);
+    let first = &env.topic("first").await;
+    let second = &env.topic("second").await;
     let producer = env.producer(first).topic(second).build().await.expect("it starts");
     let got = Received::default();
     let consumer = got.listen(env.push(first)).await;
@@ -171,10 +172,14 @@ pub(super) async fn idempotent_consumer_processes_a_key_once(env: &TestEnv<'_>) 
     let producer = env.producer(topic).build().await.expect("it starts");
     let once = Idempotent::new(MemoryDedupStore::new(1000, Duration::from_secs(60)));
     let once = Arc::new(once.by(|message| message.property("payment").map(str::to_owned)));
-    let (made, seen) = (Arc::new(AtomicUsize::new(0)), Received::default());
-    let (make, see) = (Arc::clone(&made), seen.clone());
+    let made = Arc::new(AtomicUsize::new(0));
+    let seen = Received::default();
+    let make = Arc::clone(&made);
+    let see = seen.clone();
     let consumer = env.push(topic).listen(move |message| {
-        let (once, make, see) = (Arc::clone(&once), Arc::clone(&make), see.clone());
+        let once = Arc::clone(&once);
+        let make = Arc::clone(&make);
+        let see = see.clone();
         async move {
             see.add(message.clone());
             let work = |_| async move {

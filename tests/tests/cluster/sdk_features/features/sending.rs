@@ -132,7 +132,8 @@ pub(super) async fn long_bodies_are_compressed(env: &TestEnv<'_>) {
     let topic = &env.topic("long").await;
     let builder = env.producer(topic).compress_from(1000);
     let producer = builder.build().await.expect("it starts");
-    let (before, after) = ("before ".repeat(1000), "after ".repeat(1000));
+    let before = "before ".repeat(1000);
+    let after = "after ".repeat(1000);
     send(&producer, topic, &before).await;
     env.half_way().await;
     send(&producer, topic, &after).await;
