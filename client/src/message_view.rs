@@ -264,7 +264,8 @@ mod tests {
     fn a_producer_cannot_set_the_servers_fields_of_a_batched_message() {
         let mut sent = wire("x".into(), v2::Encoding::Identity);
         let system = sent.system_properties.as_mut().unwrap();
-        (system.queue_offset, system.delivery_attempt) = (Some(99), Some(5));
+        system.queue_offset = Some(99);
+        system.delivery_attempt = Some(5);
         system.receipt_handle = Some("handle".into());
         system.dead_letter_queue = Some(v2::DeadLetterQueue::default());
         let mut part = Vec::new();

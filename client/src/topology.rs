@@ -32,7 +32,8 @@ impl Topology {
         if snapshot.boot_id == self.boot_id && snapshot.version == self.version {
             return false;
         }
-        (self.boot_id, self.version) = (snapshot.boot_id, snapshot.version);
+        self.boot_id = snapshot.boot_id;
+        self.version = snapshot.version;
         let mut changed = false;
         for group in &snapshot.groups {
             let leader = group.alive.iter().find(|member| member.node_id == group.leader_id);

@@ -113,7 +113,8 @@ impl Reader {
                 && last.ranges.end == index
                 && last.is_followed_by(range.offset, MAX_READ_GAP)
             {
-                (last.span.end, last.ranges.end) = (range.end(), index + 1);
+                last.span.end = range.end();
+                last.ranges.end = index + 1;
             } else {
                 let span = range.offset..range.end();
                 reads.push(FileRead { segment, span, ranges: index..index + 1 });

@@ -164,7 +164,8 @@ impl Salvage {
         }
         for span in spans {
             let share = left.saturating_mul(span.capacity()).div_ceil(capacity.max(1));
-            (needed, capacity) = (needed - span.needed, capacity - span.capacity());
+            needed = needed - span.needed;
+            capacity = capacity - span.capacity();
             let count = share.min(left - needed);
             left -= count;
             tail = self.fill_span(&span, count, tail, to);

@@ -383,7 +383,8 @@ impl Group {
         if !report.has_topics && self.topics.version != Some(base?) {
             return None;
         }
-        (self.topics.term, self.topics.version) = (report.term, Some(report.topics_version));
+        self.topics.term = report.term;
+        self.topics.version = Some(report.topics_version);
         let update = TopicUpdate::from_wire(&report.broker_name, &report.topics, report.has_topics);
         Some(update.apply(&mut self.topics.routes))
     }
@@ -394,7 +395,8 @@ impl Group {
         if !self.nodes.is_empty() && !self.nodes.iter().any(|(id, node)| predicate(*id, node)) {
             let mut last = self.view();
             if let Some(view) = &mut last {
-                (view.leader_id, view.leader) = (None, None);
+                view.leader_id = None;
+                view.leader = None;
                 view.members.iter_mut().for_each(|member| member.alive = false);
             }
             self.last = last;

@@ -44,7 +44,8 @@ struct Name {
 
 impl Name {
     fn finish(&mut self, result: io::Result<Vec<SocketAddr>>) {
-        (self.started, self.finished) = (None, Some(Instant::now()));
+        self.started = None;
+        self.finished = Some(Instant::now());
         self.error = result.map(|found| self.addresses = found).err().map(|it| it.to_string());
     }
 

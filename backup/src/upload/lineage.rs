@@ -85,7 +85,8 @@ async fn inherit(leader: &Leader, backups: &[Backup], head: &mut Head) -> Result
         if generations.is_empty() {
             continue;
         }
-        (head.generations, head.end) = (generations, End { entry, time: entry.stamp });
+        head.generations = generations;
+        head.end = End { entry, time: entry.stamp };
         head.bases.clone_from(&backup.head.bases);
         head.bases.push(Base { id: backup.id.clone(), end: entry.end });
         head.bases.iter_mut().for_each(|base| base.end = base.end.min(entry.end));
@@ -120,7 +121,10 @@ async fn last_common_entry(
             Err(error) => return Err(error),
         };
         match last.map(Entry::from) {
-            Some(entry) if leader.has(entry).await? => (common, rest) = (Some(entry), after),
+            Some(entry) if leader.has(entry).await? => {
+                common = Some(entry);
+                rest = after;
+            }
             Some(_) | None => rest = before,
         }
     }

@@ -126,7 +126,8 @@ impl Session<'_> {
         sleep_until(*next).await;
         let mut head = self.head.borrow().clone();
         head.end = self.tail.borrow().end;
-        (head.members, head.unused) = (self.leader.members(), self.leader.is_unused());
+        head.members = self.leader.members();
+        head.unused = self.leader.is_unused();
         change(&mut head);
         self.leader.confirm().await?;
         *next = Instant::now() + self.store.overwrite_interval();

@@ -93,7 +93,8 @@ impl Session<'_> {
             }
             let range = position..position + data.len() as u64;
             uploads.push(self.put(chunk_name(&range), data));
-            (position, end.entry) = (range.end, last.unwrap_or(end.entry));
+            position = range.end;
+            end.entry = last.unwrap_or(end.entry);
         }
         let began = Instant::now();
         try_join_all(uploads).await?;

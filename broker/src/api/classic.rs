@@ -162,7 +162,8 @@ async fn run(broker: &Arc<Broker>, request: Request, deadline: Instant) -> Resul
             let found =
                 broker.queries.locate(ticket, topic.as_ref(), &message_id, deadline).await?;
             if let Some((queue, offset)) = found {
-                (response.queues, response.offset) = (vec![wire(&queue)], offset.map(|at| at.0));
+                response.queues = vec![wire(&queue)];
+                response.offset = offset.map(|at| at.0);
             }
         }
         Operation::Query(request) => {

@@ -23,7 +23,8 @@ impl ReplicaReads for GrpcAdapter {
         broker.replica.catch_up(deadline).await.map_err(|error| refusal(&leader_error(&error)))?;
         let status = broker.replica.group.status();
         let mut response = ReadIndexResponse::default();
-        (response.leader, response.term) = (status.node_id.0, term.0);
+        response.leader = status.node_id.0;
+        response.term = term.0;
         response.index = status.applied.map_or(0, |index| index.0);
         response.conflicts = broker.clients.classic.conflicts_since(request.conflicts_version);
         broker.pull.add_served(request.served);

@@ -107,7 +107,8 @@ fn quantile(counts: &[u64; BUCKETS], share: f64) -> f64 {
         if rank <= count {
             return lower + (upper - lower) * rank / count.max(1.0);
         }
-        (rank, lower) = (rank - count, upper);
+        rank = rank - count;
+        lower = upper;
     }
     lower
 }

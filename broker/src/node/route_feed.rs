@@ -36,7 +36,8 @@ impl RouteFeed {
             }
         });
         if is_complete {
-            (self.hashes, self.version) = (HashMap::new(), 0);
+            self.hashes = HashMap::new();
+            self.version = 0;
         }
         for (topic, route) in &routes {
             self.version ^= self.hashes.remove(topic).unwrap_or(0);

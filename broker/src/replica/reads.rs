@@ -129,7 +129,9 @@ impl ReplicaReads {
 
     pub(crate) fn round_succeeded(&self, began: Instant) {
         let mut state = self.lock();
-        (state.confirmed, state.current_at, state.is_behind) = (state.started, Some(began), false);
+        state.confirmed = state.started;
+        state.current_at = Some(began);
+        state.is_behind = false;
         drop(state);
         self.ended.notify_waiters();
     }
@@ -154,7 +156,8 @@ impl ReplicaReads {
             }
         }
         let mut state = self.lock();
-        (state.conflicts, state.conflicts_version) = (all, wire.version);
+        state.conflicts = all;
+        state.conflicts_version = wire.version;
         new
     }
 }

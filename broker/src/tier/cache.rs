@@ -125,7 +125,8 @@ impl<K: Ord + Copy + Send + 'static, T: Send + Sync + 'static> Cache<K, T> {
         let mut slots = self.lock();
         let used = Instant::now();
         if let Some(slot) = slots.by_key.get_mut(&key) {
-            (slot.used, slot.is_unread) = (used, slot.is_unread || is_unread);
+            slot.used = used;
+            slot.is_unread = slot.is_unread || is_unread;
             return Load(slot.load.0.clone());
         }
         let (sender, receiver) = watch::channel(None);
@@ -167,7 +168,8 @@ impl<K: Ord + Copy, T> Slots<K, T> {
     /// Counts a slot whose load has ended, and makes room for it.
     fn finish(&mut self, key: K, has_value: bool, limit: usize) {
         let slot = self.by_key.get_mut(&key).expect("a loading slot is never removed");
-        (slot.used, slot.bytes) = (Instant::now(), if has_value { slot.bytes } else { 0 });
+        slot.used = Instant::now();
+        slot.bytes = if has_value { slot.bytes } else { 0 };
         self.bytes += slot.bytes;
         if self.bytes <= limit {
             return;

@@ -133,7 +133,8 @@ impl Tier {
             blocks.chunk_by(|a, b| a.queue == b.queue && a.offsets().end == b.offsets().start)
         {
             let mut range = OffsetRange::default();
-            (range.queue_id, range.first_offset) = (run[0].queue, run[0].offsets().start.0);
+            range.queue_id = run[0].queue;
+            range.first_offset = run[0].offsets().start.0;
             range.last_offset = run[run.len() - 1].offsets().end.0 - 1;
             damage.ranges.push(range);
         }

@@ -290,7 +290,9 @@ impl ObjectWriter {
         bytes.put_slice(&index);
         bytes.put_u32(size(index.len()));
         let part = last_part(&bytes, start);
-        (record.size, record.index_len, record.index_crc) = (size(bytes.len()), part.len, part.crc);
+        record.size = size(bytes.len());
+        record.index_len = part.len;
+        record.index_crc = part.crc;
         bytes.into()
     }
 }

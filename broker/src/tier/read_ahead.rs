@@ -89,7 +89,8 @@ impl Tier {
                 wanted.push((self.index(&object), object, offset..end));
                 (end, (end.0 - offset.0) * average)
             };
-            (offset, left) = (end, left.saturating_sub(bytes));
+            offset = end;
+            left = left.saturating_sub(bytes);
         }
         for (index, object, offsets) in wanted {
             let index = index.wait().await?;

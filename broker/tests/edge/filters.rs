@@ -156,7 +156,8 @@ async fn tags_and_keys_of_one_hash_are_told_apart() {
     for text in SAME_HASH {
         let mut message = message("t", &format!("id-{text}"), text);
         let system = message.system_properties.as_mut().unwrap();
-        (system.tag, system.keys) = (Some(text.into()), vec![text.into()]);
+        system.tag = Some(text.into());
+        system.keys = vec![text.into()];
         client.sent(&[message]).await;
     }
     for text in SAME_HASH {

@@ -373,7 +373,8 @@ impl World {
         let group = group(0);
         let topic = topic(0);
         let (command, outcome) = if suspend {
-            (held.due, held.suspended) = (self.now + 10, true);
+            held.due = self.now + 10;
+            held.suspended = true;
             let change = ChangeInvisible { group, topic, handle, invisible_ms: 10 };
             (
                 Command::Lite(LiteCommand::Suspend(change)),

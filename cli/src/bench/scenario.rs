@@ -207,7 +207,8 @@ pub(super) async fn both(
         let cluster = &target.cluster;
         let mut end_to_end =
             Measurement::of_latency("send to receive", address, cluster, load, end_to_end, seconds);
-        (end_to_end.in_flight, end_to_end.batch) = (load.in_flight, load.batch);
+        end_to_end.in_flight = load.in_flight;
+        end_to_end.batch = load.batch;
         results.push(end_to_end);
     }
     results.note(format!(

@@ -130,7 +130,9 @@ impl Positions {
         if let Some(state) = self.queues.get_mut(queue)
             && state.seeks == seeks
         {
-            (state.next, state.delivered, state.committed) = (Some(offset), None, None);
+            state.next = Some(offset);
+            state.delivered = None;
+            state.committed = None;
             self.seeks += 1;
             state.seeks = self.seeks;
         }

@@ -360,7 +360,8 @@ async fn an_ordered_message_that_fails_too_often_is_given_up() {
     let server = server(0);
     {
         let mut state = server.state();
-        (state.fifo, state.attempts) = (true, 3);
+        state.fifo = true;
+        state.attempts = 3;
     }
     server.put("orders", "bad", Some("g"));
     server.put("orders", "good", Some("g"));

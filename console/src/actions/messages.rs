@@ -112,8 +112,9 @@ pub(super) fn resend(form: &Params) -> Result<Plan, Problem> {
     let lines = lines.collect::<Vec<_>>().join("\n");
     let mut steps = selected.into_iter().map(|(broker, offsets)| {
         let mut request = ResendDeadLettersRequest::default();
-        (request.group, request.broker_name, request.offsets) =
-            (group.clone(), broker.into(), offsets);
+        request.group = group.clone();
+        request.broker_name = broker.into();
+        request.offsets = offsets;
         Step::Resend(request)
     });
     let back = link("/messages", &[("topic", &format!("{DEAD_LETTER_PREFIX}{group}"))]);

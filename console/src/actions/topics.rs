@@ -132,7 +132,8 @@ pub(super) async fn put(ctx: &RequestContext) -> Result<Plan, Problem> {
         return Ok(plan);
     }
     let mut preview = PreviewRetentionRequest::default();
-    (preview.topic, preview.ms) = (name, Some(ms));
+    preview.topic = name;
+    preview.ms = Some(ms);
     preview.bytes = (bytes != before.retention_bytes).then_some(bytes);
     Ok(warn_of_expiry(&ctx.api, plan, preview).await)
 }

@@ -82,7 +82,8 @@ pub(crate) async fn show(mut ctx: RequestContext) -> Response {
     };
     let api = &ctx.api;
     let mut request = stats::of_groups();
-    (request.group, request.with_history) = (name.clone(), true);
+    request.group = name.clone();
+    request.with_history = true;
     let (measured, listed, progress, in_flight, mut connected) = join!(
         api.stats(request),
         api.read(ListGroupsRequest {}),
@@ -108,7 +109,8 @@ pub(crate) async fn show(mut ctx: RequestContext) -> Response {
     let mut lags = measured.history.clone();
     if let Some(totals) = totals.as_ref().filter(|_| api.is_complete()) {
         let mut now = TrafficSample::default();
-        (now.time_ms, now.lag) = (wall_now().0, totals.lag);
+        now.time_ms = wall_now().0;
+        now.lag = totals.lag;
         lags.push(now);
     }
     let dead_letters = match totals.as_ref().is_some_and(|it| it.dead_letters > 0) {
@@ -155,7 +157,8 @@ async fn latest_dead_letters(api: &Api, group: &str) -> Option<Value> {
         return None;
     }
     let mut request = BrowseMessagesRequest::default();
-    (request.topic, request.max) = (topic.clone(), LATEST_DEAD_LETTERS);
+    request.topic = topic.clone();
+    request.max = LATEST_DEAD_LETTERS;
     let letters = api.read(request).await.messages;
     Some(
         context! { rows => letters.iter().map(|it| message::browsed_row(&topic, it)).collect::<Value>() },

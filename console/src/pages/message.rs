@@ -50,10 +50,14 @@ pub(super) async fn browsed_at(
 ) -> Result<Option<BrowsedMessage>, Problem> {
     let mut request = BrowseMessagesRequest::default();
     let mut end = MessageCursor::default();
-    (end.broker_name, end.queue_id, end.offset) =
-        (broker.into(), queue_id, offset.saturating_add(1));
-    (request.topic, request.broker_name) = (topic.into(), broker.into());
-    (request.queue_id, request.before, request.max) = (Some(queue_id), Some(end), 1);
+    end.broker_name = broker.into();
+    end.queue_id = queue_id;
+    end.offset = offset.saturating_add(1);
+    request.topic = topic.into();
+    request.broker_name = broker.into();
+    request.queue_id = Some(queue_id);
+    request.before = Some(end);
+    request.max = 1;
     let found = api.call(request).await?.messages.pop();
     Ok(found.filter(|it| it.stored.as_ref().is_some_and(|stored| stored.offset == offset)))
 }
@@ -108,8 +112,10 @@ async fn details(ctx: &RequestContext) -> Result<Value, Problem> {
     let request = TrackMessageRequest { topic: topic.clone(), broker_name, queue_id, offset };
     let tracks = ctx.api.read(request).await.tracks;
     let mut request = TrackRetriesRequest::default();
-    (request.topic, request.broker_name) = (topic.clone(), stored.broker_name.clone());
-    (request.queue_id, request.offset) = (queue_id, offset);
+    request.topic = topic.clone();
+    request.broker_name = stored.broker_name.clone();
+    request.queue_id = queue_id;
+    request.offset = offset;
     let retries = ctx.api.read(request).await.tracks;
     let group = topic.strip_prefix(DEAD_LETTER_PREFIX);
     let mut letter = None;

@@ -47,7 +47,8 @@ pub(super) fn filters(params: &Params, topic: &str) -> Result<BrowseMessagesRequ
     params.optional::<TagFilter>("tag")?;
     [request.broker_name, request.tags, request.message_id, request.key] =
         ["broker", "tag", "id", "key"].map(|name| params.text(name).to_owned());
-    (request.topic, request.body) = (topic.to_owned(), params.raw("body").to_owned());
+    request.topic = topic.to_owned();
+    request.body = params.raw("body").to_owned();
     request.queue_id = params.optional("queue")?;
     request.from_ms = params.time("from")?.unwrap_or(0);
     // 0 would mean no bound.

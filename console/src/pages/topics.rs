@@ -65,7 +65,9 @@ pub(crate) async fn show(ctx: RequestContext) -> Response {
     };
     let api = &ctx.api;
     let mut request = stats::of_groups();
-    (request.topic, request.with_topics, request.with_history) = (name.clone(), true, true);
+    request.topic = name.clone();
+    request.with_topics = true;
+    request.with_history = true;
     let (described, connected, measured) = join!(
         api.read(DescribeTopicRequest { topic: name.clone() }),
         api.read(ListConnectionsRequest {}),

@@ -35,7 +35,8 @@ pub(crate) fn json(body: &[u8]) -> Option<String> {
     let line = |depth: usize| format!("\n{}", "  ".repeat(depth.min(INDENT_LEVELS)));
     for c in text(body, SHOWN_BYTES).chars() {
         if in_string {
-            (in_string, escaped) = (escaped || c != '"', !escaped && c == '\\');
+            in_string = escaped || c != '"';
+            escaped = !escaped && c == '\\';
             out.push(c);
             continue;
         }

@@ -91,7 +91,8 @@ pub(super) fn topics(lists: impl IntoIterator<Item = TopicInfo>) -> Vec<TopicInf
 fn newer_topic(a: &TopicInfo, b: &TopicInfo) -> TopicInfo {
     let mut newer = if b.version > a.version { b.clone() } else { a.clone() };
     let kept = if b.retention_version > a.retention_version { b } else { a };
-    (newer.retention_ms, newer.retention_bytes) = (kept.retention_ms, kept.retention_bytes);
+    newer.retention_ms = kept.retention_ms;
+    newer.retention_bytes = kept.retention_bytes;
     newer.retention_version = kept.retention_version;
     // Each broker group creates its retry and dead-letter topics, and rebuilds topics, by itself.
     let name = newer.config.as_ref().and_then(|config| config.topic.parse().ok());
@@ -121,7 +122,8 @@ pub(super) fn groups(lists: impl IntoIterator<Item = GroupConfig>) -> Vec<GroupC
 fn newer_group(a: &GroupConfig, b: &GroupConfig) -> GroupConfig {
     let mut newer = if b.version > a.version { b.clone() } else { a.clone() };
     let switched = if b.switch_version > a.switch_version { b } else { a };
-    (newer.disabled, newer.switch_version) = (switched.disabled, switched.switch_version);
+    newer.disabled = switched.disabled;
+    newer.switch_version = switched.switch_version;
     newer
 }
 

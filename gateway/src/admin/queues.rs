@@ -122,7 +122,8 @@ impl Fanout {
             .retain(|it| known.get_mut(&it.topic).is_some_and(|all| all.insert(it.group.clone())));
         for chunk in missing.chunks(SUBSCRIPTIONS_PER_REQUEST) {
             let mut request = AddSubscriptionsRequest::default();
-            (request.broker_name, request.subscriptions) = (to.to_string(), chunk.to_vec());
+            request.broker_name = to.to_string();
+            request.subscriptions = chunk.to_vec();
             self.add_subscriptions_at(caller, request).await?;
         }
         Ok(())

@@ -110,7 +110,8 @@ impl Access {
         operation: String,
         permissions: Vec<Permission>,
     ) -> Result<Self, Denial> {
-        (self.operation, self.permissions) = (operation.into(), Some(permissions.into()));
+        self.operation = operation.into();
+        self.permissions = Some(permissions.into());
         self.forwarded = true;
         self.generation = self.users().generation();
         // In audit mode, the access point has logged it.
@@ -136,7 +137,8 @@ impl Access {
             && let Some(user) =
                 self.unmatched.as_ref().and_then(|it| self.authorizer.verify_again(it))
         {
-            (self.principal, self.unmatched) = (user, None);
+            self.principal = user;
+            self.unmatched = None;
         }
         // The names travel to the leader in a header. A longer one is invalid, and stays so.
         for permission in &mut permissions {
@@ -147,7 +149,8 @@ impl Access {
         let owners = permissions.iter().filter(|permission| permission.kind() == Kind::Topic);
         let owners: Vec<_> = owners.filter_map(Permission::on_owning_group).collect();
         permissions.extend(owners);
-        (self.operation, self.permissions) = (operation.into(), Some(permissions.into()));
+        self.operation = operation.into();
+        self.permissions = Some(permissions.into());
         self.generation = self.users().generation();
         self.check().or_else(|denial| self.deny(denial))
     }

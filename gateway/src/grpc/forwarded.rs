@@ -116,7 +116,8 @@ impl AccessPoint {
 }
 
 async fn send(gateway: AccessPoint, mut node: Caller, send: forward::Send) -> forward::Result {
-    (node.client_id, node.language) = (send.client_id.parse().ok(), send.language());
+    node.client_id = send.client_id.parse().ok();
+    node.language = send.language();
     let forward::Send { id, messages, timeout_ms, broker_name, grant, .. } = send;
     let response = async {
         let mut caller = gateway.caller_behind(node, &broker_name, timeout_ms, grant)?;
@@ -137,8 +138,9 @@ async fn classic(gateway: AccessPoint, node: Caller, call: Call) -> CallResult {
     };
     let response = response.await;
     let mut result = CallResult::default();
-    (result.id, result.error, result.response) =
-        (id, response.as_ref().err().map(error), response.ok());
+    result.id = id;
+    result.error = response.as_ref().err().map(error);
+    result.response = response.ok();
     result
 }
 

@@ -142,7 +142,9 @@ impl<'a> Scanner<'a> {
         if found > max {
             return Err(Exceeded::Bytes { found, max });
         }
-        (self.at, self.entries, self.expect) = (0, 0, Expect::Key);
+        self.at = 0;
+        self.entries = 0;
+        self.expect = Expect::Key;
         self.open.push((self.root, found));
         Ok(())
     }
@@ -196,7 +198,8 @@ impl<'a> Scanner<'a> {
     fn pass(&mut self, bytes: usize) -> bool {
         let fits = bytes <= self.left();
         if fits {
-            (self.at, self.skip) = (self.at + bytes, bytes);
+            self.at = self.at + bytes;
+            self.skip = bytes;
         }
         fits
     }
@@ -206,7 +209,8 @@ impl<'a> Scanner<'a> {
     fn give_up(&mut self) {
         self.open.truncate(1);
         self.entries += self.left() / ENTRY_BYTES;
-        (self.number, self.expect) = ((0, 0), Expect::Key);
+        self.number = (0, 0);
+        self.expect = Expect::Key;
         self.pass(self.left());
     }
 }

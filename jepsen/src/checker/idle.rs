@@ -46,7 +46,8 @@ impl<'a> Idle<'a> {
                 ends_first[position] = ends_first[position + 1];
             }
         }
-        (idle.empties, idle.ends_first) = (empties, ends_first);
+        idle.empties = empties;
+        idle.ends_first = ends_first;
         idle
     }
 

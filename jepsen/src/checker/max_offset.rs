@@ -75,7 +75,8 @@ fn not_stale(ctx: &CheckContext<'_>, key: Key, bounds: &Bounds<'_>, finding: &mu
         while let Some((_, end, send)) = acked.next_if(|(time, _, _)| *time < op.began) {
             count += 1;
             if least < *end {
-                (least, by) = (*end, Some(*send));
+                least = *end;
+                by = Some(*send);
             }
         }
         let least = least.max(count);

@@ -173,7 +173,8 @@ impl<'a> Acked<'a> {
             let mut highest: Option<(u64, &Op)> = None;
             for (_, offset, op) in acked {
                 if let Some((high, by)) = highest.filter(|(high, _)| *offset < *high) {
-                    (*offset, *op) = (high, by);
+                    *offset = high;
+                    *op = by;
                 }
                 highest = Some((*offset, op));
             }

@@ -79,7 +79,9 @@ fn transfers<'a>(ctx: &CheckContext<'a>) -> (BTreeMap<Message, Transfer<'a>>, BT
         match (&op.call, op.answer()) {
             (Call::Prepare { tx, from, to, amount, .. }, _) => {
                 let transfer = transfers.entry(*tx).or_default();
-                (transfer.from, transfer.to, transfer.amount) = (*from, *to, *amount);
+                transfer.from = *from;
+                transfer.to = *to;
+                transfer.amount = *amount;
                 transfer.prepare = Some(op);
                 let sent = ctx.sends.by_id.get(tx);
                 transfer.fate = sent.map(|s| s.fate);
@@ -111,7 +113,8 @@ fn transfers<'a>(ctx: &CheckContext<'a>) -> (BTreeMap<Message, Transfer<'a>>, BT
         if requested(Resolution::Commit) && requested(Resolution::Rollback) {
             let ends = [Resolution::Commit, Resolution::Rollback];
             let confirmed = ends.into_iter().find(|how| transfer.confirmed(*how).is_some());
-            (transfer.decided, transfer.open) = (confirmed, confirmed.is_none());
+            transfer.decided = confirmed;
+            transfer.open = confirmed.is_none();
         }
     }
     (transfers, parked)

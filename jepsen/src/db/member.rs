@@ -272,7 +272,8 @@ impl Member {
 
 impl State {
     fn start(&mut self) {
-        (self.should_run, self.stopped) = (true, false);
+        self.should_run = true;
+        self.stopped = false;
         if !self.process.is_running() {
             self.process.start();
             self.started = Instant::now();
@@ -280,7 +281,8 @@ impl State {
     }
 
     fn stop(&mut self) {
-        (self.should_run, self.stopped) = (false, true);
+        self.should_run = false;
+        self.stopped = true;
     }
 
     /// Records an exit that the harness did not request.

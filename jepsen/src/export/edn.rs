@@ -57,7 +57,8 @@ pub fn edn(events: &[Event], record: &Record, mut to: impl Write) -> io::Result<
                 if let Some(fields) = line.as_object_mut() {
                     fields.remove("value");
                 }
-                (line["type"], line["f"]) = (translated.kind.into(), translated.name.into());
+                line["type"] = translated.kind.into();
+                line["f"] = translated.name.into();
                 map(&line, &mut text);
                 text.truncate(text.len() - 1);
                 let _ = write!(text, ", :value {}}}", translated.value);

@@ -107,13 +107,15 @@ impl Generator for Producer {
     fn told(&mut self, call: &Call, outcome: &Outcome) {
         match (call, outcome) {
             (Call::Extend { to, .. }, Outcome::Ok(_)) => {
-                (self.keys.count, self.grows) = (*to, None);
+                self.keys.count = *to;
+                self.grows = None;
             }
             (Call::Send { ids, .. }, Outcome::Ok(_)) if self.delays.is_some() => {
                 self.sent.extend(ids);
             }
             (Call::Send { .. }, Outcome::Unknown(_)) if self.again => {
-                (self.repeat, self.in_doubt) = (Some(call.clone()), true);
+                self.repeat = Some(call.clone());
+                self.in_doubt = true;
             }
             // A failed retry leaves the first attempt indeterminate.
             (Call::Send { .. }, Outcome::Failed(_)) if self.in_doubt => {

@@ -53,7 +53,8 @@ impl Generator for Tenant {
     fn told(&mut self, call: &Call, outcome: &Outcome) {
         match (call, outcome) {
             (Call::Grant { .. } | Call::Revoke { .. }, Outcome::Ok(_)) => {
-                (self.granted, self.due) = (!self.granted, None);
+                self.granted = !self.granted;
+                self.due = None;
             }
             // It may take effect at any time, so no later revocation of this user could be checked.
             (Call::Grant { .. }, Outcome::Unknown(_)) => self.generation += 1,

@@ -116,7 +116,8 @@ impl Monitor {
         let new = || FullDisk { since: now, until: None, failed_writes: 0 };
         let disk = disks.entry(node.to_owned()).or_insert_with(new);
         if full {
-            (disk.since, disk.until) = (now, None);
+            disk.since = now;
+            disk.until = None;
         } else {
             disk.until = Some(now);
         }

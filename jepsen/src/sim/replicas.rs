@@ -272,7 +272,8 @@ impl Replicas {
         let mut seen = self.lock();
         let replica = seen.nodes.entry(node).or_default();
         let decreased = status.applied < replica.applied || status.committed < replica.committed;
-        (replica.applied, replica.committed) = (status.applied, status.committed);
+        replica.applied = status.applied;
+        replica.committed = status.committed;
         let role = replica.role.replace(status.role);
         let epoch = epoch_of(status.role.term.0);
         let mut history = seen.applied.range((epoch, LogIndex(0))..(epoch + 1, LogIndex(0)));

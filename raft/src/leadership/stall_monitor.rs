@@ -198,7 +198,9 @@ mod tests {
 
     fn finish_if(done: bool, now: &mut Sample) {
         if done {
-            (now.stored, now.committed, now.applied) = (now.last, now.last, now.last);
+            now.stored = now.last;
+            now.committed = now.last;
+            now.applied = now.last;
         }
         now.last = now.stored.map(LogIndex::next);
     }

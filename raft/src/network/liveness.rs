@@ -28,7 +28,8 @@ impl Liveness {
     }
 
     pub(super) fn heard(&mut self, is_progress_notice: bool, now: Instant) {
-        (self.heard_at, self.pinged_at) = (now, None);
+        self.heard_at = now;
+        self.pinged_at = None;
         self.accepts_pings |= is_progress_notice;
     }
 

@@ -222,7 +222,8 @@ impl Presence {
     fn set_leadership_flags(&self, node: NodeId, drained: bool, preferred: bool) {
         let mut peers = self.peers.lock().expect("no holder panics");
         let peer = peers.entry(node).or_insert(UNKNOWN);
-        (peer.drained, peer.preferred) = (drained, preferred);
+        peer.drained = drained;
+        peer.preferred = preferred;
     }
 
     /// Records a peer's introduction, from a request or a response.

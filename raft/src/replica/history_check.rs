@@ -30,7 +30,8 @@ pub(super) async fn run(shared: Shared) {
             shared.local.divergence.retain(|peer| members.contains_key(peer));
         }
         if since.elapsed() >= INTERVAL {
-            (compared, since) = (BTreeSet::new(), Instant::now());
+            compared = BTreeSet::new();
+            since = Instant::now();
         }
         let connected: BTreeSet<_> =
             members.into_keys().filter(|peer| shared.presence.is_alive(*peer)).collect();

@@ -20,7 +20,8 @@ const CONCURRENT_SENDS: usize = 64;
 async fn send(rpc: &Rpc, queue: u32, tag: &str) {
     let mut message = normal_message(TOPIC, Message::new(1, queue), "m".into());
     let system = message.system_properties.get_or_insert_default();
-    (system.queue_id, system.tag) = (queue.cast_signed(), Some(tag.to_owned()));
+    system.queue_id = queue.cast_signed();
+    system.tag = Some(tag.to_owned());
     rpc.send(&[message], TIMEOUT).await.expect("it is stored");
 }
 

@@ -378,7 +378,8 @@ async fn messages_and_dead_letters_of_all_groups_are_found() {
                 if messages.is_empty() {
                     break;
                 }
-                (read, next) = (read + messages.len(), after);
+                read = read + messages.len();
+                next = after;
             }
         }
         assert_eq!(read, 60, "{name} reads all");

@@ -56,9 +56,11 @@ async fn traffic(cluster: &mut Cluster) {
 async fn queues(cluster: &Cluster) {
     cluster.topic("narrowed", 2).await;
     let mut subscription = Subscription::default();
-    (subscription.topic, subscription.group) = ("narrowed".into(), "subscribed".into());
+    subscription.topic = "narrowed".into();
+    subscription.group = "subscribed".into();
     let mut add = AddSubscriptionsRequest::default();
-    (add.broker_name, add.subscriptions) = ("broker-a".into(), vec![subscription]);
+    add.broker_name = "broker-a".into();
+    add.subscriptions = vec![subscription];
     let added = cluster.nodes[0].rpc().admin().add_subscriptions(add).await.expect("a response");
     assert_eq!(added.into_inner().error, None);
     connect(cluster).await.ok(classic_send("narrowed", 1, "hidden")).await;

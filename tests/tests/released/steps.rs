@@ -57,7 +57,8 @@ pub(crate) fn message(topic: &str, kind: MessageType, body: &'static str) -> v2:
     message.user_properties.insert("region".into(), "eu".into());
     let system = message.system_properties.as_mut().expect("system properties");
     system.message_type = kind.into();
-    (system.tag, system.keys) = (Some("red".into()), vec![body.into()]);
+    system.tag = Some("red".into());
+    system.keys = vec![body.into()];
     match kind {
         MessageType::Fifo => system.message_group = Some(body[..1].into()),
         MessageType::Delay => system.delivery_timestamp = Some(timestamp(wall_now().plus(HOUR).0)),

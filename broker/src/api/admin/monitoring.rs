@@ -52,7 +52,9 @@ pub(super) fn traffic(
 
 fn window((count, length): (Count, Duration)) -> TrafficWindow {
     let mut window = TrafficWindow::default();
-    (window.messages, window.bytes, window.calls) = (count.messages, count.bytes, count.calls);
+    window.messages = count.messages;
+    window.bytes = count.bytes;
+    window.calls = count.calls;
     window.seconds = length.as_secs_f64();
     window
 }
@@ -76,7 +78,9 @@ pub(super) async fn clients(
     response.deliveries_per_second = rates.map(|(topic, rate)| (topic.to_string(), rate)).collect();
     for (queue, offset) in broker.offsets.pull_offsets(&group) {
         let mut it = PullOffset::default();
-        (it.topic, it.queue_id, it.offset) = (queue.topic.to_string(), queue.id.0, offset.0);
+        it.topic = queue.topic.to_string();
+        it.queue_id = queue.id.0;
+        it.offset = offset.0;
         response.pull_offsets.push(it);
     }
     Ok(response)
@@ -88,8 +92,10 @@ fn grpc_clients(broker: &Broker, group: Option<&ConsumerGroup>) -> Vec<ClientInf
     let mut found = Vec::new();
     for (id, client) in clients.iter().filter(|(_, client)| client.group.as_ref() == group) {
         let mut info = ClientInfo::default();
-        (info.client_id, info.address) = (id.to_string(), client.address.clone());
-        (info.client_type, info.language) = (client.kind.into(), client.language.clone());
+        info.client_id = id.to_string();
+        info.address = client.address.clone();
+        info.client_type = client.kind.into();
+        info.language = client.language.clone();
         info.last_seen_ms_ago = Some(proto::clock::millis(client.last_seen.elapsed()));
         for (topic, filter) in &client.topics {
             let is_sql = matches!(filter, Some(Filter::Sql(_)));
@@ -108,8 +114,10 @@ fn classic_producers(broker: &Broker) -> impl Iterator<Item = ClientInfo> {
     let producers = broker.clients.classic.find(|client| !client.producer_groups.is_empty());
     producers.into_iter().map(|(_, client)| {
         let mut info = ClientInfo::default();
-        (info.client_id, info.address) = (client.client_id.clone(), client.address.clone());
-        (info.client_type, info.language) = (ClientType::Producer.into(), client.language.clone());
+        info.client_id = client.client_id.clone();
+        info.address = client.address.clone();
+        info.client_type = ClientType::Producer.into();
+        info.language = client.language.clone();
         info.classic_version = Some(client.version);
         info.producer_groups.clone_from(&client.producer_groups);
         info

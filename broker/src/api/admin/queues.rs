@@ -38,7 +38,8 @@ pub(crate) async fn list(
         for (topic, group, since) in wanted.into_iter().flatten() {
             if only.as_ref().is_none_or(|only| only == topic.name()) {
                 let mut wire = Subscription::default();
-                (wire.topic, wire.group) = (topic.name().to_string(), group.to_string());
+                wire.topic = topic.name().to_string();
+                wire.group = group.to_string();
                 wire.since_ms = since.0;
                 wire.has_consumed = Some(state.has_consumed(group, topic.name()));
                 subscriptions.entry(topic.name()).or_default().push(wire);

@@ -80,8 +80,10 @@ fn topic_stats(broker: &Broker, topic: &Topic, retention_ms: u64) -> TopicStats 
     let mut stats = TopicStats::default();
     let retained = broker.view.retained_of(topic);
     let (sent, time) = broker.replica.metrics.rates().last_minute(&Series::Sent(topic.clone()));
-    (stats.topic, stats.broker_name) = (topic.to_string(), broker.name().to_string());
-    (stats.bytes, stats.messages) = (retained.bytes, retained.references);
+    stats.topic = topic.to_string();
+    stats.broker_name = broker.name().to_string();
+    stats.bytes = retained.bytes;
+    stats.messages = retained.references;
     stats.retention_ms = retention_time(&broker.replica.tunables().retention, topic, retention_ms);
     if broker.tier.is_some() || broker.view.is_tiered(topic, stats.retention_ms) {
         stats.tier = tier::status::of_topic(&broker.replica, topic).ok();
@@ -98,7 +100,8 @@ fn group_stats(
 ) -> Result<GroupStats, Error> {
     let view = &broker.view;
     let mut stats = GroupStats::default();
-    (stats.group, stats.broker_name) = (group.to_string(), broker.name().to_string());
+    stats.group = group.to_string();
+    stats.broker_name = broker.name().to_string();
     let now = view.now();
     let mut lags = BTreeMap::<Topic, TopicLag>::new();
     let mut backlogs = view.backlogs(group, None)?;
@@ -135,7 +138,8 @@ fn group_stats(
 fn holder(broker: &Broker, group: &ConsumerGroup, queue: &Queue) -> Option<QueueHolder> {
     let locker = broker.view.read(|state| state.lock_holder(group, queue).cloned());
     let mut holder = QueueHolder::default();
-    (holder.topic, holder.queue_id) = (queue.topic.to_string(), queue.id.0);
+    holder.topic = queue.topic.to_string();
+    holder.queue_id = queue.id.0;
     holder.locked = locker.is_some();
     holder.client_id =
         locker.or_else(|| broker.clients.activity.last_puller(group, queue))?.to_string();

@@ -81,7 +81,8 @@ impl Registry {
                 let group = self.groups.entry(id).or_default();
                 group.attributes.bind_topic.take().map(|topic| self.bound.remove(&(topic, id)));
                 self.bound.extend(new.bind_topic.clone().map(|topic| (topic, id)));
-                (group.version, group.attributes) = (version, new);
+                group.version = version;
+                group.attributes = new;
             }
         }
     }

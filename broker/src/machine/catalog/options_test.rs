@@ -13,7 +13,9 @@ use crate::machine::base::{Outcome, Rejection};
 
 fn put_group_options(version: u64, deleted: bool) -> Command {
     let mut options = GroupOptions::default();
-    (options.version, options.deleted, options.notify_disabled) = (version, deleted, !deleted);
+    options.version = version;
+    options.deleted = deleted;
+    options.notify_disabled = !deleted;
     let options = options.encode_to_vec().into();
     Command::PutGroupOptions(PutGroupOptions { group: group(), options })
 }

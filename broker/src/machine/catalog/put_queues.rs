@@ -37,7 +37,8 @@ impl Catalog {
             next.opened = now;
         }
         if config.queues < topic.config().queues {
-            (next.stale_write, next.closed) = (topic.accepting(now), now);
+            next.stale_write = topic.accepting(now);
+            next.closed = now;
         }
         // The keys are placed as in a new topic, unless the command comes with their placement.
         if writable_hosts(&config) != writable_hosts(topic.config()) {

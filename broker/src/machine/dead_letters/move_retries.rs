@@ -35,7 +35,8 @@ impl DeadLetterApplier<'_> {
             if next >= held.end || !self.move_retry(at, group, (topic, QUEUE, next), retry)? {
                 break;
             }
-            (count, next) = (count + 1, next.next());
+            count = count + 1;
+            next = next.next();
         }
         self.subscriptions.set_next(group, topic, QUEUE, next);
         progress::put(&mut self.core.batch, (group, topic, QUEUE), next);

@@ -33,7 +33,8 @@ impl State {
         }
         self.tier_applier().end_history();
         let history = self.queues.histories.current.get_or_insert_default();
-        (history.began, history.next_id) = (None, at.delivery + 1);
+        history.began = None;
+        history.next_id = at.delivery + 1;
         history.sends = self.queues.dedupe.counters().0;
         Outcome::Done
     }

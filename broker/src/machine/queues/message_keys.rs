@@ -143,7 +143,9 @@ impl MessageKeys {
             self.counters.sealed = self.counters.next;
             self.summarize(batch);
             self.open.clear();
-            (self.written, self.sorted, self.budget) = (0, 0, COMPACTION_KEYS);
+            self.written = 0;
+            self.sorted = 0;
+            self.budget = COMPACTION_KEYS;
             return true;
         }
         self.write_log(batch);
@@ -242,7 +244,8 @@ impl MessageKeys {
             let Some(block) =
                 self.blocks.range(self.compacted..).next().copied().filter(|block| *block < end)
             else {
-                (self.compacted, self.budget) = (0, 0);
+                self.compacted = 0;
+                self.budget = 0;
                 self.put_previous(batch);
                 break;
             };

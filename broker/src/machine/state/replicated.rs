@@ -260,7 +260,8 @@ impl State {
         self.queues.retries.clear();
         self.queues.moved.clear();
         self.tier.unwritten.clear();
-        (self.core.work, self.core.write_now) = (0, false);
+        self.core.work = 0;
+        self.core.write_now = false;
         self.core.since = self.core.stamp;
         self.queues.tails.shrink();
         self.queues.dedupe.written();

@@ -388,7 +388,8 @@ impl Subscriptions {
     ) {
         let progress = self.map.entry((group, topic)).or_default().of_mut(queue);
         assert_eq!(progress.in_flight, 0, "what was in flight has ended");
-        (progress.next, progress.known) = (reset.to, true);
+        progress.next = reset.to;
+        progress.known = true;
         self.put_reset(group, topic, queue, reset);
     }
 

@@ -79,7 +79,10 @@ impl TierApplier<'_> {
         topic.size += u64::from(record.size);
         match replaced {
             Some(old) => topic.size -= u64::from(old.size),
-            None => (topic.next, topic.uploaded_to) = (topic.next + 1, record.ends()),
+            None => {
+                topic.next = topic.next + 1;
+                topic.uploaded_to = record.ends();
+            }
         }
         object.record.serial = self.tier.header.next_serial;
         self.tier.header.next_serial += 1;
@@ -224,7 +227,8 @@ impl TierApplier<'_> {
             let key = keys::dropped_key(Dropped { time: self.core.stamp, end });
             self.core.batch.put(Family::State, &key, &[]);
         }
-        (topic.first, topic.offloaded) = (end.number, topic.offloaded.max(end.number));
+        topic.first = end.number;
+        topic.offloaded = topic.offloaded.max(end.number);
         self.put_topic(end.topic, topic);
         self.flush_if_no_objects();
     }

@@ -105,7 +105,8 @@ impl State {
         for number in cold.start..cold.end.min(cold.start + MAX_EXPIRED_OBJECTS) {
             let record = self.tier.object(topic, number)?.record;
             let Some(left) = bytes.checked_sub(record.message_bytes.into()) else { break };
-            (bytes, ends) = (left, record.ranges().map(|(queue, it)| (queue, it.end)).collect());
+            bytes = left;
+            ends = record.ranges().map(|(queue, it)| (queue, it.end)).collect();
         }
         ends.retain(|(queue, end)| self.catalog.topics.get(topic).any_head(*queue).min < *end);
         Ok(ends)

@@ -157,7 +157,8 @@ impl RestoreJob {
              stop that group, or choose a time with --until (restore.until)"
         );
         let mut options = DownloadOptions::default();
-        (options.until, options.allow_partial) = (*until, *allow_partial);
+        options.until = *until;
+        options.allow_partial = *allow_partial;
         let downloaded =
             backup.download_to(options, dir, &mut Target { job: self, dir, progress }).await;
         downloaded.map_err(|error| match error.is_damage() {

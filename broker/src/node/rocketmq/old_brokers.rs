@@ -42,7 +42,8 @@ impl OldBrokers {
         self.names.extend(info.rocketmq_brokers().map(|(_, name)| name.to_owned()));
         // Only masters register topics.
         if info.rocketmq_brokers().any(|(_, name)| info.address(name, 0).is_some()) {
-            (self.presence, self.missing_since) = (Presence::Listed, None);
+            self.presence = Presence::Listed;
+            self.missing_since = None;
         } else if now < *self.missing_since.get_or_insert(now) + REGISTRATION_TIMEOUT {
             self.presence = Presence::Awaited;
         } else {

@@ -46,7 +46,8 @@ pub(super) async fn join_if_registered(
     raft.join = listed.into_iter().chain(unlisted).filter(|address| *address != own).collect();
     raft.listen.get_or_insert_with(|| own.clone());
     raft.peers.clear();
-    (raft.node_id, raft.raft_addr) = (NodeId(0), Some(own));
+    raft.node_id = NodeId(0);
+    raft.raft_addr = Some(own);
     Ok(())
 }
 

@@ -107,8 +107,10 @@ impl Broker {
         }
         let to_wire = |(kind, group, count): (Kind, String, u64)| {
             let mut pending = Pending::default();
-            (pending.topic, pending.kind) = (topic.to_string(), kind.into());
-            (pending.group, pending.count) = (group, count);
+            pending.topic = topic.to_string();
+            pending.kind = kind.into();
+            pending.group = group;
+            pending.count = count;
             pending
         };
         counts.into_iter().filter(|(.., count)| *count > 0).map(to_wire).collect()

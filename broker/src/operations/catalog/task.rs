@@ -84,8 +84,9 @@ async fn send(admin: &impl Admin, notices: &[(Notice, Timestamp)]) -> Vec<Notice
         add.broker_name = host.to_string();
         for ((_, topic, group), since) in chunk {
             let mut wire = Subscription::default();
-            (wire.topic, wire.group, wire.since_ms) =
-                (topic.to_string(), group.to_string(), since.0);
+            wire.topic = topic.to_string();
+            wire.group = group.to_string();
+            wire.since_ms = since.0;
             add.subscriptions.push(wire);
         }
         let mut request = tonic::Request::new(add);

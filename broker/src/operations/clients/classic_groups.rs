@@ -123,7 +123,8 @@ impl Groups {
         for (group, topics) in &self.conflicts {
             all.conflicts.extend(topics.iter().map(|topic| {
                 let mut conflict = Conflict::default();
-                (conflict.group, conflict.topic) = (group.clone(), topic.clone());
+                conflict.group = group.clone();
+                conflict.topic = topic.clone();
                 conflict
             }));
         }

@@ -109,7 +109,8 @@ impl ClassicClients {
         if sequence < access_point.sequence {
             return Some(Vec::new());
         }
-        (access_point.last_seen, access_point.sequence) = (now, sequence);
+        access_point.last_seen = now;
+        access_point.sequence = sequence;
         access_point.has_left = false;
         if complete {
             let open: BTreeSet<u64> = clients.iter().map(|client| client.connection).collect();

@@ -172,9 +172,10 @@ impl QueryOps {
                 page.found.len() >= request.max.min(MAX_RESULTS) || bytes >= RESPONSE_BYTES;
             if !heads.is_empty() && (is_full || Instant::now() >= until) {
                 let next = page.next.insert(MessageCursor::default());
-                (next.stored_ms, next.broker_name) =
-                    (entry.visible.0, self.replica.name().to_string());
-                (next.queue_id, next.offset) = (queue.0, entry.offset.0);
+                next.stored_ms = entry.visible.0;
+                next.broker_name = self.replica.name().to_string();
+                next.queue_id = queue.0;
+                next.offset = entry.offset.0;
                 break;
             }
         }

@@ -82,7 +82,8 @@ impl Search<'_> {
             let status = self.view.read(|it| it.dead_letter_status(&letters, QUEUE, letter.offset));
             let (attempts, resent) = status.map_err(|error| store(&error))?.unwrap_or_default();
             track.set_state(if resent { State::Resent } else { State::DeadLettered });
-            (track.time_ms, track.attempts) = (letter.visible.0, attempts);
+            track.time_ms = letter.visible.0;
+            track.attempts = attempts;
             track.dead_letter_offset = letter.offset.0;
         } else if let Some(time) = due.or(retry) {
             track.set_state(State::Retrying);
@@ -116,7 +117,8 @@ impl Search<'_> {
                     return Ok(Some(it.timer.due));
                 }
             }
-            (left, next) = (left.saturating_sub(page.timers.len() as u64), page.next);
+            left = left.saturating_sub(page.timers.len() as u64);
+            next = page.next;
         }
         Ok(None)
     }

@@ -128,7 +128,10 @@ fn count(
                 by_size
                     .extend(view.read(|it| it.oldest_of(&topic, excess, EXACT_MESSAGES.into()))?);
             }
-            Some(excess) => (share, response.is_estimate) = ((excess, bytes), true),
+            Some(excess) => {
+                share = (excess, bytes);
+                response.is_estimate = true;
+            }
             None => {}
         }
         for queue in queues {

@@ -99,7 +99,8 @@ impl Task {
         let is_paused = self.ops.replica.settings.book.is_retention_paused();
         let mut now = self.ops.view.clock().retention_time();
         if is_paused {
-            (now, settings.bytes) = (Timestamp(0), 0);
+            now = Timestamp(0);
+            settings.bytes = 0;
         }
         let span = self
             .ops

@@ -67,11 +67,13 @@ pub(super) fn build(
                 let IndexedProperties { keys, message_id } = &indexed.system_properties;
                 let id = (!message_id.is_empty()).then(|| id_hash(message_id));
                 writer.add(queue, entry, &message, keys.iter().map(|key| tag_hash(key)).chain(id));
-                (bytes, position) = (bytes + entry.len, position.min(entry.position.0));
+                bytes = bytes + entry.len;
+                position = position.min(entry.position.0);
                 range.start = entry.offset.next();
             }
         }
     }
-    (record.message_bytes, record.log_position) = (bytes, position);
+    record.message_bytes = bytes;
+    record.log_position = position;
     Ok(Some(writer.finish(record)))
 }

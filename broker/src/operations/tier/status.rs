@@ -31,8 +31,8 @@ pub(super) fn pending(replica: &Replica, topic: &Topic) -> Result<Option<Pending
 pub(crate) fn of_topic(replica: &Replica, topic: &Topic) -> Result<TopicTierStatus, Error> {
     let view = &replica.view;
     let mut status = TopicTierStatus::default();
-    (status.topic, status.uploads) =
-        (topic.to_string(), view.uploads(topic, retention_ms(replica, topic)));
+    status.topic = topic.to_string();
+    status.uploads = view.uploads(topic, retention_ms(replica, topic));
     status.local_time_ms = view.own_local_time_ms(topic).unwrap_or(0);
     if let Some(pending) = pending(replica, topic)? {
         status.pending_messages = pending.messages();
@@ -41,7 +41,8 @@ pub(crate) fn of_topic(replica: &Replica, topic: &Topic) -> Result<TopicTierStat
     view.read(|state| {
         status.local_bytes = state.retained_of(topic).bytes;
         if let Some((known, objects)) = state.topic(topic).zip(state.tiered_topic(topic)) {
-            (status.objects, status.tiered_bytes) = (objects.next - objects.first, objects.size);
+            status.objects = objects.next - objects.first;
+            status.tiered_bytes = objects.size;
             status.offloaded_bytes = objects.offloaded_bytes;
             let heads = (0..).map(QueueId).zip(known.heads());
             status.offloaded_messages =
@@ -69,7 +70,8 @@ pub(crate) fn of_group(
         status.has_inherited_objects = !header.inherited.is_empty() && header.adopted.is_none();
     });
     if let Some(tier) = &view.tier {
-        (status.url, status.local_time_ms) = (tier.url.clone(), tier.local_time_ms());
+        status.url = tier.url.clone();
+        status.local_time_ms = tier.local_time_ms();
         status.problem = tier.metrics.problem();
         status.readers.clone_from(&tier.metrics.status().readers);
         status.damaged.extend(tier.damaged().into_iter().map(|(_, damage)| damage));

@@ -230,7 +230,8 @@ fn update_gauges(ops: &TierOps) {
     let damaged = ops.tier.damaged().iter().filter(|(_, it)| !it.skipped).count() as u64;
     let cache_bytes = ops.tier.cache_bytes();
     let mut gauges = ops.tier.metrics.status();
-    (gauges.damaged_objects, gauges.cache_bytes) = (damaged, cache_bytes);
+    gauges.damaged_objects = damaged;
+    gauges.cache_bytes = cache_bytes;
     gauges.problems.retain(|activity, _| match group {
         Some(_) => *activity != Activity::Probe,
         None => activity.is_of_followers(),

@@ -58,7 +58,8 @@ impl TierOps {
             {
                 let expired =
                     u32::try_from(head.min.0.saturating_sub(*start)).unwrap_or(*count).min(*count);
-                (*start, *count) = (*start + u64::from(expired), *count - expired);
+                *start = *start + u64::from(expired);
+                *count = *count - expired;
             }
             Some(known.name().clone())
         });
@@ -81,8 +82,9 @@ impl TierOps {
         let Some(directory) = self.directory() else { return Ok(None) };
         self.tier.upload_rate.admit(object.record.message_bytes).await;
         let record = &mut object.record;
-        (record.directory, record.term, record.nonce) =
-            (directory, self.replica.role.borrow().term.0, rand::random());
+        record.directory = directory;
+        record.term = self.replica.role.borrow().term.0;
+        record.nonce = rand::random();
         let _memory = self.tier.reserve_transfer(record.message_bytes).await;
         let view = self.view.clone();
         let topic = topic.clone();

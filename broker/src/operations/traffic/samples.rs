@@ -74,7 +74,8 @@ impl Samples {
             };
             history.extend(ticks.clone().map(|tick| {
                 let mut it = TrafficSample::default();
-                (it.time_ms, it.lag) = (tick * INTERVAL_MS, point.lag);
+                it.time_ms = tick * INTERVAL_MS;
+                it.lag = point.lag;
                 it.produced_per_second = point.produced as f64 / seconds;
                 it.delivered_per_second = point.delivered as f64 / seconds;
                 it

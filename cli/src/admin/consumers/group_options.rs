@@ -49,7 +49,8 @@ pub(crate) async fn delete_settings(
     group: &ConsumerGroup,
 ) -> Result<(), Failure> {
     let mut options = GroupOptions::default();
-    (options.group, options.deleted) = (group.to_string(), true);
+    options.group = group.to_string();
+    options.deleted = true;
     let mut request = PutGroupOptionsRequest::default();
     request.options = Some(options);
     let response =

@@ -32,8 +32,10 @@ pub(super) async fn read(
     let queue_id = stored.queue_id;
     let offset = stored.offset;
     let mut retries = TrackRetriesRequest::default();
-    (retries.topic, retries.broker_name) = (topic.clone(), broker_name.clone());
-    (retries.queue_id, retries.offset) = (queue_id, offset);
+    retries.topic = topic.clone();
+    retries.broker_name = broker_name.clone();
+    retries.queue_id = queue_id;
+    retries.offset = offset;
     let request = TrackMessageRequest { topic, broker_name, queue_id, offset };
     let found = session.call(request, |mut c, r| async move { c.track_message(r).await }).await?;
     Failure::of(found.error)?;

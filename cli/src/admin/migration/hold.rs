@@ -21,7 +21,8 @@ use super::{
 /// Begins or renews the hold, if the record's stage has one. Returns whether it has.
 pub(super) fn renew(record: &mut TopicMove, timeout_seconds: u32) -> bool {
     if record.is_in_hold_stage() {
-        (record.hold_timeout_seconds, record.hold_expired) = (timeout_seconds, false);
+        record.hold_timeout_seconds = timeout_seconds;
+        record.hold_expired = false;
         record.hold_renewals = record.hold_renewals.wrapping_add(1);
     }
     record.is_in_hold_stage()

@@ -114,14 +114,15 @@ impl Topic<'_> {
         import(session, &self.metadata().await?).await?;
         for group in self.old.groups_of(self.name).await?.iter().filter(|it| !it.broadcasts()) {
             let mut subscription = Subscription::default();
-            (subscription.topic, subscription.group) = (self.name.to_owned(), group.name.clone());
+            subscription.topic = self.name.to_owned();
+            subscription.group = group.name.clone();
             subscriptions.push(subscription);
         }
         for host in self.hosts {
             for chunk in subscriptions.chunks(SUBSCRIPTIONS_PER_REQUEST) {
                 let mut request = AddSubscriptionsRequest::default();
-                (request.broker_name, request.subscriptions) =
-                    (host.broker_name.clone(), chunk.to_vec());
+                request.broker_name = host.broker_name.clone();
+                request.subscriptions = chunk.to_vec();
                 let add =
                     session.call(request, |mut c, r| async move { c.add_subscriptions(r).await });
                 Failure::of(add.await?.error)?;

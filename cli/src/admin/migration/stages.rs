@@ -305,7 +305,8 @@ impl Mover<'_> {
         let mut access = Access::Original;
         let mut next = Stage::RolledBack;
         if self.topic.record.ordered && !self.plan.force {
-            (access, next) = (Access::WriteOnly, Stage::RolledBackHeld);
+            access = Access::WriteOnly;
+            next = Stage::RolledBackHeld;
             if self.topic.sources.iter().any(|source| source.config.perm & READ != 0) {
                 self.topic.put_access(Access::Neither).await?;
             }

@@ -63,10 +63,11 @@ impl Source<'_> {
                 Access::Neither | Access::Closed => READ | WRITE,
             };
         if access == Access::Closed {
-            (config.read_queue_nums, config.write_queue_nums) = (0, 0);
+            config.read_queue_nums = 0;
+            config.write_queue_nums = 0;
         } else if config.queues() == 0 {
-            (config.read_queue_nums, config.write_queue_nums) =
-                (original.read_queues, original.write_queues);
+            config.read_queue_nums = original.read_queues;
+            config.write_queue_nums = original.write_queues;
         }
         config
     }
@@ -99,9 +100,10 @@ impl<'a> Topic<'a> {
             let known = record.sources.iter().find(|it| it.broker_name == broker.name);
             let original = known.filter(|_| !is_untouched).cloned().unwrap_or_else(|| {
                 let mut source = MoveSource::default();
-                (source.broker_name, source.perm) = (broker.name.clone(), config.perm);
-                (source.read_queues, source.write_queues) =
-                    (config.read_queue_nums, config.write_queue_nums);
+                source.broker_name = broker.name.clone();
+                source.perm = config.perm;
+                source.read_queues = config.read_queue_nums;
+                source.write_queues = config.write_queue_nums;
                 source
             });
             record.sources.retain(|it| it.broker_name != broker.name);

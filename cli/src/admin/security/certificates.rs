@@ -82,7 +82,8 @@ fn set_validity(params: &mut CertificateParams, days: u16) -> Result<Date> {
     let midnight = |date: Date| {
         date_time_ymd(date.year().into(), date.month().cast_unsigned(), date.day().cast_unsigned())
     };
-    (params.not_before, params.not_after) = (midnight(today.yesterday()?), midnight(expires));
+    params.not_before = midnight(today.yesterday()?);
+    params.not_after = midnight(expires);
     Ok(expires)
 }
 

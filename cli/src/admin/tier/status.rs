@@ -45,7 +45,8 @@ impl Status {
 
     async fn read(&self, session: &Session, broker: &str) -> Result<TierStatusResponse, Failure> {
         let mut request = TierStatusRequest::default();
-        (request.broker_name, request.topic) = (broker.to_owned(), self.selection.topic());
+        request.broker_name = broker.to_owned();
+        request.topic = self.selection.topic();
         let mut status =
             session.call(request, |mut c, r| async move { c.tier_status(r).await }).await?;
         Failure::of(status.error.take())?;

@@ -121,11 +121,14 @@ impl Preview {
         let Retention { topic, mut ms, mut bytes, .. } = previous;
         if !self.unread.is_empty() {
             let mut request = PreviewRetentionRequest::default();
-            (request.topic, request.ms, request.bytes) = (topic.clone(), Some(ms), Some(bytes));
+            request.topic = topic.clone();
+            request.ms = Some(ms);
+            request.bytes = Some(bytes);
             let restored = Self::of(session, vec![request]).await;
             let ends_in_grace = ms > 0 && Some(ms) <= self.grace_ms;
             if ends_in_grace || !restored.unread.is_empty() || restored.failure.is_some() {
-                (ms, bytes) = (FOREVER, 0);
+                ms = FOREVER;
+                bytes = 0;
             }
         }
         let time = if ms == FOREVER { "forever".to_owned() } else { ms.to_string() };

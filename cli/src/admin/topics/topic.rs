@@ -137,7 +137,8 @@ impl Update {
             let before = retention_of(old);
             let ms = change.retention_ms.unwrap_or(before.ms);
             limits.push(retention::describe(ms, change.retention_bytes.unwrap_or(before.bytes)));
-            (request.ms, request.bytes) = (Some(ms), change.retention_bytes);
+            request.ms = Some(ms);
+            request.bytes = change.retention_bytes;
         }
         let mut lite_expiration_s = None;
         if !change.attributes.is_empty() {
@@ -147,8 +148,8 @@ impl Update {
         }
         limits.extend(lite_expiration_s.map(retention::describe_lite));
         if old.is_some() && !limits.is_empty() {
-            (request.topic, request.lite_expiration_s) =
-                (self.topic.to_string(), lite_expiration_s);
+            request.topic = self.topic.to_string();
+            request.lite_expiration_s = lite_expiration_s;
             let preview = Preview::of(session, vec![request]).await;
             let mut undo = preview.undo(session, retention_of(old)).await;
             if lite_expiration_s.is_some() {

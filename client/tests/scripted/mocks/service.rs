@@ -315,7 +315,8 @@ impl MessagingMock for Service {
                 for entry in request.entries {
                     let code = match state.held(&entry.receipt_handle) {
                         Some(stored) => {
-                            (stored.done, stored.in_flight) = (true, false);
+                            stored.done = true;
+                            stored.in_flight = false;
                             Code::Ok
                         }
                         // Repeating an acknowledgement does no harm.
@@ -385,7 +386,8 @@ impl MessagingMock for Service {
             "forward_message_to_dead_letter_queue",
             |state| {
                 if let Some(stored) = state.held(&request.receipt_handle) {
-                    (stored.done, stored.in_flight) = (true, false);
+                    stored.done = true;
+                    stored.in_flight = false;
                 }
                 state.dead_lettered.push(request);
                 response(status(Code::Ok))

@@ -118,7 +118,8 @@ impl Audited<'_> {
         }
         let resource = format!("{}:{}", change.kind, change.name);
         let mut record = Record::of(head, operation, change.action, resource);
-        (record.request, record.old) = (Some(request), old);
+        record.request = Some(request);
+        record.old = old;
         Running { caller, change, record }
     }
 

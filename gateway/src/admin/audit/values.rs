@@ -39,7 +39,8 @@ pub(super) fn read<'a>(
     // As this node, because a caller may be allowed to change what it may not read.
     let mut node = Caller::this_node(now + READ_TIMEOUT.min(caller.remaining(now) / TIMEOUT_SHARE));
     node.scope.cluster.clone_from(&caller.scope.cluster);
-    (node.scope.topic, node.scope.group) = (change.name.parse().ok(), change.name.parse().ok());
+    node.scope.topic = change.name.parse().ok();
+    node.scope.group = change.name.parse().ok();
     Box::pin(async move {
         let Ok(mut groups) = fanout.groups(&node).await else { return UNKNOWN.into() };
         groups.retain(|it| change.brokers.is_empty() || change.brokers.contains(&it.to_string()));

@@ -133,7 +133,8 @@ pub(super) async fn describe_clients(
     group: &str,
 ) -> Result<DescribeClientsResponse, Rejection> {
     let mut request = DescribeClientsRequest::default();
-    (request.broker_name, request.group) = (broker.to_string(), group.to_owned());
+    request.broker_name = broker.to_string();
+    request.group = group.to_owned();
     Ok(admin!(call, admin.describe_clients, request))
 }
 

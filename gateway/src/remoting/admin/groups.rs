@@ -119,7 +119,8 @@ pub(in crate::remoting) async fn delete(call: &mut Call) -> Outcome {
         admin!(call, admin.change, ChangeRequest { change: Some(Change::DeleteGroup(group)) });
     } else {
         let mut options = GroupOptions::default();
-        (options.group, options.deleted) = (group, true);
+        options.group = group;
+        options.deleted = true;
         let mut request = PutGroupOptionsRequest::default();
         request.options = Some(options);
         admin!(call, admin.put_group_options, request);

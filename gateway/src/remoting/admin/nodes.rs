@@ -168,7 +168,9 @@ pub(super) async fn traffic(
 ) -> Result<GetTrafficResponse, Rejection> {
     let mut request = GetTrafficRequest::default();
     request.broker_name = call.broker_group().await?.to_string();
-    (request.kind, request.topic, request.group) = (kind.into(), topic.into(), group.into());
+    request.kind = kind.into();
+    request.topic = topic.into();
+    request.group = group.into();
     Ok(admin!(call, admin.get_traffic, request))
 }
 

@@ -61,7 +61,9 @@ pub(in crate::remoting) async fn put(call: &mut Call) -> Outcome {
         };
     }
     let mut new = StaticQueues::default();
-    (new.scope, new.total, new.epoch) = (scope, total_queues, epoch);
+    new.scope = scope;
+    new.total = total_queues;
+    new.epoch = epoch;
     new.logical_ids = by_physical_id.values().copied().collect();
     if !by_physical_id.keys().zip(0..).all(|(id, expected)| *id == expected) {
         return Err(Rejection::invalid(

@@ -191,7 +191,8 @@ async fn make_read_only(call: &mut Call, hosts: &[QueueConfig]) -> Result<(), Re
 /// A request that changes nothing yet of a topic on one broker group.
 pub(super) fn update_of(host: &QueueConfig) -> UpdateTopicRequest {
     let mut request = UpdateTopicRequest::default();
-    (request.topic, request.broker_names) = (host.topic.clone(), vec![host.broker_name.clone()]);
+    request.topic = host.topic.clone();
+    request.broker_names = vec![host.broker_name.clone()];
     request
 }
 

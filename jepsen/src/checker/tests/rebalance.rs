@@ -39,8 +39,10 @@ fn done() -> Outcome {
 /// A group that rebalances within 1 s, and whose members time out after 3 s.
 fn group() -> History {
     let mut run = History::new();
-    (run.plan.groups[0].pulls, run.plan.groups[0].exclusive) = (true, true);
-    (run.plan.limits.rebalance_ms, run.plan.limits.silence_ms) = (1_000, 3_000);
+    run.plan.groups[0].pulls = true;
+    run.plan.groups[0].exclusive = true;
+    run.plan.limits.rebalance_ms = 1_000;
+    run.plan.limits.silence_ms = 3_000;
     run
 }
 

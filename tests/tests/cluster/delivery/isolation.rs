@@ -17,8 +17,8 @@ async fn a_blocked_message_group_hides_nothing_behind_it() {
     let producer = cluster.producer("steps");
     let ordered = async |name: &str, count| {
         send(&cluster, &producer, count, |system| {
-            (system.message_type, system.message_group) =
-                (MessageType::Fifo.into(), Some(name.into()));
+            system.message_type = MessageType::Fifo.into();
+            system.message_group = Some(name.into());
         })
         .await;
     };

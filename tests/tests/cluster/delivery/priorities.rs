@@ -54,7 +54,8 @@ async fn an_empty_message_group_is_an_absent_one() {
     let cluster = Cluster::of(1).start().await;
     cluster.topic_of("jobs", 4, MessageType::Priority).await;
     send(&cluster, &cluster.producer("jobs"), 1, |it| {
-        (it.priority, it.message_group) = (Some(3), Some(String::new()));
+        it.priority = Some(3);
+        it.message_group = Some(String::new());
     })
     .await;
     assert_eq!(stored(&cluster, "jobs").await, [0, 0, 0, 1]);

@@ -51,7 +51,8 @@ impl<'a> Files<'a> {
                 date_time_ymd(1970, 1, 1)
                     + Duration::from_secs((self.now + day * DAY).cast_unsigned())
             };
-            (params.not_before, params.not_after) = (time(days.start), time(days.end));
+            params.not_before = time(days.start);
+            params.not_after = time(days.end);
             if name != "node" {
                 params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
             }

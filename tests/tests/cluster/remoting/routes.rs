@@ -159,7 +159,8 @@ async fn a_stopping_broker_behind_a_balancer_sends_go_away_to_clients_that_follo
     let node = &cluster.nodes[0];
     let request = |version| {
         let mut request = Frame::new(105).with("topic", TOPIC);
-        (request.language, request.version) = ("JAVA".into(), version);
+        request.language = "JAVA".into();
+        request.version = version;
         request
     };
     // A connection is closed a third of a second after its release, which a stalled client misses.

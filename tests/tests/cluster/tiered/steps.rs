@@ -67,7 +67,8 @@ pub(super) fn message(n: u64, bytes: usize) -> v2::Message {
     message.user_properties.insert("n".into(), n.to_string());
     let system = message.system_properties.as_mut().unwrap();
     system.queue_id = (n % QUEUES).try_into().unwrap();
-    (system.tag, system.keys) = (Some(format!("t{}", n % 3)), vec![format!("k{}", n % 5)]);
+    system.tag = Some(format!("t{}", n % 3));
+    system.keys = vec![format!("k{}", n % 5)];
     message
 }
 

@@ -582,7 +582,8 @@ impl Generator<'_> {
             }
             13 => {
                 let mut options = GroupOptions::default();
-                (options.deleted, options.version) = (self.one_in(2), version);
+                options.deleted = self.one_in(2);
+                options.version = version;
                 let options = options.encode_to_vec().into();
                 return Command::PutGroupOptions(PutGroupOptions { group, options }).encode();
             }

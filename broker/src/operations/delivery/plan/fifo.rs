@@ -279,7 +279,9 @@ impl OrderedPlan {
         self.plan.more |= to.0 - from.0 >= MIN_DEFERRED_RUN;
         if from < to {
             let pick = self.pick(queue, from);
-            (pick.from, pick.to, pick.fresh) = (from, to, fresh);
+            pick.from = from;
+            pick.to = to;
+            pick.fresh = fresh;
         }
         Ok(())
     }

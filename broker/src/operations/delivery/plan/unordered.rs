@@ -241,7 +241,9 @@ impl Plan {
         }
         if from < to {
             let pick = self.pick(queue, from);
-            (pick.from, pick.to, pick.fresh) = (from, to, fresh);
+            pick.from = from;
+            pick.to = to;
+            pick.fresh = fresh;
         }
         Ok(())
     }
@@ -254,7 +256,8 @@ impl Plan {
         pick_request: &PickRequest<'_>,
     ) -> bool {
         if self.messages > 0 && self.bytes + u64::from(entry.len) > pick_request.bytes {
-            (self.full, self.more) = (true, true);
+            self.full = true;
+            self.more = true;
             return false;
         }
         self.messages += 1;

@@ -54,7 +54,10 @@ impl DeliveryOps {
         let until = end.min(now + RESCAN_INTERVAL).into();
         let fetch = async {
             match select_ok(keys.into_iter().map(|key| self.view.fetch(key, poll.deadline))).await {
-                Ok((block, _)) => (wait._held, wait.error) = (block, None),
+                Ok((block, _)) => {
+                    wait._held = block;
+                    wait.error = None;
+                }
                 Err(error) => {
                     wait.error = Some(error);
                     sleep_until(until).await;

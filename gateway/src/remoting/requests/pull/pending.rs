@@ -311,7 +311,8 @@ fn check_topic(request: &ClassicPull, response: &mut Response) -> Option<u32> {
     let Some(found) = first else { return expected };
     if expected.is_some_and(|id| id != found) && request.offset.0 > response.min_offset {
         response.messages.clear();
-        (response.moved, response.offset) = (true, Some(response.min_offset));
+        response.moved = true;
+        response.offset = Some(response.min_offset);
     }
     Some(found)
 }

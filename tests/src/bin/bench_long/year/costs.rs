@@ -104,7 +104,8 @@ fn cpu_ticks(node: &Node) -> Result<f64> {
 
 async fn snapshot_ms(cluster: &Cluster, leader: &Node) -> Result<f64> {
     let mut request = MakeSnapshotRequest::default();
-    (request.broker_name, request.node_id) = (cluster.broker_name.clone(), leader.id);
+    request.broker_name = cluster.broker_name.clone();
+    request.node_id = leader.id;
     let producer = cluster.producer(TOPIC);
     let mut admin = leader.rpc().admin();
     let mut times = Vec::new();
