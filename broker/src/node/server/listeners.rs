@@ -6,13 +6,13 @@ use tokio::net::TcpListener;
 use super::error::ServerError;
 use crate::settings::Config;
 
-pub(super) async fn bind(key: &'static str, address: &str) -> Result<TcpListener, ServerError> {
+async fn bind(key: &'static str, address: &str) -> Result<TcpListener, ServerError> {
     let failed = |source| ServerError::Listen { key, address: address.to_owned(), source };
     gateway::listener::bind(address).await.map_err(failed)
 }
 
 /// If the port that `--dev` chose is taken, any free one will do.
-pub(super) async fn bind_console(config: &Config) -> Result<Option<Console>, ServerError> {
+async fn bind_console(config: &Config) -> Result<Option<Console>, ServerError> {
     let address = config.console.as_str();
     if address.is_empty() {
         return Ok(None);
@@ -24,7 +24,7 @@ pub(super) async fn bind_console(config: &Config) -> Result<Option<Console>, Ser
     Ok(Some(Console::new(listener, address, &config.console_hosts)))
 }
 
-pub(super) fn local_addr(
+fn local_addr(
     key: &'static str,
     address: &str,
     listener: &TcpListener,
@@ -33,12 +33,17 @@ pub(super) fn local_addr(
     listener.local_addr().map_err(failed)
 }
 
-/// The client listeners, in configured order.
+/// The bound ports, except the one for Raft.
 pub(super) struct Listeners {
+    /// The client listeners, in configured order.
     pub(super) ports: Vec<TcpListener>,
     pub(super) bound: Vec<std::net::SocketAddr>,
     /// The advertised addresses.
     pub(super) advertised: Vec<String>,
+    /// The port of the HTTP endpoints, until they are started.
+    pub(super) metrics: Option<TcpListener>,
+    pub(super) metrics_addr: Option<std::net::SocketAddr>,
+    pub(super) console: Option<Console>,
 }
 
 impl Listeners {
@@ -59,6 +64,16 @@ impl Listeners {
         }
         let classic = bound.get(config.remoting.listener_index(0)).unwrap_or(&bound[0]);
         ports.extend(config.remoting.bind_vip(*classic).await);
-        Ok(Self { ports, bound, advertised })
+
+        let metrics = match config.metrics.as_str() {
+            "" => None,
+            address => Some(bind("metrics", address).await?),
+        };
+        let metrics_addr = match &metrics {
+            Some(listener) => Some(local_addr("metrics", &config.metrics, listener)?),
+            None => None,
+        };
+        let console = bind_console(config).await?;
+        Ok(Self { ports, bound, advertised, metrics, metrics_addr, console })
     }
 }

@@ -17,6 +17,7 @@ use tokio::time::{sleep, sleep_until, timeout, timeout_at};
 use tracing::{info, warn};
 
 use super::Server;
+use super::access_point::AccessPoint;
 use crate::node::backup;
 use crate::operations::Broker;
 use crate::store;
@@ -40,7 +41,8 @@ impl Server {
     /// Stops gracefully, in the order that the module documentation gives. Every wait has a
     /// timeout.
     pub async fn stop(self) {
-        let Server { broker, gateway, endpoints, registration, mut serving, leadership, .. } = self;
+        let AccessPoint { broker, gateway, endpoints, registration } = self.node;
+        let mut serving = self.serving.task;
         let mut tasks = self._tasks;
         let mut reporters = self.reporters;
         let started = Instant::now();
@@ -67,7 +69,7 @@ impl Server {
         }
 
         // The server may already have ended.
-        let _ = self.stop_serving.send(());
+        let _ = self.serving.stop.send(());
         let mut ports = self.silent_ports.filter(|_| is_handover);
         let silent_since = tokio::time::Instant::now();
         if let Some(ports) = &mut ports {
@@ -96,7 +98,7 @@ impl Server {
         if timeout(LOG_CLOSE_TIMEOUT, broker.replica.group.shutdown()).await.is_err() {
             warn!(waited = ?LOG_CLOSE_TIMEOUT, "the log did not close in time; the next start checks it");
         }
-        leadership.abort();
+        self.leadership.abort();
         if let Err(error) = broker.view().flush() {
             warn!(%error, "state not flushed; the next start replays more");
         }

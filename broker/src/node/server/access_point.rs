@@ -1,0 +1,77 @@
+//! Connects a started replica to its cluster: the directory, the gateway and the registration.
+
+use std::sync::Arc;
+
+use gateway::directory::RemoteDirectoryConfig;
+use gateway::internal::HandoverClient;
+use gateway::{Gateway, RemoteDirectory};
+
+use super::environment::Environment;
+use super::replica::StartedReplica;
+use crate::api::grpc::adapter::GrpcAdapter;
+use crate::node::endpoints::NodeEndpoints;
+use crate::node::registration::Registration;
+use crate::operations::Broker;
+use crate::settings::{Config, RouteMode};
+
+/// A broker with the parts that route requests to it and to other nodes.
+#[derive(Debug)]
+pub(super) struct AccessPoint {
+    pub(super) broker: Arc<Broker>,
+    pub(super) gateway: Gateway<GrpcAdapter, Arc<RemoteDirectory>>,
+    pub(super) endpoints: Arc<NodeEndpoints>,
+    pub(super) registration: Registration,
+}
+
+impl AccessPoint {
+    pub(super) fn start(environment: &Environment, replica: &StartedReplica) -> Self {
+        let config = &environment.effective.config;
+        let transport = environment.security.transport();
+        let broker = Arc::clone(&replica.broker);
+        let start_directory = match config.dev {
+            true => RemoteDirectory::start_for_dev,
+            false => RemoteDirectory::start_with_transport,
+        };
+        let directory = Arc::new(start_directory(
+            transport.clone(),
+            RemoteDirectoryConfig {
+                name_servers: config.namesrv.0.clone(),
+                cluster: config.cluster.clone(),
+            },
+        ));
+        broker
+            .handover
+            .peers
+            .get_or_init(|| HandoverClient::new(transport.clone(), directory.clone()));
+
+        let boot_id = rand::random();
+        let gateway = Gateway::start_secured(
+            &environment.security,
+            gateway_config(config, environment.advertised().to_owned(), boot_id),
+            GrpcAdapter::new(Arc::clone(&broker)),
+            directory,
+        );
+        let endpoints = NodeEndpoints::new(Arc::clone(&broker), gateway.hops().clone());
+        let registration = Registration {
+            broker: Arc::clone(&broker),
+            cluster: config.cluster.clone(),
+            node_id: replica.node_id,
+            boot_id,
+            client_addresses: environment.client_addresses.clone(),
+            name_servers: config.namesrv.0.clone(),
+            platform: Arc::clone(&replica.platform),
+        };
+        Self { broker, gateway, endpoints, registration }
+    }
+}
+
+fn gateway_config(config: &Config, advertised: String, boot_id: u64) -> gateway::Config {
+    let mut gateway = gateway::Config::new(advertised, boot_id);
+    gateway.route_mode = match config.route.mode {
+        RouteMode::AccessPoint => gateway::RouteMode::AccessPoint,
+        RouteMode::Split => gateway::RouteMode::Split,
+        RouteMode::Direct => gateway::RouteMode::Direct,
+    };
+    gateway.clients_max = config.limits.clients;
+    gateway
+}
