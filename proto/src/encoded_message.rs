@@ -18,7 +18,7 @@ use prost::{
 };
 use thiserror::Error;
 
-use crate::{Topic, message::TypeHints, v2};
+use crate::{Topic, type_hints::TypeHints, v2};
 
 /// Fields of [`v2::Message`].
 mod field {

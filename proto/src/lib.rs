@@ -48,6 +48,7 @@ mod standby;
 pub mod text;
 pub mod topic_attributes;
 pub mod transaction_id;
+mod type_hints;
 pub mod units;
 pub mod wire;
 

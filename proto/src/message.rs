@@ -13,6 +13,7 @@ use crate::{
     encoded_message::check_fields,
     limits,
     text::{self, InvalidText},
+    type_hints::TypeHints,
     v2,
 };
 
@@ -223,35 +224,6 @@ pub fn message_type(message: &v2::Message) -> v2::MessageType {
         has_priority: system.priority.is_some(),
     });
     hints.unwrap_or_default().message_type()
-}
-
-/// The properties that determine a message's type.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct TypeHints {
-    /// The type that the sender declared.
-    pub(crate) declared: i32,
-    pub(crate) has_delivery_time: bool,
-    pub(crate) has_group: bool,
-    pub(crate) has_lite_topic: bool,
-    pub(crate) has_priority: bool,
-}
-
-impl TypeHints {
-    pub(crate) fn message_type(self) -> v2::MessageType {
-        if self.declared == v2::MessageType::Transaction as i32 {
-            v2::MessageType::Transaction
-        } else if self.has_delivery_time {
-            v2::MessageType::Delay
-        } else if self.has_group {
-            v2::MessageType::Fifo
-        } else if self.has_lite_topic {
-            v2::MessageType::Lite
-        } else if self.has_priority {
-            v2::MessageType::Priority
-        } else {
-            v2::MessageType::Normal
-        }
-    }
 }
 
 /// The earliest delivery time of a delayed message, rounded up to a millisecond; `None` for other

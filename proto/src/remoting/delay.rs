@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, str::FromStr, sync::LazyLock, time::Duration};
 
-use super::{properties, send::InvalidSend};
+use super::{invalid_send::InvalidSend, properties};
 use crate::Timestamp;
 
 /// The properties that delay a message. The first one that is set counts.

@@ -6,6 +6,7 @@ mod codec;
 pub mod delay;
 mod frame;
 mod header;
+mod invalid_send;
 pub mod json;
 mod plain;
 pub mod properties;

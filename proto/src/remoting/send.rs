@@ -4,6 +4,7 @@ use std::{net::SocketAddr, time::Duration};
 
 use bytes::{Buf, Bytes};
 
+pub use super::invalid_send::InvalidSend;
 use super::{
     PROPERTIES_BYTES,
     delay::{DEFAULT_LEVELS, Delay},
@@ -27,19 +28,6 @@ const TRANSIENT: [&str; 7] = [
     properties::REGION,
     properties::TRACE_ON,
 ];
-
-/// An invalid classic send.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum InvalidSend {
-    #[error("the message's properties have {0} bytes, over the limit of {PROPERTIES_BYTES}")]
-    PropertiesTooLarge(usize),
-    #[error("the property {0} is not a number")]
-    NotANumber(&'static str),
-    #[error("the batch is truncated")]
-    Truncated,
-    #[error("the batch has more than {} messages", limits::CLASSIC_BATCH)]
-    TooManyMessages,
-}
 
 /// The fields that the messages of one request share.
 #[derive(Clone, Debug)]
