@@ -16,14 +16,14 @@ use proto::hop::CARRIED_COMMIT;
 use proto::{ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic, TransactionId};
 
 use super::classic_sends::{parse_queue as queue, store_batch};
-use super::{grpc::adapter::GrpcAdapter, status};
+use super::{adapter::BrokerAdapter, status};
 use crate::machine::{CommitOffset, QueueLocks, Verdict};
 use crate::monitoring::{REMOTING, Rpc};
 use crate::operations::{Broker, MessageQuery, Query, pulling_time};
 use crate::replica::Error;
 
 #[tonic::async_trait]
-impl Operations for GrpcAdapter {
+impl Operations for BrokerAdapter {
     async fn call(
         &self,
         request: tonic::Request<Request>,
@@ -44,7 +44,7 @@ impl Operations for GrpcAdapter {
     }
 }
 
-impl GrpcAdapter {
+impl BrokerAdapter {
     pub(super) async fn run_classic(
         &self,
         caller: &Caller,

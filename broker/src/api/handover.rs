@@ -8,12 +8,13 @@ use proto::placement_rpc::{
 };
 use tonic::{Request, Response, Status};
 
-use super::grpc::adapter::{GrpcAdapter, leader_error};
+use super::adapter::BrokerAdapter;
 use super::status;
+use super::status::leader_error;
 use crate::replica::Error;
 
 #[tonic::async_trait]
-impl Handover for GrpcAdapter {
+impl Handover for BrokerAdapter {
     async fn get_progress(
         &self,
         request: Request<GetProgressRequest>,
@@ -39,7 +40,7 @@ impl Handover for GrpcAdapter {
     }
 }
 
-impl GrpcAdapter {
+impl BrokerAdapter {
     /// An address may have passed to a node of another broker group.
     pub(super) fn leads(&self, broker_name: &str) -> Result<(), LeaderError> {
         if broker_name != self.broker.name().as_str() {

@@ -1,5 +1,6 @@
 //! Adapters between the wire and the features' operations.
 
+pub(crate) mod adapter;
 pub(crate) mod admin;
 mod classic;
 mod classic_sends;

@@ -5,10 +5,11 @@ use proto::hop_rpc::replica_reads_server::ReplicaReads;
 use proto::hop_rpc::{ReadIndexRequest, ReadIndexResponse};
 use tonic::{Request, Response, Status};
 
-use super::grpc::adapter::{GrpcAdapter, leader_error};
+use super::adapter::BrokerAdapter;
+use super::status::leader_error;
 
 #[tonic::async_trait]
-impl ReplicaReads for GrpcAdapter {
+impl ReplicaReads for BrokerAdapter {
     async fn read_index(
         &self,
         request: Request<ReadIndexRequest>,

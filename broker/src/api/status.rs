@@ -4,10 +4,11 @@
 use gateway::LeaderError;
 use proto::v2::{self, Code};
 use proto::{InvalidMessage, NameKind};
+use tracing::error;
 
 use crate::machine::{LiteRejection, Rejection};
 use crate::operations::pull::scan;
-use crate::replica::{Error, LiteError};
+use crate::replica::{Error, ErrorOutcome, LiteError};
 
 /// The status for the client. Returns `Err` for errors that the gateway handles, by trying another
 /// node or reporting an unknown outcome.
@@ -27,6 +28,20 @@ pub(crate) fn for_client(error: &Error) -> Result<v2::Status, LeaderError> {
 /// Like [`for_client`], but with a status for every error.
 pub(crate) fn of(error: &Error) -> v2::Status {
     v2::Status { code: code(error).into(), message: error.to_string() }
+}
+
+/// Converts the error of a lookup to a [`LeaderError`]. A lookup is not expected to be rejected.
+pub(crate) fn leader_error(error: &Error) -> LeaderError {
+    match status::for_client(error) {
+        Err(leader_error) => leader_error,
+        Ok(_) => match error.outcome() {
+            ErrorOutcome::NotDone => LeaderError::NotDone,
+            ErrorOutcome::Rejected | ErrorOutcome::Unknown => {
+                error!(%error, "query failed");
+                LeaderError::NotDone
+            }
+        },
+    }
 }
 
 /// The success status.

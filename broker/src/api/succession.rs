@@ -5,10 +5,10 @@ use proto::hop_rpc::succession_server::Succession;
 use proto::hop_rpc::{InheritClientsRequest, InheritClientsResponse};
 use tonic::{Request, Response, Status};
 
-use super::grpc::adapter::GrpcAdapter;
+use super::adapter::BrokerAdapter;
 
 #[tonic::async_trait]
-impl Succession for GrpcAdapter {
+impl Succession for BrokerAdapter {
     async fn inherit_clients(
         &self,
         request: Request<InheritClientsRequest>,

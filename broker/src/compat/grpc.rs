@@ -1,10 +1,10 @@
 //! The gRPC services.
 
+pub use crate::api::adapter::BrokerAdapter as GrpcAdapter;
 pub use crate::api::admin::backup::BackupService;
 pub use crate::api::admin::guard::Guard;
 pub use crate::api::admin::local::LocalAdmin;
 pub use crate::api::admin::replicas::ReplicaService;
-pub use crate::api::grpc::adapter::GrpcAdapter;
 pub use crate::api::grpc::sessions::SessionService;
 
 #[doc(hidden)]

@@ -6,10 +6,10 @@ use proto::v2::{
 };
 use proto::{ConsumerGroup, Topic};
 
-use super::adapter::GrpcAdapter;
+use crate::api::adapter::BrokerAdapter;
 use crate::{api::status, replica::Error};
 
-impl GrpcAdapter {
+impl BrokerAdapter {
     pub(crate) async fn ack(
         &self,
         caller: &Caller,

@@ -6,10 +6,10 @@ use gateway::{Caller, LeaderError};
 use proto::v2::{ChangeInvisibleDurationRequest, ChangeInvisibleDurationResponse};
 use proto::{ConsumerGroup, Topic, clock};
 
-use super::adapter::GrpcAdapter;
+use crate::api::adapter::BrokerAdapter;
 use crate::{api::status, replica::Error};
 
-impl GrpcAdapter {
+impl BrokerAdapter {
     pub(crate) async fn change_invisible(
         &self,
         caller: &Caller,

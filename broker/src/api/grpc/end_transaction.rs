@@ -6,10 +6,10 @@ use gateway::{Caller, LeaderError};
 use proto::Topic;
 use proto::v2::{EndTransactionRequest, EndTransactionResponse, TransactionResolution};
 
-use super::adapter::GrpcAdapter;
+use crate::api::adapter::BrokerAdapter;
 use crate::{api::status, machine::Verdict, monitoring::Rpc, replica::Error};
 
-impl GrpcAdapter {
+impl BrokerAdapter {
     pub(crate) async fn end(
         &self,
         caller: &Caller,

@@ -4,12 +4,12 @@ use gateway::{Caller, LeaderError};
 use proto::v2::{ForwardMessageToDeadLetterQueueRequest, ForwardMessageToDeadLetterQueueResponse};
 use proto::{ConsumerGroup, Topic};
 
-use super::adapter::GrpcAdapter;
+use crate::api::adapter::BrokerAdapter;
 use crate::api::status;
 use crate::machine::{Count, Series};
 
-impl GrpcAdapter {
-    pub(super) async fn forward_to_dead_letter_queue(
+impl BrokerAdapter {
+    pub(crate) async fn forward_to_dead_letter_queue(
         &self,
         caller: &Caller,
         request: ForwardMessageToDeadLetterQueueRequest,

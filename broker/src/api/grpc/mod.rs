@@ -1,7 +1,6 @@
 //! The gRPC services for clients, access points and other nodes.
 
 mod ack_message;
-pub(crate) mod adapter;
 mod change_invisible_duration;
 mod end_transaction;
 mod forward_to_dead_letter_queue;

@@ -7,11 +7,11 @@ use proto::v2::{
 };
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
-use super::adapter::GrpcAdapter;
+use crate::api::adapter::BrokerAdapter;
 use crate::{api::status, machine::CommitOffset, operations::OffsetSpec, replica::Error};
 
-impl GrpcAdapter {
-    pub(super) async fn update(
+impl BrokerAdapter {
+    pub(crate) async fn update(
         &self,
         caller: &Caller,
         request: UpdateOffsetRequest,
@@ -29,7 +29,7 @@ impl GrpcAdapter {
         Ok(UpdateOffsetResponse { status: Some(status) })
     }
 
-    pub(super) async fn committed(
+    pub(crate) async fn committed(
         &self,
         caller: &Caller,
         request: GetOffsetRequest,
@@ -43,7 +43,7 @@ impl GrpcAdapter {
         Ok(GetOffsetResponse { status: Some(status), offset })
     }
 
-    pub(super) async fn find_offset(
+    pub(crate) async fn find_offset(
         &self,
         caller: &Caller,
         request: QueryOffsetRequest,

@@ -10,8 +10,8 @@ use proto::v2::{self, PullMessageRequest, PullMessageResponse};
 use proto::{ConsumerGroup, clock, limits};
 use tonic::Status;
 
-use super::adapter::{self, GrpcAdapter};
 use super::offsets;
+use crate::api::adapter::BrokerAdapter;
 use crate::api::status;
 use crate::monitoring::Rpc;
 use crate::operations::clients::FilterCache;
@@ -20,13 +20,13 @@ use crate::operations::pull::Pulled;
 use crate::operations::{Broker, Format, pulling_time};
 use crate::replica::Error;
 
-impl GrpcAdapter {
-    pub(super) fn pull(
+impl BrokerAdapter {
+    pub(crate) fn pull(
         &self,
         caller: &Caller,
         request: &PullMessageRequest,
     ) -> Result<PullStream, LeaderError> {
-        self.broker.replica.reading().map_err(|error| adapter::leader_error(&error))?;
+        self.broker.replica.reading().map_err(|error| status::leader_error(&error))?;
         let start = Instant::now();
         let broker = Arc::clone(&self.broker);
         let pull = parse(&broker.clients.filters, caller, request, start);

@@ -6,11 +6,11 @@ use gateway::{Caller, LeaderError};
 use proto::Topic;
 use proto::v2::{RecallMessageRequest, RecallMessageResponse};
 
-use super::adapter::GrpcAdapter;
+use crate::api::adapter::BrokerAdapter;
 use crate::{api::status, monitoring::Rpc};
 
-impl GrpcAdapter {
-    pub(super) async fn recall(
+impl BrokerAdapter {
+    pub(crate) async fn recall(
         &self,
         caller: &Caller,
         request: RecallMessageRequest,

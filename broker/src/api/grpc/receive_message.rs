@@ -17,7 +17,7 @@ use proto::{ConsumerGroup, QueueId, Topic, limits, tag_hash};
 use tokio::sync::oneshot;
 use tonic::Status;
 
-use super::adapter::{self, GrpcAdapter};
+use crate::api::adapter::BrokerAdapter;
 use crate::api::status;
 use crate::monitoring::Rpc;
 use crate::operations::Broker;
@@ -27,14 +27,14 @@ use crate::operations::delivery::{
 use crate::operations::messages::ReceiveRequest;
 use crate::replica::Error;
 
-impl GrpcAdapter {
-    pub(super) fn receive(
+impl BrokerAdapter {
+    pub(crate) fn receive(
         &self,
         caller: &Caller,
         request: ReceiveMessageRequest,
     ) -> Result<ReceiveStream, LeaderError> {
         if let Err(error) = self.broker.replica.leading() {
-            return Err(adapter::leader_error(&error));
+            return Err(status::leader_error(&error));
         }
         let start = Instant::now();
         let poll = match parse(&self.broker, caller, request, start) {

@@ -4,10 +4,10 @@ use gateway::{Caller, LeaderError};
 use proto::SendMessageRequest;
 use proto::v2::{Code, SendMessageResponse, SendResultEntry, Status};
 
-use super::adapter::GrpcAdapter;
+use crate::api::adapter::BrokerAdapter;
 use crate::{api::status, operations::Broker, operations::messages::Sent};
 
-impl GrpcAdapter {
+impl BrokerAdapter {
     pub(crate) async fn send(
         &self,
         caller: &Caller,

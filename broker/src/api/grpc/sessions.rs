@@ -15,7 +15,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::{debug, warn};
 
-use super::adapter::leader_error;
+use crate::api::status::leader_error;
 use crate::operations::Broker;
 use crate::operations::clients::SessionId;
 use crate::replica::{Error, LOOKUP_TIMEOUT};

@@ -7,13 +7,13 @@ use proto::v2::{
 };
 use proto::{ConsumerGroup, InvalidMessage, Timestamp, Topic};
 
-use super::adapter::GrpcAdapter;
+use crate::api::adapter::BrokerAdapter;
 use crate::api::status;
 use crate::machine::{LiteAction, LiteStart, SyncLite};
 use crate::replica::Error;
 
-impl GrpcAdapter {
-    pub(super) async fn sync_lite(
+impl BrokerAdapter {
+    pub(crate) async fn sync_lite(
         &self,
         caller: &Caller,
         request: SyncLiteSubscriptionRequest,

@@ -24,25 +24,25 @@ use proto::v2::{
 use proto::{
     BrokerName, ClientId, ConsumerGroup, Queue, QueueOffset, SendMessageRequest, Topic, classic,
 };
-use tracing::error;
 
-use crate::api::admin::queues;
-use crate::api::local_pull::BrokerPull;
-use crate::api::{classic_sends, status};
+use super::admin::queues;
+use super::classic_sends;
+use super::local_pull::BrokerPull;
+use super::status::leader_error;
 use crate::monitoring::Rpc;
 use crate::operations::{Broker, route};
-use crate::replica::{Error, ErrorOutcome, LOOKUP_TIMEOUT};
+use crate::replica::LOOKUP_TIMEOUT;
 
-/// Adapts the broker to the gateway.
+/// Serves the requests of gRPC and classic clients, from this node's gateway and from other nodes.
 #[derive(Debug, Clone)]
-pub struct GrpcAdapter {
+pub struct BrokerAdapter {
     pub(crate) broker: Arc<Broker>,
 }
 
-impl GrpcAdapter {
+impl BrokerAdapter {
     /// Creates the adapter for `broker`.
     pub fn new(broker: Arc<Broker>) -> Self {
-        GrpcAdapter { broker }
+        BrokerAdapter { broker }
     }
 
     /// Records an RPC that began at `start`. A call that is returned to the gateway has code 0.
@@ -58,22 +58,8 @@ impl GrpcAdapter {
     }
 }
 
-/// Converts the error of a lookup to a [`LeaderError`]. A lookup is not expected to be rejected.
-pub(crate) fn leader_error(error: &Error) -> LeaderError {
-    match status::for_client(error) {
-        Err(leader_error) => leader_error,
-        Ok(_) => match error.outcome() {
-            ErrorOutcome::NotDone => LeaderError::NotDone,
-            ErrorOutcome::Rejected | ErrorOutcome::Unknown => {
-                error!(%error, "query failed");
-                LeaderError::NotDone
-            }
-        },
-    }
-}
-
 #[tonic::async_trait]
-impl Local for GrpcAdapter {
+impl Local for BrokerAdapter {
     fn broker_name(&self) -> Option<&BrokerName> {
         Some(self.broker.name())
     }
@@ -188,7 +174,7 @@ impl Local for GrpcAdapter {
         request: ForwardMessageToDeadLetterQueueRequest,
     ) -> Result<ForwardMessageToDeadLetterQueueResponse, LeaderError> {
         let start = Instant::now();
-        let response = GrpcAdapter::forward_to_dead_letter_queue(self, caller, request).await;
+        let response = self.forward_to_dead_letter_queue(caller, request).await;
         self.count(Rpc::ForwardToDeadLetterQueue, start, &response, |a| {
             a.status.as_ref().map(|s| s.code)
         });
