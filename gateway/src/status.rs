@@ -235,6 +235,17 @@ pub(crate) fn is_unavailable(status: Option<&v2::Status>) -> bool {
     status.is_some_and(|status| status.code() == Code::HaNotAvailable)
 }
 
+/// The common status, or `MultipleResults` if the codes differ.
+pub(crate) fn common(statuses: &[v2::Status]) -> v2::Status {
+    match statuses {
+        [first, rest @ ..] if rest.iter().all(|status| status.code == first.code) => first.clone(),
+        _ => v2::Status {
+            code: Code::MultipleResults.into(),
+            message: "the entries have different results".to_owned(),
+        },
+    }
+}
+
 /// OK, with RocketMQ's text for it.
 pub fn ok() -> v2::Status {
     v2::Status { code: Code::Ok.into(), message: "OK".to_owned() }

@@ -49,6 +49,16 @@ pub fn ok() -> v2::Status {
     v2::Status { code: Code::Ok.into(), message: "OK".to_owned() }
 }
 
+/// The success status of one entry. It has no text, because the response's own status has that.
+pub(crate) fn entry_ok() -> v2::Status {
+    v2::Status { code: Code::Ok.into(), message: String::new() }
+}
+
+/// The code that metrics record for an admin query, whose response has none.
+pub(crate) fn query_code(has_failed: bool) -> i32 {
+    if has_failed { Code::BadRequest.into() } else { Code::Ok.into() }
+}
+
 /// The status of a poll that ended without a message.
 pub fn no_new_message() -> v2::Status {
     v2::Status { code: Code::MessageNotFound.into(), message: "no new message".to_owned() }

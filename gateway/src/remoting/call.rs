@@ -29,7 +29,7 @@ use crate::{
     admin::Origin,
     auth::Access,
     capacity::{PollKind, PollShare},
-    status::remoting::{Rejection, SUCCESS},
+    status::remoting::{Rejection, ResponseStatus},
 };
 
 /// Maximum bytes of a JSON request body.
@@ -57,7 +57,7 @@ pub(super) struct Call {
 }
 
 pub(super) fn success() -> Frame {
-    Frame::new(SUCCESS)
+    ResponseStatus::Success.frame()
 }
 
 pub(super) fn json(body: &serde_json::Value) -> Frame {
@@ -297,7 +297,7 @@ impl Call {
 
     /// For a request whose successful response is written elsewhere.
     pub(super) fn record_success(&self) {
-        ReplyTo::of(self).record(&self.server, SUCCESS);
+        ReplyTo::of(self).record(&self.server, ResponseStatus::Success.code());
     }
 
     /// Drops the frame of a request that is parsed and authorized.

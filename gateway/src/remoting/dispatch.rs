@@ -32,7 +32,7 @@ use super::{
 use crate::{
     Caller, HOLD,
     auth::{Access, Denial, Signature},
-    status::remoting::{QUERY_NOT_FOUND, Rejection},
+    status::remoting::Rejection,
 };
 
 /// Requests carry no deadline. This is the clients' default timeout.
@@ -277,7 +277,7 @@ fn would_be_misread(request: &Frame, rejection: &Rejection) -> bool {
     let java = request.language == "JAVA";
     match request.code {
         // Java 4.9 takes any error for "no offset", and skips the backlog.
-        code::QUERY_CONSUMER_OFFSET if rejection.code == QUERY_NOT_FOUND => false,
+        code::QUERY_CONSUMER_OFFSET if rejection.is_not_found() => false,
         code::QUERY_CONSUMER_OFFSET => {
             rejection.is_transient() || !java || request.version < VERSION_5
         }

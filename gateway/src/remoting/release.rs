@@ -13,7 +13,7 @@
 use std::{sync::atomic::Ordering, time::Duration};
 
 use bytes::Bytes;
-use proto::remoting::{Frame, Header};
+use proto::remoting::Header;
 use tokio::time::{sleep, timeout};
 
 use super::{
@@ -23,7 +23,7 @@ use super::{
     sends::prepare,
     server::Server,
 };
-use crate::status::remoting::GO_AWAY;
+use crate::status::remoting::ResponseStatus;
 
 /// The version ordinal of Java 5.3.2, the first to which RocketMQ sends GO_AWAY.
 const GO_AWAY_VERSION: i32 = 477;
@@ -47,7 +47,8 @@ pub(super) fn redirects(server: &Server, connection: &Connection, header: &Heade
     connection.follows_go_away.store(true, Ordering::Relaxed);
     (connection.phase() != Phase::Open || has_missed_the_leader(server, connection, header))
         && !header.to_bare_frame(Bytes::new()).is_one_way()
-        && connection.send(Frame::new(GO_AWAY).responding_to(header.opaque, header.serialization))
+        && connection
+            .send(ResponseStatus::GoAway.frame().responding_to(header.opaque, header.serialization))
 }
 
 /// A balancer's port leads to a follower while the replica that it prefers is down. If that replica

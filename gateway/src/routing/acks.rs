@@ -7,12 +7,10 @@ use std::collections::BTreeMap;
 
 use proto::{
     BrokerName, ConsumerGroup, ReceiptHandle, Topic, limits,
-    v2::{
-        self, AckMessageEntry, AckMessageRequest, AckMessageResponse, AckMessageResultEntry, Code,
-    },
+    v2::{self, AckMessageEntry, AckMessageRequest, AckMessageResponse, AckMessageResultEntry},
 };
 
-use crate::status::Refusal;
+use crate::status::{self, Refusal};
 
 /// Maximum broker groups in one request. A handle of a further one is invalid.
 const GROUPS: usize = 256;
@@ -94,7 +92,7 @@ impl Split {
                 statuses[index] = status;
             }
         }
-        let top = common(&statuses);
+        let top = status::common(&statuses);
         let entries =
             self.entries.into_iter().zip(statuses).map(|(entry, status)| AckMessageResultEntry {
                 message_id: entry.message_id,
@@ -120,20 +118,9 @@ fn part_statuses(part: &Part, response: Result<AckMessageResponse, Refusal>) -> 
     entries.map(|entry| entry.status.unwrap_or_else(|| top.clone())).collect()
 }
 
-/// The common status, or `MultipleResults` if the codes differ.
-fn common(statuses: &[v2::Status]) -> v2::Status {
-    match statuses {
-        [first, rest @ ..] if rest.iter().all(|status| status.code == first.code) => first.clone(),
-        _ => v2::Status {
-            code: Code::MultipleResults.into(),
-            message: "the entries have different results".to_owned(),
-        },
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use proto::{QueueId, QueueOffset, receipt_handle::group_hash};
+    use proto::{QueueId, QueueOffset, receipt_handle::group_hash, v2::Code};
 
     use super::*;
 

@@ -70,6 +70,36 @@ pub(crate) fn of_grpc(code: i32) -> i32 {
     Rejection::check(Some(status)).map_or_else(|rejection| rejection.code, |()| SUCCESS)
 }
 
+/// The status of a response that is no [`Rejection`].
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum ResponseStatus {
+    Success,
+    /// A pull or a pop has reached the end of its queues.
+    NoNewMessage,
+    /// A pull returns no message, but the queue may have more.
+    PullAgain,
+    /// The client must drop the messages that it has prefetched, and continue at another offset.
+    OffsetMoved,
+    /// The client must dial again, and repeat its request.
+    GoAway,
+}
+
+impl ResponseStatus {
+    pub(crate) fn code(self) -> i32 {
+        match self {
+            Self::Success => SUCCESS,
+            Self::NoNewMessage => PULL_NOT_FOUND,
+            Self::PullAgain => PULL_RETRY_IMMEDIATELY,
+            Self::OffsetMoved => PULL_OFFSET_MOVED,
+            Self::GoAway => GO_AWAY,
+        }
+    }
+
+    pub(crate) fn frame(self) -> Frame {
+        Frame::new(self.code())
+    }
+}
+
 /// A response that reports a failure.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Rejection {
@@ -92,6 +122,35 @@ impl Rejection {
 
     pub(crate) fn unavailable(remark: impl Display) -> Self {
         Self::new(SERVICE_NOT_AVAILABLE, remark)
+    }
+
+    pub(crate) fn forbidden(remark: impl Display) -> Self {
+        Self::new(NO_PERMISSION, remark)
+    }
+
+    pub(crate) fn topic_not_found(remark: impl Display) -> Self {
+        Self::new(TOPIC_NOT_EXIST, remark)
+    }
+
+    pub(crate) fn group_not_found(remark: impl Display) -> Self {
+        Self::new(SUBSCRIPTION_GROUP_NOT_EXIST, remark)
+    }
+
+    /// A query has no result.
+    pub(crate) fn not_found(remark: impl Display) -> Self {
+        Self::new(QUERY_NOT_FOUND, remark)
+    }
+
+    pub(crate) fn consumer_offline(remark: impl Display) -> Self {
+        Self::new(CONSUMER_NOT_ONLINE, remark)
+    }
+
+    pub(crate) fn invalid_subscription(remark: impl Display) -> Self {
+        Self::new(SUBSCRIPTION_PARSE_FAILED, remark)
+    }
+
+    pub(crate) fn unknown_subscription(remark: impl Display) -> Self {
+        Self::new(SUBSCRIPTION_NOT_EXIST, remark)
     }
 
     /// A generic failure, for which RocketMQ has no better code either.
@@ -117,6 +176,14 @@ impl Rejection {
 
     pub(crate) fn is_unavailable(&self) -> bool {
         self.code == SERVICE_NOT_AVAILABLE
+    }
+
+    pub(crate) fn is_forbidden(&self) -> bool {
+        self.code == NO_PERMISSION
+    }
+
+    pub(crate) fn is_not_found(&self) -> bool {
+        self.code == QUERY_NOT_FOUND
     }
 
     pub(crate) fn is_busy(&self) -> bool {

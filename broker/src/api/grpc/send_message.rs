@@ -2,7 +2,7 @@
 
 use gateway::{Caller, LeaderError};
 use proto::SendMessageRequest;
-use proto::v2::{Code, SendMessageResponse, SendResultEntry, Status};
+use proto::v2::{SendMessageResponse, SendResultEntry, Status};
 
 use crate::api::adapter::BrokerAdapter;
 use crate::{api::status, operations::Broker, operations::messages::Sent};
@@ -27,8 +27,7 @@ impl BrokerAdapter {
 
 fn stored(broker: &Broker, sent: Vec<Sent>) -> SendMessageResponse {
     let entry = |sent: Sent| SendResultEntry {
-        // The response's own status has the text; it is not repeated for each message.
-        status: Some(Status { code: Code::Ok.into(), message: String::new() }),
+        status: Some(status::entry_ok()),
         message_id: sent.message_id,
         offset: sent.offset.map_or(0, |offset| i64::try_from(offset.0).unwrap_or(i64::MAX)),
         transaction_id: sent.transaction.map(|id| id.to_string()).unwrap_or_default(),

@@ -15,7 +15,7 @@ use serde_json::json;
 use super::{members::MESSAGE_MODELS, routes::readable_queues};
 use crate::{
     remoting::call::{Call, Outcome, json, on_topic},
-    status::remoting::{CONSUMER_NOT_ONLINE, Rejection},
+    status::remoting::Rejection,
 };
 
 /// The queue id that means all queues of a broker.
@@ -59,10 +59,7 @@ pub(in crate::remoting) async fn query(call: &mut Call) -> Outcome {
         let members = call.at(&broker, Operation::Consumers(group.to_string())).await?.clients;
         let ids: BTreeSet<String> = members.into_iter().map(|client| client.client_id).collect();
         let index = ids.iter().position(|id| *id == request.client_id).ok_or_else(|| {
-            Rejection::new(
-                CONSUMER_NOT_ONLINE,
-                format!("the client is not a member of {group} yet"),
-            )
+            Rejection::consumer_offline(format!("the client is not a member of {group} yet"))
         })?;
         allocate(&request.strategy_name, readable_queues(call, &topic).await?, index, ids.len())?
     };

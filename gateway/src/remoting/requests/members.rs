@@ -19,10 +19,7 @@ use crate::{
         call::{Call, Outcome, json, success},
         clients::membership,
     },
-    status::{
-        Refusal,
-        remoting::{CONSUMER_NOT_ONLINE, Rejection, SUBSCRIPTION_PARSE_FAILED},
-    },
+    status::{Refusal, remoting::Rejection},
 };
 
 /// The constants of RocketMQ's enums, in order: the C++ client sends their ordinals.
@@ -86,7 +83,7 @@ fn filter_type(expression_type: &str) -> Option<FilterType> {
 pub(super) fn check_expression_type(name: &str) -> Result<(), Rejection> {
     filter_type(name).map(drop).ok_or_else(|| {
         let remark = format!("the expression type {name:?} is not supported; use TAG or SQL92");
-        Rejection::new(SUBSCRIPTION_PARSE_FAILED, remark)
+        Rejection::invalid_subscription(remark)
     })
 }
 
@@ -203,10 +200,7 @@ pub(in crate::remoting) async fn consumer_ids(call: &mut Call) -> Outcome {
     let ids: BTreeSet<String> = members.into_iter().map(|client| client.client_id).collect();
     if ids.is_empty() {
         // With an empty list, a member whose heartbeat is still to come would drop its queues.
-        return Err(Rejection::new(
-            CONSUMER_NOT_ONLINE,
-            format!("consumer group {group} has no members"),
-        ));
+        return Err(Rejection::consumer_offline(format!("consumer group {group} has no members")));
     }
     Ok(json(&json!({ "consumerIdList": ids })))
 }

@@ -14,7 +14,7 @@ use crate::{
         call::{Call, Outcome, on_topic, success, wire},
         connection::{Change, Phase},
     },
-    status::remoting::{QUERY_NOT_FOUND, Rejection},
+    status::remoting::Rejection,
 };
 
 const READ: Actions = Actions::SUB.or(Actions::GET);
@@ -32,9 +32,10 @@ pub(in crate::remoting) async fn query(call: &mut Call) -> Outcome {
     let query =
         classic::QueryOffset { group: group.to_string(), queue: wire(&queue), zero_if_young };
     let key = (group, call.broker_group().await?, queue);
-    let offset = call.at(&key.1, Operation::QueryOffset(query)).await?.offset.ok_or_else(|| {
-        Rejection::new(QUERY_NOT_FOUND, "the consumer group has no offset in this queue")
-    })?;
+    let offset =
+        call.at(&key.1, Operation::QueryOffset(query)).await?.offset.ok_or_else(|| {
+            Rejection::not_found("the consumer group has no offset in this queue")
+        })?;
     call.connection
         .cursor(&key, |cursor| (cursor.told, cursor.stored) = (Some(offset), Some(offset)));
     Ok(success().with("offset", offset))

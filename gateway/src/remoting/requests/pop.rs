@@ -18,7 +18,6 @@ use proto::{
     clock::{self, millis},
     limits,
     receipt_handle::group_hash,
-    remoting::Frame,
     users::Permission,
 };
 
@@ -32,7 +31,7 @@ use crate::{
     },
     status::{
         Overload,
-        remoting::{PULL_NOT_FOUND, Rejection, SUCCESS},
+        remoting::{Rejection, ResponseStatus},
     },
 };
 
@@ -84,7 +83,10 @@ pub(in crate::remoting) async fn pop(call: &mut Call) -> Outcome {
         () = call.connection.reached(Phase::Released) => Vec::new(),
     };
     let now = clock::wall_now().0;
-    let response = Frame::new(if messages.is_empty() { PULL_NOT_FOUND } else { SUCCESS })
+    let status =
+        if messages.is_empty() { ResponseStatus::NoNewMessage } else { ResponseStatus::Success };
+    let response = status
+        .frame()
         .with("popTime", now)
         .with("invisibleTime", invisible_ms)
         .with("reviveQid", 0)

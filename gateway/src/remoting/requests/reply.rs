@@ -15,7 +15,7 @@ use crate::{
         call::{Call, Outcome, on_topic, success},
         request_code::{PUSH_REPLY_MESSAGE_TO_CLIENT, field_name},
     },
-    status::remoting::{Rejection, SUCCESS},
+    status::remoting::{Rejection, ResponseStatus},
 };
 
 /// Long and short names of the fields that are passed on.
@@ -73,7 +73,7 @@ pub(in crate::remoting) async fn reply(call: &mut Call) -> Outcome {
     });
     let relay = Relay { client_id: to.to_owned(), group: String::new(), request };
     match push(call, &broker, relay).await? {
-        Some(response) if response.code == SUCCESS => Ok(success()
+        Some(response) if response.code == ResponseStatus::Success.code() => Ok(success()
             .with("msgId", Ticket::message_id(host, 0))
             .with(properties::REGION, properties::DEFAULT_REGION)
             .with(properties::TRACE_ON, true)

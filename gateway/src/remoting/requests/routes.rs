@@ -26,10 +26,7 @@ use crate::{
         number_keys::json_for,
         server::reply_cluster,
     },
-    status::{
-        Refusal,
-        remoting::{Rejection, TOPIC_NOT_EXIST},
-    },
+    status::{Refusal, remoting::Rejection},
 };
 
 /// The version ordinal of Java 4.9.8, which names the broker in its requests.
@@ -58,7 +55,7 @@ pub(in crate::remoting) async fn route(call: &mut Call) -> Outcome {
         name => {
             // An invalid name is a topic that does not exist: producers then try the template.
             let topic =
-                remoting::topic(&name).map_err(|error| Rejection::new(TOPIC_NOT_EXIST, error))?;
+                remoting::topic(&name).map_err(|error| Rejection::topic_not_found(error))?;
             let actions = Actions::PUB
                 .or(Actions::SUB)
                 .or(Actions::GET)
@@ -73,7 +70,7 @@ pub(in crate::remoting) async fn route(call: &mut Call) -> Outcome {
     shares.retain(|share| call.server.leaders.is_available(&share.group));
     if shares.is_empty() {
         // As from RocketMQ. Clients keep their last route.
-        return Err(Rejection::new(TOPIC_NOT_EXIST, "no broker group of the topic is available"));
+        return Err(Rejection::topic_not_found("no broker group of the topic is available"));
     }
     let several = call.server.leaders.view().groups().len() > 1;
     let names_broker = call.frame.language == "JAVA" && call.frame.version >= NAMES_BROKER;
@@ -142,8 +139,7 @@ async fn template(call: &mut Call) -> Result<Vec<Share>, Rejection> {
     };
     // Go would keep the empty route for a topic that is created a moment later.
     if queues == 0 && call.frame.language == "GO" {
-        return Err(Rejection::new(
-            TOPIC_NOT_EXIST,
+        return Err(Rejection::topic_not_found(
             "topics are not created on use: auto_create_topics is off",
         ));
     }

@@ -6,10 +6,7 @@ use proto::{
     users::Permission,
 };
 
-use crate::{
-    remoting::call::Call,
-    status::remoting::{NO_PERMISSION, Rejection},
-};
+use crate::{remoting::call::Call, status::remoting::Rejection};
 
 /// The queue of the message, and its offset unless it is a half message. `None` if there is no such
 /// message. Tickets can be guessed, so continue with [`authorize_found`] or [`not_found`].
@@ -75,5 +72,5 @@ pub(in crate::remoting) fn not_found(call: &Call, plain: Rejection) -> Rejection
 }
 
 fn missing_or_forbidden() -> Rejection {
-    Rejection::new(NO_PERMISSION, "no message has this id, or the user has no permission for it")
+    Rejection::forbidden("no message has this id, or the user has no permission for it")
 }

@@ -35,7 +35,7 @@ use crate::{
         connection::Change,
         permit::Permit,
     },
-    status::remoting::{PULL_OFFSET_MOVED, Rejection},
+    status::remoting::{Rejection, ResponseStatus},
 };
 
 /// Bits of a pull's sysFlag.
@@ -168,7 +168,7 @@ fn parse(call: &mut Call, header: &Header) -> Result<Parsed, Rejection> {
 async fn to_start(call: &Call, broker: &BrokerName, queue: &Queue) -> Outcome {
     let bounds = classic::Bounds { queue: wire(queue), time_ms: None };
     let bounds = call.at(broker, Operation::Bounds(bounds)).await?;
-    Ok(pending::header(PULL_OFFSET_MOVED, &bounds, bounds.min_offset))
+    Ok(pending::header(ResponseStatus::OffsetMoved, &bounds, bounds.min_offset))
 }
 
 /// See [`crate::Local::defer_commit`].

@@ -25,10 +25,7 @@ use crate::{
     },
     status::{
         Refusal,
-        remoting::{
-            PULL_NOT_FOUND, PULL_OFFSET_MOVED, PULL_RETRY_IMMEDIATELY, Rejection,
-            SUBSCRIPTION_NOT_EXIST, SUCCESS,
-        },
+        remoting::{Rejection, ResponseStatus},
     },
 };
 
@@ -148,7 +145,7 @@ impl PendingPull {
             Ok(pulled)
                 if self.is_outdated() && pulled.as_ref().is_none_or(|it| !it.response.moved) =>
             {
-                Ok(self.nothing(PULL_RETRY_IMMEDIATELY))
+                Ok(self.nothing(ResponseStatus::PullAgain))
             }
             Ok(None) => return Some(self),
             Ok(Some(pulled)) if !pulled.records.is_empty() && connection.is_congested() => {
@@ -165,7 +162,7 @@ impl PendingPull {
                     && !rejection.is_busy()
                     && Instant::now() + DEADLINE_MARGIN > self.request.deadline =>
             {
-                Ok(self.nothing(PULL_NOT_FOUND))
+                Ok(self.nothing(ResponseStatus::NoNewMessage))
             }
             Err(rejection) => Err(rejection),
         };
@@ -175,7 +172,7 @@ impl PendingPull {
 
     async fn after_congestion(&self) -> Frame {
         tokio::time::sleep(CONGESTION_DELAY).await;
-        self.nothing(PULL_RETRY_IMMEDIATELY)
+        self.nothing(ResponseStatus::PullAgain)
     }
 
     /// See [`LocalPull::wake_on_change`].
@@ -187,7 +184,7 @@ impl PendingPull {
     pub(super) fn cancel(&self) {
         // After any other response the client pulls again at once, and that pull could be lost.
         self.call.respond(match self.call.connection.follows_go_away.load(Ordering::Relaxed) {
-            true => Ok(self.nothing(PULL_NOT_FOUND)),
+            true => Ok(self.nothing(ResponseStatus::NoNewMessage)),
             false => Err(Rejection::unavailable("this node is closing the connection; pull again")),
         });
     }
@@ -279,16 +276,16 @@ impl PendingPull {
         if response.no_subscription {
             let remark =
                 "the group's current subscription is not known yet; it comes with a heartbeat";
-            return Err(Rejection::new(SUBSCRIPTION_NOT_EXIST, remark));
+            return Err(Rejection::unknown_subscription(remark));
         }
         let next = response.offset.unwrap_or(self.request.offset.0);
-        let code = match (records.is_empty(), response.moved, next > self.request.offset.0) {
-            (false, ..) => SUCCESS,
-            (true, true, _) => PULL_OFFSET_MOVED,
-            (true, false, true) => PULL_RETRY_IMMEDIATELY,
-            (true, false, false) => PULL_NOT_FOUND,
+        let status = match (records.is_empty(), response.moved, next > self.request.offset.0) {
+            (false, ..) => ResponseStatus::Success,
+            (true, true, _) => ResponseStatus::OffsetMoved,
+            (true, false, true) => ResponseStatus::PullAgain,
+            (true, false, false) => ResponseStatus::NoNewMessage,
         };
-        let frame = header(code, &response, next).with_body(records);
+        let frame = header(status, &response, next).with_body(records);
         let DetachedCall { server, connection, .. } = &self.call;
         let reaches_replicas = server.config.route == RemotingRoute::Broker
             && !server.is_balanced(connection.listener);
@@ -298,8 +295,8 @@ impl PendingPull {
         })
     }
 
-    fn nothing(&self, code: i32) -> Frame {
-        header(code, &Response::default(), self.request.offset.0)
+    fn nothing(&self, status: ResponseStatus) -> Frame {
+        header(status, &Response::default(), self.request.offset.0)
     }
 }
 
@@ -317,8 +314,9 @@ fn check_topic(request: &ClassicPull, response: &mut Response) -> Option<u32> {
     Some(found)
 }
 
-pub(super) fn header(code: i32, pulled: &Response, next: u64) -> Frame {
-    Frame::new(code)
+pub(super) fn header(status: ResponseStatus, pulled: &Response, next: u64) -> Frame {
+    status
+        .frame()
         .with(SUGGESTED_BROKER, 0)
         .with("nextBeginOffset", next)
         .with("minOffset", pulled.min_offset)
