@@ -12,15 +12,13 @@ use std::{
 };
 
 use bytes::Bytes;
-use proto::{
-    BrokerName, ConsumerGroup, Queue,
-    remoting::{Frame, Header},
-};
+use proto::remoting::{Frame, Header};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     time::timeout,
 };
 
+use super::cursor::{Cursor, CursorKey};
 use crate::{
     capacity::account::{Account, Charge},
     status::remoting::Rejection,
@@ -36,32 +34,6 @@ const ITEM_OVERHEAD: usize = 256;
 const CURSORS: usize = 32_768;
 
 static NEXT_ID: AtomicU64 = AtomicU64::new(1);
-
-/// A queue of a broker group, as read by one consumer group.
-pub(super) type CursorKey = (ConsumerGroup, BrokerName, Queue);
-
-/// What a connection has done in the queue of one [`CursorKey`].
-#[derive(Debug, Default)]
-pub(super) struct Cursor {
-    pub(super) has_pulled: bool,
-    /// Where the last response ended, and the id of its topic.
-    pub(super) read: Option<(u64, u32)>,
-    /// The topic that its offsets belong to. Another one that takes the name replaces it only once
-    /// the client has taken an offset in that.
-    pub(super) topic_id: Option<u32>,
-    /// The version of the topic's route at which a leader last confirmed `topic_id`.
-    pub(super) confirmed_route: Option<u64>,
-    /// Commits for a deleted topic since the last pull.
-    pub(super) stale_commits: u8,
-    /// [`Connection::filter_epoch`] at the last pull.
-    pub(super) filter_epoch: u32,
-    /// The offset that the client was told to continue at since its last pull.
-    pub(super) told: Option<u64>,
-    /// The last commit that was piggybacked on a pull.
-    pub(super) last_commit: Option<(u64, Instant)>,
-    /// The offset that was last committed or queried, unless a pull has carried another since.
-    pub(super) stored: Option<u64>,
-}
 
 /// An encoded frame, or several that have no bodies.
 #[derive(Debug)]

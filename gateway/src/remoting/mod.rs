@@ -11,6 +11,7 @@
 //! | `sends` | the send path |
 //! | `requests`, `admin` | the other handlers for clients, and for tools |
 //! | `call`, `connection`, `server` | the state of one request, one connection, and all of them |
+//! | `cursor` | a connection's pulls and commits in one queue |
 //! | `clients`, `links` | the clients at this access point, and their reports to leaders |
 
 mod admin;
@@ -20,6 +21,7 @@ mod clients;
 mod compression;
 mod config;
 mod connection;
+mod cursor;
 mod dispatch;
 pub(crate) mod latency;
 mod leaders;

@@ -23,7 +23,7 @@ const SUBSCRIPTION_TIMEOUT: Duration = Duration::from_secs(2);
 /// Clients are not sent to a follower that has not responded for this long.
 const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The state of a classic pull.
+/// An [`OpenPull`], and the checks of its filter that only a classic pull needs.
 #[derive(Debug, Default)]
 pub(crate) struct ClassicPullState {
     /// `None` until the leader has found its topic and its filter.

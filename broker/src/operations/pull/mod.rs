@@ -1,4 +1,33 @@
 //! Pulls, which change no state. Any replica serves those of classic clients; see decision 31.
+//!
+//! A pull's state belongs to its caller, which advances it until it is [`Step::Done`]. For a gRPC
+//! pull, that state is an `OpenPull`. A classic pull wraps it in a [`ClassicPullState`], which also
+//! follows the consumer group's filter. `gateway/src/remoting/requests/pull/mod.rs` describes the
+//! whole life of a classic pull, of which these are the states in the broker:
+//!
+//! ```text
+//!                     Opening
+//!                        │ the topic and the filter are known
+//!                        ▼
+//!    ┌── no entry ── Scanning ── a result, but unconfirmed ──┐
+//!    ▼               ▲ │ ▲  ▲                                ▼
+//! Waiting ── woken ──┘ │ │  └───────── confirmed ─────── Confirming
+//!              entries │ │ no message matches, and the pull may wait
+//!                      ▼ │
+//!                    Reading ──▶ Done
+//! ```
+//!
+//! A pull takes a ticket when it opens. It is confirmed once this replica has applied everything
+//! that was committed before that ticket. The pull then scans again, so it never reports the end of
+//! a queue before an acknowledged message. If that scan finds an invalid offset, or no entry at the
+//! end of the wait, the pull is done without a read.
+//!
+//! There are three shortcuts. A full batch for a classic client usually needs no confirmation while
+//! the state is fresh, because committed messages never change. The leader reads while it confirms.
+//! With `read.mode = follower`, a follower confirms nothing.
+//!
+//! A follower fails a pull with `NotLeader` when only the leader can decide: the offset is beyond its
+//! end of the queue, a reset is pending, or the confirmation fails. The gateway then forwards it.
 
 mod classic;
 pub(crate) mod output;

@@ -42,15 +42,15 @@ pub struct Pulled {
 
 /// A pull that has not responded yet.
 #[derive(Debug)]
-pub(crate) struct OpenPull {
+pub(super) struct OpenPull {
     /// Its offset moves past the entries that do not match.
-    pub(crate) pull: Pull,
+    pub(super) pull: Pull,
     /// The offset that was requested.
     began: QueueOffset,
     /// Limits the messages, once decompressed, unless the first alone is larger.
     max_bytes: u64,
-    pub(crate) source: Source,
-    pub(crate) origin: TopicOrigin,
+    pub(super) source: Source,
+    pub(super) origin: TopicOrigin,
     /// A full batch needs no confirmation while the state is fresh.
     pub(super) trusts_backlog: bool,
     /// Until the state is known to hold everything that was committed when the pull arrived.

@@ -2,32 +2,30 @@
 
 use std::time::Duration;
 
-use proto::{
-    BrokerName, ConsumerGroup, Queue,
-    admin::{Error, GroupProgressRequest, error::Fate},
-};
+use proto::admin::{Error, GroupProgressRequest, error::Fate};
 use serde_json::{Value, json};
 use tonic::Request;
 
 use crate::{
     admin::audit::{Record, UNKNOWN},
-    remoting::call::{Call, Outcome},
+    remoting::{
+        call::{Call, Outcome},
+        cursor::CursorKey,
+    },
 };
 
 const OPERATION: &str = "UpdateConsumerOffset";
 /// For reading the old offset. Clients wait 3 s for a commit.
 const READ_TIMEOUT: Duration = Duration::from_millis(500);
 
-type Key = (ConsumerGroup, BrokerName, Queue);
-
 /// Runs `commit`, which stores `offset`.
 pub(super) async fn audited(
     call: &Call,
-    key: &Key,
+    key: &CursorKey,
     offset: u64,
     commit: impl Future<Output = Outcome>,
 ) -> Outcome {
-    let (group, broker, queue) = key;
+    let CursorKey { group, broker, queue } = key;
     let at_queue = |offset: Value| json!({ broker.as_str(): { queue.id.0.to_string(): offset } });
     let old = committed(call, key).await.unwrap_or_else(|| UNKNOWN.into());
     let mut record =
@@ -45,7 +43,8 @@ pub(super) async fn audited(
 }
 
 /// Read through the admin service, because a classic offset query may move retries.
-async fn committed(call: &Call, (group, broker, queue): &Key) -> Option<Value> {
+async fn committed(call: &Call, key: &CursorKey) -> Option<Value> {
+    let CursorKey { group, broker, queue } = key;
     // The progress does not list the logical queues of a static topic.
     if call.frame.field("bname").is_some_and(|name| name != broker.as_str()) {
         return None;

@@ -1,7 +1,7 @@
 //! Offsets of consumer groups and of queues.
 
 use proto::{
-    BrokerName, ConsumerGroup, Queue, QueueId, QueueOffset,
+    ConsumerGroup, Queue, QueueId, QueueOffset,
     acl::Actions,
     classic::{self, Response, commit::Rewind, request::Operation},
     remoting::{self, Frame, Header},
@@ -13,6 +13,7 @@ use crate::{
     remoting::{
         call::{Call, Outcome, on_topic, success, wire},
         connection::{Change, Phase},
+        cursor::CursorKey,
     },
     status::remoting::Rejection,
 };
@@ -31,13 +32,12 @@ pub(in crate::remoting) async fn query(call: &mut Call) -> Outcome {
         call.frame.field("setZeroIfNotFound").is_none_or(|it| it.eq_ignore_ascii_case("true"));
     let query =
         classic::QueryOffset { group: group.to_string(), queue: wire(&queue), zero_if_young };
-    let key = (group, call.broker_group().await?, queue);
+    let key = CursorKey { group, broker: call.broker_group().await?, queue };
     let offset =
-        call.at(&key.1, Operation::QueryOffset(query)).await?.offset.ok_or_else(|| {
+        call.at(&key.broker, Operation::QueryOffset(query)).await?.offset.ok_or_else(|| {
             Rejection::not_found("the consumer group has no offset in this queue")
         })?;
-    call.connection
-        .cursor(&key, |cursor| (cursor.told, cursor.stored) = (Some(offset), Some(offset)));
+    call.connection.cursor(&key, |cursor| cursor.note_query(offset));
     Ok(success().with("offset", offset))
 }
 
@@ -64,15 +64,16 @@ pub(in crate::remoting) fn repeated_update(call: &mut Call, header: &Header) -> 
     let offset = header.field("commitOffset")?.parse().ok()?;
     let topic = remoting::topic(header.field("topic")?).ok()?;
     let queue = Queue { topic, id: QueueId(header.field("queueId")?.parse().ok()?) };
-    let key = (header.field("consumerGroup")?.parse().ok()?, broker.clone(), queue);
+    let group = header.field("consumerGroup")?.parse().ok()?;
+    let key = CursorKey { group, broker: broker.clone(), queue };
     let is_repeated = !call.connection.has_change(header)
         && call.server.leaders.replica_of(broker)?.is_committed(
-            &key.0,
-            &key.2,
+            &key.group,
+            &key.queue,
             QueueOffset(offset),
         )
-        && call.connection.cursor(&key, |cursor| cursor.stored == Some(offset));
-    is_repeated.then(|| authorize_update(call, &key.0, &key.2).map(|()| success()))
+        && call.connection.cursor(&key, |cursor| cursor.is_stored(offset));
+    is_repeated.then(|| authorize_update(call, &key.group, &key.queue).map(|()| success()))
 }
 
 /// Stores an offset, whether it is ahead of the group's or behind it, or responds why not.
@@ -81,17 +82,17 @@ pub(in crate::remoting) async fn update(call: &mut Call, change: Option<Change>)
     let queue = call.queue()?;
     authorize_update(call, &group, &queue)?;
     let offset: u64 = call.required("commitOffset")?;
-    let key = (group, call.broker_group().await?, queue);
+    let key = CursorKey { group, broker: call.broker_group().await?, queue };
     if let Some(change) = &change {
         change.await_turn().await;
     }
     topic_origin::check_commit(call, &key, offset).await?;
     let has_pulled = call.connection.cursor(&key, |cursor| {
-        cursor.stored = None;
-        cursor.has_pulled
+        cursor.begin_commit();
+        cursor.has_pulled()
     });
     let is_consumer =
-        has_pulled || call.server.clients.is_member(call.connection.id, key.0.as_str());
+        has_pulled || call.server.clients.is_member(call.connection.id, key.group.as_str());
     if is_awaited(&call.frame) && !is_consumer {
         let commit = Box::pin(store(call, &key, offset, is_consumer));
         return Box::pin(commit_audit::audited(call, &key, offset, commit)).await;
@@ -101,18 +102,13 @@ pub(in crate::remoting) async fn update(call: &mut Call, change: Option<Change>)
 
 /// The first call to the leader can only advance the offset, so it is harmless if it is repeated or
 /// arrives late. A second call moves the offset back.
-async fn store(
-    call: &Call,
-    key: &(ConsumerGroup, BrokerName, Queue),
-    offset: u64,
-    is_consumer: bool,
-) -> Outcome {
+async fn store(call: &Call, key: &CursorKey, offset: u64, is_consumer: bool) -> Outcome {
     let is_awaited = is_awaited(&call.frame);
     let commit = |rewind: Rewind| {
-        let group = key.0.to_string();
-        let queue = wire(&key.2);
+        let group = key.group.to_string();
+        let queue = wire(&key.queue);
         let commit = classic::Commit { group, queue, offset, rewind: rewind.into() };
-        call.at(&key.1, Operation::Commit(commit))
+        call.at(&key.broker, Operation::Commit(commit))
     };
     let mut stored = commit(Rewind::Never).await?;
     // A tool may replace a reset, and a consumer must follow it. A leader of an older release
@@ -134,7 +130,7 @@ async fn store(
             stored.offset()
         )));
     }
-    call.connection.cursor(key, |cursor| cursor.stored = Some(offset));
+    call.connection.cursor(key, |cursor| cursor.end_commit(offset));
     Ok(success())
 }
 

@@ -14,24 +14,21 @@ use crate::{
     remoting::{
         call::Call,
         client_reset::client_reset,
-        connection::{Connection, CursorKey},
+        connection::Connection,
+        cursor::{Cursor, CursorKey, Origin},
         server::Server,
     },
     status::remoting::Rejection,
 };
 
-/// Clients commit every 5 s, and repeat a failed pull after 3 s. Java must not get a reset both from
-/// a pull and from a request: that can freeze its offset.
-const COMMITS_UNTIL_STUCK: u8 = 2;
-
 /// Whether this node can tell without a leader that a commit belongs to the topic as it is now.
 pub(super) fn is_current(server: &Server, connection: &Connection, key: &CursorKey) -> bool {
-    let (origin, confirmed) = connection.cursor(key, |it| (it.topic_id, it.confirmed_route));
-    let Some(origin) = origin else { return true };
-    let (_, broker, queue) = key;
+    let Origin { topic_id, confirmed_route, .. } = connection.cursor(key, |it| it.origin());
+    let Some(origin) = topic_id else { return true };
+    let CursorKey { broker, queue, .. } = key;
     match server.leaders.replica_of(broker) {
         Some(replica) => replica.topic_id(&queue.topic).is_none_or(|id| id == origin),
-        None => confirmed.is_some() && confirmed == route_version(server, key),
+        None => confirmed_route.is_some() && confirmed_route == route_version(server, key),
     }
 }
 
@@ -46,24 +43,20 @@ pub(super) async fn check_commit(
     if !is_stale(server, connection, key, offset, caller.deadline).await? {
         return Ok(());
     }
-    let is_stuck = connection.cursor(key, |cursor| {
-        cursor.stale_commits = cursor.stale_commits.saturating_add(1);
-        cursor.stale_commits == COMMITS_UNTIL_STUCK && cursor.told.is_none()
-    });
+    let is_stuck = connection.cursor(key, Cursor::note_stale_commit);
     if is_stuck {
-        let (group, broker, queue) = key;
+        let CursorKey { group, broker, queue } = key;
         let start = [(queue.id, QueueOffset(0))];
-        connection.cursor(key, |cursor| cursor.told = Some(0));
         connection
             .send(client_reset(&frame.language, group, broker, &queue.topic, &start).one_way());
     }
     Err(refusal(key, offset))
 }
 
-pub(super) fn refusal((_, _, queue): &CursorKey, offset: u64) -> Rejection {
+pub(super) fn refusal(key: &CursorKey, offset: u64) -> Rejection {
     Rejection::invalid(format!(
         "offset {offset} belongs to a deleted topic; pull from the new {} before committing",
-        queue.topic
+        key.queue.topic
     ))
 }
 
@@ -78,7 +71,7 @@ pub(super) async fn is_stale(
     if is_current(server, connection, key) {
         return Ok(false);
     }
-    let (origin, told) = connection.cursor(key, |it| (it.topic_id, it.told));
+    let Origin { topic_id: origin, told, .. } = connection.cursor(key, |it| it.origin());
     // The client was sent to this offset of the new topic.
     if told == Some(offset) {
         return Ok(false);
@@ -91,7 +84,7 @@ pub(super) async fn is_stale(
         id = topic_id_at(server, key, 0, deadline).await?;
     }
     if id == origin {
-        connection.cursor(key, |cursor| cursor.confirmed_route = version);
+        connection.cursor(key, |cursor| cursor.confirm_origin(version));
     }
     // Without a message, the offset is beyond the queue's end or passes over nothing.
     Ok(id.is_some() && id != origin)
@@ -100,10 +93,11 @@ pub(super) async fn is_stale(
 /// Asks the leader which topic the message at an offset belongs to.
 async fn topic_id_at(
     server: &Server,
-    (_, broker, queue): &CursorKey,
+    key: &CursorKey,
     offset: u64,
     deadline: Instant,
 ) -> Result<Option<u32>, Rejection> {
+    let CursorKey { broker, queue, .. } = key;
     let query = Query {
         topic: queue.topic.to_string(),
         by: Some(By::Offset(offset)),
@@ -118,6 +112,6 @@ async fn topic_id_at(
 }
 
 /// A topic that is created again has another one.
-fn route_version(server: &Server, (_, _, queue): &CursorKey) -> Option<u64> {
-    server.leaders.view().topic(&queue.topic).map(|route| route.version)
+fn route_version(server: &Server, key: &CursorKey) -> Option<u64> {
+    server.leaders.view().topic(&key.queue.topic).map(|route| route.version)
 }

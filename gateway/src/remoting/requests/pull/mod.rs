@@ -1,4 +1,54 @@
-//! Pulls, and the commits piggybacked on them.
+//! Classic pulls, and the commits piggybacked on them.
+//!
+//! A replica serves the pulls of its own clients from its own log, also as a follower (decision 31).
+//! A pull that this node cannot serve is forwarded to the leader.
+//!
+//! # Ownership
+//!
+//! One [`PendingPull`] owns all state of a pull, so dropping it cancels the pull. It is never
+//! shared: it moves between the future that runs it and the connection's [`ParkedPulls`].
+//!
+//! ```text
+//! PendingPull                 the request, its permit, and the address of its response
+//! └─ BrokerPull               its place among the queue's waiters (a `dyn LocalPull`)
+//!    └─ ClassicPullState      whether the consumer group's filter is still current
+//!       └─ OpenPull           the scan position, the replica's role, the confirmation
+//! ```
+//!
+//! The last three are in the `broker` crate, whose `operations::pull` describes the read itself.
+//!
+//! The connection's [`Cursor`](crate::remoting::cursor::Cursor) is no part of a pull: it links one
+//! pull to the next. A pull copies its context from the cursor when it begins, and reports to the
+//! cursor when it has read.
+//!
+//! # States
+//!
+//! ```text
+//!             parsed and authorized
+//!                      │
+//!                      ▼        no replica here may serve it
+//!         ┌───────▶ Beginning ────────────────────────────────┐
+//! Restart │            │                                      │
+//!         │            ▼              Forward                 ▼
+//!         └──────── Reading ────────────────────────────▶ Forwarded
+//!                   │  ▲  │                                   │
+//!           Waiting │  │  └────────── Done ────────────┐      │ the leader
+//!                   ▼  │ woken, or its wait has ended  ▼      │ responds
+//!                   Parked ──────────────────────▶ Responded ◀┘
+//!                          its permission is revoked
+//! ```
+//!
+//! `Restart`, `Forward`, `Waiting` and `Done` are the broker's
+//! [`PullStep`](crate::local::pull::PullStep)s. A pull restarts when this node gains or loses the
+//! leadership. It also begins again, once, if the leader sends the client to the offset that it was
+//! just sent to. A parked pull has no task. A forwarded pull keeps its task, and waits at the leader.
+//!
+//! Three events end a pull without messages:
+//!
+//! - The connection is released. This ends a pull in any state.
+//! - A heartbeat replaces a filter of the connection. The old filter could skip messages, so the
+//!   client is told to pull again. A parked pull notices the change when it next runs.
+//! - The client reads its responses too slowly. It is told to pull again after a delay.
 
 mod parked;
 mod pending;
@@ -33,6 +83,7 @@ use crate::{
     remoting::{
         call::{Call, Outcome, on_topic, parse_field, refuse_field, required_field, wire},
         connection::Change,
+        cursor::CursorKey,
         permit::Permit,
     },
     status::remoting::{Rejection, ResponseStatus},
@@ -45,9 +96,6 @@ const HAS_SUBSCRIPTION: i32 = 4;
 const CLASS_FILTER: i32 = 8;
 /// The `requestSource` with which RocketMQ's proxy has the broker keep broadcast offsets.
 const PROXY_FOR_BROADCAST: &str = "1";
-/// At most one piggybacked commit per queue is sent in this interval. Clients send their latest
-/// offset every 5 s, and when they release the queue.
-const COMMIT_INTERVAL: Duration = Duration::from_millis(100);
 /// Responses of this size are written before the next pull is read, so that the client decodes one
 /// while this node builds the next.
 const WRITE_AFTER_BYTES: usize = 16 << 10;
@@ -66,6 +114,12 @@ struct Parsed {
     is_negative: bool,
     commit: Option<u64>,
     share: Option<Box<PollShare>>,
+}
+
+/// A piggybacked commit, with its place among the connection's commits.
+struct Commit {
+    offset: u64,
+    change: Change,
 }
 
 impl Pulls {
@@ -90,7 +144,8 @@ impl Pulls {
         permit.begin_poll(request.filter_bytes());
         let parked =
             self.parked.get_or_insert_with(|| ParkedPulls::spawn(&call.server, &call.connection));
-        let with_change = |offset| (offset, call.connection.begin_change(call.sequence, header));
+        let with_change =
+            |offset| Commit { offset, change: call.connection.begin_change(call.sequence, header) };
         if let Some(broker) = call.own_group(header).filter(|_| !is_negative).cloned() {
             let is_deferred = |offset| {
                 !call.connection.has_change(header)
@@ -174,7 +229,7 @@ async fn to_start(call: &Call, broker: &BrokerName, queue: &Queue) -> Outcome {
 /// See [`crate::Local::defer_commit`].
 fn defer_commit(call: &Call, broker: &BrokerName, pull: &ClassicPull, offset: u64) -> bool {
     let local = call.server.leaders.replica_of(broker);
-    let key = (pull.group.clone(), broker.clone(), pull.queue.clone());
+    let key = CursorKey::of_pull(broker, pull);
     local.is_some_and(|local| {
         topic_origin::is_current(&call.server, &call.connection, &key)
             && local.defer_commit(pull, QueueOffset(offset))
@@ -183,30 +238,17 @@ fn defer_commit(call: &Call, broker: &BrokerName, pull: &ClassicPull, offset: u6
 
 /// Commits in the background; the pull neither waits for the commit nor fails with it. This only
 /// advances the offset, since a pull may carry one from before a commit on another connection.
-fn start_commit(
-    call: &Call,
-    broker: &BrokerName,
-    pull: &ClassicPull,
-    (offset, change): (u64, Change),
-) {
+fn start_commit(call: &Call, broker: &BrokerName, pull: &ClassicPull, commit: Commit) {
+    let Commit { offset, change } = commit;
     if change.await_turn().now_or_never().is_some() && defer_commit(call, broker, pull, offset) {
         return;
     }
-    let key = (pull.group.clone(), broker.clone(), pull.queue.clone());
-    let is_due = call.connection.cursor(&key, |cursor| {
-        let is_due = cursor
-            .last_commit
-            .is_none_or(|(last, at)| last != offset && at.elapsed() >= COMMIT_INTERVAL);
-        if is_due {
-            cursor.last_commit = Some((offset, Instant::now()));
-        }
-        is_due
-    });
-    if !is_due {
+    let key = CursorKey::of_pull(broker, pull);
+    if !call.connection.cursor(&key, |cursor| cursor.admit_piggybacked_commit(offset)) {
         return;
     }
-    let group = key.0.to_string();
-    let queue = wire(&key.2);
+    let group = key.group.to_string();
+    let queue = wire(&key.queue);
     let rewind = CARRIED_COMMIT;
     let commit = Operation::Commit(classic::Commit { group, queue, offset, rewind });
     let server = Arc::clone(&call.server);
@@ -218,7 +260,7 @@ fn start_commit(
             if topic_origin::is_stale(&server, &connection, &key, offset, caller.deadline).await? {
                 return Err(topic_origin::refusal(&key, offset));
             }
-            server.leaders.call(&caller, &key.1, commit).await
+            server.leaders.call(&caller, &key.broker, commit).await
         };
         if let Err(rejection) = committed.await {
             tracing::debug!(?rejection, "failed to commit the offset of a pull");

@@ -71,9 +71,7 @@ impl ParkedPulls {
     }
 
     async fn run(self, pull: Box<PendingPull>) {
-        let Some(mut pull) = pull.run().await else { return };
-        pull.call.note_wait();
-        pull.call.permit.park(pull.request.filter_bytes());
+        let Some(pull) = pull.run().await else { return };
         if let Err(SendError(Event::Park(pull))) = self.0.send(Event::Park(pull)) {
             pull.cancel();
         }
@@ -101,17 +99,17 @@ impl ParkedPulls {
                 () = &mut closed => break,
                 () = &mut users_changed => {
                     users_changed.set(next_change_of_users(&server));
-                    parked.retain(|_, pull| !pull.call.refuse_if_revoked());
+                    parked.retain(|_, pull| !pull.refuse_if_revoked());
                     continue;
                 }
                 () = &mut timer, if first.is_some() => first.map(Event::Wake),
                 event = events.recv() => event,
             };
             match event.expect("this task holds a sender") {
-                Event::Park(pull) if pull.call.refuse_if_revoked() => {}
+                Event::Park(pull) if pull.refuse_if_revoked() => {}
                 Event::Park(mut pull) => {
                     serial += 1;
-                    let key = (pull.request.wait_until, serial);
+                    let key = (pull.wait_until(), serial);
                     pull.wake_on_change(Waker::from(Arc::new(PullWaker {
                         table: self.clone(),
                         key,

@@ -19,7 +19,8 @@ use crate::{
     remoting::{
         call::{DetachedCall, Outcome, store_host},
         config::RemotingRoute,
-        connection::{CursorKey, Phase},
+        connection::Phase,
+        cursor::CursorKey,
         records,
         requests::members::filter,
     },
@@ -35,9 +36,10 @@ const CONGESTION_DELAY: Duration = Duration::from_millis(100);
 const DEADLINE_MARGIN: Duration = Duration::from_secs(1);
 const SUGGESTED_BROKER: &str = "suggestWhichBrokerId";
 
+/// Owns all state of one pull. The [parent module](super) has its state diagram.
 pub(super) struct PendingPull {
-    pub(super) call: DetachedCall,
-    pub(super) request: ClassicPull,
+    call: DetachedCall,
+    request: ClassicPull,
     broker: BrokerName,
     may_wait: bool,
     /// The filter epoch of the connection in which the client built this pull.
@@ -61,22 +63,15 @@ impl PendingPull {
         let filter_epoch = call.connection.filter_epoch();
         let mut pull =
             Box::new(Self { call, request, broker, may_wait, filter_epoch, local: None });
-        let (read, told, last_epoch) = pull.call.connection.cursor(&pull.cursor_key(), |cursor| {
-            cursor.stale_commits = 0;
-            cursor.stored.take_if(|stored| commit.is_some_and(|commit| commit != *stored));
-            (
-                cursor.read,
-                cursor.told.take(),
-                std::mem::replace(&mut cursor.filter_epoch, filter_epoch),
-            )
+        let context = pull.call.connection.cursor(&pull.cursor_key(), |cursor| {
+            cursor.begin_pull(pull.request.offset.0, commit, filter_epoch)
         });
         // A heartbeat can overtake one pull of each queue.
-        if last_epoch != filter_epoch && pull.predates_heartbeat() {
-            pull.filter_epoch = last_epoch;
+        if context.last_filter_epoch != filter_epoch && pull.predates_heartbeat() {
+            pull.filter_epoch = context.last_filter_epoch;
         }
-        pull.request.is_repositioned = told == Some(pull.request.offset.0);
-        pull.request.topic_id =
-            read.filter(|(at, _)| *at == pull.request.offset.0).map(|(_, id)| id);
+        pull.request.is_repositioned = context.is_repositioned;
+        pull.request.topic_id = context.topic_id;
         pull.begin_locally();
         pull
     }
@@ -101,7 +96,7 @@ impl PendingPull {
     }
 
     fn cursor_key(&self) -> CursorKey {
-        (self.request.group.clone(), self.broker.clone(), self.request.queue.clone())
+        CursorKey::of_pull(&self.broker, &self.request)
     }
 
     fn begin_locally(&mut self) {
@@ -147,7 +142,11 @@ impl PendingPull {
             {
                 Ok(self.nothing(ResponseStatus::PullAgain))
             }
-            Ok(None) => return Some(self),
+            Ok(None) => {
+                self.call.note_wait();
+                self.call.permit.park(self.request.filter_bytes());
+                return Some(self);
+            }
             Ok(Some(pulled)) if !pulled.records.is_empty() && connection.is_congested() => {
                 drop(pulled);
                 Ok(self.after_congestion().await)
@@ -173,6 +172,15 @@ impl PendingPull {
     async fn after_congestion(&self) -> Frame {
         tokio::time::sleep(CONGESTION_DELAY).await;
         self.nothing(ResponseStatus::PullAgain)
+    }
+
+    pub(super) fn wait_until(&self) -> Instant {
+        self.request.wait_until
+    }
+
+    /// Responds with a refusal, and returns true, if the pull's user has lost the permission.
+    pub(super) fn refuse_if_revoked(&self) -> bool {
+        self.call.refuse_if_revoked()
     }
 
     /// See [`LocalPull::wake_on_change`].
@@ -232,16 +240,7 @@ impl PendingPull {
                 self.begin_locally();
                 continue;
             }
-            self.call.connection.cursor(&self.cursor_key(), |cursor| {
-                cursor.has_pulled = true;
-                cursor.read = offset.zip(pulled.topic_id);
-                if moved {
-                    cursor.told = offset;
-                } else if pulled.topic_id.is_some() && pulled.topic_id != cursor.topic_id {
-                    cursor.topic_id = pulled.topic_id;
-                    cursor.confirmed_route = None;
-                }
-            });
+            self.call.connection.cursor(&self.cursor_key(), |cursor| cursor.end_pull(&pulled));
             return Ok(Some(pulled));
         }
     }
