@@ -4,7 +4,41 @@
 //! the next. When the replicas are far apart, rounds overlap. At the leader, a lane's next batch then
 //! starts once the last one has its place in the log. A forwarded or retried batch is alone in its
 //! lane, so that a retry at a new leader cannot reorder it.
+//!
+//! # Ownership
+//!
+//! [`Lanes`] owns all state, behind one lock. Each lane has a [`LaneState`], which holds its waiting
+//! sends and its failed batches, and decides its next step. Each broker group has a [`Schedule`],
+//! which queues the lanes for the tasks in `rounds` and `retries`. Such a task owns the batches that
+//! it has taken, until it has responded to their sends or returned them to their lanes as failed.
+//!
+//! # States of a lane
+//!
+//! ```text
+//!          a send arrives        a round takes a batch
+//! (absent) ─────────────▶ Ready ──────────────────────▶ In a round
+//!     ▲                   ▲   │                             │
+//!     │    sends wait, and│   │ its batch could             │ the round ends, or
+//!     │    none has failed│   │ overtake another            │ the lane's next batch
+//!     │                   │   ▼                             │ may overlap it
+//!     └──────────────── Unscheduled ◀───────────────────────┘
+//!      nothing is left    │   ▲
+//!     a batch has failed, │   │ its failed batches
+//!   and none is in flight ▼   │ have their responses
+//!                        Retrying
+//! ```
+//!
+//! A lane stays unscheduled only while it has batches in flight, and the end of each advances it. A
+//! retry waits for all of them, because their outcomes tell which failed batches were overtaken.
+//!
+//! # Tasks
+//!
+//! One task usually runs a broker group's rounds in turn: it takes a round, stores it, may linger,
+//! and ends when no lane is ready. Another task starts when a round is full, or when
+//! [`LARGE_ROUND_BYTES`] have arrived. If a forwarded round, or one between distant replicas, takes
+//! long, its task completes only that round and leaves the next to a new task.
 
+mod lane_state;
 mod retries;
 mod rounds;
 
@@ -15,9 +49,9 @@ use std::{
 
 use proto::BrokerName;
 
+use self::lane_state::{LaneState, Next};
 use super::{
-    batch::{Batch, Lane, PendingSend},
-    in_flight::InFlight,
+    batch::{Lane, PendingSend},
     linger::{Linger, Trial},
     placement,
     prepare::Prepared,
@@ -27,9 +61,6 @@ use crate::{
     remoting::{call::Call, permit::Permit, server::Server},
 };
 
-/// Limits of one batch: the number of sends, and the size at which no further send is added.
-const BATCH_SENDS: usize = 512;
-const BATCH_BYTES: usize = 4 << 20;
 /// So many bytes wait for no other round, and for no further sends. Half of a Raft entry.
 const LARGE_ROUND_BYTES: usize = 256 << 10;
 
@@ -67,14 +98,6 @@ struct Schedule {
     retry_tasks: usize,
 }
 
-#[derive(Default)]
-struct LaneState {
-    waiting: VecDeque<Box<PendingSend>>,
-    /// It is ready, in a round that its next batch may not overlap, or is being retried.
-    is_scheduled: bool,
-    in_flight: InFlight,
-}
-
 impl State {
     fn lane(&mut self, lane: &Lane) -> &mut LaneState {
         self.lanes.get_mut(lane).expect("a busy lane exists")
@@ -93,22 +116,6 @@ impl State {
             );
             self.schedules.remove(group);
         }
-    }
-}
-
-impl LaneState {
-    /// Starts the next batch of a lane that is not empty.
-    fn take(&mut self, lane: Lane) -> Batch {
-        let mut sends = Vec::with_capacity(self.waiting.len().min(BATCH_SENDS));
-        let mut bytes = 0;
-        while sends.len() < BATCH_SENDS
-            && bytes < BATCH_BYTES
-            && let Some(next) = self.waiting.pop_front()
-        {
-            bytes += next.prepared.content.bytes();
-            sends.push(next);
-        }
-        Batch { lane, sequence: self.in_flight.start(), sends, bytes, maybe_stored: false }
     }
 }
 
@@ -137,12 +144,12 @@ impl Lanes {
         let send = Box::new(PendingSend { call, prepared, _permit: permit });
         let state = &mut *self.lock();
         match state.lanes.entry(lane) {
-            Entry::Occupied(busy) if !busy.get().waiting.is_empty() => {
-                busy.into_mut().waiting.push_back(send);
+            Entry::Occupied(busy) if busy.get().has_waiting() => {
+                busy.into_mut().push(send);
             }
             entry => {
                 let lane = entry.key().clone();
-                entry.or_default().waiting.push_back(send);
+                entry.or_default().push(send);
                 self.advance(state, lane);
             }
         }
@@ -162,27 +169,22 @@ impl Lanes {
 
     /// Schedules a lane's retry or its next batch if it may, or removes the lane if it is idle.
     fn advance(self: &Arc<Self>, state: &mut State, lane: Lane) {
-        let LaneState { waiting, is_scheduled, in_flight } = state.lane(&lane);
-        if *is_scheduled {
-            return;
-        }
-        if !waiting.is_empty() && !in_flight.has_failed() {
-            *is_scheduled = true;
-            let schedule = state.schedule(&lane.group);
-            schedule.ready.push_back(lane);
-            self.resume_rounds(schedule);
-        } else if !in_flight.is_pending() {
-            if in_flight.has_failed() {
-                *is_scheduled = true;
-                self.schedule_retry(state.schedule(&lane.group), lane);
-            } else {
+        match state.lane(&lane).advance() {
+            Next::Round => {
+                let schedule = state.schedule(&lane.group);
+                schedule.ready.push_back(lane);
+                self.resume_rounds(schedule);
+            }
+            Next::Retry => self.schedule_retry(state.schedule(&lane.group), lane),
+            Next::Wait => {}
+            Next::Remove => {
                 state.lanes.remove(&lane);
             }
         }
     }
 
     fn unschedule(self: &Arc<Self>, state: &mut State, lane: Lane) {
-        state.lane(&lane).is_scheduled = false;
+        state.lane(&lane).unschedule();
         self.advance(state, lane);
     }
 }

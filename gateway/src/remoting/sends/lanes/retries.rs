@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use proto::BrokerName;
 
-use super::{BATCH_BYTES, BATCH_SENDS, Lanes, Schedule};
+use super::{
+    Lanes, Schedule,
+    lane_state::{BATCH_BYTES, BATCH_SENDS},
+};
 use crate::remoting::sends::{
     batch::{Batch, Lane},
     retry,
@@ -44,7 +47,7 @@ impl Lanes {
     }
 
     async fn retry(self: &Arc<Self>, lane: Lane) {
-        let (overtaken, mut batches) = self.lock().lane(&lane).in_flight.take_failed();
+        let (overtaken, mut batches) = self.lock().lane(&lane).take_failed();
         for batch in overtaken {
             retry::end_overtaken(&batch).await;
         }

@@ -141,12 +141,12 @@ impl Lanes {
     ) {
         let state = &mut *self.lock();
         for Batch { lane, sequence, .. } in finished {
-            state.lane(lane).in_flight.stored(*sequence);
+            state.lane(lane).stored(*sequence);
             next(self, state, lane.clone());
         }
         for batch in unfinished {
             let lane = batch.lane.clone();
-            state.lane(&lane).in_flight.failed(batch);
+            state.lane(&lane).failed(batch);
             next(self, state, lane);
         }
     }
@@ -160,10 +160,10 @@ impl Lanes {
             && let Some(lane) = state.schedule(group).ready.pop_front()
         {
             let next = state.lane(&lane);
-            if next.in_flight.has_failed() || !is_local && next.in_flight.is_pending() {
+            if next.could_overtake(is_local) {
                 // The end of its last batch in flight advances it.
-                next.is_scheduled = false;
-                if !next.in_flight.is_pending() {
+                next.unschedule();
+                if !next.has_batch_in_flight() {
                     self.advance(state, lane);
                 }
                 continue;
