@@ -68,7 +68,8 @@ impl<S: Streamed> CallStream<S> {
     pub(super) async fn call(
         &self,
         channel: &Channel,
-        (caller, group): (&Caller, &BrokerName),
+        caller: &Caller,
+        group: &BrokerName,
         request: &S::Request,
     ) -> Option<Result<S::Response, Status>> {
         if request.encoded_len() > S::REQUEST_BYTES {

@@ -214,7 +214,7 @@ impl Forwarder {
             }
             let streamed = match attempts.retry() {
                 Retry::Idempotent => {
-                    O::streamed(&connection, (context.caller, context.group), &request).await
+                    O::streamed(&connection, context.caller, context.group, &request).await
                 }
                 Retry::IfNotApplied => None,
             };

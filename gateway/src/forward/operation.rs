@@ -77,7 +77,8 @@ pub(crate) trait Operation: Send + Sync + 'static {
     /// call. Only used for idempotent requests.
     fn streamed(
         _connection: &Connection,
-        _caller_and_group: (&Caller, &BrokerName),
+        _caller: &Caller,
+        _group: &BrokerName,
         _request: &Self::Request,
     ) -> impl Future<Output = Option<Result<Self::Response, Status>>> + Send {
         std::future::ready(None)
@@ -185,10 +186,11 @@ unary!(
     v2::SendMessageResponse,
     async fn streamed(
         connection: &Connection,
-        caller_and_group: (&Caller, &BrokerName),
+        caller: &Caller,
+        group: &BrokerName,
         request: &Self::Request,
     ) -> Option<Result<Self::Response, Status>> {
-        connection.sends.call(&connection.channel, caller_and_group, request).await
+        connection.sends.call(&connection.channel, caller, group, request).await
     }
 );
 unary!(AckMessage, ack_message, v2::AckMessageRequest, v2::AckMessageResponse);

@@ -19,6 +19,7 @@ use serde::de::DeserializeOwned;
 use super::{
     config::{RemotingRoute, address_at},
     connection::Connection,
+    field::Field,
     latency::Completed,
     permit::Permit,
     request_code::{self as code, POP_MESSAGE},
@@ -102,35 +103,18 @@ fn is_logical(broker_name: &str) -> bool {
     broker_name.starts_with("__syslo__")
 }
 
-/// Parses the value of the field with this name, if it has one.
-pub(super) fn parse_field<T: FromStr>(
-    (name, value): (&str, Option<&str>),
-) -> Result<Option<T>, Rejection> {
-    let invalid = |text| Rejection::invalid(format!("the field {name} is invalid: {text:?}"));
-    value.map(|text| text.parse().map_err(|_| invalid(text))).transpose()
-}
-
-pub(super) fn required_field<T: FromStr>(field: (&str, Option<&str>)) -> Result<T, Rejection> {
-    parse_field(field)?
-        .ok_or_else(|| Rejection::invalid(format!("the field {} is missing", field.0)))
-}
-
-/// See [`Call::refuse_field`].
-pub(super) fn refuse_field((name, value): (&str, Option<&str>)) -> Result<(), Rejection> {
-    match value.unwrap_or_default().trim() {
-        "" => Ok(()),
-        _ => Err(Rejection::invalid(format!("the field {name} is not supported by RaftMQ"))),
-    }
-}
-
 impl Call {
+    fn field<'a>(&'a self, name: &'a str) -> Field<'a> {
+        Field { name, value: self.frame.field(name) }
+    }
+
     /// Parses an optional field.
     pub(super) fn optional<T: FromStr>(&self, name: &str) -> Result<Option<T>, Rejection> {
-        parse_field((name, self.frame.field(name)))
+        self.field(name).optional()
     }
 
     pub(super) fn required<T: FromStr>(&self, name: &str) -> Result<T, Rejection> {
-        required_field((name, self.frame.field(name)))
+        self.field(name).required()
     }
 
     pub(super) fn text(&self, name: &str) -> &str {
@@ -149,7 +133,7 @@ impl Call {
 
     /// Refuses a request that sets a field which has no equivalent here.
     pub(super) fn refuse_field(&self, name: &str) -> Result<(), Rejection> {
-        refuse_field((name, self.frame.field(name)))
+        self.field(name).refuse()
     }
 
     pub(super) fn topic(&self) -> Result<Topic, Rejection> {

@@ -127,7 +127,9 @@ impl Clients {
     /// Registers the client of a connection, or changes it.
     pub(super) fn update(
         &self,
-        (connection, caller, request): (&Arc<Connection>, &Caller, &Frame),
+        connection: &Arc<Connection>,
+        caller: &Caller,
+        request: &Frame,
         is_heartbeat: bool,
         change: impl FnOnce(&mut Client),
     ) -> Result<(), Rejection> {

@@ -121,7 +121,8 @@ impl Drop for Change {
 
 impl Connection {
     pub(super) fn new(
-        (peer, local): (SocketAddr, SocketAddr),
+        peer: SocketAddr,
+        local: SocketAddr,
         listener: usize,
         outgoing: mpsc::UnboundedSender<Outgoing>,
         unwritten: Arc<Account>,

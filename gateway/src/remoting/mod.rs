@@ -23,6 +23,7 @@ mod config;
 mod connection;
 mod cursor;
 mod dispatch;
+mod field;
 pub(crate) mod latency;
 mod leaders;
 mod links;

@@ -56,11 +56,11 @@ pub(super) async fn serve(server: Arc<Server>, lanes: Arc<Lanes>, mut io: Io) {
     let info = io.connect_info();
     let known = |address: Option<SocketAddr>| address.unwrap_or((Ipv4Addr::UNSPECIFIED, 0).into());
     let (outgoing, frames) = mpsc::unbounded_channel();
-    let addresses = (known(info.peer), known(info.local));
     let permits = Permits::new(server.capacity.accounts());
     let unwritten = &permits.accounts.responses;
     let connection = Connection::new(
-        addresses,
+        known(info.peer),
+        known(info.local),
         server.config.listener_index(info.listener),
         outgoing,
         Arc::clone(unwritten),

@@ -17,7 +17,9 @@ use crate::{
     capacity::account::Account,
     forward::{
         forwarder::ForwardContext,
-        operation::offsets::{GetOffset, ListMembers, PullMessage, QueryOffset, UpdateOffset},
+        operation::offsets::{
+            GetOffset, ListMembers, MembersQuery, PullCall, PullMessage, QueryOffset, UpdateOffset,
+        },
         retry::Retry,
     },
     routing::route::group_of,
@@ -40,8 +42,9 @@ impl AccessPoint {
         let retry = Retry::Idempotent;
         let can_reroute = false;
         let context = ForwardContext { caller, metadata, group: &group, retry, hold, can_reroute };
-        self.poll::<PullMessage>(&context, (request, Arc::clone(account)), |(request, _)| {
-            request.long_polling_timeout = Some(prost_types::Duration::default());
+        let call = PullCall { request, account: Arc::clone(account) };
+        self.poll::<PullMessage>(&context, call, |call| {
+            call.request.long_polling_timeout = Some(prost_types::Duration::default());
         })
         .await
     }
@@ -117,7 +120,7 @@ impl AccessPoint {
         let hosts: Vec<_> = route.placement.iter().map(|(name, _)| name.clone()).collect();
         let hold = self.inner.config.hold;
         let forwarder = &self.inner.forwarder;
-        let query = (group.clone(), route.topic.clone());
+        let query = MembersQuery { group: group.clone(), topic: route.topic.clone() };
         let members = forwarder.call_any::<ListMembers>(caller, &hosts, query, hold).await?;
         let read_counts = self.inner.queue_configs.read_counts(forwarder, route).await;
         Ok(Some(share(&read_counts, members, own)))

@@ -21,7 +21,7 @@ pub fn code(request: &Frame) -> Option<Vec<u8>> {
 /// The signed content, in parts.
 pub fn content(request: &Frame) -> Vec<&[u8]> {
     let fields = request.fields.iter().map(|(name, value)| (&**name, &**value));
-    signed_parts((&request.language, request.version), fields, &request.body)
+    signed_parts(&request.language, request.version, fields, &request.body)
 }
 
 /// The [`code`] and the [`content`] of the request with this header and body.
@@ -31,11 +31,12 @@ pub fn of_header<'a>(header: &'a Header, body: &'a [u8]) -> Option<(Vec<u8>, Vec
     let mut fields = Vec::from_iter(header.pairs().rev());
     fields.sort_by_key(|(name, _)| *name);
     fields.dedup_by_key(|(name, _)| *name);
-    Some((code, signed_parts((header.language, header.version), fields.into_iter(), body)))
+    Some((code, signed_parts(header.language, header.version, fields.into_iter(), body)))
 }
 
 fn signed_parts<'a>(
-    (language, version): (&str, i32),
+    language: &str,
+    version: i32,
     fields: impl Iterator<Item = (&'a str, &'a str)>,
     body: &'a [u8],
 ) -> Vec<&'a [u8]> {

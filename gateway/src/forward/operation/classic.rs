@@ -56,12 +56,13 @@ impl<const BULK: bool> Operation for Classic<BULK> {
 
     async fn streamed(
         connection: &Connection,
-        caller_and_group: (&Caller, &BrokerName),
+        caller: &Caller,
+        group: &BrokerName,
         request: &Request,
     ) -> Option<Result<Response, Status>> {
         match BULK {
             true => None,
-            false => connection.classic.call(&connection.channel, caller_and_group, request).await,
+            false => connection.classic.call(&connection.channel, caller, group, request).await,
         }
     }
 
@@ -93,10 +94,11 @@ impl Operation for StoreRound {
 
     async fn streamed(
         connection: &Connection,
-        caller_and_group: (&Caller, &BrokerName),
+        caller: &Caller,
+        group: &BrokerName,
         round: &Arc<Round>,
     ) -> Option<Result<RoundResult, Status>> {
-        connection.rounds.call(&connection.channel, caller_and_group, round).await
+        connection.rounds.call(&connection.channel, caller, group, round).await
     }
 
     async fn remote(_: Channel, _: tonic::Request<Arc<Round>>) -> Result<RoundResult, Status> {

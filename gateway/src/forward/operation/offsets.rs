@@ -28,21 +28,28 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct PullMessage;
 
+#[derive(Clone)]
+pub(crate) struct PullCall {
+    pub(crate) request: PullMessageRequest,
+    /// The account that the buffered response is charged to.
+    pub(crate) account: Arc<Account>,
+}
+
 impl Operation for PullMessage {
-    type Request = (PullMessageRequest, Arc<Account>);
+    type Request = PullCall;
     type Response = PullStream;
     const LANE: Lane = Lane::Streams;
     /// Leaders end an empty pull 100 ms before the deadline; that response must get through.
     const MARGIN: Duration = Duration::from_millis(30);
 
-    fn polling_full((request, _): &Self::Request) -> Option<impl FnOnce() -> Self::Response> {
-        Some(|| empty_pull(Overload::Polls, request.offset))
+    fn polling_full(call: &Self::Request) -> Option<impl FnOnce() -> Self::Response> {
+        Some(|| empty_pull(Overload::Polls, call.request.offset))
     }
 
     async fn local(
         local: &dyn Local,
         caller: &Caller,
-        (request, account): Self::Request,
+        PullCall { request, account }: Self::Request,
     ) -> Result<Self::Response, Failure> {
         let offset = request.offset;
         let parts = buffer(local.pull_message(caller, request).await?, &account, Origin::Local);
@@ -54,7 +61,7 @@ impl Operation for PullMessage {
         channel: Channel,
         request: Request<Self::Request>,
     ) -> Result<Self::Response, Status> {
-        let (metadata, extensions, (message, account)) = request.into_parts();
+        let (metadata, extensions, PullCall { request: message, account }) = request.into_parts();
         let offset = message.offset;
         let request = Request::from_parts(metadata, extensions, message);
         let parts = messaging(channel).pull_message(request).await?.into_inner();
@@ -71,15 +78,21 @@ unary!(QueryOffset, query_offset, QueryOffsetRequest, QueryOffsetResponse);
 #[derive(Debug)]
 pub(crate) struct ListMembers;
 
+#[derive(Clone)]
+pub(crate) struct MembersQuery {
+    pub(crate) group: ConsumerGroup,
+    pub(crate) topic: Topic,
+}
+
 impl Operation for ListMembers {
-    type Request = (ConsumerGroup, Topic);
+    type Request = MembersQuery;
     type Response = Vec<ClientId>;
     const LANE: Lane = Lane::Unary;
 
     async fn local(
         local: &dyn Local,
         _: &Caller,
-        (group, topic): Self::Request,
+        MembersQuery { group, topic }: Self::Request,
     ) -> Result<Self::Response, Failure> {
         Ok(local.group_members(&group, &topic).await?)
     }
@@ -88,7 +101,7 @@ impl Operation for ListMembers {
         channel: Channel,
         request: Request<Self::Request>,
     ) -> Result<Self::Response, Status> {
-        let (metadata, extensions, (group, topic)) = request.into_parts();
+        let (metadata, extensions, MembersQuery { group, topic }) = request.into_parts();
         let message = ListMembersRequest { group: group.to_string(), topic: topic.to_string() };
         let request = Request::from_parts(metadata, extensions, message);
         let response = sessions(channel).list_members(request).await?.into_inner();

@@ -53,7 +53,7 @@ pub(super) fn metrics(text: &str, started: u64, now: u64) -> Vec<Metric> {
             let description = help.get(name).cloned().unwrap_or_default();
             found.push((name.to_owned(), description, kind));
         } else if let (Some(sample), Some((name, _, kind))) = (sample(line), found.last_mut()) {
-            add_sample(kind, name, sample, (started, now));
+            add_sample(kind, name, sample, started, now);
         }
     }
     let metric = |(name, description, kind): (String, String, Kind)| Metric {
@@ -65,7 +65,7 @@ pub(super) fn metrics(text: &str, started: u64, now: u64) -> Vec<Metric> {
     found.into_iter().map(metric).collect()
 }
 
-fn add_sample(kind: &mut Kind, name: &str, sample: Sample<'_>, (started, now): (u64, u64)) {
+fn add_sample(kind: &mut Kind, name: &str, sample: Sample<'_>, started: u64, now: u64) {
     let number = |sample: &Sample<'_>, start| NumberDataPoint {
         start_time_unix_nano: start,
         time_unix_nano: now,

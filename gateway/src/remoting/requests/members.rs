@@ -152,7 +152,7 @@ fn register(call: &mut Call) -> Result<(), Rejection> {
     // Sets arrive in any order; sort them so that a reordering is not a change.
     consumers.sort_by(|a, b| a.group.cmp(&b.group));
     let producers: BTreeSet<_> = producer_data_set.into_iter().map(|it| it.group_name).collect();
-    call.server.clients.update((&call.connection, &call.caller, &call.frame), true, |client| {
+    call.server.clients.update(&call.connection, &call.caller, &call.frame, true, |client| {
         client.reply_address = call.own_client_id(&client_id);
         client.client_id = client_id;
         client.producer_groups = producers.into_iter().collect();
@@ -173,7 +173,7 @@ pub(in crate::remoting) async fn unregister(call: &mut Call) -> Outcome {
     if call.server.clients.client_id(call.connection.id).is_none() {
         return Ok(success());
     }
-    call.server.clients.update((&call.connection, &call.caller, &call.frame), false, |client| {
+    call.server.clients.update(&call.connection, &call.caller, &call.frame, false, |client| {
         client.producer_groups.retain(|group| group != call.text("producerGroup"));
         client.consumers.retain(|consumer| consumer.group != call.text("consumerGroup"));
     })?;

@@ -95,14 +95,15 @@ pub(in crate::remoting) async fn pop(call: &mut Call) -> Outcome {
         .with("startOffsetInfo", "0 0 0");
     let host = call.store_host(&broker);
     let cluster = call.server.cluster_of(&broker);
-    let stamp = |message: &mut Message| stamp(message, (&broker, &group), now, invisible_ms);
+    let stamp = |message: &mut Message| stamp(message, &broker, &group, now, invisible_ms);
     Ok(response.with_body(records::popped(messages, host, &cluster, stamp)?))
 }
 
 /// Adds the checkpoint and the reconsume count of a delivery, and its group to a redelivery.
 fn stamp(
     message: &mut Message,
-    (broker, group): (&BrokerName, &ConsumerGroup),
+    broker: &BrokerName,
+    group: &ConsumerGroup,
     now: u64,
     invisible_ms: u64,
 ) -> Option<()> {

@@ -17,8 +17,9 @@ use proto::{
 
 use crate::{
     remoting::{
-        call::{Call, on_topic, parse_field},
+        call::{Call, on_topic},
         config::RemotingRoute,
+        field::Field,
         request_code::{SEND_BATCH_MESSAGE, SEND_MESSAGE, SEND_MESSAGE_V2, field_name},
     },
     status::remoting::Rejection,
@@ -106,11 +107,11 @@ impl Preparer {
     ) -> Result<Prepared, Rejection> {
         let field = |long, short| {
             let name = field_name(header.code, long, short);
-            (name, header.field(name))
+            Field { name, value: header.field(name) }
         };
-        let text = |long, short| field(long, short).1.unwrap_or_default();
+        let text = |long, short| field(long, short).value.unwrap_or_default();
         let number =
-            |long, short| parse_field::<i32>(field(long, short)).map(Option::unwrap_or_default);
+            |long, short| field(long, short).optional::<i32>().map(Option::unwrap_or_default);
 
         let topic = self.topic(text("topic", "b"))?;
         call.authorize("SendMessage", std::iter::once_with(|| on_topic(&topic, Actions::PUB)))?;
@@ -126,15 +127,15 @@ impl Preparer {
             topic,
             sys_flag: number("sysFlag", "f")?,
             reconsume_times: number("reconsumeTimes", "j")?,
-            born: Timestamp(parse_field(field("bornTimestamp", "g"))?.unwrap_or_default()),
+            born: Timestamp(field("bornTimestamp", "g").optional()?.unwrap_or_default()),
             born_host: call.caller.peer,
             now: clock::wall_now(),
             nonce: rand::random(),
         };
         let body = std::mem::take(&mut call.frame.body);
         let own = text("properties", "i");
-        let max_times = parse_field(field("maxReconsumeTimes", "l"))?;
-        let other = |messages| other_content(call, messages, own, (envelope.nonce, max_times));
+        let max_times = field("maxReconsumeTimes", "l").optional()?;
+        let other = |messages| other_content(call, messages, own, envelope.nonce, max_times);
         // The C++ client writes 1.
         let is_batch = matches!(text("batch", "m"), "true" | "1");
         let content = if header.code == SEND_BATCH_MESSAGE || is_batch {
@@ -173,7 +174,8 @@ fn other_content(
     call: &Call,
     mut messages: Vec<classic::Message>,
     own: &str,
-    (nonce, max_reconsume_times): (u128, Option<i32>),
+    nonce: u128,
+    max_reconsume_times: Option<i32>,
 ) -> Result<Content, Rejection> {
     let id = properties::parse(own).find(|(name, _)| *name == properties::UNIQ_KEY);
     let mut id = id.map(|(_, id)| id.to_owned());
@@ -210,7 +212,9 @@ fn register_producer(call: &Call, message: &mut classic::Message) -> Result<(), 
     let group = classic.properties.get(properties::PRODUCER_GROUP).filter(|_| half);
     if group.is_some() || reply_to.is_some() {
         call.server.clients.update(
-            (&call.connection, &call.caller, &call.frame),
+            &call.connection,
+            &call.caller,
+            &call.frame,
             false,
             |client| {
                 let groups = &mut client.producer_groups;

@@ -81,9 +81,10 @@ use crate::{
     capacity::{PollKind, PollShare},
     local::pull::ClassicPull,
     remoting::{
-        call::{Call, Outcome, on_topic, parse_field, refuse_field, required_field, wire},
+        call::{Call, Outcome, on_topic, wire},
         connection::Change,
         cursor::CursorKey,
+        field::Field,
         permit::Permit,
     },
     status::remoting::{Rejection, ResponseStatus},
@@ -177,38 +178,38 @@ impl Pulls {
 }
 
 fn parse(call: &mut Call, header: &Header) -> Result<Parsed, Rejection> {
-    let field = |name| (name, header.field(name));
+    let field = |name| Field { name, value: header.field(name) };
     let text = |name| header.field(name).unwrap_or_default();
-    let group: ConsumerGroup = required_field(field("consumerGroup"))?;
+    let group: ConsumerGroup = field("consumerGroup").required()?;
     let topic = remoting::topic(text("topic"))?;
-    let queue = Queue { topic, id: QueueId(required_field(field("queueId"))?) };
+    let queue = Queue { topic, id: QueueId(field("queueId").required()?) };
     let permissions =
         || [Permission::group(group.as_str(), Actions::SUB), on_topic(&queue.topic, Actions::SUB)];
     call.authorize("PullMessage", std::iter::once_with(permissions).flatten())?;
-    let flags: i32 = required_field(field("sysFlag"))?;
+    let flags: i32 = field("sysFlag").required()?;
     if flags & CLASS_FILTER != 0 {
         return Err(Rejection::invalid("class filters are not supported by RaftMQ; use SQL92"));
     }
     if text("requestSource") == PROXY_FOR_BROADCAST {
-        refuse_field(field("requestSource"))?;
+        field("requestSource").refuse()?;
     }
-    refuse_field(field("liteTopic"))?;
+    field("liteTopic").refuse()?;
     let expression_type = text("expressionType");
     check_expression_type(expression_type)?;
-    let offset: i64 = required_field(field("queueOffset"))?;
-    let unsigned = |name| parse_field::<i64>(field(name)).map(|it| u64::try_from(it?).ok());
+    let offset: i64 = field("queueOffset").required()?;
+    let unsigned = |name| field(name).optional::<i64>().map(|it| u64::try_from(it?).ok());
     let commit = unsigned("commitOffset")?.filter(|_| flags & HAS_COMMIT != 0);
-    let suspend = parse_field(field("suspendTimeoutMillis"))?.filter(|_| flags & MAY_SUSPEND != 0);
+    let suspend = field("suspendTimeoutMillis").optional()?.filter(|_| flags & MAY_SUSPEND != 0);
     let wait = Duration::from_millis(suspend.unwrap_or(0)).min(limits::LONG_POLL_MAX);
     let inline = flags & HAS_SUBSCRIPTION != 0;
     let request = ClassicPull {
         group,
         queue,
         offset: QueueOffset(offset.try_into().unwrap_or(0)),
-        max_messages: required_field(field("maxMsgNums"))?,
+        max_messages: field("maxMsgNums").required()?,
         max_bytes: unsigned("maxMsgBytes")?.unwrap_or(0),
         filter: inline.then(|| filter(expression_type, text("subscription")).into()),
-        subscription_version: parse_field(field("subVersion"))?.unwrap_or_default(),
+        subscription_version: field("subVersion").optional()?.unwrap_or_default(),
         checks_tags: expression_type == "TAG",
         is_repositioned: false,
         topic_id: None,
