@@ -7,8 +7,13 @@ use std::sync::Arc;
 use proto::classic::{Client, Consumer, Subscription};
 use proto::hop_rpc::{Conflict, Conflicts};
 
-/// An access point's boot id, and its connection number.
-pub(crate) type ConnectionId = (u64, u64);
+/// A client's connection. The order keeps those of one access point together.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ConnectionId {
+    /// Identifies the access point.
+    pub(super) boot_id: u64,
+    pub(super) connection: u64,
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Groups {

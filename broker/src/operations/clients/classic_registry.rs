@@ -119,11 +119,11 @@ impl ClassicClients {
         }
         let mut changed = BTreeSet::new();
         for connection in closed_connections {
-            table.replace((boot_id, connection), None, &mut changed);
+            table.replace(ConnectionId { boot_id, connection }, None, &mut changed);
         }
         let mut refused = Vec::new();
         for client in clients {
-            let id = (boot_id, client.connection);
+            let id = ConnectionId { boot_id, connection: client.connection };
             if table.processes.len() < max
                 || table.processes.contains_key(process(&client))
                 || table.clients.contains_key(&id)
@@ -162,7 +162,7 @@ impl ClassicClients {
         let mut changed = BTreeSet::new();
         for boot_id in dead {
             for connection in table.connections_of(boot_id) {
-                table.replace((boot_id, connection), None, &mut changed);
+                table.replace(ConnectionId { boot_id, connection }, None, &mut changed);
             }
         }
         table.notify(changed);
@@ -212,8 +212,8 @@ impl ClassicClients {
 
     /// Whether the access point of a connection takes pushes. The clients of one that has stopped
     /// stay registered for a while, and a request to them would only time out.
-    pub(super) fn is_reachable(&self, (boot_id, _): ConnectionId) -> bool {
-        self.lock().access_points.get(&boot_id).is_some_and(|it| !it.has_stopped())
+    pub(super) fn is_reachable(&self, id: ConnectionId) -> bool {
+        self.lock().access_points.get(&id.boot_id).is_some_and(|it| !it.has_stopped())
     }
 
     /// Sends a push to a client and waits for the outcome. `None` if it did not arrive in time.
@@ -330,11 +330,12 @@ pub(crate) fn broadcasts(member: &Consumer) -> bool {
 
 impl Table {
     fn clients_of(&self, boot_id: u64) -> impl Iterator<Item = (&ConnectionId, &Arc<Client>)> {
-        self.clients.range((boot_id, 0)..=(boot_id, u64::MAX))
+        let id = |connection| ConnectionId { boot_id, connection };
+        self.clients.range(id(0)..=id(u64::MAX))
     }
 
     fn connections_of(&self, boot_id: u64) -> Vec<u64> {
-        self.clients_of(boot_id).map(|(id, _)| id.1).collect()
+        self.clients_of(boot_id).map(|(id, _)| id.connection).collect()
     }
 
     /// Adds to `changed` the groups that the connection joined or left, or in which its topics
@@ -377,12 +378,8 @@ impl Table {
     }
 
     /// `None` if the outbox is full or the access point is unknown.
-    fn push(
-        &mut self,
-        (boot_id, connection): ConnectionId,
-        id: u64,
-        content: Content,
-    ) -> Option<()> {
+    fn push(&mut self, to: ConnectionId, id: u64, content: Content) -> Option<()> {
+        let ConnectionId { boot_id, connection } = to;
         let access_point = self.access_points.get_mut(&boot_id)?;
         if access_point.outbox.len() >= OUTBOX_PUSHES || access_point.outbox_bytes >= OUTBOX_BYTES {
             return None;
