@@ -125,7 +125,8 @@ impl Batcher {
     pub(super) async fn submit(
         &self,
         lane: Lane,
-        (message_id, encoded): (String, Bytes),
+        message_id: String,
+        encoded: Bytes,
         done: Completion,
         wait: bool,
     ) -> Result<(), Error> {
@@ -208,8 +209,7 @@ async fn send(
     let batch = Batch {
         topic: lane.topic.clone(),
         messages,
-        picked: lane.picked,
-        fixed: lane.fixed,
+        queue: lane.queue,
         max_attempts,
         repeatable: true,
         streamed,

@@ -6,14 +6,13 @@
 
 use std::collections::{HashMap, VecDeque};
 
+use super::selector::QueueChoice;
+
 /// The key of messages that may share a request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Lane {
     pub(super) topic: String,
-    /// The index of the queue in the route.
-    pub(super) picked: usize,
-    /// Whether retries must use the same queue.
-    pub(super) fixed: bool,
+    pub(super) queue: QueueChoice,
     /// Set for ordered messages.
     pub(super) message_group: Option<String>,
     /// A request has one priority.
@@ -116,7 +115,8 @@ mod tests {
     const LIMITS: BatchLimits = BatchLimits { messages: 3, bytes: 100, in_flight: 2 };
 
     fn lane(picked: usize) -> Lane {
-        Lane { topic: "t".into(), picked, fixed: false, message_group: None, priority: None }
+        let queue = QueueChoice { index: picked, fixed: false };
+        Lane { topic: "t".into(), queue, message_group: None, priority: None }
     }
 
     fn group(name: &str) -> Lane {

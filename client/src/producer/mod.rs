@@ -30,6 +30,7 @@ use batcher::{Batcher, Completion};
 use lanes::Lane;
 use outgoing::{EncodeContext, Outgoing};
 use receipt::receipt;
+use selector::QueueChoice;
 use sender::{Batch, BatchSender};
 
 pub use batcher::SendFuture;
@@ -102,8 +103,7 @@ impl Drop for Inner {
 /// An encoded message and its selected queue.
 struct Prepared {
     outgoing: Outgoing,
-    picked: usize,
-    fixed: bool,
+    queue: QueueChoice,
 }
 
 impl Producer {
@@ -158,12 +158,12 @@ impl Producer {
                 return Err(proto::InvalidMessage::MixedTopics { one, other }.into());
             }
             topic.get_or_insert_with(|| prepared.outgoing.topic.clone());
-            queue.get_or_insert((prepared.picked, prepared.fixed));
+            queue.get_or_insert(prepared.queue);
             encoded.push(prepared.outgoing.encoded);
             ids.push(prepared.outgoing.message_id);
         }
-        let (Some(topic), Some((picked, fixed))) = (topic, queue) else { return Ok(Vec::new()) };
-        let batch = self.batch(topic, encoded, (picked, fixed), true);
+        let (Some(topic), Some(queue)) = (topic, queue) else { return Ok(Vec::new()) };
+        let batch = self.batch(topic, encoded, queue, true);
         let results = match self.0.sender.send_batch(&batch).await {
             (results, None) => results,
             (results, Some(error)) if results.is_empty() => return Err(error),
@@ -301,14 +301,15 @@ impl Producer {
         let count = self.0.submitted.fetch_add(1, Ordering::Relaxed);
         let turn = count / selector::STICKY_MESSAGES;
         let prepared = self.prepare(message, &self.0.options.selector, turn, false).await?;
-        let Prepared { outgoing, picked, fixed } = prepared;
+        let Prepared { outgoing, queue } = prepared;
         let Outgoing { topic, message_group, priority, message_id, encoded } = outgoing;
         // A message group keeps its lane even if the topic's queue count changes.
         let group = message_group.as_deref();
-        let picked = group.map_or(picked, |group| selector::hash(group, usize::MAX));
-        let lane = Lane { topic, picked, fixed, message_group, priority };
+        let index = group.map_or(queue.index, |group| selector::hash(group, usize::MAX));
+        let queue = QueueChoice { index, ..queue };
+        let lane = Lane { topic, queue, message_group, priority };
         let wait = !self.0.options.fail_fast;
-        self.0.batcher.submit(lane, (message_id, encoded), done, wait).await
+        self.0.batcher.submit(lane, message_id, encoded, done, wait).await
     }
 
     async fn prepare(
@@ -330,7 +331,7 @@ impl Producer {
         let route = client.route(&message.topic).await?;
         self.announce(&message.topic);
         let queues = route.writable(&message.topic)?;
-        let (picked, fixed) = selector.choose(queues, &message, turn)?;
+        let queue = selector.choose(queues, &message, turn)?;
         let settings = client.settings();
         let context = EncodeContext {
             config: &client.config,
@@ -338,10 +339,10 @@ impl Producer {
             route: &route,
             compress_from: self.0.options.compress_from,
             transactional,
-            queue_id: queues[picked].queue.id(),
+            queue_id: queues[queue.index].queue.id(),
         };
         let outgoing = Outgoing::encode(message, context, clock::wall_now())?;
-        Ok(Prepared { outgoing, picked, fixed })
+        Ok(Prepared { outgoing, queue })
     }
 
     /// Announces a new topic, because brokers send transaction checks only to producers that
@@ -362,9 +363,9 @@ impl Producer {
         prepared: Prepared,
         repeatable: bool,
     ) -> Result<(crate::address::Address, SendReceipt), Error> {
-        let Prepared { outgoing, picked, fixed } = prepared;
+        let Prepared { outgoing, queue } = prepared;
         let Outgoing { topic, encoded, message_id, .. } = outgoing;
-        let batch = self.batch(topic, vec![encoded], (picked, fixed), repeatable);
+        let batch = self.batch(topic, vec![encoded], queue, repeatable);
         let (mut entries, address) = self.0.sender.send(&batch).await?;
         let entry = entries.pop().unwrap_or_default();
         let receipt = receipt(address.as_str(), message_id, entry)?;
@@ -375,12 +376,12 @@ impl Producer {
         &self,
         topic: String,
         messages: Vec<bytes::Bytes>,
-        (picked, fixed): (usize, bool),
+        queue: QueueChoice,
         repeatable: bool,
     ) -> Batch {
         let max_attempts = self.0.options.attempts;
         let streamed = self.0.options.streamed;
-        Batch { topic, messages, picked, fixed, max_attempts, repeatable, streamed }
+        Batch { topic, messages, queue, max_attempts, repeatable, streamed }
     }
 }
 

@@ -22,6 +22,15 @@ enum Kind {
     Function(Arc<Choose>),
 }
 
+/// The queue that a send tries first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct QueueChoice {
+    /// The index of the queue in the route.
+    pub(super) index: usize,
+    /// Whether retries must use the same queue.
+    pub(super) fixed: bool,
+}
+
 /// Number of consecutive submitted messages that go to one queue, so that they can share a request.
 pub(super) const STICKY_MESSAGES: usize = 64;
 
@@ -48,27 +57,27 @@ impl QueueSelector {
         Self(Kind::Function(Arc::new(choose)))
     }
 
-    /// Returns the queue's index, and whether retries must keep it. `turn` is a message counter.
+    /// Chooses one of `queues`. `turn` is a message counter.
     pub(super) fn choose(
         &self,
         queues: &[RoutedQueue],
         message: &Message,
         turn: usize,
-    ) -> Result<(usize, bool), Error> {
+    ) -> Result<QueueChoice, Error> {
         let count = queues.len();
         if let Some(group) = message.message_group.as_ref().or(message.lite_topic.as_ref()) {
             // One address for all messages of a group, so that fewer servers have to forward.
-            return Ok((hash(group, count), true));
+            return Ok(QueueChoice { index: hash(group, count), fixed: true });
         }
         match &self.0 {
-            Kind::RoundRobin => Ok((turn % count, false)),
-            Kind::Random => Ok((rand::random_range(0..count), false)),
-            Kind::Hash(key) => Ok((hash(key, count), true)),
+            Kind::RoundRobin => Ok(QueueChoice { index: turn % count, fixed: false }),
+            Kind::Random => Ok(QueueChoice { index: rand::random_range(0..count), fixed: false }),
+            Kind::Hash(key) => Ok(QueueChoice { index: hash(key, count), fixed: true }),
             Kind::Function(choose) => {
                 let shown: Vec<_> = queues.iter().map(|routed| routed.queue.clone()).collect();
                 let chosen = choose(&shown, message);
                 if chosen < count {
-                    Ok((chosen, true))
+                    Ok(QueueChoice { index: chosen, fixed: true })
                 } else {
                     Err(Error::Selector { chosen, count })
                 }
@@ -114,7 +123,7 @@ mod tests {
         Route::from_wire("t", &wires).writable
     }
 
-    fn chosen(selector: &QueueSelector, message: &Message, turn: usize) -> (usize, bool) {
+    fn chosen(selector: &QueueSelector, message: &Message, turn: usize) -> QueueChoice {
         selector.choose(&queues(), message, turn).unwrap()
     }
 
@@ -123,8 +132,8 @@ mod tests {
         let message = Message::new("t", "x");
         let all: Vec<_> =
             (0..6).map(|turn| chosen(&QueueSelector::round_robin(), &message, turn)).collect();
-        assert_eq!(all.iter().map(|(at, _)| *at).collect::<Vec<_>>(), [0, 1, 2, 3, 0, 1]);
-        assert!(all.iter().all(|(_, fixed)| !fixed));
+        assert_eq!(all.iter().map(|choice| choice.index).collect::<Vec<_>>(), [0, 1, 2, 3, 0, 1]);
+        assert!(all.iter().all(|choice| !choice.fixed));
     }
 
     #[test]
@@ -132,9 +141,10 @@ mod tests {
         let message = Message::new("t", "x");
         let of = |key: &str| chosen(&QueueSelector::hash(key), &message, 7);
         assert_eq!(of("order-17"), of("order-17"));
-        let used: std::collections::HashSet<_> = (0..64).map(|n| of(&n.to_string()).0).collect();
+        let used: std::collections::HashSet<_> =
+            (0..64).map(|n| of(&n.to_string()).index).collect();
         assert_eq!(used.len(), 4);
-        assert!(of("a").1, "a retry keeps to it");
+        assert!(of("a").fixed, "a retry keeps to it");
     }
 
     #[test]
@@ -144,7 +154,7 @@ mod tests {
             assert_eq!(queues.len(), 4);
             message.keys[0].parse().unwrap()
         });
-        assert_eq!(chosen(&third, &message, 0), (3, true));
+        assert_eq!(chosen(&third, &message, 0), QueueChoice { index: 3, fixed: true });
         let wrong = QueueSelector::by(|queues, _| queues.len());
         let end = wrong.choose(&queues(), &message, 0);
         assert!(matches!(end, Err(Error::Selector { chosen: 4, count: 4 })));
@@ -154,7 +164,7 @@ mod tests {
     fn random_choices_are_within_the_list() {
         let message = Message::new("t", "x");
         let used: std::collections::HashSet<_> =
-            (0..200).map(|n| chosen(&QueueSelector::random(), &message, n).0).collect();
+            (0..200).map(|n| chosen(&QueueSelector::random(), &message, n).index).collect();
         assert_eq!(used, (0..4).collect());
     }
 }

@@ -7,7 +7,7 @@ use proto::{SendMessageRequest, header, v2};
 use tokio::time::sleep;
 use tracing::debug;
 
-use super::{proxy_batch, streams::Streams};
+use super::{proxy_batch, selector::QueueChoice, streams::Streams};
 use crate::{
     Code, Error, Outcome,
     address::Address,
@@ -22,10 +22,7 @@ pub(super) struct Batch {
     pub(super) topic: String,
     /// The encoded messages.
     pub(super) messages: Vec<Bytes>,
-    /// The index of the queue in the route.
-    pub(super) picked: usize,
-    /// Whether retries must use the same queue.
-    pub(super) fixed: bool,
+    pub(super) queue: QueueChoice,
     pub(super) max_attempts: u32,
     /// Whether to retry after an unknown outcome.
     pub(super) repeatable: bool,
@@ -76,8 +73,7 @@ impl BatchSender {
     pub(super) async fn send(&self, batch: &Batch) -> Result<SendResults, Error> {
         let mut attempts = Attempts::new(batch.max_attempts, batch.repeatable);
         let mut tried: Vec<(usize, Address)> = Vec::new();
-        let chosen = (batch.picked, batch.fixed);
-        let mut target = chosen;
+        let mut target = batch.queue;
         loop {
             let error = match self.attempt(batch, target, &mut tried).await {
                 Ok(results) => return Ok(results),
@@ -87,7 +83,7 @@ impl BatchSender {
             // then at the others.
             let may_be_there = error.outcome() == Outcome::Unknown && attempts.made() == 0;
             let last = tried.last().filter(|_| may_be_there);
-            target = last.map_or(chosen, |(at, _)| (*at, true));
+            target = last.map_or(batch.queue, |(at, _)| QueueChoice { index: *at, fixed: true });
             let error = if self.client.is_closed() { closed(error) } else { error };
             let backoff = self.client.settings().backoff;
             match attempts.failed(error.clone(), &backoff) {
@@ -103,19 +99,19 @@ impl BatchSender {
     async fn attempt(
         &self,
         batch: &Batch,
-        (picked, fixed): (usize, bool),
+        target: QueueChoice,
         tried: &mut Vec<(usize, Address)>,
     ) -> Result<SendResults, Error> {
         let route = self.client.route(&batch.topic).await?;
         let queues = route.writable(&batch.topic)?;
         // The route may have shrunk meanwhile.
         tried.retain(|(at, _)| *at < queues.len());
-        let mut picked = picked % queues.len();
-        if !fixed {
+        let mut picked = target.index % queues.len();
+        if !target.fixed {
             picked = self.client.first_healthy(queues, picked);
         }
         let addresses = |routed: &_| self.client.addresses_for(routed);
-        let (at, address) = next_target(queues, picked, fixed, tried, &addresses);
+        let (at, address) = next_target(queues, picked, target.fixed, tried, &addresses);
         let name = queues[at].queue.broker_name();
         let again = tried.iter().any(|(before, _)| queues[*before].queue.broker_name() == name);
         tried.push((at, address.clone()));
@@ -146,7 +142,7 @@ impl BatchSender {
         let wait = self.client.config.request_timeout;
         let request = || SendMessageRequest { messages: batch.messages.clone() };
         if batch.streamed {
-            match self.streams.send(&self.client, address, (broker_name, request()), wait).await {
+            match self.streams.send(&self.client, address, broker_name, request(), wait).await {
                 Err(Error::NoStreams { .. }) => {}
                 response => return response,
             }

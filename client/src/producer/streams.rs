@@ -87,13 +87,14 @@ impl Streams {
         &self,
         client: &Arc<Client>,
         address: &Address,
-        (broker_name, request): (&str, SendMessageRequest),
+        broker_name: &str,
+        request: SendMessageRequest,
         wait: Duration,
     ) -> Result<SendMessageResponse, Error> {
         let start = Instant::now();
         let opened = self.opened(client, address);
         let result = match opened.stream.clone().await {
-            Ok(stream) => stream.send(address, (broker_name, request), wait).await,
+            Ok(stream) => stream.send(address, broker_name, request, wait).await,
             Err(error) => Err(error),
         };
         match &result {
@@ -197,7 +198,8 @@ impl Stream {
     async fn send(
         &self,
         address: &Address,
-        (broker_name, request): (&str, SendMessageRequest),
+        broker_name: &str,
+        request: SendMessageRequest,
         wait: Duration,
     ) -> Result<SendMessageResponse, Error> {
         let broken = || {
