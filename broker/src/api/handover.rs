@@ -9,8 +9,7 @@ use proto::placement_rpc::{
 use tonic::{Request, Response, Status};
 
 use super::adapter::BrokerAdapter;
-use super::status;
-use super::status::leader_error;
+use super::status::{self, leader_error};
 use crate::replica::Error;
 
 #[tonic::async_trait]

@@ -23,10 +23,16 @@ impl BrokerAdapter {
             // An absent duration means zero; one that does not convert is negative.
             let negative = Error::InvisibleTooSmall { asked: Duration::ZERO, min: Duration::ZERO };
             let wait = wait.unwrap_or(Some(Duration::ZERO)).ok_or(negative)?;
-            let delivery = (group, topic, receipt_handle.as_str());
             self.broker
                 .delivery
-                .change_invisible_or_suspend(delivery, wait, request.suspend(), caller.deadline)
+                .change_invisible_or_suspend(
+                    group,
+                    topic,
+                    receipt_handle,
+                    wait,
+                    request.suspend(),
+                    caller.deadline,
+                )
                 .await
         };
         let status = match outcome.await {

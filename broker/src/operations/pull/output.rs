@@ -11,7 +11,7 @@ use proto::{Filter, QueueId, QueueOffset, TagFilter, classic};
 
 use super::PullOps;
 use crate::machine::{MessageRef, QueueEntry, Retry};
-use crate::operations::messages::{Body, Packed, Pull};
+use crate::operations::messages::{Body, Packed, Pull, StoredMessage};
 use crate::operations::offsets::Protocol;
 use crate::replica::{Error, MessageReader, ResponseSize};
 
@@ -76,7 +76,7 @@ impl PullOps {
         let (ticket, attempts) = self.view.read(|state| {
             let offsets = entries.iter().map(|entry| entry.offset);
             let attempts = match format.protocol() {
-                Protocol::Classic => state.attempts_so_far((&pull.group, topic, *queue), offsets),
+                Protocol::Classic => state.attempts_so_far(&pull.group, topic, *queue, offsets),
                 Protocol::Grpc => Vec::new(),
             };
             (state.tickets(topic, *queue), attempts)
@@ -89,9 +89,8 @@ impl PullOps {
                 && let Some(stored) = reader.read_next(size)?
                 && (attempts > 0 || !writer.add_stored(entry, &stored, ticket(entry.offset), size))
                 && let Some(packed) = self.messages.pack_stored(
-                    (topic, *queue),
-                    entry,
-                    &stored,
+                    StoredMessage::new(topic, *queue, entry, &stored),
+                    entry.visible,
                     filter,
                     format.body(),
                     size,

@@ -239,7 +239,7 @@ impl PullOps {
         if *source == Source::Leader || protocol == Protocol::Grpc {
             self.replica.metrics.delivered((&pull.group, &pull.topic), all, false);
         } else if all.messages > 0 {
-            self.replica.metrics.count_delivered((&pull.group, &pull.topic), all, false);
+            self.replica.metrics.count_delivered(&pull.group, &pull.topic, all, false);
             let count = Count { messages: all.messages, bytes: all.bytes, calls: 1 };
             self.served.note(pull, |it| it.delivered = it.delivered.plus(count));
         }
@@ -294,7 +294,7 @@ impl PullOps {
         let pull = pull.clone();
         let read = move |size: &mut ResponseSize| ops.write_output(&pull, &entries, format, size);
         let (Output { parts, messages, cut }, lease) =
-            self.replica.read_response((Some(first), bytes), max_bytes, read).await?;
+            self.replica.read_response(Some(first), bytes, max_bytes, read).await?;
         Ok(Pulled {
             messages: parts,
             next: cut.unwrap_or(next),

@@ -64,9 +64,11 @@ impl PullOps {
             let queue = queue.unwrap_or_default();
             let (Ok(group), Ok(topic)) = (group.parse(), queue.topic.parse()) else { continue };
             if messages > 0 {
-                self.replica
-                    .metrics
-                    .add_delivery_rates((&group, &topic), Count { messages, bytes, calls });
+                self.replica.metrics.add_delivery_rates(
+                    &group,
+                    &topic,
+                    Count { messages, bytes, calls },
+                );
             }
             let queue = Queue { topic, id: QueueId(queue.id) };
             if let Ok(client) = client_id.parse() {

@@ -256,7 +256,7 @@ impl SendOps {
         }
         if !bodies.is_empty() {
             let requests = sends.clamp(1, bodies.len());
-            metrics.sent_in(requests, (&topic.name, kind), bytes, bodies.into_iter());
+            metrics.sent_in(requests, &topic.name, kind, bytes, bodies.into_iter());
         }
         Ok(receipts)
     }

@@ -126,8 +126,13 @@ impl SendOps {
             other => unexpected(&other),
         };
         assert_eq!(placed.len(), sends, "one place for each message");
-        let kind = (&queue.topic, MessageType::Normal);
-        self.replica.metrics.sent_in(sends, kind, bytes, bodies.into_iter());
+        self.replica.metrics.sent_in(
+            sends,
+            &queue.topic,
+            MessageType::Normal,
+            bytes,
+            bodies.into_iter(),
+        );
         let ticket = self.view.read(|state| state.tickets(&queue.topic, queue.id));
         let results = placed.into_iter().map(|place| classic::SendResult {
             offset: place.offset.0,
