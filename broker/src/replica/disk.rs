@@ -245,12 +245,18 @@ impl Disk {
         min_free.min(reserve).saturating_sub(space.free)
     }
 
+    /// The file system that has passed the highest threshold. Percentages only break a tie: a large
+    /// disk with its reserve free is fine at any percentage, and must not hide a small, full one.
+    fn fullest(&self, spaces: impl IntoIterator<Item = Space>) -> Option<Space> {
+        spaces.into_iter().max_by_key(|space| (self.usage_of(*space), space.used_percent()))
+    }
+
     /// Polls the file systems of `paths` until dropped; the fullest counts. Passes each observation
     /// to `replicas`, which returns the reports of all members.
     pub async fn watch(&self, paths: Vec<PathBuf>, replicas: impl Fn(Space) -> Vec<ReplicaDisk>) {
         loop {
             let spaces = paths.iter().filter_map(|path| space_at(path));
-            if let Some(fullest) = spaces.max_by_key(|space| space.used_percent()) {
+            if let Some(fullest) = self.fullest(spaces) {
                 self.observe(fullest);
                 self.observe_replicas(replicas(fullest));
             }
@@ -318,6 +324,16 @@ mod tests {
             let refuses = free.find(|free| seen(total, *free).is_full()).unwrap();
             assert!(refuses < evicts / 4 * 3, "{total}: {evicts} and {refuses} free");
         }
+    }
+
+    #[test]
+    fn a_large_disk_with_its_reserve_free_does_not_hide_a_full_one() {
+        let disk = seen(0, 0);
+        let large = Space { total: 1000 * GIB, free: 40 * GIB };
+        let small = |free| Space { total: 100 * GIB, free: free * GIB };
+        assert_eq!(disk.fullest([small(8), large]), Some(small(8)), "above log.disk_full");
+        assert_eq!(disk.fullest([large, small(12)]), Some(small(12)), "above log.disk_high");
+        assert_eq!(disk.fullest([large, small(50)]), Some(large), "both are fine");
     }
 
     #[test]

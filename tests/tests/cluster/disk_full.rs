@@ -99,7 +99,8 @@ async fn full_disks_refuse_sends_and_serve_reads_until_there_is_space_again() {
 async fn sends_are_refused_before_the_disk_is_full() {
     // Disk usage is sampled every second, in which this sender fills a fraction of the free half.
     let plan = Cluster::of(1).set("log.segment_size", "32MiB").set("log.disk_high", "100");
-    let cluster = plan.set("log.disk_full", "50").lay_out().await;
+    // The state is on the machine's disk, which must not count as full.
+    let cluster = plan.set("log.disk_full", "50").set("log.disk_reserve", "1GiB").lay_out().await;
     let mount = Mount::new(400 * MIB);
     mount.serve(&log_of(&cluster.nodes[0]));
     cluster.nameservers.iter().for_each(tests::nameserver::NameServer::start);

@@ -101,7 +101,8 @@ async fn recover(cluster: &Cluster, mounts: &[Mount]) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root to mount file systems"]
 async fn disks_that_fill_together_refuse_every_send_and_keep_their_leader() {
-    let plan = Cluster::of(3).set("log.disk_full", "70");
+    // The state is on the machine's disk, which must not count as full.
+    let plan = Cluster::of(3).set("log.disk_full", "70").set("log.disk_reserve", "1GiB");
     let (cluster, mounts) = on_small_disks(plan, "raft", 200).await;
     let (leader, before) = cluster.leader().await;
     let followers = mounts.iter().zip(&cluster.nodes).filter(|(_, node)| node.id != leader.id);
