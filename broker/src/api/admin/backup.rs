@@ -17,7 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::info;
 
-use crate::{api::grpc::adapter::leader_error, operations::Broker, replica::Error, store::Rocks};
+use crate::{api::status::leader_error, operations::Broker, replica::Error, store::Rocks};
 
 /// Minimum and maximum bytes per chunk.
 const CHUNK: std::ops::RangeInclusive<u64> = 4 << 10..=1 << 20;

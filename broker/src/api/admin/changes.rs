@@ -77,7 +77,7 @@ fn quota_target(wire: &admin::Quota) -> Result<QuotaTarget, Error> {
 }
 
 /// Converts a quota and its version for a listing.
-pub(super) fn quota((of, quota): (QuotaTarget, Quota), version: u64) -> admin::Quota {
+pub(super) fn quota(of: QuotaTarget, quota: Quota, version: u64) -> admin::Quota {
     let (kind, name) = match of {
         QuotaTarget::Topic(topic) => (LimitedKind::Topic, topic.to_string()),
         QuotaTarget::Group(group) => (LimitedKind::Group, group.to_string()),

@@ -84,19 +84,20 @@ pub(super) async fn list_lite_topics(
         lag: progress.map_or(0, |at| at.lag()),
         subscribers: subscribers.iter().map(ToString::to_string).collect(),
     };
-    let range = (request.prefix.as_str(), request.after.as_str());
+    let prefix = request.prefix.as_str();
+    let after = request.after.as_str();
     let (mut lite_topics, total): (Vec<_>, _) = match group.as_ref().zip(subscriber) {
         None => broker.view().read(|state| {
-            let found = state.lite_topics((&topic, group.as_ref()), range, most + 1);
+            let found = state.lite_topics(&topic, group.as_ref(), prefix, after, most + 1);
             (found.into_iter().map(info).collect(), state.lite_topic_count(&topic))
         }),
         Some((group, client)) => {
             let client = (!client.is_empty()).then(|| client.parse::<ClientId>()).transpose()?;
             broker.view().read(|state| {
-                let (found, total) = state.subscribed(group, client.as_ref(), range, most + 1);
+                let (found, total) =
+                    state.subscribed(group, client.as_ref(), prefix, after, most + 1);
                 let subscribed = |(name, clients): (&LiteTopic, &[ClientId])| {
-                    let mut stored =
-                        state.lite_topics((&topic, Some(group)), (name.as_str(), ""), 1);
+                    let mut stored = state.lite_topics(&topic, Some(group), name.as_str(), "", 1);
                     stored.pop().filter(|it| it.lite.name == *name).map(info).unwrap_or_else(|| {
                         LiteTopicInfo {
                             name: name.to_string(),

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use proto::{admin::Error as WireError, admin::error::Fate as WireFate};
 use tonic::Status;
 
-use crate::api::grpc::adapter::leader_error;
 use crate::api::status;
+use crate::api::status::leader_error;
 use crate::operations::Broker;
 use crate::replica::{Error, ErrorOutcome};
 

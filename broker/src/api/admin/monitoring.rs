@@ -39,18 +39,19 @@ pub(super) fn traffic(
         Kind::SentBack => Series::SentBack(group?, topic?),
         _ => return Err(Error::Unsupported("this kind of traffic")),
     };
-    response.minute = Some(window(broker.replica.metrics.rates().last_minute(&series)));
+    let (count, length) = broker.replica.metrics.rates().last_minute(&series);
+    response.minute = Some(window(count, length));
     if request.kind() != Kind::SendRate {
         let traffic = broker.traffic.traffic(Some(&series));
         [response.hour, response.day] = [Span::TenMinutes, Span::Hour].map(|span| {
             let (count, length) = traffic.window(span, &series);
-            Some(window((count, length.max(SHORTEST_WINDOW))))
+            Some(window(count, length.max(SHORTEST_WINDOW)))
         });
     }
     Ok(response)
 }
 
-fn window((count, length): (Count, Duration)) -> TrafficWindow {
+fn window(count: Count, length: Duration) -> TrafficWindow {
     let mut window = TrafficWindow::default();
     window.messages = count.messages;
     window.bytes = count.bytes;

@@ -37,7 +37,6 @@ use proto::admin::{
     TransferLeaderRequest, TransferLeaderResponse, UpdateTopicRequest, UpdateTopicResponse,
     VerifyTierRequest, VerifyTierResponse,
 };
-use proto::v2::Code;
 use proto::{ConsumerGroup, Topic};
 use raft::NodeId;
 use tonic::{Request, Response, Status};
@@ -310,7 +309,7 @@ impl Admin for LocalAdmin {
     ) -> Result<Response<ListQuotasResponse>, Status> {
         let versioned = |(of, quota)| {
             let version = self.broker.view().setting_version(&SettingKey::quota(&of));
-            changes::quota((of, quota), version)
+            changes::quota(of, quota, version)
         };
         Ok(Response::new(match self.broker.quotas.list_quotas(deadline()).await {
             Ok(quotas) => ListQuotasResponse {
@@ -386,14 +385,15 @@ impl Admin for LocalAdmin {
         request: Request<QueryMessagesRequest>,
     ) -> Result<Response<QueryMessagesResponse>, Status> {
         let start = Instant::now();
-        let (response, code) = match self.query(request.into_inner()).await {
-            Ok(response) => (response, Code::Ok),
+        let (response, has_failed) = match self.query(request.into_inner()).await {
+            Ok(response) => (response, false),
             Err(error) => {
                 let error = Some(to_wire_error(&error)?);
-                (QueryMessagesResponse { error, ..Default::default() }, Code::BadRequest)
+                (QueryMessagesResponse { error, ..Default::default() }, true)
             }
         };
-        self.broker.replica.metrics.rpc_completed(Rpc::Query, code.into(), start.elapsed());
+        let code = crate::api::status::query_code(has_failed);
+        self.broker.replica.metrics.rpc_completed(Rpc::Query, code, start.elapsed());
         Ok(Response::new(response))
     }
 
