@@ -126,7 +126,8 @@ pub(super) fn consumers(
     let known = |count: u64| failure.is_none().then(|| format::number(count));
     let mut lag = Check::new("Lagging consumer groups", known(late as u64), UNKNOWN);
     let mut letters = Check::new("Dead letters", known(pending), UNKNOWN);
-    (lag.link, letters.link) = ("/groups?sort=-age", "/dead-letters?sort=-pending");
+    lag.link = "/groups?sort=-age";
+    letters.link = "/dead-letters?sort=-pending";
     if let Some(problem) = failure {
         lag.report(
             Level::Warning,

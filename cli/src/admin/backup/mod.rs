@@ -56,7 +56,7 @@ impl Backup {
         let options =
             take::BackupOptions { operator, broker: self.broker.to_string(), index, rate };
         let bar = progress::bytes(as_json);
-        let downloaded = take::take((channel, &address), options, &mut directory, &bar).await;
+        let downloaded = take::take(channel, &address, options, &mut directory, &bar).await;
         bar.finish_and_clear();
         let Downloaded { mut manifest, received, reused } = downloaded?;
         manifest.taken_at_ms = clock::wall_now().0;

@@ -38,7 +38,8 @@ pub(super) struct Downloaded {
 }
 
 pub(super) async fn take(
-    (channel, address): (Channel, &str),
+    channel: Channel,
+    address: &str,
     options: BackupOptions<'_>,
     directory: &mut Directory,
     bar: &ProgressBar,

@@ -53,10 +53,12 @@ impl Barrier {
         let filter = &Filter::default();
         for (queue, held) in now {
             let Some(mut offset) = self.checked.get(queue).map(|it| it.end) else { return true };
+            let (broker, queue_id) = queue;
             let until = Instant::now() + SCAN_TIME;
             while offset < held.end {
-                let Ok(batch) =
-                    topic.pull(side, queue, Pull { offset, max: PULL_BATCH, filter }).await
+                let Ok(batch) = topic
+                    .pull(side, broker, *queue_id, Pull { offset, max: PULL_BATCH, filter })
+                    .await
                 else {
                     return true;
                 };

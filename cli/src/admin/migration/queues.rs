@@ -70,10 +70,11 @@ impl Topic<'_> {
     pub(super) async fn pull(
         &self,
         side: Side,
-        (broker, id): &Queue,
+        broker: &str,
+        queue_id: u32,
         pull: Pull<'_>,
     ) -> Result<Batch> {
-        let request = pull.request(self.name, *id).with("bname", broker);
+        let request = pull.request(self.name, queue_id).with("bname", broker);
         if side == Side::RaftMq {
             return Box::pin(self.new.query(broker, request, |_, response| pull.parse(response)))
                 .await;
@@ -107,9 +108,11 @@ impl Topic<'_> {
             if !known.contains(&from) {
                 *known = from..from;
             }
+            let (broker, queue_id) = queue;
             let mut is_tolerated = false;
             while known.end < held.end {
-                match self.pull(side, queue, Pull { offset: known.end, max: 1, filter }).await {
+                let pull = Pull { offset: known.end, max: 1, filter };
+                match self.pull(side, broker, *queue_id, pull).await {
                     Ok(Batch { messages, next }) => {
                         let first = messages.first();
                         known.end = first.map_or(next, |it| it.offset);

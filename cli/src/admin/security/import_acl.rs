@@ -70,10 +70,11 @@ impl Import {
 fn report(file: &PlainAcl, changed: Option<usize>) -> Report {
     let (policies, rows) = acl::listing(&file.users);
     let total = file.users.len();
+    let accounts = file.users.iter().map(|(name, account)| users::as_json(name, account));
     let report = Report::new(json!({
         "dry_run": changed.is_none(),
         "changed": changed.unwrap_or(0),
-        "users": file.users.iter().map(users::as_json).collect::<Vec<_>>(),
+        "users": accounts.collect::<Vec<_>>(),
         "policies": policies,
         "not_imported": file.not_imported,
     }));

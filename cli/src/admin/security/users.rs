@@ -228,8 +228,9 @@ pub struct Get {
 
 impl Get {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
-        let user = self.target.users(session).await?.get(&self.name).await?;
-        Ok(Report::new(json!({ "user": as_json(&user) })).rows(rows(&[user])))
+        let (name, account) = self.target.users(session).await?.get(&self.name).await?;
+        let report = Report::new(json!({ "user": as_json(&name, &account) }));
+        Ok(report.rows(rows(&[(name, account)])))
     }
 }
 
@@ -246,7 +247,7 @@ impl List {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let mut users = self.target.users(session).await?.list("").await?;
         users.retain(|(name, _)| name.contains(self.filter.as_deref().unwrap_or_default()));
-        let json: Vec<_> = users.iter().map(as_json).collect();
+        let json: Vec<_> = users.iter().map(|(name, account)| as_json(name, account)).collect();
         Ok(Report::new(json!({ "users": json })).rows(rows(&users)))
     }
 }
@@ -257,7 +258,7 @@ fn describe(account: &Account) -> (&'static str, &'static str) {
     (user_type, if account.disabled { "disable" } else { "enable" })
 }
 
-pub(crate) fn as_json((name, account): &(String, Account)) -> Value {
+pub(crate) fn as_json(name: &str, account: &Account) -> Value {
     let (user_type, status) = describe(account);
     json!({ "name": name, "type": user_type, "status": status, "policies": account.policies.len() })
 }

@@ -50,7 +50,8 @@ impl Export {
         // An empty cluster still gets a file that can be applied.
         sections.retain(|(name, entries)| !entries.is_empty() || *name == "topics");
 
-        let text = sections.iter().map(to_yaml).collect::<Result<Vec<_>>>()?.join("\n\n");
+        let texts = sections.iter().map(|(name, entries)| to_yaml(name, entries));
+        let text = texts.collect::<Result<Vec<_>>>()?.join("\n\n");
         let json = sections.into_iter().map(|(name, it)| (name.to_owned(), Value::from(it)));
         let report = Report::new(json.collect());
         let Some(path) = self.file else { return Ok(report.document(&text)) };
@@ -115,8 +116,8 @@ fn unless_refused<T>(what: &str, listed: Result<Vec<T>, Failure>) -> Result<Vec<
     }
 }
 
-fn to_yaml((name, entries): &Section) -> Result<String> {
-    let section = Map::from_iter([((*name).to_owned(), entries.clone().into())]);
+fn to_yaml(name: &str, entries: &Map<String, Value>) -> Result<String> {
+    let section = Map::from_iter([(name.to_owned(), entries.clone().into())]);
     let mut text = String::new();
     YamlEmitter::new(&mut text).dump(&yaml(&section.into()))?;
     Ok(text.trim_start_matches("---\n").to_owned())
