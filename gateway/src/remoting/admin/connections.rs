@@ -14,10 +14,10 @@ use proto::{
 };
 use serde_json::{Value, json};
 
-use super::admin;
+use super::{admin, older_leader};
 use crate::{
     remoting::call::{Call, Outcome, json},
-    status::remoting::{CONSUMER_NOT_ONLINE, Rejection},
+    status::remoting::Rejection,
 };
 
 /// The version ordinal of RocketMQ 5.5.0, whose protocol this is. As there, gRPC clients are listed
@@ -74,8 +74,7 @@ pub(in crate::remoting) async fn subscription(call: &mut Call) -> Outcome {
 pub(in crate::remoting) async fn consumer_connections(call: &mut Call) -> Outcome {
     let group: ConsumerGroup = call.required("consumerGroup")?;
     let members = members(call, &group).await?;
-    let offline =
-        || Rejection::new(CONSUMER_NOT_ONLINE, format!("the consumer group[{group}] not online"));
+    let offline = || Rejection::consumer_offline(format!("the consumer group[{group}] not online"));
     let first = members.iter().flat_map(|client| &client.consumers).next().ok_or_else(offline)?;
     Ok(json(&json!({
         "connectionSet": connections(&members),
@@ -102,7 +101,7 @@ pub(in crate::remoting) async fn producer_connections(call: &mut Call) -> Outcom
 pub(in crate::remoting) async fn all_producers(call: &mut Call) -> Outcome {
     let found = describe_clients(call, &call.any_broker_group().await?, "").await?;
     if !found.is_supported {
-        return Err(super::nodes::older_leader());
+        return Err(older_leader());
     }
     let heartbeats = call.server.clients.heartbeats();
     let mut groups = BTreeMap::<String, BTreeMap<_, _>>::new();

@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     remoting::call::{Call, Outcome, json, success},
-    status::remoting::{NO_PERMISSION, Rejection, SUBSCRIPTION_GROUP_NOT_EXIST},
+    status::remoting::Rejection,
 };
 
 const PUT: &str = "UpdateAndCreateSubscriptionGroup";
@@ -93,7 +93,7 @@ pub(in crate::remoting) async fn set_request_mode(call: &mut Call) -> Outcome {
     let group: ConsumerGroup = request.consumer_group.parse()?;
     let topic = remoting::topic(&request.topic)?;
     if remoting::retrying_group(&topic).is_some() {
-        return Err(Rejection::new(NO_PERMISSION, "a retry topic is always pulled"));
+        return Err(Rejection::forbidden("a retry topic is always pulled"));
     }
     let mode = constant(&request.mode, &["PULL", "POP"]);
     let mode = mode.ok_or_else(|| Rejection::invalid("the mode must be PULL or POP"))?;
@@ -148,8 +148,7 @@ pub(in crate::remoting) async fn all_configs(call: &mut Call) -> Outcome {
 pub(in crate::remoting) async fn config(call: &mut Call) -> Outcome {
     let group = call.text("group").to_owned();
     let found = list(call).await?.into_iter().find(|it| it.group == group);
-    let config = found
-        .ok_or_else(|| Rejection::new(SUBSCRIPTION_GROUP_NOT_EXIST, "no such consumer group"))?;
+    let config = found.ok_or_else(|| Rejection::group_not_found("no such consumer group"))?;
     let options = options(call, &group).await?.remove(&group).unwrap_or_default();
     let attributes = attributes::get(call, LimitedKind::Group, &group).await?;
     Ok(json(&to_json(&config, &options, &attributes)))

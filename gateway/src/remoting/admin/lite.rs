@@ -27,10 +27,7 @@ use super::{admin, groups, messages::store_time, request};
 use crate::{
     remoting::call::{Call, Outcome, json, success},
     routing::placement::fifo_queue,
-    status::{
-        Refusal,
-        remoting::{Rejection, SUBSCRIPTION_GROUP_NOT_EXIST},
-    },
+    status::{Refusal, remoting::Rejection},
 };
 
 /// Timeout of a request that reads many pages. Apache's mqadmin waits for 20 s.
@@ -310,10 +307,7 @@ async fn bound_group(
     }
     Err(match groups::list(call).await?.iter().any(|it| it.group == group.as_str()) {
         true => Rejection::invalid(format!("consumer group {group} has no lite.bind.topic")),
-        false => Rejection::new(
-            SUBSCRIPTION_GROUP_NOT_EXIST,
-            format!("there is no consumer group {group}"),
-        ),
+        false => Rejection::group_not_found(format!("there is no consumer group {group}")),
     })
 }
 

@@ -18,7 +18,7 @@ use crate::{
         records,
         requests::tickets::{authorize_found, locate, not_found},
     },
-    status::remoting::{QUERY_NOT_FOUND, Rejection},
+    status::remoting::Rejection,
 };
 
 /// Timeout for the consumer's message listener.
@@ -60,7 +60,7 @@ pub(in crate::remoting) async fn query(call: &mut Call) -> Outcome {
     let found = read(call, &call.broker_group().await?, query).await?;
     let found = found
         .filter(|_| max_messages > 0)
-        .ok_or_else(|| Rejection::new(QUERY_NOT_FOUND, "no message has this key in this time"))?;
+        .ok_or_else(|| Rejection::not_found("no message has this key in this time"))?;
     Ok(success()
         .with("indexLastUpdateTimestamp", indexed_until)
         .with("indexLastUpdatePhyoffset", 0)

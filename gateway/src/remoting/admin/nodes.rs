@@ -11,7 +11,7 @@ use proto::{
 };
 use serde_json::{Value, json};
 
-use super::{admin, connections::VERSION};
+use super::{admin, connections::VERSION, older_leader};
 use crate::{
     remoting::{
         call::{Call, Outcome, json},
@@ -172,10 +172,6 @@ pub(super) async fn traffic(
     request.topic = topic.into();
     request.group = group.into();
     Ok(admin!(call, admin.get_traffic, request))
-}
-
-pub(super) fn older_leader() -> Rejection {
-    Rejection::failed("the leader's release does not report this; upgrade all replicas")
 }
 
 #[cfg(test)]

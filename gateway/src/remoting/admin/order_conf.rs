@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     remoting::call::{Call, Outcome, json, success},
-    status::remoting::{QUERY_NOT_FOUND, Rejection},
+    status::remoting::Rejection,
 };
 
 const NAMESPACE: &str = "ORDER_TOPIC_CONFIG";
@@ -36,7 +36,7 @@ pub(in crate::remoting) async fn delete(call: &mut Call) -> Outcome {
 
 pub(in crate::remoting) async fn get(call: &mut Call) -> Outcome {
     let hosts = hosts(call, "GetKvConfig").await?;
-    let missing = || Rejection::new(QUERY_NOT_FOUND, "the namespace has no such key");
+    let missing = || Rejection::not_found("the namespace has no such key");
     Ok(success().with("value", hosts.iter().find_map(value).ok_or_else(missing)?))
 }
 
@@ -47,7 +47,7 @@ pub(in crate::remoting) async fn list(call: &mut Call) -> Outcome {
     let table: BTreeMap<_, _> =
         all.iter().filter_map(|it| Some((remoting::topic_name(&it.topic), value(it)?))).collect();
     if table.is_empty() {
-        return Err(Rejection::new(QUERY_NOT_FOUND, "the namespace has no keys"));
+        return Err(Rejection::not_found("the namespace has no keys"));
     }
     Ok(json(&json!({ "table": table })))
 }

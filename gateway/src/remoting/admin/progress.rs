@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     remoting::call::{Call, Outcome, json, on_topic, success, wire},
-    status::remoting::{Rejection, TOPIC_NOT_EXIST},
+    status::remoting::Rejection,
 };
 
 /// Below the 50 s that `brokerConsumeStats` waits.
@@ -79,7 +79,7 @@ pub(super) async fn queues_here(
     match found.error {
         _ if !found.queues.is_empty() => Ok(found.queues),
         Some(error) if error.fate() != Fate::Rejected => Err(error.into()),
-        _ => Err(Rejection::new(TOPIC_NOT_EXIST, format!("topic[{topic}] not exist"))),
+        _ => Err(Rejection::topic_not_found(format!("topic[{topic}] not exist"))),
     }
 }
 
@@ -209,7 +209,7 @@ async fn progress_here(
             && !list(call).await?.iter().any(|it| it.group == group.as_str())
         {
             // Tools get this code from RocketMQ's NameServer, which lacks the group's retry topic.
-            return Err(Rejection::new(TOPIC_NOT_EXIST, format!("no consumer group {group}")));
+            return Err(Rejection::topic_not_found(format!("no consumer group {group}")));
         }
         queues.extend(found.queues.into_iter().filter(is_here));
     }

@@ -8,7 +8,7 @@ use proto::{
 use super::{admin, message_queue};
 use crate::{
     remoting::call::{Call, Outcome, success},
-    status::remoting::{NO_PERMISSION, Rejection, SUBSCRIPTION_GROUP_NOT_EXIST},
+    status::remoting::Rejection,
 };
 
 /// Resets offsets on the server. `isForce` has no effect then, as in RocketMQ.
@@ -36,15 +36,18 @@ pub(in crate::remoting) async fn reset(call: &mut Call) -> Outcome {
     };
     let queues = match reset_queues(call, request).await {
         Ok(queues) => queues,
-        Err(failure) if failure.is_transient() || failure.code == NO_PERMISSION => {
+        Err(failure) if failure.is_transient() || failure.is_forbidden() => {
             return Err(failure);
         }
         // The admin service has one code for all refusals.
         Err(refusal) => {
             call.server.leaders.find_topic(&call.caller, &topic).await?;
             let is_unknown = group_exists(call).await == Ok(false);
-            let code = if is_unknown { SUBSCRIPTION_GROUP_NOT_EXIST } else { refusal.code };
-            return Err(Rejection { code, ..refusal });
+            return Err(if is_unknown {
+                Rejection::group_not_found(refusal.remark)
+            } else {
+                refusal
+            });
         }
     };
     let entries = queues.into_iter().map(|it| {

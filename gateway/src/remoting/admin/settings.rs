@@ -77,8 +77,9 @@ pub(in crate::remoting) async fn update_config(call: &mut Call) -> Outcome {
     }
     let mut done = String::new();
     for (name, setting) in changes {
-        put(call, setting).await.map_err(|Rejection { code, remark }| {
-            Rejection::new(code, format!("{done}{name}: {remark}"))
+        put(call, setting).await.map_err(|Rejection { code, remark }| Rejection {
+            code,
+            remark: format!("{done}{name}: {remark}"),
         })?;
         done += &format!("{name} was changed; ");
     }
