@@ -1,7 +1,8 @@
 //! The admin RPCs as operations on a single leader.
 
+use prost::Message;
 use proto::{
-    admin::{self, Error, admin_client::AdminClient, error::Fate},
+    admin::{self, Error, admin_client::AdminClient, admin_server::Admin, error::Fate},
     limits::GRPC_BYTES,
     users::{self, user_records_client::UserRecordsClient},
 };
@@ -10,8 +11,18 @@ use tonic::{Request, Status, transport::Channel};
 use crate::{
     Caller, Local,
     auth::Declared,
+    delegate::RpcFuture,
     forward::{channels::Lane, operation::Operation, retry::Failure},
 };
+
+/// An RPC of the admin service, as `admin.proto` defines it.
+pub(super) trait Method: Operation<Request: Message + Declared, Response: Message> {
+    const REQUEST_TYPE: &'static str;
+    const RESPONSE_TYPE: &'static str;
+
+    /// Calls this method of `service`.
+    fn call(service: &dyn Admin, request: Request<Self::Request>) -> RpcFuture<'_, Self::Response>;
+}
 
 /// Turns the rejection of a retried change into an unknown outcome. The earlier attempt may have
 /// been applied, and the retry may be rejected only because another change followed it.
@@ -26,7 +37,6 @@ fn to_unknown_outcome(error: Error) -> Error {
 macro_rules! call {
     ($name:ident, $client:ident::$rpc:ident($request:ty) -> $response:ty, $mark:expr) => {
         #[derive(Debug)]
-        #[allow(dead_code, reason = "some RPCs are never forwarded")]
         pub(super) struct $name;
 
         impl Operation for $name {
@@ -40,8 +50,7 @@ macro_rules! call {
                 response
             }
 
-            /// A leader is always called over the network, even if it is this node: the hop header
-            /// is how it distinguishes calls to execute from calls to forward.
+            /// Never called: a fan-out uses a channel for every leader, this node included.
             async fn local(
                 _: &dyn Local,
                 _: &Caller,
@@ -75,6 +84,18 @@ macro_rules! admin_calls {
             AdminClient::$rpc(admin::$request) -> admin::$response,
             admin_calls!(@mark_unconfirmed $name $request)
         );
+
+        impl Method for $name {
+            const REQUEST_TYPE: &'static str = stringify!($request);
+            const RESPONSE_TYPE: &'static str = stringify!($response);
+
+            fn call(
+                service: &dyn Admin,
+                request: Request<Self::Request>,
+            ) -> RpcFuture<'_, Self::Response> {
+                service.$rpc(request)
+            }
+        }
     )*};
 }
 proto::with_admin_rpcs!(admin_calls);

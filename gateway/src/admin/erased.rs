@@ -49,7 +49,7 @@ impl Operation for AnyCall {
         AnyResponse { unconfirmed: true, ..response }
     }
 
-    /// Never called: a fan-out reaches every leader over the network.
+    /// Never called: a fan-out uses a channel for every leader, this node included.
     async fn local(_: &dyn Local, _: &Caller, _: AnyRequest) -> Result<AnyResponse, Failure> {
         Err(Failure::NotDone { leader: None })
     }

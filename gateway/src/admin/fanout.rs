@@ -4,16 +4,12 @@ use std::{sync::Arc, time::Duration};
 
 use futures::future::{BoxFuture, join_all};
 use proto::{
-    BrokerName, TransactionId,
-    admin::{
-        Error, ListTransactionsRequest, ListTransactionsResponse, QueryMessagesRequest,
-        QueryMessagesResponse, error::Fate,
-    },
+    BrokerName,
+    admin::{Error, error::Fate},
 };
 use tonic::{Request, metadata::MetadataMap};
 
 use super::{
-    calls,
     erased::{self, AnyCall, AnyRequest, AnyResponse},
     merge::Responses,
 };
@@ -24,12 +20,11 @@ use crate::{
         operation::Operation,
         retry::Retry,
     },
-    status::Refusal,
     transport::Transport,
 };
 
 /// Upper bound for an admin call. Longer than a producer's timeout.
-const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Upper bound for a call that waits for an object store.
 pub(super) const STORE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -145,46 +140,6 @@ impl Fanout {
         let groups = self.groups(caller).await?;
         Ok(Responses::of(self.call_each::<O>(caller, groups, request).await, error))
     }
-
-    /// Lists the transactions of every broker group, or of the one that the `after` cursor names.
-    pub(super) async fn transactions(
-        &self,
-        caller: &Caller,
-        request: ListTransactionsRequest,
-    ) -> Result<ListTransactionsResponse, Error> {
-        if !request.after.is_empty() {
-            let group = transaction_group(&request.after)?;
-            let retry = Retry::Idempotent;
-            return self.call::<calls::ListTransactions>(caller, &group, retry, request).await;
-        }
-        let responses =
-            self.call_all::<calls::ListTransactions>(caller, request, |a| a.error.take()).await?;
-        Ok(ListTransactionsResponse {
-            error: responses.error(),
-            transactions: responses
-                .succeeded
-                .into_iter()
-                .flat_map(|list| list.transactions)
-                .collect(),
-        })
-    }
-
-    /// Queries messages. `own` is this node's result for its own broker group, if it has one.
-    pub(super) async fn query_with_local(
-        &self,
-        request: Request<QueryMessagesRequest>,
-        own: Option<(BrokerName, QueryMessagesResponse)>,
-    ) -> QueryMessagesResponse {
-        let caller = caller(&request);
-        self.query(&caller, request.into_inner(), own).await.unwrap_or_else(|error| {
-            QueryMessagesResponse { error: Some(error), ..Default::default() }
-        })
-    }
-}
-
-pub(super) fn transaction_group(id: &str) -> Result<BrokerName, Error> {
-    let id = id.parse::<TransactionId>();
-    id.map(|id| id.broker).map_err(|error| Refusal::from(error).to_admin())
 }
 
 /// The named groups, or all if none is named.

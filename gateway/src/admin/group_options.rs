@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use proto::admin::{
     Error, ListGroupOptionsRequest, ListGroupOptionsResponse, PutGroupOptionsRequest,
+    PutGroupOptionsResponse,
 };
 
 use super::{Fanout, calls, settings::next_version};
@@ -32,10 +33,11 @@ impl Fanout {
         &self,
         caller: &Caller,
         mut request: PutGroupOptionsRequest,
-    ) -> Result<(), Error> {
+    ) -> Result<PutGroupOptionsResponse, Error> {
         let options = request.options.get_or_insert_default();
         if !options.deleted {
-            return self.replace_group_options(caller, options.clone()).await;
+            self.replace_group_options(caller, options.clone()).await?;
+            return Ok(PutGroupOptionsResponse::default());
         }
         let mut list = ListGroupOptionsRequest::default();
         list.group.clone_from(&options.group);
@@ -43,6 +45,6 @@ impl Fanout {
         options.version = next_version(known.first().map_or(0, |known| known.version));
         let responses =
             self.call_all::<calls::PutGroupOptions>(caller, request, |a| a.error.take()).await?;
-        responses.error().map_or(Ok(()), Err)
+        responses.error().map_or(Ok(PutGroupOptionsResponse::default()), Err)
     }
 }

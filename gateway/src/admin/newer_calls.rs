@@ -25,10 +25,10 @@ impl Fanout {
     pub(super) async fn call_if_known<O: Operation<Response: Default>>(
         &self,
         caller: &Caller,
-        broker_name: &str,
         request: O::Request,
+        broker_name: fn(&O::Request) -> &str,
     ) -> Result<O::Response, Error> {
-        let group = self.one_group(caller, broker_name).await?;
+        let group = self.one_group(caller, broker_name(&request)).await?;
         let response = self.call::<IfKnown<O>>(caller, &group, Retry::Idempotent, request).await;
         response.map(Option::unwrap_or_default)
     }
@@ -38,9 +38,10 @@ impl Fanout {
     pub(super) async fn call_newer<O: Operation>(
         &self,
         caller: &Caller,
-        broker_name: &str,
         request: O::Request,
+        broker_name: fn(&O::Request) -> &str,
     ) -> Result<O::Response, Error> {
+        let broker_name = broker_name(&request);
         let named = (!broker_name.is_empty()).then(|| broker_name.to_owned());
         let [group] = &chosen(&self.groups(caller).await?, named.as_slice())?[..] else {
             return Err(rejected("there are several broker groups; name one".to_owned()));

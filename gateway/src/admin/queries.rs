@@ -47,6 +47,14 @@ impl Fanout {
         Ok(ResetOffsetsResponse { error, queues })
     }
 
+    pub(super) async fn query_leaders(
+        &self,
+        caller: &Caller,
+        request: QueryMessagesRequest,
+    ) -> Result<QueryMessagesResponse, Error> {
+        self.query(caller, request, None).await
+    }
+
     /// `own` is this node's result for its own broker group, if it may serve the query.
     pub(super) async fn query(
         &self,

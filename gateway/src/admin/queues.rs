@@ -6,9 +6,9 @@ use futures::future::join_all;
 use proto::{
     BrokerName, Topic,
     admin::{
-        AddSubscriptionsRequest, Error, GroupProgressRequest, GroupProgressResponse,
-        ListPendingRequest, ListPendingResponse, ListQueueConfigsRequest, ListQueueConfigsResponse,
-        QueueConfig,
+        AddSubscriptionsRequest, AddSubscriptionsResponse, Error, GroupProgressRequest,
+        GroupProgressResponse, ListPendingRequest, ListPendingResponse, ListQueueConfigsRequest,
+        ListQueueConfigsResponse, QueueConfig,
     },
     queues::SUBSCRIPTIONS_PER_REQUEST,
 };
@@ -68,15 +68,15 @@ impl Fanout {
         Ok(GroupProgressResponse { error, queues: merge::progress(queues) })
     }
 
-    pub(super) async fn add_subscriptions_at(
+    pub(super) async fn add_subscriptions(
         &self,
         caller: &Caller,
         request: AddSubscriptionsRequest,
-    ) -> Result<(), Error> {
+    ) -> Result<AddSubscriptionsResponse, Error> {
         let group = self.one_group(caller, &request.broker_name).await?;
         let added =
             self.call::<calls::AddSubscriptions>(caller, &group, Retry::Idempotent, request);
-        added.await?.error.map_or(Ok(()), Err)
+        added.await?.error.map_or(Ok(AddSubscriptionsResponse::default()), Err)
     }
 
     pub(super) async fn pending(
@@ -124,7 +124,7 @@ impl Fanout {
             let mut request = AddSubscriptionsRequest::default();
             request.broker_name = to.to_string();
             request.subscriptions = chunk.to_vec();
-            self.add_subscriptions_at(caller, request).await?;
+            self.add_subscriptions(caller, request).await?;
         }
         Ok(())
     }

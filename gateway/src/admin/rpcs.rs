@@ -1,674 +1,402 @@
-//! The admin RPCs of an access point: the broker groups that each goes to, and its merged response.
+//! The declarations of the admin RPCs: permissions, audit, limits and routing.
+//!
+//! [`declare`] explains the keys. The manual repeats the permissions and the size limits.
 
 use proto::{
-    BrokerName,
-    admin::{
-        AddSubscriptionsRequest, AddSubscriptionsResponse, AdoptTierObjectsRequest,
-        AdoptTierObjectsResponse, AlterSpecRequest, AlterSpecResponse, BrokerStatsRequest,
-        BrokerStatsResponse, BrowseMessagesRequest, BrowseMessagesResponse,
-        ChangeMembershipRequest, ChangeMembershipResponse, ChangeRequest, ChangeResponse,
-        ClusterStatusRequest, ClusterStatusResponse, DescribeClientsRequest,
-        DescribeClientsResponse, DescribeReplicasRequest, DescribeReplicasResponse,
-        DescribeTopicRequest, DescribeTopicResponse, DigestRequest, DigestResponse, DrainRequest,
-        DrainResponse, GetConfigRequest, GetConfigResponse, GetTrafficRequest, GetTrafficResponse,
-        GroupProgressRequest, GroupProgressResponse, GroupStatus, ImportMessagesRequest,
-        ImportMessagesResponse, ListAttributesRequest, ListAttributesResponse,
-        ListConnectionsRequest, ListConnectionsResponse, ListGroupOptionsRequest,
-        ListGroupOptionsResponse, ListGroupsRequest, ListGroupsResponse, ListHandoversRequest,
-        ListHandoversResponse, ListInFlightRequest, ListInFlightResponse, ListLiteTopicsRequest,
-        ListLiteTopicsResponse, ListPendingRequest, ListPendingResponse, ListQueueConfigsRequest,
-        ListQueueConfigsResponse, ListQuotasRequest, ListQuotasResponse, ListSpecsRequest,
-        ListSpecsResponse, ListStatsRequest, ListStatsResponse, ListTimersRequest,
-        ListTimersResponse, ListTopicsRequest, ListTopicsResponse, ListTransactionsRequest,
-        ListTransactionsResponse, MakeSnapshotRequest, MakeSnapshotResponse, NodeStatus,
-        PreviewRetentionRequest, PreviewRetentionResponse, PurgeMessagesRequest,
-        PurgeMessagesResponse, PutAttributesRequest, PutAttributesResponse, PutGroupOptionsRequest,
-        PutGroupOptionsResponse, PutGroupRequest, PutGroupResponse, PutTopicRequest,
-        PutTopicResponse, QueryMessagesRequest, QueryMessagesResponse, RaftStatusRequest,
-        RaftStatusResponse, ReadPendingRequest, ReadPendingResponse, RedriveDeadLettersRequest,
-        RedriveDeadLettersResponse, ReleaseHandoverRequest, ReleaseHandoverResponse,
-        ResendDeadLettersRequest, ResendDeadLettersResponse, ResendMessageRequest,
-        ResendMessageResponse, ResetOffsetsRequest, ResetOffsetsResponse,
-        ResolveTransactionRequest, ResolveTransactionResponse, ScanMessagesRequest,
-        ScanMessagesResponse, SearchTierRequest, SearchTierResponse, SkipTierObjectRequest,
-        SkipTierObjectResponse, TierStatusRequest, TierStatusResponse, TrackMessageRequest,
-        TrackMessageResponse, TrackRetriesRequest, TrackRetriesResponse, TransferLeaderRequest,
-        TransferLeaderResponse, UpdateTopicRequest, UpdateTopicResponse, VerifyTierRequest,
-        VerifyTierResponse, admin_server::Admin,
-    },
+    TransactionId,
+    admin::{self, get_traffic_request::Kind, query_messages_request::By},
+    internal::import,
+    users::Permission,
 };
-use tonic::{Request, Response, Status};
 
 use super::{
-    Fanout, calls,
-    fanout::{STORE_TIMEOUT, caller, caller_within, chosen, rejected, transaction_group},
-    merge,
+    Fanout,
+    audit::changes::{self, Change, Subject},
+    declaration::declare,
+    fanout::STORE_TIMEOUT,
+    filters, own_group,
+    permissions::{self, DELETE, GET, PUB, PUT, SUB, UPDATE},
 };
-use crate::{Caller, GroupView, forward::retry::Retry};
+use crate::auth::limit::{Limit, MIB};
 
-fn group_status(group: &GroupView, listener: usize) -> GroupStatus {
-    let members = group.members.iter().map(|member| NodeStatus {
-        node_id: member.node_id,
-        raft_address: member.raft_address.clone(),
-        client_address: member.address_at(listener).to_owned(),
-        voter: member.voter,
-    });
-    GroupStatus {
-        cluster: group.cluster.clone(),
-        broker_name: group.broker_name.to_string(),
-        group_id: group.group_id.clone(),
-        term: group.term,
-        leader_id: group.leader_id.unwrap_or(0),
-        members: members.collect(),
-        flush: String::new(),
-        down_node_ids: group.members.iter().filter(|m| !m.alive).map(|m| m.node_id).collect(),
+// Specifications and settings.
+declare! {
+    AlterSpec {
+        permissions: |r| permissions::alter_spec(r),
+        audit: |r| {
+            let topic = r.topic.iter().flat_map(changes::topic_changes);
+            let changes = topic.chain(r.group.iter().flat_map(changes::group_changes));
+            changes.filter(|_| !r.dry_run).collect::<Vec<_>>()
+        },
+        limit: Limit::LARGE,
+        route: custom(Fanout::alter),
+    }
+    ListSpecs {
+        permissions: |r| {
+            let topic = (!r.topic.is_empty()).then(|| Permission::topic(&r.topic, GET.or(PUT)));
+            let group = (!r.group.is_empty()).then(|| Permission::group(&r.group, GET.or(PUT)));
+            topic.into_iter().chain(group)
+        },
+        filter: filters::specs,
+        route: custom(Fanout::specs),
+    }
+    PutAttributes {
+        permissions: |r| match &r.attributes {
+            Some(attributes) => [permissions::named(attributes.kind(), &attributes.name, PUT)],
+            None => [Permission::cluster(UPDATE)],
+        },
+        audit: |r| {
+            let it = r.attributes.clone().unwrap_or_default();
+            let subject = Subject::Attributes(it.kind());
+            Change::new("PutAttributes", subject, changes::kind(it.kind()), &it.name)
+        },
+        route: custom(Fanout::set_attributes),
+    }
+    ListAttributes {
+        permissions: |r| [permissions::named(r.kind(), &r.name, GET.or(PUT))],
+        route: custom(Fanout::attributes),
+    }
+    Change {
+        permissions: |r| [permissions::change(r.change.as_ref())],
+        audit: |r| changes::one_change(r.change.as_ref()),
+        route: custom(Fanout::apply_change),
+    }
+    ListQuotas {
+        permissions: |_| [Permission::cluster(GET)],
+        route: custom(Fanout::list_quotas),
     }
 }
 
-/// Puts an error into the `error` field of the response.
-macro_rules! respond {
-    ($response:ident, $result:expr) => {
-        Ok(Response::new($result.unwrap_or_else(|error| {
-            let mut response = <$response>::default();
-            response.error.replace(error);
-            response
-        })))
-    };
+// Topics.
+declare! {
+    PutTopic {
+        permissions: |r| {
+            [Permission::topic(r.config.as_ref().map_or("", |config| &config.topic), PUT)]
+        },
+        audit: |r| Change::topic("PutTopic", r.config.as_ref().map_or("", |it| &it.topic)),
+        limit: Limit::LARGE,
+        route: custom(Fanout::put),
+    }
+    UpdateTopic {
+        permissions: |r| [Permission::topic(&r.topic, PUT)],
+        audit: |r| Change::topic("UpdateTopic", &r.topic),
+        limit: Limit::LARGE,
+        route: custom(Fanout::update),
+    }
+    ListTopics {
+        permissions: |_| [],
+        filter: filters::topics,
+        route: custom(Fanout::list_topics),
+    }
+    DescribeTopic {
+        permissions: |r| [Permission::topic(&r.topic, GET.or(PUT))],
+        route: custom(Fanout::describe_topic),
+    }
+    ListQueueConfigs {
+        permissions: |r| {
+            let actions = GET.or(PUT).or(DELETE);
+            let topic = (!r.topic.is_empty()).then(|| Permission::topic(&r.topic, actions));
+            topic.into_iter().chain(r.with_subscriptions.then(|| Permission::cluster(GET)))
+        },
+        filter: filters::queue_configs,
+        route: custom(Fanout::queue_configs),
+    }
+    ListLiteTopics {
+        permissions: |r| {
+            let group = (!r.group.is_empty()).then(|| Permission::group(&r.group, GET));
+            group.into_iter().chain([Permission::topic(&r.topic, GET)])
+        },
+        route: custom(Fanout::lite_topics),
+    }
+    PreviewRetention {
+        permissions: |r| match r.topic.as_str() {
+            "" => [Permission::cluster(GET.or(UPDATE))],
+            topic => [Permission::topic(topic, GET.or(PUT))],
+        },
+        route: custom(Fanout::expiring),
+    }
 }
 
-#[tonic::async_trait]
-impl Admin for Fanout {
-    async fn put_topic(
-        &self,
-        request: Request<PutTopicRequest>,
-    ) -> Result<Response<PutTopicResponse>, Status> {
-        let caller = caller(&request);
-        respond!(PutTopicResponse, self.put(&caller, request.into_inner()).await)
+// Consumer groups.
+declare! {
+    PutGroup {
+        permissions: |r| {
+            [Permission::group(r.config.as_ref().map_or("", |config| &config.group), PUT)]
+        },
+        audit: |r| {
+            Change::group("PutGroup", Subject::Group, r.config.as_ref().map_or("", |it| &it.group))
+        },
+        route: custom(Fanout::set_group_config),
     }
-
-    async fn update_topic(
-        &self,
-        request: Request<UpdateTopicRequest>,
-    ) -> Result<Response<UpdateTopicResponse>, Status> {
-        let caller = caller(&request);
-        respond!(UpdateTopicResponse, self.update(&caller, request.into_inner()).await)
+    ListGroups {
+        permissions: |_| [],
+        filter: filters::groups,
+        route: custom(Fanout::list_groups),
     }
-
-    async fn list_queue_configs(
-        &self,
-        request: Request<ListQueueConfigsRequest>,
-    ) -> Result<Response<ListQueueConfigsResponse>, Status> {
-        let caller = caller(&request);
-        respond!(ListQueueConfigsResponse, self.queue_configs(&caller, request.into_inner()).await)
+    PutGroupOptions {
+        permissions: |r| match &r.options {
+            Some(it) => [Permission::group(&it.group, if it.deleted { DELETE } else { PUT })],
+            None => [Permission::cluster(UPDATE)],
+        },
+        audit: |r| {
+            let name = r.options.as_ref().map_or("", |it| &it.group);
+            Change::group("PutGroupOptions", Subject::GroupOptions, name)
+        },
+        route: custom(Fanout::set_group_options),
     }
-
-    async fn add_subscriptions(
-        &self,
-        request: Request<AddSubscriptionsRequest>,
-    ) -> Result<Response<AddSubscriptionsResponse>, Status> {
-        let caller = caller(&request);
-        let added = self.add_subscriptions_at(&caller, request.into_inner()).await;
-        respond!(AddSubscriptionsResponse, added.map(|()| AddSubscriptionsResponse::default()))
+    ListGroupOptions {
+        permissions: |r| (!r.group.is_empty()).then(|| Permission::group(&r.group, GET.or(PUT))),
+        filter: filters::group_options,
+        route: custom(Fanout::group_options),
     }
-
-    async fn list_pending(
-        &self,
-        request: Request<ListPendingRequest>,
-    ) -> Result<Response<ListPendingResponse>, Status> {
-        let caller = caller(&request);
-        respond!(ListPendingResponse, self.pending(&caller, request.into_inner()).await)
+    AddSubscriptions {
+        permissions: |_| [Permission::cluster(UPDATE)],
+        audit: |r| Change::broker("AddSubscriptions", Subject::Task, &r.broker_name),
+        // Leaders send it without one. It does no more than a consumer's first commit.
+        needs_operator_token: false,
+        limit: Limit::LARGE,
+        route: custom(Fanout::add_subscriptions),
     }
-
-    async fn list_topics(
-        &self,
-        request: Request<ListTopicsRequest>,
-    ) -> Result<Response<ListTopicsResponse>, Status> {
-        let caller = caller(&request);
-        let responses =
-            self.call_all::<calls::ListTopics>(&caller, request.into_inner(), |a| a.error.take());
-        respond!(
-            ListTopicsResponse,
-            responses.await.map(|responses| ListTopicsResponse {
-                error: responses.error(),
-                topics: merge::topics(responses.succeeded.into_iter().flat_map(|list| list.topics)),
-            })
-        )
+    GroupProgress {
+        permissions: |r| [Permission::group(&r.group, GET)],
+        route: custom(Fanout::progress),
     }
-
-    async fn describe_topic(
-        &self,
-        request: Request<DescribeTopicRequest>,
-    ) -> Result<Response<DescribeTopicResponse>, Status> {
-        let caller = caller(&request);
-        let request = request.into_inner();
-        let responses = self.call_all::<calls::DescribeTopic>(&caller, request, |a| a.error.take());
-        respond!(
-            DescribeTopicResponse,
-            responses.await.map(|responses| {
-                let error = responses.error_unless_known();
-                let infos =
-                    responses.succeeded.iter().filter_map(|response| response.topic.clone());
-                DescribeTopicResponse {
-                    error,
-                    topic: merge::topics(infos).into_iter().next(),
-                    queues: merge::queues(responses.succeeded.into_iter().flat_map(|a| a.queues)),
-                }
-            })
-        )
+    ResetOffsets {
+        permissions: |r| {
+            [Permission::group(&r.group, UPDATE), Permission::topic(&r.topic, SUB.or(GET))]
+        },
+        audit: |r| Change::group("ResetOffsets", Subject::Offsets, &r.group),
+        route: custom(Fanout::reset),
     }
-
-    async fn put_group(
-        &self,
-        request: Request<PutGroupRequest>,
-    ) -> Result<Response<PutGroupResponse>, Status> {
-        let caller = caller(&request);
-        let config = request.into_inner().config.unwrap_or_default();
-        let put = self.set_group_config(&caller, config).await;
-        Ok(Response::new(PutGroupResponse { error: put.err() }))
+    ListInFlight {
+        permissions: |r| [Permission::group(&r.group, GET)],
+        route: custom(Fanout::in_flight),
     }
-
-    async fn list_groups(
-        &self,
-        request: Request<ListGroupsRequest>,
-    ) -> Result<Response<ListGroupsResponse>, Status> {
-        let caller = caller(&request);
-        let responses =
-            self.call_all::<calls::ListGroups>(&caller, request.into_inner(), |a| a.error.take());
-        respond!(
-            ListGroupsResponse,
-            responses.await.map(|responses| ListGroupsResponse {
-                error: responses.error(),
-                groups: merge::groups(responses.succeeded.into_iter().flat_map(|list| list.groups)),
-            })
-        )
+    ListHandovers {
+        permissions: |r| match r.group.as_str() {
+            "" => [Permission::topic(&r.topic, GET)],
+            group => [Permission::group(group, GET)],
+        },
+        route: custom(Fanout::handovers),
     }
-
-    async fn put_group_options(
-        &self,
-        request: Request<PutGroupOptionsRequest>,
-    ) -> Result<Response<PutGroupOptionsResponse>, Status> {
-        let caller = caller(&request);
-        let set = self.set_group_options(&caller, request.into_inner()).await;
-        respond!(PutGroupOptionsResponse, set.map(|()| PutGroupOptionsResponse::default()))
+    ReleaseHandover {
+        permissions: |r| [Permission::group(&r.group, UPDATE)],
+        audit: |r| Change::group("ReleaseHandover", Subject::Task, &r.group),
+        route: custom(Fanout::release),
     }
-
-    async fn list_group_options(
-        &self,
-        request: Request<ListGroupOptionsRequest>,
-    ) -> Result<Response<ListGroupOptionsResponse>, Status> {
-        let caller = caller(&request);
-        respond!(ListGroupOptionsResponse, self.group_options(&caller, request.into_inner()).await)
+    RedriveDeadLetters {
+        // Unless it is for one group alone, it publishes to topics that the request does not name.
+        permissions: |r| match r.only_group.as_str() {
+            "" => vec![Permission::group(&r.group, UPDATE), Permission::cluster(UPDATE)],
+            group => vec![Permission::group(group, UPDATE)],
+        },
+        audit: |r| {
+            let name = if r.only_group.is_empty() { &r.group } else { &r.only_group };
+            Change::group("RedriveDeadLetters", Subject::Task, name)
+        },
+        route: custom(Fanout::redrive_dead_letters),
     }
-
-    async fn group_progress(
-        &self,
-        request: Request<GroupProgressRequest>,
-    ) -> Result<Response<GroupProgressResponse>, Status> {
-        let caller = caller(&request);
-        respond!(GroupProgressResponse, self.progress(&caller, request.into_inner()).await)
+    ResendDeadLetters {
+        permissions: |r| [Permission::group(&r.group, UPDATE)],
+        audit: |r| Change::group("ResendDeadLetters", Subject::Task, &r.group),
+        route: custom(Fanout::resend_dead_letters),
     }
+}
 
-    async fn redrive_dead_letters(
-        &self,
-        request: Request<RedriveDeadLettersRequest>,
-    ) -> Result<Response<RedriveDeadLettersResponse>, Status> {
-        let caller = caller(&request);
-        let request = request.into_inner();
-        // Each dead letter is redriven once, so a retry is safe.
-        let responses =
-            self.call_all::<calls::RedriveDeadLetters>(&caller, request, |a| a.error.take());
-        respond!(
-            RedriveDeadLettersResponse,
-            responses.await.map(|responses| RedriveDeadLettersResponse {
-                error: responses.error(),
-                count: responses.succeeded.iter().map(|response| response.count).sum(),
-                other_groups: responses
-                    .succeeded
-                    .iter()
-                    .flat_map(|a| a.other_groups.clone())
-                    .collect(),
-            })
-        )
+// Messages.
+declare! {
+    QueryMessages {
+        permissions: |r| match r.by {
+            Some(By::Key(_) | By::MessageId(_)) => [Permission::topic(&r.topic, SUB.or(GET))],
+            _ => [Permission::topic(&r.topic, GET)],
+        },
+        route: custom(Fanout::query_leaders),
+        route_at_broker: own_group::query_messages,
     }
-
-    async fn list_connections(
-        &self,
-        request: Request<ListConnectionsRequest>,
-    ) -> Result<Response<ListConnectionsResponse>, Status> {
-        let caller = caller(&request);
-        let request = request.into_inner();
-        let responses =
-            self.call_all::<calls::ListConnections>(&caller, request, |a| a.error.take());
-        respond!(
-            ListConnectionsResponse,
-            responses.await.map(|responses| {
-                let error = responses.error();
-                let mut conflicts: Vec<_> = responses
-                    .succeeded
-                    .iter()
-                    .flat_map(|response| response.conflicts.clone())
-                    .collect();
-                conflicts.sort();
-                conflicts.dedup();
-                let connections = responses.succeeded.into_iter().flat_map(|a| a.connections);
-                let connections = merge::connections(connections);
-                ListConnectionsResponse { error, connections, conflicts }
-            })
-        )
+    BrowseMessages {
+        permissions: |r| [Permission::topic(&r.topic, GET)],
+        route: custom(Fanout::browse),
     }
-
-    async fn cluster_status(
-        &self,
-        request: Request<ClusterStatusRequest>,
-    ) -> Result<Response<ClusterStatusResponse>, Status> {
-        let listener = Caller::of(&request).listener;
-        let directory = &self.forwarder.directory;
-        let status = |name: BrokerName| match directory.group(&name) {
-            Some(group) => group_status(&group, listener),
-            // Known only from the placement that another group reports.
-            None => GroupStatus { broker_name: name.to_string(), ..GroupStatus::default() },
-        };
-        let groups = directory.groups().into_iter().map(status).collect();
-        Ok(Response::new(ClusterStatusResponse { error: None, groups }))
+    ScanMessages {
+        permissions: |r| [Permission::topic(r.query.as_ref().map_or("", |it| &it.topic), GET)],
+        route: custom(Fanout::scan),
     }
-
-    async fn describe_replicas(
-        &self,
-        request: Request<DescribeReplicasRequest>,
-    ) -> Result<Response<DescribeReplicasResponse>, Status> {
-        let caller = caller(&request);
-        respond!(
-            DescribeReplicasResponse,
-            self.compare_replicas(&caller, request.into_inner()).await
-        )
+    TrackMessage {
+        permissions: |r| [Permission::topic(&r.topic, GET)],
+        route: custom(Fanout::track),
     }
-
-    async fn digest(&self, _: Request<DigestRequest>) -> Result<Response<DigestResponse>, Status> {
-        Err(Status::failed_precondition("this node has no state; send the request to a broker"))
+    TrackRetries {
+        permissions: |r| [Permission::topic(&r.topic, GET)],
+        route: leader_or_empty(|r| &r.broker_name),
     }
-
-    async fn change(
-        &self,
-        request: Request<ChangeRequest>,
-    ) -> Result<Response<ChangeResponse>, Status> {
-        let caller = caller(&request);
-        let changed = match request.into_inner().change {
-            Some(change) => self.apply_change(&caller, change).await,
-            None => Err(rejected("the change is missing".to_owned())),
-        };
-        respond!(ChangeResponse, changed)
+    ImportMessages {
+        // It does no more than a producer.
+        permissions: |r| [Permission::topic(&r.topic, PUB)],
+        limit: Limit { bytes: 24 * MIB, entries: 4 * import::MESSAGES },
+        route: custom(Fanout::import),
     }
-
-    async fn list_quotas(
-        &self,
-        request: Request<ListQuotasRequest>,
-    ) -> Result<Response<ListQuotasResponse>, Status> {
-        let caller = caller(&request);
-        let request = request.into_inner();
-        let responses = self.call_all::<calls::ListQuotas>(&caller, request, |a| a.error.take());
-        respond!(
-            ListQuotasResponse,
-            responses.await.map(|responses| ListQuotasResponse {
-                error: responses.error(),
-                quotas: merge::quotas(responses.succeeded.into_iter().flat_map(|list| list.quotas)),
-            })
-        )
+    ResendMessage {
+        permissions: |r| {
+            [Permission::group(&r.group, UPDATE), Permission::topic(&r.topic, SUB.or(GET))]
+        },
+        audit: |r| Change::group("ResendMessage", Subject::Task, &r.group),
+        route: custom(Fanout::resend),
     }
-
-    async fn list_transactions(
-        &self,
-        request: Request<ListTransactionsRequest>,
-    ) -> Result<Response<ListTransactionsResponse>, Status> {
-        let caller = caller(&request);
-        respond!(ListTransactionsResponse, self.transactions(&caller, request.into_inner()).await)
+    PurgeMessages {
+        permissions: |r| [Permission::topic(&r.topic, DELETE)],
+        audit: |r| {
+            let change = Change::new("PurgeMessages", Subject::Task, "Topic", &r.topic);
+            Vec::from_iter(Some(change).filter(|_| !r.dry_run))
+        },
+        route: custom(Fanout::purge),
     }
-
-    async fn resolve_transaction(
-        &self,
-        request: Request<ResolveTransactionRequest>,
-    ) -> Result<Response<ResolveTransactionResponse>, Status> {
-        let caller = caller(&request);
-        let request = request.into_inner();
-        let response = async {
-            let group = transaction_group(&request.transaction_id)?;
-            // Resolving a transaction is idempotent.
-            self.call::<calls::ResolveTransaction>(&caller, &group, Retry::Idempotent, request)
-                .await
-        };
-        Ok(Response::new(
-            response
-                .await
-                .unwrap_or_else(|error| ResolveTransactionResponse { error: Some(error) }),
-        ))
+    ListTimers {
+        permissions: |r| [Permission::topic(&r.topic, GET)],
+        route: custom(Fanout::timers),
     }
-
-    async fn reset_offsets(
-        &self,
-        request: Request<ResetOffsetsRequest>,
-    ) -> Result<Response<ResetOffsetsResponse>, Status> {
-        let caller = caller(&request);
-        respond!(ResetOffsetsResponse, self.reset(&caller, request.into_inner()).await)
+    ListTransactions {
+        permissions: |r| match r.topic.as_str() {
+            "" => [Permission::cluster(GET)],
+            topic => [Permission::topic(topic, GET)],
+        },
+        route: custom(Fanout::transactions),
     }
-
-    async fn query_messages(
-        &self,
-        request: Request<QueryMessagesRequest>,
-    ) -> Result<Response<QueryMessagesResponse>, Status> {
-        Ok(Response::new(self.query_with_local(request, None).await))
+    ResolveTransaction {
+        permissions: |_| [Permission::cluster(UPDATE)],
+        audit: |r| {
+            let action = if r.commit { "CommitTransaction" } else { "RollBackTransaction" };
+            let id = r.transaction_id.parse::<TransactionId>();
+            Change::new(action, Subject::Transaction, "Transaction", &r.transaction_id)
+                .only_at(id.as_ref().map_or("", |id| id.broker.as_str()))
+        },
+        route: custom(Fanout::resolve_transaction),
     }
-
-    async fn list_timers(
-        &self,
-        request: Request<ListTimersRequest>,
-    ) -> Result<Response<ListTimersResponse>, Status> {
-        let caller = caller(&request);
-        respond!(ListTimersResponse, self.timers(&caller, request.into_inner()).await)
+    ListPending {
+        permissions: |_| [Permission::cluster(GET)],
+        route: custom(Fanout::pending),
     }
-
-    async fn track_message(
-        &self,
-        request: Request<TrackMessageRequest>,
-    ) -> Result<Response<TrackMessageResponse>, Status> {
-        let caller = caller(&request);
-        respond!(TrackMessageResponse, self.track(&caller, request.into_inner()).await)
+    ReadPending {
+        permissions: |r| [Permission::topic(&r.topic, GET)],
+        limit: Limit { bytes: MIB / 2, entries: 4096 },
+        route: leader(|r| &r.broker_name),
     }
+}
 
-    async fn change_membership(
-        &self,
-        request: Request<ChangeMembershipRequest>,
-    ) -> Result<Response<ChangeMembershipResponse>, Status> {
-        let caller = caller(&request);
-        let changed = self.change_members(&caller, request.into_inner()).await;
-        respond!(ChangeMembershipResponse, changed)
+// Clients and statistics.
+declare! {
+    ListConnections {
+        permissions: |_| [],
+        filter: filters::connections,
+        route: custom(Fanout::list_connections),
     }
-
-    async fn raft_status(
-        &self,
-        request: Request<RaftStatusRequest>,
-    ) -> Result<Response<RaftStatusResponse>, Status> {
-        let caller = caller(&request);
-        respond!(RaftStatusResponse, self.raft_status_of(&caller, request.into_inner()).await)
+    DescribeClients {
+        permissions: |r| match r.group.as_str() {
+            "" => [Permission::cluster(GET)],
+            group => [Permission::group(group, GET)],
+        },
+        route: leader_or_empty(|r| &r.broker_name),
     }
-
-    async fn broker_stats(
-        &self,
-        _: Request<BrokerStatsRequest>,
-    ) -> Result<Response<BrokerStatsResponse>, Status> {
-        Err(Status::failed_precondition(
-            "this node is not a broker; send the request to the broker",
-        ))
+    ListStats {
+        permissions: |r| {
+            let topic = (!r.topic.is_empty()).then(|| Permission::topic(&r.topic, GET.or(PUT)));
+            let group = (!r.group.is_empty()).then(|| Permission::group(&r.group, GET));
+            let of_cluster = r.with_history && topic.is_none() && group.is_none();
+            [topic, group, of_cluster.then(|| Permission::cluster(GET))].into_iter().flatten()
+        },
+        filter: filters::stats,
+        route: custom(Fanout::stats),
     }
-
-    async fn get_traffic(
-        &self,
-        request: Request<GetTrafficRequest>,
-    ) -> Result<Response<GetTrafficResponse>, Status> {
-        let caller = caller(&request);
-        let name = request.get_ref().broker_name.clone();
-        let found = self.call_if_known::<calls::GetTraffic>(&caller, &name, request.into_inner());
-        respond!(GetTrafficResponse, found.await)
+    GetTraffic {
+        permissions: |r| match r.kind() {
+            Kind::SendRate => [Permission::topic(&r.topic, GET.or(PUT))],
+            _ => [Permission::cluster(GET)],
+        },
+        route: leader_or_empty(|r| &r.broker_name),
     }
+}
 
-    async fn describe_clients(
-        &self,
-        request: Request<DescribeClientsRequest>,
-    ) -> Result<Response<DescribeClientsResponse>, Status> {
-        let caller = caller(&request);
-        let name = request.get_ref().broker_name.clone();
-        let found =
-            self.call_if_known::<calls::DescribeClients>(&caller, &name, request.into_inner());
-        respond!(DescribeClientsResponse, found.await)
+// Broker groups and their replicas.
+declare! {
+    ClusterStatus {
+        permissions: |_| [],
+        route: custom(Fanout::cluster_status),
+        route_at_broker: own_group::cluster_status,
     }
-
-    async fn list_stats(
-        &self,
-        request: Request<ListStatsRequest>,
-    ) -> Result<Response<ListStatsResponse>, Status> {
-        let caller = caller(&request);
-        respond!(ListStatsResponse, self.stats(&caller, request.into_inner()).await)
+    RaftStatus {
+        permissions: |_| [Permission::cluster(GET)],
+        route: custom(Fanout::raft_status_of),
     }
-
-    async fn preview_retention(
-        &self,
-        request: Request<PreviewRetentionRequest>,
-    ) -> Result<Response<PreviewRetentionResponse>, Status> {
-        let caller = caller(&request);
-        respond!(PreviewRetentionResponse, self.expiring(&caller, request.into_inner()).await)
+    DescribeReplicas {
+        permissions: |_| [],
+        filter: filters::replicas,
+        route: custom(Fanout::compare_replicas),
     }
-
-    async fn browse_messages(
-        &self,
-        request: Request<BrowseMessagesRequest>,
-    ) -> Result<Response<BrowseMessagesResponse>, Status> {
-        let caller = caller(&request);
-        respond!(BrowseMessagesResponse, self.browse(&caller, request.into_inner()).await)
+    TransferLeader {
+        permissions: |_| [Permission::cluster(UPDATE)],
+        audit: |r| Change::broker("TransferLeader", Subject::Leader, &r.broker_name),
+        route: custom(Fanout::transfer_leader),
     }
-
-    async fn alter_spec(
-        &self,
-        request: Request<AlterSpecRequest>,
-    ) -> Result<Response<AlterSpecResponse>, Status> {
-        let caller = caller(&request);
-        respond!(AlterSpecResponse, self.alter(&caller, request.into_inner()).await)
+    ChangeMembership {
+        permissions: |_| [Permission::cluster(UPDATE)],
+        audit: |r| {
+            let action = changes::membership_action(r.change.as_ref());
+            Change::broker(action, Subject::Members, &r.broker_name)
+        },
+        route: custom(Fanout::change_members),
     }
-
-    async fn list_specs(
-        &self,
-        request: Request<ListSpecsRequest>,
-    ) -> Result<Response<ListSpecsResponse>, Status> {
-        let caller = caller(&request);
-        respond!(ListSpecsResponse, self.specs(&caller, request.into_inner()).await)
+    Drain {
+        permissions: |_| [Permission::cluster(UPDATE)],
+        audit: |r| {
+            Change::broker("Drain", Subject::Drain { node_id: r.node_id, on: r.on }, &r.broker_name)
+        },
+        route: this_node("this node is not a leader; send the request to the broker"),
     }
-
-    async fn scan_messages(
-        &self,
-        request: Request<ScanMessagesRequest>,
-    ) -> Result<Response<ScanMessagesResponse>, Status> {
-        let caller = caller(&request);
-        respond!(ScanMessagesResponse, self.scan(&caller, request.into_inner()).await)
+    MakeSnapshot {
+        permissions: |_| [Permission::cluster(UPDATE)],
+        audit: |r| Change::broker("MakeSnapshot", Subject::Task, &r.broker_name),
+        route: this_node("this node has no state; send the request to the broker"),
     }
-
-    async fn import_messages(
-        &self,
-        request: Request<ImportMessagesRequest>,
-    ) -> Result<Response<ImportMessagesResponse>, Status> {
-        let caller = caller(&request);
-        respond!(ImportMessagesResponse, self.import(&caller, request.into_inner()).await)
+    BrokerStats {
+        permissions: |_| [Permission::cluster(GET)],
+        route: this_node("this node is not a broker; send the request to the broker"),
     }
-
-    async fn resend_message(
-        &self,
-        request: Request<ResendMessageRequest>,
-    ) -> Result<Response<ResendMessageResponse>, Status> {
-        let caller = caller(&request);
-        respond!(ResendMessageResponse, self.resend(&caller, request.into_inner()).await)
+    GetConfig {
+        permissions: |_| [Permission::cluster(GET)],
+        route: this_node("this node is not a broker; send the request to the broker"),
     }
-
-    async fn purge_messages(
-        &self,
-        request: Request<PurgeMessagesRequest>,
-    ) -> Result<Response<PurgeMessagesResponse>, Status> {
-        let caller = caller(&request);
-        respond!(PurgeMessagesResponse, self.purge(&caller, request.into_inner()).await)
+    Digest {
+        permissions: |_| [Permission::cluster(GET)],
+        route: this_node("this node has no state; send the request to a broker"),
     }
+}
 
-    async fn list_handovers(
-        &self,
-        request: Request<ListHandoversRequest>,
-    ) -> Result<Response<ListHandoversResponse>, Status> {
-        let caller = caller(&request);
-        respond!(ListHandoversResponse, self.handovers(&caller, request.into_inner()).await)
+// Tiered storage.
+declare! {
+    TierStatus {
+        permissions: |_| [Permission::cluster(GET)],
+        route: leader(|r| &r.broker_name),
     }
-
-    async fn release_handover(
-        &self,
-        request: Request<ReleaseHandoverRequest>,
-    ) -> Result<Response<ReleaseHandoverResponse>, Status> {
-        let caller = caller(&request);
-        respond!(ReleaseHandoverResponse, self.release(&caller, request.into_inner()).await)
+    SearchTier {
+        permissions: |r| {
+            [Permission::topic(r.query.as_ref().map_or("", |it| &it.topic), SUB.or(GET))]
+        },
+        route: leader(|r| r.query.as_ref().map_or("", |it| &it.broker_name)),
     }
-
-    async fn read_pending(
-        &self,
-        request: Request<ReadPendingRequest>,
-    ) -> Result<Response<ReadPendingResponse>, Status> {
-        let caller = caller(&request);
-        let broker = request.get_ref().broker_name.clone();
-        let call = self.call_newer::<calls::ReadPending>(&caller, &broker, request.into_inner());
-        respond!(ReadPendingResponse, call.await)
+    VerifyTier {
+        permissions: |_| [Permission::cluster(GET)],
+        timeout: STORE_TIMEOUT,
+        route: leader(|r| &r.broker_name),
     }
-
-    async fn track_retries(
-        &self,
-        request: Request<TrackRetriesRequest>,
-    ) -> Result<Response<TrackRetriesResponse>, Status> {
-        let caller = caller(&request);
-        let name = request.get_ref().broker_name.clone();
-        let found = self.call_if_known::<calls::TrackRetries>(&caller, &name, request.into_inner());
-        respond!(TrackRetriesResponse, found.await)
+    SkipTierObject {
+        permissions: |_| [Permission::cluster(UPDATE)],
+        audit: |r| Change::broker("SkipTierObject", Subject::Task, &r.broker_name),
+        timeout: STORE_TIMEOUT,
+        route: leader(|r| &r.broker_name),
     }
-
-    async fn resend_dead_letters(
-        &self,
-        request: Request<ResendDeadLettersRequest>,
-    ) -> Result<Response<ResendDeadLettersResponse>, Status> {
-        let caller = caller(&request);
-        let request = request.into_inner();
-        let response = async {
-            let group = vec![self.one_group(&caller, &request.broker_name).await?];
-            // Each dead letter is resent once, so a retry is safe.
-            self.call_each_newer::<calls::ResendDeadLetters>(&caller, group, request)
-                .await
-                .remove(0)
-                .1
-        };
-        respond!(ResendDeadLettersResponse, response.await)
-    }
-
-    async fn get_config(
-        &self,
-        _: Request<GetConfigRequest>,
-    ) -> Result<Response<GetConfigResponse>, Status> {
-        Err(Status::failed_precondition(
-            "this node is not a broker; send the request to the broker",
-        ))
-    }
-
-    async fn make_snapshot(
-        &self,
-        _: Request<MakeSnapshotRequest>,
-    ) -> Result<Response<MakeSnapshotResponse>, Status> {
-        Err(Status::failed_precondition("this node has no state; send the request to the broker"))
-    }
-
-    async fn list_in_flight(
-        &self,
-        request: Request<ListInFlightRequest>,
-    ) -> Result<Response<ListInFlightResponse>, Status> {
-        let caller = caller(&request);
-        respond!(ListInFlightResponse, self.in_flight(&caller, request.into_inner()).await)
-    }
-
-    async fn put_attributes(
-        &self,
-        request: Request<PutAttributesRequest>,
-    ) -> Result<Response<PutAttributesResponse>, Status> {
-        let caller = caller(&request);
-        let attributes = request.into_inner().attributes.unwrap_or_default();
-        let error = self.set_attributes(&caller, attributes).await.err();
-        Ok(Response::new(PutAttributesResponse { error }))
-    }
-
-    async fn list_attributes(
-        &self,
-        request: Request<ListAttributesRequest>,
-    ) -> Result<Response<ListAttributesResponse>, Status> {
-        let caller = caller(&request);
-        respond!(ListAttributesResponse, self.attributes(&caller, request.into_inner()).await)
-    }
-
-    async fn list_lite_topics(
-        &self,
-        request: Request<ListLiteTopicsRequest>,
-    ) -> Result<Response<ListLiteTopicsResponse>, Status> {
-        let caller = caller(&request);
-        respond!(ListLiteTopicsResponse, self.lite_topics(&caller, request.into_inner()).await)
-    }
-
-    async fn tier_status(
-        &self,
-        request: Request<TierStatusRequest>,
-    ) -> Result<Response<TierStatusResponse>, Status> {
-        let caller = caller(&request);
-        let broker = request.get_ref().broker_name.clone();
-        let call = self.call_newer::<calls::TierStatus>(&caller, &broker, request.into_inner());
-        respond!(TierStatusResponse, call.await)
-    }
-
-    async fn verify_tier(
-        &self,
-        request: Request<VerifyTierRequest>,
-    ) -> Result<Response<VerifyTierResponse>, Status> {
-        let caller = caller_within(&request, STORE_TIMEOUT);
-        let broker = request.get_ref().broker_name.clone();
-        let call = self.call_newer::<calls::VerifyTier>(&caller, &broker, request.into_inner());
-        respond!(VerifyTierResponse, call.await)
-    }
-
-    async fn search_tier(
-        &self,
-        request: Request<SearchTierRequest>,
-    ) -> Result<Response<SearchTierResponse>, Status> {
-        let caller = caller(&request);
-        let request = request.into_inner();
-        let broker = request.query.as_ref().map(|it| it.broker_name.clone()).unwrap_or_default();
-        let call = self.call_newer::<calls::SearchTier>(&caller, &broker, request);
-        respond!(SearchTierResponse, call.await)
-    }
-
-    async fn skip_tier_object(
-        &self,
-        request: Request<SkipTierObjectRequest>,
-    ) -> Result<Response<SkipTierObjectResponse>, Status> {
-        let caller = caller_within(&request, STORE_TIMEOUT);
-        let broker = request.get_ref().broker_name.clone();
-        let call = self.call_newer::<calls::SkipTierObject>(&caller, &broker, request.into_inner());
-        respond!(SkipTierObjectResponse, call.await)
-    }
-
-    async fn adopt_tier_objects(
-        &self,
-        request: Request<AdoptTierObjectsRequest>,
-    ) -> Result<Response<AdoptTierObjectsResponse>, Status> {
-        let caller = caller_within(&request, STORE_TIMEOUT);
-        let broker = request.get_ref().broker_name.clone();
-        let call =
-            self.call_newer::<calls::AdoptTierObjects>(&caller, &broker, request.into_inner());
-        respond!(AdoptTierObjectsResponse, call.await)
-    }
-
-    async fn drain(&self, _: Request<DrainRequest>) -> Result<Response<DrainResponse>, Status> {
-        Err(Status::failed_precondition(
-            "this node is not a leader; send the request to the broker",
-        ))
-    }
-
-    async fn transfer_leader(
-        &self,
-        request: Request<TransferLeaderRequest>,
-    ) -> Result<Response<TransferLeaderResponse>, Status> {
-        let caller = caller(&request);
-        let request = request.into_inner();
-        let response = async {
-            let groups = self.groups(&caller).await?;
-            let named = [request.broker_name.clone()];
-            let [group] = &chosen(&groups, &named)?[..] else {
-                unreachable!("one name gives one group");
-            };
-            // Not retried: a second attempt would depose the new leader.
-            let once = Retry::IfNotApplied;
-            self.call::<calls::TransferLeader>(&caller, group, once, request.clone()).await
-        };
-        respond!(TransferLeaderResponse, response.await)
+    AdoptTierObjects {
+        permissions: |_| [Permission::cluster(UPDATE)],
+        audit: |r| Change::broker("AdoptTierObjects", Subject::Task, &r.broker_name),
+        timeout: STORE_TIMEOUT,
+        route: leader(|r| &r.broker_name),
     }
 }

@@ -9,13 +9,12 @@ use std::{
 };
 
 use proto::{
-    BrokerName,
-    admin::{self, admin_server::Admin},
+    BrokerName, admin,
     internal::spec::Catalog,
     users::{self, users_server::Users},
 };
 
-use super::{Fanout, audit::Audited};
+use super::Fanout;
 use crate::{Caller, Directory, delegate::delegate, transport::Transport};
 
 /// Implements `raftmq.admin.v1.Admin` and `raftmq.users.v1.Users` by calling the leaders of the
@@ -63,19 +62,6 @@ impl<D: Directory> AdminFanout<D> {
         self.inner.catalog(&Caller::this_node(Instant::now() + timeout), group, &request).await
     }
 }
-
-macro_rules! admin_fanout {
-    ($($name:ident $rpc:ident($request:ident) -> $response:ident;)*) => {
-        impl<D: Directory> Admin for AdminFanout<D> {
-            delegate! {$(
-                fn $rpc(this, request: admin::$request) -> admin::$response {
-                    Audited { admin: &*this.inner, fanout: &this.inner }.$rpc(request)
-                }
-            )*}
-        }
-    };
-}
-proto::with_admin_rpcs!(admin_fanout);
 
 impl<D: Directory> Users for AdminFanout<D> {
     delegate! {

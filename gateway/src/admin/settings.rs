@@ -9,7 +9,11 @@ use proto::{
     clock,
 };
 
-use super::{Fanout, calls, fanout::chosen, merge::Responses};
+use super::{
+    Fanout, calls,
+    fanout::{chosen, rejected},
+    merge::Responses,
+};
 use crate::{Caller, forward::retry::Retry};
 
 /// A version higher than `known`.
@@ -22,8 +26,9 @@ impl Fanout {
     pub(super) async fn apply_change(
         &self,
         caller: &Caller,
-        change: Change,
+        request: ChangeRequest,
     ) -> Result<ChangeResponse, Error> {
+        let change = request.change.ok_or_else(|| rejected("the change is missing".to_owned()))?;
         match change {
             Change::DeleteTopic(_) | Change::DeleteGroup(_) => {
                 return self.delete(caller, change).await;

@@ -10,6 +10,7 @@ mod clock;
 mod config;
 mod declared;
 pub mod keys;
+pub(crate) mod limit;
 mod principal;
 pub(crate) mod store;
 

@@ -14,7 +14,6 @@ use prost::Message as _;
 use prost_types::{DescriptorProto, FileDescriptorSet};
 use proto::{
     forward::forward_server::ForwardServer,
-    internal::import,
     limits::{ACK_ENTRIES, GRPC_BYTES, MESSAGES_PER_SEND, USER_PROPERTIES},
     produce::produce_server::ProduceServer,
     v2::messaging_service_server::MessagingServiceServer,
@@ -26,11 +25,17 @@ use super::{
     gzip,
     reflection::DESCRIPTOR_SETS,
     rules::{self, Rule},
-    scanner::{Limit, Scanner, Shape},
+    scanner::{Scanner, Shape},
 };
-use crate::{auth::Access, listener::ConnectionInfo};
+use crate::{
+    admin,
+    auth::{
+        Access,
+        limit::{Limit, MIB},
+    },
+    listener::ConnectionInfo,
+};
 
-const MIB: usize = 1 << 20;
 /// The 16 are for a message itself and its keys.
 const SEND_ENTRIES: usize = MESSAGES_PER_SEND * (USER_PROPERTIES + 16);
 /// For the calls that need no credentials.
@@ -39,21 +44,16 @@ const PUBLIC: Limit = Limit { bytes: 256, entries: 128 };
 /// Each limit is well above what a valid request holds, so that a request which is only somewhat too
 /// large is decoded and gets RocketMQ's status.
 fn limit(method: &str) -> Limit {
-    let (bytes, entries) = match method {
-        "SendMessage" => (16 * MIB, SEND_ENTRIES),
+    match method {
+        "SendMessage" => Limit { bytes: 16 * MIB, entries: SEND_ENTRIES },
         // The stream of sends. A refusal would end it, and fail the sends of others with it.
-        "Open" => (GRPC_BYTES, SEND_ENTRIES),
-        "AckMessage" => (6 * MIB, 4 * ACK_ENTRIES),
-        "SyncLiteSubscription" => (2 * MIB, 32_768),
-        "Telemetry" => (MIB, 16_384),
-        "ImportMessages" => (24 * MIB, 4 * import::MESSAGES),
-        "ReadPending" => (MIB / 2, 4096),
-        "AlterSpec" | "ChangeUser" | "AddSubscriptions" | "PutTopic" | "UpdateTopic" | "Take" => {
-            (4 * MIB, 262_144)
-        }
-        _ => (MIB / 4, 1024),
-    };
-    Limit { bytes, entries }
+        "Open" => Limit { bytes: GRPC_BYTES, entries: SEND_ENTRIES },
+        "AckMessage" => Limit { bytes: 6 * MIB, entries: 4 * ACK_ENTRIES },
+        "SyncLiteSubscription" => Limit { bytes: 2 * MIB, entries: 32_768 },
+        "Telemetry" => Limit { bytes: MIB, entries: 16_384 },
+        "ChangeUser" | "Take" => Limit::LARGE,
+        _ => admin::request_limit(method).unwrap_or(Limit::DEFAULT),
+    }
 }
 
 /// By path. RPCs between nodes carry whole tables, and have only the limit of their service.

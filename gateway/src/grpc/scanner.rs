@@ -7,6 +7,8 @@ use std::collections::HashMap;
 use prost_types::{DescriptorProto, field_descriptor_proto::Label};
 use tonic::Status;
 
+use crate::auth::limit::Limit;
+
 /// The compression flag and the length that precede a message.
 pub(super) const PREFIX_BYTES: usize = 5;
 const VARINT_BYTES: usize = 10;
@@ -15,14 +17,6 @@ const ENTRY_BYTES: usize = 2;
 /// A field that holds an encoded message as bytes, and the type of that message.
 const EMBEDDED: (&str, &str, &str) =
     (".raftmq.produce.v1.Send", "messages", ".apache.rocketmq.v2.Message");
-
-/// The most that one message may hold.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Limit {
-    pub(super) bytes: usize,
-    /// Entries of all lists and maps, at any depth.
-    pub(super) entries: usize,
-}
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Exceeded {

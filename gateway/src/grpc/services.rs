@@ -6,10 +6,7 @@ use std::{convert::Infallible, fmt, io, sync::Arc};
 use futures::{FutureExt, Stream, future::BoxFuture, stream::BoxStream};
 use http::{Request, Response};
 use proto::{
-    admin::{
-        self,
-        admin_server::{Admin, AdminServer},
-    },
+    admin::admin_server::{Admin, AdminServer},
     hop_rpc::classic_calls_server::ClassicCallsServer,
     limits::GRPC_BYTES,
     users::users_server::UsersServer,
@@ -27,7 +24,8 @@ use super::{
 };
 use crate::{
     AdminFanout, Directory, Gateway, Io, Local, LogLevel, OfficialAdmin, Protected,
-    access_point::AccessPoint, admin::Fanout, delegate::delegate,
+    access_point::AccessPoint,
+    admin::{DynAdmin, Fanout},
 };
 
 type BoxLayer = Box<dyn FnOnce(BoxService) -> BoxService + Send>;
@@ -157,17 +155,3 @@ impl fmt::Debug for Services {
         f.debug_struct("Services").finish_non_exhaustive()
     }
 }
-
-/// tonic's generated server needs a sized service.
-struct DynAdmin(Arc<dyn Admin>);
-
-macro_rules! dyn_admin {
-    ($($name:ident $rpc:ident($request:ident) -> $response:ident;)*) => {
-        impl Admin for DynAdmin {
-            delegate! {$(
-                fn $rpc(this, request: admin::$request) -> admin::$response { this.0.$rpc(request) }
-            )*}
-        }
-    };
-}
-proto::with_admin_rpcs!(dyn_admin);

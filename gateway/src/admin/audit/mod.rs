@@ -1,7 +1,7 @@
 //! Audits administrative changes at the node that receives them. docs/operations/audit.md has the
 //! fields.
 
-mod changes;
+pub(super) mod changes;
 mod json;
 pub(crate) mod record;
 mod rpcs;
@@ -9,4 +9,4 @@ mod values;
 
 pub use self::record::{Origin, audit_backup};
 pub(crate) use self::record::{Record, UNKNOWN};
-pub(super) use self::{json::to_json, rpcs::Audited};
+pub(super) use self::{json::to_json, rpcs::audited};

@@ -3,70 +3,56 @@
 use std::time::Instant;
 
 use futures::future::join_all;
-use proto::{
-    admin::{self, Error, admin_server::Admin},
-    hop,
-};
+use proto::{admin::Error, hop};
 use serde_json::{Value, json};
 use tonic::{Request, Status};
 
 use super::{
-    changes::{self, Change, Subject, if_audited},
+    changes::{Change, Subject},
     json::{REDACTED, to_json},
     record::{Origin, Record},
     values,
 };
 use crate::{
     Caller,
-    admin::Fanout,
+    admin::{Fanout, declaration::Rpc},
     auth::{Access, Declared},
     delegate::RpcFuture,
     listener::ConnectionInfo,
 };
 
-/// Calls `admin`, and reads the old and new values through `fanout`.
-#[derive(Clone, Copy)]
-pub(in crate::admin) struct Audited<'a> {
-    pub(in crate::admin) admin: &'a dyn Admin,
-    pub(in crate::admin) fanout: &'a Fanout,
+/// Runs `call`, and records it if a client asks for a change. The old and new values are read
+/// through `fanout`.
+pub(in crate::admin) fn audited<'a, R: Rpc>(
+    fanout: &'a Fanout,
+    request: Request<R::Request>,
+    call: impl FnOnce(Request<R::Request>) -> RpcFuture<'a, R::Response> + Send + 'a,
+) -> RpcFuture<'a, R::Response> {
+    let Some(audit) = R::AUDIT else { return call(request) };
+    if !is_from_client(&request) {
+        return call(request);
+    }
+    let (metadata, extensions, message) = request.into_parts();
+    let mut head = Request::from_parts(metadata, extensions, ());
+    Box::pin(async move {
+        let changes = (audit.changes)(&message);
+        let asked = to_json(R::REQUEST_TYPE, &message);
+        let running = begin_all(fanout, &mut head, R::Request::OPERATION, changes, asked).await;
+        let result = call(head.map(|()| message)).await;
+        let response = result.as_ref().map(|response| AuditedResponse {
+            error: (audit.error)(response.get_ref()),
+            json: to_json(R::RESPONSE_TYPE, response.get_ref()),
+        });
+        end_all(fanout, running, response).await;
+        result
+    })
 }
 
-macro_rules! audited {
-    ($($name:ident $rpc:ident($request:ident) -> $response:ident;)*) => {
-        impl<'a> Audited<'a> {$(
-            pub(in crate::admin) fn $rpc(
-                self,
-                request: Request<admin::$request>,
-            ) -> RpcFuture<'a, admin::$response> {
-                if_audited!($rpc {
-                    if !is_from_client(&request) {
-                        return self.admin.$rpc(request);
-                    }
-                    let (metadata, extensions, message) = request.into_parts();
-                    let mut head = Request::from_parts(metadata, extensions, ());
-                    Box::pin(async move {
-                        let changes = changes::$rpc(&message);
-                        let asked = to_json(stringify!($request), &message);
-                        let running = self.begin_all(&mut head, stringify!($name), changes, asked).await;
-                        let result = self.admin.$rpc(head.map(|()| message)).await;
-                        let response = result.as_ref().map(|it| {
-                            (it.get_ref().error.as_ref(), to_json(stringify!($response), it.get_ref()))
-                        });
-                        self.end_all(running, response).await;
-                        result
-                    })
-                } else {
-                    const _: () = assert!(
-                        !admin::$request::IS_CHANGE,
-                        concat!(stringify!($name), " needs a row in admin/audit/changes.rs"),
-                    );
-                    self.admin.$rpc(request)
-                })
-            }
-        )*}
-    };
+#[derive(Clone)]
+struct AuditedResponse<'a> {
+    error: Option<&'a Error>,
+    json: Value,
 }
-proto::with_admin_rpcs!(audited);
 
 /// A change between its two reads.
 struct Running {
@@ -75,83 +61,85 @@ struct Running {
     record: Record,
 }
 
-impl Audited<'_> {
-    async fn begin_all(
-        self,
-        head: &mut Request<()>,
-        operation: &'static str,
-        changes: Vec<Change>,
-        request: Value,
-    ) -> Vec<Running> {
-        let caller = Caller::of(head);
-        let begins = changes.into_iter().map(|it| self.begin(head, operation, it, request.clone()));
-        let running = join_all(begins.collect::<Vec<_>>()).await;
-        // The reads count against the caller's timeout.
-        head.set_timeout(caller.remaining(Instant::now()));
-        running
-    }
+async fn begin_all(
+    fanout: &Fanout,
+    head: &mut Request<()>,
+    operation: &'static str,
+    changes: Vec<Change>,
+    request: Value,
+) -> Vec<Running> {
+    let caller = Caller::of(head);
+    let begins = changes.into_iter().map(|it| begin(fanout, head, operation, it, request.clone()));
+    let running = join_all(begins.collect::<Vec<_>>()).await;
+    // The reads count against the caller's timeout.
+    head.set_timeout(caller.remaining(Instant::now()));
+    running
+}
 
-    async fn end_all(self, all: Vec<Running>, response: Result<(Option<&Error>, Value), &Status>) {
-        let ends = all.into_iter().map(|running| self.end(running, response.clone()));
-        // The records are logged as they are dropped, and so in their order.
-        drop(join_all(ends.collect::<Vec<_>>()).await);
-    }
+async fn end_all(
+    fanout: &Fanout,
+    all: Vec<Running>,
+    response: Result<AuditedResponse<'_>, &Status>,
+) {
+    let ends = all.into_iter().map(|running| end(fanout, running, response.clone()));
+    // The records are logged as they are dropped, and so in their order.
+    drop(join_all(ends.collect::<Vec<_>>()).await);
+}
 
-    async fn begin(
-        self,
-        head: &Request<()>,
-        operation: &'static str,
-        change: Change,
-        mut request: Value,
-    ) -> Running {
-        let caller = Caller::of(head);
-        let old = match change.subject {
-            Subject::Offsets | Subject::Task => None,
-            _ => Some(values::read(self.fanout, &caller, &change).await),
-        };
-        // No live setting is a secret, but the value of any other key may be one.
-        let by_group = old.as_ref().and_then(Value::as_object);
-        if let Some(value) = request.pointer_mut("/put_live_setting/value")
-            && !by_group.is_some_and(|it| it.values().any(Value::is_object))
-        {
-            *value = REDACTED.into();
+async fn begin(
+    fanout: &Fanout,
+    head: &Request<()>,
+    operation: &'static str,
+    change: Change,
+    mut request: Value,
+) -> Running {
+    let caller = Caller::of(head);
+    let old = match change.subject {
+        Subject::Offsets | Subject::Task => None,
+        _ => Some(values::read(fanout, &caller, &change).await),
+    };
+    // No live setting is a secret, but the value of any other key may be one.
+    let by_group = old.as_ref().and_then(Value::as_object);
+    if let Some(value) = request.pointer_mut("/put_live_setting/value")
+        && !by_group.is_some_and(|it| it.values().any(Value::is_object))
+    {
+        *value = REDACTED.into();
+    }
+    let resource = format!("{}:{}", change.kind, change.name);
+    let mut record = Record::of(head, operation, change.action, resource);
+    record.request = Some(request);
+    record.old = old;
+    Running { caller, change, record }
+}
+
+async fn end(
+    fanout: &Fanout,
+    running: Running,
+    response: Result<AuditedResponse<'_>, &Status>,
+) -> Record {
+    let Running { caller, change, mut record } = running;
+    let AuditedResponse { error, json: response } = match response {
+        Ok(response) => response,
+        Err(status) => {
+            record.end_with_status(status);
+            return record;
         }
-        let resource = format!("{}:{}", change.kind, change.name);
-        let mut record = Record::of(head, operation, change.action, resource);
-        record.request = Some(request);
-        record.old = old;
-        Running { caller, change, record }
-    }
-
-    async fn end(
-        self,
-        running: Running,
-        response: Result<(Option<&Error>, Value), &Status>,
-    ) -> Record {
-        let Running { caller, change, mut record } = running;
-        let (error, response) = match response {
-            Ok(response) => response,
-            Err(status) => {
-                record.end_with_status(status);
-                return record;
-            }
-        };
-        record.end(error);
-        match change.subject {
-            Subject::Task => record.result = Some(response),
-            Subject::Offsets => {
-                record.old = Some(offsets(&response, "from_offset"));
-                record.new = Some(offsets(&response, "to_offset"));
-            }
-            // The leader learns of it only with the node's next report.
-            Subject::Drain { on, .. } if error.is_none() => {
-                record.new = Some(json!({ change.name: { "drained": on } }));
-            }
-            // Also after an error, since some broker groups may have applied the change.
-            _ => record.new = Some(values::read(self.fanout, &caller, &change).await),
+    };
+    record.end(error);
+    match change.subject {
+        Subject::Task => record.result = Some(response),
+        Subject::Offsets => {
+            record.old = Some(offsets(&response, "from_offset"));
+            record.new = Some(offsets(&response, "to_offset"));
         }
-        record
+        // The leader learns of it only with the node's next report.
+        Subject::Drain { on, .. } if error.is_none() => {
+            record.new = Some(json!({ change.name: { "drained": on } }));
+        }
+        // Also after an error, since some broker groups may have applied the change.
+        _ => record.new = Some(values::read(fanout, &caller, &change).await),
     }
+    record
 }
 
 /// One field of the queues of a reset, by broker group and queue id.

@@ -2,9 +2,10 @@
 
 use proto::{
     admin::{
-        Attributes, Error, GroupConfig, GroupOptions, GroupSpec, LimitedKind, PutTopicRequest,
-        PutTopicResponse, QueueConfig, Retention, RetryBackoff, SwitchGroup, TopicHost, TopicSpec,
-        UpdateTopicRequest, UpdateTopicResponse,
+        Error, GroupOptions, GroupSpec, LimitedKind, PutAttributesRequest, PutAttributesResponse,
+        PutGroupRequest, PutGroupResponse, PutTopicRequest, PutTopicResponse, QueueConfig,
+        Retention, RetryBackoff, SwitchGroup, TopicHost, TopicSpec, UpdateTopicRequest,
+        UpdateTopicResponse,
     },
     internal::spec::{POP, PULL},
     lite::{AttributeMap, GroupAttributes, TopicAttributes},
@@ -91,8 +92,9 @@ impl Fanout {
     pub(in crate::admin) async fn set_attributes(
         &self,
         caller: &Caller,
-        attributes: Attributes,
-    ) -> Result<(), Error> {
+        request: PutAttributesRequest,
+    ) -> Result<PutAttributesResponse, Error> {
+        let attributes = request.attributes.unwrap_or_default();
         let replacing = |names: &[&str]| -> AttributeMap {
             let defaults = names.iter().map(|name| ((*name).to_owned(), String::new()));
             defaults.chain(attributes.values.clone()).collect()
@@ -102,24 +104,26 @@ impl Fanout {
             LimitedKind::Topic => {
                 let mut change = topic(attributes.name.clone());
                 change.attributes = replacing(TopicAttributes::NAMES);
-                self.alter_topic(caller, change, mode).await.map(drop)
+                self.alter_topic(caller, change, mode).await?;
             }
             LimitedKind::Group => {
                 let mut change = group(attributes.name.clone());
                 change.attributes = replacing(GroupAttributes::NAMES);
-                self.alter_group(caller, change, mode).await.map(drop)
+                self.alter_group(caller, change, mode).await?;
             }
             LimitedKind::Client | LimitedKind::Unspecified => {
-                Err(rejected("kind: must be a topic or a consumer group".to_owned()))
+                return Err(rejected("kind: must be a topic or a consumer group".to_owned()));
             }
         }
+        Ok(PutAttributesResponse::default())
     }
 
     pub(in crate::admin) async fn set_group_config(
         &self,
         caller: &Caller,
-        config: GroupConfig,
-    ) -> Result<(), Error> {
+        request: PutGroupRequest,
+    ) -> Result<PutGroupResponse, Error> {
+        let config = request.config.unwrap_or_default();
         let mut backoff = RetryBackoff::default();
         backoff.steps_ms = config.backoff_ms;
         backoff.exponential = config.exponential_backoff;
@@ -127,7 +131,8 @@ impl Fanout {
         change.fifo = Some(config.fifo);
         change.max_attempts = Some(config.max_attempts);
         change.backoff = Some(backoff);
-        self.alter_group(caller, change, Mode::default()).await.map(drop)
+        self.alter_group(caller, change, Mode::default()).await?;
+        Ok(PutGroupResponse::default())
     }
 
     pub(in crate::admin) async fn switch_group(

@@ -1,0 +1,87 @@
+//! Removes from listings what their caller may not see.
+
+use proto::{acl::Actions, admin, users::Permission};
+
+use crate::auth::Access;
+
+/// Any of these on a topic or consumer group makes it appear in listings.
+const VISIBLE: Actions = Actions::LIST.or(Actions::GET).or(Actions::CREATE).or(Actions::UPDATE);
+
+fn sees_topic(access: &Access, name: &str) -> bool {
+    access.may(&Permission::topic(name, VISIBLE))
+}
+
+fn sees_group(access: &Access, name: &str) -> bool {
+    access.may(&Permission::group(name, VISIBLE))
+}
+
+pub(super) fn topics(list: &mut admin::ListTopicsResponse, access: &Access) {
+    list.topics.retain(|info| info.config.as_ref().is_some_and(|it| sees_topic(access, &it.topic)));
+}
+
+pub(super) fn specs(list: &mut admin::ListSpecsResponse, access: &Access) {
+    list.topics.retain(|spec| sees_topic(access, &spec.topic));
+    list.groups.retain(|spec| sees_group(access, &spec.group));
+    if let Some(it) = &mut list.listing {
+        it.topics
+            .retain(|info| info.config.as_ref().is_some_and(|it| sees_topic(access, &it.topic)));
+        it.queues.retain(|config| sees_topic(access, &config.topic));
+        it.other_hosts.retain(|topic, _| sees_topic(access, topic));
+        it.groups.retain(|config| sees_group(access, &config.group));
+        it.options.retain(|options| sees_group(access, &options.group));
+        it.attributes.retain(|attributes| match attributes.kind() {
+            admin::LimitedKind::Topic => sees_topic(access, &attributes.name),
+            _ => sees_group(access, &attributes.name),
+        });
+    }
+}
+
+pub(super) fn queue_configs(list: &mut admin::ListQueueConfigsResponse, access: &Access) {
+    list.queues.retain(|config| sees_topic(access, &config.topic));
+}
+
+pub(super) fn groups(list: &mut admin::ListGroupsResponse, access: &Access) {
+    list.groups.retain(|config| sees_group(access, &config.group));
+}
+
+pub(super) fn group_options(list: &mut admin::ListGroupOptionsResponse, access: &Access) {
+    list.options.retain(|options| sees_group(access, &options.group));
+}
+
+pub(super) fn stats(list: &mut admin::ListStatsResponse, access: &Access) {
+    // As for DescribeTopic and GroupProgress.
+    let describe = Actions::GET.or(Actions::CREATE).or(Actions::UPDATE);
+    list.topics.retain(|it| access.may(&Permission::topic(&it.topic, describe)));
+    list.groups.retain(|it| access.may(&Permission::group(&it.group, Actions::GET)));
+}
+
+pub(super) fn replicas(list: &mut admin::DescribeReplicasResponse, access: &Access) {
+    if access.may(&Permission::cluster(Actions::GET)) {
+        return;
+    }
+    list.groups.iter_mut().for_each(hide_settings);
+}
+
+pub(super) fn connections(list: &mut admin::ListConnectionsResponse, access: &Access) {
+    if access.may(&Permission::cluster(Actions::GET)) {
+        return;
+    }
+    list.conflicts.clear();
+    list.connections.retain_mut(|client| {
+        client.topics.retain(|topic, _| sees_topic(access, topic));
+        if client.group.is_empty() {
+            !client.topics.is_empty()
+        } else {
+            sees_group(access, &client.group)
+        }
+    });
+}
+
+/// Leaves the builds, which any user may see.
+fn hide_settings(group: &mut admin::ReplicaComparison) {
+    group.differences.retain(|difference| difference.setting.is_empty());
+    for replica in group.replicas.iter_mut().filter(|replica| !replica.settings.is_empty()) {
+        replica.settings.clear();
+        replica.problem = "that needs the permission Get on the cluster".to_owned();
+    }
+}
