@@ -87,6 +87,10 @@ impl Channels {
         Self { transport, slots: Mutex::default() }
     }
 
+    pub(crate) fn transport(&self) -> &Transport {
+        &self.transport
+    }
+
     /// The channel to this `host:port`, connecting if needed. Concurrent callers share one attempt.
     pub(crate) async fn get(&self, address: &str, lane: Lane) -> Result<Channel, NotConnected> {
         Ok(self.connection(address, lane).await?.channel.clone())

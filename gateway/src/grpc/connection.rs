@@ -21,7 +21,8 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore, watch},
+    io::{AsyncRead, AsyncWrite},
+    sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch},
     task::coop::unconstrained,
 };
 use tonic::{Status, body::Body, transport::server::Connected};
@@ -29,7 +30,10 @@ use tower::{Service, ServiceExt, util::BoxCloneSyncService};
 use tracing::{debug, warn};
 
 use super::{http2, rules, short_path, timeout};
-use crate::{Io, access_point::State, capacity::account::Account};
+use crate::{
+    Io, access_point::State, capacity::account::Account, listener::ConnectionInfo,
+    transport::InProcessConnection,
+};
 
 /// Concurrent health checks and watches of one connection. They need no credentials.
 const PUBLIC_CALLS: usize = 8;
@@ -37,35 +41,77 @@ const PUBLIC_CALLS: usize = 8;
 pub(super) type BoxService = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
 type Call = BoxFuture<'static, ()>;
 
-/// Serves `incoming` until `shutdown` completes, then waits for the calls in flight.
+/// A socket, or a connection in memory. As a trait object, it lets HTTP/2 be compiled only once.
+trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for T {}
+
+struct Accepted {
+    stream: Box<dyn ByteStream>,
+    info: ConnectionInfo,
+}
+
+impl From<Io> for Accepted {
+    fn from(io: Io) -> Self {
+        Self { info: io.connect_info(), stream: Box::new(io) }
+    }
+}
+
+impl From<InProcessConnection> for Accepted {
+    fn from(connection: InProcessConnection) -> Self {
+        let info = ConnectionInfo {
+            // Nodes connect to the first listener.
+            listener: 0,
+            peer: Some(connection.address),
+            local: Some(connection.address),
+            node: connection.is_authenticated,
+        };
+        Self { info, stream: Box::new(connection.stream) }
+    }
+}
+
+/// Serves connections until `shutdown` completes, then waits for the calls in flight.
 pub(super) async fn serve_all(
     service: BoxService,
     state: Arc<State>,
     incoming: BoxStream<'static, io::Result<Io>>,
+    mut in_process: mpsc::UnboundedReceiver<InProcessConnection>,
     shutdown: BoxFuture<'static, ()>,
 ) {
     let stop = watch::Sender::new(());
     let mut incoming = incoming.take_until(shutdown);
-    while let Some(accepted) = incoming.next().await {
-        match accepted {
-            Ok(io) => {
-                tokio::spawn(serve(service.clone(), io, Arc::clone(&state), stop.subscribe()));
-            }
-            Err(error) => debug!(%error, "failed to accept a connection"),
-        }
+    loop {
+        let accepted = tokio::select! {
+            next = incoming.next() => match next {
+                Some(Ok(io)) => Accepted::from(io),
+                Some(Err(error)) => {
+                    debug!(%error, "failed to accept a connection");
+                    continue;
+                }
+                None => break,
+            },
+            Some(connection) = in_process.recv() => Accepted::from(connection),
+        };
+        tokio::spawn(serve(service.clone(), accepted, Arc::clone(&state), stop.subscribe()));
     }
     // Closes the ports, so that new clients are refused instead of left waiting.
     drop(incoming);
+    drop(in_process);
     stop.send_replace(());
     stop.closed().await;
 }
 
-async fn serve(service: BoxService, io: Io, state: Arc<State>, mut stop: watch::Receiver<()>) {
+async fn serve(
+    service: BoxService,
+    accepted: Accepted,
+    state: Arc<State>,
+    mut stop: watch::Receiver<()>,
+) {
     let accounts = state.capacity.accounts();
     let released = state.released();
     let serves_clients = Arc::clone(&state.serves_clients);
     drop(state);
-    let info = io.connect_info();
+    let Accepted { stream, info } = accepted;
     let executor = Executor::default();
     let service = Mutex::new(service);
     let public_calls = Arc::new(Semaphore::new(PUBLIC_CALLS));
@@ -89,7 +135,8 @@ async fn serve(service: BoxService, io: Io, state: Arc<State>, mut stop: watch::
         };
         response.map_ok(|response| counted(response, account, permit.and_then(Result::ok)))
     });
-    let connection = http2::settings(executor.clone()).serve_connection(TokioIo::new(io), handler);
+    let connection =
+        http2::settings(executor.clone()).serve_connection(TokioIo::new(stream), handler);
     let mut connection = Box::pin(connection);
     let stopped = async {
         tokio::select! {

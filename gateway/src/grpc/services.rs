@@ -138,7 +138,8 @@ impl Services {
         let limited = MapRequest::new(services, move |request| limits::apply(request, &arriving));
         let admitted = BoxService::new(admission.layer(limited));
         let service = layers.into_iter().fold(admitted, |inner, layer| layer(inner));
-        let serving = connection::serve_all(service, state, incoming, shutdown).boxed();
+        let in_process = state.forwarder.channels.transport().listen_in_process();
+        let serving = connection::serve_all(service, state, incoming, in_process, shutdown).boxed();
         Box::pin(async move {
             tokio::select! {
                 // The status is set before the first call.

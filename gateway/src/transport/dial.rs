@@ -15,6 +15,7 @@ use proto::{
 use rustls::pki_types::ServerName;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
+    sync::mpsc,
     time::timeout,
 };
 use tokio_rustls::TlsConnector;
@@ -22,7 +23,11 @@ use tonic::transport::{Channel, Endpoint, Error, Uri};
 use tower::{Service, service_fn, util::MapResponse};
 use tracing::warn;
 
-use super::{Keys, Stream, TlsMode, Transport, stall::StallTimeout};
+use super::{
+    Keys, Stream, TlsMode, Transport,
+    in_process::{InProcessConnection, OwnServer},
+    stall::StallTimeout,
+};
 
 /// Timeout for TCP, TLS and the node handshake together, unless the endpoint's is shorter.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -46,6 +51,28 @@ impl Transport {
         self.0.own_address.get_or_init(|| (advertised.to_owned(), listener));
     }
 
+    /// Receives the connections that [`Self::connect`] makes to this node's own address. While there
+    /// is no receiver, they go to the listener.
+    pub(crate) fn listen_in_process(&self) -> mpsc::UnboundedReceiver<InProcessConnection> {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        *self.0.in_process.lock().expect("no holder panics") = Some(sender);
+        receiver
+    }
+
+    /// This node's listener, if `uri` has its advertised address.
+    fn own_listener(&self, uri: &Uri) -> Option<SocketAddr> {
+        let (advertised, listener) = self.0.own_address.get()?;
+        (uri.authority()? == advertised).then_some(*listener)
+    }
+
+    /// This node's server, if it is running and `uri` has its advertised address.
+    fn own_server(&self, uri: &Uri) -> Option<OwnServer> {
+        let address = self.own_listener(uri)?;
+        let sender = self.0.in_process.lock().expect("no holder panics").clone();
+        let connections = sender.filter(|sender| !sender.is_closed())?;
+        Some(OwnServer { connections, address, is_authenticated: self.keys().secret.is_some() })
+    }
+
     /// A channel to a node that connects when it is first used, and again after it broke.
     pub fn channel(&self, node: &Endpoint) -> Channel {
         node.connect_with_connector_lazy(self.connector())
@@ -57,6 +84,9 @@ impl Transport {
         node: &Endpoint,
         stall_timeout: Duration,
     ) -> Result<Channel, Error> {
+        if let Some(server) = self.own_server(node.uri()) {
+            return server.connect(node).await;
+        }
         let guard = move |io: TokioIo<Stream>| {
             TokioIo::new(StallTimeout::new(io.into_inner(), stall_timeout))
         };
@@ -115,11 +145,9 @@ impl Transport {
 
     async fn open(&self, uri: &Uri, keys: &Keys) -> io::Result<Stream> {
         let host = strip_brackets(uri.host().unwrap_or_default());
-        let address = match self.0.own_address.get() {
-            Some((own, listener)) if uri.authority().is_some_and(|it| it == own) => {
-                listener.to_string()
-            }
-            _ => join_address(host, uri.port_u16().unwrap_or_default()),
+        let address = match self.own_listener(uri) {
+            Some(listener) => listener.to_string(),
+            None => join_address(host, uri.port_u16().unwrap_or_default()),
         };
         let tcp = || net::connect(&address);
         let socket = tcp().await?;

@@ -7,6 +7,7 @@ mod certificate;
 mod dial;
 mod expiry;
 mod handshake;
+mod in_process;
 mod pem;
 mod reload;
 mod stall;
@@ -22,11 +23,13 @@ use std::{
 };
 
 use prometheus_client::registry::Registry;
+use tokio::sync::mpsc;
 
 use self::expiry::{Expiry, ExpiryMetric};
 pub use self::tls::{TlsConfig, TlsError, TlsMode};
 pub(crate) use self::{
     handshake::{ClusterSecret, MAGIC},
+    in_process::InProcessConnection,
     stream::Stream,
 };
 
@@ -66,6 +69,8 @@ struct Inner {
     keys: RwLock<Arc<Keys>>,
     /// See [`Transport::set_own_address`].
     own_address: OnceLock<(String, SocketAddr)>,
+    /// See [`Transport::listen_in_process`].
+    in_process: Mutex<Option<mpsc::UnboundedSender<InProcessConnection>>>,
     /// When a failed handshake was last logged.
     warned: Mutex<Option<Instant>>,
     /// Wrapped, so that the types that hold a transport stay unwind safe. No update can panic.

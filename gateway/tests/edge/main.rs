@@ -5,6 +5,7 @@
 mod administration;
 mod clients;
 mod forwarding;
+mod in_process;
 mod listener;
 mod mocks;
 mod routes;
