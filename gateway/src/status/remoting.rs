@@ -15,7 +15,7 @@ use proto::{
 use super::Refusal;
 use crate::auth::Denial;
 
-pub(crate) const SUCCESS: i32 = 0;
+const SUCCESS: i32 = 0;
 /// The outcome is unknown.
 const SYSTEM_ERROR: i32 = 1;
 const SYSTEM_BUSY: i32 = 2;
@@ -23,18 +23,18 @@ const REQUEST_CODE_NOT_SUPPORTED: i32 = 3;
 const MESSAGE_ILLEGAL: i32 = 13;
 /// Not applied; retryable.
 const SERVICE_NOT_AVAILABLE: i32 = 14;
-pub(crate) const NO_PERMISSION: i32 = 16;
-pub(crate) const TOPIC_NOT_EXIST: i32 = 17;
-pub(crate) const PULL_NOT_FOUND: i32 = 19;
-pub(crate) const PULL_RETRY_IMMEDIATELY: i32 = 20;
-pub(crate) const PULL_OFFSET_MOVED: i32 = 21;
-pub(crate) const QUERY_NOT_FOUND: i32 = 22;
-pub(crate) const SUBSCRIPTION_PARSE_FAILED: i32 = 23;
-pub(crate) const SUBSCRIPTION_NOT_EXIST: i32 = 24;
-pub(crate) const SUBSCRIPTION_GROUP_NOT_EXIST: i32 = 26;
+const NO_PERMISSION: i32 = 16;
+const TOPIC_NOT_EXIST: i32 = 17;
+const PULL_NOT_FOUND: i32 = 19;
+const PULL_RETRY_IMMEDIATELY: i32 = 20;
+const PULL_OFFSET_MOVED: i32 = 21;
+const QUERY_NOT_FOUND: i32 = 22;
+const SUBSCRIPTION_PARSE_FAILED: i32 = 23;
+const SUBSCRIPTION_NOT_EXIST: i32 = 24;
+const SUBSCRIPTION_GROUP_NOT_EXIST: i32 = 26;
 const INVALID_PARAMETER: i32 = 29;
-pub(crate) const CONSUMER_NOT_ONLINE: i32 = 206;
-pub(crate) const GO_AWAY: i32 = 1500;
+const CONSUMER_NOT_ONLINE: i32 = 206;
+const GO_AWAY: i32 = 1500;
 
 /// A response code as RocketMQ's metrics name it.
 pub(crate) fn name_of(code: i32) -> &'static str {
@@ -108,7 +108,7 @@ pub(crate) struct Rejection {
 }
 
 impl Rejection {
-    pub(crate) fn new(code: i32, remark: impl Display) -> Self {
+    fn new(code: i32, remark: impl Display) -> Self {
         Self { code, remark: remark.to_string() }
     }
 

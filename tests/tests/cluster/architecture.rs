@@ -299,6 +299,15 @@ fn unsafe_lives_in_one_file() {
     assert_eq!(outside(found, &["commitlog/src/mmap.rs"]), []);
 }
 
+/// Whether source code names RocketMQ's `Code`. That of gRPC, in `tonic`, has the same name.
+fn names_rocketmq_code(source: &str) -> bool {
+    let names_code = |text: &str| {
+        text.split(|c: char| !c.is_alphanumeric() && c != '_').any(|word| word == "Code")
+    };
+    let imports_code = |item: &str| item.contains("use proto::") && names_code(item);
+    source.contains("v2::Code") || source.split(';').any(imports_code)
+}
+
 #[test]
 fn codes_of_rocketmq_are_chosen_in_the_status_files() {
     let allowed = [
@@ -317,6 +326,23 @@ fn codes_of_rocketmq_are_chosen_in_the_status_files() {
     assert_eq!(outside(code_with("Code::HaNotAvailable"), &allowed), []);
     assert_eq!(outside(code_with("Code::TooManyRequests"), &allowed), []);
     assert_eq!(outside(code_with("Code::InternalServerError"), &allowed), []);
+
+    // Unit tests may compare the other codes, but product code names none.
+    let mut files: Vec<String> = all_sources()
+        .iter()
+        .filter(|path| product_code(path).is_some_and(|code| names_rocketmq_code(&code)))
+        .map(|path| relative(path))
+        .collect();
+    assert!(files.iter().any(|file| file == "gateway/src/status.rs"), "the search finds nothing");
+    files.retain(|file| !allowed.iter().any(|prefix| file.starts_with(prefix)));
+    assert!(files.is_empty(), "these files name codes of RocketMQ: {files:#?}");
+
+    // The compiler keeps the remoting protocol's codes in their file, as long as they are private.
+    let remoting = repository().join("gateway/src/status/remoting.rs");
+    for line in product_code(&remoting).expect("product code").lines().map(str::trim) {
+        let exposes_code = line.contains("const ") || line.contains("fn new(");
+        assert!(!(line.starts_with("pub") && exposes_code), "this must be private: {line}");
+    }
 }
 
 #[test]
