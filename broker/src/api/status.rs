@@ -32,7 +32,7 @@ pub(crate) fn of(error: &Error) -> v2::Status {
 
 /// Converts the error of a lookup to a [`LeaderError`]. A lookup is not expected to be rejected.
 pub(crate) fn leader_error(error: &Error) -> LeaderError {
-    match status::for_client(error) {
+    match for_client(error) {
         Err(leader_error) => leader_error,
         Ok(_) => match error.outcome() {
             ErrorOutcome::NotDone => LeaderError::NotDone,

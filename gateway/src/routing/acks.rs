@@ -150,9 +150,9 @@ mod tests {
         let entries = request.entries.iter().map(|entry| AckMessageResultEntry {
             message_id: entry.message_id.clone(),
             receipt_handle: entry.receipt_handle.clone(),
-            status: Some(crate::status::ok()),
+            status: Some(status::ok()),
         });
-        AckMessageResponse { status: Some(crate::status::ok()), entries: entries.collect() }
+        AckMessageResponse { status: Some(status::ok()), entries: entries.collect() }
     }
 
     fn codes(response: &AckMessageResponse) -> Vec<i32> {

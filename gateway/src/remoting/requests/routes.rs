@@ -54,8 +54,7 @@ pub(in crate::remoting) async fn route(call: &mut Call) -> Outcome {
         name if name == TEMPLATE_TOPIC => template(call).await?,
         name => {
             // An invalid name is a topic that does not exist: producers then try the template.
-            let topic =
-                remoting::topic(&name).map_err(|error| Rejection::topic_not_found(error))?;
+            let topic = remoting::topic(&name).map_err(Rejection::topic_not_found)?;
             let actions = Actions::PUB
                 .or(Actions::SUB)
                 .or(Actions::GET)
