@@ -23,13 +23,15 @@ use crate::machine::catalog::commands::quotas::{Quota, QuotaTarget};
 use crate::machine::catalog::commands::retention::Retention;
 use crate::machine::catalog::commands::topics::TopicConfig;
 use crate::machine::offsets::commands::CommitOffset;
-use crate::machine::queues::entries::QueueEntry;
+use crate::machine::queues::entries::{MessageRef, QueueEntry};
 use crate::machine::queues::keys::retained::LiveRefs;
 use crate::machine::transactions::commands::Verdict;
 use crate::machine::views::delivery::RenewalCandidate;
 use crate::machine::views::in_flight::InFlightAt;
 use crate::machine::views::offsets::Backlog;
-use crate::machine::views::retention::{MessageLocation, ReferenceCursor, RetentionStats};
+use crate::machine::views::retention::{
+    ExpiryBounds, MessageLocation, ReferenceCursor, RetentionStats,
+};
 use crate::machine::views::timers::TimerPage;
 use crate::machine::views::transactions::Transaction;
 use crate::monitoring::gauges::BrokerGroupStats;
@@ -172,20 +174,14 @@ forward!(View {
 forward!(try View {
     backlog(group: &ConsumerGroup, topic: Option<&Topic>) -> Vec<(Topic, Backlog)> = backlogs;
     entry(topic: &Topic, queue: QueueId, offset: QueueOffset) -> Option<QueueEntry> = queue_entry;
-    expired_in(topic: &Topic, queues: Range<u32>, span: (Timestamp, Timestamp), most: u64,
-        heads: &mut Vec<Head>) -> Vec<(QueueId, QueueOffset)> = find_expired;
     find_by_key(topic: &Topic, hash: u64, most: usize)
         -> Vec<(QueueId, QueueEntry)> = entries_by_key;
     lying_in(base: LogOffset, from: ReferenceCursor, most: usize)
         -> (Vec<MessageLocation>, ReferenceCursor) = segment_references;
     message(position: LogOffset, len: u32) -> v2::Message = decode_message;
-    message_of(entry: (&Topic, QueueId, QueueOffset), location: (LogOffset, u32))
-        -> Option<Bytes> = read_message;
     offset_at(topic: &Topic, queue: QueueId, time: Timestamp) -> QueueOffset = local_offset_at;
     oldest_of(topic: &Topic, excess: u64, most: usize)
         -> Vec<(QueueId, QueueOffset)> = oldest_entries;
-    overdue_in(topic: &Topic, queues: Range<u32>, span: (Timestamp, Timestamp), most: u64,
-        heads: &mut Vec<Head>) -> Vec<(QueueId, QueueOffset)> = find_expired;
     queue(topic: &Topic, queue: QueueId) -> Range<QueueOffset> = queue_range;
     queue_page(topic: &Topic, queue: QueueId, from: QueueOffset, most: usize)
         -> (Range<QueueOffset>, Vec<QueueEntry>) = queue_entries;
@@ -237,5 +233,42 @@ impl Broker {
     /// Applies changes of the live settings. Runs until dropped.
     pub async fn follow_live_settings(self: Arc<Self>) {
         Arc::clone(&self.replica).follow_live_settings().await;
+    }
+}
+
+// These were released with tuples as parameters.
+impl View {
+    pub fn expired_in(
+        &self,
+        topic: &Topic,
+        queues: Range<u32>,
+        span: (Timestamp, Timestamp),
+        most: u64,
+        heads: &mut Vec<Head>,
+    ) -> Result<Vec<(QueueId, QueueOffset)>, Error> {
+        let (keep_since, first_before) = span;
+        let bounds = ExpiryBounds { keep_since, first_before };
+        Ok(self.find_expired(topic, queues, bounds, most, heads)?)
+    }
+
+    pub fn overdue_in(
+        &self,
+        topic: &Topic,
+        queues: Range<u32>,
+        span: (Timestamp, Timestamp),
+        most: u64,
+        heads: &mut Vec<Head>,
+    ) -> Result<Vec<(QueueId, QueueOffset)>, Error> {
+        self.expired_in(topic, queues, span, most, heads)
+    }
+
+    pub fn message_of(
+        &self,
+        entry: (&Topic, QueueId, QueueOffset),
+        location: (LogOffset, u32),
+    ) -> Result<Option<Bytes>, Error> {
+        let (topic, queue, offset) = entry;
+        let (position, len) = location;
+        Ok(self.read_message(topic, MessageRef { queue, offset, position, len })?)
     }
 }

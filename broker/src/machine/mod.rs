@@ -98,6 +98,6 @@ pub(crate) use views::in_flight::{InFlightAt, UnrenewedResponse};
 pub(crate) use views::lite::{LiteAvailability, LiteTopicStats};
 pub(crate) use views::offsets::{Backlog, Consumption};
 pub(crate) use views::placement::HandoverMark;
-pub(crate) use views::retention::{MessageLocation, ReferenceCursor, RetentionStats};
+pub(crate) use views::retention::{ExpiryBounds, MessageLocation, ReferenceCursor, RetentionStats};
 pub(crate) use views::timers::{PendingTimer, TimerPage};
-pub(crate) use views::transactions::{Transaction, Unresolved};
+pub(crate) use views::transactions::{Sender, Transaction, Unresolved};

@@ -160,15 +160,17 @@ impl Rates {
     pub(crate) fn unrecorded(&self, only: Option<&Series>) -> Vec<(Series, Count)> {
         let counters = &self.state().counters;
         match only {
-            Some(series) => Vec::from_iter(counters.get_key_value(series).and_then(unrecorded)),
-            None => counters.iter().filter_map(unrecorded).collect(),
+            Some(series) => {
+                Vec::from_iter(counters.get(series).and_then(|it| unrecorded(series, it)))
+            }
+            None => counters.iter().filter_map(|(series, it)| unrecorded(series, it)).collect(),
         }
     }
 
     /// The counts since the last call.
     pub(crate) fn take_unrecorded(&self) -> Vec<(Series, Count)> {
         let take = |(series, counter): (&Series, &mut Counter)| {
-            let found = unrecorded((series, counter));
+            let found = unrecorded(series, counter);
             counter.taken = counter.now;
             found
         };
@@ -325,7 +327,7 @@ impl RateState {
 }
 
 /// Empty polls alone are not recorded, so that an idle broker group writes nothing.
-fn unrecorded((series, counter): (&Series, &Counter)) -> Option<(Series, Count)> {
+fn unrecorded(series: &Series, counter: &Counter) -> Option<(Series, Count)> {
     let more = counter.now.minus(counter.taken);
     (more.messages > 0).then(|| (series.clone(), more))
 }

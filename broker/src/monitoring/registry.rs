@@ -360,14 +360,16 @@ impl Metrics {
         bytes: usize,
         bodies: impl ExactSizeIterator<Item = usize>,
     ) {
-        self.sent_in(1, place, bytes, bodies);
+        let (topic, kind) = place;
+        self.sent_in(1, topic, kind, bytes, bodies);
     }
 
     /// Like [`Self::sent`], for the messages of several requests.
     pub(crate) fn sent_in(
         &self,
         requests: usize,
-        (topic, kind): (&Topic, MessageType),
+        topic: &Topic,
+        kind: MessageType,
         bytes: usize,
         bodies: impl ExactSizeIterator<Item = usize>,
     ) {
@@ -383,42 +385,46 @@ impl Metrics {
             series,
             Count { messages: count(bodies.len()), bytes: count(bytes), calls: count(requests) },
         );
-        self.rocketmq.sent((topic, kind), bytes, bodies);
+        self.rocketmq.sent(topic, kind, bytes, bodies);
     }
 
     /// Records messages delivered to a consumer; with `again`, as redeliveries.
     pub fn delivered(&self, place: (&ConsumerGroup, &Topic), all: Tally, again: bool) {
+        let (group, topic) = place;
         if all.messages > 0 {
             self.add_delivery_rates(
-                place,
+                group,
+                topic,
                 Count { messages: all.messages, bytes: all.bytes, calls: 1 },
             );
         }
-        self.count_delivered(place, all, again);
+        self.count_delivered(group, topic, all, again);
     }
 
     /// The part of [`Self::delivered`] that the leader keeps for its broker group.
-    pub(crate) fn add_delivery_rates(
-        &self,
-        (group, topic): (&ConsumerGroup, &Topic),
-        count: Count,
-    ) {
+    pub(crate) fn add_delivery_rates(&self, group: &ConsumerGroup, topic: &Topic, count: Count) {
         self.active_groups.delivered(group);
         self.rates.add([Series::Got, Series::Delivered(group.clone(), topic.clone())], count);
     }
 
     /// The part of [`Self::delivered`] that belongs to the replica which delivers.
-    pub(crate) fn count_delivered(&self, place: (&ConsumerGroup, &Topic), all: Tally, again: bool) {
+    pub(crate) fn count_delivered(
+        &self,
+        group: &ConsumerGroup,
+        topic: &Topic,
+        all: Tally,
+        again: bool,
+    ) {
         if all.messages == 0 {
             return;
         }
-        self.active_groups.delivered(place.0);
+        self.active_groups.delivered(group);
         self.delivered_messages.inc_by(all.messages);
         self.delivered_bytes.inc_by(all.bytes);
         if again {
             self.redelivered_messages.inc_by(all.messages);
         }
-        self.rocketmq.delivered(place, all, again);
+        self.rocketmq.delivered(group, topic, all, again);
     }
 
     pub(crate) fn detail(&self) -> Detail {
@@ -486,7 +492,7 @@ impl Metrics {
             Verdict::Rollback => "rollback",
         };
         self.transactions_ended.get_or_create(&VerdictLabel { verdict: label }).inc();
-        self.rocketmq.transaction_ended(topic, verdict, (born, now));
+        self.rocketmq.transaction_ended(topic, verdict, born, now);
     }
 
     /// Renders the Prometheus text from `sample` and, on the leader, the group's statistics.

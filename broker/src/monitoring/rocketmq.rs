@@ -189,7 +189,8 @@ impl Events {
 
     pub(crate) fn sent(
         &self,
-        (topic, kind): (&Topic, MessageType),
+        topic: &Topic,
+        kind: MessageType,
         bytes: usize,
         bodies: impl ExactSizeIterator<Item = usize>,
     ) {
@@ -212,12 +213,7 @@ impl Events {
         self.bytes_in.get_or_create(&incoming).inc_by(count(bytes));
     }
 
-    pub(crate) fn delivered(
-        &self,
-        (group, topic): (&ConsumerGroup, &Topic),
-        all: Tally,
-        again: bool,
-    ) {
+    pub(crate) fn delivered(&self, group: &ConsumerGroup, topic: &Topic, all: Tally, again: bool) {
         if self.detail == Detail::Node {
             return;
         }
@@ -246,7 +242,8 @@ impl Events {
         &self,
         topic: &Topic,
         verdict: Verdict,
-        (born, now): (Timestamp, Timestamp),
+        born: Timestamp,
+        now: Timestamp,
     ) {
         if self.detail == Detail::Node {
             return;

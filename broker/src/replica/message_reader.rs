@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use commitlog::{CheckedRange, ReadMode, position::LogOffset};
 use prost::Message as _;
-use proto::{QueueId, QueueOffset, Topic, classic::Message};
+use proto::{Topic, classic::Message};
 
 use super::error::{Error, store};
 use super::response_size::ResponseSize;
@@ -67,7 +67,7 @@ impl<'a> MessageReader<'a> {
         }
         let MessageRef { queue, offset, position, len } = self.messages[index];
         if position >= QueueEntry::OFFLOADED {
-            return self.view.read_offloaded((self.topic, queue, offset), &mut self.block);
+            return self.view.read_offloaded(self.topic, queue, offset, &mut self.block);
         }
         if self.checksums[index].is_some() {
             let ranges = self.ranges_from(index);
@@ -106,14 +106,13 @@ impl<'a> MessageReader<'a> {
 }
 
 impl View {
-    /// Reads the encoded message of an entry last seen at `position`, following it if it was
-    /// relocated or offloaded since. `None` if it is no longer retained.
+    /// Reads an encoded message, following it if it was relocated or offloaded since it was last
+    /// seen. `None` if it is no longer retained.
     pub(crate) fn read_message(
         &self,
-        (topic, queue, offset): (&Topic, QueueId, QueueOffset),
-        (position, len): (LogOffset, u32),
+        topic: &Topic,
+        message: MessageRef,
     ) -> Result<Option<Bytes>, Error> {
-        let message = MessageRef { queue, offset, position, len };
         MessageReader::new(self, topic, [message])?.read_next(&mut ResponseSize::unlimited())
     }
 
@@ -128,7 +127,7 @@ impl View {
             None => Ok(None),
             Some(now) if self.is_lost(now.position) => Ok(None),
             Some(now) if now.position >= QueueEntry::OFFLOADED => {
-                self.read_offloaded((topic, queue, offset), &mut None)
+                self.read_offloaded(topic, queue, offset, &mut None)
             }
             Some(now) if now.position != position => {
                 self.read_bytes(now.position, now.len).map(Some)

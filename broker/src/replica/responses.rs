@@ -43,7 +43,8 @@ impl Replica {
     /// are not small. It must read through a `MessageReader`.
     pub(crate) async fn read_response<T: Send + 'static>(
         &self,
-        (first, stored): (Option<LogOffset>, u64),
+        first: Option<LogOffset>,
+        stored: u64,
         max: u64,
         read: impl Fn(&mut ResponseSize) -> Result<T, Error> + Send + 'static,
     ) -> Result<(T, Option<Lease>), Error> {

@@ -28,8 +28,9 @@ impl Slots<BlockKey, Block> {
     /// The slots whose blocks hold a message. A stand-in may overlap other blocks.
     pub(super) fn holding(
         &mut self,
-        (topic, queue, offset): EntryKey,
+        entry: EntryKey,
     ) -> impl Iterator<Item = (&BlockKey, &mut Slot<Block>)> {
+        let (topic, queue, offset) = entry;
         let key = |ahead| ((topic, queue, QueueOffset(offset.0 + ahead)), QueueOffset(0));
         let candidates = self.by_key.range_mut(key(1)..key(ObjectRecord::MAX_MESSAGES + 1));
         candidates.filter(move |((_, first), _)| *first <= offset)

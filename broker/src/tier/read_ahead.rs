@@ -61,11 +61,8 @@ impl Tier {
         true
     }
 
-    async fn fill_window(
-        self: &Arc<Self>,
-        (topic, queue, mut offset): EntryKey,
-        bytes: u64,
-    ) -> Result<(), TierError> {
+    async fn fill_window(self: &Arc<Self>, from: EntryKey, bytes: u64) -> Result<(), TierError> {
+        let (topic, queue, mut offset) = from;
         let mut left = bytes.min(self.blocks.spare_bytes() as u64);
         let mut wanted = Vec::new();
         for step in 0..WINDOW_BLOCKS {

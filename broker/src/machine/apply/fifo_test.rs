@@ -14,9 +14,9 @@ fn bytes(command: &Command) -> Bytes {
     command.encode().concat().into()
 }
 
-fn pop(attempt_id: Option<u64>, n: (u64, u64, u64), deliver: bool) -> Command {
-    let again = FifoRedelivery { offset: QueueOffset(n.0), delivery: n.1, block: n.2 };
-    let fresh = FifoFresh { offset: QueueOffset(n.0), block: n.2, deliver };
+fn pop(attempt_id: Option<u64>, offset: u64, delivery: u64, block: u64, deliver: bool) -> Command {
+    let again = FifoRedelivery { offset: QueueOffset(offset), delivery, block };
+    let fresh = FifoFresh { offset: QueueOffset(offset), block, deliver };
     let pick = FifoPick {
         queue: QueueId(2),
         from: QueueOffset(3),
@@ -50,9 +50,10 @@ fn redrive() -> Command {
 proptest! {
     #[test]
     fn what_is_encoded_is_decoded(
-        attempt: Option<u64>, n: (u64, u64, u64), deliver: bool, cut in 1..40_usize,
+        attempt: Option<u64>, offset: u64, delivery: u64, block: u64, deliver: bool,
+        cut in 1..40_usize,
     ) {
-        for command in [pop(attempt, n, deliver), dead_letter(), redrive()] {
+        for command in [pop(attempt, offset, delivery, block, deliver), dead_letter(), redrive()] {
             let bytes = bytes(&command);
             prop_assert_eq!(Command::decode(bytes.clone()), Ok(command));
             let end = bytes.len().saturating_sub(cut);
@@ -68,7 +69,7 @@ fn golden() {
         assert_eq!(hex, expected.replace(' ', ""), "{command:?}");
     };
     check(
-        &pop(Some(9), (4, 6, 8), true),
+        &pop(Some(9), 4, 6, 8, true),
         "14 0001 67 0001 74 0001 63 01 0000000000000007 01 0000000000000009 0001 \
          00000002 0000000000000003 0000000000000005 \
          0001 0000000000000004 0000000000000006 0000000000000008 \

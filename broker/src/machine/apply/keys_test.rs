@@ -67,7 +67,7 @@ fn a_lite_subscription() {
     let client = "c".parse().unwrap();
     let name = "l".parse().unwrap();
     let write = |batch: &mut Batch| {
-        catalog::keys::lite::set_subscription(batch, (group, &client, &name), true);
+        catalog::keys::lite::set_subscription(batch, group, &client, &name, true);
     };
     let store = stored(Family::State, write, &["4a 00000001 0001 63 6c ="]);
     let mut loaded = Vec::new();
@@ -112,7 +112,8 @@ fn attributes() {
 
 #[test]
 fn a_queue_lock() {
-    let locked = ("g".parse().unwrap(), Queue { topic: "t".parse().unwrap(), id: QueueId(2) });
+    let queue = Queue { topic: "t".parse().unwrap(), id: QueueId(2) };
+    let locked = locks::keys::Locked { group: "g".parse().unwrap(), queue };
     let lock = locks::keys::Lock { until: Timestamp(3), client: "c".parse().unwrap() };
     let write = |batch: &mut Batch| locks::keys::put(batch, &locked, &lock);
     let expected = ["29 0001 67 0001 74 00000002 = 0000000000000003 0001 63"];

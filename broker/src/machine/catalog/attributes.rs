@@ -72,7 +72,9 @@ impl Catalog {
 
     pub(crate) fn is_subscribed(
         &self,
-        (group, topic, client): (&ConsumerGroup, &Topic, &ClientId),
+        group: &ConsumerGroup,
+        topic: &Topic,
+        client: &ClientId,
         queue: QueueId,
     ) -> bool {
         let lite = self.topic(topic).and_then(|parent| parent.lite().get(queue));

@@ -97,10 +97,12 @@ impl Registry {
     pub(crate) fn subscribe(
         &mut self,
         batch: &mut Batch,
-        (id, client, name): (ConsumerGroupId, &ClientId, &LiteTopic),
+        id: ConsumerGroupId,
+        client: &ClientId,
+        name: &LiteTopic,
     ) {
         self.insert(id, client, name);
-        keys::lite::set_subscription(batch, (id, client, name), true);
+        keys::lite::set_subscription(batch, id, client, name, true);
     }
 
     fn insert(&mut self, id: ConsumerGroupId, client: &ClientId, name: &LiteTopic) {
@@ -121,7 +123,9 @@ impl Registry {
     pub(crate) fn unsubscribe(
         &mut self,
         batch: &mut Batch,
-        (id, client, name): (ConsumerGroupId, &ClientId, &LiteTopic),
+        id: ConsumerGroupId,
+        client: &ClientId,
+        name: &LiteTopic,
     ) -> bool {
         let Some(group) = self.groups.get_mut(&id) else { return false };
         let Some(names) = group.by_client.get_mut(client) else { return false };
@@ -138,7 +142,7 @@ impl Registry {
         }
         group.subscriptions -= 1;
         self.subscriptions -= 1;
-        keys::lite::set_subscription(batch, (id, client, name), false);
+        keys::lite::set_subscription(batch, id, client, name, false);
         true
     }
 

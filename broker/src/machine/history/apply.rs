@@ -76,7 +76,7 @@ impl State {
             let topic = self.catalog.topics.get(id);
             for queue in (0..topic.readable()).map(QueueId) {
                 let point = RestorePoint { end: topic.any_head(queue).max, time: self.core.stamp };
-                offsets::keys::put(&mut self.core.batch, (id, queue), point);
+                offsets::keys::put(&mut self.core.batch, id, queue, point);
                 self.restore_points.insert((id, queue), point);
             }
         }

@@ -15,6 +15,7 @@ use crate::machine::pop::fifo_commands::{FifoFresh, FifoPick};
 use crate::machine::queues::Append;
 use crate::machine::retention::Expire;
 use crate::machine::views::lite::Expiry;
+use crate::machine::views::retention::ExpiryBounds;
 use crate::store::{Family, Kv, prefix};
 
 /// A LITE topic, and a consumer group whose client subscribes to lite topic `a`.
@@ -90,7 +91,7 @@ fn retention_trims_an_active_lite_topic_and_deletes_an_idle_one() {
             &topic(),
             FIRST_QUEUE,
             Timestamp(20),
-            (Timestamp(20), Timestamp(20)),
+            ExpiryBounds { keep_since: Timestamp(20), first_before: Timestamp(20) },
         )
     };
     let b = QueueId(FIRST_QUEUE.0 + 1);

@@ -22,7 +22,7 @@ impl LiteApplier<'_> {
         };
         append.queue = queue;
         let head = self.catalog.topics.get(topic).head(queue).expect("it exists").max;
-        self.queues.append_to(self.core, self.catalog, at, (topic, head), &append)
+        self.queues.append_to(self.core, self.catalog, at, topic, head, &append)
     }
 
     /// Finds or creates the queue of a lite topic that may be sent to.

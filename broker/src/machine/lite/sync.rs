@@ -63,21 +63,21 @@ impl LiteApplier<'_> {
         let attributes = self.catalog.group_attributes(&c.group);
         let from_start = LiteStart::Offset(0);
         for name in &diff.removed {
-            self.catalog.lite.unsubscribe(&mut self.core.batch, (group, &c.client, name));
+            self.catalog.lite.unsubscribe(&mut self.core.batch, group, &c.client, name);
             if c.action == LiteAction::Remove && attributes.reset_on_unsubscribe {
-                self.seek(at, (group, topic), name, from_start)?;
+                self.seek(at, group, topic, name, from_start)?;
             }
         }
         for (client, name) in &diff.revoked {
-            let taken = self.catalog.lite.unsubscribe(&mut self.core.batch, (group, client, name));
+            let taken = self.catalog.lite.unsubscribe(&mut self.core.batch, group, client, name);
             if taken && attributes.reset_on_takeover {
-                self.seek(at, (group, topic), name, from_start)?;
+                self.seek(at, group, topic, name, from_start)?;
             }
         }
         for name in &diff.added {
-            self.catalog.lite.subscribe(&mut self.core.batch, (group, &c.client, name));
+            self.catalog.lite.subscribe(&mut self.core.batch, group, &c.client, name);
             if let LiteAction::Add(start) = c.action {
-                self.seek(at, (group, topic), name, start)?;
+                self.seek(at, group, topic, name, start)?;
             }
             if let Some(queue) =
                 topic.and_then(|topic| self.catalog.topics.get(topic).lite().id(name))
@@ -141,7 +141,8 @@ impl LiteApplier<'_> {
     fn seek(
         &mut self,
         at: ApplyContext,
-        (group, topic): (ConsumerGroupId, Option<TopicId>),
+        group: ConsumerGroupId,
+        topic: Option<TopicId>,
         name: &LiteTopic,
         start: LiteStart,
     ) -> Result<(), store::Error> {

@@ -13,7 +13,12 @@ use proto::{ClientId, ConsumerGroup, Queue, QueueId, Timestamp};
 
 use crate::store::{self, Batch, Error, Family, Kv, corrupt};
 
-pub(crate) type Locked = (ConsumerGroup, Queue);
+/// The key of a lock. The digest and range scans depend on the order of the fields.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Locked {
+    pub(crate) group: ConsumerGroup,
+    pub(crate) queue: Queue,
+}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Lock {
@@ -43,7 +48,8 @@ pub(crate) fn load(kv: &dyn Kv, mut visit: impl FnMut(Locked, Lock)) -> Result<(
     })
 }
 
-fn key((group, queue): &Locked) -> Vec<u8> {
+fn key(locked: &Locked) -> Vec<u8> {
+    let Locked { group, queue } = locked;
     let mut key = vec![store::prefix::QUEUE_LOCK];
     store::text::put(&mut key, group.as_str());
     store::text::put(&mut key, queue.topic.as_str());
@@ -56,5 +62,6 @@ fn parse(mut key: &[u8], mut value: &[u8]) -> Result<(Locked, Lock), &'static st
     let topic = store::text::name(&mut key)?;
     let id = QueueId(key.try_get_u32().map_err(|_| "key is too short")?);
     let until = Timestamp(value.try_get_u64().map_err(|_| "value is too short")?);
-    Ok(((group, Queue { topic, id }), Lock { until, client: store::text::name(&mut value)? }))
+    let client = store::text::name(&mut value)?;
+    Ok((Locked { group, queue: Queue { topic, id } }, Lock { until, client }))
 }

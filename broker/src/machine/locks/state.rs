@@ -25,7 +25,7 @@ impl Locks {
     }
 
     pub(crate) fn fold(&self, fold: DigestHasher) -> DigestHasher {
-        self.held.iter().fold(fold, |fold, ((group, queue), lock)| {
+        self.held.iter().fold(fold, |fold, (Locked { group, queue }, lock)| {
             let names = [group.as_str(), queue.topic.as_str(), lock.client.as_str()];
             let fold = names.iter().fold(fold, |fold, name| fold.bytes(name.as_bytes()));
             fold.word(queue.id.0.into()).word(lock.until.0)
@@ -60,7 +60,7 @@ impl Locks {
         }
         let lock = Lock { until: at.stamp.plus(limits::QUEUE_LOCK), client: c.client };
         for queue in c.queues {
-            let locked = (c.group.clone(), queue);
+            let locked = Locked { group: c.group.clone(), queue };
             let granted = match self.held.get(&locked) {
                 Some(held) => held.client == lock.client,
                 None => {
@@ -78,7 +78,7 @@ impl Locks {
 
     pub(crate) fn unlock_queues(&mut self, core: &mut Core, c: QueueLocks) -> Outcome {
         for queue in c.queues {
-            let locked = (c.group.clone(), queue);
+            let locked = Locked { group: c.group.clone(), queue };
             if self.held.get(&locked).is_some_and(|held| held.client == c.client) {
                 self.unlock(core, &locked);
             }

@@ -25,7 +25,7 @@ pub(crate) struct RestorePoint {
 
 pub(crate) type RestorePoints = BTreeMap<(TopicId, QueueId), RestorePoint>;
 
-pub(crate) fn put(batch: &mut Batch, (topic, queue): (TopicId, QueueId), point: RestorePoint) {
+pub(crate) fn put(batch: &mut Batch, topic: TopicId, queue: QueueId, point: RestorePoint) {
     let key = [&[store::prefix::RESTORE_POINT][..], &topic.0.to_be_bytes(), &queue.0.to_be_bytes()];
     let value = [point.end.0.to_be_bytes(), point.time.0.to_be_bytes()];
     batch.put(Family::State, &key.concat(), &value.concat());
@@ -56,12 +56,13 @@ mod tests {
     fn golden() {
         let kv = Memory::new();
         let mut batch = Batch::default();
-        let queue = (TopicId(1), QueueId(2));
+        let topic = TopicId(1);
+        let queue = QueueId(2);
         let point = RestorePoint { end: QueueOffset(3), time: Timestamp(4) };
-        put(&mut batch, queue, point);
+        put(&mut batch, topic, queue, point);
         kv.write(&batch).unwrap();
         let value = kv.get(Family::State, b"\x36\0\0\0\x01\0\0\0\x02").unwrap().unwrap();
         assert_eq!(&value[..], b"\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\x04");
-        assert_eq!(load(&kv).unwrap(), [(queue, point)].into());
+        assert_eq!(load(&kv).unwrap(), [((topic, queue), point)].into());
     }
 }

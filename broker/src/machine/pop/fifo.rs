@@ -45,7 +45,7 @@ impl PopApplier<'_> {
             for pick in &c.picks {
                 // The client may have lost the subscription since the leader planned the pop.
                 if is_lite(pick.queue)
-                    && !self.catalog.is_subscribed((&c.group, &c.topic, &c.client), pick.queue)
+                    && !self.catalog.is_subscribed(&c.group, &c.topic, &c.client, pick.queue)
                 {
                     continue;
                 }

@@ -26,7 +26,7 @@ impl Queues {
         c: &Append,
     ) -> Result<Outcome, store::Error> {
         match catalog.writable(core, &c.topic, c.queue) {
-            Ok(found) => self.append_to(core, catalog, at, found, c),
+            Ok((topic, head)) => self.append_to(core, catalog, at, topic, head, c),
             Err(rejection) => Ok(Outcome::Rejected(rejection)),
         }
     }
@@ -37,7 +37,8 @@ impl Queues {
         core: &mut Core,
         catalog: &mut Catalog,
         at: ApplyContext,
-        (topic, head): (TopicId, QueueOffset),
+        topic: TopicId,
+        head: QueueOffset,
         c: &Append,
     ) -> Result<Outcome, store::Error> {
         let bytes: u64 = c.messages.iter().map(|m| m.bytes.len() as u64).sum();

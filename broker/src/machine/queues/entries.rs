@@ -132,7 +132,7 @@ impl Queues {
         let max = catalog.topics.get(topic).any_head(queue).max.0;
         let tail_from = max - tail.map_or(0, |tail| tail.len() as u64);
         let stored = offsets.start..offsets.end.min(tail_from);
-        self.read_ahead.visit(&*self.kv, (topic, queue), stored, tail_from, &mut visit)?;
+        self.read_ahead.visit(&*self.kv, topic, queue, stored, tail_from, &mut visit)?;
         if let Some(tail) = tail {
             for offset in offsets.start.max(tail_from)..offsets.end {
                 visit(offset, &tail[usize::try_from(offset - tail_from).expect("tails are short")]);

@@ -26,7 +26,7 @@ type Window = Arc<Vec<CheckedEntry>>;
 
 #[derive(Debug, Default)]
 struct Windows {
-    by_first: BTreeMap<((TopicId, QueueId), u64), Window>,
+    by_first: BTreeMap<(TopicId, QueueId, u64), Window>,
     entries: usize,
 }
 
@@ -35,20 +35,21 @@ impl ReadAhead {
     pub(crate) fn visit(
         &self,
         kv: &dyn Kv,
-        queue: (TopicId, QueueId),
+        topic: TopicId,
+        queue: QueueId,
         mut offsets: Range<u64>,
         stored_end: u64,
         mut visit: impl FnMut(u64, &CheckedEntry),
     ) -> Result<(), store::Error> {
         while !offsets.is_empty() {
             let from = offsets.start;
-            let (window, skipped) = match self.find(queue, from) {
+            let (window, skipped) = match self.find(topic, queue, from) {
                 Some(found) => found,
                 None => {
                     let len =
                         ((offsets.end - from) * FACTOR).min(MAX_WINDOW).min(stored_end - from);
-                    let window = load(kv, queue, QueueOffset(from), len)?;
-                    self.insert(queue, from, Arc::clone(&window));
+                    let window = load(kv, topic, queue, QueueOffset(from), len)?;
+                    self.insert(topic, queue, from, Arc::clone(&window));
                     (window, 0)
                 }
             };
@@ -65,21 +66,21 @@ impl ReadAhead {
     }
 
     /// A window that holds `offset`, and the entry's index in it.
-    fn find(&self, queue: (TopicId, QueueId), offset: u64) -> Option<(Window, usize)> {
+    fn find(&self, topic: TopicId, queue: QueueId, offset: u64) -> Option<(Window, usize)> {
         let windows = self.lock();
-        let ((_, first), window) =
-            windows.by_first.range((queue, 0)..=(queue, offset)).next_back()?;
+        let ((_, _, first), window) =
+            windows.by_first.range((topic, queue, 0)..=(topic, queue, offset)).next_back()?;
         let index = usize::try_from(offset - first).ok()?;
         (index < window.len()).then(|| (Arc::clone(window), index))
     }
 
-    fn insert(&self, queue: (TopicId, QueueId), first: u64, window: Window) {
+    fn insert(&self, topic: TopicId, queue: QueueId, first: u64, window: Window) {
         let mut windows = self.lock();
         if windows.entries >= MAX_ENTRIES {
             *windows = Windows::default();
         }
         windows.entries += window.len() + WINDOW_OVERHEAD;
-        windows.by_first.insert((queue, first), window);
+        windows.by_first.insert((topic, queue, first), window);
     }
 
     fn lock(&self) -> MutexGuard<'_, Windows> {
@@ -89,7 +90,8 @@ impl ReadAhead {
 
 fn load(
     kv: &dyn Kv,
-    (topic, queue): (TopicId, QueueId),
+    topic: TopicId,
+    queue: QueueId,
     from: QueueOffset,
     len: u64,
 ) -> Result<Window, store::Error> {
@@ -118,7 +120,8 @@ mod tests {
     use super::*;
     use crate::{machine::queues::keys::consume_queue::Entry, store::Batch, store::memory::Memory};
 
-    const QUEUE: (TopicId, QueueId) = (TopicId(1), QueueId(2));
+    const TOPIC: TopicId = TopicId(1);
+    const QUEUE: QueueId = QueueId(2);
     const STORED: u64 = 100_000;
 
     fn filled() -> Memory {
@@ -127,14 +130,14 @@ mod tests {
         let entries: Vec<_> = (0..STORED).map(entry).collect();
         let kv = Memory::new();
         let mut batch = Batch::default();
-        keys::consume_queue::put(&mut batch, QUEUE.0, QUEUE.1, QueueOffset(0), entries.iter());
+        keys::consume_queue::put(&mut batch, TOPIC, QUEUE, QueueOffset(0), entries.iter());
         kv.write(&batch).unwrap();
         kv
     }
 
     fn read(cache: &ReadAhead, kv: &Memory, offsets: Range<u64>) -> Result<(), store::Error> {
         let mut found = Vec::new();
-        cache.visit(kv, QUEUE, offsets.clone(), STORED, |offset, (entry, _)| {
+        cache.visit(kv, TOPIC, QUEUE, offsets.clone(), STORED, |offset, (entry, _)| {
             found.push((offset, entry.position.0));
         })?;
         assert!(found.into_iter().eq(offsets.map(|n| (n, n))));

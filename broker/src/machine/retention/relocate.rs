@@ -24,7 +24,7 @@ impl State {
             let len = u32::try_from(message.bytes.len()).expect("a message is below 4 GiB");
             let mut moved = 0;
             for reference in &message.references {
-                let of = self.move_reference(reference, (message.from, len), to)?;
+                let of = self.move_reference(reference, message.from, len, to)?;
                 if let Some(topic) = of {
                     self.queues.retained.release(topic, message.from, len.into());
                     self.queues.retained.add(topic, to, 1, len.into());
@@ -49,23 +49,30 @@ impl State {
     fn move_reference(
         &mut self,
         reference: &Reference,
-        from: (LogOffset, u32),
+        from: LogOffset,
+        len: u32,
         to: LogOffset,
     ) -> Result<Option<TopicId>, store::Error> {
         match reference {
             Reference::Entry { topic, queue, offset } => {
                 let Some(topic) = self.catalog.topics.id(topic) else { return Ok(None) };
-                self.move_entry((topic, *queue, *offset), from, to)
+                self.move_entry(topic, *queue, *offset, from, len, to)
             }
             Reference::Timer(id) => {
-                let of =
-                    self.timers.relocate(&*self.core.kv, &mut self.core.batch, *id, from, to)?;
+                let of = self.timers.relocate(
+                    &*self.core.kv,
+                    &mut self.core.batch,
+                    *id,
+                    from,
+                    len,
+                    to,
+                )?;
                 // A timer can outlive its topic, and then no longer counts as a reference.
                 Ok(of.filter(|topic| self.catalog.topics.find_id(*topic).is_some()))
             }
             Reference::Half(number) => {
                 let half = self.transactions.get(*number);
-                let here = half.is_some_and(|half| (half.position, half.len) == from);
+                let here = half.is_some_and(|half| half.position == from && half.len == len);
                 if !here {
                     return Ok(None);
                 }
@@ -78,8 +85,11 @@ impl State {
 
     fn move_entry(
         &mut self,
-        (topic, queue, offset): (TopicId, QueueId, QueueOffset),
-        from: (LogOffset, u32),
+        topic: TopicId,
+        queue: QueueId,
+        offset: QueueOffset,
+        from: LogOffset,
+        len: u32,
         to: LogOffset,
     ) -> Result<Option<TopicId>, store::Error> {
         let head = self.catalog.topics.get(topic).head(queue).copied();
@@ -88,7 +98,7 @@ impl State {
             return Ok(None);
         };
         let entry = self.queues.entries_at(&self.catalog, topic, queue, &[offset])?[0];
-        if (entry.position, entry.len) != from {
+        if entry.position != from || entry.len != len {
             return Ok(None);
         }
         self.queues.tails.relocate(topic, queue, head.max.0 - offset.0 - 1, to);

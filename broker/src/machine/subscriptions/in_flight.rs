@@ -94,6 +94,7 @@ impl InFlight {
     /// Adds messages that are not in flight; with `share`, to an entry with an equal record if there
     /// is one. Returns the mask that their entry had before: 0 for a new entry.
     pub(crate) fn insert(&mut self, queue: QueueId, page: Page, new: Entry, share: bool) -> u64 {
+        assert_ne!(new.mask, 0, "an entry has a message");
         self.blocks.insert(queue, page, new.mask, &new.record.delivery);
         let entries = self.pages.entry((queue, page)).or_insert_with(|| Vec::with_capacity(1));
         assert_eq!(union(&*entries) & new.mask, 0, "a message has one record");
@@ -123,16 +124,37 @@ impl InFlight {
             self.pages.remove(&(queue, page));
         }
         self.reindex(queue, page, &old.record);
+        if self.pages.is_empty() {
+            self.assert_indexes_empty();
+        }
         Some(old)
+    }
+
+    /// A stale index entry would leak, and its deadline would wake the leader's tasks forever.
+    fn assert_indexes_empty(&self) {
+        let Self { pages: _, blocks, due, renewals, renewed, unrenewed, attempts, by_attempt } =
+            self;
+        assert!(blocks.next_ready().is_none(), "a block outlives its messages");
+        assert!(due.is_empty() && renewals.is_empty(), "a deadline outlives its delivery");
+        assert!(renewed.is_empty() && unrenewed.is_empty(), "a holder outlives its delivery");
+        assert!(attempts.is_empty() && by_attempt.is_empty(), "an attempt outlives its delivery");
     }
 
     /// Updates the indexes after an entry with this record was added to a page or removed from it.
     fn reindex(&mut self, queue: QueueId, page: Page, record: &Record) {
+        struct Change<'a> {
+            queue: QueueId,
+            page: Page,
+            /// The page's entries after the change.
+            entries: &'a [Entry],
+            record: &'a Record,
+        }
         fn update<K: Ord + Copy>(
             index: &mut Index<K>,
             key_of: impl Fn(&Record) -> Option<K>,
-            (queue, page, entries, record): (QueueId, Page, &[Entry], &Record),
+            change: &Change<'_>,
         ) {
+            let Change { queue, page, entries, record } = *change;
             let Some(key) = key_of(record) else { return };
             if entries.iter().any(|entry| key_of(&entry.record) == Some(key)) {
                 index.insert((key, queue, page));
@@ -141,7 +163,7 @@ impl InFlight {
             }
         }
         let entries = self.pages.get(&(queue, page)).map_or(&[][..], Vec::as_slice);
-        let change = (queue, page, entries, record);
+        let change = &Change { queue, page, entries, record };
         update(&mut self.due, Record::unordered_due, change);
         update(&mut self.renewals, Record::renewal_due, change);
         update(&mut self.renewed, Record::renewed_for, change);

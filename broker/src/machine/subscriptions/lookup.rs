@@ -15,8 +15,9 @@ impl Subscriptions {
     pub(crate) fn committed(
         &self,
         catalog: &Catalog,
-        (group, topic, queue): keys::progress::ProgressKey,
+        place: keys::progress::ProgressKey,
     ) -> QueueOffset {
+        let (group, topic, queue) = place;
         let committed = self.get(group, topic).map(|s| s.committed(queue));
         let min = catalog.topics.get(topic).head(queue).map(|head| head.min);
         committed.max(min).unwrap_or_default()

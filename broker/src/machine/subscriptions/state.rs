@@ -486,6 +486,7 @@ impl Subscriptions {
             if old.record.delivery.attempt == 0 {
                 progress.waiting -= count;
             }
+            assert!(progress.waiting <= progress.in_flight, "waiting messages count as in flight");
             Some((old, count))
         });
         let Some((old, count)) = removed else { return 0 };
@@ -504,6 +505,7 @@ impl Subscriptions {
         if *count == 0 {
             self.entries_of.remove(&group);
         }
+        assert!(self.entries_of.len() <= self.entries, "each listed consumer group has an entry");
     }
 
     /// The record that another waiting message of a block can share: that of the block's last
@@ -533,9 +535,10 @@ impl Subscriptions {
     /// Runs `f`, and updates the index by next deadline.
     fn change<R>(
         &mut self,
-        (group, topic, _): keys::progress::ProgressKey,
+        place: keys::progress::ProgressKey,
         f: impl FnOnce(&mut Subscription) -> R,
     ) -> R {
+        let (group, topic, _) = place;
         let key = (group, topic);
         let subscription = self.map.entry(key).or_default();
         let before = subscription.in_flight.next_due();

@@ -94,10 +94,8 @@ impl TierState {
     }
 
     /// The offloaded object that holds a message.
-    pub(crate) fn object_at(
-        &self,
-        (topic, queue, offset): EntryKey,
-    ) -> Result<Option<Object>, store::Error> {
+    pub(crate) fn object_at(&self, key: EntryKey) -> Result<Option<Object>, store::Error> {
+        let (topic, queue, offset) = key;
         let cold = self.cold(topic);
         let number =
             self.partition_point(topic, cold.clone(), |it| it.range(queue).end <= offset)?;

@@ -168,10 +168,11 @@ impl Timers {
         kv: &dyn Kv,
         batch: &mut Batch,
         id: TimerId,
-        from: (LogOffset, u32),
+        from: LogOffset,
+        len: u32,
         to: LogOffset,
     ) -> Result<Option<TopicId>, store::Error> {
-        let found = self.find(kv, id)?.filter(|timer| (timer.position, timer.len) == from);
+        let found = self.find(kv, id)?.filter(|timer| timer.position == from && timer.len == len);
         let Some(mut timer) = found else { return Ok(None) };
         self.counters.digest = self.counters.digest.wrapping_sub(digest(id, &timer));
         timer.position = to;

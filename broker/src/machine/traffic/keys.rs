@@ -28,8 +28,13 @@ impl Span {
     pub(crate) const ALL: [Self; 4] = [Self::TenMinutes, Self::Hour, Self::Day, Self::Forever];
 }
 
-/// A span, and the number of such spans since 1970.
-pub(crate) type Slot = (Span, u64);
+/// A period of traffic. The digest and range scans depend on the order of the fields.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Slot {
+    pub(crate) span: Span,
+    /// The number of such spans since 1970.
+    pub(crate) number: u64,
+}
 
 pub(crate) fn put(batch: &mut Batch, slot: Slot, series: &Series, count: Count) {
     let (key, value) = record(slot, series, count);
@@ -50,12 +55,12 @@ pub(crate) fn load(kv: &dyn Kv, mut visit: impl FnMut(Slot, Series, Count)) -> R
     })
 }
 
-pub(crate) fn record((span, number): Slot, series: &Series, count: Count) -> (BytesMut, BytesMut) {
+pub(crate) fn record(slot: Slot, series: &Series, count: Count) -> (BytesMut, BytesMut) {
     let mut key = BytesMut::new();
     let mut value = BytesMut::new();
     key.put_u8(store::prefix::TRAFFIC);
-    key.put_u8(span as u8);
-    key.put_u64(number);
+    key.put_u8(slot.span as u8);
+    key.put_u64(slot.number);
     series.encode(&mut key);
     count.encode(&mut value);
     (key, value)
@@ -64,7 +69,8 @@ pub(crate) fn record((span, number): Slot, series: &Series, count: Count) -> (By
 fn parse(key: &[u8], value: &[u8]) -> Option<(Slot, Series, Count)> {
     let mut key = Input(Bytes::copy_from_slice(key.get(1..)?));
     let mut value = Input(Bytes::copy_from_slice(value));
-    let slot = (*Span::ALL.get(usize::from(key.u8().ok()?))?, key.u64().ok()?);
+    let span = *Span::ALL.get(usize::from(key.u8().ok()?))?;
+    let slot = Slot { span, number: key.u64().ok()? };
     let series = Series::decode(&mut key).ok()?;
     let count = Count::decode(&mut value).ok()?;
     Some((slot, key.end(series).ok()?, value.end(count).ok()?))
@@ -76,7 +82,7 @@ mod tests {
 
     #[test]
     fn golden() {
-        let slot = (Span::Hour, 258);
+        let slot = Slot { span: Span::Hour, number: 258 };
         let series = Series::Sent("t".parse().unwrap());
         let count = Count { messages: 2, bytes: 3, calls: 1 };
         let (key, value) = record(slot, &series, count);

@@ -25,7 +25,7 @@ impl Span {
     }
 
     fn slot(self, time: Timestamp) -> Slot {
-        (self, time.0 / self.ms())
+        Slot { span: self, number: time.0 / self.ms() }
     }
 
     /// The oldest slot that is kept. They cover the last hour, the last day, and yesterday.
@@ -36,7 +36,7 @@ impl Span {
             Self::Day => 1,
             Self::Forever => 0,
         };
-        (self, self.slot(now).1.saturating_sub(earlier))
+        Slot { span: self, number: self.slot(now).number.saturating_sub(earlier) }
     }
 }
 
@@ -49,14 +49,15 @@ impl History {
     pub(crate) fn add(
         &mut self,
         now: Timestamp,
-        (series, more): &(Series, Count),
+        series: &Series,
+        more: Count,
         mut changed: impl FnMut(Slot, Count),
     ) {
         for span in Span::ALL.into_iter().filter(|span| *span <= Span::Hour || series.is_total()) {
             let counts = Arc::make_mut(self.0.entry(span.slot(now)).or_default());
             if counts.len() < MAX_SERIES || series.is_total() || counts.contains_key(series) {
                 let count = counts.entry(series.clone()).or_default();
-                *count = count.plus(*more);
+                *count = count.plus(more);
                 changed(span.slot(now), *count);
             }
         }
@@ -64,7 +65,7 @@ impl History {
 
     /// Removes the slots that are too old, and returns them.
     pub(crate) fn expire(&mut self, now: Timestamp) -> Vec<(Slot, Arc<Counts>)> {
-        self.0.extract_if(.., |slot, _| *slot < slot.0.oldest(now)).collect()
+        self.0.extract_if(.., |slot, _| *slot < slot.span.oldest(now)).collect()
     }
 
     /// The slots of a span that are kept at `now`, each with its start, oldest first.
@@ -73,8 +74,8 @@ impl History {
         span: Span,
         now: Timestamp,
     ) -> impl Iterator<Item = (Timestamp, &Counts)> {
-        let slots = self.0.range(span.oldest(now)..=(span, u64::MAX));
-        slots.map(move |((_, number), counts)| (Timestamp(number * span.ms()), &**counts))
+        let slots = self.0.range(span.oldest(now)..=Slot { span, number: u64::MAX });
+        slots.map(move |(slot, counts)| (Timestamp(slot.number * span.ms()), &**counts))
     }
 
     /// The count in the slot that contains `time`.
@@ -122,8 +123,8 @@ impl Traffic {
         for (slot, counts) in history.expire(at.stamp) {
             counts.keys().for_each(|series| keys::delete(batch, slot, series));
         }
-        for entry in &c.counts {
-            history.add(at.stamp, entry, |slot, sum| keys::put(batch, slot, &entry.0, sum));
+        for (series, count) in &c.counts {
+            history.add(at.stamp, series, *count, |slot, sum| keys::put(batch, slot, series, sum));
         }
         self.last_id = c.id;
         Outcome::Done
@@ -167,7 +168,7 @@ mod tests {
         let now = Timestamp(0);
         let sent = |nth| Series::Sent(format!("t{nth}").parse().unwrap());
         for series in (0..=MAX_SERIES).map(sent).chain([sent(0), Series::Put]) {
-            history.add(now, &(series, Count::ONE), |_, _| ());
+            history.add(now, &series, Count::ONE, |_, _| ());
         }
         let found = [sent(0), sent(MAX_SERIES), Series::Put];
         assert_eq!(found.map(|it| history.at(Span::Hour, now, &it).messages), [2, 0, 1]);

@@ -92,7 +92,9 @@ impl State {
     /// here with. Empty if none has any.
     pub(crate) fn attempts_so_far(
         &self,
-        (group, topic, queue): (&ConsumerGroup, &Topic, QueueId),
+        group: &ConsumerGroup,
+        topic: &Topic,
+        queue: QueueId,
         offsets: impl Iterator<Item = QueueOffset>,
     ) -> Vec<u32> {
         let Some((group, topic)) = self.catalog.groups.id(group).zip(self.catalog.topics.id(topic))

@@ -47,7 +47,7 @@ pub struct DueDelivery {
     pub block: Option<u64>,
 }
 
-fn due_delivery((queue, offset, record): (QueueId, QueueOffset, &Record)) -> DueDelivery {
+fn due_delivery(queue: QueueId, offset: QueueOffset, record: &Record) -> DueDelivery {
     let delivery = &record.delivery;
     DueDelivery {
         queue,
@@ -193,7 +193,10 @@ impl State {
         let served = self.catalog.topic(topic).map_or(0, TopicState::served);
         let subscription = self.ids(group, topic).and_then(|it| self.subscriptions.get(it.0, it.1));
         let due = subscription.into_iter().flat_map(|it| it.in_flight.due_by_priority(now));
-        due.map(due_delivery).filter(|due| due.queue.0 < served).take(limit).collect()
+        due.map(|(queue, offset, record)| due_delivery(queue, offset, record))
+            .filter(|due| due.queue.0 < served)
+            .take(limit)
+            .collect()
     }
 
     /// [`State::next_due`] for a pop.
@@ -233,7 +236,7 @@ impl State {
         let messages = messages.into_iter().flat_map(Block::messages);
         let held = messages
             .filter_map(|offset| Some((queue, offset, subscription.in_flight.get(queue, offset)?)));
-        held.take(most).map(due_delivery).collect()
+        held.take(most).map(|(queue, offset, record)| due_delivery(queue, offset, record)).collect()
     }
 
     /// Whether any message of the block is in flight or waiting.
@@ -333,7 +336,7 @@ impl State {
         let ids = self.ids(group, topic);
         let subscription = ids.and_then(|(group, topic)| self.subscriptions.get(group, topic));
         let due = subscription.into_iter().flat_map(move |s| s.in_flight.due(now));
-        due.map(due_delivery)
+        due.map(|(queue, offset, record)| due_delivery(queue, offset, record))
     }
 
     fn has_fresh(

@@ -7,6 +7,7 @@ use proto::lite::{LiteTopic, is_lite};
 use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
 use super::delivery::QueueProgress;
+use super::retention::ExpiryBounds;
 use crate::machine::base::Effect;
 use crate::machine::catalog::keys::lite::LiteQueue;
 use crate::machine::lite::queues::BLOCK;
@@ -91,7 +92,8 @@ impl State {
         &self,
         group: &ConsumerGroup,
         client: Option<&ClientId>,
-        (prefix, after): (&str, &str),
+        prefix: &str,
+        after: &str,
         most: usize,
     ) -> (Vec<(&LiteTopic, &[ClientId])>, usize) {
         let Some(group) = self.catalog.lite_group(group) else { return (Vec::new(), 0) };
@@ -123,10 +125,12 @@ impl State {
 
     pub(crate) fn next_of_lite(
         &self,
-        subscriber @ (group, topic, _): (&ConsumerGroup, &Topic, &ClientId),
+        group: &ConsumerGroup,
+        topic: &Topic,
+        client: &ClientId,
         queue: QueueId,
     ) -> LiteAvailability {
-        if !self.catalog.is_subscribed(subscriber, queue) {
+        if !self.catalog.is_subscribed(group, topic, client, queue) {
             return LiteAvailability::Nothing;
         }
         let ids = self.catalog.groups.id(group).zip(self.catalog.topics.id(topic));
@@ -181,8 +185,10 @@ impl State {
     /// The lite topics whose names begin with `prefix`, ascending from `prefix` or after `after`.
     pub(crate) fn lite_topics(
         &self,
-        (topic, group): (&Topic, Option<&ConsumerGroup>),
-        (prefix, after): (&str, &str),
+        topic: &Topic,
+        group: Option<&ConsumerGroup>,
+        prefix: &str,
+        after: &str,
         most: usize,
     ) -> Vec<LiteTopicStats> {
         let Some(parent) = self.catalog.topic(topic) else { return Vec::new() };
@@ -202,14 +208,13 @@ impl State {
     }
 
     /// Scans a batch of lite topics, starting at a queue. Those whose last message was stored
-    /// before `idle_before` expire entirely. One whose first message was stored before `before`
-    /// loses the messages before `since`.
+    /// before `idle_before` expire entirely. The others are trimmed according to `bounds`.
     pub(crate) fn lite_expiry(
         &self,
         topic: &Topic,
         from: QueueId,
         idle_before: Timestamp,
-        (since, before): (Timestamp, Timestamp),
+        bounds: ExpiryBounds,
     ) -> Expiry {
         let mut expiry = Expiry::default();
         let mut messages = 0;
@@ -225,8 +230,8 @@ impl State {
                 messages += lite.messages().max(1);
             } else if idle {
                 expiry.to_trim.push((queue, idle_before));
-            } else if lite.first < before {
-                expiry.to_trim.push((queue, since));
+            } else if lite.first < bounds.first_before {
+                expiry.to_trim.push((queue, bounds.keep_since));
             }
         }
         expiry

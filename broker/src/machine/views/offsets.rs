@@ -4,6 +4,7 @@ use proto::{ClientId, ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Top
 
 use super::delivery::QueueProgress;
 use crate::machine::catalog::TopicState;
+use crate::machine::locks::keys::Locked;
 use crate::machine::state::State;
 use crate::machine::subscriptions::Reset;
 use crate::store;
@@ -199,7 +200,7 @@ impl State {
     /// The client whose lock on a queue lasts beyond the current log time.
     #[must_use]
     pub fn lock_holder(&self, group: &ConsumerGroup, queue: &Queue) -> Option<&ClientId> {
-        let lock = self.locks.held.get(&(group.clone(), queue.clone()))?;
+        let lock = self.locks.held.get(&Locked { group: group.clone(), queue: queue.clone() })?;
         (lock.until > self.core.stamp).then_some(&lock.client)
     }
 }

@@ -8,6 +8,7 @@ use proto::placement_rpc::PlacementHistory;
 use proto::{ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic};
 
 use crate::machine::catalog::TopicState;
+use crate::machine::locks::keys::Locked;
 use crate::machine::queues::KeyRecord;
 use crate::machine::state::State;
 use crate::machine::subscriptions::state::Subscription;
@@ -136,15 +137,18 @@ impl State {
 
     /// The consumer groups with a lock on a queue of the topic, even an expired one. Scans all locks.
     pub(crate) fn orderly_groups(&self, topic: &Topic) -> Vec<&ConsumerGroup> {
-        let locked = self.locks.held.keys().filter(|(_, queue)| queue.topic == *topic);
-        let mut groups: Vec<_> = locked.map(|(group, _)| group).collect();
+        let locked = self.locks.held.keys().filter(|it| it.queue.topic == *topic);
+        let mut groups: Vec<_> = locked.map(|it| &it.group).collect();
         groups.dedup();
         groups
     }
 
     /// Whether a consumer group has a lock on a queue of the topic, even an expired one.
     pub(crate) fn has_lock(&self, group: &ConsumerGroup, topic: &Topic) -> bool {
-        let locked = |id| (group.clone(), Queue { topic: topic.clone(), id: QueueId(id) });
+        let locked = |id| Locked {
+            group: group.clone(),
+            queue: Queue { topic: topic.clone(), id: QueueId(id) },
+        };
         self.locks.held.range(locked(0)..=locked(u32::MAX)).next().is_some()
     }
 

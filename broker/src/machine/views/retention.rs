@@ -14,6 +14,16 @@ use crate::machine::state::State;
 use crate::machine::timers;
 use crate::store::{self, TopicId};
 
+/// The times that decide which of a queue's messages expire.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct ExpiryBounds {
+    /// Messages that entered the queue before this time expire.
+    pub(crate) keep_since: Timestamp,
+    /// A queue is trimmed only if its first message entered before this time, so that messages
+    /// expire in steps.
+    pub(crate) first_before: Timestamp,
+}
+
 /// Statistics on the retained part of the log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RetentionStats {
@@ -128,7 +138,7 @@ impl State {
         let start = known.local_start(queue);
         if head.min < start {
             let objects = if most == u64::MAX { most } else { MAX_EXPIRED_OBJECTS };
-            let end = self.offloaded_before((id, queue), since, objects)?;
+            let end = self.offloaded_before(id, queue, since, objects)?;
             if end < start {
                 return Ok((head.min < end).then_some(end));
             }
@@ -246,7 +256,7 @@ impl State {
         let next = match from {
             ReferenceCursor::Half(after) => self.halves_in(base, after, most, &mut found),
             ReferenceCursor::Entry(topic, queue, offset) => {
-                self.entries_in(base, (topic, queue, offset), most, &mut found)?
+                self.entries_in(base, topic, queue, offset, most, &mut found)?
             }
             ReferenceCursor::Timer(from) => self.timers_in(base, from, most, &mut found)?,
             ReferenceCursor::Done => ReferenceCursor::Done,
@@ -293,7 +303,9 @@ impl State {
     fn entries_in(
         &self,
         base: LogOffset,
-        (id, queue, offset): (TopicId, QueueId, QueueOffset),
+        id: TopicId,
+        queue: QueueId,
+        offset: QueueOffset,
         most: usize,
         found: &mut Vec<MessageLocation>,
     ) -> Result<ReferenceCursor, store::Error> {

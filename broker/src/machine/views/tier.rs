@@ -82,7 +82,8 @@ impl State {
     /// older than `since`.
     pub(super) fn offloaded_before(
         &self,
-        (topic, queue): (TopicId, QueueId),
+        topic: TopicId,
+        queue: QueueId,
         since: Timestamp,
         most: u64,
     ) -> Result<QueueOffset, store::Error> {

@@ -60,7 +60,7 @@ impl State {
         most: usize,
         scanned: usize,
     ) -> Result<TimerPage, store::Error> {
-        self.scan_timers(topic, (from, Timestamp(u64::MAX)), (most, scanned), None)
+        self.scan_timers(topic, from, Timestamp(u64::MAX), most, scanned, None)
     }
 
     /// Like [`State::timer_page`], for the messages with a key hash that are due up to a time.
@@ -68,17 +68,20 @@ impl State {
         &self,
         topic: &Topic,
         hash: u64,
-        span: (TimerId, Timestamp),
+        from: TimerId,
+        until: Timestamp,
         scanned: usize,
     ) -> Result<TimerPage, store::Error> {
-        self.scan_timers(topic, span, (scanned, scanned), Some(hash))
+        self.scan_timers(topic, from, until, scanned, scanned, Some(hash))
     }
 
     fn scan_timers(
         &self,
         topic: &Topic,
-        (from, until): (TimerId, Timestamp),
-        (most, scanned): (usize, usize),
+        from: TimerId,
+        until: Timestamp,
+        most: usize,
+        scanned: usize,
         hash: Option<u64>,
     ) -> Result<TimerPage, store::Error> {
         let Some(wanted) = self.catalog.topics.id(topic) else {

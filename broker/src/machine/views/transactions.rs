@@ -7,6 +7,13 @@ use crate::machine::catalog::TopicState;
 use crate::machine::state::State;
 use crate::machine::transactions::keys::half::Half;
 
+/// A gRPC client or a classic producer group, with the topic that it sent half messages to.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) struct Sender {
+    pub(crate) topic: Topic,
+    pub(crate) client: ClientId,
+}
+
 /// An unresolved transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transaction {
@@ -107,18 +114,20 @@ impl State {
     pub fn next_check(&self, wanted: impl Fn(&Topic) -> bool) -> Option<Timestamp> {
         self.first_checks()
             .into_iter()
-            .filter(|((topic, _), _)| wanted(topic))
+            .filter(|(sender, _)| wanted(&sender.topic))
             .map(|(_, at)| at)
             .min()
     }
 
     /// The time of the next check for each topic and sender.
-    pub(crate) fn first_checks(&self) -> Vec<((Topic, ClientId), Timestamp)> {
+    pub(crate) fn first_checks(&self) -> Vec<(Sender, Timestamp)> {
         let mut all = Vec::new();
         for (topic, senders) in self.transactions.checks() {
             let topic = self.catalog.topics.get(*topic).name();
-            for (sender, checks) in senders {
-                all.extend(checks.first().map(|(at, _)| ((topic.clone(), sender.clone()), *at)));
+            for (client, checks) in senders {
+                if let Some((at, _)) = checks.first() {
+                    all.push((Sender { topic: topic.clone(), client: client.clone() }, *at));
+                }
             }
         }
         all
@@ -127,15 +136,15 @@ impl State {
     /// [`State::checks_due`] for one topic and sender.
     pub(crate) fn checks_due_of(
         &self,
-        (topic, sender): &(Topic, ClientId),
+        sender: &Sender,
         now: Timestamp,
         limit: usize,
     ) -> Vec<Transaction> {
         let checks = self
             .catalog
             .topics
-            .id(topic)
-            .and_then(|id| self.transactions.checks().get(&id)?.get(sender));
+            .id(&sender.topic)
+            .and_then(|id| self.transactions.checks().get(&id)?.get(&sender.client));
         let due = checks.into_iter().flat_map(|it| it.range(..=(now, u64::MAX))).take(limit);
         due.filter_map(|(_, number)| self.transaction(*number)).collect()
     }

@@ -14,8 +14,8 @@ use proto::{
     classic, v2,
 };
 
-use super::{MessageOps, request::ReceiveRequest};
-use crate::machine::{Granted, QueueEntry, Transaction};
+use super::{MessageOps, request::ReceiveRequest, stored::StoredMessage};
+use crate::machine::{Granted, MessageRef, QueueEntry, Transaction};
 use crate::replica::{Error, ResponseSize};
 
 /// An encoded message, ready to send.
@@ -44,7 +44,8 @@ fn pack(
     message: &EncodedMessage<'_>,
     topic: &Topic,
     known: v2::SystemProperties,
-    (digest, body): (fn(&[u8]) -> v2::Digest, Body),
+    digest: fn(&[u8]) -> v2::Digest,
+    body: Body,
     size: &mut ResponseSize,
 ) -> Result<Option<Packed>, Malformed> {
     let format = match body {
@@ -106,7 +107,7 @@ pub(crate) fn assemble(
         ..ops.location_properties(granted.queue, granted.offset, stamp)
     };
     let digest = if body == Body::Decompressed { md5 } else { crc32 };
-    pack(message, &poll.topic, known, (digest, body), size)
+    pack(message, &poll.topic, known, digest, body, size)
 }
 
 impl MessageOps {
@@ -121,32 +122,30 @@ impl MessageOps {
         body: Body,
         size: &mut ResponseSize,
     ) -> Result<Option<Packed>, Error> {
-        let QueueEntry { position, len, offset, .. } = *entry;
-        let Some(stored) = self.view.read_message((topic, queue, offset), (position, len))? else {
+        let at = MessageRef::new(queue, entry);
+        let Some(bytes) = self.view.read_message(topic, at)? else {
             return Ok(None);
         };
-        self.pack_stored((topic, queue), entry, &stored, filter, body, size)
+        let stored = StoredMessage { topic, at, bytes: &bytes };
+        self.pack_stored(stored, entry.visible, filter, body, size)
     }
 
-    /// Like [`Self::stored`], for a message that has been read.
+    /// Like [`Self::stored`], for a message that has been read. It entered its queue at `visible`.
     pub(crate) fn pack_stored(
         &self,
-        (topic, queue): (&Topic, QueueId),
-        entry: &QueueEntry,
-        stored: &Bytes,
+        stored: StoredMessage<'_>,
+        visible: Timestamp,
         filter: &Filter,
         body: Body,
         size: &mut ResponseSize,
     ) -> Result<Option<Packed>, Error> {
-        let QueueEntry { position, len, offset, .. } = *entry;
-        let wanted = self.read_matching(filter, (topic, queue, offset), (position, len), stored)?;
+        let MessageRef { queue, offset, len, .. } = stored.at;
+        let wanted = self.read_matching(filter, stored)?;
         let Some(message) = wanted.filter(|_| size.add_message(len)) else { return Ok(None) };
-        let known = self.location_properties(queue, offset, Some(entry.visible));
-        let packed = pack(&message, topic, known, (crc32, body), size);
-        match packed.map_err(|error| Error::unreadable(position, len, &error))? {
-            Some(packed) if body == Body::AsSent => {
-                self.with_retry((topic, queue, offset), (position, len), packed, stored)
-            }
+        let known = self.location_properties(queue, offset, Some(visible));
+        let packed = pack(&message, stored.topic, known, crc32, body, size);
+        match packed.map_err(|error| stored.unreadable(error))? {
+            Some(packed) if body == Body::AsSent => self.with_retry(stored, packed),
             packed => Ok(packed),
         }
     }
@@ -188,7 +187,7 @@ impl MessageOps {
             let message = EncodedMessage::read(&stored)?;
             let body = if message.is_gzip() { Body::AsSent } else { Body::Decompressed };
             let size = &mut ResponseSize::unlimited();
-            let packed = pack(&message, topic, Default::default(), (crc32, body), size)?;
+            let packed = pack(&message, topic, Default::default(), crc32, body, size)?;
             Ok(split_classic_part(classic::Message::decode(packed.ok_or(Malformed)?.bytes)?))
         };
         show().map_err(|error: Malformed| Error::unreadable(position, len, &error))

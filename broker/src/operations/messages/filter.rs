@@ -2,16 +2,14 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use commitlog::position::LogOffset;
 use prost::Message as _;
 use proto::classic::Message;
 use proto::encoded_message::Malformed;
 use proto::filter::Expression;
 use proto::remoting::PropertyMap;
-use proto::{EncodedMessage, Filter, QueueId, QueueOffset, Topic, v2};
+use proto::{EncodedMessage, Filter, v2};
 
-use super::{MessageOps, request::ReceiveRequest};
+use super::{MessageOps, request::ReceiveRequest, stored::StoredMessage};
 use crate::{machine::Retry, replica::Error};
 
 /// An expression that is evaluated on stored messages, before they are granted.
@@ -45,18 +43,17 @@ impl MessageOps {
     pub(crate) fn read_matching<'a>(
         &self,
         filter: &Filter,
-        (topic, queue, offset): (&Topic, QueueId, QueueOffset),
-        (position, len): (LogOffset, u32),
-        stored: &'a Bytes,
+        stored: StoredMessage<'a>,
     ) -> Result<Option<EncodedMessage<'a>>, Error> {
-        let unreadable = |error: Malformed| Error::unreadable(position, len, &error);
+        let StoredMessage { topic, at, bytes } = stored;
+        let unreadable = |error: Malformed| stored.unreadable(error);
         let Filter::Sql(expression) = filter else {
-            return filter.read_matching(stored).map_err(unreadable);
+            return filter.read_matching(bytes).map_err(unreadable);
         };
-        let mut message = Message::decode(stored.clone()).map_err(|it| unreadable(it.into()))?;
+        let mut message = Message::decode(bytes.clone()).map_err(|it| unreadable(it.into()))?;
         if Retry::may_be_in(topic) {
             let first = message.topic.clone().unwrap_or_default();
-            if let Ok(Some(retry)) = self.retry_of(topic, queue, offset)? {
+            if let Ok(Some(retry)) = self.retry_of(topic, at.queue, at.offset)? {
                 retry.add_to(&mut message, &first, topic).map_err(unreadable)?;
             }
             if topic.is_dead_letters() {
@@ -65,6 +62,6 @@ impl MessageOps {
             }
         }
         let wanted = expression.matches_map(&PropertyMap::new(&message, self.filter_cluster()));
-        wanted.then(|| EncodedMessage::read(stored)).transpose().map_err(unreadable)
+        wanted.then(|| EncodedMessage::read(bytes)).transpose().map_err(unreadable)
     }
 }

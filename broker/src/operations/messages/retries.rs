@@ -5,10 +5,9 @@ use prost::Message as _;
 use proto::encoded_message::Malformed;
 use proto::remoting::{self, properties};
 use proto::{Queue, QueueId, QueueOffset, Topic, classic, v2};
-use raft::LogOffset;
 
-use super::{MessageOps, assemble::Packed};
-use crate::machine::{Rejection, Retry};
+use super::{MessageOps, assemble::Packed, stored::StoredMessage};
+use crate::machine::{MessageRef, Rejection, Retry};
 use crate::replica::Error;
 use crate::replica::error::store;
 
@@ -33,18 +32,17 @@ impl MessageOps {
     /// entry has expired meanwhile.
     pub(crate) fn with_retry(
         &self,
-        (topic, queue, offset): (&Topic, QueueId, QueueOffset),
-        (position, len): (LogOffset, u32),
+        stored: StoredMessage<'_>,
         packed: Packed,
-        stored: &Bytes,
     ) -> Result<Option<Packed>, Error> {
+        let StoredMessage { topic, at, .. } = stored;
         if !Retry::may_be_in(topic) {
             return Ok(Some(packed));
         }
-        let Ok(retry) = self.retry_of(topic, queue, offset)? else { return Ok(None) };
+        let Ok(retry) = self.retry_of(topic, at.queue, at.offset)? else { return Ok(None) };
         let Some(retry) = retry else { return Ok(Some(packed)) };
-        let bytes = retried(packed.bytes, stored, topic, &retry)
-            .map_err(|error| Error::unreadable(position, len, &error))?;
+        let bytes = retried(packed.bytes, stored.bytes, topic, &retry)
+            .map_err(|error| stored.unreadable(error))?;
         Ok(Some(Packed { bytes, ..packed }))
     }
 
@@ -72,7 +70,7 @@ impl MessageOps {
             let topic = Some(v2::Resource { name: topic.to_string(), ..Default::default() });
             return Ok(classic::Message { topic, ..Default::default() });
         }
-        let bytes = self.view.read_message((topic, *id, offset), (entry.position, entry.len))?;
+        let bytes = self.view.read_message(topic, MessageRef::new(*id, &entry))?;
         classic::Message::decode(bytes.ok_or(expired)?)
             .map_err(|error| Error::unreadable(entry.position, entry.len, &error))
     }

@@ -91,7 +91,7 @@ impl Reader {
 
     fn read_last(&mut self, view: &View, topic: &Topic) -> Result<(), Error> {
         self.buffer =
-            view.fetching_blocking(|| view.last_entries((topic, self.queue), &self.unread, STEP))?;
+            view.fetching_blocking(|| view.last_entries(topic, self.queue, &self.unread, STEP))?;
         self.unread.end = self.buffer.first().map_or(self.unread.start, |entry| entry.offset);
         Ok(())
     }

@@ -7,6 +7,7 @@ use gateway::run_blocking;
 use proto::Topic;
 
 use super::{QueryOps, query::MessageQuery};
+use crate::machine::MessageRef;
 use crate::operations::messages::id_hash;
 use crate::replica::Error;
 
@@ -42,8 +43,7 @@ impl QueryOps {
         let candidates = self.view.entries_by_key(topic, id_hash(&id), CANDIDATES)?;
         let question = MessageQuery::Id(id);
         for (queue, entry) in candidates {
-            let place = (topic, queue, entry.offset);
-            let read = || self.view.read_message(place, (entry.position, entry.len));
+            let read = || self.view.read_message(topic, MessageRef::new(queue, &entry));
             let Some(bytes) = self.view.fetching_blocking(read)? else { continue };
             if prost::Message::decode(bytes).is_ok_and(|message| question.wants(&message)) {
                 return Ok(true);

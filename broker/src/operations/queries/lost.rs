@@ -47,8 +47,8 @@ impl QueryOps {
             after = last.number;
             for half in page.into_iter().filter(|half| half.position >= lost.start) {
                 let id = TransactionId { broker: self.replica.name().clone(), number: half.number };
-                let stored = (half.position, half.len);
-                let message = self.unqueued(&half.topic, half.queue, stored, half.born)?;
+                let message =
+                    self.unqueued(&half.topic, half.queue, half.position, half.len, half.born)?;
                 if sink(Lost::Unresolved(id, half.topic, Box::new(message))).is_break() {
                     return Ok(());
                 }
@@ -117,8 +117,8 @@ impl QueryOps {
                     next = Some(timer.timer);
                     break;
                 }
-                let stored = (timer.position, timer.len);
-                let message = self.unqueued(topic, timer.queue, stored, timer.sent)?;
+                let message =
+                    self.unqueued(topic, timer.queue, timer.position, timer.len, timer.sent)?;
                 bytes += message.0.message.body.len() as u64;
                 found.push(message);
             }
@@ -134,7 +134,8 @@ impl QueryOps {
         &self,
         topic: &Topic,
         queue: QueueId,
-        (position, len): (LogOffset, u32),
+        position: LogOffset,
+        len: u32,
         visible: Timestamp,
     ) -> Result<(Found, Classic), Error> {
         let (message, classic) = self.messages.unqueued(topic, position, len)?;

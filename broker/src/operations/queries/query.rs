@@ -235,7 +235,7 @@ impl QueryOps {
             || self.messages.decoded_message(topic, queue, &entry, &mut ResponseSize::unlimited());
         let message = self.view.fetching(deadline, read).await?;
         let message = message.ok_or(Error::Rejected(out_of_range))?;
-        let mut tracks = self.tracks(topic, (queue, offset), &message);
+        let mut tracks = self.tracks(topic, queue, offset, &message);
         let done = |track: &&Track| track.consumption == Consumption::Consumed && !track.unwanted;
         let groups = tracks.iter().filter(done).map(|track| track.group.clone()).collect();
         let wanted =
@@ -269,7 +269,8 @@ impl QueryOps {
     fn tracks(
         &self,
         topic: &Topic,
-        (queue, offset): (QueueId, QueueOffset),
+        queue: QueueId,
+        offset: QueueOffset,
         message: &v2::Message,
     ) -> Vec<Track> {
         let clients = self.clients.registry();
@@ -350,7 +351,7 @@ pub(crate) fn scan(
         let full = found.len() + most;
         while first < end {
             let entries =
-                view.fetching_blocking(|| view.last_entries((topic, queue), &(first..end), STEP))?;
+                view.fetching_blocking(|| view.last_entries(topic, queue, &(first..end), STEP))?;
             end = entries.first().map_or(first, |entry| entry.offset);
             for entry in entries.into_iter().rev() {
                 if found.len() > full || Instant::now() >= until {

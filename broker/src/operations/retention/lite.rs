@@ -7,7 +7,7 @@ use proto::{QueueOffset, Timestamp, Topic, lite::FIRST_QUEUE};
 use super::RetentionOps;
 use super::evictions::Eviction;
 use super::expire::{MAX_MESSAGES_PER_COMMAND, PROPOSAL_TIMEOUT, expire};
-use crate::machine::{Command, LiteCommand};
+use crate::machine::{Command, ExpiryBounds, LiteCommand};
 use crate::monitoring::EvictionCause;
 use crate::replica::Error;
 use crate::replica::error::store;
@@ -18,13 +18,13 @@ pub(super) async fn expire_all(
     ops: &RetentionOps,
     topic: &Topic,
     idle_before: Option<Timestamp>,
-    bounds: Option<(Timestamp, Timestamp)>,
+    bounds: Option<ExpiryBounds>,
     cause: Option<EvictionCause>,
 ) -> Result<bool, Error> {
     let view = &ops.view;
     let count = view.read(|state| state.lite_topic_count(topic));
     let bounds = bounds.unwrap_or_default();
-    let idle_before = bounds.0.max(idle_before.unwrap_or_default());
+    let idle_before = bounds.keep_since.max(idle_before.unwrap_or_default());
     let mut next = (count > 0).then_some(FIRST_QUEUE);
     let mut more = false;
     while let Some(from) = next {

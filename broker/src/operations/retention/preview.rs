@@ -13,7 +13,7 @@ use tokio::sync::Semaphore;
 use super::RetentionOps;
 use super::limits::{LOG_BYTES_KEY, default_time_key};
 use super::rules::{self, Rules};
-use crate::machine::State;
+use crate::machine::{ExpiryBounds, State};
 use crate::replica::tunables::tunables;
 use crate::replica::{Error, error};
 use crate::store;
@@ -29,8 +29,7 @@ static PREVIEWS: Semaphore = Semaphore::const_new(1);
 /// The messages of a topic that would be deleted.
 #[derive(Default)]
 struct Cutoffs {
-    /// As in [`Rules::bounds`].
-    age: Option<(Timestamp, Timestamp)>,
+    age: Option<ExpiryBounds>,
     /// Lite topics whose last message is older.
     idle_before: Option<Timestamp>,
     /// The size limit; 0 is unlimited.
@@ -94,7 +93,9 @@ fn of_setting(ops: &RetentionOps, setting: &LiveSetting) -> Vec<(Topic, Cutoffs)
             {
                 None
             }
-            LOG_BYTES_KEY => evicted_before.map(|time| (time, time)),
+            LOG_BYTES_KEY => {
+                evicted_before.map(|time| ExpiryBounds { keep_since: time, first_before: time })
+            }
             key if own.ms == 0 && key == default_time_key(&topic) => rules.bounds(&topic, 0),
             _ => None,
         };
@@ -118,7 +119,7 @@ fn count(
         });
         let (retained, bytes) = view.read(|it| (it.retained_of(&topic), it.topic_bytes(&topic)));
         let mut by_size = BTreeMap::new();
-        let mut share = (0, 1);
+        let mut share = Share { part: 0, whole: 1 };
         match rules::excess(bytes, cutoffs.bytes).filter(|_| cutoffs.bytes > 0) {
             Some(excess)
                 if retained.bytes == bytes
@@ -129,7 +130,7 @@ fn count(
                     .extend(view.read(|it| it.oldest_of(&topic, excess, EXACT_MESSAGES.into()))?);
             }
             Some(excess) => {
-                share = (excess, bytes);
+                share = Share { part: excess, whole: bytes };
                 response.is_estimate = true;
             }
             None => {}
@@ -155,13 +156,20 @@ fn count(
     Ok(response)
 }
 
-/// The end of a queue's messages that are too old, or among its oldest `part / whole`.
+/// The fraction `part / whole` of a queue's messages.
+#[derive(Clone, Copy)]
+struct Share {
+    part: u64,
+    whole: u64,
+}
+
+/// The end of a queue's messages that are too old, or among its oldest `share`.
 fn deleted_below(
     state: &State,
     topic: &Topic,
     queue: QueueId,
     cutoffs: &Cutoffs,
-    (part, whole): (u64, u64),
+    share: Share,
 ) -> Result<Option<QueueOffset>, store::Error> {
     let Some(held) = state.topic(topic).and_then(|it| it.offsets(queue)) else { return Ok(None) };
     if let Some(before) = cutoffs.idle_before.filter(|_| is_lite(queue))
@@ -170,12 +178,12 @@ fn deleted_below(
         return Ok(Some(held.end));
     }
     let messages = held.end.0 - held.start.0;
-    let oldest = (u128::from(messages) * u128::from(part)).div_ceil(whole.into());
+    let oldest = (u128::from(messages) * u128::from(share.part)).div_ceil(share.whole.into());
     let mut end = Some(QueueOffset(held.start.0 + u64::try_from(oldest).unwrap_or(messages)));
-    if let Some((since, before)) = cutoffs.age
-        && state.older_than(topic, queue, before, 1)?.is_some()
+    if let Some(age) = cutoffs.age
+        && state.older_than(topic, queue, age.first_before, 1)?.is_some()
     {
-        end = end.max(state.older_than(topic, queue, since, u64::MAX)?);
+        end = end.max(state.older_than(topic, queue, age.keep_since, u64::MAX)?);
     }
     Ok(end)
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use proto::{Timestamp, Topic, clock::millis};
 use raft::LogOffset;
 
-use crate::machine::{Retention, RetentionStats, is_dead_letter_topic};
+use crate::machine::{ExpiryBounds, Retention, RetentionStats, is_dead_letter_topic};
 use crate::replica::RetentionSettings;
 
 /// Messages expire in steps of `1 / STEP` of their retention time, at most `MAX_STEP`, so that
@@ -27,13 +27,15 @@ pub(crate) struct Rules {
 }
 
 impl Rules {
-    /// Returns `(since, before)`: messages that entered before `since` expire, in queues whose
-    /// first message entered before `before`.
-    pub(crate) fn bounds(&self, topic: &Topic, ms: u64) -> Option<(Timestamp, Timestamp)> {
+    /// The bounds for a topic whose retention setting is `ms`; `None` if nothing expires.
+    pub(crate) fn bounds(&self, topic: &Topic, ms: u64) -> Option<ExpiryBounds> {
         retention_time(&self.settings, topic, ms).map(|ms| {
             let since = self.now.0.saturating_sub(ms);
             let step = (ms / STEP).min(millis(MAX_STEP));
-            (Timestamp(since), Timestamp(since.saturating_sub(step)))
+            ExpiryBounds {
+                keep_since: Timestamp(since),
+                first_before: Timestamp(since.saturating_sub(step)),
+            }
         })
     }
 
@@ -127,7 +129,7 @@ mod tests {
     #[test]
     fn a_topic_keeps_what_it_says_or_what_the_broker_says() {
         let rules = rules();
-        let since = |name, ms| rules.bounds(&topic(name), ms).map(|(since, _)| since.0);
+        let since = |name, ms| rules.bounds(&topic(name), ms).map(|it| it.keep_since.0);
         assert_eq!(since("t", 0), Some((1000 - 72) * HOUR));
         assert_eq!(since("%DLQ%g", 0), Some((1000 - 168) * HOUR));
         assert_eq!(since("t", HOUR), Some(999 * HOUR));
@@ -139,7 +141,8 @@ mod tests {
 
     #[test]
     fn what_is_kept_long_goes_in_steps() {
-        let step = |ms| rules().bounds(&topic("t"), ms).map(|(since, before)| since.0 - before.0);
+        let step =
+            |ms| rules().bounds(&topic("t"), ms).map(|it| it.keep_since.0 - it.first_before.0);
         assert_eq!(step(100), Some(1));
         assert_eq!(step(HOUR), Some(36_000));
         assert_eq!(step(0), Some(300_000));

@@ -20,7 +20,7 @@ use super::orphans::Orphans;
 use super::pressure;
 use super::rules::{self, RecentSpans, Rules, cut};
 use super::{RetentionOps, lite, relocate};
-use crate::machine::{CheckTransactions, Command, ExpireTransactions, Retention};
+use crate::machine::{CheckTransactions, Command, ExpireTransactions, ExpiryBounds, Retention};
 use crate::monitoring::EvictionCause;
 use crate::replica::{Error, Head};
 
@@ -150,7 +150,7 @@ impl Task {
             more |= self.expire_old(topic, queues, bounds, None).await?;
             more |= lite::expire_all(&self.ops, topic, idle, bounds, None).await?;
             if let Some(before) = before {
-                let bounds = Some((before, before));
+                let bounds = Some(ExpiryBounds { keep_since: before, first_before: before });
                 let cause = Some(cause);
                 if !limits.is_tiered(&self.ops.view) {
                     more |= self.expire_old(topic, queues, bounds, cause).await?;
@@ -165,12 +165,12 @@ impl Task {
         Ok(more)
     }
 
-    /// `bounds` are as in [`Rules::bounds`]. With a `cause` the messages have not expired yet.
+    /// With a `cause` the messages have not expired yet.
     async fn expire_old(
         &mut self,
         topic: &Topic,
         queues: u32,
-        bounds: Option<(Timestamp, Timestamp)>,
+        bounds: Option<ExpiryBounds>,
         cause: Option<EvictionCause>,
     ) -> Result<bool, Error> {
         let Some(bounds) = bounds else { return Ok(false) };

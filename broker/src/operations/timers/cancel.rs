@@ -32,7 +32,7 @@ impl TimerOps {
                 return Err(Error::Unknown);
             }
             let page = self.view.read(|state| {
-                state.timers_with_key(&handle.topic, id_hash(id), (from, until), MAX_SCANNED)
+                state.timers_with_key(&handle.topic, id_hash(id), from, until, MAX_SCANNED)
             });
             let page = page.map_err(|error| store(&error))?;
             for pending in page.timers {

@@ -116,9 +116,9 @@ impl TrafficOps {
         let unapplied = pending.commands.iter().filter(|command| command.id != last_id);
         let fresh = self.replica.metrics.rates().unrecorded(only);
         let mut unrecorded = History::default();
-        for entry in unapplied.flat_map(|command| &command.counts).chain(&fresh) {
-            if only.is_none_or(|only| *only == entry.0) {
-                unrecorded.add(now, entry, |_, _| ());
+        for (series, count) in unapplied.flat_map(|command| &command.counts).chain(&fresh) {
+            if only.is_none_or(|only| only == series) {
+                unrecorded.add(now, series, *count, |_, _| ());
             }
         }
         Traffic { now, histories: [recorded, pending.local.clone(), unrecorded] }
@@ -158,7 +158,9 @@ impl TrafficOps {
                 let now = self.view.now();
                 let mut pending = self.recorder.pending();
                 pending.local.expire(now);
-                command.counts.iter().for_each(|it| pending.local.add(now, it, |_, _| ()));
+                for (series, count) in &command.counts {
+                    pending.local.add(now, series, *count, |_, _| ());
+                }
                 pending.commands.pop_front();
             }
         }
@@ -203,11 +205,7 @@ mod tests {
         let mut add = |minute: u64, messages| {
             let now = Timestamp(minute * 60_000);
             histories[0].expire(now);
-            histories[0].add(
-                now,
-                &(Series::Put, Count { messages, ..Count::default() }),
-                |_, _| (),
-            );
+            histories[0].add(now, &Series::Put, Count { messages, ..Count::default() }, |_, _| ());
             Traffic { now, histories: histories.clone() }
         };
         add(0, 1000);
@@ -221,7 +219,7 @@ mod tests {
         let mut histories: [History; 3] = Default::default();
         for (history, (day, messages)) in histories.iter_mut().zip([(1, 1), (2, 20), (3, 300)]) {
             let count = Count { messages, ..Count::default() };
-            history.add(Timestamp(day * DAY_MS + 5), &(Series::Got, count), |_, _| ());
+            history.add(Timestamp(day * DAY_MS + 5), &Series::Got, count, |_, _| ());
         }
         let at = |day| Traffic { now: Timestamp(day * DAY_MS + 9), histories: histories.clone() };
         assert_eq!(at(3).days(&Series::Got), [1, 21, 321]);

@@ -13,7 +13,7 @@ use proto::{ClientId, Timestamp, Topic, remoting::producer_group};
 use tracing::debug;
 
 use super::{TransactionOps, check::CheckFailure};
-use crate::machine::{State, Transaction};
+use crate::machine::{Sender, State, Transaction};
 use crate::replica::Error;
 
 /// Maximum transactions in one turn of a sender.
@@ -27,9 +27,6 @@ const UNREACHABLE_BACKOFF: Duration = Duration::from_secs(2);
 const NO_PRODUCER_BACKOFF: Duration = Duration::from_secs(60);
 /// Delay before retrying after a failed proposal.
 const FAILURE_PAUSE: Duration = Duration::from_millis(500);
-
-/// A gRPC client or a classic producer group, with the topic that it sent to.
-type Sender = (Topic, ClientId);
 
 /// Sends checks until dropped.
 pub(crate) async fn run(ops: Arc<TransactionOps>) {
@@ -49,8 +46,8 @@ pub(crate) async fn run(ops: Arc<TransactionOps>) {
         let now = view.now();
         let next = senders.iter().map(|(_, at)| *at).filter(|at| *at > now).min();
         senders.retain(|(_, at)| *at <= now);
-        senders.sort_by_cached_key(|((_, client), at)| {
-            (!ops.clients.registry().is_producer(client), *at)
+        senders.sort_by_cached_key(|(sender, at)| {
+            (!ops.clients.registry().is_producer(&sender.client), *at)
         });
 
         let mut has_waited = false;
@@ -109,7 +106,8 @@ async fn check_batch(ops: &TransactionOps, sender: &Sender) -> Result<Option<Che
 /// the topic.
 type Recipients = (Topic, Option<ClientId>);
 
-fn recipients((topic, client): &Sender) -> Recipients {
+fn recipients(sender: &Sender) -> Recipients {
+    let Sender { topic, client } = sender;
     (topic.clone(), producer_group(client).map(|_| client.clone()))
 }
 

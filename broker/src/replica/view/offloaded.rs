@@ -27,8 +27,10 @@ const RESPONSE_MARGIN: Duration = Duration::from_millis(200);
 
 /// Up to `most` entries from `from` on. They end early at a block that is not cached.
 pub(crate) fn scan_queue(
-    (state, tier): (&State, Option<&Arc<Tier>>),
-    (topic, queue): (&Topic, QueueId),
+    state: &State,
+    tier: Option<&Arc<Tier>>,
+    topic: &Topic,
+    queue: QueueId,
     mut from: QueueOffset,
     most: usize,
 ) -> Result<Vec<QueueEntry>, Error> {
@@ -175,7 +177,9 @@ impl View {
     /// becomes the message's.
     pub(in crate::replica) fn read_offloaded(
         &self,
-        (topic, queue, offset): (&Topic, QueueId, QueueOffset),
+        topic: &Topic,
+        queue: QueueId,
+        offset: QueueOffset,
         block: &mut Option<Arc<Block>>,
     ) -> Result<Option<Bytes>, Error> {
         if block.as_ref().is_none_or(|it| it.queue != queue || it.from(offset).is_empty()) {
@@ -187,7 +191,8 @@ impl View {
     /// Up to `most` entries at the end of a range, from at most one block; none if they have expired.
     pub(crate) fn last_entries(
         &self,
-        (topic, queue): (&Topic, QueueId),
+        topic: &Topic,
+        queue: QueueId,
         range: &Range<QueueOffset>,
         most: u64,
     ) -> Result<Vec<QueueEntry>, Error> {
@@ -208,7 +213,7 @@ impl View {
             .max(range.start)
             .max(QueueOffset(range.end.0.saturating_sub(most)));
         let count = usize::try_from(range.end.0.saturating_sub(from.0)).expect("at most `most`");
-        scan_queue((&state, self.tier.as_ref()), (topic, queue), from, count)
+        scan_queue(&state, self.tier.as_ref(), topic, queue, from, count)
     }
 
     /// [`Self::seek`] on a blocking thread.

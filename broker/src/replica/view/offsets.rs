@@ -94,7 +94,7 @@ impl View {
         }
         drop(state);
         if let Some(parent) = parent {
-            self.add_lite_backlogs((group, &parent), &mut found)?;
+            self.add_lite_backlogs(group, &parent, &mut found)?;
         }
         Ok(found)
     }
@@ -102,7 +102,8 @@ impl View {
     /// Appends a row for each subscribed lite topic in which the consumer group has lag.
     fn add_lite_backlogs(
         &self,
-        (group, topic): (&ConsumerGroup, &Topic),
+        group: &ConsumerGroup,
+        topic: &Topic,
         rows: &mut Vec<(Topic, Backlog)>,
     ) -> Result<(), Error> {
         let now = self.now();

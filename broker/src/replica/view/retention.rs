@@ -7,7 +7,7 @@ use raft::LogOffset;
 
 use super::log::View;
 use crate::machine::{
-    LiveRefs, MessageLocation, ReferenceCursor, Retention, RetentionStats, TopicState,
+    ExpiryBounds, LiveRefs, MessageLocation, ReferenceCursor, Retention, RetentionStats, TopicState,
 };
 use crate::replica::error::{Error, store};
 
@@ -42,14 +42,14 @@ impl View {
         self.state.read().segment_started(base)
     }
 
-    /// For each queue whose first message entered before `before`, the offset below which all
-    /// messages entered before `since`, covering at most `most` messages. `heads` caches each
-    /// queue's first message, which is read again only when it has changed.
+    /// For each queue that is due for trimming, the offset below which all messages have expired,
+    /// covering at most `most` messages. `heads` caches each queue's first message, which is read
+    /// again only when it has changed.
     pub(crate) fn find_expired(
         &self,
         topic: &Topic,
         queues: Range<u32>,
-        (since, before): (Timestamp, Timestamp),
+        bounds: ExpiryBounds,
         most: u64,
         heads: &mut Vec<Head>,
     ) -> Result<Vec<(QueueId, QueueOffset)>, Error> {
@@ -65,8 +65,8 @@ impl View {
                     state.entry_time(topic, queue, held.start).map_err(|error| store(&error))?;
                 *head = time.map(|time| (held.start, time));
             }
-            if head.is_some_and(|(_, visible)| visible < before) {
-                let to = state.older_than(topic, queue, since, most);
+            if head.is_some_and(|(_, visible)| visible < bounds.first_before) {
+                let to = state.older_than(topic, queue, bounds.keep_since, most);
                 found.extend(to.map_err(|error| store(&error))?.map(|to| (queue, to)));
             }
         }

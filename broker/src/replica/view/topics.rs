@@ -91,7 +91,7 @@ impl View {
         if !range.contains(&from) {
             return Ok((range, vec![]));
         }
-        Ok((range, scan_queue((&state, self.tier.as_ref()), (topic, queue), from, most)?))
+        Ok((range, scan_queue(&state, self.tier.as_ref(), topic, queue, from, most)?))
     }
 
     /// The entry at an offset, if the queue holds it.
@@ -101,8 +101,7 @@ impl View {
         queue: QueueId,
         offset: QueueOffset,
     ) -> Result<Option<QueueEntry>, Error> {
-        let found =
-            scan_queue((&self.state.read(), self.tier.as_ref()), (topic, queue), offset, 1)?;
+        let found = scan_queue(&self.state.read(), self.tier.as_ref(), topic, queue, offset, 1)?;
         Ok(found.first().copied().filter(|entry| entry.offset == offset))
     }
 

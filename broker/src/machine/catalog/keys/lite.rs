@@ -86,7 +86,9 @@ pub(crate) fn load_next_queues(
 /// Adds or removes a subscription.
 pub(crate) fn set_subscription(
     batch: &mut Batch,
-    (group, client, name): (ConsumerGroupId, &ClientId, &LiteTopic),
+    group: ConsumerGroupId,
+    client: &ClientId,
+    name: &LiteTopic,
     subscribed: bool,
 ) {
     let mut key = key(store::prefix::LITE_SUBSCRIPTION, group.0);

@@ -236,7 +236,8 @@ pub(crate) fn delete(batch: &mut Batch, topic: TopicId, queue: QueueId, ends: Ra
 }
 
 /// The key of a record that belongs to an entry: `prefix | topic id 4 | queue 4 | offset 8`.
-pub(crate) fn entry_key(prefix: u8, (topic, queue, offset): EntryKey) -> [u8; 17] {
+pub(crate) fn entry_key(prefix: u8, entry: EntryKey) -> [u8; 17] {
+    let (topic, queue, offset) = entry;
     let mut key = [prefix; 17];
     key[1..5].copy_from_slice(&topic.0.to_be_bytes());
     key[5..9].copy_from_slice(&queue.0.to_be_bytes());

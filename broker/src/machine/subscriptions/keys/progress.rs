@@ -43,7 +43,8 @@ pub fn load(
     })
 }
 
-fn key((group, topic, queue): ProgressKey) -> [u8; 13] {
+fn key(place: ProgressKey) -> [u8; 13] {
+    let (group, topic, queue) = place;
     let mut key = [store::prefix::PROGRESS; 13];
     key[1..5].copy_from_slice(&group.0.to_be_bytes());
     key[5..9].copy_from_slice(&topic.0.to_be_bytes());

@@ -43,7 +43,8 @@ impl DeliveryOps {
             }
         }
         Box::pin(propose_one(
-            (&self.replica.group, &self.replica.settings.fault),
+            &self.replica.group,
+            &self.replica.settings.fault,
             subscription,
             handles,
             deadline,
@@ -82,7 +83,7 @@ impl AckMerger {
             let acks = self.take(&subscription);
             let Some(deadline) = acks.iter().map(|ack| ack.deadline).max() else { return };
             let handles = acks.iter().map(|ack| ack.handle).collect();
-            let outcomes = propose_one((&group, &fault), &subscription, handles, deadline).await;
+            let outcomes = propose_one(&group, &fault, &subscription, handles, deadline).await;
             for (at, ack) in acks.into_iter().enumerate() {
                 // The caller may have stopped waiting.
                 let _ = ack.reply.send(outcomes.as_ref().map(|all| all[at]).map_err(Error::clone));
@@ -102,7 +103,8 @@ impl AckMerger {
 }
 
 async fn propose_one(
-    (raft, fault): (&Group<Outcome>, &Fault),
+    raft: &Group<Outcome>,
+    fault: &Fault,
     subscription: &SubscriptionKey,
     handles: Vec<Handle>,
     deadline: Instant,

@@ -22,13 +22,15 @@ impl DeliveryOps {
         invisible: Duration,
         deadline: Instant,
     ) -> Result<(), Error> {
-        self.change_invisible_or_suspend((group, topic, handle), invisible, false, deadline).await
+        self.change_invisible_or_suspend(group, topic, handle, invisible, false, deadline).await
     }
 
     /// With `suspend`, the delivery of a lite message does not count as an attempt.
     pub(crate) async fn change_invisible_or_suspend(
         &self,
-        (group, topic, handle): (ConsumerGroup, Topic, &str),
+        group: ConsumerGroup,
+        topic: Topic,
+        handle: &str,
         invisible: Duration,
         suspend: bool,
         deadline: Instant,

@@ -59,7 +59,8 @@ impl Receipts {
     pub(crate) fn assess(
         &mut self,
         response: &UnrenewedResponse,
-        (elected, disconnected): (Timestamp, Timestamp),
+        elected: Timestamp,
+        disconnected: Timestamp,
     ) -> Evidence {
         let UnrenewedResponse { id, since, group, .. } = response;
         if *since < disconnected {

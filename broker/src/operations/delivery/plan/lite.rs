@@ -28,7 +28,8 @@ pub(crate) struct LitePlan {
 /// Plans one receive, and removes from `pending` the lite topics that have nothing for the client.
 pub(crate) fn plan_lite(
     queues: &QueueView<'_>,
-    (client, pending): (&ClientId, &mut Pending),
+    client: &ClientId,
+    pending: &mut Pending,
     reserved: &ReservedOffsets,
     pick_request: &PickRequest<'_>,
 ) -> Result<LitePlan, Error> {
@@ -45,7 +46,7 @@ pub(crate) fn plan_lite(
             pending.cursor = queue;
             break;
         }
-        match state.next_of_lite((group, topic, client), queue) {
+        match state.next_of_lite(group, topic, client, queue) {
             LiteAvailability::Nothing => consumed.push(queue),
             _ if reserved.is_pending(queue) => {
                 plan.recheck_at(pick_request.now.plus(AFTER_PROPOSAL));

@@ -152,7 +152,7 @@ impl QueueView<'_> {
         from: QueueOffset,
         most: usize,
     ) -> Result<Vec<QueueEntry>, Error> {
-        match scan_queue((self.state, self.tier), (self.topic, queue), from, most) {
+        match scan_queue(self.state, self.tier, self.topic, queue, from, most) {
             Err(Error::NotCached(key)) => {
                 self.skipped.misses.add(key, self.tier.is_some_and(|tier| tier.is_failing(key)));
                 Ok(Vec::new())

@@ -34,7 +34,8 @@ impl DeliveryOps {
     pub(super) async fn await_offloaded(
         &self,
         poll: &ReceiveRequest,
-        (misses, wait): (&Misses, &mut TierWait),
+        misses: &Misses,
+        wait: &mut TierWait,
         woken: impl Future,
     ) -> Result<bool, Error> {
         let keys = misses.all();

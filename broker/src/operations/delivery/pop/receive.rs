@@ -22,7 +22,7 @@ use crate::operations::delivery::in_flight::unsent::{CLEANUP_TIMEOUT, outgoing_o
 use crate::operations::delivery::plan::skipped::Skipped;
 use crate::operations::delivery::plan::unordered::{HIGHEST_FIRST, PickRequest, Plan, plan};
 use crate::operations::messages::assemble::assemble;
-use crate::operations::messages::{Body, PROPOSAL_RESERVE, Packed, ReceiveRequest};
+use crate::operations::messages::{Body, PROPOSAL_RESERVE, Packed, ReceiveRequest, StoredMessage};
 use crate::operations::quotas::quota_targets;
 use crate::replica::{
     Bound, CLIENT_RESERVE, Error, ErrorOutcome, Limit, MessageReader, RESPONSE_BYTES,
@@ -110,6 +110,11 @@ impl std::fmt::Debug for PendingPop {
     }
 }
 
+fn location_of(granted: &Granted) -> MessageRef {
+    let Granted { queue, offset, position, len, .. } = *granted;
+    MessageRef { queue, offset, position, len }
+}
+
 impl DeliveryOps {
     /// Builds the pick request of a receive call, starting at queue `first`.
     pub(crate) fn pick_request<'a>(
@@ -180,8 +185,13 @@ impl DeliveryOps {
                 return Ok(Some(pending_pop));
             }
             if skipped.misses.lock().is_partial {
-                let waits = (&skipped.misses, &mut tier_wait);
-                if Box::pin(self.await_offloaded(poll, waits, wait.woken())).await? {
+                let fetched = Box::pin(self.await_offloaded(
+                    poll,
+                    &skipped.misses,
+                    &mut tier_wait,
+                    wait.woken(),
+                ));
+                if fetched.await? {
                     continue;
                 }
                 return Ok(None);
@@ -473,11 +483,11 @@ impl DeliveryOps {
         if max < RESPONSE_BYTES {
             bytes = bytes.min(granted.first().map_or(0, |first| max.max(first.len.into())));
         }
-        let extent = (granted.first().map(|granted| granted.position), bytes);
+        let first = granted.first().map(|granted| granted.position);
         let ops = Arc::clone(self);
         let asked = poll.clone();
         let read = move |size: &mut ResponseSize| ops.read_all(&asked, &granted, &plan, body, size);
-        match self.replica.read_response(extent, max, read).await {
+        match self.replica.read_response(first, bytes, max, read).await {
             Ok((Assembled { messages, unwanted, cut }, lease)) => {
                 self.count_delivered(poll, &messages);
                 self.ack_filtered(poll, unwanted);
@@ -512,25 +522,18 @@ impl DeliveryOps {
     ) -> Result<Assembled, Error> {
         let mut all = Assembled::default();
         all.messages.reserve(batch.len());
-        let wanted = batch.iter().map(|&Granted { queue, offset, position, len, .. }| MessageRef {
-            queue,
-            offset,
-            position,
-            len,
-        });
+        let wanted = batch.iter().map(location_of);
         let mut reader = MessageReader::new(&self.view, &poll.topic, wanted)?;
         for (index, granted) in batch.iter().enumerate() {
             let outgoing = outgoing_of(granted);
-            let entry = (&poll.topic, granted.queue, granted.offset);
-            let seen = (granted.position, granted.len);
             // It may have expired since, and its delivery with it.
-            let Some(stored) = reader.read_next(size)? else {
+            let Some(bytes) = reader.read_next(size)? else {
                 all.unwanted.extend(self.view.is_lost(granted.position).then_some(outgoing.handle));
                 continue;
             };
-            let unreadable = |error| Error::unreadable(granted.position, granted.len, &error);
-            let Some(message) = self.messages.read_matching(&poll.filter, entry, seen, &stored)?
-            else {
+            let stored =
+                StoredMessage { topic: &poll.topic, at: location_of(granted), bytes: &bytes };
+            let Some(message) = self.messages.read_matching(&poll.filter, stored)? else {
                 all.unwanted.push(outgoing.handle);
                 continue;
             };
@@ -540,12 +543,12 @@ impl DeliveryOps {
                 None => self.view.entry_time(&poll.topic, granted.queue, granted.offset)?,
             };
             let message = assemble(&self.messages, poll, granted, stamp, &message, body, size);
-            let Some(message) = message.map_err(unreadable)? else {
+            let Some(message) = message.map_err(|error| stored.unreadable(error))? else {
                 all.cut.extend(batch[index..].iter().map(outgoing_of));
                 break;
             };
             let message = match body {
-                Body::AsSent => self.messages.with_retry(entry, seen, message, &stored)?,
+                Body::AsSent => self.messages.with_retry(stored, message)?,
                 Body::Decompressed | Body::DecompressedWithCrc32 => Some(message),
             };
             all.messages.extend(message.map(|message| Delivered { message, outgoing }));

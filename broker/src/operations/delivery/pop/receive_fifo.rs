@@ -29,6 +29,15 @@ fn block_of(message: &Message) -> u64 {
     tag_hash(system.and_then(|system| system.message_group.as_deref()).unwrap_or_default())
 }
 
+/// The inputs that are the same in every round of a scan.
+struct Scan<'a> {
+    poll: &'a ReceiveRequest,
+    subscription: &'a SubscriptionKey,
+    /// The queue to start at.
+    first: QueueId,
+    filter_state: FilterState<'a>,
+}
+
 enum ScanResult {
     PendingPop(Box<PendingPop>),
     Nothing,
@@ -52,18 +61,9 @@ impl DeliveryOps {
         let first = self.first_queue(poll, subscription);
         let cache = matches!(poll.filter, Filter::Tags(_)).then_some(&self.blocks);
         let mut inspected = InspectedMessages::with_cache(cache);
+        let scan = Scan { poll, subscription, first, filter_state };
         for round in 0.. {
-            match self
-                .scan_in_order(
-                    poll,
-                    subscription,
-                    (first, filter_state),
-                    &inspected,
-                    skipped,
-                    round < MAX_ROUNDS,
-                )
-                .await?
-            {
+            match self.scan_in_order(&scan, &inspected, skipped, round < MAX_ROUNDS).await? {
                 ScanResult::PendingPop(pending_pop) => return Ok(Some(*pending_pop)),
                 ScanResult::Unread(unread) => {
                     for (position, wanted, block) in self.read_blocks(poll, unread).await? {
@@ -103,13 +103,12 @@ impl DeliveryOps {
     /// instead of proposing a partial batch.
     async fn scan_in_order(
         &self,
-        poll: &ReceiveRequest,
-        subscription: &SubscriptionKey,
-        (first, filter_state): (QueueId, FilterState<'_>),
+        scan: &Scan<'_>,
         inspected: &InspectedMessages<'_>,
         skipped: &mut Skipped,
         may_read: bool,
     ) -> Result<ScanResult, Error> {
+        let Scan { poll, subscription, first, filter_state } = *scan;
         let table = self.reservations.at(subscription);
         poll_fn(|context| {
             let mut reserved = table.lock();
@@ -117,7 +116,7 @@ impl DeliveryOps {
                 |id: &u64| self.view.is_repeated(&poll.group, &poll.topic, &poll.client, *id);
             if poll.attempt_id.as_ref().is_some_and(repeated) {
                 let pending_pop =
-                    self.propose_in_order(context, poll, &table, &mut reserved, (vec![], vec![]));
+                    self.propose_in_order(context, poll, &table, &mut reserved, vec![], vec![]);
                 return Poll::Ready(Ok(ScanResult::PendingPop(pending_pop(Plan::default()))));
             }
             let pick_request = self.pick_request(poll, first, filter_state);
@@ -139,8 +138,10 @@ impl DeliveryOps {
             }
             plan.plan.final_skip =
                 !plan.plan.more && plan.unread.is_empty() && plan.only_skips().is_some();
-            let proposed = (plan.to_reserve(), plan.take_picks());
-            let pending_pop = self.propose_in_order(context, poll, &table, &mut reserved, proposed);
+            let to_reserve = plan.to_reserve();
+            let picks = plan.take_picks();
+            let pending_pop =
+                self.propose_in_order(context, poll, &table, &mut reserved, to_reserve, picks);
             Poll::Ready(Ok(ScanResult::PendingPop(pending_pop(plan.plan))))
         })
         .await
@@ -152,7 +153,8 @@ impl DeliveryOps {
         poll: &ReceiveRequest,
         table: &Arc<ReservationTable>,
         reserved: &mut ReservedOffsets,
-        (to_reserve, picks): (Vec<(QueueId, QueueReservation)>, Vec<FifoPick>),
+        to_reserve: Vec<(QueueId, QueueReservation)>,
+        picks: Vec<FifoPick>,
     ) -> impl FnOnce(Plan) -> Box<PendingPop> + use<> {
         let command = Command::PopFifo(PopFifo {
             group: poll.group.clone(),

@@ -121,7 +121,8 @@ impl DeliveryOps {
                 let plan = self.plan(&poll.group, &poll.topic, &mut Skipped::default(), |queues| {
                     plan_lite(
                         queues,
-                        (&poll.client, &mut subscriber.pending()),
+                        &poll.client,
+                        &mut subscriber.pending(),
                         &reserved,
                         &pick_request,
                     )
@@ -137,7 +138,7 @@ impl DeliveryOps {
             let to_reserve =
                 picks.iter().map(|pick| (pick.queue, QueueReservation::default())).collect();
             let pending_pop =
-                self.propose_in_order(context, poll, &table, &mut reserved, (to_reserve, picks));
+                self.propose_in_order(context, poll, &table, &mut reserved, to_reserve, picks);
             Poll::Ready(Ok(ScanResult::PendingPop(pending_pop(plan))))
         })
         .await

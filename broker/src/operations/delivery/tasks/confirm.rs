@@ -55,10 +55,9 @@ fn plan(
 
 fn command(ops: &DeliveryOps, responses: &[UnrenewedResponse]) -> Option<ConfirmDeliveries> {
     let UnrenewedResponse { group, topic, client, .. } = responses.first()?.clone();
-    let cutoffs = ops.cutoffs_of(&client);
+    let (elected, disconnected) = ops.cutoffs_of(&client);
     let now = ops.view.now();
     let idle = ops.clients.registry().last_seen(&client).map(|at| at.elapsed() + ROUNDING);
-    let (elected, _) = cutoffs;
     let mut received = BTreeSet::new();
     let mut in_use = BTreeSet::new();
     for response in responses {
@@ -68,7 +67,7 @@ fn command(ops: &DeliveryOps, responses: &[UnrenewedResponse]) -> Option<Confirm
         if !has_called_since && age >= SILENCE && response.since < elected {
             ops.receipts().distrust(response.id);
         }
-        match ops.receipts().assess(response, cutoffs) {
+        match ops.receipts().assess(response, elected, disconnected) {
             Evidence::Intact if has_called_since => received.insert(response.id),
             Evidence::InUse => in_use.insert(response.id),
             Evidence::Intact | Evidence::None => continue,
