@@ -107,7 +107,7 @@ fn quantile(counts: &[u64; BUCKETS], share: f64) -> f64 {
         if rank <= count {
             return lower + (upper - lower) * rank / count.max(1.0);
         }
-        rank = rank - count;
+        rank -= count;
         lower = upper;
     }
     lower

@@ -35,7 +35,7 @@ impl DeadLetterApplier<'_> {
             if next >= held.end || !self.move_retry(at, group, (topic, QUEUE, next), retry)? {
                 break;
             }
-            count = count + 1;
+            count += 1;
             next = next.next();
         }
         self.subscriptions.set_next(group, topic, QUEUE, next);

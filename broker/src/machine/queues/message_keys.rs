@@ -338,7 +338,8 @@ impl MessageKeys {
                 break;
             }
             if self.summaries.contains(&block) {
-                (summary, places) = (block, keys::key_summary::places(kv, block, topic, hash)?);
+                summary = block;
+                places = keys::key_summary::places(kv, block, topic, hash)?;
             } else if self.place_in(summary, block).is_none_or(|place| places >> place & 1 == 1) {
                 keys::message_key::find(kv, block, topic, hash, limit, wanted, &mut found)?;
             }

@@ -80,7 +80,7 @@ impl TierApplier<'_> {
         match replaced {
             Some(old) => topic.size -= u64::from(old.size),
             None => {
-                topic.next = topic.next + 1;
+                topic.next += 1;
                 topic.uploaded_to = record.ends();
             }
         }
@@ -98,6 +98,12 @@ impl TierApplier<'_> {
         let next = self.tier.live_object(id)?.filter(|_| id.number == topic.offloaded);
         let Some(Object { record, .. }) = next else { return Ok(stale(topic.offloaded)) };
         for (queue, range) in record.ranges().filter(|(_, range)| !range.is_empty()) {
+            let start = self.catalog.topics.get(id.topic).local_start(queue);
+            assert!(
+                range.start <= start,
+                "{id:?} lacks offsets {start}..{} of queue {queue}",
+                range.start
+            );
             let batch = &mut self.core.batch;
             self.queues.remove_entries(batch, self.catalog, id.topic, queue, range.end)?;
         }
@@ -254,6 +260,7 @@ impl TierApplier<'_> {
     }
 
     fn put_topic(&mut self, id: TopicId, topic: TieredTopic) {
+        topic.assert_consistent();
         if topic.forgotten == topic.next && self.catalog.topics.find_id(id).is_none() {
             self.core.batch.delete(Family::State, &keys::topic_key(id));
             self.tier.topics.remove(&id);

@@ -45,7 +45,8 @@ pub(crate) async fn run(
         }
         let is_active = ops.replica.leading().is_ok() && ops.view.level() >= queues::LEVEL;
         if !is_active || directory.groups().len() < 2 {
-            (sent, complete_at) = Default::default();
+            sent = HashSet::new();
+            complete_at = None;
             continue;
         }
         // A host that the directory lacks is in another cluster, with consumer groups of its own.

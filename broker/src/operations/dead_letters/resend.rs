@@ -82,9 +82,10 @@ impl DeadLetterOps {
             return Ok(None);
         }
         let status = self.view.read(|it| it.dead_letter_status(&queue.topic, queue.id, offset));
-        Ok(status.map_err(|error| store(&error))?.map(|status| {
+        Ok(status.map_err(|error| store(&error))?.map(|(attempts, resent)| {
             let mut info = DeadLetterInfo::default();
-            (info.attempts, info.resent) = status;
+            info.attempts = attempts;
+            info.resent = resent;
             info.origin_topic
                 .extend(self.messages.first_topic(queue, offset).as_ref().map(Topic::as_str));
             info

@@ -67,7 +67,7 @@ pub(super) fn build(
                 let IndexedProperties { keys, message_id } = &indexed.system_properties;
                 let id = (!message_id.is_empty()).then(|| id_hash(message_id));
                 writer.add(queue, entry, &message, keys.iter().map(|key| tag_hash(key)).chain(id));
-                bytes = bytes + entry.len;
+                bytes += entry.len;
                 position = position.min(entry.position.0);
                 range.start = entry.offset.next();
             }

@@ -58,8 +58,8 @@ impl TierOps {
             {
                 let expired =
                     u32::try_from(head.min.0.saturating_sub(*start)).unwrap_or(*count).min(*count);
-                *start = *start + u64::from(expired);
-                *count = *count - expired;
+                *start += u64::from(expired);
+                *count -= expired;
             }
             Some(known.name().clone())
         });
