@@ -1,7 +1,7 @@
 //! Metrics.
 
-pub use crate::monitoring::gauges::{BrokerGroupStats, ClientLibrary, Lag};
-pub use crate::monitoring::label::{NodeLabels, Rpc};
+pub use crate::monitoring::gauges::{BrokerGroupStats, Lag};
+pub use crate::monitoring::label::{ClientLibrary, NodeLabels, Rpc};
 pub use crate::monitoring::rates::{Flow, Rates, Tally, Windows};
 pub use crate::monitoring::registry::{Metrics, Sample};
 

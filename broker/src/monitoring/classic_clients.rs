@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto::ConsumerGroup;
 use proto::classic::{Client, Consumer};
 
-use super::gauges::ClientLibrary;
+use super::label::ClientLibrary;
 
 /// The producer group that every Java client has for its own use.
 pub(crate) const INNER_PRODUCER: &str = "CLIENT_INNER_PRODUCER";

@@ -14,7 +14,9 @@ use prometheus_client::registry::Registry;
 use proto::{ConsumerGroup, Topic};
 
 use super::classic_clients::ClassicCounts;
-use super::label::{GRPC, NOT_SYSTEM, Name, NodeLabels, OfTopic, REMOTING, is_retry};
+use super::label::{
+    ClientLibrary, GRPC, NOT_SYSTEM, Name, NodeLabels, OfTopic, REMOTING, is_retry,
+};
 
 /// A consumer group's lag in a topic.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -29,15 +31,6 @@ pub struct Lag {
     pub queueing_ms: u64,
     /// Queues in which an in-flight limit stops new deliveries.
     pub queues_at_limit: u64,
-}
-
-/// A client library, as reported by the client.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ClientLibrary {
-    /// The library's language.
-    pub language: String,
-    /// The library's version.
-    pub version: String,
 }
 
 /// Statistics of the broker group. Only the leader reports them, so that nothing is counted twice.

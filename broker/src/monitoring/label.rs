@@ -1,4 +1,4 @@
-//! Topic and consumer group names as metric labels.
+//! The labels that several metrics share.
 
 use std::fmt::{self, Write as _};
 
@@ -16,6 +16,15 @@ impl<T: AsRef<str>> EncodeLabelValue for Name<T> {
     fn encode(&self, encoder: &mut LabelValueEncoder<'_>) -> fmt::Result {
         encoder.write_str(self.0.as_ref())
     }
+}
+
+/// A client library, as reported by the client.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ClientLibrary {
+    /// The library's language.
+    pub language: String,
+    /// The library's version.
+    pub version: String,
 }
 
 /// RPCs that are timed.

@@ -10,7 +10,8 @@ use super::Broker;
 use crate::machine::dead_letter_topic;
 use crate::monitoring::classic_clients::ClassicCounts;
 use crate::monitoring::detail::Detail;
-use crate::monitoring::gauges::{BrokerGroupStats, ClientLibrary, Lag, TypeStats};
+use crate::monitoring::gauges::{BrokerGroupStats, Lag, TypeStats};
+use crate::monitoring::label::ClientLibrary;
 use crate::replica::Error;
 
 /// Maximum pairs of consumer group and topic per scrape; many more would overload Prometheus.
