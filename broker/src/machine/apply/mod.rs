@@ -14,6 +14,8 @@ pub(crate) mod entries;
 #[cfg(test)]
 mod fifo_test;
 #[cfg(test)]
+mod golden_test;
+#[cfg(test)]
 mod keys_test;
 #[cfg(test)]
 mod limits_test;

@@ -278,7 +278,7 @@ fn golden_commands() {
              00000001 00000003 0000000000000004 0000000000000006 00000001 6d",
         ),
     ] {
-        super::codec_test::check(&command, expected);
+        super::golden_test::check(&command, expected);
     }
 }
 
