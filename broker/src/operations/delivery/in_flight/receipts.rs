@@ -83,8 +83,9 @@ mod tests {
     use super::*;
     use crate::machine::apply::script::{group, topic};
 
-    const ELECTED: (Timestamp, Timestamp) = (Timestamp(10), Timestamp(0));
-    const DISCONNECTED: (Timestamp, Timestamp) = (Timestamp(0), Timestamp(10));
+    const ELECTED: Timestamp = Timestamp(10);
+    const DISCONNECTED: Timestamp = Timestamp(10);
+    const LONG_AGO: Timestamp = Timestamp(0);
 
     fn response(since: u64) -> UnrenewedResponse {
         let client = "c".parse().unwrap();
@@ -95,23 +96,23 @@ mod tests {
     #[test]
     fn a_report_outweighs_an_election_but_not_a_broken_connection() {
         let mut receipts = Receipts::default();
-        assert_eq!(receipts.assess(&response(10), ELECTED), Evidence::Intact);
-        assert_eq!(receipts.assess(&response(5), ELECTED), Evidence::None);
+        assert_eq!(receipts.assess(&response(10), ELECTED, LONG_AGO), Evidence::Intact);
+        assert_eq!(receipts.assess(&response(5), ELECTED, LONG_AGO), Evidence::None);
         receipts.report(1);
-        assert_eq!(receipts.assess(&response(5), ELECTED), Evidence::Intact);
-        assert_eq!(receipts.assess(&response(5), DISCONNECTED), Evidence::None);
+        assert_eq!(receipts.assess(&response(5), ELECTED, LONG_AGO), Evidence::Intact);
+        assert_eq!(receipts.assess(&response(5), LONG_AGO, DISCONNECTED), Evidence::None);
     }
 
     #[test]
     fn a_use_extends_a_response_once() {
         let mut receipts = Receipts::default();
         receipts.report(1);
-        assert_eq!(receipts.assess(&response(5), DISCONNECTED), Evidence::None);
+        assert_eq!(receipts.assess(&response(5), LONG_AGO, DISCONNECTED), Evidence::None);
         receipts.note_use(1, &"other".parse().unwrap());
-        assert_eq!(receipts.assess(&response(5), DISCONNECTED), Evidence::None);
+        assert_eq!(receipts.assess(&response(5), LONG_AGO, DISCONNECTED), Evidence::None);
         receipts.note_use(1, &group());
-        assert_eq!(receipts.assess(&response(5), DISCONNECTED), Evidence::InUse);
-        assert_eq!(receipts.assess(&response(20), DISCONNECTED), Evidence::None);
+        assert_eq!(receipts.assess(&response(5), LONG_AGO, DISCONNECTED), Evidence::InUse);
+        assert_eq!(receipts.assess(&response(20), LONG_AGO, DISCONNECTED), Evidence::None);
         receipts.retain(&[]);
         assert!(receipts.uncertain.is_empty());
     }
