@@ -92,6 +92,7 @@ impl Session<'_> {
                 break;
             }
             let range = position..position + data.len() as u64;
+            assert!(range.end <= target, "chunk {range:?} ends after the applied log, {target}");
             uploads.push(self.put(chunk_name(&range), data));
             position = range.end;
             end.entry = last.unwrap_or(end.entry);

@@ -211,6 +211,8 @@ impl Remover {
         if !self.purged(purge).await {
             return;
         }
+        let applied = self.view.watermarks.marks().applied;
+        assert!(Some(purge.index) <= applied, "removing up to {purge:?}, but applied {applied:?}");
         let (sender, removed) = oneshot::channel();
         let done = Box::new(move |result| {
             // The receiver is awaited below.

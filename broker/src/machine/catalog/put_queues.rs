@@ -46,8 +46,10 @@ impl Catalog {
         }
         keys::topic::put(&mut core.batch, id, &name, &config);
         keys::queue_config::put(&mut core.batch, id, &next);
+        let readable = topic.readable();
         self.topics.replace(id, config);
         self.topics.set_queue_config(id, next);
+        assert!(readable <= self.topics.get(id).readable(), "new queue counts close no queue");
         keys::topic_metadata::put(&mut core.batch, id, self.topics.get(id).metadata());
         self.topic_changed(core, name);
         Ok(Outcome::TopicPut { created, version })

@@ -89,9 +89,11 @@ impl Catalog {
     pub(crate) fn put_head(&mut self, core: &mut Core, topic: TopicId, queue: QueueId) {
         let batch = &mut core.batch;
         let known = self.topics.get(topic);
+        let head = known.any_head(queue);
+        assert!(head.min <= head.max, "queue {topic}/{queue} begins after its end");
         match known.lite().get(queue) {
             Some(lite) => keys::lite::put_queue(batch, topic, queue, lite),
-            None => keys::queue_head::put(batch, topic, queue, known.any_head(queue)),
+            None => keys::queue_head::put(batch, topic, queue, head),
         }
     }
 }

@@ -61,7 +61,9 @@ impl Blocks {
     pub(crate) fn insert(&mut self, queue: QueueId, page: Page, mask: u64, of: &Delivery) {
         let Some(order) = of.order else { return };
         self.change(queue, order.block, |block| {
-            *block.messages.entry(page).or_default() |= mask;
+            let held = block.messages.entry(page).or_default();
+            assert_eq!(*held & mask, 0, "a message enters its block once");
+            *held |= mask;
             if of.attempt > 0 {
                 block.ends.extend(page.offsets(mask).map(|offset| (of.due, offset)));
             }
@@ -72,13 +74,15 @@ impl Blocks {
         let Some(order) = of.order else { return };
         self.change(queue, order.block, |block| {
             let left = block.messages.get_mut(&page).expect("they were inserted");
+            assert_eq!(*left & mask, mask, "a message leaves the block that it entered");
             *left &= !mask;
             if *left == 0 {
                 block.messages.remove(&page);
             }
             if of.attempt > 0 {
                 for offset in page.offsets(mask) {
-                    block.ends.remove(&(of.due, offset));
+                    let was_listed = block.ends.remove(&(of.due, offset));
+                    assert!(was_listed, "the block lacks the deadline of offset {offset}");
                 }
             }
         });
@@ -109,5 +113,6 @@ impl Blocks {
         if after.is_none() {
             self.map.remove(&(queue, block));
         }
+        assert_eq!(self.ready.len(), self.map.len(), "`ready` lists every block once");
     }
 }

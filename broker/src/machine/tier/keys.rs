@@ -78,6 +78,17 @@ pub(crate) struct TieredTopic {
 }
 
 impl TieredTopic {
+    pub(super) fn assert_consistent(&self) {
+        let numbers = [self.forgotten, self.first, self.offloaded, self.next];
+        assert!(numbers.is_sorted(), "object numbers are out of order: {self:?}");
+        if self.live().is_empty() {
+            assert_eq!(self.size, 0, "only live objects count for the size");
+        }
+        if self.cold().is_empty() {
+            assert_eq!(self.offloaded_bytes, 0, "only offloaded objects count as offloaded");
+        }
+    }
+
     pub(crate) fn live(&self) -> Range<u64> {
         self.first..self.next
     }

@@ -49,17 +49,32 @@ pub(crate) enum Step {
 /// # Errors
 /// The change is not allowed now. Nothing was changed.
 pub(crate) fn steps(view: &GroupView, change: &Change) -> Result<Vec<Step>, ChangeRefusal> {
-    match change {
+    let steps = match change {
         Change::AddLearner { node, raft_addr } => view.add_learner(*node, raft_addr),
         Change::Promote { node } => view.promote(*node),
         Change::Demote { node } => view.demote(*node),
         Change::Remove { node } => view.remove(*node),
         Change::Replace { old, with } => view.replace(*old, *with),
         Change::UpdateAddress { node, raft_addr } => view.update_address(*node, raft_addr),
+    }?;
+    for step in &steps {
+        view.assert_safe(step);
     }
+    Ok(steps)
 }
 
 impl GroupView {
+    /// Each kind of change checks these rules itself. A step that breaks one could not be undone.
+    fn assert_safe(&self, step: &Step) {
+        match step {
+            Step::AddLearner(node, _) => assert!(node.0 > self.highest, "node id {node} is reused"),
+            Step::SetVoters(voters) => {
+                assert!(self.keeps_quorum(voters).is_ok(), "voters {voters:?} have no quorum");
+            }
+            Step::RemoveLearner(_) | Step::UpdateAddress(..) | Step::TransferLeadership => {}
+        }
+    }
+
     pub(super) fn add_learner(&self, node: NodeId, addr: &str) -> Result<Vec<Step>, ChangeRefusal> {
         if let Some(known) = self.membership.get_node(&node.0) {
             if known.raft_addr == addr {
