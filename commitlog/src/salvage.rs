@@ -164,8 +164,8 @@ impl Salvage {
         }
         for span in spans {
             let share = left.saturating_mul(span.capacity()).div_ceil(capacity.max(1));
-            needed = needed - span.needed;
-            capacity = capacity - span.capacity();
+            needed -= span.needed;
+            capacity -= span.capacity();
             let count = share.min(left - needed);
             left -= count;
             tail = self.fill_span(&span, count, tail, to);

@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 
 use super::server::error::ServerError;
-use crate::api::grpc::adapter::GrpcAdapter;
+use crate::api::adapter::BrokerAdapter;
 use crate::operations::Broker;
 use crate::settings::Config;
 use crate::store::data_dir::DataDir;
@@ -44,7 +44,7 @@ pub(super) async fn join(
 
 pub(super) struct RegionTask {
     pub(super) broker: Arc<Broker>,
-    pub(super) gateway: Gateway<GrpcAdapter, Arc<RemoteDirectory>>,
+    pub(super) gateway: Gateway<BrokerAdapter, Arc<RemoteDirectory>>,
     pub(super) authorizer: Option<Arc<Authorizer>>,
 }
 

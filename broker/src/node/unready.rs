@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use super::endpoints::NodeEndpoints;
-use crate::api::grpc::adapter::GrpcAdapter;
+use crate::api::adapter::BrokerAdapter;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Longer than an election with the default timeouts, and than a balancer takes to notice.
@@ -37,7 +37,7 @@ pub(super) struct ThisNode {
 pub(super) async fn run(
     node: ThisNode,
     endpoints: Arc<NodeEndpoints>,
-    gateway: Gateway<GrpcAdapter, Arc<RemoteDirectory>>,
+    gateway: Gateway<BrokerAdapter, Arc<RemoteDirectory>>,
 ) {
     let mut last_ready = None;
     let mut next_check = Instant::now();

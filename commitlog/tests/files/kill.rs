@@ -225,7 +225,7 @@ fn what_is_reserved_is_never_refused() {
     let three = |body: usize| 3 * (2 * 64 + body as u64);
     while node.log.reserve(three(body), 3).is_ok() {
         node.append(records(1, next..next + 3, body)).unwrap();
-        next = next + 3;
+        next += 3;
         body = 300 + (body * 7) % 900;
         assert!(next < 1_000, "the disk is not that large");
     }

@@ -192,7 +192,7 @@ impl<'a> Scanner<'a> {
     fn pass(&mut self, bytes: usize) -> bool {
         let fits = bytes <= self.left();
         if fits {
-            self.at = self.at + bytes;
+            self.at += bytes;
             self.skip = bytes;
         }
         fits

@@ -378,7 +378,7 @@ async fn messages_and_dead_letters_of_all_groups_are_found() {
                 if messages.is_empty() {
                     break;
                 }
-                read = read + messages.len();
+                read += messages.len();
                 next = after;
             }
         }

@@ -8,7 +8,7 @@ use gateway::{Gateway, RemoteDirectory};
 
 use super::environment::Environment;
 use super::replica::StartedReplica;
-use crate::api::grpc::adapter::GrpcAdapter;
+use crate::api::adapter::BrokerAdapter;
 use crate::node::endpoints::NodeEndpoints;
 use crate::node::registration::Registration;
 use crate::operations::Broker;
@@ -18,7 +18,7 @@ use crate::settings::{Config, RouteMode};
 #[derive(Debug)]
 pub(super) struct AccessPoint {
     pub(super) broker: Arc<Broker>,
-    pub(super) gateway: Gateway<GrpcAdapter, Arc<RemoteDirectory>>,
+    pub(super) gateway: Gateway<BrokerAdapter, Arc<RemoteDirectory>>,
     pub(super) endpoints: Arc<NodeEndpoints>,
     pub(super) registration: Registration,
 }
@@ -48,7 +48,7 @@ impl AccessPoint {
         let gateway = Gateway::start_secured(
             &environment.security,
             gateway_config(config, environment.advertised().to_owned(), boot_id),
-            GrpcAdapter::new(Arc::clone(&broker)),
+            BrokerAdapter::new(Arc::clone(&broker)),
             directory,
         );
         let endpoints = NodeEndpoints::new(Arc::clone(&broker), gateway.hops().clone());

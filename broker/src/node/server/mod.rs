@@ -151,7 +151,7 @@ impl Server {
             damaged: replica.damaged,
             _tasks: tasks,
             reporters,
-            shutdown: config.shutdown,
+            shutdown: config.shutdown.clone(),
             silent_ports,
             last_led,
             data_dir,

@@ -22,12 +22,12 @@ use tokio::task::{JoinHandle, JoinSet};
 use super::access_point::AccessPoint;
 use super::environment::Environment;
 use super::listeners::Listeners;
+use crate::api::adapter::BrokerAdapter;
 use crate::api::admin::backup::BackupService;
 use crate::api::admin::guard::Guard;
 use crate::api::admin::local::LocalAdmin;
 use crate::api::admin::replicas::ReplicaService;
 use crate::api::admin::standby::StandbyService;
-use crate::api::grpc::adapter::GrpcAdapter;
 use crate::api::grpc::sessions::SessionService;
 use crate::api::grpc::user_records::UserRecordService;
 use crate::settings::Flush;
@@ -73,13 +73,13 @@ pub(super) fn serve(
         Remoting::new(config.remoting.clone(), gateway, Arc::clone(&admin), Arc::clone(&users));
     measure_requests(&remoting, broker.replica.metrics.request_latencies());
 
-    let succession = SuccessionServer::new(GrpcAdapter::new(Arc::clone(broker)))
+    let succession = SuccessionServer::new(BrokerAdapter::new(Arc::clone(broker)))
         .max_decoding_message_size(GRPC_BYTES);
-    let handover = HandoverServer::new(GrpcAdapter::new(Arc::clone(broker)))
+    let handover = HandoverServer::new(BrokerAdapter::new(Arc::clone(broker)))
         .max_decoding_message_size(GRPC_BYTES);
-    let classic = OperationsServer::new(GrpcAdapter::new(Arc::clone(broker)))
+    let classic = OperationsServer::new(BrokerAdapter::new(Arc::clone(broker)))
         .max_decoding_message_size(GRPC_BYTES);
-    let replica_reads = ReplicaReadsServer::new(GrpcAdapter::new(Arc::clone(broker)))
+    let replica_reads = ReplicaReadsServer::new(BrokerAdapter::new(Arc::clone(broker)))
         .max_decoding_message_size(GRPC_BYTES);
     let backups = BackupService::new(Arc::clone(broker), config.cluster.clone());
     let rejoin = Arc::new(Notify::new());

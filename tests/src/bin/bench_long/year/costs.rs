@@ -103,9 +103,8 @@ fn cpu_ticks(node: &Node) -> Result<f64> {
 }
 
 async fn snapshot_ms(cluster: &Cluster, leader: &Node) -> Result<f64> {
-    let mut request = MakeSnapshotRequest::default();
-    request.broker_name = cluster.broker_name.clone();
-    request.node_id = leader.id;
+    let request =
+        MakeSnapshotRequest { broker_name: cluster.broker_name.clone(), node_id: leader.id };
     let producer = cluster.producer(TOPIC);
     let mut admin = leader.rpc().admin();
     let mut times = Vec::new();
