@@ -83,12 +83,13 @@ fn every_link_has_its_target() {
 }
 
 #[test]
-fn the_readme_links_to_every_page() {
-    let linked = links(&repository().join("README.md"));
+fn the_index_links_to_every_page() {
+    let index = repository().join("docs/README.md").canonicalize().expect("the index");
+    let linked = links(&index);
     let mut pages = pages_in(&repository().join("docs").canonicalize().expect("the manual"));
     // Decisions are linked as a folder.
     pages.retain(|page| !page.parent().is_some_and(|folder| folder.ends_with("decisions")));
-    pages.retain(|page| !linked.iter().any(|(file, _)| file == page));
+    pages.retain(|page| *page != index && !linked.iter().any(|(file, _)| file == page));
     assert!(pages.is_empty(), "{pages:#?}");
 }
 
@@ -136,15 +137,25 @@ fn the_configuration_reference_is_current() {
     assert!(written == current, "run MANUAL_WRITE=1 make test ONLY=manual::");
 }
 
-/// The commands of the README's first section: the lines of its code blocks, and the code spans
-/// that are command lines.
+/// The commands of the README's first section, and the alternatives on the page that it links to.
 fn readme_commands() -> Vec<String> {
+    let mut commands = commands_in("README.md", "Install, run, test");
+    commands.extend(commands_in("docs/develop/building.md", "Other ways to run"));
+    commands
+}
+
+/// The lines of a section's code blocks, and its code spans that are command lines. A `text` block
+/// is output, and is skipped.
+fn commands_in(page: &str, heading: &str) -> Vec<String> {
     const TOOLS: [&str; 6] = ["make ", "cargo ", "broker ", "namesrv ", "mqadmin ", "mqbench "];
-    let text = fs::read_to_string(repository().join("README.md")).expect("the README");
-    let section = text.split("\n## ").find(|section| section.starts_with("Install, run, test"));
+    let text = fs::read_to_string(repository().join(page)).expect("a page");
+    let section = text.split("\n## ").find(|section| section.starts_with(heading));
     let mut commands = Vec::new();
-    for (at, part) in section.expect("the first section").split("```").enumerate() {
+    for (at, part) in section.expect("the section").split("```").enumerate() {
         if at % 2 == 1 {
+            if part.starts_with("text\n") {
+                continue;
+            }
             let lines = part.lines().skip(1).filter_map(|line| line.split('#').next());
             commands.extend(lines.map(str::trim).filter(|line| !line.is_empty()));
         } else {
@@ -159,7 +170,7 @@ fn readme_commands() -> Vec<String> {
 struct Shell(Process);
 
 impl Shell {
-    /// Starts it in a new directory, beside the RocketMQ files that the README names.
+    /// Starts it in a new directory, beside the RocketMQ files that the manual names.
     fn start(line: &str, directory: &Path) -> Self {
         fs::create_dir(directory).expect("a directory");
         fs::write(directory.join("broker.conf"), "brokerName=broker-a\n").expect("a file");
