@@ -1,5 +1,37 @@
 //! A client for RocketMQ 5's gRPC protocol. It works with RaftMQ and with any RocketMQ 5 proxy.
 //!
+//! # Example
+//!
+//! With `mqadmin localCluster` running, this program sends a message and receives it:
+//!
+//! ```no_run
+//! use std::time::Duration;
+//!
+//! use raftmq_client::{ClientConfig, Error, Message, Producer, SimpleConsumer};
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), Error> {
+//!     let config = ClientConfig::new("127.0.0.1:9876")?;
+//!
+//!     let producer = Producer::builder(config.clone()).topic("orders").build().await?;
+//!     let receipt = producer.send(Message::new("orders", "two apples")).await?;
+//!     println!("sent {}", receipt.message_id());
+//!     producer.close().await;
+//!
+//!     let consumer =
+//!         SimpleConsumer::builder(config, "billing").subscribe("orders", "*").build().await?;
+//!     // Up to 16 messages. Each is redelivered unless it is acknowledged within 30 s.
+//!     for message in consumer.receive(16, Duration::from_secs(30)).await? {
+//!         println!("received {}", String::from_utf8_lossy(message.body()));
+//!         consumer.ack(&message).await?;
+//!     }
+//!     consumer.close().await;
+//!     Ok(())
+//! }
+//! ```
+//!
+//! # Main types
+//!
 //! - [`Producer`] sends messages one by one, in batches or asynchronously with back-pressure,
 //!   including ordered, delayed and transactional messages.
 //! - [`PushConsumer`] calls a listener with each message.
