@@ -62,7 +62,7 @@ pub struct Update {
     /// +priority.factor=PERCENT, separated by commas. -NAME restores a default.
     #[arg(long = "attributes", allow_hyphen_values = true, value_delimiter = ',')]
     attributes: Vec<String>,
-    /// Has no effect: a new group always starts at the oldest retained message.
+    /// Has no effect on where a new group starts.
     #[arg(short = 'm', long = "consumeFromMinEnable", action = ArgAction::Set)]
     _from_min: Option<bool>,
     /// Whether classic push consumers may broadcast [default for a new group: true].
