@@ -1,12 +1,16 @@
-//! Redrives and resends dead letters. A leader does either once for each, so a retry is safe.
+//! Redrives and resends dead letters.
 
 use proto::admin::{
     Error, RedriveDeadLettersRequest, RedriveDeadLettersResponse, ResendDeadLettersRequest,
     ResendDeadLettersResponse,
 };
 
-use super::{Fanout, calls};
-use crate::Caller;
+use super::{Fanout, calls, merge::Responses};
+use crate::{Caller, forward::retry::Retry};
+
+/// A retry would not count the dead letters of the first attempt, and a redrive would exceed its
+/// maximum.
+const RETRY: Retry = Retry::IfNotApplied;
 
 impl Fanout {
     pub(super) async fn redrive_dead_letters(
@@ -14,8 +18,10 @@ impl Fanout {
         caller: &Caller,
         request: RedriveDeadLettersRequest,
     ) -> Result<RedriveDeadLettersResponse, Error> {
+        let groups = self.groups(caller).await?;
         let responses =
-            self.call_all::<calls::RedriveDeadLetters>(caller, request, |a| a.error.take()).await?;
+            self.call_each_with::<calls::RedriveDeadLetters>(caller, groups, RETRY, request).await;
+        let responses = Responses::of(responses, |response| response.error.take());
         Ok(RedriveDeadLettersResponse {
             error: responses.error(),
             count: responses.succeeded.iter().map(|response| response.count).sum(),
@@ -29,8 +35,9 @@ impl Fanout {
         request: ResendDeadLettersRequest,
     ) -> Result<ResendDeadLettersResponse, Error> {
         let group = vec![self.one_group(caller, &request.broker_name).await?];
-        let mut responses =
-            self.call_each_newer::<calls::ResendDeadLetters>(caller, group, request).await;
+        let mut responses = self
+            .call_each_newer_with::<calls::ResendDeadLetters>(caller, group, RETRY, request)
+            .await;
         let (_, response) = responses.remove(0);
         response
     }

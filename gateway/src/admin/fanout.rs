@@ -81,10 +81,19 @@ impl Fanout {
         groups: Vec<BrokerName>,
         request: O::Request,
     ) -> Vec<(BrokerName, Result<O::Response, Error>)> {
+        self.call_each_with::<O>(caller, groups, Retry::Idempotent, request).await
+    }
+
+    /// Like [`Self::call_each`], for any retry policy.
+    pub(super) async fn call_each_with<O: Operation>(
+        &self,
+        caller: &Caller,
+        groups: Vec<BrokerName>,
+        retry: Retry,
+        request: O::Request,
+    ) -> Vec<(BrokerName, Result<O::Response, Error>)> {
         let request = erased::request::<O>(request);
-        let calls = groups
-            .iter()
-            .map(|it| self.call_erased(caller, it, Retry::Idempotent, request.clone()));
+        let calls = groups.iter().map(|it| self.call_erased(caller, it, retry, request.clone()));
         let responses = join_all(calls.collect::<Vec<_>>()).await;
         groups
             .into_iter()

@@ -107,7 +107,10 @@ impl Fanout {
             return Err(rejected("the time of a purge must not be in the future".to_owned()));
         }
         let hosts = self.owners(caller, &request.topic, "").await?;
-        let parts = self.call_each_newer::<calls::PurgeMessages>(caller, hosts, request).await;
+        // A retry would not count the messages that the first attempt deleted.
+        let retry = if request.dry_run { Retry::Idempotent } else { Retry::IfNotApplied };
+        let parts =
+            self.call_each_newer_with::<calls::PurgeMessages>(caller, hosts, retry, request).await;
         let parts = Responses::of(parts, |part| part.error.take());
         let mut merged = PurgeMessagesResponse::default();
         merged.error = parts.error();

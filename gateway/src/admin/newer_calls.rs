@@ -68,8 +68,20 @@ impl Fanout {
         groups: Vec<BrokerName>,
         request: O::Request,
     ) -> Vec<(BrokerName, Result<O::Response, Error>)> {
+        self.call_each_newer_with::<O>(caller, groups, Retry::Idempotent, request).await
+    }
+
+    /// Like [`Self::call_each_newer`], for any retry policy.
+    pub(super) async fn call_each_newer_with<O: Operation>(
+        &self,
+        caller: &Caller,
+        groups: Vec<BrokerName>,
+        retry: Retry,
+        request: O::Request,
+    ) -> Vec<(BrokerName, Result<O::Response, Error>)> {
         let too_old = || rejected(TOO_OLD.into());
-        let responses = self.call_each::<IfKnown<O>>(caller, groups, request).await.into_iter();
+        let responses =
+            self.call_each_with::<IfKnown<O>>(caller, groups, retry, request).await.into_iter();
         responses.map(|(name, it)| (name, it.and_then(|it| it.ok_or_else(too_old)))).collect()
     }
 }

@@ -52,7 +52,7 @@ pub(crate) struct Forwarder {
 }
 
 impl Forwarder {
-    /// Calls every leader over the network, and takes no long polls.
+    /// Calls every leader through a channel, and takes no long polls.
     pub(crate) fn without_broker(transport: Transport, directory: Arc<dyn Directory>) -> Self {
         Self {
             local: Arc::new(NoLocal),

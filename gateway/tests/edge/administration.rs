@@ -10,10 +10,10 @@ use proto::{
         ChangeRequest, ClusterStatusRequest, DescribeTopicRequest, Error, GroupConfig,
         GroupProgressRequest, ListConnectionsRequest, ListGroupsRequest, ListInFlightRequest,
         ListQuotasRequest, ListTimersRequest, ListTopicsRequest, ListTransactionsRequest,
-        LiveSetting, PutGroupRequest, PutTopicRequest, QueryMessagesRequest, Quota,
-        RedriveDeadLettersRequest, ResetOffsetsRequest, ResolveTransactionRequest, RetireTopic,
-        SwitchGroup, TierStatusRequest, TopicConfig, TrackMessageRequest, admin_server::Admin,
-        change_request::Change, error::Fate,
+        LiveSetting, PurgeMessagesRequest, PutGroupRequest, PutTopicRequest, QueryMessagesRequest,
+        Quota, RedriveDeadLettersRequest, ResendDeadLettersRequest, ResetOffsetsRequest,
+        ResolveTransactionRequest, RetireTopic, SwitchGroup, TierStatusRequest, TopicConfig,
+        TrackMessageRequest, admin_server::Admin, change_request::Change, error::Fate,
     },
 };
 use tonic::Request;
@@ -107,6 +107,42 @@ async fn a_change_that_may_have_been_made_is_not_called_refused() {
     let response = admin.change(Request::new(request)).await.expect("a response").into_inner();
     assert_eq!(response.error.expect("nobody knows").fate(), Fate::Unknown);
     assert_eq!(a.recorded().changes.len(), 2, "it was asked for again");
+}
+
+#[tokio::test]
+async fn a_redrive_with_an_unknown_outcome_is_not_retried() {
+    let (directory, a, b) = two_groups().await;
+    let admin = AdminFanout::new(directory);
+    let request =
+        RedriveDeadLettersRequest { group: "unsure".into(), max: 2, ..Default::default() };
+    let response = admin.redrive_dead_letters(Request::new(request)).await.expect("a response");
+    assert_eq!(response.into_inner().error.expect("an error").fate(), Fate::Unknown);
+    assert_eq!(a.recorded().counting_calls, 1);
+    assert_eq!(b.recorded().counting_calls, 1);
+}
+
+#[tokio::test]
+async fn a_purge_with_an_unknown_outcome_is_not_retried() {
+    let (directory, a, _b) = two_groups().await;
+    a.scripted.state().topics = vec![topic("unsure", &["broker-a"])];
+    let admin = AdminFanout::new(directory);
+    let mut request = PurgeMessagesRequest::default();
+    request.topic = "unsure".into();
+    let response = admin.purge_messages(Request::new(request)).await.expect("a response");
+    assert_eq!(response.into_inner().error.expect("an error").fate(), Fate::Unknown);
+    assert_eq!(a.recorded().counting_calls, 1);
+}
+
+#[tokio::test]
+async fn a_resend_with_an_unknown_outcome_is_not_retried() {
+    let (directory, a, _b) = two_groups().await;
+    let admin = AdminFanout::new(directory);
+    let mut request = ResendDeadLettersRequest::default();
+    request.group = "unsure".into();
+    request.broker_name = "broker-a".into();
+    let response = admin.resend_dead_letters(Request::new(request)).await.expect("a response");
+    assert_eq!(response.into_inner().error.expect("an error").fate(), Fate::Unknown);
+    assert_eq!(a.recorded().counting_calls, 1);
 }
 
 #[tokio::test]

@@ -14,12 +14,13 @@ use proto::{
         ListConnectionsResponse, ListGroupsRequest, ListGroupsResponse, ListInFlightRequest,
         ListInFlightResponse, ListQuotasRequest, ListQuotasResponse, ListTimersRequest,
         ListTimersResponse, ListTopicsRequest, ListTopicsResponse, ListTransactionsRequest,
-        ListTransactionsResponse, PutGroupRequest, PutGroupResponse, PutTopicRequest,
-        PutTopicResponse, QueryMessagesRequest, QueryMessagesResponse, QueueInfo, Quota,
-        RedriveDeadLettersRequest, RedriveDeadLettersResponse, ResetOffsetsRequest,
-        ResetOffsetsResponse, ResolveTransactionRequest, ResolveTransactionResponse, TimerStretch,
-        TrackMessageRequest, TrackMessageResponse, Transaction, admin_server::Admin,
-        change_request::Change, error::Fate,
+        ListTransactionsResponse, PurgeMessagesRequest, PurgeMessagesResponse, PutGroupRequest,
+        PutGroupResponse, PutTopicRequest, PutTopicResponse, QueryMessagesRequest,
+        QueryMessagesResponse, QueueInfo, Quota, RedriveDeadLettersRequest,
+        RedriveDeadLettersResponse, ResendDeadLettersRequest, ResendDeadLettersResponse,
+        ResetOffsetsRequest, ResetOffsetsResponse, ResolveTransactionRequest,
+        ResolveTransactionResponse, TimerStretch, TrackMessageRequest, TrackMessageResponse,
+        Transaction, admin_server::Admin, change_request::Change, error::Fate,
     },
     mock::RpcResult,
     session::sessions_server::SessionsServer,
@@ -44,6 +45,8 @@ pub(crate) struct Recorded {
     pub puts: Vec<PutTopicRequest>,
     pub group_puts: Vec<GroupConfig>,
     pub changes: Vec<Change>,
+    /// Redrives, resends and purges, which respond with a count of messages.
+    pub counting_calls: usize,
     /// Consumer groups with versioned settings.
     pub groups: Vec<GroupConfig>,
 }
@@ -51,6 +54,16 @@ pub(crate) struct Recorded {
 impl FakeAdmin {
     pub(crate) fn recorded(&self) -> std::sync::MutexGuard<'_, Recorded> {
         self.recorded.lock().expect("no holder panics")
+    }
+
+    /// The first call for the name `unsure` has an unknown outcome.
+    fn counting_call<T: Default>(&self, name: &str) -> RpcResult<T> {
+        let mut recorded = self.recorded();
+        recorded.counting_calls += 1;
+        if name == "unsure" && recorded.counting_calls == 1 {
+            return Err(proto::hop::unknown("it may be in the log"));
+        }
+        Ok(Response::new(T::default()))
     }
 }
 
@@ -85,9 +98,23 @@ impl Admin for FakeAdmin {
 
     async fn redrive_dead_letters(
         &self,
-        _: Request<RedriveDeadLettersRequest>,
+        request: Request<RedriveDeadLettersRequest>,
     ) -> RpcResult<RedriveDeadLettersResponse> {
-        Ok(Response::new(Default::default()))
+        self.counting_call(&request.get_ref().group)
+    }
+
+    async fn resend_dead_letters(
+        &self,
+        request: Request<ResendDeadLettersRequest>,
+    ) -> RpcResult<ResendDeadLettersResponse> {
+        self.counting_call(&request.get_ref().group)
+    }
+
+    async fn purge_messages(
+        &self,
+        request: Request<PurgeMessagesRequest>,
+    ) -> RpcResult<PurgeMessagesResponse> {
+        self.counting_call(&request.get_ref().topic)
     }
 
     async fn reset_offsets(
