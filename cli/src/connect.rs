@@ -124,7 +124,7 @@ impl Connector {
         let refusals = refusals.join("; ");
         if refusals.contains("TLS handshake") {
             bail!(
-                "{refusals}; the server needs a certificate for that host from --tls-ca-file's CA"
+                "{refusals}; unless it has just stopped, the server needs a certificate for that host from --tls-ca-file's CA"
             );
         }
         bail!(

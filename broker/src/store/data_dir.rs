@@ -208,9 +208,7 @@ fn find_foreign_file(path: &Path) -> io::Result<Option<String>> {
     if !path.join(RAFT_DIR).exists()
         && let Some(name) = ROCKETMQ_FILES.iter().find(|name| path.join(name).exists())
     {
-        return Ok(Some(format!(
-            "RocketMQ's {name} (docs/migration.md shows how to move messages)"
-        )));
+        return Ok(Some(format!("RocketMQ's {name} (docs/migration.md shows how to migrate)")));
     }
     let mut first = None;
     for entry in std::fs::read_dir(path)? {
