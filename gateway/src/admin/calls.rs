@@ -12,8 +12,31 @@ use crate::{
     Caller, Local,
     auth::Declared,
     delegate::RpcFuture,
-    forward::{channels::Lane, operation::Operation, retry::Failure},
+    forward::{
+        channels::Lane,
+        operation::{self, Operation},
+        retry::{Failure, Retry},
+    },
 };
+
+/// An operation that a fan-out sends to leaders.
+pub(super) trait Call: Operation {
+    /// Whether a repeated request has the same effect and response as a single one.
+    fn is_idempotent(_request: &Self::Request) -> bool {
+        true
+    }
+
+    fn retry(request: &Self::Request) -> Retry {
+        if Self::is_idempotent(request) { Retry::Idempotent } else { Retry::IfNotApplied }
+    }
+}
+
+// The declaration of an admin RPC implements it for that RPC.
+impl Call for ReadUsers {}
+impl Call for WriteUser {}
+impl Call for operation::DescribeTopic {}
+impl Call for operation::group_options::ListGroupOptions {}
+impl Call for operation::queues::QueueConfigs {}
 
 /// An RPC of the admin service, as `admin.proto` defines it.
 pub(super) trait Method: Operation<Request: Message + Declared, Response: Message> {

@@ -6,11 +6,7 @@ use proto::admin::{
 };
 
 use super::{Fanout, calls, merge::Responses};
-use crate::{Caller, forward::retry::Retry};
-
-/// A retry would not count the dead letters of the first attempt, and a redrive would exceed its
-/// maximum.
-const RETRY: Retry = Retry::IfNotApplied;
+use crate::Caller;
 
 impl Fanout {
     pub(super) async fn redrive_dead_letters(
@@ -19,8 +15,7 @@ impl Fanout {
         request: RedriveDeadLettersRequest,
     ) -> Result<RedriveDeadLettersResponse, Error> {
         let groups = self.groups(caller).await?;
-        let responses =
-            self.call_each_with::<calls::RedriveDeadLetters>(caller, groups, RETRY, request).await;
+        let responses = self.call_each::<calls::RedriveDeadLetters>(caller, groups, request).await;
         let responses = Responses::of(responses, |response| response.error.take());
         Ok(RedriveDeadLettersResponse {
             error: responses.error(),
@@ -35,9 +30,8 @@ impl Fanout {
         request: ResendDeadLettersRequest,
     ) -> Result<ResendDeadLettersResponse, Error> {
         let group = vec![self.one_group(caller, &request.broker_name).await?];
-        let mut responses = self
-            .call_each_newer_with::<calls::ResendDeadLetters>(caller, group, RETRY, request)
-            .await;
+        let mut responses =
+            self.call_each_newer::<calls::ResendDeadLetters>(caller, group, request).await;
         let (_, response) = responses.remove(0);
         response
     }

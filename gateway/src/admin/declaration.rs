@@ -61,13 +61,14 @@ pub(super) struct Audit<M: Method> {
 /// | `needs_operator_token` | `false` exempts a change from `admin.secret_file` |
 /// | `limit` | the size limit of the request, in place of [`Limit::DEFAULT`] |
 /// | `timeout` | the longest wait for leaders, in place of [`CALL_TIMEOUT`] |
+/// | `is_idempotent` | whether an attempt that may have been applied is retried, which is the default. If not, the caller gets an unknown outcome |
 /// | `route` | one of the routes below |
 /// | `route_at_broker` | a function that replaces `route` at a broker, to use its own replica |
 ///
 /// | route | the call goes to |
 /// |---|---|
-/// | `leader(name)` | the leader of the named broker group, or of the only one. It is retried, so it must be idempotent. A leader that lacks the RPC rejects it |
-/// | `leader_or_empty(name)` | the leader of the named broker group, with retries. If it lacks the RPC, the response is empty |
+/// | `leader(name)` | the leader of the named broker group, or of the only one. A leader that lacks the RPC rejects it |
+/// | `leader_or_empty(name)` | the leader of the named broker group. If it lacks the RPC, the response is empty |
 /// | `this_node(refusal)` | the broker that receives it. A NameServer responds with the refusal |
 /// | `custom(method)` | a method of [`Fanout`], which calls leaders and merges their responses |
 macro_rules! declare {
@@ -78,12 +79,19 @@ macro_rules! declare {
         $(needs_operator_token: $needs_token:literal,)?
         $(limit: $limit:expr,)?
         $(timeout: $timeout:expr,)?
+        $(is_idempotent: |$retried:pat_param| $is_idempotent:expr,)?
         route: $route:ident($argument:expr),
         $(route_at_broker: $at_broker:path,)?
     })*) => {$(
         const _: () = {
             use tonic::Request;
             use $crate::{admin::{calls, declaration}, delegate::RpcFuture};
+
+            impl calls::Call for calls::$name {
+                $(fn is_idempotent($retried: &Self::Request) -> bool {
+                    $is_idempotent
+                })?
+            }
 
             impl declaration::Rpc for calls::$name {
                 $(const AUDIT: Option<declaration::Audit<Self>> = Some(declaration::Audit::<Self> {

@@ -10,6 +10,7 @@ use proto::{
 use tonic::{Request, metadata::MetadataMap};
 
 use super::{
+    calls::Call,
     erased::{self, AnyCall, AnyRequest, AnyResponse},
     merge::Responses,
 };
@@ -17,7 +18,6 @@ use crate::{
     Caller, Directory, HOLD,
     forward::{
         forwarder::{ForwardContext, Forwarder},
-        operation::Operation,
         retry::Retry,
     },
     transport::Transport,
@@ -63,35 +63,25 @@ impl Fanout {
         route.iter().flat_map(|route| &route.placement).map(|(name, _)| name.clone()).collect()
     }
 
-    pub(super) async fn call<O: Operation>(
+    pub(super) async fn call<O: Call>(
         &self,
         caller: &Caller,
         group: &BrokerName,
-        retry: Retry,
         request: O::Request,
     ) -> Result<O::Response, Error> {
+        let retry = O::retry(&request);
         let response = self.call_erased(caller, group, retry, erased::request::<O>(request));
         response.await.map(erased::response::<O>)
     }
 
-    /// Sends the same idempotent request to each of `groups`, concurrently.
-    pub(super) async fn call_each<O: Operation>(
+    /// Sends the same request to each of `groups`, concurrently.
+    pub(super) async fn call_each<O: Call>(
         &self,
         caller: &Caller,
         groups: Vec<BrokerName>,
         request: O::Request,
     ) -> Vec<(BrokerName, Result<O::Response, Error>)> {
-        self.call_each_with::<O>(caller, groups, Retry::Idempotent, request).await
-    }
-
-    /// Like [`Self::call_each`], for any retry policy.
-    pub(super) async fn call_each_with<O: Operation>(
-        &self,
-        caller: &Caller,
-        groups: Vec<BrokerName>,
-        retry: Retry,
-        request: O::Request,
-    ) -> Vec<(BrokerName, Result<O::Response, Error>)> {
+        let retry = O::retry(&request);
         let request = erased::request::<O>(request);
         let calls = groups.iter().map(|it| self.call_erased(caller, it, retry, request.clone()));
         let responses = join_all(calls.collect::<Vec<_>>()).await;
@@ -139,8 +129,8 @@ impl Fanout {
             .map_err(|refusal| refusal.to_admin())
     }
 
-    /// Sends the same idempotent request to every broker group in scope.
-    pub(super) async fn call_all<O: Operation>(
+    /// Sends the same request to every broker group in scope.
+    pub(super) async fn call_all<O: Call>(
         &self,
         caller: &Caller,
         request: O::Request,

@@ -10,18 +10,16 @@ use proto::{
 };
 
 use super::{Fanout, calls, fanout::chosen};
-use crate::{Caller, GroupView, forward::retry::Retry};
+use crate::{Caller, GroupView};
 
 impl Fanout {
-    /// The change is idempotent, so it is retried on the next leader if the first one fails before
-    /// it responds.
     pub(super) async fn change_members(
         &self,
         caller: &Caller,
         request: ChangeMembershipRequest,
     ) -> Result<ChangeMembershipResponse, Error> {
         let group = self.one_group(caller, &request.broker_name).await?;
-        self.call::<calls::ChangeMembership>(caller, &group, Retry::Idempotent, request).await
+        self.call::<calls::ChangeMembership>(caller, &group, request).await
     }
 
     pub(super) async fn raft_status_of(
@@ -30,7 +28,7 @@ impl Fanout {
         request: RaftStatusRequest,
     ) -> Result<RaftStatusResponse, Error> {
         let group = self.one_group(caller, &request.broker_name).await?;
-        self.call::<calls::RaftStatus>(caller, &group, Retry::Idempotent, request).await
+        self.call::<calls::RaftStatus>(caller, &group, request).await
     }
 
     pub(super) async fn transfer_leader(
@@ -39,8 +37,7 @@ impl Fanout {
         request: TransferLeaderRequest,
     ) -> Result<TransferLeaderResponse, Error> {
         let group = self.one_group(caller, &request.broker_name).await?;
-        // Not retried: a second attempt would depose the new leader.
-        self.call::<calls::TransferLeader>(caller, &group, Retry::IfNotApplied, request).await
+        self.call::<calls::TransferLeader>(caller, &group, request).await
     }
 
     pub(super) async fn cluster_status(

@@ -19,7 +19,6 @@ use proto::{
 use super::{Fanout, calls, fanout::rejected, merge::Responses};
 use crate::{
     Caller, TopicRoute,
-    forward::retry::Retry,
     routing::{
         placement::{nth_queue, ordered_queue, owner_by_key},
         topic_keys::fetch_newest,
@@ -94,8 +93,7 @@ impl Fanout {
         let [host] = &self.owners(caller, &request.topic, &request.broker_name).await?[..] else {
             return Err(rejected("an offset needs a broker name".to_owned()));
         };
-        // Not retried: each attempt delivers the message once more.
-        self.call_newer_at::<calls::ResendMessage>(caller, host, Retry::IfNotApplied, request).await
+        self.call_newer_at::<calls::ResendMessage>(caller, host, request).await
     }
 
     pub(super) async fn purge(
@@ -107,10 +105,7 @@ impl Fanout {
             return Err(rejected("the time of a purge must not be in the future".to_owned()));
         }
         let hosts = self.owners(caller, &request.topic, "").await?;
-        // A retry would not count the messages that the first attempt deleted.
-        let retry = if request.dry_run { Retry::Idempotent } else { Retry::IfNotApplied };
-        let parts =
-            self.call_each_newer_with::<calls::PurgeMessages>(caller, hosts, retry, request).await;
+        let parts = self.call_each_newer::<calls::PurgeMessages>(caller, hosts, request).await;
         let parts = Responses::of(parts, |part| part.error.take());
         let mut merged = PurgeMessagesResponse::default();
         merged.error = parts.error();

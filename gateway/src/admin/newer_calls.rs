@@ -7,35 +7,32 @@ use tonic::{Code, Request, Status, transport::Channel};
 
 use super::{
     Fanout,
+    calls::Call,
     fanout::{chosen, rejected},
 };
 use crate::{
     Caller, Local,
-    forward::{
-        channels::Lane,
-        operation::Operation,
-        retry::{Failure, Retry},
-    },
+    forward::{channels::Lane, operation::Operation, retry::Failure},
 };
 
 const TOO_OLD: &str = "its leader runs an earlier release without this feature";
 
 impl Fanout {
     /// Reads from the leader of one broker group. The response is empty if it lacks the call.
-    pub(super) async fn call_if_known<O: Operation<Response: Default>>(
+    pub(super) async fn call_if_known<O: Call<Response: Default>>(
         &self,
         caller: &Caller,
         request: O::Request,
         broker_name: fn(&O::Request) -> &str,
     ) -> Result<O::Response, Error> {
         let group = self.one_group(caller, broker_name(&request)).await?;
-        let response = self.call::<IfKnown<O>>(caller, &group, Retry::Idempotent, request).await;
+        let response = self.call::<IfKnown<O>>(caller, &group, request).await;
         response.map(Option::unwrap_or_default)
     }
 
-    /// Makes an idempotent call to the leader of the named broker group, or of the only one. A
-    /// leader that lacks the call rejects it.
-    pub(super) async fn call_newer<O: Operation>(
+    /// Calls the leader of the named broker group, or of the only one. A leader that lacks the call
+    /// rejects it.
+    pub(super) async fn call_newer<O: Call>(
         &self,
         caller: &Caller,
         request: O::Request,
@@ -46,48 +43,41 @@ impl Fanout {
         let [group] = &chosen(&self.groups(caller).await?, named.as_slice())?[..] else {
             return Err(rejected("there are several broker groups; name one".to_owned()));
         };
-        self.call_newer_at::<O>(caller, group, Retry::Idempotent, request).await
+        self.call_newer_at::<O>(caller, group, request).await
     }
 
     /// Like [`Self::call`]. A leader that lacks the call rejects it.
-    pub(super) async fn call_newer_at<O: Operation>(
+    pub(super) async fn call_newer_at<O: Call>(
         &self,
         caller: &Caller,
         group: &BrokerName,
-        retry: Retry,
         request: O::Request,
     ) -> Result<O::Response, Error> {
-        let response = self.call::<IfKnown<O>>(caller, group, retry, request).await?;
+        let response = self.call::<IfKnown<O>>(caller, group, request).await?;
         response.ok_or_else(|| rejected(format!("{group}: {TOO_OLD}")))
     }
 
     /// Like [`Self::call_each`]. A leader that lacks the call rejects it.
-    pub(super) async fn call_each_newer<O: Operation>(
+    pub(super) async fn call_each_newer<O: Call>(
         &self,
         caller: &Caller,
         groups: Vec<BrokerName>,
-        request: O::Request,
-    ) -> Vec<(BrokerName, Result<O::Response, Error>)> {
-        self.call_each_newer_with::<O>(caller, groups, Retry::Idempotent, request).await
-    }
-
-    /// Like [`Self::call_each_newer`], for any retry policy.
-    pub(super) async fn call_each_newer_with<O: Operation>(
-        &self,
-        caller: &Caller,
-        groups: Vec<BrokerName>,
-        retry: Retry,
         request: O::Request,
     ) -> Vec<(BrokerName, Result<O::Response, Error>)> {
         let too_old = || rejected(TOO_OLD.into());
-        let responses =
-            self.call_each_with::<IfKnown<O>>(caller, groups, retry, request).await.into_iter();
+        let responses = self.call_each::<IfKnown<O>>(caller, groups, request).await.into_iter();
         responses.map(|(name, it)| (name, it.and_then(|it| it.ok_or_else(too_old)))).collect()
     }
 }
 
 /// Its response is `None` if the leader lacks the call.
 pub(super) struct IfKnown<O>(PhantomData<O>);
+
+impl<O: Call> Call for IfKnown<O> {
+    fn is_idempotent(request: &Self::Request) -> bool {
+        O::is_idempotent(request)
+    }
+}
 
 impl<O: Operation> Operation for IfKnown<O> {
     type Request = O::Request;

@@ -2,7 +2,6 @@
 
 use std::cmp::Reverse;
 
-use futures::future::join_all;
 use proto::{
     BrokerName, Topic,
     admin::{
@@ -18,7 +17,7 @@ use super::{
     fanout::{chosen, rejected},
     merge::Responses,
 };
-use crate::{Caller, forward::retry::Retry, status::Refusal};
+use crate::{Caller, status::Refusal};
 
 impl Fanout {
     pub(super) async fn reset(
@@ -30,17 +29,8 @@ impl Fanout {
         if request.queue_id.is_some() && owners.len() > 1 {
             return Err(rejected("a queue id needs a broker name".to_owned()));
         }
-        // Not retried: a second reset would undo the progress made in between.
-        let calls = owners.into_iter().map(|group| {
-            let request = request.clone();
-            async move {
-                let once = Retry::IfNotApplied;
-                let response =
-                    self.call::<calls::ResetOffsets>(caller, &group, once, request).await;
-                (group, response)
-            }
-        });
-        let responses = Responses::of(join_all(calls).await, |response| response.error.take());
+        let responses = self.call_each::<calls::ResetOffsets>(caller, owners, request).await;
+        let responses = Responses::of(responses, |response| response.error.take());
         let error = responses.error();
         let mut queues: Vec<_> = responses.succeeded.into_iter().flat_map(|a| a.queues).collect();
         queues.sort_by(|a, b| (&a.broker_name, a.queue_id).cmp(&(&b.broker_name, b.queue_id)));
@@ -126,7 +116,7 @@ impl Fanout {
         let [group] = &owners[..] else {
             return Err(rejected("an offset needs a broker name".to_owned()));
         };
-        self.call::<calls::TrackMessage>(caller, group, Retry::Idempotent, request.clone()).await
+        self.call::<calls::TrackMessage>(caller, group, request.clone()).await
     }
 
     /// The in-flight messages of all broker groups. A broker group that does not know the consumer

@@ -14,10 +14,7 @@ use proto::{
 };
 
 use super::{Fanout, calls, merge, merge::Responses};
-use crate::{
-    Caller,
-    forward::{operation::queues::QueueConfigs, retry::Retry},
-};
+use crate::{Caller, forward::operation::queues::QueueConfigs};
 
 impl Fanout {
     pub(super) async fn queue_configs(
@@ -74,8 +71,7 @@ impl Fanout {
         request: AddSubscriptionsRequest,
     ) -> Result<AddSubscriptionsResponse, Error> {
         let group = self.one_group(caller, &request.broker_name).await?;
-        let added =
-            self.call::<calls::AddSubscriptions>(caller, &group, Retry::Idempotent, request);
+        let added = self.call::<calls::AddSubscriptions>(caller, &group, request);
         added.await?.error.map_or(Ok(AddSubscriptionsResponse::default()), Err)
     }
 
@@ -86,7 +82,7 @@ impl Fanout {
     ) -> Result<ListPendingResponse, Error> {
         let group = self.one_group(caller, &request.broker_name).await?;
         self.copy_subscriptions(caller, None, self.groups(caller).await?, &group).await?;
-        self.call::<calls::ListPending>(caller, &group, Retry::Idempotent, request).await
+        self.call::<calls::ListPending>(caller, &group, request).await
     }
 
     /// Copies to the broker group `to` the subscriptions that the other groups have for its topics,

@@ -1,4 +1,4 @@
-//! The declarations of the admin RPCs: permissions, audit, limits and routing.
+//! The declarations of the admin RPCs: permissions, audit, limits, retries and routing.
 //!
 //! [`declare`] explains the keys. The manual repeats the permissions and the size limits.
 
@@ -75,12 +75,15 @@ declare! {
         },
         audit: |r| Change::topic("PutTopic", r.config.as_ref().map_or("", |it| &it.topic)),
         limit: Limit::LARGE,
+        // A retry would be refused for the topic that the first attempt created.
+        is_idempotent: |r| !r.create_only,
         route: custom(Fanout::put),
     }
     UpdateTopic {
         permissions: |r| [Permission::topic(&r.topic, PUT)],
         audit: |r| Change::topic("UpdateTopic", &r.topic),
         limit: Limit::LARGE,
+        is_idempotent: |r| !r.route.as_ref().is_some_and(|route| route.create_only),
         route: custom(Fanout::update),
     }
     ListTopics {
@@ -166,6 +169,8 @@ declare! {
             [Permission::group(&r.group, UPDATE), Permission::topic(&r.topic, SUB.or(GET))]
         },
         audit: |r| Change::group("ResetOffsets", Subject::Offsets, &r.group),
+        // A second reset would undo the progress made in between.
+        is_idempotent: |_| false,
         route: custom(Fanout::reset),
     }
     ListInFlight {
@@ -194,11 +199,15 @@ declare! {
             let name = if r.only_group.is_empty() { &r.group } else { &r.only_group };
             Change::group("RedriveDeadLetters", Subject::Task, name)
         },
+        // A retry would exceed the maximum, and would not count the first attempt.
+        is_idempotent: |_| false,
         route: custom(Fanout::redrive_dead_letters),
     }
     ResendDeadLetters {
         permissions: |r| [Permission::group(&r.group, UPDATE)],
         audit: |r| Change::group("ResendDeadLetters", Subject::Task, &r.group),
+        // A retry would not count the dead letters of the first attempt.
+        is_idempotent: |_| false,
         route: custom(Fanout::resend_dead_letters),
     }
 }
@@ -240,6 +249,8 @@ declare! {
             [Permission::group(&r.group, UPDATE), Permission::topic(&r.topic, SUB.or(GET))]
         },
         audit: |r| Change::group("ResendMessage", Subject::Task, &r.group),
+        // Each attempt delivers the message once more.
+        is_idempotent: |_| false,
         route: custom(Fanout::resend),
     }
     PurgeMessages {
@@ -248,6 +259,8 @@ declare! {
             let change = Change::new("PurgeMessages", Subject::Task, "Topic", &r.topic);
             Vec::from_iter(Some(change).filter(|_| !r.dry_run))
         },
+        // A retry would not count the messages that the first attempt deleted.
+        is_idempotent: |r| r.dry_run,
         route: custom(Fanout::purge),
     }
     ListTimers {
@@ -334,6 +347,8 @@ declare! {
     TransferLeader {
         permissions: |_| [Permission::cluster(UPDATE)],
         audit: |r| Change::broker("TransferLeader", Subject::Leader, &r.broker_name),
+        // A second attempt would depose the new leader.
+        is_idempotent: |_| false,
         route: custom(Fanout::transfer_leader),
     }
     ChangeMembership {

@@ -14,7 +14,7 @@ use super::{
     fanout::{chosen, rejected},
     merge::Responses,
 };
-use crate::{Caller, forward::retry::Retry};
+use crate::Caller;
 
 /// A version higher than `known`.
 pub(super) fn next_version(known: u64) -> u64 {
@@ -85,7 +85,7 @@ impl Fanout {
         group: &BrokerName,
         request: ChangeRequest,
     ) -> Result<(), Error> {
-        let response = self.call::<calls::Change>(caller, group, Retry::Idempotent, request).await;
+        let response = self.call::<calls::Change>(caller, group, request).await;
         let responses =
             Responses::of(vec![(group.clone(), response)], |response| response.error.take());
         responses.error().map_or(Ok(()), Err)

@@ -17,10 +17,7 @@ use super::{
 use crate::{
     Caller, TopicRoute,
     directory::table::REBUILT_VERSION,
-    forward::{
-        operation::{DescribeTopic, TopicQuery},
-        retry::Retry,
-    },
+    forward::operation::{DescribeTopic, TopicQuery},
     status::Refusal,
 };
 
@@ -95,8 +92,7 @@ impl Fanout {
     ) -> TopicVersions {
         let calls = groups.iter().map(|group| async move {
             let query = TopicQuery { topic: topic.clone(), create: false };
-            let response =
-                self.call::<DescribeTopic>(caller, group, Retry::Idempotent, query).await;
+            let response = self.call::<DescribeTopic>(caller, group, query).await;
             (group.clone(), response)
         });
         let mut versions = TopicVersions(join_all(calls).await);

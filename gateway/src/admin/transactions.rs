@@ -9,7 +9,7 @@ use proto::{
 };
 
 use super::{Fanout, calls};
-use crate::{Caller, forward::retry::Retry, status::Refusal};
+use crate::{Caller, status::Refusal};
 
 impl Fanout {
     /// Lists the transactions of every broker group, or of the one that the `after` cursor names.
@@ -20,8 +20,7 @@ impl Fanout {
     ) -> Result<ListTransactionsResponse, Error> {
         if !request.after.is_empty() {
             let group = transaction_group(&request.after)?;
-            let retry = Retry::Idempotent;
-            return self.call::<calls::ListTransactions>(caller, &group, retry, request).await;
+            return self.call::<calls::ListTransactions>(caller, &group, request).await;
         }
         let responses =
             self.call_all::<calls::ListTransactions>(caller, request, |a| a.error.take()).await?;
@@ -41,7 +40,7 @@ impl Fanout {
         request: ResolveTransactionRequest,
     ) -> Result<ResolveTransactionResponse, Error> {
         let group = transaction_group(&request.transaction_id)?;
-        self.call::<calls::ResolveTransaction>(caller, &group, Retry::Idempotent, request).await
+        self.call::<calls::ResolveTransaction>(caller, &group, request).await
     }
 }
 

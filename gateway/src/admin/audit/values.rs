@@ -21,7 +21,6 @@ use super::{
 use crate::{
     Caller,
     admin::{Fanout, calls},
-    forward::retry::Retry,
 };
 
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
@@ -69,7 +68,7 @@ struct Reader<'a> {
 macro_rules! call {
     ($reader:ident, $rpc:ident, $request:expr) => {{
         let Reader { fanout, node, group, .. } = $reader;
-        let response = fanout.call::<calls::$rpc>(node, group, Retry::Idempotent, $request).await;
+        let response = fanout.call::<calls::$rpc>(node, group, $request).await;
         response.ok().filter(|it| it.error.is_none())?
     }};
 }

@@ -15,13 +15,8 @@ use proto::{
 use crate::{
     Caller,
     admin::{Fanout, calls, fanout::rejected, merge::Responses, newer_calls::IfKnown},
-    forward::{
-        operation::{group_options::ListGroupOptions, queues::QueueConfigs},
-        retry::Retry,
-    },
+    forward::operation::{group_options::ListGroupOptions, queues::QueueConfigs},
 };
-
-const SAFE: Retry = Retry::Idempotent;
 
 /// The value of a response whose error field is empty.
 fn unless<T>(error: Option<Error>, value: T) -> Result<T, Error> {
@@ -68,7 +63,7 @@ impl Fanout {
         request: &'a ListSpecsRequest,
     ) -> BoxFuture<'a, Result<Catalog, Error>> {
         Box::pin(async move {
-            let call = self.call::<IfKnown<calls::ListSpecs>>(caller, group, SAFE, request.clone());
+            let call = self.call::<IfKnown<calls::ListSpecs>>(caller, group, request.clone());
             match call.await? {
                 Some(response) => {
                     unless(response.error, response.listing.unwrap_or_default().into())
@@ -94,20 +89,20 @@ impl Fanout {
         let mut listing = SpecListing::default();
 
         if request.all_topics || !topic.is_empty() {
-            let topics = self.call::<calls::ListTopics>(caller, group, SAFE, ListTopicsRequest {});
+            let topics = self.call::<calls::ListTopics>(caller, group, ListTopicsRequest {});
             listing.topics = topics.await.and_then(|it| unless(it.error, it.topics))?;
             let mut list = ListQueueConfigsRequest::default();
             list.topic.clone_from(&topic);
-            let queues = self.call::<QueueConfigs>(caller, group, SAFE, list).await?;
+            let queues = self.call::<QueueConfigs>(caller, group, list).await?;
             listing.feature_level = queues.feature_level;
             listing.queues = unless(queues.error, queues.queues)?;
         }
         if request.all_groups || !consumers.is_empty() {
-            let groups = self.call::<calls::ListGroups>(caller, group, SAFE, ListGroupsRequest {});
+            let groups = self.call::<calls::ListGroups>(caller, group, ListGroupsRequest {});
             listing.groups = groups.await.and_then(|it| unless(it.error, it.groups))?;
             let mut list = ListGroupOptionsRequest::default();
             list.group.clone_from(&consumers);
-            let options = self.call::<ListGroupOptions>(caller, group, SAFE, list);
+            let options = self.call::<ListGroupOptions>(caller, group, list);
             listing.options = options.await.and_then(|it| unless(it.error, it.options))?;
         }
         if !listing.topics.is_empty() || !listing.groups.is_empty() {
@@ -117,7 +112,7 @@ impl Fanout {
                 _ => (LimitedKind::Unspecified, String::new()),
             };
             let list = ListAttributesRequest { kind: kind.into(), name };
-            let attributes = self.call::<IfKnown<calls::ListAttributes>>(caller, group, SAFE, list);
+            let attributes = self.call::<IfKnown<calls::ListAttributes>>(caller, group, list);
             let attributes = attributes.await?.unwrap_or_default();
             listing.attributes = unless(attributes.error, attributes.attributes)?;
         }

@@ -14,10 +14,7 @@ use proto::{
 use crate::{
     Caller,
     admin::{Fanout, calls, merge::Responses},
-    forward::retry::Retry,
 };
-
-const SAFE: Retry = Retry::Idempotent;
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Mode {
@@ -77,7 +74,7 @@ impl Fanout {
         let checks = writes.iter().filter(|write| write.level >= LEVEL).map(|write| async move {
             let mut request = request(write, mode.create_only);
             request.dry_run = true;
-            let response = self.call::<calls::AlterSpec>(caller, &write.broker, SAFE, request);
+            let response = self.call::<calls::AlterSpec>(caller, &write.broker, request);
             (write.broker.clone(), response.await)
         });
         let checks =
@@ -98,7 +95,7 @@ impl Fanout {
             return Box::pin(self.write_each_part(caller, write, create_only)).await;
         }
         let request = request(write, create_only);
-        let response = self.call::<calls::AlterSpec>(caller, &write.broker, SAFE, request).await?;
+        let response = self.call::<calls::AlterSpec>(caller, &write.broker, request).await?;
         response.error.map_or(Ok(()), Err)
     }
 
@@ -111,7 +108,7 @@ impl Fanout {
     ) -> Result<(), Error> {
         macro_rules! put {
             ($rpc:ident, $request:expr) => {
-                let response = self.call::<calls::$rpc>(caller, &write.broker, SAFE, $request);
+                let response = self.call::<calls::$rpc>(caller, &write.broker, $request);
                 response.await?.error.map_or(Ok(()), Err)?;
             };
         }
@@ -145,13 +142,12 @@ impl Fanout {
         mut update: UpdateTopicRequest,
         create_only: bool,
     ) -> Result<(), Error> {
-        let retry = if create_only { Retry::IfNotApplied } else { SAFE };
         let broker = &write.broker;
         let route = update.route.get_or_insert_default();
         route.create_only = create_only;
         let error = match write.level < queues::LEVEL {
-            true => self.call::<calls::PutTopic>(caller, broker, retry, route.clone()).await?.error,
-            false => self.call::<calls::UpdateTopic>(caller, broker, retry, update).await?.error,
+            true => self.call::<calls::PutTopic>(caller, broker, route.clone()).await?.error,
+            false => self.call::<calls::UpdateTopic>(caller, broker, update).await?.error,
         };
         error.map_or(Ok(()), Err)
     }

@@ -30,7 +30,6 @@ use super::{
 use crate::{
     Caller,
     auth::{Access, Declared},
-    forward::retry::Retry,
     status,
 };
 
@@ -121,9 +120,7 @@ impl Fanout {
             let new = account_json(record.account.as_ref());
             let request = WriteRequest { record: Some(record), base_version };
             for (written, group) in found.reached.iter().enumerate() {
-                let response = self
-                    .call::<calls::WriteUser>(&node, group, Retry::Idempotent, request.clone())
-                    .await;
+                let response = self.call::<calls::WriteUser>(&node, group, request.clone()).await;
                 match response
                     .and_then(|response| response.error.map_or(Ok(response.conflict), Err))
                 {
