@@ -103,6 +103,13 @@ impl Cursor {
         }
     }
 
+    /// Records that the result of the last read was dropped, so the client stays at `offset`.
+    pub(super) fn rewind(&mut self, offset: u64) {
+        if let Some(end) = &mut self.response_end {
+            end.offset = offset;
+        }
+    }
+
     pub(super) fn has_pulled(&self) -> bool {
         self.has_pulled
     }

@@ -196,6 +196,30 @@ async fn an_offset_from_a_deleted_topic_skips_nothing_in_its_successor() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_pull_skips_nothing_in_a_topic_that_was_created_again() {
+    let cluster = Cluster::of(3).start().await;
+    let mut at_leader = started(&cluster, 3).await;
+    let (_, mut at_follower) = serving_follower(&cluster).await;
+    for client in [&mut at_follower, &mut at_leader] {
+        client.ok(subscribe("c", "*", 1)).await;
+        assert_eq!(records(client.ok(pull(0)).await.body).len(), 3);
+    }
+    at_leader.ok(send(TOPIC, "x")).await;
+    for client in [&mut at_follower, &mut at_leader] {
+        // A heartbeat overtakes the pull, so the message that the pull has read is dropped.
+        client.ok(subscribe("c", "A", 2)).await;
+        assert_no_progress(&client.call(pull(3).with("subscription", "*")).await, 3);
+    }
+    admin(&cluster, &format!("deleteTopic -t {TOPIC} --yes")).await;
+    started(&cluster, 5).await;
+    for client in [&mut at_follower, &mut at_leader] {
+        let moved = client.call(pull(3).with("subscription", "A")).await;
+        assert_eq!((moved.code, moved.field("nextBeginOffset")), (OFFSET_MOVED, Some("0")));
+    }
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_forwarded_pull_skips_nothing_in_a_topic_that_was_created_again() {
     let cluster = Cluster::of(3).set("read.mode", "leader").start().await;
     started(&cluster, 3).await;

@@ -137,9 +137,9 @@ impl PendingPull {
             return None;
         };
         let outcome = match read {
-            Ok(pulled)
-                if self.is_outdated() && pulled.as_ref().is_none_or(|it| !it.response.moved) =>
-            {
+            Ok(None) if self.is_outdated() => Ok(self.nothing(ResponseStatus::PullAgain)),
+            Ok(Some(pulled)) if self.is_outdated() && !pulled.response.moved => {
+                self.discard(*pulled);
                 Ok(self.nothing(ResponseStatus::PullAgain))
             }
             Ok(None) => {
@@ -148,7 +148,7 @@ impl PendingPull {
                 return Some(self);
             }
             Ok(Some(pulled)) if !pulled.records.is_empty() && connection.is_congested() => {
-                drop(pulled);
+                self.discard(*pulled);
                 Ok(self.after_congestion().await)
             }
             Ok(Some(pulled)) => self.response(*pulled),
@@ -167,6 +167,14 @@ impl PendingPull {
         };
         self.call.respond(outcome);
         None
+    }
+
+    /// Drops a result. The repeated pull must still know the topic that its offset belongs to.
+    fn discard(&self, pulled: PulledRecords) {
+        drop(pulled);
+        self.call
+            .connection
+            .cursor(&self.cursor_key(), |cursor| cursor.rewind(self.request.offset.0));
     }
 
     async fn after_congestion(&self) -> Frame {
