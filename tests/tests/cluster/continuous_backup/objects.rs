@@ -10,7 +10,7 @@ use tests::{Cluster, eventually};
 use super::site::{TIMEOUT, assert_has};
 use super::{BODY, objects, start};
 use crate::delivery::{admin, stored};
-use crate::operations::prometheus::{assert_fire, scrape};
+use crate::operations::prometheus::{assert_fire, scrape, scrape_when_aged};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_missing_or_corrupt_object_is_named() {
@@ -84,7 +84,8 @@ async fn an_outage_raises_an_alert_and_holds_back_neither_sends_nor_retention() 
     })
     .await;
     let growing = ["raftmq_backup_age_seconds", "raftmq_backup_failures"];
-    assert_fire(&healthy, &scrape(cluster).await, &growing, 180, &["BackupStale", "BackupErrors"]);
+    let stale = scrape_when_aged(cluster, &healthy, "raftmq_backup_age_seconds").await;
+    assert_fire(&healthy, &stale, &growing, 180, &["BackupStale", "BackupErrors"]);
     assert_has(&admin(cluster, "brokerStatus -b broker-a").await.to_string(), "Not a directory");
 
     point_at(&disk);

@@ -9,7 +9,7 @@ use tests::scratch::Scratch;
 use tests::{Cluster, eventually};
 
 use crate::delivery::admin;
-use crate::operations::prometheus::{assert_fire, scrape};
+use crate::operations::prometheus::{assert_fire, scrape, scrape_when_aged};
 
 /// Starts broker groups of one node. `broker-a` has the topic `events`, with one offloaded message.
 /// Returns the name of its object too.
@@ -133,7 +133,7 @@ async fn a_failing_store_raises_alerts() {
     until_metric(&cluster, "raftmq_tier_healthy", |healthy| healthy < 1.0).await;
     assert_fire(
         &healthy,
-        &scrape(&cluster).await,
+        &scrape_when_aged(&cluster, &healthy, lag).await,
         &[lag],
         600,
         &["TierUploadLag", "TierUnhealthy"],

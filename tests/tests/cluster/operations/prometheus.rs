@@ -30,6 +30,21 @@ pub(crate) async fn scrape(cluster: &Cluster) -> Scrape {
     series
 }
 
+/// Scrapes once every series of the metric `age` exceeds its value in `before` by a second. Replayed
+/// as a growing metric, it then gains at least a second a minute, however fast the test has run.
+pub(crate) async fn scrape_when_aged(cluster: &Cluster, before: &Scrape, age: &str) -> Scrape {
+    tests::eventually("the age grows by a second", tests::cluster::CATCH_UP, async || {
+        let after = scrape(cluster).await;
+        let growth = after
+            .iter()
+            .filter(|(series, _)| series.starts_with(age))
+            .map(|(series, value)| value - before.get(series).unwrap_or(&0.0))
+            .reduce(f64::min);
+        (growth >= Some(1.0)).then_some(after).ok_or(format!("{age} has grown by {growth:?}"))
+    })
+    .await
+}
+
 /// Replays `before` for 20 minutes and then `after`. Metrics named in `growing` repeat their change
 /// every minute. Each alert must be silent at first, and fire `minutes` after the change.
 pub(crate) fn assert_fire(

@@ -11,7 +11,7 @@ use tests::{Cluster, Producer, eventually};
 
 use super::TOPIC;
 use super::regions::{Regions, ids, until_ready};
-use crate::operations::prometheus::{assert_fire, scrape};
+use crate::operations::prometheus::{assert_fire, scrape, scrape_when_aged};
 
 fn set(ids: Vec<String>) -> BTreeSet<String> {
     ids.into_iter().collect()
@@ -66,14 +66,9 @@ async fn a_failover_loses_what_the_lag_showed_and_the_first_region_gives_it_back
     let all = set(regions.stored(first).await);
     assert_eq!(regions.json(first, "standbyStatus").await["brokers"][0]["loss"]["messages"], 8);
     assert_eq!(leader.metric("raftmq_standby_lag_messages").await.unwrap(), 8.0);
-    let lag = ["raftmq_standby_lag_seconds"];
-    assert_fire(
-        &healthy,
-        &scrape(&regions.first).await,
-        &lag,
-        120,
-        &["StandbyBehind", "StandbyDown"],
-    );
+    let lag = "raftmq_standby_lag_seconds";
+    let behind = scrape_when_aged(&regions.first, &healthy, lag).await;
+    assert_fire(&healthy, &behind, &[lag], 120, &["StandbyBehind", "StandbyDown"]);
     regions.kill_first();
 
     standbys[0].start();
