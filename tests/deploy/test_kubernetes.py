@@ -96,7 +96,10 @@ class Kubernetes(unittest.TestCase):
 
     def test_pods_are_spread_and_pass_their_probes(self):
         self.assertEqual(len({self.pods[name].spec["nodeName"] for name in GROUP_A}), 3)
-        for pod in self.pods.values():
+        # The pod of a finished Job remains, and has no probes.
+        servers = [pod for pod in self.pods.values() if pod.spec["restartPolicy"] == "Always"]
+        self.assertLess(set(GROUP_A), {pod.name for pod in servers})
+        for pod in servers:
             self.assertTrue(pod.passes("startupProbe") and pod.passes("livenessProbe") and not pod.restarts, pod.name)
 
     def test_tools_and_console_work_and_need_credentials(self):
