@@ -1,6 +1,6 @@
 //! Command failures and their exit codes.
 
-use std::process::ExitCode;
+use std::{error::Error as StdError, io, process::ExitCode};
 
 use proto::{admin, hop};
 use thiserror::Error;
@@ -53,16 +53,27 @@ impl Failure {
                 | Code::Unauthenticated,
                 None,
             ) => Self::Rejected(text),
+            _ if is_connection_refused(status) => Self::NotDone(text),
             _ => Self::Unknown(format!("{text} ({:?}){}", status.code(), connection_error(status))),
         }
     }
 }
 
+fn causes(status: &Status) -> impl Iterator<Item = &(dyn StdError + 'static)> {
+    std::iter::successors(status.source(), |&cause| cause.source())
+}
+
+/// If so, the request was never sent.
+fn is_connection_refused(status: &Status) -> bool {
+    causes(status)
+        .filter_map(|cause| cause.downcast_ref::<io::Error>())
+        .any(|error| error.kind() == io::ErrorKind::ConnectionRefused)
+}
+
 /// The cause of a broken connection. A server that requires TLS, or a client certificate, shows it
 /// only by closing the connection.
 fn connection_error(status: &Status) -> String {
-    let causes = std::iter::successors(std::error::Error::source(status), |cause| cause.source());
-    match causes.last() {
+    match causes(status).last() {
         Some(cause) if !cause.is::<tonic::TimeoutExpired>() => {
             format!(": {cause} (if the server requires TLS, check the --tls flags)")
         }
@@ -99,6 +110,15 @@ mod tests {
     fn a_retryable_failure_states_its_outcome_once() {
         let failure = Failure::NotDone("a has no leader; nothing was done".into());
         assert_eq!(failure.to_string(), "not applied: a has no leader; try again");
+    }
+
+    #[test]
+    fn a_refused_connection_is_not_an_unknown_outcome() {
+        let failure = |kind: io::ErrorKind| {
+            Failure::of_status(&Status::from_error(Box::new(io::Error::from(kind))), "a:1")
+        };
+        assert!(matches!(failure(io::ErrorKind::ConnectionRefused), Failure::NotDone(_)));
+        assert!(matches!(failure(io::ErrorKind::ConnectionReset), Failure::Unknown(_)));
     }
 
     #[test]

@@ -110,7 +110,8 @@ impl Options {
         let mut unread = 0;
         // It ends, because no message is stored with a time in the past.
         loop {
-            let stopped = || format!("{} messages deleted (safe to repeat)", bar.position());
+            let stopped =
+                || format!("{} or more messages deleted (safe to repeat)", bar.position());
             let step = call(session, purge.clone()).await.with_context(stopped)?;
             bar.inc(step.messages);
             unread += step.unread;

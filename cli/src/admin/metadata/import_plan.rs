@@ -136,7 +136,7 @@ impl Plan {
         let Err((done, error)) = run_all(session, "changes", vec![self.steps]).await else {
             return Ok(());
         };
-        Err(error).context(format!("{done} of {total} changes made (safe to repeat)"))
+        Err(error).context(format!("at least {done} of {total} changes made (safe to repeat)"))
     }
 }
 

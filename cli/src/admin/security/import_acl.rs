@@ -52,7 +52,9 @@ impl Import {
         for (done, (name, account)) in ordered.into_iter().enumerate() {
             let result = users.change(name, Change::Replace(account.clone())).await;
             changed += usize::from(result.with_context(|| {
-                format!("{done} of {total} accounts imported (safe to repeat); account {name}")
+                format!(
+                    "at least {done} of {total} accounts imported (safe to repeat); account {name}"
+                )
             })?);
             bar.inc(1);
         }

@@ -103,7 +103,7 @@ impl Apply {
 
         let total = drifts.len();
         run_all(session, "applying", stages(session, drifts)).await.map_err(|(done, error)| {
-            error.context(format!("{done} of {total} changes made (safe to repeat)"))
+            error.context(format!("at least {done} of {total} changes made (safe to repeat)"))
         })?;
         Ok(report.line(format!("{created} created, {updated} updated, {deleted} deleted")))
     }
