@@ -245,7 +245,8 @@ impl Local for BrokerAdapter {
     }
 
     fn topic_id(&self, topic: &Topic) -> Option<u32> {
-        self.broker.view().read(|state| state.catalog.topics.id(topic)).map(|id| id.0)
+        // The gateway compares it with the ids that pulls report.
+        self.broker.view().read(|state| state.topic_id_in_tickets(topic))
     }
 
     async fn report_pulls(&self, deadline: Instant) {

@@ -32,8 +32,8 @@ impl CursorKey {
 #[derive(Debug, Default)]
 pub(super) struct Cursor {
     has_pulled: bool,
-    /// Where the last response ended, if its topic is known.
-    response_end: Option<ResponseEnd>,
+    /// Where the next pull should start, if its topic is known.
+    position: Option<Position>,
     /// The connection's filter epoch at the last pull.
     filter_epoch: u32,
     origin: Origin,
@@ -46,7 +46,7 @@ pub(super) struct Cursor {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct ResponseEnd {
+struct Position {
     offset: u64,
     topic_id: u32,
 }
@@ -84,17 +84,23 @@ impl Cursor {
         self.stored.take_if(|stored| commit.is_some_and(|commit| commit != *stored));
         PullContext {
             is_repositioned: self.origin.told.take() == Some(offset),
-            topic_id: self.response_end.filter(|end| end.offset == offset).map(|end| end.topic_id),
+            topic_id: self.position.filter(|at| at.offset == offset).map(|at| at.topic_id),
             last_filter_epoch: std::mem::replace(&mut self.filter_epoch, filter_epoch),
         }
+    }
+
+    /// Records that a pull waits at `offset` of this topic. It may never get a result.
+    pub(super) fn note_wait(&mut self, offset: u64, topic_id: u32) {
+        self.position = Some(Position { offset, topic_id });
+        self.origin.topic_id.get_or_insert(topic_id);
     }
 
     /// Records the result of a pull's read.
     pub(super) fn end_pull(&mut self, pulled: &PulledRecords) {
         let next = pulled.response.offset;
         self.has_pulled = true;
-        self.response_end =
-            next.zip(pulled.topic_id).map(|(offset, topic_id)| ResponseEnd { offset, topic_id });
+        self.position =
+            next.zip(pulled.topic_id).map(|(offset, topic_id)| Position { offset, topic_id });
         if pulled.response.moved {
             self.origin.told = next;
         } else if pulled.topic_id.is_some() && pulled.topic_id != self.origin.topic_id {
@@ -105,8 +111,8 @@ impl Cursor {
 
     /// Records that the result of the last read was dropped, so the client stays at `offset`.
     pub(super) fn rewind(&mut self, offset: u64) {
-        if let Some(end) = &mut self.response_end {
-            end.offset = offset;
+        if let Some(position) = &mut self.position {
+            position.offset = offset;
         }
     }
 

@@ -196,6 +196,32 @@ async fn an_offset_from_a_deleted_topic_skips_nothing_in_its_successor() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_new_connection_skips_nothing_in_a_topic_that_was_created_again() {
+    let cluster = Cluster::of(3).start().await;
+    started(&cluster, 3).await.ok(commit(3)).await;
+    let (follower, _) = serving_follower(&cluster).await;
+    let mut clients = Vec::new();
+    for node in [follower, cluster.leader().await.0] {
+        let mut client = connect(&node).await;
+        assert_eq!(committed(&mut client).await, "3");
+        client.send(long_poll(3)).await;
+        until_waiting(&node, 1).await;
+        clients.push(client);
+    }
+    admin(&cluster, &format!("deleteTopic -t {TOPIC} --yes")).await;
+    for client in &mut clients {
+        assert!(next_response(client).await.body.is_empty());
+    }
+    started(&cluster, 5).await;
+    for client in &mut clients {
+        let moved = client.call(pull(3)).await;
+        assert_eq!((moved.code, moved.field("nextBeginOffset")), (OFFSET_MOVED, Some("0")));
+        assert_eq!(records(client.ok(pull(0)).await.body).len(), 5);
+    }
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_repeated_pull_skips_nothing_in_a_topic_that_was_created_again() {
     let cluster = Cluster::of(3).start().await;
     let mut at_leader = started(&cluster, 3).await;

@@ -19,7 +19,7 @@
 //!
 //! The connection's [`Cursor`](crate::remoting::cursor::Cursor) is no part of a pull: it links one
 //! pull to the next. A pull copies its context from the cursor when it begins, and reports to the
-//! cursor when it has read.
+//! cursor when it has read, or begins to wait in a topic that the cursor does not know.
 //!
 //! # States
 //!

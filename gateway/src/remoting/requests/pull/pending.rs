@@ -220,7 +220,10 @@ impl PendingPull {
                 None => PullStep::Forward,
             };
             let mut pulled = match step {
-                PullStep::Waiting => return Ok(None),
+                PullStep::Waiting => {
+                    self.learn_topic();
+                    return Ok(None);
+                }
                 PullStep::Done(pulled) => pulled,
                 PullStep::Restart => {
                     self.begin_locally();
@@ -250,6 +253,20 @@ impl PendingPull {
             }
             self.call.connection.cursor(&self.cursor_key(), |cursor| cursor.end_pull(&pulled));
             return Ok(Some(pulled));
+        }
+    }
+
+    /// Ties the offset of a first pull to the topic that it waits in. If that topic is deleted, the
+    /// pull fails, and the client repeats it in the topic's successor.
+    fn learn_topic(&mut self) {
+        if self.request.topic_id.is_none()
+            && let Some(replica) = self.call.server.leaders.replica_of(&self.broker)
+            && let Some(id) = replica.topic_id(&self.request.queue.topic)
+        {
+            self.request.topic_id = Some(id);
+            self.call
+                .connection
+                .cursor(&self.cursor_key(), |cursor| cursor.note_wait(self.request.offset.0, id));
         }
     }
 
