@@ -56,7 +56,10 @@ impl Series {
 }
 
 async fn scrape(address: SocketAddr) -> Vec<Series> {
-    let page = http::get_async(address, "/metrics").await.expect("a page of metrics");
+    let page = eventually("a page of metrics", CATCH_UP, async || {
+        http::get_async(address, "/metrics").await.map_err(|error| format!("{address}: {error:#}"))
+    })
+    .await;
     let series = page.lines().filter(|line| line.starts_with("rocketmq_")).map(|line| {
         let (name, rest) = line.split_once('{').expect("labels");
         let (labels, value) = rest.rsplit_once("} ").expect("a value");
