@@ -126,6 +126,13 @@ async fn pending_messages(site: &Site, has_timers: bool) {
         "TRAN_MSG=true;PGROUP=producer;UNIQ_KEY=A;CHECK_IMMUNITY_TIME_IN_SECONDS=3600;",
     );
     at("old-a", half.with("f", 4)).await.unwrap();
+    // RocketMQ 4 creates this topic at its first transaction check. Until then, it cannot be read.
+    eventually("the half messages have a topic", TIMEOUT, async || {
+        let topics = at("old-a", Frame::new(21)).await?.body;
+        let exists = String::from_utf8_lossy(&topics).contains("RMQ_SYS_TRANS_HALF_TOPIC");
+        exists.then_some(()).ok_or_else(|| "not yet".to_owned())
+    })
+    .await;
     let mut waits =
         vec!["1 delayed messages or retries on old-a", "1 retries on", "half messages on"];
     if has_timers {
