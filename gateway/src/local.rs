@@ -250,7 +250,8 @@ pub trait Local: Send + Sync + 'static {
         false
     }
 
-    /// The id of the topic that has this name on this replica. It is never used again.
+    /// The id of the topic that has this name on this replica, as its tickets and pulls report it.
+    /// A topic from before feature level 9 has only the low bits of its id there.
     fn topic_id(&self, _topic: &Topic) -> Option<u32> {
         None
     }
