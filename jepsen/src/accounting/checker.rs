@@ -136,7 +136,8 @@ impl<'a> Index<'a> {
         let mut place_of: BTreeMap<Message, &Position> = BTreeMap::new();
         let mut holder_of: BTreeMap<&Position, Message> = BTreeMap::new();
         for receive in &self.receives {
-            let (message, Some(place)) = (receive.message, receive.place) else { continue };
+            let Some(place) = receive.place else { continue };
+            let message = receive.message;
             let first = *holder_of.entry(place).or_insert(message);
             if first != message {
                 let place = place.clone();

@@ -140,7 +140,9 @@ fn places<'a>(
     let mut first_place: BTreeMap<Message, &Sighting<'_>> = BTreeMap::new();
     let mut reported: BTreeSet<(Message, u64)> = BTreeSet::new();
     for seen in sightings {
-        let (id, key, Some(offset)) = (seen.id, seen.key, seen.offset) else { continue };
+        let Some(offset) = seen.offset else { continue };
+        let id = seen.id;
+        let key = seen.key;
         let sequence = sequence(ctx, key, id);
         if seen.read {
             places.entry(sequence).or_default().entry(offset).or_insert(id);

@@ -77,9 +77,14 @@ pub struct RemotingState {
 impl RemotingState {
     #[must_use]
     pub fn new(plan: &Plan, checks: mpsc::Sender<TransactionCheck>) -> Arc<Self> {
-        let (halves, handles) = Default::default();
         let sends = Connections::new(checks.clone());
-        Arc::new(Self { keys: plan.keys.clone(), checks, halves, handles, sends })
+        Arc::new(Self {
+            keys: plan.keys.clone(),
+            checks,
+            halves: Mutex::default(),
+            handles: AtomicU64::new(0),
+            sends,
+        })
     }
 }
 

@@ -174,8 +174,13 @@ impl<'a> Facts<'a> {
 
 /// `required` are the actions that must have succeeded at least once.
 pub(super) fn check(history: &[Line], required: &[Action]) -> Verdict {
-    let (anomalies, doubts, acknowledged, actions) = Default::default();
-    let mut verdict = Verdict { valid: Validity::Valid, anomalies, doubts, acknowledged, actions };
+    let mut verdict = Verdict {
+        valid: Validity::Valid,
+        anomalies: Vec::new(),
+        doubts: Vec::new(),
+        acknowledged: BTreeMap::new(),
+        actions: BTreeMap::new(),
+    };
     let mut facts = Facts::read(history, &mut verdict);
     for (topic, refusals) in std::mem::take(&mut facts.refusals) {
         verdict.add(Kind::RefusedSend, topic, refusals);

@@ -55,7 +55,8 @@ pub(super) struct Consumer<'a> {
 impl<'a> Consumer<'a> {
     pub(super) fn new(
         group: String,
-        (topic, mode): (&'static str, Mode),
+        topic: &'static str,
+        mode: Mode,
         nameserver: SocketAddr,
         history: &'a History,
     ) -> Self {
@@ -66,8 +67,16 @@ impl<'a> Consumer<'a> {
         };
         history.record(Event::Consumer { group: group.clone(), topic, mode });
         let client = Client::new(protocol, nameserver, &group);
-        let (route, offsets, committed) = Default::default();
-        Self { group, topic, mode, client, history, route, offsets, committed }
+        Self {
+            group,
+            topic,
+            mode,
+            client,
+            history,
+            route: None,
+            offsets: BTreeMap::new(),
+            committed: BTreeMap::new(),
+        }
     }
 
     /// Reads until the group is drained.
@@ -106,7 +115,9 @@ impl<'a> Consumer<'a> {
 
     /// Discards the state that a restart of the consumer's process would lose.
     fn disconnect(&mut self) {
-        (self.route, self.offsets, self.committed) = Default::default();
+        self.route = None;
+        self.offsets.clear();
+        self.committed.clear();
         if let Client::Remoting(client) = &mut self.client {
             client.disconnect();
         }

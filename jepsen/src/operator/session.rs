@@ -268,8 +268,7 @@ impl Session<'_> {
         };
         let consumers = groups.into_iter().map(|(name, topic, mode, when)| {
             let group = format!("{topic}-{name}");
-            Consumer::new(group, (topic, mode), self.nameserver, self.history)
-                .run(when, &self.stages)
+            Consumer::new(group, topic, mode, self.nameserver, self.history).run(when, &self.stages)
         });
         join_all(consumers).await;
     }
@@ -290,7 +289,8 @@ impl Session<'_> {
         }
         let until = Instant::now() + Duration::from_secs(self.options.time);
         let mut random = StdRng::seed_from_u64(self.seed);
-        let [for_queues, for_disks] = [(); 2].map(|()| StdRng::from_rng(&mut random));
+        let for_queues = StdRng::from_rng(&mut random);
+        let for_disks = StdRng::from_rng(&mut random);
         let operating = async {
             if self.options.has(Nemesis::Queues) {
                 self.note(queues::operate(&self.mqadmin, &self.stages, for_queues, until).await);

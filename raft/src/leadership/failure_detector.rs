@@ -82,8 +82,15 @@ impl FailureDetector {
         log: Arc<LogView>,
         suspect_flag: Arc<SuspectFlag>,
     ) -> FailureDetector {
-        let (contact, ping_timed_out, voted_at) = Default::default();
-        FailureDetector { node, presence, log, suspect_flag, contact, ping_timed_out, voted_at }
+        FailureDetector {
+            node,
+            presence,
+            log,
+            suspect_flag,
+            contact: Mutex::default(),
+            ping_timed_out: Notify::new(),
+            voted_at: Mutex::default(),
+        }
     }
 
     /// Records that this node has granted its vote to another node.

@@ -54,19 +54,18 @@ pub(crate) struct Core {
 
 impl Core {
     pub(crate) fn new(kv: Arc<dyn Kv>, limits: Limits, stamp: Timestamp, level: u32) -> Self {
-        let (batch, work, write_now, since, effects, command, unflushed) = Default::default();
         Self {
             kv,
             limits,
             stamp,
             level,
-            batch,
-            work,
-            write_now,
-            since,
-            effects,
-            command,
-            unflushed,
+            batch: Batch::default(),
+            work: 0,
+            write_now: false,
+            since: Timestamp::default(),
+            effects: Vec::new(),
+            command: 0,
+            unflushed: Unflushed::default(),
             sent_messages: 0,
         }
     }

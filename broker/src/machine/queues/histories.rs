@@ -38,9 +38,8 @@ impl Queues {
 
     /// The ticket shifts of a queue, each with the offset below which it applies.
     pub(crate) fn ticket_shifts(&self, topic: TopicId, queue: QueueId) -> Vec<(QueueOffset, u64)> {
-        let (Some(history), end) = (self.history(), QueueOffset(u64::MAX)) else {
-            return Vec::new();
-        };
+        let Some(history) = self.history() else { return Vec::new() };
+        let end = QueueOffset(u64::MAX);
         self.history_ends(topic, queue, QueueOffset(0)..end)
             .chain([(end, history.ticket_shift)])
             .collect()

@@ -53,7 +53,9 @@ impl Progress {
 
     /// After a change or an error, clients may have missed a route.
     pub(super) fn restart_wait(&mut self) {
-        (self.stable, self.barrier, self.was_drained) = Default::default();
+        self.stable = None;
+        self.barrier = Barrier::default();
+        self.was_drained = false;
     }
 
     /// The seconds until the topic has been stable for `time`; `None` if it has.

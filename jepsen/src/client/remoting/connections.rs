@@ -129,8 +129,13 @@ impl Connection {
             }
             *lock(&shared) = None;
         });
-        let (opaque, heartbeat) = Default::default();
-        Ok(Arc::new(Self { requests, awaited, task: task.abort_handle(), opaque, heartbeat }))
+        Ok(Arc::new(Self {
+            requests,
+            awaited,
+            task: task.abort_handle(),
+            opaque: AtomicI32::new(0),
+            heartbeat: Mutex::default(),
+        }))
     }
 
     /// See [`Connections::call`]. A timeout closes the connection.
