@@ -159,6 +159,16 @@ impl<'a> Facts<'a> {
         })
     }
 
+    /// The messages that a consumer group must get, and has not got.
+    fn missing(&self, group: &str, topic: &str, mode: Mode) -> impl Iterator<Item = &Sent> {
+        let progress = &self.progress[group];
+        self.sent.iter().filter(move |sent| {
+            sent.topic == topic
+                && !progress.delivered.contains(&sent.id)
+                && self.must_deliver(sent, mode, progress)
+        })
+    }
+
     /// Whether a consumer must get this message.
     fn must_deliver(&self, sent: &Sent, mode: Mode, progress: &Progress) -> bool {
         match mode {
@@ -172,15 +182,21 @@ impl<'a> Facts<'a> {
     }
 }
 
+/// Whether the consumer groups that store their progress have received the messages that were sent
+/// to a topic before `before_ms`.
+pub(super) fn is_consumed(history: &[Line], topic: &str, before_ms: u64) -> bool {
+    let facts = Facts::read(history, &mut Verdict::new());
+    let mut groups = facts.consumers.iter().filter(|(_, subscribed, mode)| {
+        *subscribed == topic && (mode.pops() || *mode == Mode::Clustering)
+    });
+    groups.all(|&(group, _, mode)| {
+        facts.missing(group, topic, mode).all(|sent| sent.began_ms >= before_ms)
+    })
+}
+
 /// `required` are the actions that must have succeeded at least once.
 pub(super) fn check(history: &[Line], required: &[Action]) -> Verdict {
-    let mut verdict = Verdict {
-        valid: Validity::Valid,
-        anomalies: Vec::new(),
-        doubts: Vec::new(),
-        acknowledged: BTreeMap::new(),
-        actions: BTreeMap::new(),
-    };
+    let mut verdict = Verdict::new();
     let mut facts = Facts::read(history, &mut verdict);
     for (topic, refusals) in std::mem::take(&mut facts.refusals) {
         verdict.add(Kind::RefusedSend, topic, refusals);
@@ -204,11 +220,7 @@ pub(super) fn check(history: &[Line], required: &[Action]) -> Verdict {
             verdict.doubts.push(format!("{group} did not read to the end"));
             continue;
         }
-        let missing = facts.sent.iter().filter(|sent| {
-            sent.topic == topic
-                && !progress.delivered.contains(&sent.id)
-                && facts.must_deliver(sent, mode, progress)
-        });
+        let missing = facts.missing(group, topic, mode);
         let missing = missing.map(|sent| format!("{} sent at {} ms", sent.id, sent.began_ms));
         match mode {
             Mode::FinalRead => verdict.add(Kind::Lost, topic, missing.collect()),
@@ -235,6 +247,16 @@ pub(super) fn check(history: &[Line], required: &[Action]) -> Verdict {
 }
 
 impl Verdict {
+    fn new() -> Self {
+        Self {
+            valid: Validity::Valid,
+            anomalies: Vec::new(),
+            doubts: Vec::new(),
+            acknowledged: BTreeMap::new(),
+            actions: BTreeMap::new(),
+        }
+    }
+
     /// Adds an anomaly, unless there are no cases.
     fn add(&mut self, kind: Kind, subject: &str, mut cases: Vec<String>) {
         let subject = subject.to_owned();

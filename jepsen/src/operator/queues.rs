@@ -9,7 +9,8 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use tokio::time::sleep;
 
-use super::history::{Action, Outcome, Placement};
+use super::check::is_consumed;
+use super::history::{Action, History, Outcome, Placement};
 use super::mqadmin::{Mqadmin, RETRY_PAUSE};
 use super::stage::{Stage, Stages};
 
@@ -31,6 +32,9 @@ const SHRUNK_QUEUES: Range<u32> = 1..3;
 const GROWN_QUEUES: Range<u32> = 4..7;
 /// How long a change stays before the next, in ms.
 const HOLD_MS: Range<u64> = 2_000..5_000;
+/// How long a shrunk topic waits for its consumer groups.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
+const CATCH_UP_POLL: Duration = Duration::from_millis(500);
 /// Covers the minute for which a closed broker group waits for stale routes.
 const RETIRE_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -84,6 +88,16 @@ async fn hold(random: &mut StdRng) {
     sleep(Duration::from_millis(random.random_range(HOLD_MS))).await;
 }
 
+/// Lets the removed queues drain, because only then might a broker discard them. A timeout is no
+/// error: the checker reports a message that never arrives.
+async fn wait_until_consumed(history: &History, topic: &str) {
+    let shrunk_ms = history.now_ms();
+    let deadline = Instant::now() + CATCH_UP_TIMEOUT;
+    while !is_consumed(&history.lines(), topic, shrunk_ms) && Instant::now() < deadline {
+        sleep(CATCH_UP_POLL).await;
+    }
+}
+
 async fn make_and_undo(
     mqadmin: &Mqadmin<'_>,
     stages: &Stages,
@@ -94,11 +108,12 @@ async fn make_and_undo(
         Change::Resize(topic, broker) => {
             let resize = |count: u32| format!("updateTopic -t {topic} -b {broker} -w {count}");
             mqadmin.apply(Action::Shrink, &resize(random.random_range(SHRUNK_QUEUES))).await?;
-            hold(random).await;
             if topic == PAYMENTS {
-                stages.advance(Stage::Shrunk);
+                wait_until_consumed(mqadmin.history, topic).await;
                 hold(random).await;
+                stages.advance(Stage::Shrunk);
             }
+            hold(random).await;
             mqadmin.apply(Action::Grow, &resize(random.random_range(GROWN_QUEUES))).await
         }
         Change::Close(broker) => {

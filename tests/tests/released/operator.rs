@@ -15,8 +15,8 @@ use crate::steps::released;
 
 const RUN_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// The kinds of anomaly of a run with the binaries beside `broker`, which must end with `code`.
-async fn anomalies(broker: &Path, nemesis: &str, code: u8) -> Vec<String> {
+/// Checks the kinds of anomaly of a run with the binaries beside `broker`.
+async fn assert_anomalies(broker: &Path, nemesis: &str, expected: &[&str]) {
     let _alone = tests::cluster::alone().await;
     let scratch = Scratch::new();
     let bin = format!("--bin={}", broker.parent().expect("a directory").display());
@@ -25,48 +25,47 @@ async fn anomalies(broker: &Path, nemesis: &str, code: u8) -> Vec<String> {
     arguments.extend(nemesis.split(' '));
     let (status, output) =
         run_to_end(&program("jepsen"), &arguments, scratch.path(), RUN_TIMEOUT).await;
+    let code = if expected.is_empty() { VALID } else { INVALID };
     assert_eq!(status.code(), Some(code.into()), "{output}");
     let verdict = fs::read(scratch.path().join("latest/verdict.json")).expect("a verdict");
     let verdict: Value = serde_json::from_slice(&verdict).expect("JSON");
     let anomalies = verdict["anomalies"].as_array().expect("anomalies").iter();
-    let kinds = anomalies.map(|anomaly| anomaly["kind"].as_str().expect("a kind").to_owned());
-    kinds.collect::<BTreeSet<_>>().into_iter().collect()
+    let kinds = anomalies.map(|anomaly| anomaly["kind"].as_str().expect("a kind"));
+    let expected: BTreeSet<_> = expected.iter().copied().collect();
+    assert_eq!(kinds.collect::<BTreeSet<_>>(), expected, "{output}");
 }
 
 #[tokio::test]
 #[ignore = "needs root to mount file systems"]
 async fn no_operation_and_no_single_disk_costs_a_message() {
-    assert_eq!(anomalies(&program("broker"), "queues,disks", VALID).await, [""; 0]);
+    assert_anomalies(&program("broker"), "queues,disks", &[]).await;
 }
 
 #[tokio::test]
 async fn switches_and_failovers_cost_no_message_that_cannot_be_exported() {
-    assert_eq!(anomalies(&program("broker"), "regions", VALID).await, [""; 0]);
+    assert_anomalies(&program("broker"), "regions", &[]).await;
 }
 
 #[tokio::test]
 async fn the_release_loses_skips_and_refuses_messages_when_queues_change() {
-    let found = anomalies(&released("7ab3c98", "bin/broker"), "queues", INVALID).await;
-    assert_eq!(found, ["lost", "refused-send", "skipped"]);
+    let broker = released("7ab3c98", "bin/broker");
+    assert_anomalies(&broker, "queues", &["lost", "refused-send", "skipped"]).await;
 }
 
 #[tokio::test]
 #[ignore = "needs root to mount file systems"]
 async fn the_release_loses_messages_when_one_disk_is_full() {
-    assert_eq!(
-        anomalies(&released("7ab3c98", "bin/broker"), "disks", INVALID).await,
-        ["lost", "skipped"]
-    );
+    assert_anomalies(&released("7ab3c98", "bin/broker"), "disks", &["lost", "skipped"]).await;
 }
 
 #[tokio::test]
 async fn changes_of_placement_neither_reorder_nor_repeat_messages() {
-    assert_eq!(anomalies(&program("broker"), "placement", VALID).await, [""; 0]);
+    assert_anomalies(&program("broker"), "placement", &[]).await;
 }
 
 #[tokio::test]
 async fn they_do_without_the_holds_and_without_the_window() {
     let broker = program("broker");
-    assert_eq!(anomalies(&broker, "placement --bug B17", INVALID).await, ["overtaken"]);
-    assert_eq!(anomalies(&broker, "placement --bug B24", INVALID).await, ["duplicate"]);
+    assert_anomalies(&broker, "placement --bug B17", &["overtaken"]).await;
+    assert_anomalies(&broker, "placement --bug B24", &["duplicate"]).await;
 }

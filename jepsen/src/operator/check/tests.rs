@@ -86,6 +86,18 @@ fn a_consumed_message_stays_in_its_queue() {
 }
 
 #[test]
+fn a_topic_is_consumed_once_the_groups_with_stored_progress_have_its_earlier_messages() {
+    for (group, stores_progress) in [("pop", true), ("classic", true), ("broadcast", false)] {
+        let mut history = valid_history();
+        for line in &mut history {
+            withhold(&[group], KEPT)(&mut line.event);
+        }
+        assert!(is_consumed(&history, "t", KEPT.0), "{group}");
+        assert_eq!(is_consumed(&history, "t", KEPT.0 + 1), !stores_progress, "{group}");
+    }
+}
+
+#[test]
 fn a_group_gets_every_message_from_its_start_on() {
     for group in ["pop", "classic", "broadcast"] {
         assert_eq!(after(withhold(&[group], KEPT)), invalid(Kind::Skipped, group));
