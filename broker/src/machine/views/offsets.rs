@@ -131,6 +131,19 @@ impl State {
         }))
     }
 
+    /// The group's lag in each topic that it has consumed. Unlike [`State::backlog`], it reads
+    /// nothing from the store.
+    pub(crate) fn topic_lags(&self, group: &ConsumerGroup) -> Vec<(Topic, u64)> {
+        let mut lags: Vec<(Topic, u64)> = Vec::new();
+        for (topic, progress) in self.all_progress(group) {
+            match lags.last_mut() {
+                Some((last, lag)) if last == topic => *lag += progress.lag(),
+                _ => lags.push((topic.clone(), progress.lag())),
+            }
+        }
+        lags
+    }
+
     /// Whether an in-flight limit keeps the group from getting new messages of the queue.
     #[must_use]
     pub fn is_at_limit(&self, group: &ConsumerGroup, topic: &Topic, queue: QueueId) -> bool {
@@ -241,6 +254,7 @@ mod tests {
         assert_eq!(at(&script, 300), (3, 5, 8));
         assert_eq!(at(&script, 60_100), (7, 1, 8));
         assert_eq!(at(&script, 60_200), (8, 0, 8));
+        assert_eq!(script.state.topic_lags(&group()), [(topic(), 8)]);
         let backlog = script.state.backlog(&group(), &topic(), QueueId(0), Timestamp(0)).unwrap();
         assert_eq!(backlog.unwrap().last_consumed, Some(Timestamp(0)));
         let nowhere = script.state.backlog(&group(), &topic(), QueueId(1), Timestamp(0)).unwrap();

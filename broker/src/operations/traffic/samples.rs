@@ -132,9 +132,9 @@ async fn points(
         }
     }
     for (group, _) in ops.view.consumer_groups() {
-        let backlog = ops.view.backlogs(&group, None)?;
-        let lag = backlog.iter().map(|(_, it)| it.lag()).sum();
-        let topics: BTreeSet<Topic> = backlog.into_iter().map(|(topic, _)| topic).collect();
+        let lags = ops.view.lags(&group)?;
+        let lag = lags.iter().map(|(_, lag)| lag).sum();
+        let topics: BTreeSet<Topic> = lags.into_iter().map(|(topic, _)| topic).collect();
         let produced = topics.into_iter().map(|topic| count(Series::Sent(topic))).sum();
         let delivered = deliveries.get(&group).copied().unwrap_or(0);
         points.push((Subject::Group(group), Point { produced, delivered, lag }));

@@ -9,6 +9,9 @@ use crate::replica::error::{Error, store};
 /// Subscribed lite topics scanned per lock of the state, which blocks applying.
 const PAGE: usize = 256;
 
+/// Each queue's backlog reads the store, and no entry is applied while the state is locked.
+const BACKLOGS_PER_LOCK: usize = 256;
+
 impl View {
     /// A consumer group's progress in one topic, or in all from which it has received messages.
     pub fn progress(
@@ -51,6 +54,23 @@ impl View {
         Some((reset, state.committed_offset(group, topic, queue)?))
     }
 
+    /// The lags of [`Self::backlogs`], without its read from the store for each queue. The parent
+    /// of lite topics can have several rows.
+    pub(crate) fn lags(&self, group: &ConsumerGroup) -> Result<Vec<(Topic, u64)>, Error> {
+        if self.read(|state| state.bound_topic(group).is_some()) {
+            let backlogs = self.backlogs(group, None)?;
+            return Ok(backlogs.into_iter().map(|(topic, it)| (topic, it.lag())).collect());
+        }
+        let state = self.state.read();
+        let mut lags = state.topic_lags(group);
+        let retries = remoting::retry_topic(group);
+        let waiting = state.progress(group, &retries, QueueId(0)).map_or(0, |at| at.lag());
+        if waiting > 0 && lags.iter().all(|(topic, _)| *topic != retries) {
+            lags.push((retries, waiting));
+        }
+        Ok(lags)
+    }
+
     /// A group's backlog in one topic, or in all that it has consumed. For the parent topic that it
     /// is bound to: queue 0, then the subscribed lite topics with lag.
     pub(crate) fn backlogs(
@@ -86,13 +106,16 @@ impl View {
             places.retain(|(topic, _)| topic != parent);
             places.extend((0..queues).map(|id| (parent.clone(), QueueId(id))));
         }
-        let mut found = Vec::with_capacity(places.len());
-        for (topic, queue) in places {
-            let backlog =
-                state.backlog(group, &topic, queue, now).map_err(|error| store(&error))?;
-            found.extend(backlog.map(|backlog| (topic, backlog)));
-        }
         drop(state);
+        let mut found = Vec::with_capacity(places.len());
+        for chunk in places.chunks(BACKLOGS_PER_LOCK) {
+            let state = self.state.read();
+            for (topic, queue) in chunk {
+                let backlog =
+                    state.backlog(group, topic, *queue, now).map_err(|error| store(&error))?;
+                found.extend(backlog.map(|backlog| (topic.clone(), backlog)));
+            }
+        }
         if let Some(parent) = parent {
             self.add_lite_backlogs(group, &parent, &mut found)?;
         }
