@@ -13,10 +13,8 @@ mod users;
 use axum::{extract::Path, http::StatusCode, response::Response};
 use minijinja::{Value, context};
 
-use crate::{api::Problem, http::RequestContext, locale::tr, plan::Pending};
+use crate::{api::Problem, http::RequestContext, locale::tr, plan::Pending, view};
 
-/// The actions that have a form. The others start from a button.
-const FORMS: [&str; 8] = ["topic", "purge", "group", "send", "reset", "redrive", "user", "policy"];
 /// The actions that `admin.secret_file` does not cover.
 const WITHOUT_SECRET: [&str; 5] = ["send", "user", "delete-user", "policy", "delete-policy"];
 
@@ -26,7 +24,7 @@ pub(crate) async fn form(Path(action): Path<String>, mut ctx: RequestContext) ->
         (_, "topic") => topics::fill(&mut ctx).await,
         (_, "group") => groups::fill(&mut ctx).await,
         (_, "user") => users::fill(&mut ctx).await,
-        (_, action) if FORMS.contains(&action) => Ok(()),
+        (_, action) if has_form(action) => Ok(()),
         _ => Err(unknown()),
     };
     match filled {
@@ -35,10 +33,19 @@ pub(crate) async fn form(Path(action): Path<String>, mut ctx: RequestContext) ->
     }
 }
 
+fn form_template(action: &str) -> String {
+    format!("forms/{action}.html")
+}
+
+/// An action without a form starts from a button.
+fn has_form(action: &str) -> bool {
+    view::has_template(&form_template(action))
+}
+
 fn render_form(ctx: &RequestContext, action: &str) -> Response {
     let types = topics::message_types().map(|kind| kind.as_str_name());
     let page = context! { action, message_types => types.collect::<Value>() };
-    ctx.render(&format!("forms/{action}.html"), page)
+    ctx.render(&form_template(action), page)
 }
 
 pub(crate) async fn preview(Path(action): Path<String>, mut ctx: RequestContext) -> Response {
@@ -71,7 +78,7 @@ pub(crate) async fn preview(Path(action): Path<String>, mut ctx: RequestContext)
             let token = ctx.app.pending.insert(Pending { user: ctx.api.user().into(), plan });
             ctx.render("confirm.html", context! { plan => shown, token })
         }
-        Err(problem) if FORMS.contains(&action.as_str()) => {
+        Err(problem) if has_form(&action) => {
             ctx.api.report(problem);
             render_form(&ctx, &action)
         }

@@ -21,49 +21,11 @@ use crate::{
     locale::{self, Language},
 };
 
-macro_rules! templates {
-    ($($name:literal),* $(,)?) => {
-        [$((concat!($name, ".html"), include_str!(concat!("../../templates/", $name, ".html")))),*]
-    };
-}
-
-const TEMPLATES: &[(&str, &str)] = &templates![
-    "layout",
-    "macros",
-    "login",
-    "error",
-    "confirm",
-    "done",
-    "overview",
-    "broker_groups",
-    "lite_topics",
-    "topics",
-    "topic",
-    "groups",
-    "group",
-    "clients",
-    "search",
-    "message",
-    "dead_letters",
-    "timers",
-    "transactions",
-    "users",
-    "forms/layout",
-    "forms/topic",
-    "forms/group",
-    "forms/send",
-    "forms/reset",
-    "forms/redrive",
-    "forms/user",
-    "forms/policy",
-];
-
+#[allow(unused_qualifications, reason = "in the code that build.rs generates")]
 static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
     let mut environment = Environment::new();
     environment.set_auto_escape_callback(|_| AutoEscape::Html);
-    for (name, source) in TEMPLATES {
-        environment.add_template(name, source).expect("a test parses the templates");
-    }
+    minijinja_embed::load_templates!(environment);
     environment.add_function("url", url);
     environment.add_function("_", translate);
     environment.add_function("language", || Language::current().tag());
@@ -78,6 +40,10 @@ static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
     environment.add_global("version", format!("{} ({})", build.version, build.commit));
     environment
 });
+
+pub(crate) fn has_template(name: &str) -> bool {
+    ENVIRONMENT.get_template(name).is_ok()
+}
 
 pub(crate) fn render(status: StatusCode, template: &str, page: Value) -> Response {
     match ENVIRONMENT.get_template(template).and_then(|template| template.render(page)) {
@@ -110,8 +76,10 @@ mod tests {
 
     #[test]
     fn every_template_parses_and_none_turns_escaping_off() {
-        assert_eq!(ENVIRONMENT.templates().count(), TEMPLATES.len());
-        for (name, source) in TEMPLATES {
+        assert!(has_template("layout.html") && has_template("forms/purge.html"));
+
+        for (name, template) in ENVIRONMENT.templates() {
+            let source = template.source();
             assert!(!source.contains("safe") && !source.contains("autoescape"), "{name}");
         }
     }

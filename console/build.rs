@@ -1,0 +1,5 @@
+//! Embeds every file of `templates/` in the crate.
+
+fn main() {
+    minijinja_embed::embed_templates!("templates", &[".html"]);
+}
