@@ -5,10 +5,10 @@
 'use strict';
 
 const assert = require('node:assert/strict');
-const { existsSync, readFileSync } = require('node:fs');
-const { chromium } = require('playwright-core');
+const { readFileSync } = require('node:fs');
 const { Producer, SimpleConsumer } = require('rocketmq-client-nodejs');
 
+const { launchChromium } = require('./chromium');
 const { Client, WAIT_MS, eventually, topicForm } = require('./client');
 
 const HOUR_MS = 3600 * 1000;
@@ -277,9 +277,7 @@ async function failover() {
 }
 
 async function main() {
-  const executablePath = process.env.PATH.split(':').map(directory => `${directory}/chromium`).find(existsSync);
-  assert.ok(executablePath, 'chromium is not in PATH');
-  const browser = await chromium.launch({ executablePath, args: ['--disable-gpu', '--disable-quic'] });
+  const browser = await launchChromium();
   try {
     page = await browser.newPage({ locale: 'en-US', timezoneId: 'UTC', viewport: { width: 1280, height: 720 } });
     page.setDefaultTimeout(WAIT_MS);

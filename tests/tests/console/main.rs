@@ -4,6 +4,7 @@
 #![allow(clippy::tests_outside_test_module, reason = "an integration test is one")]
 
 mod classic_clients;
+mod crawl;
 
 use std::net::TcpListener;
 use std::path::Path;

@@ -1,0 +1,104 @@
+//! Runs `crawl.js` against a cluster whose state makes the pages show their links and buttons.
+
+use std::time::Duration;
+
+use jepsen::client::message::timestamp;
+use proto::clock::wall_now;
+use proto::v2::{self, MessageType};
+use tests::cluster::CATCH_UP;
+use tests::network::on_loopback_only;
+use tests::producer::normal_message;
+use tests::rpc::{DEADLINE, Rpc, duration, resource};
+use tests::security::Secured;
+use tests::{Cluster, browser};
+
+use crate::{console_url, run};
+
+const HOUR: Duration = Duration::from_hours(1);
+/// The list of timers has a second page with this many.
+const TIMERS: u32 = 51;
+
+#[test]
+fn console_links_and_forms_work_and_reach_every_route() {
+    // Installed while there is a network.
+    let modules = browser::installed().join("node_modules");
+
+    on_loopback_only("crawl::console_links_and_forms_work_and_reach_every_route", async {
+        let plan = Cluster::of(3).set("transaction.timeout", "1h");
+        let secured = Secured::start(plan, &["console=127.0.0.1:0"]).await;
+        create_resources(&secured).await;
+
+        let cluster = &secured.cluster;
+        let nameserver = &cluster.nameservers[0];
+        let rpc = nameserver.rpc().signing(Some(secured.admin.clone()));
+        send_orders(&rpc).await;
+        consume_orders(&rpc).await;
+
+        let variables = [
+            format!("CONSOLE={}", console_url(|| nameserver.process().log()).await),
+            format!("SECURITY_DIR={}", secured.file("").display()),
+            format!("NODE_PATH={}", modules.display()),
+        ];
+        run("crawl.js", cluster.scratch.path(), &variables).await;
+        cluster.no_panics();
+    });
+}
+
+async fn create_resources(secured: &Secured) {
+    for command in [
+        "updateTopic -t orders -w 1 -a +message.type=MIXED",
+        "updateTopic -t chat -w 1 -a +message.type=LITE",
+        "updateSubGroup -g billing",
+        "updateSubGroup -g gateway --attributes +lite.bind.topic=chat",
+        "sendMessage -t chat -p hello --liteTopic ann",
+    ] {
+        secured.admin(command).await;
+    }
+
+    secured.user("shop", &["Topic:orders"]).await;
+}
+
+async fn send_orders(rpc: &Rpc) {
+    let counts =
+        [(MessageType::Normal, 5), (MessageType::Transaction, 2), (MessageType::Delay, TIMERS)];
+    let kinds = counts.into_iter().flat_map(|(kind, count)| (0..count).map(move |_| kind));
+
+    for (number, kind) in (0..).zip(kinds) {
+        let mut message = normal_message("orders", jepsen::Message::new(1, number), "{}".into());
+        let system = message.system_properties.as_mut().expect("system properties");
+        system.set_message_type(kind);
+        if kind == MessageType::Delay {
+            system.delivery_timestamp = Some(timestamp(wall_now().plus(HOUR).0));
+        }
+
+        rpc.send(&[message], DEADLINE).await.expect("a send");
+    }
+}
+
+/// Leaves one message consumed, two dead-lettered, one in flight and one undelivered.
+async fn consume_orders(rpc: &Rpc) {
+    let request = v2::ReceiveMessageRequest {
+        group: Some(resource("billing")),
+        message_queue: rpc.query_route("orders").await.expect("a route").pop(),
+        batch_size: 4,
+        invisible_duration: Some(duration(HOUR)),
+        ..Default::default()
+    };
+    let received = rpc.receive(request, CATCH_UP / 3).await.expect("a receive");
+    assert_eq!(received.len(), 4);
+
+    rpc.ack("billing", "orders", vec![ack_entry(&received[0])]).await.expect("an ack");
+    for message in &received[1..3] {
+        rpc.give_up("billing", "orders", ack_entry(message)).await.expect("a dead letter");
+    }
+}
+
+fn ack_entry(message: &v2::Message) -> v2::AckMessageEntry {
+    let system = message.system_properties.as_ref().expect("system properties");
+
+    v2::AckMessageEntry {
+        message_id: system.message_id.clone(),
+        receipt_handle: system.receipt_handle().to_owned(),
+        ..Default::default()
+    }
+}
