@@ -15,7 +15,7 @@ use tests::{Cluster, eventually};
 use crate::check::level_5::auth_arguments;
 use crate::check::{Expected, ack, backups, bucket_url, copy_directory, plan, receive};
 use crate::steps::{LATEST, admin, message, released, send, wait_for};
-use crate::{check, level_5, level_6, level_7, level_8};
+use crate::{check, level_5, level_6, level_7, level_8, level_9};
 
 const LISTINGS: [&str; 14] = [
     "exportMetadata",
@@ -89,12 +89,14 @@ pub(crate) async fn write(fixture: &Path) {
     expected.has_level_6 = true;
     level_7::write(&cluster).await;
     level_8::write(&cluster).await;
+    expected.level_9 = Some(level_9::write(&cluster, &tier).await);
     // These two come last, because a queue lock and a renewed delivery last only a minute.
     expected.level_5 = Some(level_5::write(&cluster).await);
     of_level_7.renewed_handle = level_7::confirmed_delivery(&cluster).await;
     expected.level_7 = Some(of_level_7);
     let listings = LISTINGS.into_iter().chain(level_5::LISTINGS).chain(level_6::LISTINGS);
-    for line in listings.chain(level_7::LISTINGS).chain(level_8::LISTINGS) {
+    for line in listings.chain(level_7::LISTINGS).chain(level_8::LISTINGS).chain(level_9::LISTINGS)
+    {
         expected.listings.insert(line.into(), admin(&cluster, line).await);
     }
     let now = wall_now().0;
@@ -116,6 +118,7 @@ pub(crate) async fn write(fixture: &Path) {
     fs::write(fixture.join("expected.json"), expected).expect("expected.json");
     node.stop().await;
     level_5::assert_has_key_summary(&cluster);
+    level_9::assert_has_records(&cluster, &level_9::RECORDS);
     node.start();
     cluster.finish().await;
 }

@@ -41,7 +41,7 @@ async fn offload(cluster: &Cluster, topic: &str, count: u32) {
     admin(cluster, "updateBrokerConfig -b broker-a -k tier.local_time -v 6h").await;
 }
 
-async fn wait_for_count(cluster: &Cluster, topic: &str, field: &str, count: u32) {
+pub(crate) async fn wait_for_count(cluster: &Cluster, topic: &str, field: &str, count: u32) {
     eventually(&format!("{topic} has {count} {field}"), CATCH_UP, async || {
         let status = admin(cluster, "tierStatus").await;
         if topic_status(&status, topic)[field] == count { Ok(()) } else { Err(status.to_string()) }
@@ -54,11 +54,21 @@ async fn single_object(cluster: &Cluster, tier: &Path, topic: &str, body: &'stat
     admin(cluster, &format!("updateTopic -t {topic} -w 1 --retentionMs forever")).await;
     send(cluster, message(topic, MessageType::Normal, body)).await;
     offload(cluster, topic, 1).await;
+    object_with(tier, body)
+}
+
+/// The file of the object that has a message with this body.
+pub(crate) fn object_with(tier: &Path, body: &str) -> PathBuf {
     let has_body = |path: &PathBuf| {
-        path.extension().is_some_and(|it| it == "tier")
+        path.extension().is_some_and(|extension| extension == "tier")
             && String::from_utf8_lossy(&fs::read(path).expect("an object")).contains(body)
     };
     files_in(tier).into_iter().find(has_body).expect("an object with the message")
+}
+
+pub(crate) async fn skip_object(cluster: &Cluster, tier: &Path, object: &Path) {
+    let name = object.strip_prefix(tier.join("broker-a")).expect("an object of the broker group");
+    admin(cluster, &format!("skipTierObject -b broker-a --object {} --yes", name.display())).await;
 }
 
 /// Writes the objects that the restored broker group inherits.
@@ -70,8 +80,7 @@ pub(crate) async fn before_restore(cluster: &Cluster, tier: &Path) -> Expected {
 
     let skipped = single_object(cluster, tier, "skipped", "skipped-message").await;
     fs::remove_file(&skipped).expect("the object is removed");
-    let name = skipped.strip_prefix(tier.join("broker-a")).expect("an object of the broker group");
-    admin(cluster, &format!("skipTierObject -b broker-a --object {} --yes", name.display())).await;
+    skip_object(cluster, tier, &skipped).await;
 
     let dropped = single_object(cluster, tier, "dropped", "dropped-message").await;
     admin(cluster, "deleteTopic -t dropped --yes").await;

@@ -8,13 +8,15 @@ mod level_5;
 mod level_6;
 mod level_7;
 mod level_8;
+mod level_9;
 mod operator;
 mod steps;
+mod two_groups;
 
 use std::fs;
 use std::process::Command;
 
-use tests::binaries::{LEVEL, program, repository};
+use tests::binaries::{program, repository};
 use tests::cluster::{CATCH_UP, ELECTION};
 use tests::official_load::Load;
 use tests::process::run_to_end;
@@ -27,6 +29,7 @@ use crate::steps::{LATEST, released};
 #[tokio::test(flavor = "multi_thread")]
 async fn state_written_by_the_release_opens_intact() {
     let scratch = Scratch::new();
+    two_groups::write(scratch.path()).await;
     fixture::write(scratch.path()).await;
     if let Some(archive) = std::env::var_os("MQTEST_WRITE_FIXTURE") {
         let mut tar = Command::new("tar");
@@ -38,6 +41,7 @@ async fn state_written_by_the_release_opens_intact() {
     check::continued_bucket(scratch.path()).await;
     check::data_directory(scratch.path()).await;
     check::backup(scratch.path()).await;
+    check::two_groups::verify(scratch.path()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -58,6 +62,11 @@ async fn a_cluster_of_d5a7a05_is_upgraded_node_by_node_under_load() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_of_b7540ee_is_upgraded_node_by_node_under_load() {
     upgrade_from("b7540ee").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_of_d30c201_is_upgraded_node_by_node_under_load() {
+    upgrade_from("d30c201").await;
 }
 
 async fn upgrade_from(commit: &str) {
@@ -84,7 +93,7 @@ async fn upgrade_from(commit: &str) {
         node.process().set_program(program("broker"));
         node.start();
         load.goes_on(100).await;
-        if commit == LATEST {
+        if is_latest(commit) {
             await_upgraded(&cluster, node.id).await;
         }
         // Each release leads the other, and the released mqadmin compares their states.
@@ -100,16 +109,15 @@ async fn upgrade_from(commit: &str) {
             load.goes_on(100).await;
         }
     }
-    eventually("the feature level rises", CATCH_UP, async || {
-        match cluster.nodes[0].metric("raftmq_feature_level").await {
-            Ok(level) if level >= f64::from(LEVEL) => Ok(()),
-            other => Err(format!("{other:?}")),
-        }
-    })
-    .await;
+    check::level_9::await_current_level(&cluster).await;
     load.goes_on(100).await;
     assert_eq!(load.failed(), failed_before);
     load.ends(cluster).await;
+}
+
+fn is_latest(commit: &str) -> bool {
+    let directory = |name| fs::canonicalize(released(name, "")).expect("a built release");
+    directory(commit) == directory(LATEST)
 }
 
 /// Waits until `clusterList` shows a version for all three nodes, and this one up to node `last`.
@@ -152,7 +160,7 @@ async fn the_released_sdk_examples_compile_against_this_sdk() {
     fs::write(path("Cargo.toml"), manifest).expect("a manifest");
     fs::copy(repository().join("Cargo.lock"), path("Cargo.lock")).expect("a lock file");
     fs::create_dir(path("examples")).expect("a directory");
-    for commit in ["d1f92c2", "7ab3c98", "d5a7a05", "b7540ee"] {
+    for commit in ["d1f92c2", "7ab3c98", "d5a7a05", "b7540ee", "d30c201"] {
         for file in fs::read_dir(released(commit, "source/client/examples")).expect("examples") {
             let file = file.expect("an example");
             let name = format!("of_{commit}_{}", file.file_name().display());

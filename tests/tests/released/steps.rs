@@ -1,6 +1,7 @@
 //! The steps that write a fixture: commands of the released mqadmin, and sends.
 
 use std::fs;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use jepsen::client::message::timestamp;
@@ -33,7 +34,16 @@ pub(crate) async fn admin(cluster: &Cluster, line: &str) -> Value {
 
 /// The JSON output of a command, or all its output if it fails.
 pub(crate) async fn try_admin(cluster: &Cluster, line: &str) -> Result<Value, String> {
-    let line = format!("{line} --json -n {}", cluster.nodes[0].addresses.client);
+    try_admin_at(cluster, cluster.nodes[0].addresses.client, line).await
+}
+
+/// The same through another access point.
+pub(crate) async fn try_admin_at(
+    cluster: &Cluster,
+    access_point: SocketAddr,
+    line: &str,
+) -> Result<Value, String> {
+    let line = format!("{line} --json -n {access_point}");
     let arguments: Vec<&str> = line.split(' ').collect();
     let (status, output) =
         run_to_end(&released(LATEST, "bin/mqadmin"), &arguments, cluster.scratch.path(), CATCH_UP)
@@ -41,7 +51,10 @@ pub(crate) async fn try_admin(cluster: &Cluster, line: &str) -> Result<Value, St
     if !status.success() {
         return Err(output);
     }
-    serde_json::from_str(&output).map_err(|error| format!("{error}: {output}"))
+
+    // The output includes standard error.
+    let json: String = output.lines().skip_while(|line| line.starts_with("warning: ")).collect();
+    serde_json::from_str(&json).map_err(|error| format!("{error}: {output}"))
 }
 
 /// The files in a directory and below it.
