@@ -2,6 +2,7 @@
 
 pub(super) mod allocate;
 pub(super) mod dedup;
+mod forced_removal;
 pub(super) mod lite;
 mod local_time;
 pub(super) mod queue_counts;

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use super::{
     attributes,
     dedup::{self, DedupFlags},
-    lite, local_time, queue_counts,
+    forced_removal, lite, local_time, queue_counts,
     retention::{self, Preview},
 };
 use crate::{
@@ -335,6 +335,10 @@ impl DeleteTopic {
     }
 
     async fn retire(&self, session: &Session, broker: &BrokerName) -> Result<Report> {
+        if self.force {
+            forced_removal::warn(session, &self.topic, broker).await;
+        }
+
         let with = match self.force {
             true => " with the messages that it has there".to_owned(),
             false => match stored_on(session, &self.topic, broker).await {

@@ -65,6 +65,11 @@ impl Fanout {
         let spec = new.spec();
         response.created = known.is_none();
         response.differences = differences(&group_settings(&old.spec()), &group_settings(&spec));
+        if old.spec().fifo() && !spec.fifo() {
+            response.order_warning = format!(
+                "consumer group {name} stops being ordered, so it can get the messages of a message group in any order"
+            );
+        }
         response.group = Some(spec);
         Ok(response)
     }

@@ -103,6 +103,13 @@ impl Layout {
         }
     }
 
+    /// Marks these hosts as ordered, unless the change names their mark.
+    pub(super) fn mark_as_ordered(&mut self, hosts: &[BrokerName]) {
+        for name in hosts {
+            self.options.entry(name.clone()).or_default().order.get_or_insert(true);
+        }
+    }
+
     /// Fails if the feature level of a host is too low for its edited settings.
     pub(super) fn check_levels(&self) -> Result<(), Error> {
         for (name, counts) in &self.hosts.0 {

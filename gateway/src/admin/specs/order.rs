@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use proto::{
     BrokerName, Timestamp, Topic,
     acl::Actions,
-    admin::{Error, ListQueueConfigsRequest, TopicHost, TopicKeys, TopicOptions, error::Fate},
+    admin::{
+        Error, ListQueueConfigsRequest, TopicHost, TopicKeys, TopicOptions, TopicSpec, error::Fate,
+    },
     clock::wall_now,
     internal::{
         placement::{LEVEL, MAX_QUEUES},
@@ -68,7 +70,7 @@ pub(super) fn reassigned_hosts(
     target.read_queues =
         Some(stored.queues.get(to.as_str()).map_or(0, |it| it.read_queues).max(queues));
     target.permission = permission;
-    if options().any(TopicOptions::order) {
+    if is_marked(stored) {
         target.options.get_or_insert_default().order = Some(true);
     }
     Ok(from.iter().map(|it| host(&it.broker_name, 0)).chain([target]).collect())
@@ -93,27 +95,30 @@ impl Fanout {
     ) -> Result<String, Error> {
         let topic = change.new.name();
         let moves_keys = change.moves_keys() && change.moves_to.is_none();
-        let begins_to_spread = spreads_sends(change.new) && !spreads_sends(change.old);
         // A live move keeps the order by its own holds.
         let is_live_move =
             change.named.hosts.iter().flat_map(|it| &it.options).any(|it| it.migration.is_some());
-        if is_live_move || !moves_keys && !begins_to_spread {
+        let is_new = change.old.info.placement.is_empty();
+        if is_live_move || is_new {
             return Ok(String::new());
         }
-        let mut warnings = Vec::new();
-        if let Some(reason) = without_handover(change, layout).filter(|_| moves_keys) {
+
+        let mut warnings = Vec::from_iter(lost_order(change));
+        warnings.extend(lost_keys(change));
+        if !moves_keys {
+            return Ok(warnings.join("; "));
+        }
+
+        warnings.extend(undone_move(change));
+        if let Some(reason) = without_handover(change, layout) {
             warnings.push(format!(
                 "this change can reorder the messages of {topic}, because {reason}. To keep their order, {STOP_PRODUCERS}"
             ));
         }
-        match self.orderly_consumers(caller, change).await? {
-            None => {}
-            Some(consumers) if begins_to_spread => warnings.push(format!(
-                "{topic} {consumers}, but deduplication spreads its classic sends by key, which reorders them. To keep each in its queue, mark the topic as ordered (mqadmin updateTopic -o true)"
-            )),
-            Some(consumers) => warnings.push(format!(
+        if let Some(consumers) = self.orderly_consumers(caller, change).await? {
+            warnings.push(format!(
                 "{topic} {consumers}. Classic producers choose their own queues, so this change can reorder their messages. To keep the order, move the whole topic (mqadmin reassignTopic), or {STOP_PRODUCERS}"
-            )),
+            ));
         }
         Ok(warnings.join("; "))
     }
@@ -141,8 +146,7 @@ impl Fanout {
         let configs = lists.succeeded.into_iter().flat_map(|list| list.queues);
         let groups: BTreeSet<_> = configs.flat_map(|config| config.orderly_groups).collect();
         if groups.is_empty() {
-            let mut options = change.new.queues.values().filter_map(|it| it.options.as_ref());
-            return Ok(options.any(TopicOptions::order).then(|| "is marked as ordered".to_owned()));
+            return Ok(is_marked(change.new).then(|| "is marked as ordered".to_owned()));
         }
         let visible = groups
             .iter()
@@ -152,6 +156,62 @@ impl Fanout {
         names.extend((names.len() < groups.len()).then_some(more.as_str()));
         Ok(Some(format!("has classic orderly consumer groups ({})", names.join(", "))))
     }
+}
+
+/// Whether any of its broker groups marks the topic as ordered.
+pub(super) fn is_marked(topic: &StoredTopic) -> bool {
+    topic.queues.values().filter_map(|host| host.options.as_ref()).any(TopicOptions::order)
+}
+
+/// Whether the topic's deduplication relies on a mark that only a removed broker group had.
+pub(super) fn has_lost_mark(remaining: &StoredTopic) -> bool {
+    let named = TopicSpec::default();
+    let unchanged = RouteChange { old: remaining, new: remaining, named: &named, moves_to: None };
+    keeps_queue(remaining) == Some(true) && !unchanged.is_ordered()
+}
+
+/// `None` if the topic does not deduplicate.
+fn keeps_queue(topic: &StoredTopic) -> Option<bool> {
+    Some(topic.keys()?.deduplication.as_ref()?.keeps_queue)
+}
+
+/// No broker can see whether a producer uses a queue selector, so these warnings need no evidence.
+fn lost_order(change: RouteChange<'_>) -> Option<String> {
+    let topic = change.new.name();
+    if spreads_sends(change.new) && !spreads_sends(change.old) {
+        return Some(format!(
+            "deduplication spreads the classic sends of {topic} by key, which reorders those of producers with a queue selector. To keep each in its queue, mark the topic as ordered (mqadmin updateTopic -o true)"
+        ));
+    }
+
+    (is_marked(change.old) && !change.is_ordered()).then(|| {
+        format!("{topic} loses its mark as ordered, so later changes can reorder its messages")
+    })
+}
+
+/// A key is looked for where its send goes, and that depends on whether the topic is ordered.
+fn lost_keys(change: RouteChange<'_>) -> Option<String> {
+    let topic = change.new.name();
+    let is_rerouted = keeps_queue(change.old)? != keeps_queue(change.new)?;
+
+    (is_rerouted && change.old.info.placement.len() > 1).then(|| {
+        format!("classic sends of {topic} go to other broker groups than before, so repeats of the messages in its window may be stored again")
+    })
+}
+
+fn undone_move(change: RouteChange<'_>) -> Option<String> {
+    let topic = change.new.name();
+    let former = &change.old.keys()?.placement.as_ref()?.former;
+    let mut reopened: Vec<_> =
+        writable_queues(change.new).into_iter().map(|host| host.broker_name).collect();
+    reopened.retain(|name| former.iter().any(|queues| queues.broker_name == *name));
+
+    (!reopened.is_empty()).then(|| {
+        format!(
+            "this change reopens {topic} on {}, from where it was moved, which can reorder the messages of classic producers. To keep it closed there, name only its current broker group (mqadmin updateTopic -b)",
+            reopened.join(", ")
+        )
+    })
 }
 
 fn spreads_sends(topic: &StoredTopic) -> bool {

@@ -133,6 +133,13 @@ impl Fanout {
             !named.is_empty() && (is_placed || queues::is_internal(&topic))
         });
         self.write_all(caller, &writes, unreachable, mode).await?;
+        if let Some(to) = moves_to.filter(|_| !mode.dry_run) {
+            // The new queues hold only the consumer groups that their broker group knows to read the topic.
+            let node = Caller::this_node(caller.deadline);
+            if let Err(error) = self.copy_subscriptions(&node, Some(&topic), names, to).await {
+                tracing::debug!(%topic, ?error, "failed to copy subscriptions; the leaders will sync them");
+            }
+        }
         if !mode.dry_run && !order_warning.is_empty() {
             tracing::warn!(%topic, "{order_warning}");
         }
@@ -173,6 +180,9 @@ impl Fanout {
         let mut layout = self.layout(caller, topic, before, &names).await?;
         edits.iter().for_each(|(chosen, host)| layout.edit(chosen, host));
         layout.share_local_time(&versions.new_among(&names));
+        if order::is_marked(&layout.stored) {
+            layout.mark_as_ordered(&versions.new_among(&names));
+        }
         if !change.accepts.is_empty() {
             layout.accepts.clone_from(&change.accepts);
         }
@@ -212,7 +222,11 @@ impl Fanout {
         route: &TopicRoute,
         remaining: &[BrokerName],
     ) -> Result<(), Error> {
-        let layout = self.layout(caller, &route.topic, Some(route), remaining).await?;
+        let mut layout = self.layout(caller, &route.topic, Some(route), remaining).await?;
+        if order::has_lost_mark(&layout.stored) {
+            layout.mark_as_ordered(remaining);
+        }
+
         let version = next_version(route.version);
         let new = routed_with_keys(&layout, &TopicSpec::default(), None, version)?;
         let writes: Vec<_> = remaining.iter().map(|broker| layout.write(&new, broker)).collect();

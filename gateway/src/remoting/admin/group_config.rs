@@ -88,7 +88,7 @@ impl SubscriptionGroupConfig {
         &self.group_name
     }
 
-    /// As in RocketMQ, it replaces all fields, and edits the attributes.
+    /// As in RocketMQ, it replaces all fields, and edits the attributes. It never ends the order.
     pub(super) fn parse(mut self, before: &GroupSpec) -> Result<GroupSpec, Rejection> {
         let group = self.group_name.parse::<ConsumerGroup>()?.to_string();
         let retries = self.retry_max_times.map_or(Ok(RETRIES), u32::try_from);
@@ -100,9 +100,16 @@ impl SubscriptionGroupConfig {
                 "retryQueueNums={retry_queues} is not supported: a retry topic has one queue on each broker"
             )));
         }
+        // Tools send `false` also if their user has not named it.
+        if before.fifo() && self.consume_message_orderly == Some(false) {
+            return Err(Rejection::invalid(format!(
+                "consumer group {group} is ordered. Keep that with -o true (consumeMessageOrderly), or end it with RaftMQ's mqadmin updateSubGroup -o false"
+            )));
+        }
+
         let mut change = GroupSpec::default();
         change.group = group;
-        change.fifo = Some(self.consume_message_orderly.unwrap_or_default());
+        change.fifo = Some(self.consume_message_orderly.unwrap_or(before.fifo()));
         change.max_attempts = Some(retries + 1);
         change.backoff =
             Some(self.group_retry_policy.map_or(Ok(Default::default()), RetryPolicy::backoff)?);

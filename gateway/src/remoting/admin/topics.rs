@@ -119,8 +119,17 @@ async fn validate(
         Some("MULTI_TAG") => Some(true),
         Some(other) => return Err(refuse(format!("unknown topicFilterType {other}"))),
     };
-    options.order = Some(config.order.unwrap_or_default());
+    // Tools send `false` also if their user has not named it, and `updateTopicPerm` always does.
+    options.order = config.order.filter(|is_ordered| *is_ordered);
     options.sys_flag = Some(config.topic_sys_flag.unwrap_or_default());
+
+    let route = call.server.leaders.view().topic(&topic);
+    let broker = call.broker_group().await?;
+    let is_closed = route.is_some_and(|route| route.placement.contains(&(broker.clone(), 0)));
+    if is_closed && write > 0 {
+        check_not_moved(call, topic.as_str(), broker.as_str()).await?;
+    }
+
     // A new topic without a message type accepts all.
     let accepts = match changes.types {
         Some(types) => types,
@@ -130,7 +139,7 @@ async fn validate(
         },
     };
     let mut host = TopicHost::default();
-    host.broker_name = call.broker_group().await?.to_string();
+    host.broker_name = broker.to_string();
     host.read_queues = config.read_queue_nums;
     host.write_queues = Some(write);
     host.permission = Some(queues::permission(bits & READ != 0, bits & WRITE != 0).into());
@@ -143,6 +152,24 @@ async fn validate(
     change.hosts = vec![host];
     validate_topic(&change).map_err(Rejection::invalid)?;
     Ok(Some(change))
+}
+
+/// `updateTopic -c` reaches every broker group, and Apache's tools cannot show a warning.
+async fn check_not_moved(call: &mut Call, topic: &str, broker: &str) -> Result<(), Rejection> {
+    let hosts = queue_configs(call, topic).await?;
+    if hosts.iter().any(|host| host.broker_name == broker && has_moved_away(host)) {
+        return Err(Rejection::invalid(format!(
+            "topic {topic} was moved away from {broker}, and reopening it there can reorder its messages. Name its current broker with -b, or reopen it with RaftMQ's mqadmin"
+        )));
+    }
+    Ok(())
+}
+
+/// Whether `reassignTopic` has closed the topic on this broker group.
+pub(super) fn has_moved_away(host: &QueueConfig) -> bool {
+    let placement = host.keys.as_ref().and_then(|keys| keys.placement.as_ref());
+    let mut former = placement.into_iter().flat_map(|placement| &placement.former);
+    former.any(|queues| queues.broker_name == host.broker_name)
 }
 
 pub(super) async fn write(call: &mut Call, changes: Vec<TopicSpec>) -> Result<(), Rejection> {

@@ -12,7 +12,7 @@ use proto::{
     users::Permission,
 };
 
-use super::topics::{queue_configs, update_of};
+use super::topics::{has_moved_away, queue_configs, update_of};
 use crate::{
     remoting::call::{Call, Outcome, success},
     status::remoting::Rejection,
@@ -29,13 +29,13 @@ pub(in crate::remoting) async fn wipe(call: &mut Call) -> Outcome {
 }
 
 /// Also opens the topics that our `wipeWritePerm` closed. A topic that was made read-only by itself
-/// stays so.
+/// stays so, and one that has moved away stays closed.
 pub(in crate::remoting) async fn add(call: &mut Call) -> Outcome {
     let count = update_all(call, "AddWritePerm", |host| {
         let is_wiped = host.options.as_ref().is_some_and(TopicOptions::write_wiped);
         let mut request = if is_wiped { with_permission(host, true) } else { update_of(host) };
-        request.write_queues =
-            Some(host.last_write_queues).filter(|last| host.write_queues == 0 && *last > 0);
+        let reopens = host.write_queues == 0 && host.last_write_queues > 0 && !has_moved_away(host);
+        request.write_queues = reopens.then_some(host.last_write_queues);
         (is_wiped || request.write_queues.is_some()).then_some(request)
     });
     Ok(success().with("addTopicCount", count.await?))

@@ -3,6 +3,7 @@
 mod classic;
 mod counts;
 mod dedup;
+mod guarantees;
 mod handover;
 mod removal;
 mod starting;
