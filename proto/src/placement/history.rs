@@ -15,8 +15,9 @@ pub const MAX_EPOCHS: usize = 256;
 pub enum Arrival {
     /// Its message group came to its queue with the placement of this version.
     MessageGroup(u64),
-    /// The whole topic came here, and any earlier message may have the same order key.
-    Topic,
+    /// The whole topic came here, and the message's producer has chosen its queue. Earlier messages
+    /// of its message group may be in any queue of the placements below this version.
+    Topic(u64),
 }
 
 #[doc(hidden)]
@@ -156,20 +157,22 @@ impl PlacementHistory {
         offset: QueueOffset,
         message_group: u64,
     ) -> Option<Arrival> {
-        let mut arrival = None;
+        let mut newest = None;
         for (before, after) in self.unfinished(finished) {
             if offset < after.first_offset(queue) {
                 continue;
             }
-            if after.is_move {
-                return Some(Arrival::Topic);
+
+            let is_here =
+                |epoch: &Epoch| message_group != 0 && epoch.queue_of(message_group) == Some(queue);
+            if after.is_move && !is_here(after) {
+                return Some(Arrival::Topic(newest.unwrap_or(after.version)));
             }
-            let is_here = |epoch: &Epoch| epoch.queue_of(message_group) == Some(queue);
-            if arrival.is_none() && message_group != 0 && is_here(after) && !is_here(before) {
-                arrival = Some(Arrival::MessageGroup(after.version));
+            if after.is_move || is_here(after) && !is_here(before) {
+                newest.get_or_insert(after.version);
             }
         }
-        arrival
+        newest.map(Arrival::MessageGroup)
     }
 
     /// The placements with which a queue took over keys that may have to wait, newest first.

@@ -86,6 +86,17 @@ fn a_move_keeps_the_order_of_the_queues() {
 }
 
 #[test]
+fn after_a_move_only_a_placed_message_group_has_a_known_earlier_queue() {
+    let old = KeyPlacement::initial(hosts(&[2])).unwrap();
+    let history = history(&[&old, &old.moved("c", 1)], "c");
+    let arrival = |key| history.arrival(0, QueueId(0), QueueOffset(10), key);
+
+    assert_eq!(arrival(2), Some(Arrival::MessageGroup(1)));
+    assert_eq!(arrival(3), Some(Arrival::Topic(1)), "a classic producer chose its queue");
+    assert_eq!(arrival(0), Some(Arrival::Topic(1)), "it has no message group");
+}
+
+#[test]
 fn only_a_message_group_that_came_to_its_queue_waits() {
     let first = KeyPlacement::initial(hosts(&[1, 1])).unwrap();
     let second = first.changed(hosts(&[1]), 1).unwrap();

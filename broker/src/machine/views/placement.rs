@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::admin::{HandoverBacklog, HeldQueue};
+use proto::admin::{HandoverBacklog, HeldQueue, TopicOptions};
 use proto::placement_rpc::PlacementHistory;
+use proto::v2::MessageType;
 use proto::{ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic};
 
 use crate::machine::catalog::TopicState;
@@ -44,6 +45,44 @@ impl State {
                 .id(group)
                 .map_or(0, |id| self.catalog.groups.metadata(id).born),
         }
+    }
+
+    /// Whether the consumer group's settings or its locks show that it consumes in order.
+    pub(crate) fn is_ordered_group(&self, group: &ConsumerGroup, topic: &Topic) -> bool {
+        self.group(group).is_some_and(|config| config.fifo) || self.has_lock(group, topic)
+    }
+
+    /// Whether the consumer group's pulls wait for the topic's hand-overs; see decision 48.
+    pub(crate) fn pulls_in_order(&self, group: &ConsumerGroup, topic: &Topic) -> bool {
+        let is_held_subscriber = self.subscription(group, topic).is_some_and(|subscription| {
+            self.holds_subscribers(topic, subscription.finished_version())
+        });
+        is_held_subscriber || self.is_ordered_group(group, topic)
+    }
+
+    /// Whether the placements above version `finished` hold the pulls of every subscribed consumer
+    /// group. They do in an ordered topic, and after a move of the whole topic.
+    pub(crate) fn holds_subscribers(&self, topic: &Topic, finished: u64) -> bool {
+        let Some(history) = self.catalog.placement_history(topic) else { return false };
+
+        let is_fifo =
+            self.topic(topic).is_some_and(|known| known.config().accepts == [MessageType::Fifo]);
+        let is_marked = self.catalog.options_of_topic(topic).is_some_and(TopicOptions::order);
+        if is_fifo || is_marked {
+            return history.has_arrivals(finished);
+        }
+        history.epochs.iter().any(|epoch| epoch.is_move && epoch.version > finished)
+    }
+
+    /// The offset at which the placement of a message ends in its queue; `None` for the current one.
+    pub(crate) fn placement_end(
+        &self,
+        topic: &Topic,
+        queue: QueueId,
+        offset: QueueOffset,
+    ) -> Option<QueueOffset> {
+        let epochs = &self.catalog.placement_history(topic)?.epochs;
+        epochs.iter().map(|epoch| epoch.first_offset(queue)).find(|first| offset < *first)
     }
 
     /// Every topic that has a placement history.
@@ -144,7 +183,7 @@ impl State {
     }
 
     /// Whether a consumer group has a lock on a queue of the topic, even an expired one.
-    pub(crate) fn has_lock(&self, group: &ConsumerGroup, topic: &Topic) -> bool {
+    fn has_lock(&self, group: &ConsumerGroup, topic: &Topic) -> bool {
         let locked = |id| Locked {
             group: group.clone(),
             queue: Queue { topic: topic.clone(), id: QueueId(id) },

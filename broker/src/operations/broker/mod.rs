@@ -77,7 +77,7 @@ impl Broker {
         let quotas = Arc::new(QuotaOps::new(replica.clone(), catalog.clone()));
         let users = Arc::new(UserOps { replica: replica.clone(), view: view.clone() });
         let clients = Arc::new(ClientOps::new(replica.clone(), messages.clone(), catalog.clone()));
-        let handover = Arc::new(HandoverOps::new(replica.clone()));
+        let handover = Arc::new(HandoverOps::new(replica.clone(), clients.clone()));
         let timers = Arc::new(TimerOps {
             replica: replica.clone(),
             view: view.clone(),

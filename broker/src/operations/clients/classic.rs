@@ -147,6 +147,13 @@ impl ClientOps {
         Ok(false)
     }
 
+    /// Whether the group has members, and all of them broadcast. Only the leader knows any.
+    pub(crate) fn only_broadcasts(&self, group: &ConsumerGroup) -> bool {
+        let clients = self.classic.consumers(group.as_str());
+        let mut members = clients.iter().filter_map(|client| consumer(client, group.as_str()));
+        !clients.is_empty() && members.all(broadcasts)
+    }
+
     /// Refuses the pull of a push consumer if its group broadcasts, and may not.
     pub(crate) fn check_broadcasting(&self, group: &ConsumerGroup) -> Result<(), Error> {
         let broadcasting = || {

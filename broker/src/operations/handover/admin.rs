@@ -7,10 +7,10 @@ use proto::{ConsumerGroup, Topic};
 
 use super::HandoverOps;
 use crate::machine::{Command, FinishHandover, Rejection, State};
-use crate::replica::Error;
+use crate::replica::{Error, SubscriptionKey};
 
 impl HandoverOps {
-    /// Of the ordered consumer groups, and of those with orderly classic members.
+    /// Lists the held queues of consumer groups, and the backlogs that they wait for.
     pub(crate) async fn list(
         &self,
         topic: Option<&Topic>,
@@ -40,12 +40,15 @@ impl HandoverOps {
             }
         });
         for (group, topic) in readers {
+            let may_pull = self.may_pull(&group, &topic);
             self.view.read(|state| {
-                if state.group(&group).is_some_and(|it| it.fifo) || state.has_lock(&group, &topic) {
+                if state.is_ordered_group(&group, &topic)
+                    || may_pull && state.pulls_in_order(&group, &topic)
+                {
                     response.held.extend(self.held_queues(state, &group, &topic));
                 }
-                // An orderly consumer group may have no lock in the queues that it has left.
-                for mut backlog in state.handover_backlogs(&group, &topic) {
+                // The consumer group may be held in another broker group.
+                for mut backlog in self.backlogs(state, &group, &topic) {
                     backlog.topic = topic.to_string();
                     backlog.group = group.to_string();
                     backlog.broker_name = self.replica.name().to_string();
@@ -56,6 +59,15 @@ impl HandoverOps {
             });
         }
         Ok(response)
+    }
+
+    /// Whether a pull of the consumer group was held lately, or it has members whose pulls would be.
+    fn may_pull(&self, group: &ConsumerGroup, topic: &Topic) -> bool {
+        let key = SubscriptionKey { group: group.clone(), topic: topic.clone() };
+        let was_held = self.watches().contains_key(&key);
+        let has_members = !self.clients.classic.consumers(group.as_str()).is_empty();
+
+        (was_held || has_members) && !self.clients.only_broadcasts(group)
     }
 
     fn held_queues(&self, state: &State, group: &ConsumerGroup, topic: &Topic) -> Vec<HeldQueue> {

@@ -8,7 +8,7 @@ use commitlog::Bug;
 use proto::admin::HandoverBacklog;
 use proto::internal::placement::Arrival;
 use proto::placement_rpc::PlacementHistory;
-use proto::{BrokerName, ConsumerGroup, Queue, QueueId, QueueOffset, Topic};
+use proto::{BrokerName, ConsumerGroup, QueueId, QueueOffset, Topic};
 
 use super::HandoverOps;
 use crate::machine::{HandoverMark, State};
@@ -66,15 +66,23 @@ pub(crate) struct Gate {
 impl Gate {
     /// Whether a message must wait for messages in other queues.
     pub(crate) fn holds(&self, queue: QueueId, offset: QueueOffset, message_group: u64) -> bool {
-        let version = match self.history.arrival(self.finished, queue, offset, message_group) {
-            None => return false,
-            Some(Arrival::Topic) => return true,
-            Some(Arrival::MessageGroup(version)) => version,
+        let Some(arrival) = self.history.arrival(self.finished, queue, offset, message_group)
+        else {
+            return false;
+        };
+        let (Arrival::MessageGroup(version) | Arrival::Topic(version)) = arrival;
+
+        let may_have_earlier = |backlog: &HandoverBacklog| {
+            if backlog.message_groups.is_empty() {
+                matches!(arrival, Arrival::Topic(_)) || backlog.may_have(message_group)
+            } else {
+                backlog.message_groups.binary_search(&message_group).is_ok()
+            }
         };
         let blocks = |host: &BrokerName, backlog: &HandoverBacklog| {
             // Within a queue, a message group keeps its order anyway.
             let is_same_queue = backlog.queue_id == queue.0 && *host == self.own;
-            backlog.placement_version < version && !is_same_queue && backlog.may_have(message_group)
+            backlog.placement_version < version && !is_same_queue && may_have_earlier(backlog)
         };
         let mut reports = self.evidence.reports.iter();
         self.evidence.version < version
@@ -103,22 +111,24 @@ impl HandoverOps {
     }
 
     /// The first offset that a pull must not get yet. A pull cannot pass over a message, so a queue
-    /// that has gained keys waits as a whole. Orderly classic consumers are known by their locks.
+    /// that has gained keys waits as a whole.
     pub(crate) fn first_held(
         &self,
-        state: &State,
         group: &ConsumerGroup,
         topic: &Topic,
         queue: QueueId,
     ) -> Option<QueueOffset> {
-        let history = state.catalog.placement_history(topic)?;
-        let mark = state.handover_mark(group, topic);
-        let first = history.arrivals_in(mark.finished, queue).last()?.first_offset(queue);
-        let is_ordered = state.group(group).is_some_and(|config| config.fifo)
-            || state.lock_holder(group, &Queue { topic: topic.clone(), id: queue }).is_some();
-        if !is_ordered || Bug::B17.is_injected() {
+        let (first, mark) = self.view.read(|state| {
+            let history = state.catalog.placement_history(topic)?;
+            let mark = state.handover_mark(group, topic);
+            let first = history.arrivals_in(mark.finished, queue).last()?.first_offset(queue);
+            state.pulls_in_order(group, topic).then_some((first, mark))
+        })?;
+        // Broadcasting members commit no offsets, so their wait could never end.
+        if self.clients.only_broadcasts(group) || Bug::B17.is_injected() {
             return None;
         }
+
         if self.replica.is_leader() {
             self.watch(group, topic, mark);
         }

@@ -8,7 +8,8 @@
 //! 3. For one deduplication window, it looks for a gained key at the others first (`keys`).
 //! 4. It holds back the messages of a gained message group from an ordered consumer group (`gate`),
 //!    until the leaders report that the earlier ones are finished (`progress`). Once all are, it
-//!    commits `FinishHandover`, and asks no more.
+//!    commits `FinishHandover`, and asks no more. Messages that a classic consumer skips without a
+//!    commit are finished too (`skipped`).
 //!
 //! Decision 45 has the reasons.
 
@@ -17,6 +18,7 @@ pub(crate) mod confirm;
 mod gate;
 pub(crate) mod keys;
 pub(crate) mod progress;
+mod skipped;
 
 pub(crate) use gate::Gate;
 pub(crate) use keys::EarlierKey;
@@ -29,6 +31,7 @@ use proto::placement_rpc::{GetProgressRequest, Progress, ProgressQuery};
 use proto::{BrokerName, ConsumerGroup, Topic};
 
 use crate::machine::State;
+use crate::operations::clients::ClientOps;
 use crate::replica::{Error, PlacementError, Replica, View};
 
 /// A leader that takes longer is asked again in the next round.
@@ -40,6 +43,8 @@ const MAX_QUERIES: usize = 256;
 pub(crate) struct HandoverOps {
     replica: Arc<Replica>,
     view: View,
+    clients: Arc<ClientOps>,
+    skipped: Mutex<skipped::SkippedRuns>,
     /// Set once the node has a directory.
     pub(crate) peers: OnceLock<HandoverClient>,
     watches: Mutex<gate::Watches>,
@@ -47,10 +52,12 @@ pub(crate) struct HandoverOps {
 }
 
 impl HandoverOps {
-    pub(super) fn new(replica: Arc<Replica>) -> Self {
+    pub(super) fn new(replica: Arc<Replica>, clients: Arc<ClientOps>) -> Self {
         Self {
             view: replica.view.clone(),
             replica,
+            clients,
+            skipped: Mutex::default(),
             peers: OnceLock::new(),
             watches: Mutex::default(),
             former_keys: Mutex::default(),
@@ -59,6 +66,7 @@ impl HandoverOps {
 
     /// Forgets the state that only a leader keeps.
     pub(super) fn clear(&self) {
+        self.skipped_runs().clear();
         self.watches().clear();
         self.former_keys().clear();
         let metrics = &self.replica.metrics.placement;
@@ -85,7 +93,7 @@ impl HandoverOps {
                 progress.placement_version = placement_version(state, &topic);
                 progress
                     .backlogs
-                    .extend(group.iter().flat_map(|it| state.handover_backlogs(it, &topic)));
+                    .extend(group.iter().flat_map(|group| self.backlogs(state, group, &topic)));
                 progress
             }))
         };

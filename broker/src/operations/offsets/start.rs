@@ -42,7 +42,9 @@ impl OffsetOps {
             return Ok(None);
         }
         let since = self.view.read(|state| state.subscribed_since(group, topic));
-        if since.is_none() && !members.is_empty() {
+        // A hand-over must hold even a consumer that pulls before its first heartbeat.
+        let is_held = || self.view.read(|state| state.holds_subscribers(topic, 0));
+        if since.is_none() && (!members.is_empty() || is_held()) {
             self.subscribe(group, topic, deadline).await?;
         }
         let by_time = members.iter().any(|member| member.consume_from_where == FROM_TIMESTAMP);
@@ -58,6 +60,21 @@ impl OffsetOps {
             return Ok(None);
         }
         Ok(Some(self.view.queue_range(topic, *id)?.start))
+    }
+
+    /// Where a consumer with default settings has started, if its group has no offset in the queue.
+    pub(crate) async fn default_start(
+        &self,
+        group: &ConsumerGroup,
+        queue: &Queue,
+        deadline: Instant,
+    ) -> Result<QueueOffset, Error> {
+        if self.is_young(queue)? {
+            return Ok(QueueOffset(0));
+        }
+
+        let since = self.view.read(|state| state.subscribed_since(group, &queue.topic));
+        self.view.seek(&queue.topic, queue.id, since.unwrap_or_default(), deadline).await
     }
 
     /// For a pop from the end: gives the group an offset in each queue where it has none. That is 0

@@ -81,6 +81,7 @@ impl PullOps {
             if !is_future_retry && self.is_closed(&queue)?
                 || self.catalog.has_option(&request.group, |it| it.broadcast_disabled)
                 || self.has_conflict(request, source)
+                || self.may_have_skipped(&request.group, &queue, request.offset)
             {
                 return None;
             }
@@ -153,7 +154,13 @@ impl PullOps {
                         ..Response::default()
                     })));
                 };
-                state.open.insert(self.open_classic(request, queue, filter, Source::Leader)?)
+
+                let open = self.open_classic(request, queue.clone(), filter, Source::Leader)?;
+                let open = state.open.insert(open);
+                if self.may_have_skipped(&request.group, &queue, request.offset) {
+                    Box::pin(self.note_skipped(&open.pull, queue)).await;
+                }
+                open
             }
         };
         let mut pulled = match self.advance_pull(open, format).await? {

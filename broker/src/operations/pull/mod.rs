@@ -34,6 +34,7 @@ pub(crate) mod output;
 pub(crate) mod request;
 pub(crate) mod scan;
 mod served;
+mod skipped;
 mod source;
 pub(crate) mod task;
 

@@ -278,7 +278,7 @@ impl PullOps {
         Ok((protocol == Protocol::Classic).then_some(InvalidPullOffset::Reset { to: pull.offset }))
     }
 
-    async fn read(
+    pub(super) async fn read(
         self: &Arc<Self>,
         pull: &Pull,
         scan: ScanResult,

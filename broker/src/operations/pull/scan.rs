@@ -127,7 +127,7 @@ impl PullOps {
         Ok(resume_at.map(|to| Found::Misplaced(InvalidPullOffset::Reset { to })))
     }
 
-    fn scan_from(&self, pull: &Pull, max_bytes: u64) -> Result<Found, Error> {
+    pub(super) fn scan_from(&self, pull: &Pull, max_bytes: u64) -> Result<Found, Error> {
         let (hashes, most) = match &pull.filter {
             Filter::Tags(tags) => (tags.hashes(), pull.batch),
             Filter::Sql(_) => (None, MAX_MESSAGES_READ),
@@ -151,9 +151,7 @@ impl PullOps {
             // Beyond the read count, a queue looks as if it had nothing new.
             entries.clear();
         }
-        let first_held =
-            |state: &_| self.handover.first_held(state, &pull.group, &pull.topic, pull.queue);
-        if let Some(first) = self.view.read(first_held) {
+        if let Some(first) = self.handover.first_held(&pull.group, &pull.topic, pull.queue) {
             if first <= asked && !self.replica.is_leader() {
                 // Only the leader finds out when the hand-over ends.
                 return Err(self.replica.not_leader());

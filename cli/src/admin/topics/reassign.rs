@@ -62,7 +62,7 @@ impl Reassign {
             .line(format!("sends to {} go to {queues} queues on {broker}", self.topic));
         if !former.is_empty() {
             report = report.line(format!(
-                "earlier messages stay on {} until they expire; ordered consumers finish them first (see handoverStatus)",
+                "earlier messages stay on {} until they expire; ordered consumers, and all that pull, finish them first (see handoverStatus)",
                 former.join(", ")
             ));
         }

@@ -33,7 +33,7 @@ impl Client {
         client
     }
 
-    fn about(&self, code: i32, queue: u32) -> Frame {
+    pub(super) fn about(&self, code: i32, queue: u32) -> Frame {
         let frame = Frame::new(code).with("bname", &self.broker).with("topic", TOPIC);
         frame.with("consumerGroup", &self.group).with("queueId", queue)
     }

@@ -163,6 +163,36 @@ async fn an_operator_can_end_the_wait_for_a_broker_group_that_is_down() {
     cluster.finish().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_move_a_stuck_message_holds_only_its_message_group() {
+    let (cluster, producer, ledger) = start_ordered(1, A).await;
+    send(&producer, 0).await;
+    let mut first_round = hold(&ledger, MESSAGE_GROUPS).await;
+    let stuck = first_round.pop().expect("a message");
+    for message in &first_round {
+        ledger.ack(message).await.expect("acknowledged");
+    }
+    let stuck_group = stuck.message_group().expect("a message group");
+    producer.send(Message::new(TOPIC, "1").message_group(stuck_group)).await.expect("stored");
+
+    until_done(&cluster, &format!("reassignTopic -t {TOPIC} -b {B} --routeRefresh 0 --yes")).await;
+    until_route(&cluster, &[[2, 0, 6], [2, 2, 6]]).await;
+    send(&producer, 2).await;
+    let member = consumer(&cluster, "ledger").await;
+    let others = hold(&member, MESSAGE_GROUPS - 1).await;
+    assert!(others.iter().all(|message| message.message_group() != Some(stuck_group)));
+    assert_eq!(available(&member).await, 0);
+
+    ledger.ack(&stuck).await.expect("acknowledged");
+    for body in ["1", "2"] {
+        let next = hold(&member, 1).await;
+        assert_eq!(String::from_utf8_lossy(next[0].body()), body);
+        assert_eq!(next.len() + available(&member).await, 1);
+        member.ack(&next[0]).await.expect("acknowledged");
+    }
+    cluster.finish().await;
+}
+
 /// Locks the first two queues of a broker group, as an orderly consumer does.
 async fn orderly(cluster: &Cluster, broker: &str) -> Client {
     let mut client = Client::of(cluster, broker, "billing").await;

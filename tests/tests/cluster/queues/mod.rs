@@ -5,6 +5,7 @@ mod counts;
 mod dedup;
 mod guarantees;
 mod handover;
+mod held_pulls;
 mod removal;
 mod starting;
 

@@ -56,6 +56,10 @@ pub(crate) trait OrderedQueues: Queues {
     fn handover_room(&self) -> usize {
         0
     }
+    /// Whether these offsets hold the last messages that a queue took under an earlier placement.
+    fn ends_placement(&self, _queue: QueueId, _offsets: Range<QueueOffset>) -> bool {
+        false
+    }
 }
 
 /// The filter result and message group hash of the messages read so far, keyed by log position,
@@ -272,7 +276,11 @@ impl OrderedPlan {
             }
             evaluated = entry.offset.next();
         }
-        if evaluated.0 - to.0 >= MIN_DEFERRED_RUN && queues.shares_records() {
+        // A hand-over knows the message group only of a deferred message. An undelivered one would
+        // hold every message group that has left its queue.
+        let must_defer =
+            evaluated.0 - to.0 >= MIN_DEFERRED_RUN || queues.ends_placement(queue, to..evaluated);
+        if must_defer && queues.shares_records() {
             fresh.append(&mut passed);
             to = evaluated;
         }

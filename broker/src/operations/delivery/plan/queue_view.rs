@@ -1,5 +1,6 @@
 //! The view of the replicated state that the delivery planners read.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -137,6 +138,11 @@ impl OrderedQueues for QueueView<'_> {
 
     fn handover_room(&self) -> usize {
         MAX_HANDOVER_RECORDS.saturating_sub(self.state.in_flight_records(self.group))
+    }
+
+    fn ends_placement(&self, queue: QueueId, offsets: Range<QueueOffset>) -> bool {
+        let end = self.state.placement_end(self.topic, queue, offsets.start);
+        end.is_some_and(|end| end <= offsets.end)
     }
 
     fn is_held(&self, queue: QueueId, block: u64) -> bool {

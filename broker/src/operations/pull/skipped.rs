@@ -1,0 +1,89 @@
+//! Finds the messages that a classic consumer has skipped without a commit, so that a hand-over does
+//! not wait for them. `handover/skipped.rs` keeps the result.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use proto::{ConsumerGroup, Queue, QueueOffset};
+
+use super::PullOps;
+use super::output::Format;
+use super::scan::Found;
+use crate::operations::messages::Pull;
+use crate::replica::{Error, RESPONSE_BYTES};
+
+/// How long one pull searches. The next one continues the search.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl PullOps {
+    /// Whether a pull from `offset` may show that a hand-over waits for skipped messages.
+    pub(super) fn may_have_skipped(
+        &self,
+        group: &ConsumerGroup,
+        queue: &Queue,
+        offset: QueueOffset,
+    ) -> bool {
+        let Queue { topic, id } = queue;
+        self.view.read(|state| {
+            if state.catalog.placement_history(topic).is_none()
+                || state.subscribed_since(group, topic).is_none()
+            {
+                return false;
+            }
+
+            // Without a commit, every pull counts: the lowest shows where the consumer has started.
+            let has_commit = state.committed_offset(group, topic, *id).is_some();
+            let next = state.next_offset(group, topic, *id);
+            state.placement_end(topic, *id, next).is_some_and(|end| end <= offset || !has_commit)
+        })
+    }
+
+    /// Looks for the first message that the consumer has pulled, but not committed.
+    pub(super) async fn note_skipped(self: &Arc<Self>, pull: &Pull, queue: Queue) {
+        let mut run = self.handover.skipped_run(&pull.group, &queue, &pull.filter, pull.offset);
+        let deadline = pull.deadline.min(Instant::now() + SEARCH_TIMEOUT);
+        let mut probe = Pull { offset: run.end, batch: 1, deadline, ..pull.clone() };
+
+        if !run.has_commit()
+            && let Ok(start) = self.offsets.default_start(&pull.group, &queue, deadline).await
+        {
+            probe.offset = probe.offset.max(start.min(run.lowest_pull));
+        }
+        if let Err(error) = self.skip_filtered(&mut probe, pull.offset).await {
+            tracing::debug!(%queue, %error, "failed to find skipped messages; the next pull retries");
+        }
+
+        run.end = probe.offset.min(pull.offset);
+        self.handover.put_skipped_run(probe.group, queue, run);
+    }
+
+    /// Advances the probe until a message matches its filter, or until it has reached `end`.
+    async fn skip_filtered(
+        self: &Arc<Self>,
+        probe: &mut Pull,
+        end: QueueOffset,
+    ) -> Result<(), Error> {
+        // Keeps the last fetched block cached.
+        let mut _block;
+        while probe.offset < end && Instant::now() < probe.deadline {
+            let scan = match self.scan_from(probe, RESPONSE_BYTES) {
+                Ok(Found::Entries(scan)) => scan,
+                Ok(Found::Nothing | Found::PendingReset | Found::Misplaced(_)) => break,
+                Err(Error::NotCached(key)) => {
+                    _block = self.view.fetch(key, probe.deadline).await?;
+                    continue;
+                }
+                Err(error) => return Err(error),
+            };
+
+            let pulled = self.read(probe, scan, Format::ClassicMessages, RESPONSE_BYTES).await?;
+            if let Some((offset, _)) = pulled.delivered.first() {
+                probe.offset = *offset;
+                break;
+            }
+            probe.offset = pulled.next;
+            tokio::task::consume_budget().await;
+        }
+        Ok(())
+    }
+}
