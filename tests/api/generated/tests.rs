@@ -470,3 +470,5 @@ const _: () = { fn f() -> bool { tests::scale::is_timed() } };
 const _: () = { fn f(a0: std::time::Duration) -> std::time::Duration { tests::scale::time_limit(a0) } };
 const _: () = { fn f(a0: tests::cluster::ClusterBuilder) -> impl Future<Output = tests::security::Secured> { <tests::security::Secured>::lay_out(a0) } };
 const _: () = { fn f(a0: tests::cluster::ClusterBuilder, a1: &[&str]) -> impl Future<Output = tests::security::Secured> { <tests::security::Secured>::start(a0, a1) } };
+const _: () = { fn f(a0: &tests::object_store::ObjectStore, a1: &str) -> std::path::PathBuf { <tests::object_store::ObjectStore>::directory_of(a0, a1) } };
+const _: () = { fn f() { let _: &str = const { tests::rocketmq::BROKER_ADDRESS }; } };
