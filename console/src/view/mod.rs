@@ -21,7 +21,11 @@ use crate::{
     locale::{self, Language},
 };
 
-#[allow(unused_qualifications, reason = "in the code that build.rs generates")]
+#[allow(
+    elided_lifetimes_in_paths,
+    unused_qualifications,
+    reason = "in the code that build.rs generates"
+)]
 static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
     let mut environment = Environment::new();
     environment.set_auto_escape_callback(|_| AutoEscape::Html);
