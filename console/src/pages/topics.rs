@@ -9,6 +9,8 @@ use proto::{
         DescribeTopicRequest, ListConnectionsRequest, ListStatsRequest, ListTopicsRequest,
         QueueInfo, TopicInfo,
     },
+    queues::can_write,
+    v2::Permission,
 };
 
 use super::{FULL_WIDTH, clients, stats};
@@ -35,6 +37,7 @@ fn row(topic: &TopicInfo, totals: Option<&Value>) -> Value {
         name => name(topic),
         types => format::message_types(&config.accepts).join(", "),
         permission => format::permission(config.permission),
+        is_writable => can_write(Permission::try_from(config.permission).unwrap_or_default()),
         queues => topic.placement.iter().map(|place| u64::from(place.queues)).sum::<u64>(),
         brokers => topic.placement.iter().map(|place| &place.broker_name).collect::<Value>(),
         has_default_retention => topic.retention_ms == 0,
