@@ -12,7 +12,7 @@ use tests::{Cluster, eventually};
 
 use crate::check::copy_directory;
 use crate::check::level_9::{assert_held, receive_all};
-use crate::check::two_groups::{DIRECTORY, Expected, await_routes, plan, tier_url};
+use crate::check::two_groups::{DIRECTORY, Expected, STANDBY_ID, await_routes, plan, tier_url};
 use crate::level_9::{assert_has_records, record_send};
 use crate::steps::{LATEST, admin, message, released, send, try_admin_at};
 
@@ -60,7 +60,7 @@ async fn fail_over(cluster: &mut Cluster) {
     // The standby first starts as today's broker, which must not join.
     let voter = cluster.nodes[0].clone();
     voter.pause();
-    let standby = cluster.newcomer_with(2, &[("raft.standby", "true")]);
+    let standby = cluster.newcomer_with(STANDBY_ID, &[("raft.standby", "true")]);
     standby.kill();
     if standby.directory().exists() {
         standby.wipe();
