@@ -92,7 +92,16 @@ async fn new_queues_are_not_read_before_the_read_count_is_raised() {
 
     admin(&cluster, &format!("updateTopic -t {TOPIC} -r 4")).await;
     assert_eq!(consume(&billing, 10).await.len(), 10);
-    assert_eq!(classic.consume(2).await.len(), 5);
+
+    // In a FIFO topic, a classic consumer group finishes the old queues first.
+    assert_eq!(classic.consume(2).await.len(), 0);
+    assert_eq!(classic.consume(0).await, ["early-0-0"]);
+    assert_eq!(classic.consume(1).await, ["early-1-0"]);
+    eventually("the new queue is delivered", DRAIN, async || {
+        let found = classic.consume(2).await;
+        if found.len() == 5 { Ok(()) } else { Err(format!("{found:?}")) }
+    })
+    .await;
     cluster.finish().await;
 }
 

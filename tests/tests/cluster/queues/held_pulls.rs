@@ -30,7 +30,7 @@ async fn reassign(cluster: &Cluster, old: &mut Client) -> Client {
 async fn assert_held(cluster: &Cluster, new: &mut Client) {
     assert_eq!(new.pull(0, 0).await.code, PULL_NOT_FOUND);
 
-    let status = admin(cluster, "handoverStatus -g billing").await;
+    let status = admin(cluster, &format!("handoverStatus -t {TOPIC} -g billing")).await;
     assert_eq!(status["held"][0]["broker"], B, "{status}");
     assert_eq!(status["waiting_for"][0]["broker"], A, "{status}");
 }
