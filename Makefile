@@ -88,8 +88,9 @@ test-tutorials: release packages-clients ## the tutorials in docs/develop (ONLY=
 	@.ci/packages tutorials
 	tests/tutorials/run "$(RELEASE)" "$(TARGET)/tutorials" $(ONLY:%=-k %)
 
-jepsen: programs packages-faults ## seven minutes of fault runs
+jepsen: programs packages-faults ## nine minutes of fault runs, with one round of the mixed operator run
 	@"$(PROGRAMS)/jepsen" ci --store "$(TARGET)/jepsen"
+	@"$(PROGRAMS)/jepsen" operator --nemesis mixed --store "$(TARGET)/jepsen-operator"
 
 jepsen-short: programs packages-faults ## three short fault runs, as in CI
 	@"$(PROGRAMS)/jepsen" ci --short --store "$(TARGET)/jepsen"

@@ -320,15 +320,17 @@ impl Remoting {
         request: Frame,
         resolution: Resolution,
     ) -> Result<(), Failure> {
-        let verdict = match resolution {
-            Resolution::Commit => COMMIT,
-            Resolution::Rollback => ROLLBACK,
-            Resolution::Undecided => 0,
-        };
-        let request =
-            request.with("producerGroup", PRODUCER_GROUP).with("commitOrRollback", verdict);
-        self.connections.ok(at, request).await.map(drop)
+        self.connections.ok(at, with_resolution(request, resolution)).await.map(drop)
     }
+}
+
+fn with_resolution(request: Frame, resolution: Resolution) -> Frame {
+    let verdict = match resolution {
+        Resolution::Commit => COMMIT,
+        Resolution::Rollback => ROLLBACK,
+        Resolution::Undecided => 0,
+    };
+    request.with("producerGroup", PRODUCER_GROUP).with("commitOrRollback", verdict)
 }
 
 /// The properties of a message.
@@ -344,22 +346,24 @@ fn text(id: Message, more: &[(&str, &str)]) -> String {
 
 /// The body of a batch: see [`proto::remoting::send::Envelope::batch`].
 fn batch(ids: &[Message], more: &[(&str, &str)]) -> Bytes {
-    const FIXED_BYTES: u32 = 22;
     let mut out = Vec::new();
     for id in ids {
-        let body = body_of(*id);
-        let text = text(*id, more);
-        let body_length = u32::try_from(body.len()).expect("a small body");
-        let text_length = u16::try_from(text.len()).expect("few properties");
-        out.put_u32(FIXED_BYTES + body_length + u32::from(text_length));
-        // Magic, CRC and flag.
-        out.put_bytes(0, 12);
-        out.put_u32(body_length);
-        out.put_slice(&body);
-        out.put_u16(text_length);
-        out.put_slice(text.as_bytes());
+        push_to_batch(&mut out, &body_of(*id), &text(*id, more));
     }
     out.into()
+}
+
+fn push_to_batch(out: &mut Vec<u8>, body: &[u8], text: &str) {
+    const FIXED_BYTES: u32 = 22;
+    let body_length = u32::try_from(body.len()).expect("a small body");
+    let text_length = u16::try_from(text.len()).expect("few properties");
+    out.put_u32(FIXED_BYTES + body_length + u32::from(text_length));
+    // Magic, CRC and flag.
+    out.put_bytes(0, 12);
+    out.put_u32(body_length);
+    out.put_slice(body);
+    out.put_u16(text_length);
+    out.put_slice(text.as_bytes());
 }
 
 fn number(response: &Frame, field: &str) -> Result<u64, Failure> {

@@ -3,7 +3,7 @@
 //! An acknowledged message may leave its queue only through a deletion that reports the messages it
 //! deletes: the run is too short for retention, and a majority never runs out of disk. A consumer
 //! group must receive every message from its starting position on: the run has no filters or
-//! resets.
+//! resets. The mixed run has both, so [`super::ledger`] accounts for its messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -11,6 +11,7 @@ use std::fmt;
 use serde::Serialize;
 
 use super::history::{Action, Event, Line, Mode, Outcome, Protocol};
+use super::ledger::{Entry, Fate};
 use crate::checker::Validity;
 use crate::history::Message;
 
@@ -21,7 +22,7 @@ const MAX_EXAMPLES: usize = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-enum Kind {
+pub(super) enum Kind {
     /// An acknowledged message is in no queue at the end.
     Lost,
     /// A consumer group never got a message.
@@ -34,6 +35,8 @@ enum Kind {
     Overtaken,
     /// A message that was sent again is stored twice.
     Duplicate,
+    /// A message was delivered although it was rolled back, recalled, purged or filtered out.
+    Unexpected,
     Panic,
 }
 
@@ -54,6 +57,9 @@ pub(crate) struct Verdict {
     doubts: Vec<String>,
     acknowledged: BTreeMap<Protocol, usize>,
     actions: BTreeMap<Action, usize>,
+    /// In a mixed run, the fates of the acknowledged sends, counted once for each consumer group.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) ledger: BTreeMap<Fate, usize>,
 }
 
 /// An acknowledged send.
@@ -120,6 +126,15 @@ impl<'a> Facts<'a> {
                         Outcome::Failed(_) => {}
                     }
                 }
+                Event::Ledger(Entry::Send(send)) => {
+                    if !facts.attempted.insert(send.id) {
+                        facts.repeated.insert(send.id);
+                    }
+                    if send.outcome == Outcome::Ok {
+                        *verdict.acknowledged.entry(send.protocol).or_default() += 1;
+                    }
+                }
+                Event::Ledger(_) => {}
                 Event::Consumer { group, topic, mode } => {
                     facts.consumers.push((group, topic, *mode));
                     facts.of(group);
@@ -142,7 +157,7 @@ impl<'a> Facts<'a> {
                     }
                 }
                 Event::Panic { node, line } => verdict.add(Kind::Panic, node, vec![line.clone()]),
-                Event::Incomplete { why } => verdict.doubts.push(why.clone()),
+                Event::Incomplete { why } => verdict.doubt(why.clone()),
             }
         }
         facts
@@ -173,7 +188,7 @@ impl<'a> Facts<'a> {
     fn must_deliver(&self, sent: &Sent, mode: Mode, progress: &Progress) -> bool {
         match mode {
             // A deletion that is not forced waits for these.
-            Mode::Pop | Mode::Ordered | Mode::Clustering => {
+            Mode::Pop | Mode::Ordered | Mode::Clustering | Mode::Orderly { .. } => {
                 progress.started_ms.is_some_and(|it| it < sent.began_ms)
             }
             // The brokers do not know how far these have read.
@@ -206,7 +221,7 @@ pub(super) fn check(history: &[Line], required: &[Action]) -> Verdict {
         let unsent = progress.delivered.difference(&facts.attempted).map(ToString::to_string);
         let unreadable = std::iter::repeat_n("an unreadable body".to_owned(), progress.corrupt);
         verdict.add(Kind::Corrupt, group, unsent.chain(unreadable).collect());
-        if mode == Mode::Ordered {
+        if mode.is_ordered() {
             verdict.add(
                 Kind::Overtaken,
                 group,
@@ -217,7 +232,7 @@ pub(super) fn check(history: &[Line], required: &[Action]) -> Verdict {
             verdict.add(Kind::Duplicate, topic, twice.map(ToString::to_string).collect());
         }
         if progress.started_ms.is_none() || !progress.is_drained {
-            verdict.doubts.push(format!("{group} did not read to the end"));
+            verdict.doubt(format!("{group} did not read to the end"));
             continue;
         }
         let missing = facts.missing(group, topic, mode);
@@ -229,42 +244,54 @@ pub(super) fn check(history: &[Line], required: &[Action]) -> Verdict {
     }
     for protocol in [Protocol::Grpc, Protocol::Remoting] {
         if verdict.acknowledged.get(&protocol).is_none_or(|count| *count < MIN_SENDS) {
-            verdict.doubts.push(format!("fewer than {MIN_SENDS} sends over {protocol:?}"));
+            verdict.doubt(format!("fewer than {MIN_SENDS} sends over {protocol:?}"));
         }
     }
-    for action in required.iter().filter(|action| !verdict.actions.contains_key(action)) {
-        verdict.doubts.push(format!("no {action:?} succeeded"));
+    for action in required {
+        if !verdict.actions.contains_key(action) {
+            verdict.doubt(format!("no {action:?} succeeded"));
+        }
     }
     if required.contains(&Action::Retire) && !facts.sent.iter().any(|it| facts.is_deleted(it)) {
-        verdict.doubts.push("no message was read from the retired broker group".to_owned());
-    }
-    if !verdict.anomalies.is_empty() {
-        verdict.valid = Validity::Invalid;
-    } else if !verdict.doubts.is_empty() {
-        verdict.valid = Validity::Unknown;
+        verdict.doubt("no message was read from the retired broker group".to_owned());
     }
     verdict
 }
 
 impl Verdict {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             valid: Validity::Valid,
             anomalies: Vec::new(),
             doubts: Vec::new(),
             acknowledged: BTreeMap::new(),
             actions: BTreeMap::new(),
+            ledger: BTreeMap::new(),
         }
     }
 
     /// Adds an anomaly, unless there are no cases.
-    fn add(&mut self, kind: Kind, subject: &str, mut cases: Vec<String>) {
+    pub(super) fn add(&mut self, kind: Kind, subject: &str, mut cases: Vec<String>) {
         let subject = subject.to_owned();
         let count = cases.len();
         cases.truncate(MAX_EXAMPLES);
         if count > 0 {
             self.anomalies.push(Anomaly { kind, subject, count, examples: cases });
+            self.valid = Validity::Invalid;
         }
+    }
+
+    /// Makes the run inconclusive, unless it has an anomaly.
+    pub(super) fn doubt(&mut self, why: String) {
+        self.doubts.push(why);
+        if self.valid == Validity::Valid {
+            self.valid = Validity::Unknown;
+        }
+    }
+
+    #[cfg(test)]
+    pub(super) fn kinds(&self) -> Vec<Kind> {
+        self.anomalies.iter().map(|anomaly| anomaly.kind).collect()
     }
 }
 
@@ -272,6 +299,9 @@ impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { valid, acknowledged, actions, .. } = self;
         writeln!(f, "{valid:?}: acknowledged {acknowledged:?}; applied {actions:?}")?;
+        if !self.ledger.is_empty() {
+            writeln!(f, "  ledger: {:?}", self.ledger)?;
+        }
         for Anomaly { kind, subject, count, examples } in &self.anomalies {
             writeln!(f, "  {kind:?}, {subject}: {count}, such as {}", examples[0])?;
         }

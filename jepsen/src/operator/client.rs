@@ -101,5 +101,5 @@ pub(super) fn message_queue(queue: &Queue) -> v2::MessageQueue {
 
 pub(super) fn identify(received: &[v2::Message]) -> Pulled {
     let messages: Vec<_> = received.iter().filter_map(|it| body::message(&it.body)).collect();
-    Pulled { corrupt: received.len() - messages.len(), messages, next: 0 }
+    Pulled { corrupt: received.len() - messages.len(), messages, ..Pulled::default() }
 }

@@ -8,12 +8,14 @@ use proto::v2;
 use tokio::time::sleep;
 
 use super::client::{Client, identify, message_queue};
+use super::failures::{Failures, MAX_RETRIES};
 use super::history::{Event, History, Mode, Protocol};
+use super::ledger::Entry;
 use super::stage::{Stage, Stages};
-use crate::client::Failure;
-use crate::client::routed::Pulled;
+use crate::client::routed::{Pulled, retry_topic};
 use crate::client::rpc::{duration, resource};
-use crate::history::Queue;
+use crate::client::{Failure, body};
+use crate::history::{Message, Queue};
 
 /// Long enough that messages reach a new queue before the consumer does.
 const ROUTE_LIFETIME: Duration = Duration::from_secs(8);
@@ -25,6 +27,8 @@ const INVISIBLE: Duration = Duration::from_secs(4);
 /// A group is drained after this long without a message or an error. It exceeds [`INVISIBLE`], so
 /// that the messages of a lost response have been redelivered.
 const QUIET: Duration = Duration::from_secs(7);
+/// The same for a group that fails messages. It also covers a dead letter's redrive.
+const QUIET_WITH_FAILURES: Duration = Duration::from_secs(15);
 const RECEIVE_BATCH: i32 = 32;
 /// Requests for one queue in one pass.
 const MAX_BATCHES: usize = 64;
@@ -50,6 +54,9 @@ pub(super) struct Consumer<'a> {
     /// Where the next pull of each queue starts.
     offsets: BTreeMap<Queue, u64>,
     committed: BTreeMap<Queue, u64>,
+    /// The only tag that it subscribes to.
+    tag: Option<&'static str>,
+    failures: Option<Failures>,
 }
 
 impl<'a> Consumer<'a> {
@@ -62,7 +69,7 @@ impl<'a> Consumer<'a> {
     ) -> Self {
         let protocol = match mode {
             Mode::Pop | Mode::Ordered => Protocol::Grpc,
-            Mode::Clustering | Mode::FinalRead => Protocol::Remoting,
+            Mode::Clustering | Mode::Orderly { .. } | Mode::FinalRead => Protocol::Remoting,
             Mode::Broadcast(protocol) => protocol,
         };
         history.record(Event::Consumer { group: group.clone(), topic, mode });
@@ -76,7 +83,22 @@ impl<'a> Consumer<'a> {
             route: None,
             offsets: BTreeMap::new(),
             committed: BTreeMap::new(),
+            tag: None,
+            failures: None,
         }
+    }
+
+    pub(super) fn with_filter(mut self, tag: &'static str) -> Self {
+        self.history.record(Event::Ledger(Entry::Filter { group: self.group.clone(), tag }));
+        if let Client::Remoting(client) = &mut self.client {
+            client.subscribe(tag);
+        }
+        Self { tag: Some(tag), ..self }
+    }
+
+    /// Fails some messages. Such a message counts as delivered only once it has been processed.
+    pub(super) fn with_failures(self) -> Self {
+        Self { failures: Some(Failures::default()), ..self }
     }
 
     /// Reads until the group is drained.
@@ -84,6 +106,7 @@ impl<'a> Consumer<'a> {
         if let Presence::From(stage) = presence {
             stages.reached(stage).await;
         }
+        let quiet = if self.failures.is_some() { QUIET_WITH_FAILURES } else { QUIET };
         let mut has_started = false;
         let mut quiet_since = None;
         loop {
@@ -104,7 +127,7 @@ impl<'a> Consumer<'a> {
             }
             if !is_draining || read != Some(0) {
                 quiet_since = None;
-            } else if began - *quiet_since.get_or_insert(began) > QUIET {
+            } else if began - *quiet_since.get_or_insert(began) > quiet {
                 self.history.record(Event::Drained { group: self.group });
                 return;
             }
@@ -143,13 +166,21 @@ impl<'a> Consumer<'a> {
 
     async fn rebalance(&mut self) -> Result<(), Failure> {
         let since = Instant::now();
-        let queues = self.client.route(self.topic).await?.readable;
+        let mut queues = self.client.route(self.topic).await?.readable;
+        if self.failures.is_some() && self.mode.commits() {
+            // The retry topic has one queue in each broker group.
+            let first_queues = queues.iter().filter(|queue| queue.id == 0).cloned();
+            let retries =
+                first_queues.map(|queue| Queue { topic: retry_topic(&self.group), ..queue });
+            queues.extend(retries.collect::<Vec<_>>());
+        }
+
         if let Client::Remoting(client) = &mut self.client
             && self.mode != Mode::FinalRead
         {
-            client.heartbeat(&self.group, self.topic, self.mode != Mode::Clustering).await?;
+            client.heartbeat(&self.group, self.topic, !self.mode.commits()).await?;
         }
-        if self.mode == Mode::Clustering {
+        if self.mode.commits() {
             self.offsets.retain(|queue, _| queues.contains(queue));
         }
         self.route = Some((queues, since));
@@ -157,6 +188,12 @@ impl<'a> Consumer<'a> {
     }
 
     async fn read(&mut self, queue: &Queue) -> Result<usize, Failure> {
+        if let Client::Remoting(client) = &mut self.client
+            && self.mode == (Mode::Orderly { locks: true })
+        {
+            client.lock(&self.group, queue).await?;
+        }
+
         let mut total = 0;
         for _ in 0..MAX_BATCHES {
             let count = match self.mode.pops() {
@@ -171,22 +208,39 @@ impl<'a> Consumer<'a> {
         Ok(total)
     }
 
-    async fn pop(&self, queue: &Queue) -> Result<usize, Failure> {
+    async fn pop(&mut self, queue: &Queue) -> Result<usize, Failure> {
         let Client::Grpc(rpc) = &self.client else { unreachable!("pops use gRPC") };
+        let rpc = rpc.clone();
+        let filter = |tag: &str| v2::FilterExpression {
+            r#type: v2::FilterType::Tag.into(),
+            expression: tag.to_owned(),
+        };
         let request = v2::ReceiveMessageRequest {
             group: Some(resource(&self.group)),
             message_queue: Some(message_queue(queue)),
+            filter_expression: self.tag.map(filter),
             batch_size: RECEIVE_BATCH,
             invisible_duration: Some(duration(INVISIBLE)),
             ..Default::default()
         };
-        let received = rpc.receive(request, Duration::ZERO).await?;
-        let count = self.deliver(None, identify(&received));
+        let mut received = rpc.receive(request, Duration::ZERO).await?;
+        let count = received.len();
+
+        // A failed message is not acknowledged, so it returns after its invisible duration.
+        received.retain(|message| {
+            let failed = body::message(&message.body).filter(|id| self.fails(*id));
+            if let Some(id) = failed {
+                self.record_failure(id);
+            }
+            failed.is_none()
+        });
+
+        let processed = self.deliver(None, identify(&received));
         let entries = received.into_iter().filter_map(|it| it.system_properties).map(|it| {
             let receipt_handle = it.receipt_handle.unwrap_or_default();
             v2::AckMessageEntry { message_id: it.message_id, receipt_handle, ..Default::default() }
         });
-        if count > 0 {
+        if processed > 0 {
             // A message whose ack fails is redelivered.
             rpc.ack(&self.group, self.topic, entries.collect()).await?;
         }
@@ -196,24 +250,55 @@ impl<'a> Consumer<'a> {
     async fn pull(&mut self, queue: &Queue) -> Result<usize, Failure> {
         let offset = match (self.offsets.get(queue), &mut self.client) {
             (Some(offset), _) => *offset,
-            (None, Client::Remoting(client)) if self.mode == Mode::Clustering => {
+            (None, Client::Remoting(client)) if self.mode.commits() => {
                 client.initial_offset(&self.group, queue).await?
             }
             (None, _) => 0,
         };
         self.offsets.insert(queue.clone(), offset);
-        let pulled = self.client.pull(&self.group, queue, offset).await?;
+        let mut pulled = self.client.pull(&self.group, queue, offset).await?;
         let next = pulled.next;
-        let count = self.deliver(Some(queue.broker.clone()), pulled);
+        let failed = self.send_back_failures(queue, &mut pulled).await?;
+        let count = failed + self.deliver(Some(queue.broker.clone()), pulled);
         self.offsets.insert(queue.clone(), next);
         if let Client::Remoting(client) = &mut self.client
-            && self.mode == Mode::Clustering
+            && self.mode.commits()
             && self.committed.get(queue) != Some(&next)
         {
             client.commit(&self.group, queue, next).await?;
             self.committed.insert(queue.clone(), next);
         }
         Ok(count)
+    }
+
+    /// Takes the messages that fail out of `pulled`, and returns their number.
+    async fn send_back_failures(
+        &mut self,
+        queue: &Queue,
+        pulled: &mut Pulled,
+    ) -> Result<usize, Failure> {
+        let failed: Vec<_> = pulled.messages.extract_if(.., |id| self.fails(*id)).collect();
+        for id in &failed {
+            let Client::Remoting(client) = &mut self.client else {
+                unreachable!("gRPC consumers with failures pop")
+            };
+            client.send_back(&self.group, queue, pulled.tickets[id], MAX_RETRIES).await?;
+            self.record_failure(*id);
+        }
+        Ok(failed.len())
+    }
+
+    fn fails(&self, id: Message) -> bool {
+        self.failures.as_ref().is_some_and(|failures| failures.is_due(id))
+    }
+
+    fn record_failure(&mut self, id: Message) {
+        let attempt = self.failures.get_or_insert_default().count(id);
+        self.history.record(Event::Ledger(Entry::Failed {
+            group: self.group.clone(),
+            id,
+            attempt,
+        }));
     }
 
     fn deliver(&self, broker: Option<String>, Pulled { messages, corrupt, .. }: Pulled) -> usize {

@@ -9,6 +9,8 @@ use std::time::Instant;
 use anyhow::{Context, Result};
 use serde::Serialize;
 
+use super::ledger::Entry;
+use crate::client::Failure;
 use crate::history::Message;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -38,6 +40,16 @@ pub(super) enum Action {
     Export,
     Import,
     Rejoin,
+    Partition,
+    /// The request of Apache's `updateTopic`.
+    ApacheUpdate,
+    Purge,
+    Resend,
+    Redrive,
+    Resolve,
+    Replay,
+    /// A command that must not affect any message.
+    Maintain,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -50,6 +62,16 @@ pub(super) enum Outcome {
     Failed(String),
 }
 
+impl Outcome {
+    pub(super) fn of<T>(result: &Result<T, Failure>) -> Self {
+        match result {
+            Ok(_) => Self::Ok,
+            Err(refusal @ Failure::Rejected { .. }) => Self::Refused(refusal.to_string()),
+            Err(failure) => Self::Failed(failure.to_string()),
+        }
+    }
+}
+
 /// How a consumer reads, which decides the messages that it must get.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -60,6 +82,9 @@ pub(super) enum Mode {
     Ordered,
     /// Pulls and commits over remoting, with the default starting position.
     Clustering,
+    /// The same, in a topic whose order it relies on. An orderly listener locks each queue before it
+    /// pulls, and a lite pull consumer does not.
+    Orderly { locks: bool },
     /// Pulls each queue from its beginning, and stores its offsets locally.
     Broadcast(Protocol),
     /// Reads every queue from its beginning at the end of the run.
@@ -69,6 +94,14 @@ pub(super) enum Mode {
 impl Mode {
     pub(super) fn pops(self) -> bool {
         matches!(self, Self::Pop | Self::Ordered)
+    }
+
+    pub(super) fn commits(self) -> bool {
+        matches!(self, Self::Clustering | Self::Orderly { .. })
+    }
+
+    pub(super) fn is_ordered(self) -> bool {
+        matches!(self, Self::Ordered | Self::Orderly { .. })
     }
 }
 
@@ -118,6 +151,7 @@ pub(super) enum Event {
     Incomplete {
         why: String,
     },
+    Ledger(Entry),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -151,6 +185,18 @@ impl History {
 
     pub(super) fn record(&self, event: Event) {
         self.lines().push(Line { ms: self.now_ms(), event });
+    }
+
+    /// Records an action of a nemesis that deletes no topic.
+    pub(super) fn record_action(&self, action: Action, what: String, outcome: Outcome) {
+        self.record(Event::Nemesis { action, what, deletes: Vec::new(), outcome });
+    }
+
+    /// Records a step if it has failed. The history up to it is still checked.
+    pub(super) fn note(&self, step: Result<()>) {
+        if let Err(error) = step {
+            self.record(Event::Incomplete { why: format!("{error:#}") });
+        }
     }
 
     pub(super) fn lines(&self) -> MutexGuard<'_, Vec<Line>> {

@@ -19,6 +19,9 @@ pub(crate) enum Nemesis {
     Placement,
     /// Switches to a standby region and back, and fails over twice. Runs alone.
     Regions,
+    /// Mixes deduplication, transactions, recalls, purges, retries and order with changes and
+    /// partitions, and accounts for every acknowledged send. Runs alone.
+    Mixed,
 }
 
 #[derive(Debug, Args)]

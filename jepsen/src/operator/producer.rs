@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::client::Client;
 use super::history::{Event, History, Outcome, Protocol};
-use crate::client::{Failure, body};
+use crate::client::body;
 use crate::history::{Message, Queue};
 
 /// The default of `pollNameServerInterval`, and the gRPC clients' refresh interval.
@@ -64,11 +64,7 @@ impl Producer {
         let queue = &queues[self.sends as usize % queues.len()];
         let id = Message::new(self.number, nth);
         let began_ms = history.now_ms();
-        let outcome = match self.client.send(queue, id, body::of(id, body_bytes)).await {
-            Ok(()) => Outcome::Ok,
-            Err(refusal @ Failure::Rejected { .. }) => Outcome::Refused(refusal.to_string()),
-            Err(failure) => Outcome::Failed(failure.to_string()),
-        };
+        let outcome = Outcome::of(&self.client.send(queue, id, body::of(id, body_bytes)).await);
         let is_acknowledged = outcome == Outcome::Ok;
         let Self { topic, protocol, .. } = *self;
         history.record(Event::Send { id, topic, protocol, began_ms, outcome });

@@ -18,6 +18,7 @@ use super::check::{Verdict, check};
 use super::consumer::{Consumer, Presence};
 use super::disks;
 use super::history::{Action, Event, History, Mode, Protocol};
+use super::mixed;
 use super::mqadmin::Mqadmin;
 use super::options::{Nemesis, Options};
 use super::placement::{self, EVENTS, LEDGER};
@@ -81,10 +82,13 @@ const MESSAGE_GROUPS: usize = 16;
 
 /// Runs in the current namespaces, and writes the history, the logs and the verdict into `dir`.
 pub(crate) async fn run(options: &Options, id: &str, seed: u64, dir: &Path) -> Result<Verdict> {
-    let runs_alone = options.has(Nemesis::Placement) || options.has(Nemesis::Regions);
-    ensure!(!runs_alone || options.has_one(), "the nemeses placement and regions run alone");
+    let runs_alone = [Nemesis::Placement, Nemesis::Regions, Nemesis::Mixed]
+        .into_iter()
+        .any(|nemesis| options.has(nemesis));
+    ensure!(!runs_alone || options.has_one(), "the nemeses placement, regions and mixed run alone");
     let bug = options.bug.iter().map(|bug| ("fault.bug", bug.as_str()));
-    let settings = SETTINGS.into_iter().chain(bug);
+    let mixed_settings = mixed::SETTINGS.into_iter().filter(|_| options.has(Nemesis::Mixed));
+    let settings = SETTINGS.into_iter().chain(mixed_settings).chain(bug);
     let layout = ClusterConfig {
         nodes: REPLICAS,
         nameservers: 1,
@@ -135,6 +139,7 @@ pub(crate) async fn run(options: &Options, id: &str, seed: u64, dir: &Path) -> R
     let session = Session {
         options,
         seed,
+        dir,
         cluster: &cluster,
         second: &second,
         nameserver,
@@ -159,7 +164,11 @@ pub(crate) async fn run(options: &Options, id: &str, seed: u64, dir: &Path) -> R
     }
     history.write(&dir.join("history.jsonl"))?;
     finished?;
-    let verdict = check(&history.lines(), &required_actions(options));
+    let verdict = if options.has(Nemesis::Mixed) {
+        mixed::check(&history.lines())
+    } else {
+        check(&history.lines(), &required_actions(options))
+    };
     let path = dir.join(VERDICT);
     fs::write(&path, serde_json::to_vec_pretty(&verdict)?)
         .with_context(|| path.display().to_string())?;
@@ -189,6 +198,7 @@ fn required_actions(options: &Options) -> Vec<Action> {
 struct Session<'a> {
     options: &'a Options,
     seed: u64,
+    dir: &'a Path,
     cluster: &'a Arc<Cluster>,
     second: &'a Member,
     nameserver: SocketAddr,
@@ -200,6 +210,17 @@ struct Session<'a> {
 
 impl Session<'_> {
     async fn run(&self) -> Result<()> {
+        if self.options.has(Nemesis::Mixed) {
+            let site = mixed::Site {
+                cluster: self.cluster,
+                second: self.second,
+                mqadmin: &self.mqadmin,
+                scratch: self.dir,
+            };
+            let time = Duration::from_secs(self.options.time);
+            return Box::pin(mixed::run(site, self.seed, time)).await;
+        }
+
         match &self.regions {
             Some(regions) => regions.create().await?,
             None if self.options.has(Nemesis::Placement) => {
@@ -212,7 +233,7 @@ impl Session<'_> {
             self.stages.advance(Stage::Draining);
         };
         let disrupting = async {
-            self.note(self.disrupt().await);
+            self.history.note(self.disrupt().await);
             self.stages.advance(Stage::Ending);
         };
         let consuming = async {
@@ -228,13 +249,6 @@ impl Session<'_> {
         };
         tokio::join!(producing, Box::pin(disrupting), consuming);
         Ok(())
-    }
-
-    /// Records a failed step. The history up to it is still checked.
-    fn note(&self, step: Result<()>) {
-        if let Err(error) = step {
-            self.history.record(Event::Incomplete { why: format!("{error:#}") });
-        }
     }
 
     async fn produce(&self) {
@@ -293,12 +307,14 @@ impl Session<'_> {
         let for_disks = StdRng::from_rng(&mut random);
         let operating = async {
             if self.options.has(Nemesis::Queues) {
-                self.note(queues::operate(&self.mqadmin, &self.stages, for_queues, until).await);
+                self.history
+                    .note(queues::operate(&self.mqadmin, &self.stages, for_queues, until).await);
             }
         };
         let injecting = async {
             if self.options.has(Nemesis::Disks) {
-                self.note(disks::inject(self.cluster, self.history, for_disks, until).await);
+                self.history
+                    .note(disks::inject(self.cluster, self.history, for_disks, until).await);
             }
         };
         tokio::join!(operating, injecting);

@@ -1,4 +1,4 @@
-//! The operator run passes on today's binaries, and finds the messages that 7ab3c98 loses.
+//! The operator run passes on today's binaries, and finds the messages that releases lose.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -68,4 +68,15 @@ async fn they_do_without_the_holds_and_without_the_window() {
     let broker = program("broker");
     assert_anomalies(&broker, "placement --bug B17", &["overtaken"]).await;
     assert_anomalies(&broker, "placement --bug B24", &["duplicate"]).await;
+}
+
+#[tokio::test]
+async fn every_send_is_accounted_for_when_the_features_are_mixed() {
+    assert_anomalies(&program("broker"), "mixed --time 150", &[]).await;
+}
+
+#[tokio::test]
+async fn d30c201_loses_repeats_and_reorders_messages_when_the_features_are_mixed() {
+    let broker = released("d30c201", "bin/broker");
+    assert_anomalies(&broker, "mixed", &["duplicate", "lost", "overtaken", "skipped"]).await;
 }

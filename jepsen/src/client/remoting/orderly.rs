@@ -13,9 +13,9 @@ use super::locks::Lock;
 use super::{Remoting, malformed};
 use crate::client::Failure;
 use crate::client::parameters::RECEIVE_BATCH;
-use crate::history::{Delivery, Key, Response};
+use crate::history::{Delivery, Key, Queue, Response};
 
-const LOCK: i32 = 41;
+pub(super) const LOCK: i32 = 41;
 const UNLOCK: i32 = 42;
 /// Maximum number of locks in doubt that are tracked; older ones expire on the server.
 const MAX_IN_DOUBT: usize = 16;
@@ -57,8 +57,7 @@ impl Remoting {
         self.locks.attempts += 1;
         let lock = Lock { key, number: self.locks.attempts };
         let response = self.change_lock(at, LOCK, group, &lock).await?;
-        let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
-        if !body["lockOKMQSet"].as_array().ok_or_else(|| malformed("lockOKMQSet"))?.is_empty() {
+        if is_granted(&response)? {
             self.locks.held = Some(lock);
             return Ok(());
         }
@@ -93,12 +92,22 @@ impl Remoting {
     }
 
     fn lock_request(&self, code: i32, group: &str, lock: &Lock) -> Frame {
-        let queue = self.queue(lock.key);
-        let body = json!({
-            "consumerGroup": group,
-            "clientId": format!("{}-{}", self.id, lock.number),
-            "mqSet": [{ "topic": queue.topic, "brokerName": queue.broker, "queueId": queue.id }],
-        });
-        Frame::new(code).with_body(body.to_string())
+        let client = format!("{}-{}", self.id, lock.number);
+        lock_frame(code, group, &client, self.queue(lock.key))
     }
+}
+
+pub(super) fn lock_frame(code: i32, group: &str, client: &str, queue: &Queue) -> Frame {
+    let body = json!({
+        "consumerGroup": group,
+        "clientId": client,
+        "mqSet": [{ "topic": queue.topic, "brokerName": queue.broker, "queueId": queue.id }],
+    });
+    Frame::new(code).with_body(body.to_string())
+}
+
+pub(super) fn is_granted(response: &Frame) -> Result<bool, Failure> {
+    let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
+    let granted = body["lockOKMQSet"].as_array().ok_or_else(|| malformed("lockOKMQSet"))?;
+    Ok(!granted.is_empty())
 }

@@ -25,6 +25,18 @@ pub(super) fn read(mut input: &[u8]) -> (Vec<Entry>, Vec<String>) {
     (entries, corrupt)
 }
 
+/// The ticket of each intact message, by which a consumer sends it back.
+#[cfg(feature = "suite")]
+pub(super) fn tickets(mut input: &[u8]) -> impl Iterator<Item = (crate::Message, u64)> {
+    const TICKET_AT: usize = 28;
+    let records = std::iter::from_fn(move || {
+        let ticket = input.get(TICKET_AT..)?.try_get_u64().ok()?;
+        let (_, body) = next(&mut input)?;
+        Some(body::message(body).map(|id| (id, ticket)))
+    });
+    records.flatten()
+}
+
 /// Takes a record off `input`, and returns its queue offset and its body.
 fn next<'a>(input: &mut &'a [u8]) -> Option<(u64, &'a [u8])> {
     const QUEUE_OFFSET_AT: usize = 20;

@@ -1,29 +1,35 @@
 //! A classic client that finds brokers through routes and sends the Java client's requests.
 
+mod producing;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use bytes::Bytes;
-use proto::clock::wall_now;
 use proto::remoting::Frame;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::mpsc;
 
 use super::connections::Connections;
+use super::orderly::{LOCK, is_granted, lock_frame};
 use super::{
-    HAS_SUBSCRIPTION, HEARTBEAT, MAX_OFFSET, PRODUCER_GROUP, PULL, PULL_NOT_FOUND,
-    PULL_OFFSET_MOVED, QUERY_NOT_FOUND, QUERY_OFFSET, SEND, UPDATE_OFFSET, malformed, number,
-    records, text,
+    HAS_SUBSCRIPTION, HEARTBEAT, MAX_OFFSET, PULL, PULL_NOT_FOUND, PULL_OFFSET_MOVED,
+    QUERY_NOT_FOUND, QUERY_OFFSET, UPDATE_OFFSET, malformed, number, records,
 };
-use crate::client::Failure;
+use crate::client::{Failure, TransactionCheck};
 use crate::history::{Message, Queue};
 
+const UPDATE_TOPIC: i32 = 17;
+const SEND_BACK: i32 = 36;
 const ROUTE: i32 = 105;
+/// The broker has passed over messages that are not for this consumer group.
+const PULL_RETRY_IMMEDIATELY: i32 = 20;
 /// Bits of a route's `perm`.
 const WRITE: u32 = 2;
 const READ: u32 = 4;
 const PULL_BATCH: u32 = 32;
+/// One second, with the default levels.
+const RETRY_DELAY_LEVEL: u32 = 1;
 
 /// The queues of a topic that clients may use.
 #[derive(Debug, Default)]
@@ -38,6 +44,15 @@ pub(crate) struct Pulled {
     pub(crate) messages: Vec<Message>,
     pub(crate) corrupt: usize,
     pub(crate) next: u64,
+    /// Only classic pulls have tickets.
+    pub(crate) tickets: BTreeMap<Message, u64>,
+}
+
+/// The handles in the response to a send. Each is empty if the message is of another kind.
+#[derive(Debug, Default)]
+pub(crate) struct Receipt {
+    pub(crate) transaction: String,
+    pub(crate) recall_handle: String,
 }
 
 #[derive(Deserialize)]
@@ -70,17 +85,37 @@ pub(crate) struct Routed {
     /// The address of broker id 0 in each broker group of the latest route.
     masters: BTreeMap<String, SocketAddr>,
     connections: Connections,
+    /// The tag expression of its heartbeats and pulls.
+    subscription: &'static str,
 }
 
 impl Routed {
     pub(crate) fn new(nameserver: SocketAddr, id: &str) -> Self {
-        // It sends no transactions, so it gets no checks.
-        let connections = Connections::new(mpsc::channel(1).0);
-        Self { id: id.to_owned(), nameserver, masters: BTreeMap::new(), connections }
+        // It joins no producer group, so it gets no checks.
+        Self::with_checks(nameserver, id, mpsc::channel(1).0)
+    }
+
+    pub(crate) fn with_checks(
+        nameserver: SocketAddr,
+        id: &str,
+        checks: mpsc::Sender<TransactionCheck>,
+    ) -> Self {
+        let connections = Connections::new(checks);
+        Self {
+            id: id.to_owned(),
+            nameserver,
+            masters: BTreeMap::new(),
+            connections,
+            subscription: "*",
+        }
+    }
+
+    pub(crate) fn subscribe(&mut self, tags: &'static str) {
+        self.subscription = tags;
     }
 
     pub(crate) fn disconnect(&mut self) {
-        *self = Self::new(self.nameserver, &self.id);
+        *self = Self { subscription: self.subscription, ..Self::new(self.nameserver, &self.id) };
     }
 
     pub(crate) async fn route(&mut self, topic: &str) -> Result<Route, Failure> {
@@ -110,35 +145,21 @@ impl Routed {
         topic: &str,
         broadcasts: bool,
     ) -> Result<(), Failure> {
+        let subscription =
+            json!({ "topic": topic, "subString": self.subscription, "subVersion": 1 });
         let consumer = json!({
             "groupName": group,
             "consumeType": "CONSUME_PASSIVELY",
             "consumeFromWhere":
                 if broadcasts { "CONSUME_FROM_FIRST_OFFSET" } else { "CONSUME_FROM_LAST_OFFSET" },
             "messageModel": if broadcasts { "BROADCASTING" } else { "CLUSTERING" },
-            "subscriptionDataSet": [{ "topic": topic, "subString": "*", "subVersion": 1 }],
+            "subscriptionDataSet": [subscription],
         });
         let body = json!({ "clientID": self.id, "consumerDataSet": [consumer] }).to_string();
         for master in self.masters.values() {
             self.connections.ok(*master, Frame::new(HEARTBEAT).with_body(body.clone())).await?;
         }
         Ok(())
-    }
-
-    pub(crate) async fn send(
-        &mut self,
-        queue: &Queue,
-        id: Message,
-        body: Bytes,
-    ) -> Result<(), Failure> {
-        let request = Frame::new(SEND)
-            .with("a", PRODUCER_GROUP)
-            .with("b", &queue.topic)
-            .with("e", queue.id)
-            .with("g", wall_now().0)
-            .with("i", text(id, &[]))
-            .with("n", &queue.broker);
-        self.call(queue, request.with_body(body), &[]).await.map(drop)
     }
 
     pub(crate) async fn pull(
@@ -152,11 +173,18 @@ impl Routed {
             .with("maxMsgNums", PULL_BATCH)
             .with("sysFlag", HAS_SUBSCRIPTION)
             .with("expressionType", "TAG")
-            .with("subscription", "*");
-        let response = self.call(queue, request, &[PULL_NOT_FOUND, PULL_OFFSET_MOVED]).await?;
+            .with("subscription", self.subscription);
+        let empty = [PULL_NOT_FOUND, PULL_RETRY_IMMEDIATELY, PULL_OFFSET_MOVED];
+        let response = self.call(queue, request, &empty).await?;
         let (entries, corrupt) = records::read(&response.body);
         let messages = entries.into_iter().map(|entry| entry.id).collect();
-        Ok(Pulled { messages, corrupt: corrupt.len(), next: number(&response, "nextBeginOffset")? })
+        let tickets = records::tickets(&response.body).collect();
+        Ok(Pulled {
+            messages,
+            tickets,
+            corrupt: corrupt.len(),
+            next: number(&response, "nextBeginOffset")?,
+        })
     }
 
     /// Where a consumer with `CONSUME_FROM_LAST_OFFSET` starts: at the offset that the broker
@@ -184,18 +212,73 @@ impl Routed {
         self.call(queue, request, &[]).await.map(drop)
     }
 
+    /// Takes or renews the lock of a queue.
+    pub(crate) async fn lock(&mut self, group: &str, queue: &Queue) -> Result<(), Failure> {
+        let request = lock_frame(LOCK, group, &self.id, queue);
+        if is_granted(&self.call(queue, request, &[]).await?)? {
+            Ok(())
+        } else {
+            Err(Failure::NotDone { code: 0, message: "the queue is locked".into() })
+        }
+    }
+
+    /// Returns a failed message, which becomes a retry or a dead letter.
+    pub(crate) async fn send_back(
+        &mut self,
+        group: &str,
+        queue: &Queue,
+        ticket: u64,
+        max_retries: u32,
+    ) -> Result<(), Failure> {
+        let request = Frame::new(SEND_BACK)
+            .with("group", group)
+            .with("bname", &queue.broker)
+            .with("offset", ticket)
+            .with("delayLevel", RETRY_DELAY_LEVEL)
+            .with("maxReconsumeTimes", max_retries);
+        self.call(queue, request, &[]).await.map(drop)
+    }
+
+    /// Sends the request of Apache's `updateTopic -b BROKER -r QUEUES -w QUEUES`, which carries the
+    /// default of each flag that the operator has omitted.
+    pub(crate) async fn update_topic(
+        &mut self,
+        topic: &str,
+        broker: &str,
+        queues: u32,
+    ) -> Result<(), Failure> {
+        let request = Frame::new(UPDATE_TOPIC)
+            .with("topic", topic)
+            .with("readQueueNums", queues)
+            .with("writeQueueNums", queues)
+            .with("perm", READ | WRITE)
+            .with("topicFilterType", "SINGLE_TAG")
+            .with("topicSysFlag", 0)
+            .with("order", false);
+
+        self.route(topic).await?;
+        self.connections.ok(self.master(broker)?, request).await.map(drop)
+    }
+
     async fn call(
         &mut self,
         queue: &Queue,
         request: Frame,
         results: &[i32],
     ) -> Result<Frame, Failure> {
-        let Some(master) = self.masters.get(&queue.broker) else {
-            let message = format!("the route has no master for {}", queue.broker);
-            return Err(Failure::NotDone { code: 0, message });
-        };
-        self.connections.call(*master, request, results).await
+        self.connections.call(self.master(&queue.broker)?, request, results).await
     }
+
+    fn master(&self, broker: &str) -> Result<SocketAddr, Failure> {
+        self.masters.get(broker).copied().ok_or_else(|| Failure::NotDone {
+            code: 0,
+            message: format!("the route has no master for {broker}"),
+        })
+    }
+}
+
+pub(crate) fn retry_topic(group: &str) -> String {
+    format!("%RETRY%{group}")
 }
 
 fn on_queue(code: i32, group: &str, Queue { topic, broker, id }: &Queue) -> Frame {

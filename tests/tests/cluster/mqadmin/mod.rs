@@ -9,6 +9,7 @@ mod import_metadata;
 mod local_cluster;
 mod manual;
 mod messages;
+mod mixed_run;
 mod reports;
 mod retention;
 mod shell;
