@@ -16,7 +16,8 @@ pub mod import {
 /// The placement of message groups and deduplication keys.
 pub mod placement {
     pub use crate::placement::{
-        dedup::{DEFAULT_MAX_KEYS, DEFAULT_WINDOW_MS, DedupRule, Identity},
+        dedup::{DEFAULT_MAX_KEYS, DEFAULT_WINDOW_MS, DedupRule, EXACT_KEYS_LEVEL, Identity},
+        digests::Digests,
         history::{Arrival, MAX_EPOCHS},
         table::{LEVEL, MAX_QUEUES, writable},
     };

@@ -9,7 +9,7 @@ use super::status;
 use crate::machine::base::level;
 use crate::monitoring::{REMOTING, Rpc};
 use crate::operations::Broker;
-use crate::operations::send::{Destination, QueueSends, SendOutcome, StoredSend};
+use crate::operations::send::{Destination, QueueSends, SendOutcome, StoredSend, Waiting};
 use crate::replica::{Bound, Error, ErrorOutcome};
 
 /// A queue's id as the client knows it, and as it is stored. They differ in a static topic.
@@ -33,9 +33,7 @@ pub(super) async fn store_batch(
     deadline: Instant,
 ) -> Result<classic::Response, Error> {
     let queue = broker.catalog.physical_queue(named.clone())?;
-    let found = broker.send.find_destination(&queue, batch.create_queues, deadline).await;
-    let mut destination = found?;
-    broker.send.prepare_keys(&mut destination, &batch.sends, deadline).await?;
+    let destination = broker.send.find_destination(&queue, batch.create_queues, deadline).await?;
     let client = batch.client_id.parse::<ClientId>().ok();
     let sends = batch.sends.into_iter().map(|send| {
         let mut wrapped = RoundSend::default();
@@ -43,7 +41,7 @@ pub(super) async fn store_batch(
         (client.clone(), wrapped)
     });
     let queues = vec![QueueSends { destination, sends: sends.collect() }];
-    let outcomes = broker.send.store_classic(queues, deadline).await;
+    let outcomes = broker.send.store_classic(queues, Waiting::Allowed, deadline).await;
     let groups = ticket_groups(broker, &outcomes);
     let result = batch_result(outcomes, QueueIds { named: named.id, physical: queue.id })?;
     let queues = result.queue_ids.into_iter().map(|id| classic::Queue { id, ..Default::default() });
@@ -79,6 +77,9 @@ fn locate(broker: &Broker, named: &Queue) -> Option<(Destination, QueueIds)> {
     }
     let queue = broker.catalog.physical_queue(named.clone()).ok()?;
     let destination = broker.send.destination(&queue).ok()?;
+    if broker.send.always_waits(&destination) {
+        return None;
+    }
     Some((destination, QueueIds { named: named.id, physical: queue.id }))
 }
 
@@ -110,7 +111,8 @@ pub(super) async fn store_round(
     if queues.is_empty() {
         return result;
     }
-    let mut outcomes = broker.send.store_classic(queues, deadline).await.into_iter();
+    let mut outcomes =
+        broker.send.store_classic(queues, Waiting::Never, deadline).await.into_iter();
     let took = start.elapsed();
     let ok = status::ok().code;
     for batch in taken {

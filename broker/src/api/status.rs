@@ -94,7 +94,7 @@ fn code(error: &Error) -> Code {
         Error::NothingToRecall => Code::MessageNotFound,
         Error::NoClientId => Code::ClientIdRequired,
         Error::TopicNotFound(_) => Code::TopicNotFound,
-        Error::NoDedupKey { .. } => Code::IllegalMessageKey,
+        Error::NoDedupKey { .. } | Error::KeyConflict { .. } => Code::IllegalMessageKey,
         Error::MixedMessageGroups => Code::IllegalMessageGroup,
         Error::NotWritable(_)
         | Error::NotReadable(_)
@@ -200,6 +200,7 @@ fn rejection_code(rejection: Rejection) -> Code {
         // Transient: capacity frees up as timers fire.
         Rejection::TooManyTimers { .. } => Code::TooManyRequests,
         Rejection::TooManyKeys { .. } => Code::TooManyRequests,
+        Rejection::KeyConflict { .. } => Code::IllegalMessageKey,
         // Access points send these again.
         Rejection::TopicChanged | Rejection::KeyInTransaction => Code::HaNotAvailable,
         Rejection::Lite(LiteRejection::NotLite) => Code::IllegalTopic,

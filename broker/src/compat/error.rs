@@ -68,6 +68,7 @@ released_enum! {
         Current::LogicalQueueElsewhere(queue) => Self::NotWritable(queue.topic),
         Current::Placement(_) => Self::ClosedHere,
         Current::NoDedupKey { .. } => Self::BadSetting { field: "message", why: "has no dedup key" },
+        Current::KeyConflict { .. } => Self::BadSetting { field: "message", why: "has a known key and another body" },
         Current::NotDrained(pending) => Self::Rejected(not_drained(&pending)),
         error @ (Current::Tier(_) | Current::NotCached(_)) => Self::Store { reason: error.to_string() },
     }

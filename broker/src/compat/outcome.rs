@@ -42,6 +42,7 @@ released_enum! {
     }
     newer {
         CurrentOutcome::Deduplicated(_) => Self::Done,
+        CurrentOutcome::CommittedRepeat { .. } => Self::TransactionEnded { repeated: false },
     }
 }
 
@@ -81,6 +82,7 @@ released_enum! {
         CurrentRejection::NeedsMessage => Self::BadPick,
         CurrentRejection::TopicChanged
         | CurrentRejection::TooManyKeys { .. }
+        | CurrentRejection::KeyConflict { .. }
         | CurrentRejection::KeyInTransaction => Self::TopicNotWritable,
     }
 }

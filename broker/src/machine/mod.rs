@@ -67,8 +67,10 @@ pub(crate) use locks::commands::QueueLocks;
 pub(crate) use offsets::commands::{CommitOffset, FollowReset, ResetOffsets, ResetTo};
 pub(crate) use offsets::keys::RestorePoint;
 pub(crate) use placement::commands::{
-    ConfirmPlacement, DedupKey, ExpireKeys, FinishHandover, PlacedSend, Sends,
+    ConfirmPlacement, DedupKey, ExpireKeys, FinishHandover, KeyMode, KeyedSend, PlacedSend,
+    RecordPurge, Sends,
 };
+pub(crate) use placement::repeats::KeyLookup;
 pub(crate) use pop::commands::{Pick, Pop, Redelivery};
 pub(crate) use pop::fifo_commands::{FifoFresh, FifoPick, FifoRedelivery, PopFifo};
 pub(crate) use queues::commands::{Append, AppendManyKeys, NewMessage};
@@ -77,6 +79,7 @@ pub(crate) use queues::keys::consume_queue::Checksum;
 pub(crate) use queues::keys::key_window::KeyRecord;
 pub(crate) use queues::keys::retained::LiveRefs;
 pub(crate) use queues::keys::retry::Retry;
+pub(crate) use queues::keys::send_key::SendKey;
 pub(crate) use retention::commands::{Expire, Reference, Relocate, RelocatedMessage};
 pub(crate) use state::replicated::State;
 pub(crate) use subscriptions::commands::{

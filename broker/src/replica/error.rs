@@ -216,6 +216,11 @@ pub(crate) enum Error {
     Placement(#[from] PlacementError),
     #[error("topic {topic} deduplicates by {key}, which the message does not have")]
     NoDedupKey { topic: Topic, key: String },
+    #[error(
+        "message {message_id} was not stored: topic {topic} knows its key with another body, and \
+         has dedup_refuse_conflicts set"
+    )]
+    KeyConflict { topic: Topic, message_id: String },
 }
 
 /// Why this broker group cannot take a send now. An access point sends it again, to its owner.
@@ -327,6 +332,7 @@ impl Error {
             | Error::BroadcastDisabled(_)
             | Error::LogicalQueueElsewhere(_)
             | Error::NoDedupKey { .. }
+            | Error::KeyConflict { .. }
             | Error::BadSetting { .. }
             | Error::LiveSetting { .. } => ErrorOutcome::Rejected,
             Error::Overloaded(_)

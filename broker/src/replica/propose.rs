@@ -9,7 +9,7 @@ use raft::{Group, ReadTicket};
 
 use super::{Replica, error::Error};
 use crate::machine::base::level;
-use crate::machine::{Command, Outcome, PlacedSend, level_of};
+use crate::machine::{Command, KeyedSend, Outcome, PlacedSend, level_of};
 use crate::settings::fault::Fault;
 
 /// Margin between a proposal's deadline and the caller's, for sending the response.
@@ -127,7 +127,7 @@ async fn propose_sends(
     deadline: Instant,
 ) -> Result<Outcome, Error> {
     // A fault names the send itself.
-    let tag = parts[0][usize::from(parts[0][0] == PlacedSend::TAG)];
+    let tag = parts[0][usize::from(matches!(parts[0][0], PlacedSend::TAG | KeyedSend::TAG))];
     fault.before(tag).await;
     let deadline = proposal_deadline(deadline);
     let outcome = raft::internal::propose_sends(group, parts, sends, deadline).await?;

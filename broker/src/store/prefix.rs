@@ -37,6 +37,7 @@ prefixes! {
     RECALLED = 0x1b, "recalled";
     HALF = 0x20, "half";
     RESOLUTION = 0x21, "resolution";
+    HALF_KEY = 0x22, "half-key";
     RESET = 0x28, "reset";
     QUEUE_LOCK = 0x29, "queue-lock";
     TOPIC_METADATA = 0x30, "topic-standing";

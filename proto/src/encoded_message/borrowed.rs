@@ -32,6 +32,8 @@ pub struct BorrowedMessage<'a> {
     pub(crate) message_group: &'a [u8],
     pub(crate) lite_topic: &'a [u8],
     pub(crate) trace_context: &'a [u8],
+    /// The encoded timestamp.
+    pub(crate) delivery_time: &'a [u8],
     pub(crate) priority: Option<i32>,
     pub(crate) is_transactional: bool,
     pub(crate) born: Option<prost_types::Timestamp>,
@@ -73,6 +75,7 @@ impl<'a> BorrowedMessage<'a> {
                 system::BORN_TIMESTAMP => self.born.get_or_insert_default().merge(value)?,
                 system::BORN_HOST => self.born_host = value,
                 system::STORE_TIMESTAMP => self.stored.merge(value)?,
+                system::DELIVERY_TIMESTAMP => self.delivery_time = value,
                 system::QUEUE_ID => self.queue = enum_value(value)?.cast_unsigned(),
                 system::QUEUE_OFFSET => self.offset = decode_varint(&mut value)?,
                 system::MESSAGE_GROUP => self.message_group = value,

@@ -4,15 +4,19 @@ use std::ops::RangeInclusive;
 
 use md5::{Digest, Md5};
 
+use super::digests::{Digests, hash_keys};
 use crate::{
     Topic,
     admin::{Deduplication, TopicKeys, TopicSpec},
     encoded_message::borrowed::BorrowedMessage,
     message, queues,
+    remoting::send::generated_id,
     spec::group::InvalidSpec,
     tag_hash,
 };
 
+/// The feature level from which keys are exact, and a topic can refuse conflicts.
+pub const EXACT_KEYS_LEVEL: u32 = 10;
 pub const DEFAULT_WINDOW_MS: u64 = 10 * 60 * 1000;
 /// At about 5 bytes of memory each.
 pub const DEFAULT_MAX_KEYS: u64 = 100_000_000;
@@ -24,7 +28,7 @@ const MAX_PROPERTY_NAME_BYTES: usize = 255;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DedupRule<'a> {
     Id,
-    /// All its keys, in any order.
+    /// All its keys together.
     Keys,
     Property(&'a str),
 }
@@ -49,7 +53,7 @@ impl<'a> DedupRule<'a> {
     /// `None` if the encoded message has no such key, or is malformed.
     pub fn identify(self, encoded: &[u8]) -> Option<Identity<'_>> {
         let message = BorrowedMessage::read(encoded).ok()?;
-        let key = match self {
+        let coarse_key = match self {
             Self::Id => digest([message.message_id])?,
             Self::Keys => {
                 // Classic clients separate keys by spaces.
@@ -65,11 +69,43 @@ impl<'a> DedupRule<'a> {
             }
         };
         Some(Identity {
-            key,
+            coarse_key,
             message_id: message.message_id,
             body: message.body(),
             message_group: tag_hash(str::from_utf8(message.message_group).ok()?),
+            message,
         })
+    }
+
+    /// The key that only repeats of the message share, and the message's digests. The key is the
+    /// coarse one where that is unambiguous, so it matches the records of feature level 9.
+    pub fn exact_key(self, identity: &Identity<'_>) -> (u128, Digests) {
+        let Identity { coarse_key, message, .. } = identity;
+        match self {
+            Self::Property(_) => (*coarse_key, Digests::of(message)),
+            // Client libraries generate ids, and some generate the same ones in several threads.
+            Self::Id => {
+                let digests = Digests::of(message);
+                (coarse_key ^ u128::from(digests.content), digests)
+            }
+            Self::Keys => {
+                let mut digests = Digests::without_keys(message);
+                let keys: Vec<_> = message.keys().filter(|key| !key.is_empty()).collect();
+                if matches!(keys[..], [only] if !only.contains(&b' ')) {
+                    return (*coarse_key, digests);
+                }
+
+                let key = coarse_key ^ u128::from(hash_keys(&keys));
+                digests.add_aliases(keys);
+                (key, digests)
+            }
+        }
+    }
+
+    /// Whether the key is an id that an access point made up for a classic message, and that a
+    /// repeat would not have. `send_id` is the request's nonce plus the message's position.
+    pub fn is_generated(self, identity: &Identity<'_>, send_id: u128) -> bool {
+        self == Self::Id && identity.message_id == generated_id(send_id).as_bytes()
     }
 }
 
@@ -90,13 +126,15 @@ fn digest<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> Option<u128> {
 }
 
 /// The parts of a message that deduplication needs.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub struct Identity<'a> {
-    pub key: u128,
+    /// Places the message. All its repeats have the same, and so may other messages.
+    pub coarse_key: u128,
     pub message_id: &'a [u8],
     pub body: &'a [u8],
     /// The hash of its message group; 0 if it has none.
     pub message_group: u64,
+    message: BorrowedMessage<'a>,
 }
 
 impl Identity<'_> {
@@ -105,7 +143,7 @@ impl Identity<'_> {
         match is_classic {
             true if settings.keeps_queue => None,
             false if self.message_group != 0 => Some(self.message_group),
-            true | false => u64::try_from(self.key >> u64::BITS).ok(),
+            true | false => u64::try_from(self.coarse_key >> u64::BITS).ok(),
         }
     }
 }
@@ -131,7 +169,9 @@ impl TopicKeys {
 impl TopicSpec {
     /// Whether the change names a setting of deduplication.
     pub fn names_deduplication(&self) -> bool {
-        self.dedup_key.is_some() || self.dedup_window_ms.or(self.dedup_max_keys).is_some()
+        self.dedup_key.is_some()
+            || self.dedup_window_ms.or(self.dedup_max_keys).is_some()
+            || self.dedup_refuse_conflicts.is_some()
     }
 }
 

@@ -7,6 +7,9 @@
 //! (`history`). Decision 45 explains how that keeps order and deduplication.
 
 pub(crate) mod dedup;
+pub(crate) mod digests;
+#[cfg(test)]
+mod digests_test;
 pub(crate) mod history;
 mod ranges;
 pub(crate) mod table;

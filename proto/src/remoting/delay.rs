@@ -7,6 +7,8 @@ use crate::Timestamp;
 
 /// The properties that delay a message. The first one that is set counts.
 pub const PROPERTIES: [&str; 4] = [properties::DELAY, DELAY_SEC, DELAY_MS, DELIVER_MS];
+/// Those that count from the time of the send.
+pub(crate) const RELATIVE: [&str; 3] = [properties::DELAY, DELAY_SEC, DELAY_MS];
 const DELAY_SEC: &str = "TIMER_DELAY_SEC";
 const DELAY_MS: &str = "TIMER_DELAY_MS";
 const DELIVER_MS: &str = "TIMER_DELIVER_MS";

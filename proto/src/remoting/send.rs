@@ -131,7 +131,7 @@ impl Envelope {
             }
         }
         if system.message_id.is_empty() {
-            system.message_id = format!("{:032X}", self.nonce.wrapping_add(nth as u128));
+            system.message_id = generated_id(self.nonce.wrapping_add(nth as u128));
         }
         let delay = Delay::of(&classic.properties, &DEFAULT_LEVELS, self.now)?;
         if half && super::retrying_group(&self.topic).is_none() {
@@ -145,4 +145,9 @@ impl Envelope {
         }
         Ok(Message { system_properties: Some(system), classic: Some(classic), ..message })
     }
+}
+
+/// The id of a message that was sent without one. `send_id` is its request's nonce plus its position.
+pub(crate) fn generated_id(send_id: u128) -> String {
+    format!("{send_id:032X}")
 }

@@ -39,6 +39,9 @@ pub fn topic_settings(spec: &TopicSpec) -> Settings {
         settings.insert("dedup_window".into(), format_duration(spec.dedup_window_ms()));
         settings.insert("dedup_max_keys".into(), spec.dedup_max_keys().to_string());
     }
+    if spec.dedup_refuse_conflicts() {
+        settings.insert("dedup_refuse_conflicts".into(), true.to_string());
+    }
     for (name, value) in &spec.attributes {
         settings.insert(format!("attributes.{name}"), value.clone());
     }

@@ -92,6 +92,7 @@ impl StoredTopic {
             retention_ms: Some(self.info.retention_ms),
             retention_bytes: Some(self.info.retention_bytes),
             attributes: self.attributes.clone().unwrap_or_default().values,
+            dedup_refuse_conflicts: Some(dedup.refuses_conflicts()),
             dedup_key: Some(dedup.key),
             dedup_window_ms: Some(dedup.window_ms),
             dedup_max_keys: Some(dedup.max_keys),

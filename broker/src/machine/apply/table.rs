@@ -27,7 +27,7 @@ use crate::machine::lite::LiteCommand;
 use crate::machine::locks::QueueLocks;
 use crate::machine::offsets::{CommitOffset, FollowReset, ResetOffsets};
 use crate::machine::placement::commands::{
-    ConfirmPlacement, ExpireKeys, FinishHandover, PlacedSend, Sends,
+    ConfirmPlacement, ExpireKeys, FinishHandover, KeyedSend, PlacedSend, RecordPurge, Sends,
 };
 use crate::machine::pop::{Pop, PopFifo};
 use crate::machine::queues::{Append, AppendManyKeys};
@@ -132,8 +132,7 @@ commands! {
         Fire(Fire): tag 31, level 1 => s.timer_applier().fire(at, c)?;
         Recall(Recall): tag 32, level 1 => s.timer_applier().recall(at, &c)?;
         AppendHalf(AppendHalf): tag 40, level 1 => s.transaction_applier().append_half(at, &c)?;
-        EndTransaction(EndTransaction): tag 41, level 1 =>
-            s.transaction_applier().end_transaction(at, c);
+        EndTransaction(EndTransaction): tag 41, level 1 => s.end_transaction(at, c)?;
         CheckTransactions(CheckTransactions): tag 42, level 1 =>
             s.transaction_applier().check_transactions(at, &c);
         ParkTransactions(ParkTransactions): tag 43, level 1 =>
@@ -211,6 +210,9 @@ commands! {
         FinishHandover(FinishHandover): tag 188, level 9 =>
             s.finish_handover(&c).unwrap_or_else(Outcome::Rejected);
         ExpireKeys(ExpireKeys): tag 189, level 9 => s.expire_keys(&c);
+        KeyedSend(Box<KeyedSend>): tag 190, level 10 => s.keyed_send(at, &c)?;
+        RecordPurge(RecordPurge): tag 191, level 10 =>
+            s.record_purge(&c).unwrap_or_else(Outcome::Rejected);
     }
 }
 
@@ -291,7 +293,7 @@ impl From<Sends> for Command {
 }
 
 impl Command {
-    /// The topic of a send that is no `PlacedSend`.
+    /// The topic of a send that does not name the topic's version.
     pub(super) fn unplaced_send(&self) -> Option<&Topic> {
         match self {
             Self::Append(it) | Self::AppendManyKeys(AppendManyKeys(it)) => Some(&it.topic),
@@ -306,6 +308,9 @@ impl Command {
     pub(super) fn may_defer_write(&self) -> bool {
         if let Self::PlacedSend(placed) = self {
             return !matches!(placed.send, Sends::Delayed(_));
+        }
+        if let Self::KeyedSend(keyed) = self {
+            return !matches!(keyed.send, Sends::Delayed(_));
         }
         matches!(
             self,

@@ -96,6 +96,8 @@ pub(crate) enum Outcome {
         /// The transaction had already ended with the same verdict.
         repeated: bool,
     },
+    /// Result of an `EndTransaction` that committed a repeat, which was not enqueued.
+    CommittedRepeat { has_other_body: bool },
     /// Result of `CheckTransactions`.
     TransactionsChecked {
         /// Checks that were recorded.
@@ -123,12 +125,35 @@ pub(crate) enum Outcome {
         /// Exclusive subscriptions that these clients no longer have.
         revoked: Vec<(ClientId, LiteTopic)>,
     },
-    /// Result of a `PlacedSend` with keys: one item per message, in order.
+    /// Result of `KeyedSend`, and of a `PlacedSend` with keys: one item per message, in order.
     Deduplicated(Vec<StoredOnce>),
     /// Result of commands that return no data, such as `PutGroup` and `FollowReset`.
     Done,
     /// Result of any command that was rejected and changed nothing.
     Rejected(Rejection),
+}
+
+impl Outcome {
+    /// The result for each message of a command that stores messages.
+    pub(crate) fn into_stored(self) -> Result<Vec<StoredOnce>, Rejection> {
+        let queued =
+            |place: AppendResult| StoredOnce::new(Location::Queue(place.queue, place.offset));
+        let scheduled = |result| match result {
+            ScheduleResult::Waits { timer, .. } => StoredOnce::new(Location::Timer(timer)),
+            ScheduleResult::Queued(place) => queued(place),
+        };
+
+        match self {
+            Self::Appended { messages, .. } => Ok(messages.into_iter().map(queued).collect()),
+            Self::Delayed { messages, .. } => Ok(messages.into_iter().map(scheduled).collect()),
+            Self::HalfAppended { transaction, .. } => {
+                Ok(vec![StoredOnce::new(Location::Half(transaction))])
+            }
+            Self::Deduplicated(results) => Ok(results),
+            Self::Rejected(rejection) => Err(rejection),
+            other => unreachable!("{other:?} is no outcome of a send"),
+        }
+    }
 }
 
 /// The queue and offset assigned to a message.
@@ -162,6 +187,13 @@ pub(crate) struct StoredOnce {
     /// Set if the message is a repeat, and was not stored.
     pub(crate) first_message_id: Option<bytes::Bytes>,
     pub(crate) has_other_body: bool,
+}
+
+impl StoredOnce {
+    /// The result for a message that is no repeat.
+    pub(crate) fn new(location: Location) -> Self {
+        Self { location, first_message_id: None, has_other_body: false }
+    }
 }
 
 /// What became of the first message with a key.
@@ -293,6 +325,8 @@ pub(crate) enum Rejection {
     TooManyKeys { max: u64 },
     #[error("the key belongs to a transaction that is not resolved yet")]
     KeyInTransaction,
+    #[error("message {position} has a known key and another body")]
+    KeyConflict { position: usize },
     #[error("the users of this cluster exceed {max_bytes} bytes")]
     TooManyUsers { max_bytes: usize },
     #[error("{0}")]

@@ -21,6 +21,7 @@ impl State {
             self.transactions.take(number);
             transactions::keys::half::delete(&mut self.core.batch, number);
         }
+        self.transactions.keys.remove_topic(&mut self.core.batch, id);
         self.catalog.remove_quota(&mut self.core, &QuotaTarget::Topic(c.topic.clone()));
         self.queues.retained.forget(id);
         self.catalog.remove_setting_version(

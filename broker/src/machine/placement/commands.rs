@@ -1,11 +1,11 @@
 //! The commands of placements and deduplication keys, and their encoding.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use proto::{ConsumerGroup, Topic};
+use proto::{ConsumerGroup, Timestamp, Topic};
 
 use crate::machine::base::codec::{count_u8, count_u16, text};
 use crate::machine::base::{DecodeError, Encoding, Input};
-use crate::machine::queues::{Append, AppendManyKeys, NewMessage};
+use crate::machine::queues::{Append, AppendManyKeys, NewMessage, SendKey};
 use crate::machine::timers::AppendDelayed;
 use crate::machine::transactions::AppendHalf;
 
@@ -17,7 +17,7 @@ use crate::machine::transactions::AppendHalf;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PlacedSend {
     pub(crate) topic_version: u64,
-    /// One for each message if the topic deduplicates; otherwise none.
+    /// One for each message if the topic deduplicates, at feature level 9; otherwise none.
     pub(crate) keys: Vec<DedupKey>,
     pub(crate) send: Sends,
 }
@@ -89,16 +89,48 @@ impl Sends {
             Self::Half(_) => self.clone(),
         }
     }
+
+    fn tag(&self) -> u8 {
+        match self {
+            Self::Append(_) => tag::APPEND,
+            Self::ManyKeys(_) => tag::MANY_KEYS,
+            Self::Delayed(_) => tag::DELAYED,
+            Self::Half(_) => tag::HALF,
+        }
+    }
+
+    fn encode(&self, out: &mut BytesMut) {
+        match self {
+            Self::Append(send) => send.encode(out),
+            Self::ManyKeys(send) => send.encode(out),
+            Self::Delayed(send) => send.encode(out),
+            Self::Half(send) => send.encode(out),
+        }
+    }
+
+    fn decode(inner: u8, input: &mut Input) -> Result<Self, DecodeError> {
+        Ok(match inner {
+            tag::APPEND => Self::Append(Append::decode(input)?),
+            tag::MANY_KEYS => Self::ManyKeys(AppendManyKeys::decode(input)?),
+            tag::DELAYED => Self::Delayed(AppendDelayed::decode(input)?),
+            tag::HALF => Self::Half(AppendHalf::decode(input)?),
+            value => return Err(DecodeError::UnknownValue { field: "inner command", value }),
+        })
+    }
+
+    fn work(&self) -> usize {
+        match self {
+            Self::Append(send) => send.work(),
+            Self::ManyKeys(send) => send.work(),
+            Self::Delayed(send) => send.work(),
+            Self::Half(send) => send.work(),
+        }
+    }
 }
 
 impl Encoding for Box<PlacedSend> {
     fn encode(&self, out: &mut BytesMut) {
-        out.put_u8(match self.send {
-            Sends::Append(_) => tag::APPEND,
-            Sends::ManyKeys(_) => tag::MANY_KEYS,
-            Sends::Delayed(_) => tag::DELAYED,
-            Sends::Half(_) => tag::HALF,
-        });
+        out.put_u8(self.send.tag());
         out.put_u64(self.topic_version);
         out.put_u16(count_u16(self.keys.len()));
         for DedupKey { key, body_checksum, message_id } in &self.keys {
@@ -107,12 +139,7 @@ impl Encoding for Box<PlacedSend> {
             out.put_u8(count_u8(message_id.len()));
             out.put_slice(message_id);
         }
-        match &self.send {
-            Sends::Append(it) => it.encode(out),
-            Sends::ManyKeys(it) => it.encode(out),
-            Sends::Delayed(it) => it.encode(out),
-            Sends::Half(it) => it.encode(out),
-        }
+        self.send.encode(out);
     }
 
     fn decode(input: &mut Input) -> Result<Self, DecodeError> {
@@ -124,13 +151,7 @@ impl Encoding for Box<PlacedSend> {
             let length = input.u8()?;
             Ok(DedupKey { key, body_checksum, message_id: input.take(length.into())? })
         })?;
-        let send = match inner {
-            tag::APPEND => Sends::Append(Append::decode(input)?),
-            tag::MANY_KEYS => Sends::ManyKeys(AppendManyKeys::decode(input)?),
-            tag::DELAYED => Sends::Delayed(AppendDelayed::decode(input)?),
-            tag::HALF => Sends::Half(AppendHalf::decode(input)?),
-            value => return Err(DecodeError::UnknownValue { field: "inner command", value }),
-        };
+        let send = Sends::decode(inner, input)?;
         Ok(Box::new(PlacedSend { topic_version, keys, send }))
     }
 
@@ -139,12 +160,89 @@ impl Encoding for Box<PlacedSend> {
     }
 
     fn work(&self) -> usize {
-        match &self.send {
-            Sends::Append(it) => it.work(),
-            Sends::ManyKeys(it) => it.work(),
-            Sends::Delayed(it) => it.work(),
-            Sends::Half(it) => it.work(),
+        self.send.work()
+    }
+}
+
+/// A send to a topic that deduplicates. It stores the messages that are no repeats, and every half
+/// message. It is rejected if the topic has changed, and otherwise returns `Outcome::Deduplicated`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct KeyedSend {
+    pub(crate) topic_version: u64,
+    pub(crate) mode: KeyMode,
+    /// One for each message.
+    pub(crate) keys: Vec<SendKey>,
+    pub(crate) send: Sends,
+}
+
+impl KeyedSend {
+    pub(crate) const TAG: u8 = 190;
+}
+
+/// The discriminants are persisted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum KeyMode {
+    Send = 0,
+    /// An operator's import also stores the messages that were recalled or purged.
+    Import = 1,
+    /// The half message repeats a message of another broker group.
+    StoredElsewhere = 2,
+}
+
+impl Encoding for Box<KeyedSend> {
+    fn encode(&self, out: &mut BytesMut) {
+        out.put_u8(self.send.tag());
+        out.put_u64(self.topic_version);
+        out.put_u8(self.mode as u8);
+        out.put_u16(count_u16(self.keys.len()));
+        for key in &self.keys {
+            key.encode(out);
         }
+        self.send.encode(out);
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        let inner = input.u8()?;
+        let topic_version = input.u64()?;
+        let mode = match input.u8()? {
+            0 => KeyMode::Send,
+            1 => KeyMode::Import,
+            2 => KeyMode::StoredElsewhere,
+            value => return Err(DecodeError::UnknownValue { field: "key mode", value }),
+        };
+        let keys = input.list(SendKey::MIN_BYTES, |input| {
+            SendKey::decode(&mut input.0).ok_or(DecodeError::Short)
+        })?;
+        let send = Sends::decode(inner, input)?;
+
+        Ok(Box::new(KeyedSend { topic_version, mode, keys, send }))
+    }
+
+    fn messages(&self) -> impl ExactSizeIterator<Item = &Bytes> {
+        self.send.messages().into_iter().map(|message| &message.bytes)
+    }
+
+    fn work(&self) -> usize {
+        self.send.work()
+    }
+}
+
+/// Records that an operator purges the messages enqueued before a time, so that corrected ones may
+/// take their keys. Returns `Done`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct RecordPurge {
+    pub(crate) topic: Topic,
+    pub(crate) before: Timestamp,
+}
+
+impl Encoding for RecordPurge {
+    fn encode(&self, out: &mut BytesMut) {
+        text(out, self.topic.as_str());
+        out.put_u64(self.before.0);
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        Ok(Self { topic: input.name("topic")?, before: Timestamp(input.u64()?) })
     }
 }
 

@@ -18,11 +18,11 @@ use crate::machine::{
     Append, PutTopicSpec, QueueCounts, ResetTo, Route, RouteKeys, writable_hosts,
 };
 
-const WINDOW_MS: u64 = 600_000;
-const START_MS: u64 = 1_000_000;
+pub(super) const WINDOW_MS: u64 = 600_000;
+pub(super) const START_MS: u64 = 1_000_000;
 
 /// The topic's version is its number of queues.
-fn put(script: &mut Script, queues: u32, rule: &str, max_keys: u64) {
+pub(super) fn put(script: &mut Script, queues: u32, rule: &str, max_keys: u64) {
     let config = config(queues, queues.into());
     let hosts = writable_hosts(&config);
     let history = script.state.catalog.placement_history(&topic());
@@ -51,7 +51,7 @@ fn put(script: &mut Script, queues: u32, rule: &str, max_keys: u64) {
     assert_eq!(script.execute(Command::PutTopicSpec(put.into())), Outcome::Done);
 }
 
-fn script(max_keys: u64) -> Script {
+pub(super) fn script(max_keys: u64) -> Script {
     let mut script = Script::new();
     script.at(START_MS).execute(Command::RaiseLevel(RaiseLevel { level: level::PLACED_SENDS }));
     put(&mut script, 1, "keys", max_keys);
@@ -62,11 +62,15 @@ fn key(key: u128) -> DedupKey {
     DedupKey { key, body_checksum: 7, message_id: "id".into() }
 }
 
-fn plain(count: usize) -> Sends {
+pub(super) fn plain(count: usize) -> Sends {
     Sends::Append(Append { topic: topic(), queue: QueueId(0), messages: vec![message("m"); count] })
 }
 
-fn placed(script: &mut Script, keys: &[u128], send: Sends) -> Result<Vec<StoredOnce>, Rejection> {
+pub(super) fn placed(
+    script: &mut Script,
+    keys: &[u128],
+    send: Sends,
+) -> Result<Vec<StoredOnce>, Rejection> {
     let topic_version = script.state.topic(&topic()).unwrap().config().version;
     let keys = keys.iter().copied().map(key).collect();
     match script.execute(Command::PlacedSend(PlacedSend { topic_version, keys, send }.into())) {

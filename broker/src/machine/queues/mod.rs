@@ -23,6 +23,7 @@ pub(crate) use keys::dedupe::DedupEntry;
 pub(crate) use keys::key_log::KeyIndexEntry;
 pub(crate) use keys::key_window::KeyRecord;
 pub(crate) use keys::retry::Retry;
+pub(crate) use keys::send_key::SendKey;
 
 use std::{collections::BTreeMap, sync::Arc};
 

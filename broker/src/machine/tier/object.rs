@@ -106,6 +106,11 @@ impl ObjectRecord {
         self.skipped || self.skipped_blocks.as_ref().is_some_and(covers)
     }
 
+    pub(crate) fn has_skipped_message(&self, queue: QueueId, offset: QueueOffset) -> bool {
+        let covers = |blocks: &SkippedBlocks| blocks.cover(queue.0, offset.0..offset.next().0);
+        self.skipped || self.skipped_blocks.as_ref().is_some_and(covers)
+    }
+
     pub(crate) fn ends(&self) -> Vec<u64> {
         self.ranges().map(|(_, range)| range.end.0).collect()
     }

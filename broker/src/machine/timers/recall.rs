@@ -1,7 +1,7 @@
 //! Applies `Recall`: cancels a delayed message.
 
 use super::{TimerApplier, commands::Recall, keys, state::RecallLookup};
-use crate::machine::base::{ApplyContext, Core, Outcome, RecallOutcome, Rejection, limits};
+use crate::machine::base::{ApplyContext, Core, Outcome, RecallOutcome, Rejection, level, limits};
 use crate::store;
 
 /// Expired recall records that a flush deletes, plus one for each that may have been added since
@@ -30,6 +30,9 @@ impl TimerApplier<'_> {
             match self.timers.recall(&*self.core.kv, &mut self.core.batch, timer, topic)? {
                 RecallLookup::Recalled(timer) => {
                     self.queues.retained.release(topic, timer.position, timer.len.into());
+                    if self.core.level >= level::EXACT_KEYS {
+                        self.queues.key_windows.record_recall(topic, c.timer, at.stamp);
+                    }
                     RecallOutcome::Done
                 }
                 RecallLookup::OtherTopic => RecallOutcome::Unknown,

@@ -6,19 +6,36 @@ use super::commands::{EndTransaction, Resolver, Verdict};
 use super::keys::half::Half;
 use super::keys::resolution::Resolution;
 use super::{TransactionApplier, keys};
-use crate::machine::base::{ApplyContext, Effect, Outcome, Rejection};
+use crate::machine::base::{ApplyContext, Effect, Location, Outcome, Rejection};
 use crate::machine::queues::{Entry, KeyIndexEntry};
 
 impl TransactionApplier<'_> {
     pub(crate) fn end_transaction(&mut self, at: ApplyContext, c: EndTransaction) -> Outcome {
+        let half = match self.resolve(at, c) {
+            Ok(half) => half,
+            Err(outcome) => return outcome,
+        };
+
+        match c.verdict {
+            // The half message's log reference becomes that of the queue entry.
+            Verdict::Commit => _ = self.make_visible(at, &half),
+            Verdict::Rollback => self.discard(c.transaction, &half),
+        }
+        Outcome::TransactionEnded { repeated: false }
+    }
+
+    /// Records the verdict, and returns the half message for the caller to enqueue or discard. If
+    /// the command ends no transaction, the error is its outcome.
+    pub(crate) fn resolve(&mut self, at: ApplyContext, c: EndTransaction) -> Result<Half, Outcome> {
         let number = c.transaction;
         match self.transactions.get(number) {
             Some(half) if half.parked && c.by == Resolver::Producer => {
-                return Outcome::Rejected(Rejection::TransactionParked);
+                return Err(Outcome::Rejected(Rejection::TransactionParked));
             }
             Some(_) => {}
-            None => return self.ended_before(at, c),
+            None => return Err(self.ended_before(at, c)),
         }
+
         let half = self.transactions.take(number).expect("looked at just now");
         let resolution = Resolution { at: at.stamp, topic: half.topic, verdict: c.verdict };
         if !Bug::B11.is_injected() {
@@ -29,15 +46,16 @@ impl TransactionApplier<'_> {
         for (ended, number) in self.transactions.forget(at.stamp, self.core.limits.resolutions) {
             keys::resolution::delete(&mut self.core.batch, ended, number);
         }
-        match c.verdict {
-            // The half message's log reference becomes that of the queue entry.
-            Verdict::Commit => self.make_visible(at, &half),
-            Verdict::Rollback => {
-                self.queues.retained.release(half.topic, half.position, half.len.into());
-                self.queues.key_windows.roll_back(half.topic, number, at.stamp);
-            }
+        Ok(half)
+    }
+
+    /// Releases a half message that will never be enqueued, and its deduplication key.
+    pub(crate) fn discard(&mut self, transaction: u64, half: &Half) {
+        self.queues.retained.release(half.topic, half.position, half.len.into());
+
+        if self.transactions.keys.remove(&mut self.core.batch, transaction).is_none() {
+            self.queues.key_windows.roll_back(half.topic, transaction, self.core.stamp);
         }
-        Outcome::TransactionEnded { repeated: false }
     }
 
     fn ended_before(&self, at: ApplyContext, c: EndTransaction) -> Outcome {
@@ -53,7 +71,7 @@ impl TransactionApplier<'_> {
     }
 
     /// Enqueues the half message. It keeps its position in the log.
-    pub(super) fn make_visible(&mut self, at: ApplyContext, half: &Half) {
+    pub(crate) fn make_visible(&mut self, at: ApplyContext, half: &Half) -> Location {
         let topic = half.topic;
         let known = self.catalog.topics.get(topic);
         let queue = known.target_queue(half.queue);
@@ -72,6 +90,7 @@ impl TransactionApplier<'_> {
             self.queues.keys.add(KeyIndexEntry { topic, hash: *hash, queue, offset });
         }
         self.core.effects.push(Effect::Appended { topic: name, queue });
+        Location::Queue(queue, offset)
     }
 }
 

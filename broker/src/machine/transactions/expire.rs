@@ -13,8 +13,7 @@ impl TransactionApplier<'_> {
             }
             let half = self.transactions.take(*number).expect("looked at just now");
             keys::half::delete(&mut self.core.batch, *number);
-            self.queues.retained.release(half.topic, half.position, half.len.into());
-            self.queues.key_windows.roll_back(half.topic, *number, self.core.stamp);
+            self.discard(*number, &half);
             count += 1;
         }
         Outcome::TransactionsExpired { count }

@@ -5,6 +5,7 @@ pub(crate) mod check;
 pub(crate) mod commands;
 pub(crate) mod end;
 mod expire;
+mod half_keys;
 pub(crate) mod keys;
 pub(crate) mod state;
 
@@ -12,6 +13,7 @@ pub(crate) use commands::{
     AppendHalf, CheckTransactions, EndTransaction, ExpireTransactions, ParkTransactions, Resolver,
     Verdict,
 };
+pub(crate) use half_keys::HalfKey;
 
 use crate::{machine::base::Core, machine::catalog::Catalog, machine::queues::Queues};
 use state::Transactions;

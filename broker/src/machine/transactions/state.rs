@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::{ClientId, Timestamp};
 
+use super::half_keys::HalfKeys;
 use super::{commands::encode_verdict, keys, keys::half::Half, keys::resolution::Resolution};
 use crate::machine::base::{DigestHasher, limits};
 use crate::store::{self, Kv, TopicId};
@@ -13,6 +14,7 @@ type Checks = BTreeSet<(Timestamp, u64)>;
 #[derive(Debug, Default)]
 pub(crate) struct Transactions {
     unresolved: BTreeMap<u64, Half>,
+    pub(crate) keys: HalfKeys,
     /// The next check time and number of each transaction that is not parked, by topic and sender.
     checks: BTreeMap<TopicId, BTreeMap<ClientId, Checks>>,
     parked: usize,
@@ -23,7 +25,7 @@ pub(crate) struct Transactions {
 
 impl Transactions {
     pub(crate) fn load(kv: &dyn Kv) -> Result<Self, store::Error> {
-        let mut all = Self::default();
+        let mut all = Self { keys: HalfKeys::load(kv)?, ..Self::default() };
         keys::half::load(kv, |number, half| {
             all.insert(number, half);
             Ok(())
@@ -152,7 +154,7 @@ impl Transactions {
             fold = fold.word(*number).word(resolution.at.0).word(resolution.topic.0.into());
             fold = fold.word(encode_verdict(resolution.verdict).into());
         }
-        fold
+        self.keys.fold(fold)
     }
 }
 

@@ -9,6 +9,7 @@ mod messages;
 pub(crate) mod offsets;
 pub(crate) mod placement;
 mod repeated_timers;
+mod repeats;
 pub(crate) mod retention;
 mod stamps;
 mod tickets;

@@ -128,8 +128,6 @@ impl Broker {
                 quotas: quotas.clone(),
                 clients: clients.clone(),
                 handover: handover.clone(),
-                timers: timers.clone(),
-                transactions: transactions.clone(),
                 dead_letters: dead_letters.clone(),
             },
         ));

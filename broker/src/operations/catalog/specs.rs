@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use prost::Message as _;
+use proto::Topic;
 use proto::admin::{OtherHosts, TopicKeys, TopicOptions};
 
 use super::{CatalogOps, topics::TopicSpec};
@@ -37,7 +38,7 @@ impl CatalogOps {
         let other_hosts = other_hosts.filter(|it| it.encoded_len() <= OTHER_HOSTS_BYTES);
         let config = self.topic_config(spec)?;
         Ok(Route {
-            keys: keys.map(|keys| self.route_keys(&config, keys)).transpose()?,
+            keys: keys.map(|keys| self.route_keys(&spec.topic, &config, keys)).transpose()?,
             config,
             counts,
             options: self.changed_topic_options(&spec.topic, options)?,
@@ -45,11 +46,32 @@ impl CatalogOps {
         })
     }
 
-    fn route_keys(&self, config: &TopicConfig, keys: &TopicKeys) -> Result<RouteKeys, Error> {
+    fn route_keys(
+        &self,
+        topic: &Topic,
+        config: &TopicConfig,
+        keys: &TopicKeys,
+    ) -> Result<RouteKeys, Error> {
         let placement = keys.placement.as_ref();
         if !placement.is_some_and(|it| it.is_valid() && it.queues == writable_hosts(config)) {
             return Err(Error::BadSetting { field: "keys", why: "must fit the writable queues" });
         }
+
+        let mut keys = keys.clone();
+        if let Some(settings) = &mut keys.deduplication {
+            // An earlier release does not know this setting. Its access points must not turn it off,
+            // and its replicas would store the topic without it.
+            let stored = self.view.read(|state| {
+                state.catalog.placement_history(topic)?.deduplication()?.refuses_conflicts
+            });
+            settings.refuses_conflicts = settings.refuses_conflicts.or(stored);
+
+            let level = self.view.level();
+            if settings.refuses_conflicts.is_some() && level < level::EXACT_KEYS {
+                return Err(Error::Level { needed: level::EXACT_KEYS, level });
+            }
+        }
+
         Ok(RouteKeys { broker: self.replica.name().clone(), encoded: keys.encode_to_vec().into() })
     }
 

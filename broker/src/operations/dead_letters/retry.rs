@@ -8,11 +8,9 @@ use proto::{ConsumerGroup, Queue, QueueOffset, Topic, classic, clock::millis, re
 use super::DeadLetterOps;
 use crate::machine::base::level::CLASSIC_SETTINGS;
 use crate::machine::dead_letters::FailureCommand;
-use crate::machine::{
-    AppendDeadLetter, Command, NewMessage, Outcome, Retry, SendBack, dead_letter_topic,
-};
+use crate::machine::{Retry, SendBack};
 use crate::operations::messages::{key_index, signed};
-use crate::replica::{Error, unexpected};
+use crate::replica::Error;
 
 /// The delay level of the first retry; each further one has the next.
 const FIRST_LEVEL: i64 = 3;
@@ -99,28 +97,6 @@ impl DeadLetterOps {
         });
         self.clients.activity.note_max_attempts(group.clone(), times.unsigned_abs() + 1);
         times
-    }
-
-    /// Returns the dead letter's ticket. A redrive puts it into the retry topic, which must exist.
-    pub(crate) async fn append_dead_letter(
-        &self,
-        group: ConsumerGroup,
-        attempts: i32,
-        mut message: NewMessage,
-        deadline: Instant,
-    ) -> Result<u64, Error> {
-        let topic = remoting::retry_topic(&group);
-        let letters = dead_letter_topic(&group);
-        let attempts = attempts.try_into().unwrap_or_default();
-        key_index::shorten(&mut message.key_hashes);
-        let letter = AppendDeadLetter { group, topic, queue: SendBack::QUEUE, attempts, message };
-        match self.replica.propose(&Command::AppendDeadLetter(letter), deadline).await? {
-            Outcome::Appended { messages, .. } => {
-                let tickets = self.view.read(|state| state.tickets(&letters, messages[0].queue));
-                Ok(tickets(messages[0].offset))
-            }
-            other => unexpected(&other),
-        }
     }
 }
 

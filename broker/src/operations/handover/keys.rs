@@ -1,24 +1,24 @@
-//! Looks for deduplication keys at their previous owners, and removes expired ones.
+//! Looks for deduplication keys at other broker groups, and removes expired ones.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures::future::try_join_all;
+use futures::future::join_all;
 use proto::admin::KeyRanges;
-use proto::placement_rpc::{FindKeysRequest, FindKeysResponse, FoundKey, PlacementHistory};
+use proto::placement_rpc::{FindKeysRequest, FoundKey, PlacementHistory};
 use proto::queues::STALE_ROUTE;
 use proto::{BrokerName, Timestamp, Topic};
 use tracing::debug;
 
-use super::{CALL_TIMEOUT, HandoverOps, hosts_of, placement_version, unreachable};
-use crate::machine::{Command, ExpireKeys, KeyRecord};
-use crate::replica::{Error, error::store};
+use super::{CALL_TIMEOUT, HandoverOps, hosts_of, unreachable};
+use crate::machine::{Command, ExpireKeys, KeyRecord, Rejection, SendKey};
+use crate::replica::Error;
 
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum keys in one `FindKeys`.
-const MAX_KEYS: usize = 4096;
+pub(super) const MAX_KEYS: usize = 4096;
 
 /// The keys that each other broker group had before, by topic. An entry is of one placement version.
 pub(super) type FormerKeys = HashMap<Topic, (u64, BTreeMap<BrokerName, Vec<KeyRanges>>)>;
@@ -29,15 +29,21 @@ pub(crate) struct EarlierKey {
     pub(crate) broker: BrokerName,
     pub(crate) record: KeyRecord,
     pub(crate) ticket: u64,
-    pub(crate) is_unresolved: bool,
 }
 
-/// A deduplication key, and the hash that placed its message; `None` if the producer did.
-pub(crate) type PlacedKey = (u128, Option<u64>);
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PlacedKey<'a> {
+    pub(crate) key: &'a SendKey,
+    /// The hash that placed its message; `None` if the producer did.
+    pub(crate) placed_by: Option<u64>,
+}
+
+/// The message that a key repeats at another broker group. An error means that this is unknown.
+type Found = Result<Option<EarlierKey>, Error>;
 
 /// The earliest time at which a key can have been stored that is still in the window at `now`.
 /// A classic producer may use its old route for a while after a change.
-fn window_start(history: &PlacementHistory, now: Timestamp) -> Timestamp {
+pub(super) fn window_start(history: &PlacementHistory, now: Timestamp) -> Timestamp {
     let window_ms = history.deduplication().map_or(0, |settings| settings.window_ms);
     now.minus(Duration::from_millis(window_ms)).minus(STALE_ROUTE)
 }
@@ -47,56 +53,82 @@ impl HandoverOps {
         self.former_keys.lock().expect("no holder panics")
     }
 
-    /// Whether another broker group may have a key that this one owns now.
+    /// Whether another broker group may have a key that this one is sent now.
     pub(crate) fn may_be_elsewhere(
         &self,
         history: &PlacementHistory,
         placed_by: Option<u64>,
     ) -> bool {
+        // A producer chooses from the broker groups that are up, so its repeat can go to any.
+        let writable_hosts = history.placement().map_or(0, |placement| placement.queues.len());
+        (placed_by.is_none() && writable_hosts > 1) || self.has_moved(history, placed_by)
+    }
+
+    fn has_moved(&self, history: &PlacementHistory, placed_by: Option<u64>) -> bool {
         history.epochs.len() > 1
             && history.was_elsewhere(placed_by, window_start(history, self.view.now()))
     }
 
-    /// Those of the keys that other broker groups have. Fails if one that may have any is silent.
+    /// Returns one result for each key.
     pub(crate) async fn find_elsewhere(
         &self,
         topic: &Topic,
-        version: u64,
-        keys: &[PlacedKey],
+        history: &PlacementHistory,
+        keys: &[PlacedKey<'_>],
+        is_import: bool,
         deadline: Instant,
-    ) -> Result<Vec<EarlierKey>, Error> {
+    ) -> Vec<Found> {
         let mut hosts = self.view.read(|state| hosts_of(state, topic));
         hosts.retain(|host| host != self.replica.name());
+        if let Some(placement) = history.placement().filter(|_| !self.has_moved(history, None)) {
+            hosts.retain(|host| placement.queues_at(host.as_str()) > 0);
+        }
+
+        let version = history.version();
+        let mut asked = Vec::new();
         let mut calls = Vec::new();
         for host in &hosts {
-            for chunk in self.keys_for(host, topic, version, keys).chunks(MAX_KEYS) {
-                let mut request = FindKeysRequest::default();
-                request.broker_name = host.to_string();
-                request.topic = topic.to_string();
-                request.keys = chunk.to_vec();
-                calls.push(self.find_at(host, topic, version, request, deadline));
+            for positions in self.positions_for(host, topic, version, keys).chunks(MAX_KEYS) {
+                let keys: Vec<_> = positions.iter().map(|position| keys[*position].key).collect();
+                let request = request_for(host, topic, &keys, is_import);
+                asked.extend_from_slice(positions);
+                calls.push(async move {
+                    let response = self.find_at(host, topic, version, request, deadline).await;
+                    let results = response.and_then(|found| match_keys(host, &keys, found));
+                    results.unwrap_or_else(|error| vec![Err(error); keys.len()])
+                });
             }
         }
-        Ok(try_join_all(calls).await?.concat())
+
+        // One broker group that has the message settles it, whatever the others say.
+        let mut results = vec![Ok(None); keys.len()];
+        for (position, result) in asked.into_iter().zip(join_all(calls).await.concat()) {
+            if matches!(results[position], Ok(None)) || matches!(result, Ok(Some(_))) {
+                results[position] = result;
+            }
+        }
+        results
     }
 
-    /// The keys that `host` may have, as far as it has told.
-    fn keys_for(
+    /// The positions of the keys that `host` may have, as far as it has told.
+    fn positions_for(
         &self,
         host: &BrokerName,
         topic: &Topic,
         version: u64,
-        keys: &[PlacedKey],
-    ) -> Vec<Bytes> {
+        keys: &[PlacedKey<'_>],
+    ) -> Vec<usize> {
         let all = self.former_keys();
-        let former = all.get(topic).filter(|it| it.0 == version).and_then(|it| it.1.get(host));
-        let may_have = |(_, placed_by): &&PlacedKey| {
-            former.zip(*placed_by).is_none_or(|(all, hash)| all.iter().any(|it| it.contains(hash)))
+        let former = match all.get(topic) {
+            Some((known, by_host)) if *known == version => by_host.get(host),
+            _ => None,
         };
-        keys.iter()
-            .filter(may_have)
-            .map(|(key, _)| Bytes::copy_from_slice(&key.to_be_bytes()))
-            .collect()
+
+        let may_have = |position: &usize| match (former, keys[*position].placed_by) {
+            (Some(former), Some(hash)) => former.iter().any(|ranges| ranges.contains(hash)),
+            _ => true,
+        };
+        (0..keys.len()).filter(may_have).collect()
     }
 
     async fn find_at(
@@ -106,10 +138,11 @@ impl HandoverOps {
         version: u64,
         request: FindKeysRequest,
         deadline: Instant,
-    ) -> Result<Vec<EarlierKey>, Error> {
+    ) -> Result<Vec<FoundKey>, Error> {
         let deadline = deadline.min(Instant::now() + CALL_TIMEOUT);
         let response = self.peers()?.find_keys(host, request, deadline).await;
         let response = response.map_err(|refusal| unreachable(host, &refusal))?;
+
         if response.placement_version.is_none_or(|theirs| theirs >= version) {
             let mut all = self.former_keys();
             let known = all.entry(topic.clone()).or_default();
@@ -118,57 +151,63 @@ impl HandoverOps {
             }
             known.1.insert(host.clone(), response.former_keys);
         }
-        let earlier = |FoundKey { mut record, ticket, is_unresolved, .. }| {
-            let record = KeyRecord::decode(&mut record);
-            let record = record.ok_or_else(|| unreachable(host, &"its response is malformed"))?;
-            Ok(EarlierKey { broker: host.clone(), record, ticket, is_unresolved })
+        Ok(response.found)
+    }
+}
+
+fn request_for(
+    host: &BrokerName,
+    topic: &Topic,
+    keys: &[&SendKey],
+    is_import: bool,
+) -> FindKeysRequest {
+    let mut request = FindKeysRequest::default();
+    request.broker_name = host.to_string();
+    request.topic = topic.to_string();
+    request.is_import = is_import;
+
+    for key in keys {
+        let mut encoded = Vec::new();
+        key.encode(&mut encoded);
+        request.send_keys.push(encoded.into());
+        request.keys.push(Bytes::copy_from_slice(&key.coarse_key.to_be_bytes()));
+    }
+    request
+}
+
+/// Returns one result for each key of a request.
+fn match_keys(
+    host: &BrokerName,
+    keys: &[&SendKey],
+    found: Vec<FoundKey>,
+) -> Result<Vec<Found>, Error> {
+    let malformed = || unreachable(host, &"its response is malformed");
+    let mut results = vec![Ok(None); keys.len()];
+
+    for FoundKey { mut record, ticket, is_unresolved, position, .. } in found {
+        let record = KeyRecord::decode(&mut record);
+        let result = if is_unresolved {
+            Err(Rejection::KeyInTransaction.into())
+        } else {
+            let record = record.clone().ok_or_else(malformed)?;
+            Ok(Some(EarlierKey { broker: host.clone(), record, ticket }))
         };
-        response.found.into_iter().map(earlier).collect()
+
+        if let Some(position) = position {
+            *results.get_mut(position as usize).ok_or_else(malformed)? = result;
+            continue;
+        }
+
+        // Release 0.1.3 compares only coarse keys, and knows nothing of recalls and purges.
+        let record = record.ok_or_else(malformed)?;
+        for (key, slot) in keys.iter().zip(&mut results) {
+            if key.coarse_key == record.key && record.has_content_of(key) {
+                slot.clone_from(&result);
+            }
+        }
     }
 
-    /// This broker group's response to another leader.
-    pub(crate) async fn find_own_keys(
-        &self,
-        request: &FindKeysRequest,
-        deadline: Instant,
-    ) -> Result<FindKeysResponse, Error> {
-        if request.keys.len() > MAX_KEYS {
-            return Err(Error::TooManyEntries { found: request.keys.len(), max: MAX_KEYS });
-        }
-        let topic: Topic = request.topic.parse()?;
-        self.replica.catch_up(deadline).await?;
-        let now = self.view.now();
-        let mut response = FindKeysResponse::default();
-        for key in &request.keys {
-            let key = key[..].try_into().map(u128::from_be_bytes);
-            let key =
-                key.map_err(|_| Error::BadSetting { field: "key", why: "must be 16 bytes" })?;
-            // One key at a time, so that applying goes on.
-            self.view.read(|state| {
-                if let Some(record) = state.find_key(&topic, key, now).map_err(|it| store(&it))? {
-                    let mut found = FoundKey::default();
-                    let mut encoded = Vec::new();
-                    record.encode(&mut encoded);
-                    found.record = encoded.into();
-                    found.ticket = state.ticket_of(&topic, record.location);
-                    found.is_unresolved = state.is_unresolved(record.location);
-                    response.found.push(found);
-                }
-                Ok::<_, Error>(())
-            })?;
-            tokio::task::coop::consume_budget().await;
-        }
-        self.view.read(|state| {
-            response.placement_version = placement_version(state, &topic);
-            let Some(history) = state.catalog.placement_history(&topic) else { return };
-            if !state.keys_remain(&topic, now).is_zero() {
-                let recent = history.changes_since(window_start(history, now));
-                response.former_keys =
-                    recent.filter_map(|(before, _)| before.keys.clone()).collect();
-            }
-        });
-        Ok(response)
-    }
+    Ok(results)
 }
 
 /// The leader's task that removes the keys which have left their windows.

@@ -17,11 +17,12 @@ mod admin;
 pub(crate) mod confirm;
 mod gate;
 pub(crate) mod keys;
+mod own_keys;
 pub(crate) mod progress;
 mod skipped;
 
 pub(crate) use gate::Gate;
-pub(crate) use keys::EarlierKey;
+pub(crate) use keys::{EarlierKey, PlacedKey};
 
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};

@@ -7,6 +7,8 @@ use proto::{QueueId, QueueOffset, Timestamp, Topic};
 
 use super::RetentionOps;
 use super::expire::{MAX_CONCURRENT, MAX_MESSAGES_PER_COMMAND, expire};
+use crate::machine::base::level;
+use crate::machine::{Command, RecordPurge};
 use crate::replica::Error;
 
 /// A call starts no further step after this long, so that its counts arrive in time.
@@ -34,6 +36,10 @@ impl RetentionOps {
             for queue in queues {
                 ends.push((*queue, self.view.seek(topic, *queue, before, deadline).await?));
             }
+            if !dry_run {
+                self.record_purge(topic, before, deadline).await?;
+            }
+
             let step = if dry_run { u64::MAX } else { MAX_MESSAGES_PER_COMMAND };
             loop {
                 if Instant::now() >= until {
@@ -51,6 +57,25 @@ impl RetentionOps {
             tracing::info!(%topic, messages = response.messages, "messages purged");
         }
         Ok(response)
+    }
+
+    /// Frees the deduplication keys of the messages for corrected ones. This must follow the choice
+    /// of the messages and precede their deletion, so that it covers all of them after any failure.
+    async fn record_purge(
+        &self,
+        topic: &Topic,
+        before: Timestamp,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let now = self.view.now();
+        if self.view.level() < level::EXACT_KEYS
+            || !self.view.read(|state| state.has_keys(topic, now))
+        {
+            return Ok(());
+        }
+
+        let command = Command::RecordPurge(RecordPurge { topic: topic.clone(), before });
+        self.replica.administer(&command, deadline).await
     }
 
     /// Counts up to `step` messages of each queue below its end. Returns the ends of those.

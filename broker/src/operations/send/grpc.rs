@@ -1,17 +1,16 @@
-//! Stores the messages of gRPC producers, and chooses their queue.
+//! Decodes and validates the sends of gRPC producers, and chooses their queue.
 
 use std::time::Instant;
 
-use proto::{ClientId, Queue, QueueId, SendMessageRequest, Topic, message, tag_hash, v2};
+use proto::{ClientId, QueueId, SendMessageRequest, Topic, message, tag_hash, v2};
 
 use super::SendOps;
-use super::append::{check_writable, lite_topic_of, new_message, priority_queue};
 use super::classic_properties::LMQ;
-use super::deduplicated::{KeyedTopic, drop_send_ids, own_queue};
-use crate::machine::base::level;
-use crate::machine::{NewMessage, Rejection, TopicConfig};
+use super::submission::{Incoming, Source, Submission, lite_topic_of};
+use super::target::{Target, own_queue, priority_queue};
+use crate::machine::{Rejection, TopicConfig};
 use crate::operations::catalog::route;
-use crate::operations::messages::Sent;
+use crate::operations::messages::{Sent, id_of};
 use crate::replica::{Error, LiteError, PlacementError};
 
 impl SendOps {
@@ -34,7 +33,7 @@ impl SendOps {
         request: SendMessageRequest,
         deadline: Instant,
     ) -> Result<Vec<Sent>, Error> {
-        self.store(client, language, request, deadline).await.map_err(|error| match error {
+        self.store_request(client, language, request, deadline).await.map_err(|error| match error {
             // The queue was chosen here, but the topic changed before the command was applied.
             Error::Rejected(Rejection::QueueNotFound { .. } | Rejection::TopicChanged) => {
                 Error::ClosedHere
@@ -43,7 +42,7 @@ impl SendOps {
         })
     }
 
-    async fn store(
+    async fn store_request(
         &self,
         client: Option<&ClientId>,
         language: v2::Language,
@@ -51,59 +50,64 @@ impl SendOps {
         deadline: Instant,
     ) -> Result<Vec<Sent>, Error> {
         self.replica.leading()?;
-        let _lease = self.admit(&request.messages)?;
         let mut messages = message::decode(&request)?;
         let topic = message::check_all(
             &messages,
             &self.replica.tunables().rules,
             self.view.clock().wall(),
         )?;
-        let (config, history) = match self.placed_topic(&topic) {
-            Some(known) => known,
-            None => {
+
+        let target = match self.target(&topic) {
+            Ok(target) => target,
+            Err(_) => {
                 self.catalog.topic(&topic, deadline).await?;
-                self.placed_topic(&topic).ok_or_else(|| Error::TopicNotFound(topic.clone()))?
+                self.target(&topic)?
             }
         };
-        check_topic(&topic, &config, &messages)?;
+        check_topic(&target, &messages)?;
+
         let order_key = order_key(&messages)?;
-        let queue = match (order_key, &history) {
-            (Some(key), Some(history)) => own_queue(history, tag_hash(key))?,
-            (Some(key), None) => self.ordered_queue(&topic, &config, key)?,
-            (None, Some(_)) if config.queues == 0 => return Err(PlacementError::Elsewhere.into()),
-            (None, None) if config.queues == 0 => return Err(Error::ClosedHere),
-            (None, _) => priority_queue(&config, &messages)?
-                .unwrap_or_else(|| self.queue_for(language, &topic, &messages, config.queues)),
-        };
-        let is_placed = order_key.is_some() && self.view.level() >= level::PLACED_SENDS;
-        let mut keyed = None;
-        if let Some(mut it) = KeyedTopic::new(&topic, config.version, history.as_ref()) {
-            Box::pin(self.look_elsewhere(&mut it, &request.messages, |_| false, deadline)).await?;
-            let keys = self.admit_keys(&it, &request.messages, |_| false)?;
-            keyed = Some(Box::new((it, keys)));
-        }
-        self.quotas.charge_send(client, &topic, messages.iter().map(|it| it.body.len()))?;
-        let mut new: Vec<NewMessage> = messages
-            .iter()
-            .zip(request.messages)
-            .map(|(message, bytes)| new_message(client, &topic, message, bytes))
-            .collect();
+        let source = Source::Grpc { is_ordered: order_key.is_some() };
+        let queue = self.choose_queue(&target, order_key, language, &messages)?;
+
         let system = messages[0].system_properties.as_ref();
-        if system.is_some_and(|it| it.orphaned_transaction_recovery_duration.is_none()) {
+        if system.is_some_and(|system| system.orphaned_transaction_recovery_duration.is_none()) {
             self.extend_immunity(&mut messages[0]);
         }
-        let queue = Queue { topic, id: queue };
-        // No access point can tell whether a gRPC producer blocks, so its send never lingers.
-        let sends = 0;
-        let Some((keyed, keys)) = keyed.map(|boxed| *boxed) else {
-            let send = self.command(client, queue, &messages, new)?;
-            let placed_at = is_placed.then_some(config.version);
-            return self.append(send, messages, placed_at, sends, deadline).await;
-        };
-        drop_send_ids(&keyed, message::message_type(&messages[0]), &mut new);
-        let send = self.command(client, queue.clone(), &messages, new)?;
-        let receipts = Box::pin(self.store_once(&keyed, keys, send, sends, deadline)).await?;
-        receipts.iter().map(|receipt| self.sent(&queue.topic, receipt)).collect()
+        let kind = self.kind_of(&messages, client)?;
+
+        let mut incoming = Vec::with_capacity(messages.len());
+        for (message, bytes) in messages.iter().zip(request.messages) {
+            let send_id = client.and_then(|client| self.send_id(client, &target, message, &bytes));
+            incoming.push(Incoming::new(queue, kind.clone(), message, bytes, send_id));
+        }
+
+        let submission =
+            Submission { target: &target, source, client: client.cloned(), messages: incoming };
+        let receipts = self.store_one(submission, deadline).await?;
+
+        let ids = messages.into_iter().map(id_of);
+        ids.zip(&receipts).map(|(id, receipt)| self.sent(&topic, id, receipt)).collect()
+    }
+
+    fn choose_queue(
+        &self,
+        Target { topic, config, history, .. }: &Target,
+        order_key: Option<&str>,
+        language: v2::Language,
+        messages: &[v2::Message],
+    ) -> Result<QueueId, Error> {
+        match (order_key, history) {
+            (Some(key), Some(history)) => Ok(own_queue(history, tag_hash(key))?),
+            (Some(key), None) => self.ordered_queue(topic, config, key),
+            (None, Some(_)) if config.queues == 0 => Err(PlacementError::Elsewhere.into()),
+            (None, None) if config.queues == 0 => Err(Error::ClosedHere),
+            (None, _) => {
+                let by_priority = priority_queue(config, messages)?;
+                Ok(by_priority
+                    .unwrap_or_else(|| self.queue_for(language, topic, messages, config.queues)))
+            }
+        }
     }
 
     /// The queue of a message group while the placement is the initial one. It is chosen among the topic's queues in all broker groups. The
@@ -161,10 +165,10 @@ fn group_of(message: &v2::Message) -> Option<&str> {
     message.system_properties.as_ref()?.message_group.as_deref().filter(|group| !group.is_empty())
 }
 
-fn check_topic(topic: &Topic, config: &TopicConfig, messages: &[v2::Message]) -> Result<(), Error> {
-    check_writable(topic, config)?;
+fn check_topic(target: &Target, messages: &[v2::Message]) -> Result<(), Error> {
+    target.check_writable()?;
     for message in messages {
-        message::check_type(message, &config.accepts)?;
+        message::check_type(message, &target.config.accepts)?;
         if message.user_properties.contains_key(LMQ.0) {
             return Err(Error::Unsupported(LMQ.1));
         }

@@ -4,17 +4,16 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use bytes::Bytes;
-use futures::future::try_join_all;
 use prost::Message as _;
 use proto::admin::ImportedMessage;
 use proto::message::{self, Rules};
 use proto::v2::{self, MessageType};
-use proto::{InvalidMessage, Queue, QueueId, Topic, classic, internal::import, queues};
+use proto::{InvalidMessage, QueueId, Topic, classic, internal::import, queues};
 
 use super::SendOps;
-use super::append::{check_writable, lite_topic_of, new_message, priority_queue};
-use super::deduplicated::{IsClassic, KeyedTopic};
-use crate::machine::{LiteRejection, NewMessage, Rejection, TopicConfig};
+use super::submission::{Incoming, Source, Submission, lite_topic_of};
+use super::target::{Target, priority_queue};
+use crate::machine::{LiteRejection, Rejection};
 use crate::operations::messages::split_classic_part;
 use crate::replica::{Error, LiteError};
 
@@ -52,9 +51,9 @@ impl SendOps {
             return Err(Error::TooManyEntries { found: messages.len(), max: import::MESSAGES });
         }
         self.replica.serves_classic().await?;
-        let config = self.catalog.existing_topic(topic, deadline).await?;
-        let history = self.placed_topic(topic).and_then(|(_, history)| history);
-        let keyed = KeyedTopic::new(topic, config.version, history.as_ref());
+        self.catalog.existing_topic(topic, deadline).await?;
+        let target = self.target(topic)?;
+
         let check = |wire: ImportedMessage| {
             let position = wire.position;
             let decoded = classic::Message::decode(wire.message);
@@ -63,12 +62,19 @@ impl SendOps {
             import::check(&decoded).map_err(|why| Error::BadSetting { field: "message", why })?;
             // Encoded again, because other decoders refuse some bytes that this one accepts.
             let bytes = Bytes::from(decoded.encode_to_vec());
-            keyed.as_ref().map(|keyed| keyed.identify(&bytes)).transpose()?;
+
+            // A dry run must find a missing key too, before any line is stored.
+            if let Some(settings) = target.deduplication()
+                && settings.rule().and_then(|rule| rule.identify(&bytes)).is_none()
+            {
+                return Err(target.missing_key());
+            }
+
             let (message, _) = split_classic_part(decoded);
             let mut queue = None;
             if wire.broker_name == self.replica.name().as_str() {
                 self.check_stored_size(bytes.len())?;
-                queue = Some(self.imported_queue(topic, &config, &message, wire.queue_id)?);
+                queue = Some(self.imported_queue(&target, &message, wire.queue_id)?);
             }
             Ok(Imported { position, queue, message, bytes })
         };
@@ -77,12 +83,13 @@ impl SendOps {
 
     fn imported_queue(
         &self,
-        topic: &Topic,
-        config: &TopicConfig,
+        target: &Target,
         message: &v2::Message,
         chosen: u32,
     ) -> Result<QueueId, Error> {
-        check_writable(topic, config)?;
+        target.check_writable()?;
+        let Target { topic, config, .. } = target;
+
         let only = std::slice::from_ref(message);
         // A body may be as large as either protocol allows.
         let grpc = self.replica.tunables().rules;
@@ -112,46 +119,30 @@ impl SendOps {
         let nonce = nonce.try_into().map(u128::from_be_bytes);
         let nonce =
             nonce.map_err(|_| Error::BadSetting { field: "nonce", why: "must be 16 bytes" })?;
-        let encoded: Vec<_> = messages.iter().map(|it| it.bytes.clone()).collect();
-        let _lease = self.admit(&encoded)?;
-        self.quotas.charge_send(None, topic, messages.iter().map(|it| it.message.body.len()))?;
+        let target = self.target(topic)?;
 
-        let mut commands = BTreeMap::<_, (Vec<v2::Message>, Vec<NewMessage>)>::new();
+        let mut by_queue = BTreeMap::<_, (Vec<v2::Message>, Vec<_>)>::new();
         for Imported { position, queue, message, bytes } in messages {
             let Some(queue) = queue else { continue };
-            let mut new = new_message(None, topic, &message, bytes);
-            new.dedupe = Some(nonce.wrapping_add(position.into()));
             let lite_topic = lite_topic_of(&message).map(str::to_owned);
-            let command = commands.entry((queue, lite_topic)).or_default();
-            command.0.push(message);
-            command.1.push(new);
+            let (decoded, encoded) = by_queue.entry((queue, lite_topic)).or_default();
+            decoded.push(message);
+            encoded.push((bytes, nonce.wrapping_add(position.into())));
         }
-        let appends = commands.into_iter().map(|((id, _), (messages, new))| {
-            self.import_into(Queue { topic: topic.clone(), id }, messages, new, deadline)
-        });
-        let count: usize = try_join_all(appends).await?.into_iter().sum();
-        Ok(u32::try_from(count).expect("an import is bounded"))
-    }
 
-    async fn import_into(
-        &self,
-        queue: Queue,
-        messages: Vec<v2::Message>,
-        new: Vec<NewMessage>,
-        deadline: Instant,
-    ) -> Result<usize, Error> {
-        let topic = queue.topic.clone();
-        let known = self.placed_topic(&topic).ok_or_else(|| Error::TopicNotFound(topic.clone()));
-        let (config, history) = known?;
-        let encoded: Vec<_> = new.iter().map(|message| message.bytes.clone()).collect();
-        let send = self.command(None, queue, &messages, new)?;
-        let Some(mut keyed) = KeyedTopic::new(&topic, config.version, history.as_ref()) else {
-            return self.append(send, messages, None, 0, deadline).await.map(|sent| sent.len());
-        };
-        let is_classic: IsClassic = |identity| identity.message_group == 0;
-        self.look_elsewhere(&mut keyed, &encoded, is_classic, deadline).await?;
-        let keys = self.admit_keys(&keyed, &encoded, is_classic)?;
-        let receipts = self.store_once(&keyed, keys, send, 0, deadline).await?;
-        Ok(receipts.iter().filter(|receipt| !receipt.is_repeat).count())
+        let mut messages = Vec::new();
+        for ((queue, _), (decoded, encoded)) in by_queue {
+            let kind = self.kind_of(&decoded, None)?;
+            for (message, (bytes, send_id)) in decoded.iter().zip(encoded) {
+                messages.push(Incoming::new(queue, kind.clone(), message, bytes, Some(send_id)));
+            }
+        }
+
+        let submission =
+            Submission { target: &target, source: Source::Import, client: None, messages };
+        let receipts = self.store_one(submission, deadline).await?;
+
+        let stored = receipts.iter().filter(|receipt| receipt.repeat.is_none()).count();
+        Ok(u32::try_from(stored).expect("an import is bounded"))
     }
 }

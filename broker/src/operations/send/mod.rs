@@ -1,18 +1,35 @@
 //! Sends of both protocols and all message types.
+//!
+//! `grpc`, `classic` and `import` decode and validate a request, choose its queue, and make a
+//! `Submission` of it. From there, every send takes the steps of `sequence`:
+//!
+//! 1. the limits of disk and memory;
+//! 2. deduplication keys (`keys`);
+//! 3. quotas;
+//! 4. the command (`command`);
+//! 5. the log, and a receipt for each message (`proposal`).
+//!
+//! A rule that concerns more than one protocol belongs into one of these steps.
 
-mod append;
 mod classic;
 mod classic_properties;
-mod deduplicated;
+mod command;
+mod destination;
 mod grpc;
 mod import;
-mod outcome;
-mod plain;
+mod keys;
+mod proposal;
+mod response;
 mod round;
+mod send_id;
+mod sequence;
+mod submission;
+mod target;
 
-pub(crate) use classic::Destination;
-pub(crate) use outcome::{SendOutcome, StoredSend};
+pub(crate) use destination::Destination;
+pub(crate) use response::{SendOutcome, StoredSend};
 pub(crate) use round::QueueSends;
+pub(crate) use sequence::Waiting;
 
 use std::sync::Arc;
 
@@ -23,8 +40,6 @@ use crate::operations::clients::ClientOps;
 use crate::operations::dead_letters::DeadLetterOps;
 use crate::operations::handover::HandoverOps;
 use crate::operations::quotas::QuotaOps;
-use crate::operations::timers::TimerOps;
-use crate::operations::transactions::TransactionOps;
 use crate::replica::{Replica, View};
 
 #[derive(Debug)]
@@ -35,8 +50,6 @@ pub(crate) struct SendOps {
     quotas: Arc<QuotaOps>,
     clients: Arc<ClientOps>,
     handover: Arc<HandoverOps>,
-    timers: Arc<TimerOps>,
-    transactions: Arc<TransactionOps>,
     dead_letters: Arc<DeadLetterOps>,
     pub(crate) send_budget: Arc<Budget>,
 }
@@ -47,15 +60,12 @@ pub(super) struct Features {
     pub(super) quotas: Arc<QuotaOps>,
     pub(super) clients: Arc<ClientOps>,
     pub(super) handover: Arc<HandoverOps>,
-    pub(super) timers: Arc<TimerOps>,
-    pub(super) transactions: Arc<TransactionOps>,
     pub(super) dead_letters: Arc<DeadLetterOps>,
 }
 
 impl SendOps {
     pub(super) fn new(replica: Arc<Replica>, features: Features) -> Self {
-        let Features { catalog, quotas, clients, handover, timers, transactions, dead_letters } =
-            features;
+        let Features { catalog, quotas, clients, handover, dead_letters } = features;
         Self {
             send_budget: Budget::new(replica.settings.send_bytes),
             view: replica.view.clone(),
@@ -64,8 +74,6 @@ impl SendOps {
             quotas,
             clients,
             handover,
-            timers,
-            transactions,
             dead_letters,
         }
     }

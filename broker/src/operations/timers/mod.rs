@@ -2,7 +2,7 @@
 
 mod cancel;
 pub(crate) mod list;
-mod send;
+mod recall;
 pub(crate) mod task;
 
 pub(crate) use list::{ListedTimer, TimerSpan};

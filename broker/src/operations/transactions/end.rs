@@ -68,18 +68,21 @@ impl TransactionOps {
     ) -> Result<(), Error> {
         let pending = self.view.transaction(transaction);
         let end = Command::EndTransaction(EndTransaction { transaction, verdict, by });
-        match self.replica.propose(&end, deadline).await? {
-            Outcome::TransactionEnded { repeated } => {
-                // This node may not have applied the half message before, or the transaction had
-                // already ended.
-                if let Some(half) = pending.filter(|_| !repeated) {
-                    let times = (half.born, self.view.now());
-                    self.replica.metrics.transaction_ended(&half.topic, verdict, times);
-                }
-                Ok(())
+        let outcome = self.replica.propose(&end, deadline).await?;
+
+        // Only the metrics are left. This node may not have applied the half message before.
+        let Some(half) = pending else { return Ok(()) };
+        let metrics = &self.replica.metrics;
+        match outcome {
+            Outcome::TransactionEnded { repeated: true } => return Ok(()),
+            Outcome::TransactionEnded { repeated: false } => {}
+            Outcome::CommittedRepeat { has_other_body } => {
+                metrics.placement.repeated(&half.topic, has_other_body);
             }
             other => unexpected(&other),
         }
+        metrics.transaction_ended(&half.topic, verdict, (half.born, self.view.now()));
+        Ok(())
     }
 
     /// Up to `MAX_LISTED` unresolved transactions with a number above `after`, in order.

@@ -2,7 +2,6 @@
 
 pub(crate) mod check;
 pub(crate) mod end;
-mod send;
 pub(crate) mod task;
 
 pub(crate) use end::ListedTransaction;

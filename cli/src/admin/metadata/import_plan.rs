@@ -174,6 +174,7 @@ impl Metadata {
             spec.dedup_key = Some(settings.key.clone());
             spec.dedup_window_ms = Some(settings.window_ms);
             spec.dedup_max_keys = Some(settings.max_keys);
+            spec.dedup_refuse_conflicts = settings.refuses_conflicts;
         }
         for share in &topic.placement {
             let mut host = TopicHost::default();

@@ -50,6 +50,7 @@ struct DedupEntry {
     key: String,
     window_ms: u64,
     max_keys: u64,
+    refuse_conflicts: Option<bool>,
 }
 
 #[derive(Deserialize)]
@@ -139,12 +140,13 @@ impl Metadata {
         }
         let values = TopicAttributes::parse(&entry.attributes)?.to_map();
         self.add_attributes(LimitedKind::Topic, &name, values);
-        if let Some(DedupEntry { key, window_ms, max_keys }) = entry.dedup {
+        if let Some(DedupEntry { key, window_ms, max_keys, refuse_conflicts }) = entry.dedup {
             DedupRule::parse(&key)?;
             let mut settings = Deduplication::default();
             settings.key = key;
             settings.window_ms = window_ms;
             settings.max_keys = max_keys;
+            settings.refuses_conflicts = refuse_conflicts;
             self.deduplication.insert(name.clone(), settings);
         }
         let config = TopicConfig { topic: name, queues, permission: permission.into(), accepts };

@@ -57,7 +57,7 @@ pub(super) fn topic(spec: &TopicSpec, all_brokers: &[String]) -> Entry {
         ("attributes", table(&spec.attributes)),
     ]);
     if !spec.dedup_key().is_empty() {
-        topic.extend(deduplication(spec.dedup_window_ms(), spec.dedup_max_keys()));
+        topic.extend(deduplication(spec));
         topic.insert("dedup_key".into(), spec.dedup_key().into());
     }
     let hosts: BTreeMap<_, _> = spec.hosts.iter().map(|it| (&it.broker_name, host(it))).collect();
@@ -73,10 +73,12 @@ pub(super) fn topic(spec: &TopicSpec, all_brokers: &[String]) -> Entry {
     topic
 }
 
-fn deduplication(window_ms: u64, max_keys: u64) -> Entry {
+fn deduplication(spec: &TopicSpec) -> Entry {
+    let max_keys = spec.dedup_max_keys();
     entry([
-        ("dedup_window", Some(format_duration(window_ms).into())),
+        ("dedup_window", Some(format_duration(spec.dedup_window_ms()).into())),
         ("dedup_max_keys", (max_keys != DEFAULT_MAX_KEYS).then(|| max_keys.into())),
+        ("dedup_refuse_conflicts", spec.dedup_refuse_conflicts().then(|| true.into())),
     ])
 }
 

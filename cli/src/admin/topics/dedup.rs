@@ -23,6 +23,10 @@ pub(super) struct DedupFlags {
     /// The most keys in the window on each broker; further sends are refused [default: 100000000].
     #[arg(long = "dedupMaxKeys", value_name = "KEYS", value_parser = clap::value_parser!(u64).range(1..))]
     dedup_max_keys: Option<u64>,
+    /// Whether a known key with another body gets an error, instead of counting as a repeat
+    /// [default for a new topic: false].
+    #[arg(long = "dedupRefuseConflicts", value_name = "BOOL")]
+    dedup_refuse_conflicts: Option<bool>,
 }
 
 impl DedupFlags {
@@ -30,6 +34,7 @@ impl DedupFlags {
         change.dedup_key.clone_from(&self.dedup_key);
         change.dedup_window_ms = self.dedup_window_ms;
         change.dedup_max_keys = self.dedup_max_keys;
+        change.dedup_refuse_conflicts = self.dedup_refuse_conflicts;
     }
 }
 
@@ -53,15 +58,23 @@ pub(crate) fn of_spec(spec: &TopicSpec) -> Option<Deduplication> {
     spec.dedup_key().clone_into(&mut settings.key);
     settings.window_ms = spec.dedup_window_ms();
     settings.max_keys = spec.dedup_max_keys();
+    settings.refuses_conflicts = spec.dedup_refuse_conflicts;
     (!settings.key.is_empty()).then_some(settings)
 }
 
 pub(super) fn describe(settings: Option<&Deduplication>) -> String {
-    settings.map_or("repeated messages are stored again".to_owned(), |it| {
-        format!("each key ({}) is stored once within {}", it.key, in_words(it.window_ms))
-    })
+    let Some(settings) = settings else { return "repeated messages are stored again".to_owned() };
+
+    let window = in_words(settings.window_ms);
+    let conflicts =
+        if settings.refuses_conflicts() { ", and refused with another body" } else { "" };
+    format!("each key ({}) is stored once within {window}{conflicts}", settings.key)
 }
 
 pub(crate) fn as_json(settings: &Deduplication) -> Value {
-    json!({ "key": settings.key, "window_ms": settings.window_ms, "max_keys": settings.max_keys })
+    let mut value = json!({ "key": settings.key, "window_ms": settings.window_ms, "max_keys": settings.max_keys });
+    if settings.refuses_conflicts() {
+        value["refuse_conflicts"] = true.into();
+    }
+    value
 }

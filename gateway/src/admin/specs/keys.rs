@@ -4,13 +4,16 @@ use proto::{
     BrokerName,
     admin::{Deduplication, Error, KeyPlacement, Placement, TopicKeys, TopicSpec},
     internal::{
-        placement::{DEFAULT_MAX_KEYS, DEFAULT_WINDOW_MS, LEVEL, MAX_QUEUES, writable},
+        placement::{
+            DEFAULT_MAX_KEYS, DEFAULT_WINDOW_MS, DedupRule, EXACT_KEYS_LEVEL, LEVEL, MAX_QUEUES,
+            writable,
+        },
         spec::StoredTopic,
     },
     v2::MessageType,
 };
 
-use super::layout::too_old;
+use super::layout::{Layout, too_old};
 use crate::admin::fanout::rejected;
 
 /// A topic before and after a change of its route.
@@ -41,10 +44,16 @@ impl RouteChange<'_> {
             || options.any(|options| options.order() || options.static_queues.is_some())
     }
 
-    /// `None` for a topic that needs no keys, or that is too large for them. `older` is one of its
-    /// broker groups whose feature level is too low.
-    pub(super) fn keys(&self, older: Option<&BrokerName>) -> Result<Option<TopicKeys>, Error> {
+    /// `None` for a topic that needs no keys, or that is too large for them.
+    pub(super) fn keys(&self, layout: &Layout) -> Result<Option<TopicKeys>, Error> {
         let deduplication = self.deduplication()?;
+        if deduplication.as_ref().is_some_and(|settings| settings.refuses_conflicts.is_some())
+            && let Some(older) = layout.host_below(EXACT_KEYS_LEVEL)
+        {
+            return Err(too_old("dedup_refuse_conflicts needs", EXACT_KEYS_LEVEL, older));
+        }
+
+        let older = layout.host_below(LEVEL);
         let need = match (&deduplication, self.moves_to) {
             (Some(_), _) => Some("deduplication"),
             (None, Some(_)) => Some("moving a whole topic"),
@@ -104,11 +113,28 @@ impl RouteChange<'_> {
         let named = self.named;
         settings.key = named.dedup_key.clone().unwrap_or(settings.key);
         if settings.key.is_empty() {
-            return match named.dedup_window_ms() == 0 && named.dedup_max_keys() == 0 {
-                true => Ok(None),
-                false => Err(rejected("a dedup window or limit needs a dedup key".to_owned())),
-            };
+            if named.dedup_window_ms() != 0 || named.dedup_max_keys() != 0 {
+                return Err(rejected("a dedup window or limit needs a dedup key".to_owned()));
+            }
+            if named.dedup_refuse_conflicts() {
+                return Err(rejected("dedup_refuse_conflicts needs a dedup key".to_owned()));
+            }
+            return Ok(None);
         }
+
+        // It stays absent until it is first turned on, because feature level 9 cannot store it.
+        if named.dedup_refuse_conflicts() || settings.refuses_conflicts.is_some() {
+            settings.refuses_conflicts =
+                named.dedup_refuse_conflicts.or(settings.refuses_conflicts);
+        }
+        if settings.refuses_conflicts() && settings.rule() == Some(DedupRule::Id) {
+            return Err(rejected(
+                "dedup_refuse_conflicts must be false with the dedup key id, under which a message \
+                 with another body is stored"
+                    .to_owned(),
+            ));
+        }
+
         let or_default = |value: u64, default: u64| if value == 0 { default } else { value };
         settings.window_ms =
             or_default(named.dedup_window_ms.unwrap_or(settings.window_ms), DEFAULT_WINDOW_MS);

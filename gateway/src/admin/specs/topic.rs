@@ -243,7 +243,7 @@ fn routed_with_keys(
 ) -> Result<StoredTopic, Error> {
     let mut new = layout.routed(version);
     let change = RouteChange { old: &layout.stored, new: &new, named, moves_to };
-    let keys = change.keys(layout.host_below(placement::LEVEL))?;
+    let keys = change.keys(layout)?;
     new.queues.values_mut().for_each(|host| host.keys.clone_from(&keys));
     Ok(new)
 }

@@ -4,9 +4,13 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use proto::{BrokerName, QueueId, admin::TopicKeys};
+use proto::{
+    BrokerName, QueueId,
+    admin::{Deduplication, TopicKeys},
+    internal::placement::DedupRule,
+};
 
-use super::prepare::Prepared;
+use super::prepare::{Content, Prepared};
 use crate::routing::placement::owner_by_key;
 
 /// A queue of the send's topic.
@@ -22,6 +26,8 @@ pub(super) fn split(keys: Option<&TopicKeys>, send: &Prepared) -> BTreeMap<Targe
     let messages = send.content.messages();
     let placed = keys.and_then(|keys| match successor(keys, &chosen) {
         Some(successor) => Some(vec![successor; messages.len()]),
+        // A leader recognises a generated id by the request's nonce, which a part does not have.
+        None if has_generated_key(keys, send) => None,
         None => messages.iter().map(|message| by_key(keys, &chosen, message)).collect(),
     });
     let Some(targets) = placed.filter(|targets| !targets.is_empty()) else {
@@ -45,6 +51,21 @@ pub(super) fn place(keys: &TopicKeys, send: &mut Prepared) {
         send.group = group;
         send.queue.id = queue;
     }
+}
+
+/// Whether the topic deduplicates by id, and the producer gave some message none.
+fn has_generated_key(keys: &TopicKeys, send: &Prepared) -> bool {
+    let Content::Other { send, .. } = &send.content else { return false };
+    let Ok(nonce) = send.nonce[..].try_into().map(u128::from_be_bytes) else { return false };
+    let Some(rule @ DedupRule::Id) = keys.deduplication.as_ref().and_then(Deduplication::rule)
+    else {
+        return false;
+    };
+
+    (0..).zip(&send.messages).any(|(position, message)| {
+        let send_id = nonce.wrapping_add(position);
+        rule.identify(message).is_some_and(|identity| rule.is_generated(&identity, send_id))
+    })
 }
 
 fn successor(keys: &TopicKeys, chosen: &Target) -> Option<Target> {

@@ -13,19 +13,19 @@ use tests::{Cluster, eventually};
 use super::classic::{Client, until_route};
 use super::{A, B, TOPIC, admin, client_config, start, stored, try_admin, until_done};
 
-const KEYS: u64 = 24;
-const COMMIT: i32 = 8;
-const ROLLBACK: i32 = 12;
-const MESSAGE_ILLEGAL: i32 = 13;
+pub(super) const KEYS: u64 = 24;
+pub(super) const COMMIT: i32 = 8;
+pub(super) const ROLLBACK: i32 = 12;
+pub(super) const MESSAGE_ILLEGAL: i32 = 13;
 const SYSTEM_BUSY: i32 = 2;
-const SERVICE_NOT_AVAILABLE: i32 = 14;
+pub(super) const SERVICE_NOT_AVAILABLE: i32 = 14;
 
-async fn producer(cluster: &Cluster) -> Producer {
+pub(super) async fn producer(cluster: &Cluster) -> Producer {
     let builder = Producer::builder(client_config(cluster)).topic(TOPIC).retries(20);
     builder.checker(|_| async { Resolution::Unknown }).build().await.expect("a producer")
 }
 
-fn message(key: u64) -> Message {
+pub(super) fn message(key: u64) -> Message {
     Message::new(TOPIC, "body").key(format!("order-{key}"))
 }
 
@@ -43,12 +43,12 @@ fn properties(key: u64) -> String {
     format!("UNIQ_KEY\u{1}ID{key}\u{2}KEYS\u{1}order-{key}")
 }
 
-fn classic(broker: &str, key: u64) -> Frame {
+pub(super) fn classic(broker: &str, key: u64) -> Frame {
     let send = Frame::new(310).with("n", broker).with("b", TOPIC).with("e", 0);
     send.with("i", properties(key)).with_body("body")
 }
 
-fn classic_batch(broker: &str, keys: std::ops::Range<u64>) -> Frame {
+pub(super) fn classic_batch(broker: &str, keys: std::ops::Range<u64>) -> Frame {
     let mut body = Vec::new();
     for text in keys.map(properties) {
         body.put_bytes(0, 16);
@@ -60,22 +60,22 @@ fn classic_batch(broker: &str, keys: std::ops::Range<u64>) -> Frame {
     Frame::new(320).with("n", broker).with("b", TOPIC).with("e", 0).with_body(body)
 }
 
-fn half(key: u64, id: &str) -> Frame {
+pub(super) fn half(key: u64, id: &str) -> Frame {
     let text = format!("UNIQ_KEY={id};KEYS=order-{key};TRAN_MSG=true;PGROUP=shop");
     classic(A, key).with("f", 4).with("i", text.replace('=', "\u{1}").replace(';', "\u{2}"))
 }
 
-fn end(sent: &Frame, id: &str, resolution: i32) -> Frame {
+pub(super) fn end(sent: &Frame, id: &str, resolution: i32) -> Frame {
     let ticket = Ticket::bits_in(&sent.fields["msgId"]).expect("an offset id");
     let end = Frame::new(37).with("commitLogOffset", ticket).with("commitOrRollback", resolution);
     end.with("bname", A).with("msgId", id)
 }
 
-async fn connect(cluster: &Cluster, broker: &str) -> Connection {
+pub(super) async fn connect(cluster: &Cluster, broker: &str) -> Connection {
     Client::of(cluster, broker, "any").await.connection
 }
 
-async fn metric(cluster: &Cluster, name: &str) -> f64 {
+pub(super) async fn metric(cluster: &Cluster, name: &str) -> f64 {
     let mut sum = 0.0;
     for group in &cluster.groups {
         sum += group.leader().await.0.metric(name).await.unwrap_or_default();

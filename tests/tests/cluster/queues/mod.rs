@@ -7,6 +7,7 @@ mod guarantees;
 mod handover;
 mod held_pulls;
 mod removal;
+mod repeats;
 mod starting;
 
 use std::collections::BTreeSet;

@@ -1,14 +1,15 @@
 //! Generates the keys of routes, and the commands of placements and deduplication.
 
 use prost::Message as _;
-use proto::Topic;
 use proto::admin::{KeyPlacement, TopicKeys};
+use proto::internal::placement::Digests;
+use proto::{Timestamp, Topic};
 
 use super::commands::Generator;
 use crate::machine::apply::table::Command;
 use crate::machine::{
-    ConfirmPlacement, DedupKey, ExpireKeys, FinishHandover, PlacedSend, RouteKeys, Sends,
-    TopicConfig, writable_hosts,
+    ConfirmPlacement, DedupKey, ExpireKeys, FinishHandover, KeyMode, KeyedSend, PlacedSend,
+    RecordPurge, RouteKeys, SendKey, Sends, TopicConfig, writable_hosts,
 };
 
 impl Generator<'_> {
@@ -26,6 +27,7 @@ impl Generator<'_> {
             settings.key = self.one_of(["id", "id", "keys"]).to_owned();
             settings.window_ms = self.u64(60_000);
             settings.max_keys = self.u64(6);
+            settings.refuses_conflicts = self.one_in(3).then_some(true);
         }
         let broker = config.placement.first()?.0.clone();
         self.one_in(2).then(|| RouteKeys { broker, encoded: keys.encode_to_vec().into() })
@@ -34,7 +36,7 @@ impl Generator<'_> {
     pub(super) fn placement(&mut self) -> Command {
         let topic = self.topic();
         let version = self.version();
-        match self.below(8) {
+        match self.below(12) {
             0 => Command::ConfirmPlacement(ConfirmPlacement { topic, version }),
             1 => {
                 let reset = self.u64(0);
@@ -46,7 +48,19 @@ impl Generator<'_> {
                 })
             }
             2 => Command::ExpireKeys(ExpireKeys(vec![topic])),
+            3 => Command::RecordPurge(RecordPurge { topic, before: Timestamp(self.u64(60_000)) }),
             _ => self.placed_send(),
+        }
+    }
+
+    fn send_key(&mut self) -> SendKey {
+        let aliases = (0..self.below(3)).map(|_| self.below(4).into()).collect();
+        SendKey {
+            key: self.below(12).into(),
+            coarse_key: self.below(12).into(),
+            body_checksum: self.below(2),
+            message_id: self.one_of(["id", "other"]).into(),
+            digests: Digests { body: self.below(2).into(), content: self.below(3).into(), aliases },
         }
     }
 
@@ -61,6 +75,13 @@ impl Generator<'_> {
         let history = self.state.catalog.placement_history(send.topic());
         let has_keys = history.is_some_and(|it| it.deduplication().is_some()) != self.one_in(20);
         let count = if has_keys { send.messages().len() } else { 0 };
+        if self.one_in(2) {
+            let keys = (0..count).map(|_| self.send_key()).collect();
+            let mode = self.one_of([KeyMode::Send, KeyMode::Import, KeyMode::StoredElsewhere]);
+            let topic_version = self.u64(known);
+            return Command::KeyedSend(KeyedSend { topic_version, mode, keys, send }.into());
+        }
+
         let key = |_| DedupKey {
             key: self.below(12).into(),
             body_checksum: self.below(2),

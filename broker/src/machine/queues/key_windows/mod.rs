@@ -5,6 +5,7 @@
 //! window itself. So outcomes depend neither on batching nor on restarts.
 
 mod index;
+mod lookup;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use bytes::Bytes;
 use proto::Timestamp;
 
 use super::keys::key_window::{self, Head, KeyRecord};
-use crate::machine::base::{DigestHasher, Location};
+use crate::machine::base::{DigestHasher, Location, TimerId};
 use crate::store::{self, Batch, Kv, TopicId};
 use index::Index;
 
@@ -40,11 +41,19 @@ struct Window {
     pending: Vec<(u64, Vec<u8>)>,
     /// How many of `pending` are in a batch.
     batched: usize,
+    /// The messages of feature level 9 have numbers below this.
+    coarse_end: u64,
 }
 
 impl Window {
     fn add_to_index(&mut self, number: u64, record: &KeyRecord, expected: u64) {
-        self.index.insert(record.key, number / PAGE_KEYS, expected);
+        for key in record.index_keys() {
+            self.index.insert(key, number / PAGE_KEYS, expected);
+        }
+        if record.digests.is_none() && !record.message_id.is_empty() {
+            self.coarse_end = number + 1;
+        }
+
         if !number.is_multiple_of(PAGE_KEYS) {
             self.page_ends.pop_back();
         }
@@ -69,6 +78,11 @@ fn rollback_key(transaction: u64) -> u128 {
     u128::from(transaction)
 }
 
+/// The same for a recall.
+fn recall_key(timer: TimerId) -> u128 {
+    1 << u64::BITS | u128::from(timer.number)
+}
+
 impl KeyWindows {
     /// Reads every key, to build the index.
     pub(crate) fn load(kv: Arc<dyn Kv>) -> Result<Self, store::Error> {
@@ -87,52 +101,10 @@ impl KeyWindows {
         Ok(Self { kv, windows, changed: BTreeSet::new() })
     }
 
-    /// The first message with this key, if it was stored after `since` and not rolled back.
-    pub(crate) fn find(
-        &self,
-        topic: TopicId,
-        key: u128,
-        since: Timestamp,
-    ) -> Result<Option<KeyRecord>, store::Error> {
-        let Some(record) = self.latest(topic, key)?.filter(|it| it.stamp > since) else {
-            return Ok(None);
-        };
-        let is_free = match record.location {
-            Location::Half(transaction) => self.latest(topic, rollback_key(transaction))?.is_some(),
-            Location::Queue(..) | Location::Timer(_) => false,
-        };
-        Ok((!is_free).then_some(record))
-    }
-
-    fn latest(&self, topic: TopicId, key: u128) -> Result<Option<KeyRecord>, store::Error> {
-        let Some(window) = self.windows.get(&topic) else { return Ok(None) };
-        for page in window.index.pages(key) {
-            let numbers = page * PAGE_KEYS..(page + 1) * PAGE_KEYS;
-            if numbers.start < window.head.first {
-                break;
-            }
-            let mut found = None;
-            let mut visit = |record: KeyRecord| {
-                if record.key == key {
-                    found = Some(record);
-                }
-            };
-            key_window::scan(&*self.kv, topic, numbers.clone(), |_, record| visit(record))?;
-            for (_, run) in window.pending.iter().filter(|(first, _)| numbers.contains(first)) {
-                let mut run = Bytes::copy_from_slice(run);
-                std::iter::from_fn(|| KeyRecord::decode(&mut run)).for_each(&mut visit);
-            }
-            if found.is_some() {
-                return Ok(found);
-            }
-        }
-        Ok(None)
-    }
-
     pub(crate) fn add(&mut self, topic: TopicId, record: &KeyRecord) {
         self.changed.insert(topic);
         let window = self.windows.entry(topic).or_default();
-        let Head { first, next, digest } = window.head;
+        let Head { first, next, digest, .. } = window.head;
         window.add_to_index(next, record, next - first);
         if next.is_multiple_of(PAGE_KEYS) || window.batched == window.pending.len() {
             window.pending.push((next, Vec::new()));
@@ -142,15 +114,29 @@ impl KeyWindows {
         window.head.digest = DigestHasher(digest).bytes(&record.key.to_be_bytes()).0;
     }
 
-    /// Frees the key of a transaction. The record is later than the key's, so it lasts as long.
+    /// Frees the key of a transaction of feature level 9.
     pub(crate) fn roll_back(&mut self, topic: TopicId, transaction: u64, stamp: Timestamp) {
+        self.add_marker(topic, rollback_key(transaction), Location::Half(transaction), stamp);
+    }
+
+    pub(crate) fn record_recall(&mut self, topic: TopicId, timer: TimerId, stamp: Timestamp) {
+        self.add_marker(topic, recall_key(timer), Location::Timer(timer), stamp);
+    }
+
+    /// A marker is later than the key that it concerns, so it lasts at least as long.
+    fn add_marker(&mut self, topic: TopicId, key: u128, location: Location, stamp: Timestamp) {
         if self.newest(topic).is_some() {
-            let key = rollback_key(transaction);
-            let location = Location::Half(transaction);
-            self.add(
-                topic,
-                &KeyRecord { key, stamp, body_checksum: 0, location, message_id: Bytes::new() },
-            );
+            let message_id = Bytes::new();
+            let marker =
+                KeyRecord { key, stamp, body_checksum: 0, location, message_id, digests: None };
+            self.add(topic, &marker);
+        }
+    }
+
+    pub(crate) fn record_purge(&mut self, topic: TopicId, before: Timestamp) {
+        if let Some(window) = self.windows.get_mut(&topic) {
+            window.head.purged_before = window.head.purged_before.max(Some(before));
+            self.changed.insert(topic);
         }
     }
 
@@ -217,7 +203,7 @@ impl KeyWindows {
 
     pub(crate) fn fold(&self, fold: DigestHasher) -> DigestHasher {
         self.windows.iter().fold(fold, |fold, (topic, Window { head, .. })| {
-            fold.word(topic.0.into()).word(head.first).word(head.next).word(head.digest)
+            head.words().fold(fold.word(topic.0.into()), DigestHasher::word)
         })
     }
 }

@@ -1,26 +1,31 @@
 //! The records of topics that store each key once.
 //!
 //! ```text
-//! state  51 | topic id 4                          value  first 8 | next 8 | digest 8
+//! state  51 | topic id 4                          value  first 8 | next 8 | digest 8 [| purged before 8]
 //! queue  topic id 4 | ffffffcd | first number 8   value  key record * n
 //!
-//! key record  key 16 | stamp 8 | CRC-32 of the body 4 | location | id length 1 | message id
+//! key record  key 16 | stamp 8 | CRC-32 of the body 4 | location | id length 1 | message id [| digests]
 //! location    00 queue 4, offset 8 | 01 due 8, timer number 8 | 02 transaction 8
 //! ```
 //! A topic's keys are numbered in arrival order, so they are appended like a consume queue, and are
-//! kept beside those. A record whose key is the number of its transaction stands for a rollback.
-//! A run holds the keys that were written together, all of one page.
+//! kept beside those. A run holds the keys that were written together, all of one page.
+//!
+//! From feature level 10 on, a message's record has digests, and 80 added to its location's tag.
+//! A record without a message id stands for the rollback or the recall of its location.
 
 use std::ops::{ControlFlow, Range};
 
 use bytes::{Buf, BufMut, Bytes};
+use proto::internal::placement::Digests;
 use proto::{QueueId, QueueOffset, Timestamp};
 
+use super::send_key::{SendKey, alias_keys, decode_digests, decode_message_id, encode_digests};
 use crate::machine::base::{Location, TimerId};
 use crate::store::{Batch, Error, Family, Kv, TopicId, corrupt, prefix};
 
 /// Takes the place of a queue id in the keys of runs. No real queue has it.
 const KEYS_QUEUE: u32 = u32::MAX - 50;
+const HAS_DIGESTS: u8 = 0x80;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct KeyRecord {
@@ -30,31 +35,64 @@ pub(crate) struct KeyRecord {
     pub(crate) location: Location,
     /// At most 255 bytes.
     pub(crate) message_id: Bytes,
+    /// A record of feature level 9 has none, and its key is the coarse one.
+    pub(crate) digests: Option<Digests>,
 }
 
 impl KeyRecord {
+    pub(crate) fn new(key: &SendKey, stamp: Timestamp, location: Location) -> Self {
+        let SendKey { key, body_checksum, message_id, digests, .. } = key.clone();
+        Self { key, stamp, body_checksum, location, message_id, digests: Some(digests) }
+    }
+
+    pub(crate) fn index_keys(&self) -> impl Iterator<Item = u128> {
+        std::iter::once(self.key).chain(self.digests.iter().flat_map(alias_keys))
+    }
+
+    pub(crate) fn has_body_of(&self, key: &SendKey) -> bool {
+        match &self.digests {
+            Some(digests) => digests.body == key.digests.body,
+            None => self.body_checksum == key.body_checksum,
+        }
+    }
+
+    pub(crate) fn has_content_of(&self, key: &SendKey) -> bool {
+        match (&self.digests, self.location) {
+            (Some(digests), _) => digests.content == key.digests.content,
+            // Another message may ask for another time.
+            (None, Location::Timer(_)) => {
+                self.has_body_of(key) && self.message_id == key.message_id
+            }
+            (None, _) => self.has_body_of(key),
+        }
+    }
+
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        let flags = if self.digests.is_some() { HAS_DIGESTS } else { 0 };
         out.put_u128(self.key);
         out.put_u64(self.stamp.0);
         out.put_u32(self.body_checksum);
         match self.location {
             Location::Queue(queue, offset) => {
-                out.put_u8(0);
+                out.put_u8(flags);
                 out.put_u32(queue.0);
                 out.put_u64(offset.0);
             }
             Location::Timer(TimerId { due, number }) => {
-                out.put_u8(1);
+                out.put_u8(flags | 1);
                 out.put_u64(due.0);
                 out.put_u64(number);
             }
             Location::Half(transaction) => {
-                out.put_u8(2);
+                out.put_u8(flags | 2);
                 out.put_u64(transaction);
             }
         }
         out.put_u8(u8::try_from(self.message_id.len()).expect("the command bounds it"));
         out.put_slice(&self.message_id);
+        if let Some(digests) = &self.digests {
+            encode_digests(digests, out);
+        }
     }
 
     /// Reads the next record of `input`; `None` if it is malformed.
@@ -62,7 +100,8 @@ impl KeyRecord {
         let key = input.try_get_u128().ok()?;
         let stamp = Timestamp(input.try_get_u64().ok()?);
         let body_checksum = input.try_get_u32().ok()?;
-        let location = match input.try_get_u8().ok()? {
+        let tag = input.try_get_u8().ok()?;
+        let location = match tag & !HAS_DIGESTS {
             0 => {
                 let queue = QueueId(input.try_get_u32().ok()?);
                 Location::Queue(queue, QueueOffset(input.try_get_u64().ok()?))
@@ -74,9 +113,9 @@ impl KeyRecord {
             2 => Location::Half(input.try_get_u64().ok()?),
             _ => return None,
         };
-        let length = usize::from(input.try_get_u8().ok()?);
-        let message_id = (length <= input.len()).then(|| input.split_to(length))?;
-        Some(Self { key, stamp, body_checksum, location, message_id })
+        let message_id = decode_message_id(input)?;
+        let digests = if tag & HAS_DIGESTS == 0 { None } else { Some(decode_digests(input)?) };
+        Some(Self { key, stamp, body_checksum, location, message_id, digests })
     }
 }
 
@@ -86,12 +125,22 @@ pub(crate) struct Head {
     pub(crate) first: u64,
     pub(crate) next: u64,
     pub(crate) digest: u64,
+    /// An operator has purged the messages that were enqueued before this time.
+    pub(crate) purged_before: Option<Timestamp>,
+}
+
+impl Head {
+    pub(crate) fn words(self) -> impl Iterator<Item = u64> {
+        [self.first, self.next, self.digest]
+            .into_iter()
+            .chain(self.purged_before.map(|time| time.0))
+    }
 }
 
 pub(crate) fn put_head(batch: &mut Batch, topic: TopicId, head: Head) {
     let key = [&[prefix::KEY_WINDOW][..], &topic.0.to_be_bytes()].concat();
-    let value = [head.first, head.next, head.digest].map(u64::to_be_bytes);
-    batch.put(Family::State, &key, value.as_flattened());
+    let value: Vec<u8> = head.words().flat_map(u64::to_be_bytes).collect();
+    batch.put(Family::State, &key, &value);
 }
 
 pub(crate) fn load_heads(kv: &dyn Kv) -> Result<Vec<(TopicId, Head)>, Error> {
@@ -101,11 +150,15 @@ pub(crate) fn load_heads(kv: &dyn Kv) -> Result<Vec<(TopicId, Head)>, Error> {
         &[prefix::KEY_WINDOW],
         &[prefix::KEY_WINDOW + 1],
         &mut |key, mut value| {
-            if (key.len(), value.len()) != (5, 24) {
+            if !matches!((key.len(), value.len()), (5, 24 | 32)) {
                 return Err(corrupt("key window", "key or value has a wrong length", key));
             }
-            let head =
-                Head { first: value.get_u64(), next: value.get_u64(), digest: value.get_u64() };
+            let head = Head {
+                first: value.get_u64(),
+                next: value.get_u64(),
+                digest: value.get_u64(),
+                purged_before: value.try_get_u64().ok().map(Timestamp),
+            };
             heads.push((TopicId((&key[1..]).get_u32()), head));
             Ok(ControlFlow::Continue(()))
         },
@@ -165,8 +218,14 @@ mod tests {
         ];
         for (location, expected) in locations {
             let message_id = Bytes::from_static(b"id");
-            let record =
-                KeyRecord { key: 1, stamp: Timestamp(2), body_checksum: 3, location, message_id };
+            let record = KeyRecord {
+                key: 1,
+                stamp: Timestamp(2),
+                body_checksum: 3,
+                location,
+                message_id,
+                digests: None,
+            };
             let mut bytes = Vec::new();
             record.encode(&mut bytes);
             let expected = format!("{:032x} {:016x} 00000003 {expected} 02 6964", 1, 2);
@@ -177,9 +236,41 @@ mod tests {
 
         let kv = Memory::new();
         let mut batch = Batch::default();
-        put_head(&mut batch, TopicId(1), Head { first: 2, next: 3, digest: 4 });
+        put_head(
+            &mut batch,
+            TopicId(1),
+            Head { first: 2, next: 3, digest: 4, purged_before: None },
+        );
         kv.write(&batch).unwrap();
         let value = kv.get(Family::State, b"\x51\0\0\0\x01").unwrap().unwrap();
         assert_eq!(hex::encode(value), format!("{:016x}{:016x}{:016x}", 2, 3, 4));
+    }
+
+    #[test]
+    fn golden_of_level_10() {
+        let record = KeyRecord {
+            key: 1,
+            stamp: Timestamp(2),
+            body_checksum: 3,
+            location: Location::Queue(QueueId(4), QueueOffset(5)),
+            message_id: "id".into(),
+            digests: Some(Digests { body: 6, content: 7, aliases: vec![8] }),
+        };
+        let expected = "00000000000000000000000000000001 0000000000000002 00000003 \
+            80 00000004 0000000000000005 02 6964 \
+            0000000000000006 0000000000000007 01 0000000000000008";
+        let mut bytes = Vec::new();
+        record.encode(&mut bytes);
+        assert_eq!(hex::encode(&bytes), expected.replace(' ', ""));
+        assert_eq!(KeyRecord::decode(&mut bytes.into()), Some(record));
+
+        let head = Head { first: 2, next: 3, digest: 4, purged_before: Some(Timestamp(5)) };
+        let kv = Memory::new();
+        let mut batch = Batch::default();
+        put_head(&mut batch, TopicId(1), head);
+        kv.write(&batch).unwrap();
+        let value = kv.get(Family::State, b"\x51\0\0\0\x01").unwrap().unwrap();
+        assert_eq!(hex::encode(value), format!("{:016x}{:016x}{:016x}{:016x}", 2, 3, 4, 5));
+        assert_eq!(load_heads(&kv).unwrap(), [(TopicId(1), head)]);
     }
 }

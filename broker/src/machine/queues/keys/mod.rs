@@ -9,3 +9,4 @@ pub(crate) mod key_window;
 pub(crate) mod message_key;
 pub(crate) mod retained;
 pub(crate) mod retry;
+pub(crate) mod send_key;

@@ -65,12 +65,32 @@ pub(crate) async fn alter(
     match Box::pin(call).await? {
         Some(mut response) => {
             Failure::of(response.error.take())?;
+            check_conflict_setting(session, &request, &response)?;
             warn_once(&response.order_warning);
             warn_once(&forgotten_keys(&response).unwrap_or_default());
             Ok(response)
         }
         None => Box::pin(older::alter(session, request)).await,
     }
+}
+
+/// An access point of release 0.1.3 ignores `dedup_refuse_conflicts`, and its response lacks it.
+fn check_conflict_setting(
+    session: &Session,
+    request: &AlterSpecRequest,
+    response: &AlterSpecResponse,
+) -> Result<(), Failure> {
+    let (Some(change), Some(result)) = (&request.topic, &response.topic) else { return Ok(()) };
+    let is_needed =
+        change.dedup_refuse_conflicts.is_some_and(|refuses| refuses || !response.created);
+
+    if is_needed && result.dedup_refuse_conflicts.is_none() {
+        return Err(Failure::Rejected(format!(
+            "{} runs an earlier release, which ignores dedup_refuse_conflicts; upgrade it, and repeat the command",
+            session.address
+        )));
+    }
+    Ok(())
 }
 
 fn forgotten_keys(response: &AlterSpecResponse) -> Option<String> {

@@ -1,71 +1,17 @@
-//! Stores and recalls delayed messages.
+//! Recalls delayed messages.
 
 use std::time::Instant;
 
 use proto::remoting::recall;
-use proto::v2::{self, MessageType};
-use proto::{RecallHandle, Topic, message};
+use proto::v2::MessageType;
+use proto::{RecallHandle, Topic};
 
 use super::TimerOps;
 use crate::machine::base::level;
-use crate::machine::{
-    AppendDelayed, Command, Outcome, Recall, RecallOutcome, ScheduleResult, TimerId,
-};
-use crate::operations::messages::{Sent, id_of};
+use crate::machine::{Command, Outcome, Recall, RecallOutcome, TimerId};
 use crate::replica::{Error, unexpected};
 
 impl TimerOps {
-    /// Atomically stores messages of which at least one is delayed. Returns one result each, in
-    /// order.
-    pub(crate) async fn send_delayed(
-        &self,
-        delayed: AppendDelayed,
-        messages: Vec<v2::Message>,
-        sends: usize,
-        deadline: Instant,
-    ) -> Result<Vec<Sent>, Error> {
-        let topic = delayed.topic.clone();
-        let bytes = delayed.messages.iter().map(|it| it.message.bytes.len()).sum();
-        let command = Command::AppendDelayed(delayed);
-        let parts = command.encode();
-        drop(command);
-        let accepted = match self.replica.submit_sends(parts, sends, deadline).await? {
-            Outcome::Delayed { messages, .. } => messages,
-            other => unexpected(&other),
-        };
-        assert_eq!(accepted.len(), messages.len(), "one answer for each message");
-        let bodies = messages.iter().map(|message| message.body.len());
-        self.replica.metrics.sent((&topic, MessageType::Delay), bytes, bodies);
-        let now = self.view.clock().wall();
-        for message in &messages {
-            let due = message::delivery_time(message).unwrap_or_default();
-            self.replica.metrics.delayed(&topic, due.since(now));
-        }
-        messages
-            .into_iter()
-            .zip(accepted)
-            .map(|(message, accepted)| self.delayed_result(&topic, id_of(message), accepted))
-            .collect()
-    }
-
-    fn delayed_result(
-        &self,
-        topic: &Topic,
-        message_id: String,
-        accepted: ScheduleResult,
-    ) -> Result<Sent, Error> {
-        let (offset, recall) = match accepted {
-            ScheduleResult::Queued(placed) => (Some(placed.offset), None),
-            ScheduleResult::Waits { timer: TimerId { due, number }, .. } => {
-                let broker = self.replica.name().clone();
-                let topic = topic.clone();
-                let message_id = message_id.parse()?;
-                (None, Some(RecallHandle { broker, topic, due, number, message_id }))
-            }
-        };
-        Ok(Sent { message_id, offset, transaction: None, recall })
-    }
-
     /// Cancels a delayed message before it is delivered, and returns its message id. Idempotent.
     pub(crate) async fn recall(
         &self,

@@ -1,0 +1,156 @@
+//! Decides whether a message repeats one in its topic's window.
+//!
+//! A repeat is acknowledged and not stored, so a doubtful case counts as a new message. What a key
+//! stands for depends on the fate of the message that took it:
+//!
+//! | that message | a later one with its key is a repeat |
+//! |---|---|
+//! | was or will be delivered, or has expired | always |
+//! | was recalled or purged | if it has the same content, and is no import |
+//! | was lost in a restore or with a tiered object | never |
+//!
+//! Decision 47 has the reasons.
+
+use proto::{QueueId, QueueOffset, Timestamp};
+
+use crate::machine::base::{Location, TimerId, limits};
+use crate::machine::queues::{KeyRecord, SendKey};
+use crate::machine::state::State;
+use crate::store::{self, TopicId};
+
+#[derive(Debug)]
+pub(crate) enum KeyLookup {
+    New,
+    Repeat(KeyRecord),
+    /// An unresolved transaction has the key, so the answer is not known yet.
+    InTransaction,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Fate {
+    Kept,
+    /// It was recalled or purged.
+    Withdrawn,
+    Lost,
+    /// It is a half message of feature level 9, which took its key before its commit.
+    Unresolved,
+}
+
+impl State {
+    pub(crate) fn look_up_key(
+        &self,
+        topic: TopicId,
+        key: &SendKey,
+        is_import: bool,
+        now: Timestamp,
+    ) -> Result<KeyLookup, store::Error> {
+        let since = now.minus(self.dedup_window(topic));
+        let windows = &self.queues.key_windows;
+
+        // A key has several records if its message was replaced. Only a retry repeats an older one:
+        // a new message with that content restores it. The retry gets its own first response, so
+        // the older records come first.
+        let mut versions = windows.versions(topic, key.key, since)?.into_iter();
+        let latest = versions.next();
+        let is_retried =
+            |record: &KeyRecord| record.message_id == key.message_id && record.has_content_of(key);
+        let retries_latest = latest.as_ref().is_some_and(|record| record.has_content_of(key));
+        let replaced = if retries_latest { None } else { versions.find(is_retried) };
+        let similar = windows.similar(topic, key, since)?;
+
+        for record in replaced.into_iter().chain(latest).chain(similar) {
+            let is_repeat = match self.fate(topic, &record)? {
+                Fate::Kept => true,
+                Fate::Withdrawn => !is_import && record.has_content_of(key),
+                Fate::Lost => false,
+                Fate::Unresolved => return Ok(KeyLookup::InTransaction),
+            };
+            if is_repeat {
+                return Ok(KeyLookup::Repeat(record));
+            }
+        }
+
+        Ok(KeyLookup::New)
+    }
+
+    fn fate(&self, topic: TopicId, record: &KeyRecord) -> Result<Fate, store::Error> {
+        match record.location {
+            Location::Queue(queue, offset) => self.fate_in_queue(topic, record, queue, offset),
+            Location::Timer(timer) => self.fate_of_timer(topic, record, timer),
+            Location::Half(_) if self.is_unresolved(record.location) => Ok(Fate::Unresolved),
+            Location::Half(_) => Ok(self.fate_by_time(topic, record, record.stamp)),
+        }
+    }
+
+    fn fate_in_queue(
+        &self,
+        topic: TopicId,
+        record: &KeyRecord,
+        queue: QueueId,
+        offset: QueueOffset,
+    ) -> Result<Fate, store::Error> {
+        let known = self.catalog.topics.get(topic);
+        let is_retained = known.offsets(queue).is_some_and(|offsets| offsets.contains(&offset));
+        if !is_retained {
+            // Feature level 9 did not record its purges.
+            let fate = self.fate_by_time(topic, record, record.stamp);
+            let may_be_purged = fate == Fate::Kept && record.digests.is_none();
+            return Ok(if may_be_purged { Fate::Withdrawn } else { fate });
+        }
+
+        let is_lost = if known.is_offloaded(queue, offset) {
+            let object = self.tier.object_at((topic, queue, offset))?;
+            self.may_be_lost_in_restore(record)
+                || object.is_none_or(|object| object.record.has_skipped_message(queue, offset))
+        } else if self.may_be_lost_in_restore(record) {
+            let entries = self.queues.entries(&self.catalog, topic, queue, offset, 1)?;
+            entries.iter().all(|entry| self.queues.is_lost(entry.position))
+        } else {
+            false
+        };
+        Ok(if is_lost { Fate::Lost } else { Fate::Kept })
+    }
+
+    fn fate_of_timer(
+        &self,
+        topic: TopicId,
+        record: &KeyRecord,
+        timer: TimerId,
+    ) -> Result<Fate, store::Error> {
+        if let Some(pending) = self.timers.find(&*self.core.kv, timer)? {
+            return Ok(if self.queues.is_lost(pending.position) { Fate::Lost } else { Fate::Kept });
+        }
+
+        let may_be_recalled = if record.digests.is_some() {
+            self.queues.key_windows.was_recalled(topic, timer)?
+        } else {
+            // Feature level 9 recorded a recall only with the timers, which forget it.
+            timer.due < self.core.stamp.minus(limits::RECALL_WINDOW)
+                || self.timers.recalled(&*self.core.kv, timer)?.is_some()
+        };
+        if may_be_recalled {
+            return Ok(Fate::Withdrawn);
+        }
+
+        Ok(self.fate_by_time(topic, record, timer.due))
+    }
+
+    /// Judges a message whose queue entry is unknown or gone. It was enqueued at `enqueued` or later.
+    fn fate_by_time(&self, topic: TopicId, record: &KeyRecord, enqueued: Timestamp) -> Fate {
+        if self.may_be_lost_in_restore(record) {
+            Fate::Lost
+        } else if enqueued < self.queues.key_windows.purged_before(topic) {
+            Fate::Withdrawn
+        } else {
+            Fate::Kept
+        }
+    }
+
+    /// Whether the key was taken before a restore, and a restore has lost messages.
+    fn may_be_lost_in_restore(&self, record: &KeyRecord) -> bool {
+        let Some(history) = self.queues.history() else { return false };
+        let is_older = history.began.is_none_or(|began| record.stamp < began);
+
+        is_older && !self.queues.histories.lost.is_empty()
+    }
+}

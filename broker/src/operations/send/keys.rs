@@ -1,0 +1,162 @@
+//! The step for topics that deduplicate: finds each message's key, checks that this broker group
+//! owns it, and asks the other broker groups that may have it. The state machine decides the rest.
+
+use std::time::{Duration, Instant};
+
+use super::SendOps;
+use super::submission::{Dedup, Kind, Source, Submission};
+use super::target::{Target, own_queue};
+use crate::machine::base::level;
+use crate::machine::base::limits::DEDUPE_WINDOW;
+use crate::machine::{KeyLookup, Rejection, SendKey};
+use crate::operations::handover::{EarlierKey, PlacedKey};
+use crate::replica::{Error, PlacementError, error::store};
+
+impl Submission<'_> {
+    fn keys(&self) -> impl Iterator<Item = &Dedup> {
+        self.messages.iter().filter_map(|incoming| incoming.dedup.as_deref())
+    }
+
+    fn keys_mut(&mut self) -> impl Iterator<Item = &mut Dedup> {
+        self.messages.iter_mut().filter_map(|incoming| incoming.dedup.as_deref_mut())
+    }
+
+    pub(super) fn must_ask(&self) -> bool {
+        self.keys().any(|dedup| dedup.must_ask)
+    }
+}
+
+impl SendOps {
+    pub(super) fn add_keys(&self, submission: &mut Submission<'_>) -> Result<(), Error> {
+        let Submission { target, source, .. } = *submission;
+        let (Some(history), Some(settings)) = (&target.history, target.deduplication()) else {
+            return Ok(());
+        };
+        let rule = settings.rule().ok_or_else(|| target.missing_key())?;
+        let outlasts_retries = Duration::from_millis(settings.window_ms) >= DEDUPE_WINDOW;
+
+        for incoming in &mut submission.messages {
+            let message = &mut incoming.message;
+            let identity = rule.identify(&message.bytes).ok_or_else(|| target.missing_key())?;
+            if source.is_classic()
+                && message.dedupe.is_some_and(|id| rule.is_generated(&identity, id))
+            {
+                return Err(target.missing_key());
+            }
+
+            let (key, digests) = rule.exact_key(&identity);
+            let key = SendKey {
+                key,
+                coarse_key: identity.coarse_key,
+                body_checksum: crc32fast::hash(identity.body),
+                message_id: message.bytes.slice_ref(identity.message_id),
+                digests,
+            };
+
+            let is_placed_as_classic =
+                source.is_classic() || (source == Source::Import && identity.message_group == 0);
+            let placed_by = identity.placed_by(settings, is_placed_as_classic);
+            let must_ask = self.handover.may_be_elsewhere(history, placed_by);
+            incoming.dedup = Some(Box::new(Dedup { key, placed_by, must_ask, earlier: None }));
+
+            // The key alone is cheaper, and a half message must never join an earlier attempt.
+            if outlasts_retries || matches!(incoming.kind, Kind::Half { .. }) {
+                message.dedupe = None;
+            }
+        }
+
+        // This comes last, because an access point repeats a misplaced send, even one without a key.
+        for hash in submission.keys().filter_map(|dedup| dedup.placed_by) {
+            own_queue(history, hash)?;
+        }
+        Ok(())
+    }
+
+    /// Asks each broker group once, for the keys of all submissions. They must have one target.
+    pub(super) async fn ask_other_groups(
+        &self,
+        submissions: &mut [Result<Submission<'_>, Error>],
+        deadline: Instant,
+    ) {
+        let Some(&Submission { target, source, .. }) = submissions.iter().flatten().next() else {
+            return;
+        };
+        let Some(history) = &target.history else { return };
+
+        let mut keys = Vec::new();
+        for submission in submissions.iter().flatten() {
+            assert_eq!(submission.target.topic, target.topic, "sends that wait have one topic");
+            for dedup in submission.keys().filter(|dedup| dedup.must_ask) {
+                keys.push(PlacedKey { key: &dedup.key, placed_by: dedup.placed_by });
+            }
+        }
+
+        let is_import = source == Source::Import;
+        let found =
+            self.handover.find_elsewhere(&target.topic, history, &keys, is_import, deadline).await;
+
+        let mut found = found.into_iter();
+        for slot in submissions {
+            let Ok(submission) = slot else { continue };
+            let mut failure = None;
+            for dedup in submission.keys_mut().filter(|dedup| dedup.must_ask) {
+                dedup.must_ask = false;
+                match found.next().expect("one result for each key") {
+                    Ok(earlier) => dedup.earlier = earlier,
+                    Err(error) => failure = Some(error),
+                }
+            }
+
+            if let Some(error) = failure {
+                *slot = Err(error);
+            }
+        }
+    }
+
+    /// Refuses a send for which the other broker groups were not asked, or have another body.
+    pub(super) fn check_other_groups(&self, submission: &Submission<'_>) -> Result<(), Error> {
+        for dedup in submission.keys() {
+            if dedup.must_ask {
+                return Err(PlacementError::Unchecked.into());
+            }
+            if let Some(EarlierKey { record, .. }) = &dedup.earlier
+                && submission.target.refuses_conflicts()
+                && !record.has_body_of(&dedup.key)
+            {
+                return Err(self.conflict(submission.target, &dedup.key));
+            }
+        }
+        Ok(())
+    }
+
+    /// Counts a conflict that the topic refuses, and returns its error.
+    pub(super) fn conflict(&self, target: &Target, key: &SendKey) -> Error {
+        self.replica.metrics.placement.repeated(&target.topic, true);
+
+        let message_id = String::from_utf8_lossy(&key.message_id).into_owned();
+        Error::KeyConflict { topic: target.topic.clone(), message_id }
+    }
+
+    /// At feature level 9 the state machine mistakes some new messages for repeats. They cannot be
+    /// stored until the upgrade is complete, so they are refused.
+    pub(super) fn confirm_repeat(
+        &self,
+        target: &Target,
+        source: Source,
+        key: &SendKey,
+    ) -> Result<(), Error> {
+        if target.has_exact_keys() {
+            return Ok(());
+        }
+
+        let is_import = source == Source::Import;
+        let lookup = self
+            .view
+            .read(|state| state.find_repeat(&target.topic, key, is_import, state.log_time()));
+        match lookup.map_err(|error| store(&error))? {
+            KeyLookup::Repeat(_) => Ok(()),
+            KeyLookup::InTransaction => Err(Rejection::KeyInTransaction.into()),
+            KeyLookup::New => Err(Error::Level { needed: level::EXACT_KEYS, level: target.level }),
+        }
+    }
+}
