@@ -189,10 +189,10 @@ fn lost_order(change: RouteChange<'_>) -> Option<String> {
     })
 }
 
-/// A key is looked for where its send goes, and that depends on whether the topic is ordered.
+/// An ordered topic keeps a key where its producer sent it, and any other looks only at its owner.
 fn lost_keys(change: RouteChange<'_>) -> Option<String> {
     let topic = change.new.name();
-    let is_rerouted = keeps_queue(change.old)? != keeps_queue(change.new)?;
+    let is_rerouted = keeps_queue(change.old)? && !keeps_queue(change.new)?;
 
     (is_rerouted && change.old.info.placement.len() > 1).then(|| {
         format!("classic sends of {topic} go to other broker groups than before, so repeats of the messages in its window may be stored again")

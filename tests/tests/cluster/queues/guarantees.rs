@@ -67,7 +67,6 @@ async fn deduplication_warns_of_queue_selectors_while_no_consumer_runs() {
     let update = format!("updateTopic -t {TOPIC}");
 
     assert_prints(&cluster, &format!("{update} --dedupKey id"), &["queue selector"]).await;
-    assert_prints(&cluster, &format!("{update} -o true"), &["stored again"]).await;
     cluster.finish().await;
 }
 

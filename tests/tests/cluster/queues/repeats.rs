@@ -211,6 +211,18 @@ async fn an_ordered_repeat_at_another_broker_group_is_recognised_or_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_topic_that_is_marked_as_ordered_later_still_finds_its_keys() {
+    let cluster = start(1, &[A, B], "-w 1 -a +message.type=NORMAL --dedupKey keys").await;
+    producer(&cluster).await.send_batch((0..KEYS).map(message).collect()).await.expect("stored");
+
+    admin(&cluster, &format!("updateTopic -t {TOPIC} -o true")).await;
+    connect(&cluster, A).await.ok(classic_batch(A, 0..KEYS)).await;
+
+    assert_eq!(stored(&cluster).await, KEYS);
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_classic_message_without_an_id_has_no_key() {
     let cluster = start(1, &[A, B], "-w 1 --dedupKey id").await;
     let mut without_ids = Vec::new();
