@@ -83,6 +83,10 @@ fn digests_never_change() {
         format!("{key:x} {body:x} {content:x} {aliases:x?}")
     });
 
-    let expected = ["", "", ""];
+    let expected = [
+        "b718adec73e04ce349aa3578a695b6c4 84f2c8ee187fe1fa a5d838a9bc9315cc []",
+        "cc9cd4dd26c51371e1beecf3c80dd3d 84f2c8ee187fe1fa e1718824e8230727 [a5d838a9bc9315cc, 4df2917e69a944be]",
+        "8f14e45fceea167a5a36dedd4bea2543 84f2c8ee187fe1fa a5d838a9bc9315cc []",
+    ];
     assert_eq!(found, expected);
 }

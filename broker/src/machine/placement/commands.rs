@@ -183,8 +183,9 @@ impl KeyedSend {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum KeyMode {
     Send = 0,
-    /// An operator's import also stores the messages that were recalled or purged.
-    Import = 1,
+    /// A recalled or purged message is stored again: it is imported, or another broker group had
+    /// replaced it.
+    Reinstate = 1,
     /// The half message repeats a message of another broker group.
     StoredElsewhere = 2,
 }
@@ -206,7 +207,7 @@ impl Encoding for Box<KeyedSend> {
         let topic_version = input.u64()?;
         let mode = match input.u8()? {
             0 => KeyMode::Send,
-            1 => KeyMode::Import,
+            1 => KeyMode::Reinstate,
             2 => KeyMode::StoredElsewhere,
             value => return Err(DecodeError::UnknownValue { field: "key mode", value }),
         };

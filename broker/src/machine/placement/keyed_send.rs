@@ -49,17 +49,19 @@ impl State {
         topic: TopicId,
         c: &KeyedSend,
     ) -> Result<Option<Vec<Sighting>>, store::Error> {
-        let is_import = c.mode == KeyMode::Import;
+        let reinstates = c.mode == KeyMode::Reinstate;
+        let commit_decides = matches!(c.send, Sends::Half(_)) && !self.refuses_conflicts(topic);
         let mut new_positions = HashMap::with_capacity(c.keys.len().saturating_sub(1));
         let mut sightings = Vec::with_capacity(c.keys.len());
 
         for (position, key) in c.keys.iter().enumerate() {
-            let lookup = self.look_up_key(topic, key, is_import, self.core.stamp)?;
+            let lookup = self.look_up_key(topic, key, reinstates, self.core.stamp)?;
             let in_command: Option<usize> =
                 key.index_keys().find_map(|key| new_positions.get(&key).copied());
 
             sightings.push(match (lookup, in_command) {
-                (KeyLookup::InTransaction, _) => return Ok(None),
+                (KeyLookup::InTransaction(_), _) if commit_decides => Sighting::New,
+                (KeyLookup::InTransaction(_), _) => return Ok(None),
                 (KeyLookup::Repeat(record), _) => {
                     Sighting::Known { has_other_body: !record.has_body_of(key), record }
                 }
@@ -125,7 +127,8 @@ impl State {
         };
 
         if !repeated {
-            let is_repeat = match self.look_up_key(topic, key, false, at.stamp)? {
+            let lookup = self.look_up_key(topic, key, mode == KeyMode::Reinstate, at.stamp)?;
+            let is_repeat = match lookup {
                 KeyLookup::Repeat(record) if record.has_content_of(key) => true,
                 _ => mode == KeyMode::StoredElsewhere,
             };
@@ -153,9 +156,16 @@ impl State {
             Err(outcome) => return Ok(outcome),
         };
 
-        let (is_known, has_other_body) = match self.look_up_key(topic, &key, false, at.stamp)? {
+        // A retry of a recalled or purged message is marked by now, so those need not count here.
+        let (is_known, has_other_body) = match self.look_up_key(topic, &key, true, at.stamp)? {
             KeyLookup::Repeat(record) => (true, !record.has_body_of(&key)),
-            KeyLookup::New | KeyLookup::InTransaction => (false, false),
+            KeyLookup::New => (false, false),
+            KeyLookup::InTransaction(older) => {
+                // That one is of feature level 9. With a key, its own commit finds this message.
+                let older_key = HalfKey { topic, is_repeat: false, key: key.clone() };
+                self.transactions.keys.put(&mut self.core.batch, older, older_key);
+                (false, false)
+            }
         };
         // The topic began to refuse conflicts after this send, and it is too late for an error.
         let is_unreported_conflict = has_other_body && self.refuses_conflicts(topic);

@@ -217,6 +217,24 @@ fn the_keys_of_level_9_recognise_repeats_and_no_other_message() {
     assert_eq!(refused, Err(Rejection::KeyInTransaction));
     script.ends(open, Verdict::Rollback);
     assert!(is_stored(&mut script, key(3, 7)));
+
+    purge_all(&mut script);
+    assert!(!is_stored(&mut script, key(1, 7)));
+    assert!(is_stored(&mut script, SendKey { message_id: "new".into(), ..key(1, 7) }));
+}
+
+#[test]
+fn an_open_transaction_of_level_9_and_its_retry_deliver_once_in_either_order() {
+    for is_retry_first in [false, true] {
+        let mut script = send_test::script(100);
+        let older =
+            transaction_of(&placed(&mut script, &[1], Sends::Half(half(message("h")))).unwrap());
+        upgrade(&mut script);
+        let retry = begin(&mut script, key(1, 7));
+
+        let order = if is_retry_first { [retry, older] } else { [older, retry] };
+        assert_eq!(order.map(|number| script.ends(number, Verdict::Commit)), [COMMITTED, DROPPED]);
+    }
 }
 
 #[test]
@@ -229,7 +247,7 @@ fn golden() {
 
     let keyed = KeyedSend {
         topic_version: 2,
-        mode: KeyMode::Import,
+        mode: KeyMode::Reinstate,
         keys: vec![key.clone()],
         send: plain(1),
     };

@@ -6,7 +6,7 @@
 //! | that message | a later one with its key is a repeat |
 //! |---|---|
 //! | was or will be delivered, or has expired | always |
-//! | was recalled or purged | if it has the same content, and is no import |
+//! | was recalled or purged | if it has the same content, unless the command reinstates it |
 //! | was lost in a restore or with a tiered object | never |
 //!
 //! Decision 47 has the reasons.
@@ -22,8 +22,8 @@ use crate::store::{self, TopicId};
 pub(crate) enum KeyLookup {
     New,
     Repeat(KeyRecord),
-    /// An unresolved transaction has the key, so the answer is not known yet.
-    InTransaction,
+    /// This unresolved transaction has the key, so the answer is not known yet.
+    InTransaction(u64),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,7 +33,7 @@ enum Fate {
     Withdrawn,
     Lost,
     /// It is a half message of feature level 9, which took its key before its commit.
-    Unresolved,
+    Unresolved(u64),
 }
 
 impl State {
@@ -41,7 +41,7 @@ impl State {
         &self,
         topic: TopicId,
         key: &SendKey,
-        is_import: bool,
+        reinstates: bool,
         now: Timestamp,
     ) -> Result<KeyLookup, store::Error> {
         let since = now.minus(self.dedup_window(topic));
@@ -61,9 +61,9 @@ impl State {
         for record in replaced.into_iter().chain(latest).chain(similar) {
             let is_repeat = match self.fate(topic, &record)? {
                 Fate::Kept => true,
-                Fate::Withdrawn => !is_import && record.has_content_of(key),
+                Fate::Withdrawn => !reinstates && record.has_content_of(key),
                 Fate::Lost => false,
-                Fate::Unresolved => return Ok(KeyLookup::InTransaction),
+                Fate::Unresolved(transaction) => return Ok(KeyLookup::InTransaction(transaction)),
             };
             if is_repeat {
                 return Ok(KeyLookup::Repeat(record));
@@ -77,7 +77,9 @@ impl State {
         match record.location {
             Location::Queue(queue, offset) => self.fate_in_queue(topic, record, queue, offset),
             Location::Timer(timer) => self.fate_of_timer(topic, record, timer),
-            Location::Half(_) if self.is_unresolved(record.location) => Ok(Fate::Unresolved),
+            Location::Half(transaction) if self.is_unresolved(record.location) => {
+                Ok(Fate::Unresolved(transaction))
+            }
             Location::Half(_) => Ok(self.fate_by_time(topic, record, record.stamp)),
         }
     }

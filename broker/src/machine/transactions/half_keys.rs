@@ -67,6 +67,8 @@ impl HalfKeys {
     }
 
     pub(crate) fn put(&mut self, batch: &mut Batch, transaction: u64, mut half: HalfKey) {
+        self.remove(batch, transaction);
+
         // A slice would keep the whole command in memory.
         half.key.message_id = Bytes::copy_from_slice(&half.key.message_id);
         batch.put(Family::State, &record_key(transaction), &half.encode());

@@ -18,11 +18,11 @@ impl State {
         now: Timestamp,
     ) -> Result<KeyLookup, store::Error> {
         let Some(id) = self.catalog.topics.id(topic) else { return Ok(KeyLookup::New) };
-        let is_open = self.transactions.keys.with_key(id, key).next().is_some();
+        let open = self.transactions.keys.with_key(id, key).next();
 
-        Ok(match self.look_up_key(id, key, is_import, now)? {
-            KeyLookup::New if is_open => KeyLookup::InTransaction,
-            lookup => lookup,
+        Ok(match (self.look_up_key(id, key, is_import, now)?, open) {
+            (KeyLookup::New, Some((transaction, _))) => KeyLookup::InTransaction(transaction),
+            (lookup, _) => lookup,
         })
     }
 

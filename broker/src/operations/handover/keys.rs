@@ -38,8 +38,17 @@ pub(crate) struct PlacedKey<'a> {
     pub(crate) placed_by: Option<u64>,
 }
 
-/// The message that a key repeats at another broker group. An error means that this is unknown.
-type Found = Result<Option<EarlierKey>, Error>;
+/// What other broker groups have under a message's key.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Elsewhere {
+    /// The message that it repeats, as the broker group of that message sees it.
+    pub(crate) earlier: Option<EarlierKey>,
+    /// When the key was last taken, even by a message that was recalled or purged since.
+    pub(crate) last_taken: Timestamp,
+}
+
+/// An error means that it is unknown.
+type Found = Result<Elsewhere, Error>;
 
 /// The earliest time at which a key can have been stored that is still in the window at `now`.
 /// A classic producer may use its old route for a while after a change.
@@ -100,12 +109,9 @@ impl HandoverOps {
             }
         }
 
-        // One broker group that has the message settles it, whatever the others say.
-        let mut results = vec![Ok(None); keys.len()];
+        let mut results = vec![Ok(Elsewhere::default()); keys.len()];
         for (position, result) in asked.into_iter().zip(join_all(calls).await.concat()) {
-            if matches!(results[position], Ok(None)) || matches!(result, Ok(Some(_))) {
-                results[position] = result;
-            }
+            merge(&mut results[position], result);
         }
         results
     }
@@ -155,6 +161,21 @@ impl HandoverOps {
     }
 }
 
+/// Keeps the newest of what two broker groups have.
+fn merge(known: &mut Found, other: Found) {
+    let stamp = |found: &Elsewhere| found.earlier.as_ref().map(|earlier| earlier.record.stamp);
+    match (known, other) {
+        (Err(_), _) => {}
+        (known, Err(error)) => *known = Err(error),
+        (Ok(known), Ok(other)) => {
+            known.last_taken = known.last_taken.max(other.last_taken);
+            if stamp(known) < stamp(&other) {
+                known.earlier = other.earlier;
+            }
+        }
+    }
+}
+
 fn request_for(
     host: &BrokerName,
     topic: &Topic,
@@ -182,7 +203,7 @@ fn match_keys(
     found: Vec<FoundKey>,
 ) -> Result<Vec<Found>, Error> {
     let malformed = || unreachable(host, &"its response is malformed");
-    let mut results = vec![Ok(None); keys.len()];
+    let mut results = vec![Ok(Elsewhere::default()); keys.len()];
 
     for FoundKey { mut record, ticket, is_unresolved, position, .. } in found {
         let record = KeyRecord::decode(&mut record);
@@ -190,7 +211,11 @@ fn match_keys(
             Err(Rejection::KeyInTransaction.into())
         } else {
             let record = record.clone().ok_or_else(malformed)?;
-            Ok(Some(EarlierKey { broker: host.clone(), record, ticket }))
+            let last_taken = record.stamp;
+            Ok(Elsewhere {
+                earlier: Some(EarlierKey { broker: host.clone(), record, ticket }),
+                last_taken,
+            })
         };
 
         if let Some(position) = position {
@@ -198,11 +223,13 @@ fn match_keys(
             continue;
         }
 
-        // Release 0.1.3 compares only coarse keys, and knows nothing of recalls and purges.
+        // This is only the latest record of its key. Release 0.1.3 never says whether it is repeated.
         let record = record.ok_or_else(malformed)?;
         for (key, slot) in keys.iter().zip(&mut results) {
-            if key.coarse_key == record.key && record.has_content_of(key) {
-                slot.clone_from(&result);
+            if record.digests.is_none() && key.coarse_key == record.key && record.has_body_of(key) {
+                merge(slot, result.clone());
+            } else if key.key == record.key {
+                merge(slot, Ok(Elsewhere { earlier: None, last_taken: record.stamp }));
             }
         }
     }

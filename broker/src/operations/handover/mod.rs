@@ -22,7 +22,7 @@ pub(crate) mod progress;
 mod skipped;
 
 pub(crate) use gate::Gate;
-pub(crate) use keys::{EarlierKey, PlacedKey};
+pub(crate) use keys::{EarlierKey, Elsewhere, PlacedKey};
 
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};

@@ -61,9 +61,14 @@ fn find(
 
     let mut found = FoundKey::default();
     match state.find_repeat(topic, &key, request.is_import, now).map_err(|error| store(&error))? {
-        KeyLookup::New => return Ok(None),
+        KeyLookup::New => {
+            // The key's message is gone, but it has replaced any older one of another broker group.
+            let latest = state.find_key(topic, key.key, now).map_err(|error| store(&error))?;
+            let latest = latest.filter(|record| record.digests.is_some());
+            return Ok(latest.map(|record| describe(state, topic, &record)));
+        }
         KeyLookup::Repeat(record) => found = describe(state, topic, &record),
-        KeyLookup::InTransaction => found.is_unresolved = true,
+        KeyLookup::InTransaction(_) => found.is_unresolved = true,
     }
 
     found.position = Some(u32::try_from(position).expect("a request is bounded"));

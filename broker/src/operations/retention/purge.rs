@@ -30,6 +30,11 @@ impl RetentionOps {
             let has_messages = |queue: &_| known.offsets(*queue).is_some_and(|it| !it.is_empty());
             known.queues_from(QueueId(0)).filter(has_messages).collect()
         });
+        if queues.is_empty() && !dry_run {
+            // The messages have expired, but their keys may not have.
+            self.record_purge(topic, before, deadline).await?;
+        }
+
         let mut response = PurgeMessagesResponse::default();
         for queues in queues.chunks(MAX_CONCURRENT) {
             let mut ends = Vec::new();

@@ -151,10 +151,12 @@ impl Draft<'_> {
     }
 
     fn key_mode(&self) -> KeyMode {
-        if self.source == Source::Import {
-            KeyMode::Import
-        } else if self.proposed().any(|incoming| earlier_key(incoming).is_some()) {
+        let keys = || self.proposed().filter_map(|incoming| incoming.dedup.as_deref());
+
+        if keys().any(|dedup| dedup.earlier.is_some()) {
             KeyMode::StoredElsewhere
+        } else if self.source == Source::Import || keys().any(|dedup| dedup.is_replaced_elsewhere) {
+            KeyMode::Reinstate
         } else {
             KeyMode::Send
         }
@@ -168,11 +170,7 @@ pub(super) fn stored_elsewhere<'a>(
     incoming: &'a Incoming,
 ) -> Option<&'a EarlierKey> {
     let needs_transaction = matches!(incoming.kind, Kind::Half { .. }) && target.has_exact_keys();
-    earlier_key(incoming).filter(|_| !needs_transaction)
-}
-
-fn earlier_key(incoming: &Incoming) -> Option<&EarlierKey> {
-    incoming.dedup.as_ref()?.earlier.as_ref()
+    incoming.dedup.as_ref()?.earlier.as_ref().filter(|_| !needs_transaction)
 }
 
 fn coarse_key(key: SendKey) -> DedupKey {

@@ -8,8 +8,8 @@ use super::submission::{Dedup, Kind, Source, Submission};
 use super::target::{Target, own_queue};
 use crate::machine::base::level;
 use crate::machine::base::limits::DEDUPE_WINDOW;
-use crate::machine::{KeyLookup, Rejection, SendKey};
-use crate::operations::handover::{EarlierKey, PlacedKey};
+use crate::machine::{KeyLookup, KeyRecord, Rejection, SendKey};
+use crate::operations::handover::{EarlierKey, Elsewhere, PlacedKey};
 use crate::replica::{Error, PlacementError, error::store};
 
 impl Submission<'_> {
@@ -57,7 +57,13 @@ impl SendOps {
                 source.is_classic() || (source == Source::Import && identity.message_group == 0);
             let placed_by = identity.placed_by(settings, is_placed_as_classic);
             let must_ask = self.handover.may_be_elsewhere(history, placed_by);
-            incoming.dedup = Some(Box::new(Dedup { key, placed_by, must_ask, earlier: None }));
+            incoming.dedup = Some(Box::new(Dedup {
+                key,
+                placed_by,
+                must_ask,
+                earlier: None,
+                is_replaced_elsewhere: false,
+            }));
 
             // The key alone is cheaper, and a half message must never join an earlier attempt.
             if outlasts_retries || matches!(incoming.kind, Kind::Half { .. }) {
@@ -101,9 +107,11 @@ impl SendOps {
             let mut failure = None;
             for dedup in submission.keys_mut().filter(|dedup| dedup.must_ask) {
                 dedup.must_ask = false;
-                match found.next().expect("one result for each key") {
-                    Ok(earlier) => dedup.earlier = earlier,
-                    Err(error) => failure = Some(error),
+                let found = found.next().expect("one result for each key");
+                if let Err(error) =
+                    found.and_then(|found| self.order_versions(target, dedup, found))
+                {
+                    failure = Some(error);
                 }
             }
 
@@ -111,6 +119,29 @@ impl SendOps {
                 *slot = Err(error);
             }
         }
+    }
+
+    /// Each broker group takes its own message with a key for the latest version. But if another one
+    /// has replaced that message, only a retry with its id repeats it.
+    fn order_versions(
+        &self,
+        target: &Target,
+        dedup: &mut Dedup,
+        found: Elsewhere,
+    ) -> Result<(), Error> {
+        let now = self.view.now();
+        let own = self.view.read(|state| state.find_key(&target.topic, dedup.key.key, now));
+        let own = own.map_err(|error| store(&error))?;
+
+        let own_stamp = own.as_ref().map(|record| record.stamp).unwrap_or_default();
+        let last_taken = found.last_taken.max(own_stamp);
+        let is_replaced = |record: &KeyRecord| {
+            record.stamp < last_taken && record.message_id != dedup.key.message_id
+        };
+
+        dedup.is_replaced_elsewhere = own.as_ref().is_some_and(is_replaced);
+        dedup.earlier = found.earlier.filter(|earlier| !is_replaced(&earlier.record));
+        Ok(())
     }
 
     /// Refuses a send for which the other broker groups were not asked, or have another body.
@@ -155,7 +186,7 @@ impl SendOps {
             .read(|state| state.find_repeat(&target.topic, key, is_import, state.log_time()));
         match lookup.map_err(|error| store(&error))? {
             KeyLookup::Repeat(_) => Ok(()),
-            KeyLookup::InTransaction => Err(Rejection::KeyInTransaction.into()),
+            KeyLookup::InTransaction(_) => Err(Rejection::KeyInTransaction.into()),
             KeyLookup::New => Err(Error::Level { needed: level::EXACT_KEYS, level: target.level }),
         }
     }

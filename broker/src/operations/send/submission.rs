@@ -80,6 +80,8 @@ pub(super) struct Dedup {
     pub(super) must_ask: bool,
     /// The message that it repeats, if another broker group has that.
     pub(super) earlier: Option<EarlierKey>,
+    /// Another broker group has replaced the message that has the key here.
+    pub(super) is_replaced_elsewhere: bool,
 }
 
 /// Says where a message is stored, or the message that it repeats.

@@ -6,8 +6,8 @@ use bytes::BufMut;
 use proto::remoting::Frame;
 use proto::v2;
 use raftmq_client::Message;
-use tests::Cluster;
-use tests::cluster::ELECTION;
+use tests::cluster::{DRAIN, ELECTION};
+use tests::{Cluster, eventually};
 
 use super::dedup::{
     COMMIT, KEYS, MESSAGE_ILLEGAL, ROLLBACK, SERVICE_NOT_AVAILABLE, classic, classic_batch,
@@ -165,6 +165,51 @@ async fn a_recalled_message_can_be_replaced_even_after_its_key_has_moved() {
 
     consume(&consumer(&cluster, "ledger").await, handles.len()).await;
     assert_eq!(stored(&cluster).await, KEYS);
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_message_can_return_to_a_version_that_another_broker_group_has_replaced() {
+    let cluster = start(1, &[A, B], "-w 1 -a +message.type=MIXED -o true --dedupKey keys").await;
+    let producer = producer(&cluster).await;
+    let due = proto::clock::wall_now().plus(HOUR).0;
+
+    for (key, last_broker) in [(0, A), (1, B)] {
+        let mut handles = std::collections::BTreeSet::new();
+        for (id, broker, body) in [(1, A, "ten"), (2, B, "eleven"), (3, last_broker, "ten")] {
+            let text =
+                format!("UNIQ_KEY\u{1}ID{id}\u{2}KEYS\u{1}{key}\u{2}TIMER_DELIVER_MS\u{1}{due}");
+            let send = classic(broker, key).with("i", text).with_body(body);
+            let sent = connect(&cluster, broker).await.ok(send).await;
+
+            let handle = &sent.fields["recallHandle"];
+            producer.recall(TOPIC, handle).await.expect("recalled");
+            handles.insert(handle.clone());
+        }
+        assert_eq!(handles.len(), 3, "each has a timer of its own, the last on {last_broker}");
+    }
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_purge_frees_the_keys_of_messages_that_have_expired() {
+    let cluster = Cluster::of(1).set("log.retention_grace", "0s").start().await;
+    until_done(
+        &cluster,
+        &format!("updateTopic -t {TOPIC} -b {A} -w 1 --retentionMs 1000 --dedupKey keys"),
+    )
+    .await;
+    let producer = producer(&cluster).await;
+    producer.send(message(0)).await.expect("stored");
+    eventually("the message expires", DRAIN, async || match stored(&cluster).await {
+        0 => Ok(()),
+        count => Err(format!("{count} stored")),
+    })
+    .await;
+
+    assert_eq!(producer.send(corrected(0)).await.expect("a repeat").offset(), 0);
+    admin(&cluster, &format!("purgeMessages -t {TOPIC} -e now --yes")).await;
+    assert_eq!(producer.send(corrected(0)).await.expect("stored").offset(), 1);
     cluster.finish().await;
 }
 

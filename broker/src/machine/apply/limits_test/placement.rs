@@ -77,7 +77,7 @@ impl Generator<'_> {
         let count = if has_keys { send.messages().len() } else { 0 };
         if self.one_in(2) {
             let keys = (0..count).map(|_| self.send_key()).collect();
-            let mode = self.one_of([KeyMode::Send, KeyMode::Import, KeyMode::StoredElsewhere]);
+            let mode = self.one_of([KeyMode::Send, KeyMode::Reinstate, KeyMode::StoredElsewhere]);
             let topic_version = self.u64(known);
             return Command::KeyedSend(KeyedSend { topic_version, mode, keys, send }.into());
         }

@@ -57,13 +57,10 @@ impl KeyRecord {
     }
 
     pub(crate) fn has_content_of(&self, key: &SendKey) -> bool {
-        match (&self.digests, self.location) {
-            (Some(digests), _) => digests.content == key.digests.content,
-            // Another message may ask for another time.
-            (None, Location::Timer(_)) => {
-                self.has_body_of(key) && self.message_id == key.message_id
-            }
-            (None, _) => self.has_body_of(key),
+        match &self.digests {
+            Some(digests) => digests.content == key.digests.content,
+            // Another message with this body may have another tag or time.
+            None => self.has_body_of(key) && self.message_id == key.message_id,
         }
     }
 
