@@ -34,8 +34,9 @@ pub(super) struct Draft {
     /// Identifies the body.
     pub(super) id: Message,
     pub(super) message_id: String,
-    /// It is sent as the message's key and as a property. Classic clients split keys at spaces.
-    pub(super) key: String,
+    /// They are also the value of the property that a topic may deduplicate by.
+    /// Classic clients split keys at spaces.
+    pub(super) keys: Vec<String>,
     pub(super) tag: &'static str,
     pub(super) kind: Kind,
 }
@@ -44,11 +45,15 @@ impl Draft {
     /// A message whose id, key and body are its own.
     pub(super) fn new(id: Message, kind: Kind) -> Self {
         let tag = TAGS[id.count().count_ones() as usize % TAGS.len()];
-        Self { id, message_id: id_of(id), key: format!("key-{id}"), tag, kind }
+        Self { id, message_id: id_of(id), keys: vec![format!("key-{id}")], tag, kind }
     }
 
     pub(super) fn body(&self) -> Bytes {
         body::of(self.id, BODY_BYTES)
+    }
+
+    fn joined_keys(&self) -> String {
+        self.keys.join(" ")
     }
 
     /// The key by which the topic may take this message for a repeat of another.
@@ -56,7 +61,7 @@ impl Draft {
         match topic.key {
             DedupKey::Id if self.kind == Kind::BatchWithoutIds => None,
             DedupKey::Id => Some(format!("{} with body {}", self.message_id, self.id)),
-            DedupKey::Keys | DedupKey::Property => Some(self.key.clone()),
+            DedupKey::Keys | DedupKey::Property => Some(self.joined_keys()),
         }
     }
 
@@ -65,13 +70,15 @@ impl Draft {
         Some(decision)
     }
 
-    pub(super) fn grpc_message(&self, queue: &Queue) -> v2::Message {
+    pub(super) fn grpc_message(&self, topic: Topic, queue: &Queue) -> v2::Message {
         let mut message = normal_message(&queue.topic, self.id, self.body());
-        message.user_properties.insert(KEY_PROPERTY.to_owned(), self.key.clone());
+        if topic.key == DedupKey::Property {
+            message.user_properties.insert(KEY_PROPERTY.to_owned(), self.joined_keys());
+        }
 
         let system = message.system_properties.get_or_insert_default();
         system.message_id.clone_from(&self.message_id);
-        system.keys = vec![self.key.clone()];
+        system.keys.clone_from(&self.keys);
         system.tag = Some(self.tag.to_owned());
         system.queue_id = queue.id.cast_signed();
 
@@ -91,12 +98,14 @@ impl Draft {
         message
     }
 
-    pub(super) fn classic_properties(&self) -> String {
+    pub(super) fn classic_properties(&self, topic: Topic) -> String {
         let mut text = String::new();
-        properties::push(&mut text, properties::KEYS, &self.key);
+        properties::push(&mut text, properties::KEYS, &self.joined_keys());
         properties::push(&mut text, properties::TAGS, self.tag);
-        properties::push(&mut text, KEY_PROPERTY, &self.key);
 
+        if topic.key == DedupKey::Property {
+            properties::push(&mut text, KEY_PROPERTY, &self.joined_keys());
+        }
         if self.kind != Kind::BatchWithoutIds {
             properties::push(&mut text, properties::UNIQ_KEY, &self.message_id);
         }
@@ -110,7 +119,7 @@ impl Draft {
     pub(super) fn import_record(&self) -> Value {
         json!({
             "id": self.message_id,
-            "keys": [self.key],
+            "keys": self.keys,
             "tag": self.tag,
             "body_base64": STANDARD.encode(self.body()),
         })

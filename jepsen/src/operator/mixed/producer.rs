@@ -65,7 +65,7 @@ impl<'a> Producer<'a> {
 
     /// A message with the key of `original`, and another id and body.
     pub(super) fn revise(&mut self, original: &Draft, kind: Kind) -> Draft {
-        Draft { key: original.key.clone(), tag: original.tag, ..self.draft(kind) }
+        Draft { keys: original.keys.clone(), tag: original.tag, ..self.draft(kind) }
     }
 
     /// Sends the message again after each exception, until it is acknowledged.
@@ -156,14 +156,15 @@ impl<'a> Producer<'a> {
     async fn transmit(&mut self, queue: &Queue, draft: &Draft) -> Result<Receipt, Failure> {
         match &mut self.client {
             Client::Grpc(rpc) => {
-                let entry = rpc.send(&[draft.grpc_message(queue)], DEADLINE).await?.remove(0);
+                let message = draft.grpc_message(self.topic, queue);
+                let entry = rpc.send(&[message], DEADLINE).await?.remove(0);
                 Ok(Receipt {
                     transaction: entry.transaction_id,
                     recall_handle: entry.recall_handle,
                 })
             }
             Client::Remoting(client) => {
-                let text = draft.classic_properties();
+                let text = draft.classic_properties(self.topic);
                 match draft.kind {
                     Kind::Half(_) => client.send_half(queue, text, draft.body()).await,
                     Kind::BatchWithoutIds => client.send_batch(queue, &text, &draft.body()).await,

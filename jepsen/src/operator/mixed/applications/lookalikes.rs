@@ -10,13 +10,13 @@ pub(super) async fn send_similar_keys(producer: &mut Producer<'_>) -> Result<Vec
     // These are two messages, whose keys have the same words.
     let mut first = producer.draft(Kind::Normal);
     let mut second = producer.draft(Kind::Normal);
-    first.key = format!("order {} line {}", first.id, second.id);
-    second.key = format!("order {} line {}", second.id, first.id);
+    first.keys = vec![format!("order {}", first.id), format!("line {}", second.id)];
+    second.keys = vec![format!("order {}", second.id), format!("line {}", first.id)];
 
-    // These repeat them: one has another body, and one has its words in another order.
+    // These repeat them: one has another body, and one has its keys in another order.
     let rebuilt = producer.revise(&second, Kind::Normal);
-    let reordered =
-        Draft { key: format!("line {} order {}", second.id, first.id), ..first.clone() };
+    let mut reordered = first.clone();
+    reordered.keys.reverse();
 
     let drafts = vec![first, second, rebuilt, reordered];
     for draft in &drafts {

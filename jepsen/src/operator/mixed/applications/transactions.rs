@@ -54,7 +54,10 @@ impl Decisions {
         let transaction = producer.send(&draft).await?.transaction;
         self.in_flight.borrow_mut().remove(&draft.id);
 
-        self.transactions.borrow_mut().entry((draft.id, transaction.clone())).or_default();
+        // A local transaction that throws leaves no row, so a check rolls it back from now on. After
+        // a hand-over of the key, the next attempt is refused until that has happened.
+        let known = (decision == Rollback).then_some(Rollback);
+        self.transactions.borrow_mut().entry((draft.id, transaction.clone())).or_insert(known);
         Ok(Half { draft, transaction })
     }
 
@@ -92,9 +95,8 @@ pub(super) async fn transact(producer: &mut Producer<'_>, decisions: &Decisions)
 
     // A check rolls the first attempt back, while the second is still open.
     let checked = producer.draft(Kind::Normal);
-    let abandoned = decisions.begin(producer, &checked, Rollback).await?;
+    decisions.begin(producer, &checked, Rollback).await?;
     let slow = decisions.begin(producer, &checked, Commit).await?;
-    decisions.decide(&abandoned);
     sleep(SLOW_TRANSACTION).await;
     decisions.end(producer, &slow).await;
 
