@@ -238,6 +238,24 @@ fn an_open_transaction_of_level_9_and_its_retry_deliver_once_in_either_order() {
 }
 
 #[test]
+fn after_a_purge_at_level_9_the_body_tells_a_correction_from_a_repeat() {
+    let mut script = send_test::script(100);
+    placed(&mut script, &[1], plain(1)).unwrap();
+    placed(&mut script, &[2], timer()).unwrap();
+    let sent = placed(&mut script, &[3], Sends::Half(half(message("h")))).unwrap();
+    script.ends(transaction_of(&sent), Verdict::Commit);
+    script.at(DUE_MS).fires(9);
+    expire_all(&mut script);
+    upgrade(&mut script);
+
+    for number in 1..=3 {
+        let repeat = SendKey { message_id: "new".into(), ..key(number, 7) };
+        assert!(!is_stored(&mut script, repeat), "a repeat of {number}");
+        assert!(is_stored(&mut script, key(number, 8)), "a correction of {number}");
+    }
+}
+
+#[test]
 fn golden() {
     let digests = Digests { body: 6, content: 7, aliases: vec![8] };
     let key = SendKey { key: 3, coarse_key: 4, body_checksum: 5, message_id: "id".into(), digests };

@@ -31,6 +31,8 @@ enum Fate {
     Kept,
     /// It was recalled or purged.
     Withdrawn,
+    /// It may have expired, or been purged at feature level 9, which kept no record of that.
+    MaybePurged,
     Lost,
     /// It is a half message of feature level 9, which took its key before its commit.
     Unresolved(u64),
@@ -62,6 +64,7 @@ impl State {
             let is_repeat = match self.fate(topic, &record)? {
                 Fate::Kept => true,
                 Fate::Withdrawn => !reinstates && record.has_content_of(key),
+                Fate::MaybePurged => !reinstates && record.has_body_of(key),
                 Fate::Lost => false,
                 Fate::Unresolved(transaction) => return Ok(KeyLookup::InTransaction(transaction)),
             };
@@ -94,10 +97,7 @@ impl State {
         let known = self.catalog.topics.get(topic);
         let is_retained = known.offsets(queue).is_some_and(|offsets| offsets.contains(&offset));
         if !is_retained {
-            // Feature level 9 did not record its purges.
-            let fate = self.fate_by_time(topic, record, record.stamp);
-            let may_be_purged = fate == Fate::Kept && record.digests.is_none();
-            return Ok(if may_be_purged { Fate::Withdrawn } else { fate });
+            return Ok(self.fate_by_time(topic, record, record.stamp));
         }
 
         let is_lost = if known.is_offloaded(queue, offset) {
@@ -139,10 +139,14 @@ impl State {
 
     /// Judges a message whose queue entry is unknown or gone. It was enqueued at `enqueued` or later.
     fn fate_by_time(&self, topic: TopicId, record: &KeyRecord, enqueued: Timestamp) -> Fate {
+        let heads = self.catalog.topics.get(topic).heads();
+
         if self.may_be_lost_in_restore(record) {
             Fate::Lost
         } else if enqueued < self.queues.key_windows.purged_before(topic) {
             Fate::Withdrawn
+        } else if record.digests.is_none() && heads.iter().any(|head| head.min.0 > 0) {
+            Fate::MaybePurged
         } else {
             Fate::Kept
         }

@@ -13,7 +13,7 @@ use proto::{BrokerName, Timestamp, Topic};
 use tracing::debug;
 
 use super::{CALL_TIMEOUT, HandoverOps, hosts_of, unreachable};
-use crate::machine::{Command, ExpireKeys, KeyRecord, Rejection, SendKey};
+use crate::machine::{Command, ExpireKeys, KeyRecord, Location, Rejection, SendKey};
 use crate::replica::Error;
 
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
@@ -226,7 +226,13 @@ fn match_keys(
         // This is only the latest record of its key. Release 0.1.3 never says whether it is repeated.
         let record = record.ok_or_else(malformed)?;
         for (key, slot) in keys.iter().zip(&mut results) {
-            if record.digests.is_none() && key.coarse_key == record.key && record.has_body_of(key) {
+            // A timer may have been recalled, and its replacement may differ only in its time.
+            let is_same = match record.location {
+                Location::Timer(_) => record.has_content_of(key),
+                Location::Queue(..) | Location::Half(_) => record.has_body_of(key),
+            };
+
+            if record.digests.is_none() && key.coarse_key == record.key && is_same {
                 merge(slot, result.clone());
             } else if key.key == record.key {
                 merge(slot, Ok(Elsewhere { earlier: None, last_taken: record.stamp }));
