@@ -147,6 +147,23 @@ fn a_recalled_message_is_replaced_and_never_revived_by_a_retry() {
 }
 
 #[test]
+fn reordered_keys_repeat_a_message_until_it_is_replaced() {
+    let with_alias = |number, id: &'static str| {
+        let digests = Digests { body: 1, content: 1, aliases: vec![5] };
+        SendKey { digests, message_id: id.into(), ..key(number, 1) }
+    };
+    let mut script = script();
+    is_stored_as(&mut script, with_alias(1, "first"), timer());
+    script.recalls(DUE_MS, 0);
+    assert!(!is_stored_as(&mut script, with_alias(2, "new"), timer()));
+
+    is_stored_as(&mut script, key(1, 2), timer());
+    script.recalls(DUE_MS, 1);
+    assert!(!is_stored_as(&mut script, with_alias(2, "first"), timer()));
+    assert!(is_stored_as(&mut script, with_alias(2, "new"), timer()));
+}
+
+#[test]
 fn a_purge_frees_keys_for_corrections_and_expiry_does_not() {
     let mut script = script();
     assert!(is_stored(&mut script, key(1, 1)));

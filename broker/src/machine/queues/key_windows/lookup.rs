@@ -44,7 +44,16 @@ impl KeyWindows {
         let Some(window) = self.windows.get(&topic) else { return Ok(found) };
 
         for alias in alias_keys(&key.digests) {
-            found.extend(self.find(topic, alias, since)?.filter(|record| record.key != key.key));
+            let Some(record) = self.find(topic, alias, since)? else { continue };
+            if record.key == key.key {
+                continue;
+            }
+
+            // Only a retry repeats a message that has been replaced.
+            let is_latest = self.find(topic, record.key, since)?.as_ref() == Some(&record);
+            if is_latest || record.message_id == key.message_id {
+                found.push(record);
+            }
         }
 
         if window.head.first < window.coarse_end
