@@ -54,7 +54,7 @@ impl Generator<'_> {
     }
 
     fn send_key(&mut self) -> SendKey {
-        let aliases = (0..self.below(3)).map(|_| self.below(4).into()).collect();
+        let aliases = (0..self.one_of([0, 1, 2])).map(|_| self.below(4).into()).collect();
         SendKey {
             key: self.below(12).into(),
             coarse_key: self.below(12).into(),
