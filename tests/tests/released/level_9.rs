@@ -13,12 +13,15 @@ use tests::{Cluster, eventually};
 
 use crate::check::level_5::{classic_send, connect};
 use crate::check::level_9::{
-    AFTER_GROWTH, BEFORE_GROWTH, DEDUPLICATING, Expected, RecordedSend, assert_held,
-    classic_with_keys, receive_all,
+    AFTER_GROWTH, DEDUPLICATING, Expected, RecordedSend, assert_held, classic_with_keys,
+    receive_all,
 };
 use crate::check::{ack, receive};
 use crate::level_8::{object_with, skip_object, wait_for_count};
 use crate::steps::{admin, message, send};
+
+/// The messages of `grown` from before it got a second queue. The letter is the message group.
+const BEFORE_GROWTH: [&str; 6] = ["c-0", "d-0", "e-0", "f-0", "g-0", "h-0"];
 
 pub(crate) const LISTINGS: [&str; 7] = [
     "topicStatus -t by-id",
