@@ -6,7 +6,7 @@ use commitlog::position::LogId;
 use proto::{QueueId, Timestamp, Topic};
 
 use super::commands::EndHistory;
-use crate::machine::base::{ApplyContext, Outcome};
+use crate::machine::base::{ApplyContext, Outcome, level};
 use crate::machine::offsets;
 use crate::machine::offsets::keys::RestorePoint;
 use crate::machine::queues::keys::history::History;
@@ -23,6 +23,10 @@ const SHIFTS: Range<u64> = 1 << 32..3 << 32;
 
 impl State {
     pub(crate) fn end_history(&mut self, at: ApplyContext, c: EndHistory) -> Outcome {
+        if !c.lost.is_empty() && self.core.level >= level::EXACT_KEYS {
+            self.queues.key_windows.record_loss(at.stamp);
+        }
+
         c.lost.into_iter().for_each(|range| self.queues.mark_lost(&mut self.core, range));
         let lost = self.transactions.iter().filter(|(_, half)| self.queues.is_lost(half.position));
         for transaction in lost.map(|(number, _)| number).collect::<Vec<_>>() {

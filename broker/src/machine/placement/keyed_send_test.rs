@@ -210,6 +210,13 @@ fn a_message_that_a_restore_has_lost_can_be_sent_again() {
     let mut send_all = || [1, 2, 3].map(|number| is_stored(&mut script, key(number, 1)));
     assert_eq!(send_all(), [true, true, false]);
     assert_eq!(send_all(), [false; 3]);
+
+    // Without their queue entries, only the messages from before the loss are in doubt.
+    expire_all(&mut script);
+    script.execute(Command::EndHistory(EndHistory::default()));
+    let mut script = restarted(script);
+    assert!(!is_stored(script.at(START_MS + 2), key(1, 1)));
+    assert!(is_stored(&mut script, key(3, 1)));
 }
 
 #[test]

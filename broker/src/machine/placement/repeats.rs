@@ -102,9 +102,9 @@ impl State {
 
         let is_lost = if known.is_offloaded(queue, offset) {
             let object = self.tier.object_at((topic, queue, offset))?;
-            self.may_be_lost_in_restore(record)
+            record.stamp < self.queues.key_windows.head(topic).lost_before
                 || object.is_none_or(|object| object.record.has_skipped_message(queue, offset))
-        } else if self.may_be_lost_in_restore(record) {
+        } else if !self.queues.histories.lost.is_empty() {
             let entries = self.queues.entries(&self.catalog, topic, queue, offset, 1)?;
             entries.iter().all(|entry| self.queues.is_lost(entry.position))
         } else {
@@ -140,23 +140,16 @@ impl State {
     /// Judges a message whose queue entry is unknown or gone. It was enqueued at `enqueued` or later.
     fn fate_by_time(&self, topic: TopicId, record: &KeyRecord, enqueued: Timestamp) -> Fate {
         let heads = self.catalog.topics.get(topic).heads();
+        let window = self.queues.key_windows.head(topic);
 
-        if self.may_be_lost_in_restore(record) {
+        if record.stamp < window.lost_before {
             Fate::Lost
-        } else if enqueued < self.queues.key_windows.purged_before(topic) {
+        } else if enqueued < window.purged_before {
             Fate::Withdrawn
         } else if record.digests.is_none() && heads.iter().any(|head| head.min.0 > 0) {
             Fate::MaybePurged
         } else {
             Fate::Kept
         }
-    }
-
-    /// Whether the key was taken before a restore, and a restore has lost messages.
-    fn may_be_lost_in_restore(&self, record: &KeyRecord) -> bool {
-        let Some(history) = self.queues.history() else { return false };
-        let is_older = history.began.is_none_or(|began| record.stamp < began);
-
-        is_older && !self.queues.histories.lost.is_empty()
     }
 }

@@ -5,7 +5,7 @@ use proto::Timestamp;
 
 use super::{KeyWindows, PAGE_KEYS, recall_key, rollback_key};
 use crate::machine::base::{Location, TimerId};
-use crate::machine::queues::keys::key_window::{self, KeyRecord};
+use crate::machine::queues::keys::key_window::{self, Head, KeyRecord};
 use crate::machine::queues::keys::send_key::{SendKey, alias_keys};
 use crate::store::{self, TopicId};
 
@@ -76,9 +76,8 @@ impl KeyWindows {
         self.has_marker(topic, recall_key(timer))
     }
 
-    /// An operator has purged the messages that were enqueued before this time.
-    pub(crate) fn purged_before(&self, topic: TopicId) -> Timestamp {
-        self.windows.get(&topic).and_then(|window| window.head.purged_before).unwrap_or_default()
+    pub(crate) fn head(&self, topic: TopicId) -> Head {
+        self.windows.get(&topic).map(|window| window.head).unwrap_or_default()
     }
 
     fn has_marker(&self, topic: TopicId, key: u128) -> Result<bool, store::Error> {

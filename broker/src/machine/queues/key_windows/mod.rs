@@ -135,8 +135,16 @@ impl KeyWindows {
 
     pub(crate) fn record_purge(&mut self, topic: TopicId, before: Timestamp) {
         if let Some(window) = self.windows.get_mut(&topic) {
-            window.head.purged_before = window.head.purged_before.max(Some(before));
+            window.head.purged_before = window.head.purged_before.max(before);
             self.changed.insert(topic);
+        }
+    }
+
+    /// Records that a restore has lost some of the messages that were stored until `stamp`.
+    pub(crate) fn record_loss(&mut self, stamp: Timestamp) {
+        for (topic, window) in &mut self.windows {
+            window.head.lost_before = stamp.plus(Duration::from_millis(1));
+            self.changed.insert(*topic);
         }
     }
 

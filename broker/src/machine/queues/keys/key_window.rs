@@ -1,7 +1,8 @@
 //! The records of topics that store each key once.
 //!
 //! ```text
-//! state  51 | topic id 4                          value  first 8 | next 8 | digest 8 [| purged before 8]
+//! state  51 | topic id 4                          value  first 8 | next 8 | digest 8
+//!                                                        [| purged before 8 | lost before 8]
 //! queue  topic id 4 | ffffffcd | first number 8   value  key record * n
 //!
 //! key record  key 16 | stamp 8 | CRC-32 of the body 4 | location | id length 1 | message id [| digests]
@@ -123,14 +124,17 @@ pub(crate) struct Head {
     pub(crate) next: u64,
     pub(crate) digest: u64,
     /// An operator has purged the messages that were enqueued before this time.
-    pub(crate) purged_before: Option<Timestamp>,
+    pub(crate) purged_before: Timestamp,
+    /// A restore has lost some of the messages that were stored before this time.
+    pub(crate) lost_before: Timestamp,
 }
 
 impl Head {
     pub(crate) fn words(self) -> impl Iterator<Item = u64> {
-        [self.first, self.next, self.digest]
-            .into_iter()
-            .chain(self.purged_before.map(|time| time.0))
+        // Feature level 9 has neither time.
+        let times =
+            Some([self.purged_before.0, self.lost_before.0]).filter(|times| *times != [0, 0]);
+        [self.first, self.next, self.digest].into_iter().chain(times.into_iter().flatten())
     }
 }
 
@@ -147,14 +151,15 @@ pub(crate) fn load_heads(kv: &dyn Kv) -> Result<Vec<(TopicId, Head)>, Error> {
         &[prefix::KEY_WINDOW],
         &[prefix::KEY_WINDOW + 1],
         &mut |key, mut value| {
-            if !matches!((key.len(), value.len()), (5, 24 | 32)) {
+            if !matches!((key.len(), value.len()), (5, 24 | 40)) {
                 return Err(corrupt("key window", "key or value has a wrong length", key));
             }
             let head = Head {
                 first: value.get_u64(),
                 next: value.get_u64(),
                 digest: value.get_u64(),
-                purged_before: value.try_get_u64().ok().map(Timestamp),
+                purged_before: Timestamp(value.try_get_u64().unwrap_or(0)),
+                lost_before: Timestamp(value.try_get_u64().unwrap_or(0)),
             };
             heads.push((TopicId((&key[1..]).get_u32()), head));
             Ok(ControlFlow::Continue(()))
@@ -233,11 +238,7 @@ mod tests {
 
         let kv = Memory::new();
         let mut batch = Batch::default();
-        put_head(
-            &mut batch,
-            TopicId(1),
-            Head { first: 2, next: 3, digest: 4, purged_before: None },
-        );
+        put_head(&mut batch, TopicId(1), Head { first: 2, next: 3, digest: 4, ..Head::default() });
         kv.write(&batch).unwrap();
         let value = kv.get(Family::State, b"\x51\0\0\0\x01").unwrap().unwrap();
         assert_eq!(hex::encode(value), format!("{:016x}{:016x}{:016x}", 2, 3, 4));
@@ -261,13 +262,22 @@ mod tests {
         assert_eq!(hex::encode(&bytes), expected.replace(' ', ""));
         assert_eq!(KeyRecord::decode(&mut bytes.into()), Some(record));
 
-        let head = Head { first: 2, next: 3, digest: 4, purged_before: Some(Timestamp(5)) };
+        let head = Head {
+            first: 2,
+            next: 3,
+            digest: 4,
+            purged_before: Timestamp(5),
+            lost_before: Timestamp(6),
+        };
         let kv = Memory::new();
         let mut batch = Batch::default();
         put_head(&mut batch, TopicId(1), head);
         kv.write(&batch).unwrap();
         let value = kv.get(Family::State, b"\x51\0\0\0\x01").unwrap().unwrap();
-        assert_eq!(hex::encode(value), format!("{:016x}{:016x}{:016x}{:016x}", 2, 3, 4, 5));
+        assert_eq!(
+            hex::encode(value),
+            format!("{:016x}{:016x}{:016x}{:016x}{:016x}", 2, 3, 4, 5, 6)
+        );
         assert_eq!(load_heads(&kv).unwrap(), [(TopicId(1), head)]);
     }
 }
