@@ -204,7 +204,7 @@ async fn run(broker: &Arc<Broker>, request: Request, deadline: Instant) -> Resul
             broker.clients.unlock_queues(locks(broker, &request)?, deadline).await?;
         }
         Operation::Announce(announce) => {
-            let refused = broker.clients.announce_classic(announce);
+            let refused = broker.rollouts.announce_classic(announce, deadline).await;
             response.unknown_access_point = refused.is_none();
             let client = |connection| classic::Client { connection, ..Default::default() };
             response.clients = refused.into_iter().flatten().map(client).collect();

@@ -21,6 +21,7 @@ mod placement;
 pub(crate) mod pop;
 pub(crate) mod queues;
 pub(crate) mod retention;
+pub(crate) mod rollouts;
 pub(crate) mod state;
 pub(crate) mod subscriptions;
 pub(crate) mod tier;

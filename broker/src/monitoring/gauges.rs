@@ -61,6 +61,8 @@ pub struct BrokerGroupStats {
 pub(crate) struct TypeStats {
     /// Messages that are not consumed, by priority.
     pub(crate) priority_lags: BTreeMap<(ConsumerGroup, Topic, u32), u64>,
+    /// Messages that wait for the end of a rollout.
+    pub(crate) rollouts: BTreeMap<(ConsumerGroup, Topic), u64>,
     /// By parent topic.
     pub(crate) lite_topics: BTreeMap<Topic, u64>,
     pub(crate) classic: ClassicCounts,
@@ -69,12 +71,28 @@ pub(crate) struct TypeStats {
 }
 
 impl TypeStats {
-    pub(super) fn omissions(&self, base: &NodeLabels) -> Registry {
+    /// The gauges that RocketMQ does not have.
+    pub(super) fn own_gauges(&self, base: &NodeLabels) -> Registry {
         let mut registry = base.prefixed("raftmq");
         let rows = self.omitted.iter().map(|(kind, count)| ([("kind", *kind)], *count as u64));
         gauge(&mut registry, "metrics_omitted", "Entries that a limit left out of a scrape", rows);
+
+        let rows = self.rollouts.iter().map(|((group, topic), waiting)| {
+            (
+                OfSubscription { consumer_group: Name(group.clone()), topic: Name(topic.clone()) },
+                *waiting,
+            )
+        });
+        let help = "Messages that wait until the members of a consumer group have the same filter";
+        gauge(&mut registry, "rollout_waiting_messages", help, rows);
         registry
     }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct OfSubscription {
+    consumer_group: Name<ConsumerGroup>,
+    topic: Name<Topic>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]

@@ -289,7 +289,7 @@ impl Events {
         text::encode_registry(page, &storage.registry(&self.base))?;
         match group_stats {
             Some(group_stats) => {
-                text::encode_registry(page, &by_type.omissions(&self.base))?;
+                text::encode_registry(page, &by_type.own_gauges(&self.base))?;
                 text::encode_registry(page, &group_stats.registry(&self.base, by_type))
             }
             None => Ok(()),

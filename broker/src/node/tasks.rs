@@ -6,6 +6,7 @@ use futures::FutureExt;
 use tokio::task::JoinSet;
 
 use super::full_disk;
+use crate::operations::broker::rollouts;
 use crate::operations::clients::release;
 use crate::operations::delivery::tasks::{auto_renew, confirm, in_flight_limits, lost_responses};
 use crate::operations::tier;
@@ -35,6 +36,7 @@ pub fn start(broker: &Arc<Broker>, leader_tasks: &mut JoinSet<()>) {
     leader_tasks.spawn(transactions::task::run(Arc::clone(&broker.transactions)).boxed());
     leader_tasks.spawn(timers::task::run(Arc::clone(&broker.timers)).boxed());
     leader_tasks.spawn(retention::task::run(Arc::clone(&broker.retention)).boxed());
+    leader_tasks.spawn(rollouts::run(Arc::clone(broker)).boxed());
     leader_tasks.spawn(recorder::run(Arc::clone(&broker.traffic)).boxed());
     if let Some(ops) = &broker.tier {
         tier::task::lead(ops, leader_tasks);

@@ -14,6 +14,7 @@ pub(crate) mod pull;
 pub(crate) mod queries;
 mod quotas;
 pub(crate) mod retention;
+pub(crate) mod rollouts;
 pub(crate) mod send;
 pub(crate) mod tier;
 pub(crate) mod timers;

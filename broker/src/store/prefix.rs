@@ -70,6 +70,8 @@ prefixes! {
     KEY_WINDOW = 0x51, "key-window";
     HANDOVER = 0x52, "handover";
     PLACEMENT_HISTORY = 0x53, "placement-history";
+    ROLLOUT_FILTERS = 0x54, "rollout-filters";
+    SET_ASIDE = 0x55, "set-aside";
     LEVEL = 0x5f, "level";
     TIER = 0x60, "tier";
     TIERED_TOPIC = 0x61, "tiered-topic";

@@ -146,7 +146,7 @@ pub(super) fn consumers(
         lag.findings.push((
             Level::Warning,
             text(
-                "**Conflicting subscriptions: {0}.** Those consumer groups may skip messages.",
+                "**Conflicting subscriptions: {0}.** Messages wait until the members agree.",
                 &[&conflicts],
             ),
             "/clients",

@@ -1,6 +1,6 @@
 //! The list of consumer groups, and one group.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use axum::response::Response;
 use futures::join;
@@ -126,6 +126,7 @@ pub(crate) async fn show(mut ctx: RequestContext) -> Response {
         attempts => attempt_limits(&measured.groups, &members),
         dead_letters,
         findings,
+        rollouts => rollouts(&measured.groups),
         conflicts => clients::conflicts(&connected.conflicts, &name).collect::<Value>(),
         traffic => chart(HALF_WIDTH, &measured.history, &[PRODUCED, DELIVERED]),
         backlog => chart(HALF_WIDTH, &lags, &[LAG]),
@@ -135,6 +136,17 @@ pub(crate) async fn show(mut ctx: RequestContext) -> Response {
         clients => ctx.table("clients", members, clients::row),
     };
     ctx.render("group.html", page)
+}
+
+/// The messages that wait for the end of a rollout, by topic.
+fn rollouts(parts: &[GroupStats]) -> Value {
+    let mut by_topic = BTreeMap::<&str, u64>::new();
+    for rollout in parts.iter().flat_map(|part| &part.rollouts) {
+        *by_topic.entry(&rollout.topic).or_default() += rollout.waiting;
+    }
+
+    by_topic.retain(|_, waiting| *waiting > 0);
+    by_topic.into_iter().map(|(topic, waiting)| context! { topic, waiting }).collect()
 }
 
 /// Which limits apply: the consumer group's setting, that of its classic push consumers, or both.

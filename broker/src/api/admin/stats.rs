@@ -130,6 +130,7 @@ fn group_stats(
         stats.dead_letters = held.end.0 - held.start.0;
         stats.pending_dead_letters = view.read(|state| state.pending_dead_letters(&letters));
     }
+    stats.rollouts = broker.rollouts.statuses(group);
     stats.has_retry_topic = view.topic(&remoting::retry_topic(group)).is_some();
     stats.classic_max_attempts = broker.clients.activity.max_attempts(group);
     Ok(stats)

@@ -273,6 +273,7 @@ fn announce(broker: &Broker, wire: &proto::session::Client, now: Instant) {
     let Some(client) = clients.get(&wire.client_id) else {
         return broker.clients.warn_of_limit();
     };
+    broker.rollouts.note_settings(&id, client);
     let (Some(group), Some(before)) = (&client.group, before) else { return };
     // Only changes count: clients report a filter minutes after they first use it.
     for (topic, filter) in client.topics.iter().filter(|(topic, it)| before.get(*topic) != Some(it))

@@ -29,6 +29,7 @@ impl State {
         }
         fold = self.transactions.fold(fold);
         fold = self.locks.fold(fold);
+        fold = self.rollouts.fold(fold);
         for (version, attributes) in self.attributes() {
             let mut bytes = bytes::BytesMut::new();
             encode_attributes(&mut bytes, version, &attributes);

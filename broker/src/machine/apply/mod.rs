@@ -22,6 +22,9 @@ mod limits_test;
 mod lite;
 pub(crate) mod mark;
 mod raise_level;
+mod rollouts;
+#[cfg(test)]
+mod rollouts_test;
 #[cfg(test)]
 pub(crate) mod script;
 pub(crate) mod table;

@@ -32,6 +32,7 @@ use crate::machine::placement::commands::{
 use crate::machine::pop::{Pop, PopFifo};
 use crate::machine::queues::{Append, AppendManyKeys};
 use crate::machine::retention::{Expire, Relocate};
+use crate::machine::rollouts::{PutFilters, UpdateSetAside};
 use crate::machine::state::State;
 use crate::machine::subscriptions::{
     Ack, ChangeInvisible, ConfirmDeliveries, Release, Renew, Requeue,
@@ -138,7 +139,7 @@ commands! {
         ParkTransactions(ParkTransactions): tag 43, level 1 =>
             s.transaction_applier().park_transactions(at, &c);
         CommitOffset(CommitOffset): tag 50, level 1 => s.offset_applier().commit_offset(at, &c);
-        ResetOffsets(ResetOffsets): tag 51, level 1 => s.offset_applier().reset_offsets(at, &c);
+        ResetOffsets(ResetOffsets): tag 51, level 1 => s.reset_offsets(at, &c);
         FollowReset(FollowReset): tag 52, level 1 => s.offset_applier().follow_reset(&c);
         DeleteTopic(DeleteTopic): tag 60, level 1 => s.delete_topic(c);
         DeleteGroup(DeleteGroup): tag 61, level 1 => s.delete_group(c);
@@ -213,6 +214,8 @@ commands! {
         KeyedSend(Box<KeyedSend>): tag 190, level 10 => s.keyed_send(at, &c)?;
         RecordPurge(RecordPurge): tag 191, level 10 =>
             s.record_purge(&c).unwrap_or_else(Outcome::Rejected);
+        PutFilters(PutFilters): tag 201, level 10 => s.put_filters(c);
+        UpdateSetAside(UpdateSetAside): tag 202, level 10 => s.update_set_aside(at, c)?;
     }
 }
 

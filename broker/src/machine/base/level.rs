@@ -64,6 +64,9 @@ pub(crate) const TIER_RECOVERY: u32 = 9;
 /// From this level on, a specification is stored with one command, and a deletion leaves a tombstone.
 pub(crate) const SPECS: u32 = proto::internal::spec::LEVEL;
 
+/// From this level on, members with different filters skip no message for each other.
+pub(crate) const ROLLOUTS: u32 = 10;
+
 /// From this level on, any stored message can be resent to one consumer group.
 pub(crate) const RESENT_MESSAGES: u32 = 9;
 

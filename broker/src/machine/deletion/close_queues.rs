@@ -91,7 +91,8 @@ impl State {
             let progress = subscription.of(queue);
             head.max <= progress.next && progress.in_flight == 0
         });
-        head.min == head.max || (consumed && !groups.is_empty())
+        head.min == head.max
+            || (consumed && !groups.is_empty() && !self.rollouts.has_messages(id, queue))
     }
 }
 

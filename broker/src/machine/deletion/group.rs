@@ -25,6 +25,7 @@ impl State {
         for kind in [SettingKind::Group, SettingKind::Switch] {
             self.catalog.remove_setting_version(&mut self.core, kind, c.group.to_string());
         }
+        self.rollouts.remove_group(&mut self.core.batch, &c.group);
         self.catalog.lite.remove_group(id);
         self.catalog.group_options.remove(&mut self.core.batch, id.0);
         self.catalog.groups.remove(id);

@@ -75,6 +75,8 @@ impl State {
     fn unconsumed(&self, id: TopicId, group: Option<ConsumerGroupId>) -> u64 {
         let topic = self.catalog.topics.get(id);
         let subscription = group.and_then(|group| self.subscriptions.get(group, id));
+        let rollout =
+            group.and_then(|group| self.rollouts.get(id, self.catalog.groups.name(group)));
         let in_queue = |queue| {
             let head = topic.any_head(queue);
             let progress = subscription.map(|it| it.of(queue)).unwrap_or_default();
@@ -82,7 +84,9 @@ impl State {
                 self.dead_letters.redriven.get(&(id, queue)).copied().unwrap_or_default();
             let next = progress.next.max(head.min).max(redriven);
             let resent = self.dead_letters.resent_from(id, queue, next);
-            head.max.0.saturating_sub(next.0 + resent) + u64::from(progress.in_flight)
+            let set_aside = rollout.and_then(|rollout| rollout.set_aside.get(&queue));
+            let passed = set_aside.map_or(0, |offsets| offsets.count_below(next));
+            head.max.0.saturating_sub(next.0 + resent) + u64::from(progress.in_flight) + passed
         };
         topic.queues_from(QueueId(0)).map(in_queue).sum()
     }

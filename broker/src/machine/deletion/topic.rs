@@ -41,6 +41,7 @@ impl State {
         self.catalog.topic_options.remove(&mut self.core.batch, id.0);
         self.catalog.other_hosts.remove(&mut self.core.batch, id.0);
         self.catalog.placements.remove(&mut self.core.batch, id);
+        self.rollouts.remove_topic(&mut self.core.batch, id);
         self.queues.key_windows.forget(id);
         self.catalog.topics.remove(id);
         self.tier_applier().drop_all(id);

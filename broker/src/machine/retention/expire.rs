@@ -47,6 +47,7 @@ impl State {
             self.catalog.topics.get_mut(topic).lite_mut(c.queue).expect("it was found").first =
                 first;
         }
+        self.rollouts.expire(&mut self.core.batch, topic, c.queue, to);
         self.catalog.put_head(&mut self.core, topic, c.queue);
         let expired = head.min..to;
         self.dead_letters.delete_origins(&mut self.core, &self.catalog, topic, c.queue, &expired);

@@ -20,6 +20,7 @@ use crate::machine::queues::keys::key_log;
 use crate::machine::queues::message_keys::KeyCounters;
 use crate::machine::queues::retained::Retained;
 use crate::machine::queues::{self, Queues};
+use crate::machine::rollouts::Rollouts;
 use crate::machine::subscriptions::Subscriptions;
 use crate::machine::tier::TierState;
 use crate::machine::timers::{self, Timers};
@@ -51,6 +52,7 @@ pub struct State {
     pub(in crate::machine) users: Users,
     pub(crate) traffic: Traffic,
     pub(in crate::machine) locks: Locks,
+    pub(in crate::machine) rollouts: Rollouts,
     pub(in crate::machine) timers: Timers,
     pub(in crate::machine) transactions: Transactions,
     pub(in crate::machine) subscriptions: Subscriptions,
@@ -96,6 +98,7 @@ impl State {
             users: Users::load(&*kv)?,
             traffic: Traffic::load(&*kv)?,
             locks: Locks::load(&*kv)?,
+            rollouts: Rollouts::load(&*kv)?,
             timers: Timers::load(&*kv)?,
             transactions: Transactions::load(&*kv)?,
             subscriptions: Subscriptions::load(&*kv, level, limits)?,

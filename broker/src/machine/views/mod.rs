@@ -11,6 +11,7 @@ pub(crate) mod placement;
 mod repeated_timers;
 mod repeats;
 pub(crate) mod retention;
+mod rollouts;
 mod stamps;
 mod tickets;
 mod tier;

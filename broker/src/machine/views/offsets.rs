@@ -118,13 +118,14 @@ impl State {
         let subscription = ids.and_then(|(group, topic)| self.subscriptions.get(group, topic));
         let held = u64::from(subscription.map_or(0, |s| s.in_flight.active_count(queue, now)));
         let ended = u64::from(progress.in_flight) + u64::from(progress.waiting) - held;
+        let set_aside = self.set_aside_below(group, topic, queue, progress.next);
         let last = match progress.committed.0.checked_sub(1) {
             Some(last) => self.entry_time(topic, queue, QueueOffset(last))?,
             None => None,
         };
         Ok(Some(Backlog {
             progress,
-            ready: progress.max.0 - progress.next.0.max(progress.min.0) + ended,
+            ready: progress.max.0 - progress.next.0.max(progress.min.0) + ended + set_aside,
             in_flight: held,
             at_limit: self.is_at_limit(group, topic, queue),
             last_consumed: last,
@@ -136,9 +137,11 @@ impl State {
     pub(crate) fn topic_lags(&self, group: &ConsumerGroup) -> Vec<(Topic, u64)> {
         let mut lags: Vec<(Topic, u64)> = Vec::new();
         for (topic, progress) in self.all_progress(group) {
+            let in_queue =
+                progress.lag() + self.set_aside_below(group, topic, progress.queue, progress.next);
             match lags.last_mut() {
-                Some((last, lag)) if last == topic => *lag += progress.lag(),
-                _ => lags.push((topic.clone(), progress.lag())),
+                Some((last, lag)) if last == topic => *lag += in_queue,
+                _ => lags.push((topic.clone(), in_queue)),
             }
         }
         lags
@@ -165,9 +168,10 @@ impl State {
         queue: QueueId,
         offset: QueueOffset,
     ) -> Vec<(&ConsumerGroup, Consumption)> {
-        let Some(topic) = self.catalog.topics.id(topic) else { return vec![] };
-        let all = self.subscriptions.iter().filter(|((_, of), _)| *of == topic);
+        let Some(id) = self.catalog.topics.id(topic) else { return vec![] };
+        let all = self.subscriptions.iter().filter(|((_, of), _)| *of == id);
         let of = all.map(|((group, _), subscription)| {
+            let group = self.catalog.groups.name(group);
             let held = subscription.in_flight.get(queue, offset).map(|record| record.delivery);
             let consumption = match held {
                 Some(held) if held.attempt > 0 => Consumption::InFlight {
@@ -175,10 +179,11 @@ impl State {
                     due: held.due,
                     attempt: held.attempt,
                 },
+                None if self.is_set_aside(group, topic, queue, offset) => Consumption::Waiting,
                 None if offset < subscription.of(queue).next => Consumption::Consumed,
                 Some(_) | None => Consumption::Waiting,
             };
-            (self.catalog.groups.name(group), consumption)
+            (group, consumption)
         });
         of.collect()
     }

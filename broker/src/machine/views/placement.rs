@@ -52,6 +52,13 @@ impl State {
         self.group(group).is_some_and(|config| config.fifo) || self.has_lock(group, topic)
     }
 
+    /// Whether the topic takes only FIFO messages, or is marked as ordered.
+    pub(crate) fn is_ordered_topic(&self, topic: &Topic) -> bool {
+        let is_fifo =
+            self.topic(topic).is_some_and(|known| known.config().accepts == [MessageType::Fifo]);
+        is_fifo || self.catalog.options_of_topic(topic).is_some_and(TopicOptions::order)
+    }
+
     /// Whether the consumer group's pulls wait for the topic's hand-overs; see decision 48.
     pub(crate) fn pulls_in_order(&self, group: &ConsumerGroup, topic: &Topic) -> bool {
         let is_held_subscriber = self.subscription(group, topic).is_some_and(|subscription| {
@@ -65,10 +72,7 @@ impl State {
     pub(crate) fn holds_subscribers(&self, topic: &Topic, finished: u64) -> bool {
         let Some(history) = self.catalog.placement_history(topic) else { return false };
 
-        let is_fifo =
-            self.topic(topic).is_some_and(|known| known.config().accepts == [MessageType::Fifo]);
-        let is_marked = self.catalog.options_of_topic(topic).is_some_and(TopicOptions::order);
-        if is_fifo || is_marked {
+        if self.is_ordered_topic(topic) {
             return history.has_arrivals(finished);
         }
         history.epochs.iter().any(|epoch| epoch.is_move && epoch.version > finished)

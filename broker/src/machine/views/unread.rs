@@ -46,9 +46,11 @@ impl State {
                 let next = self.subscriptions.next(group, id, queue).max(held.start);
                 let subscription = self.subscriptions.get(group, id);
                 let in_flight = subscription.map_or(0, |it| it.in_flight.count_below(queue, end));
-                let count = end.0.saturating_sub(next.0) + in_flight as u64;
+                let name = self.catalog.groups.name(group);
+                let set_aside = self.set_aside_below(name, topic, queue, end.min(next));
+                let count = end.0.saturating_sub(next.0) + in_flight as u64 + set_aside;
                 if count > 0 {
-                    *unread.entry(self.catalog.groups.name(group).clone()).or_default() += count;
+                    *unread.entry(name.clone()).or_default() += count;
                 }
             }
         }

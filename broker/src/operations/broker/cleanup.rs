@@ -37,6 +37,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
                 run_blocking(move || {
                     broker.remove_deleted_series();
                     broker.prune_leader_tables();
+                    broker.rollouts.prune_members();
                 })
                 .await;
             }

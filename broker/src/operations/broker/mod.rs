@@ -2,6 +2,7 @@
 
 pub(crate) mod cleanup;
 mod remove_topic;
+pub(crate) mod rollouts;
 mod runtime;
 mod seen_brokers;
 mod stats;
@@ -25,10 +26,11 @@ use crate::operations::handover::HandoverOps;
 use crate::operations::lite::LiteOps;
 use crate::operations::messages::MessageOps;
 use crate::operations::offsets::OffsetOps;
-use crate::operations::pull::PullOps;
+use crate::operations::pull::{ConsumerFeatures, PullOps};
 use crate::operations::queries::QueryOps;
 use crate::operations::quotas::QuotaOps;
 use crate::operations::retention::RetentionOps;
+use crate::operations::rollouts::RolloutOps;
 use crate::operations::send::{self, SendOps};
 use crate::operations::tier::TierOps;
 use crate::operations::timers::TimerOps;
@@ -47,6 +49,7 @@ pub struct Broker {
     pub(crate) users: Arc<UserOps>,
     pub(crate) clients: Arc<ClientOps>,
     pub(crate) handover: Arc<HandoverOps>,
+    pub(crate) rollouts: Arc<RolloutOps>,
     pub(crate) timers: Arc<TimerOps>,
     pub(crate) transactions: Arc<TransactionOps>,
     pub(crate) offsets: Arc<OffsetOps>,
@@ -78,6 +81,8 @@ impl Broker {
         let users = Arc::new(UserOps { replica: replica.clone(), view: view.clone() });
         let clients = Arc::new(ClientOps::new(replica.clone(), messages.clone(), catalog.clone()));
         let handover = Arc::new(HandoverOps::new(replica.clone(), clients.clone()));
+        let rollouts =
+            Arc::new(RolloutOps::new(replica.clone(), messages.clone(), clients.clone()));
         let timers = Arc::new(TimerOps {
             replica: replica.clone(),
             view: view.clone(),
@@ -90,24 +95,17 @@ impl Broker {
             clients: clients.clone(),
         });
         let offsets = Arc::new(OffsetOps::new(replica.clone(), catalog.clone(), clients.clone()));
-        let pull = Arc::new(PullOps::new(
-            replica.clone(),
-            messages.clone(),
-            catalog.clone(),
-            quotas.clone(),
-            clients.clone(),
-            offsets.clone(),
-            handover.clone(),
-        ));
-        let delivery = Arc::new(DeliveryOps::new(
-            replica.clone(),
-            messages.clone(),
-            catalog.clone(),
-            quotas.clone(),
-            clients.clone(),
-            offsets.clone(),
-            handover.clone(),
-        ));
+        let features = ConsumerFeatures {
+            messages: messages.clone(),
+            catalog: catalog.clone(),
+            quotas: quotas.clone(),
+            clients: clients.clone(),
+            offsets: offsets.clone(),
+            handover: handover.clone(),
+            rollouts: rollouts.clone(),
+        };
+        let pull = Arc::new(PullOps::new(replica.clone(), features.clone()));
+        let delivery = Arc::new(DeliveryOps::new(replica.clone(), features));
         let dead_letters = Arc::new(DeadLetterOps {
             replica: replica.clone(),
             view: view.clone(),
@@ -152,6 +150,7 @@ impl Broker {
             users,
             clients,
             handover,
+            rollouts,
             timers,
             transactions,
             offsets,
@@ -190,6 +189,7 @@ impl Broker {
         self.offsets.clear();
         self.delivery.clear();
         self.handover.clear();
+        self.rollouts.clear();
         if let Some(tier) = &self.view.tier {
             tier.set_pressure(None);
         }

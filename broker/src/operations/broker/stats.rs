@@ -40,6 +40,7 @@ impl Broker {
             more.classic.consumers.clear();
         } else {
             self.add_lags(&groups, &mut stats, &mut more)?;
+            self.add_rollouts(&mut more);
             self.add_dead_letters(&groups, &mut stats, &mut more);
             self.add_topics(&mut stats, &mut more);
         }
@@ -100,6 +101,14 @@ impl Broker {
             stats.lags.insert((group, topic), lag);
         }
         Ok(())
+    }
+
+    fn add_rollouts(&self, more: &mut TypeStats) {
+        for key in self.rollouts.subscriptions() {
+            let waiting = self.rollouts.status(&key).waiting;
+            more.rollouts.insert((key.group, key.topic), waiting);
+        }
+        more.omitted.insert("rollout", keep_largest(&mut more.rollouts, |waiting| *waiting));
     }
 
     fn add_dead_letters(

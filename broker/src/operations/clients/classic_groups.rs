@@ -45,6 +45,10 @@ impl Member {
         &self.client.consumers[self.index]
     }
 
+    pub(crate) fn subscription(&self, topic: &str) -> Option<&Subscription> {
+        self.consumer().subscriptions.iter().find(|subscription| subscription.topic == topic)
+    }
+
     /// The client without its other groups.
     pub(crate) fn to_wire(&self) -> Client {
         let client = &*self.client;
@@ -68,6 +72,10 @@ impl Groups {
     pub(crate) fn newest(&self, group: &str, topic: &str) -> Option<&Subscription> {
         let newest = &self.groups.get(group)?.newest;
         newest.binary_search_by_key(&topic, |to| &to.topic).ok().map(|at| &newest[at])
+    }
+
+    pub(crate) fn has_conflict(&self, group: &str, topic: &str) -> bool {
+        self.conflicts.get(group).is_some_and(|topics| topics.contains(topic))
     }
 
     /// Replaces the memberships of a connection. Call [`Self::refresh`] after the last one.

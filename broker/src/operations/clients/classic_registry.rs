@@ -279,6 +279,11 @@ impl ClassicClients {
         self.lock().groups.conflicts_since(version)
     }
 
+    /// Whether a group's members have different filters for a topic.
+    pub(crate) fn has_conflict(&self, group: &str, topic: &str) -> bool {
+        self.lock().groups.has_conflict(group, topic)
+    }
+
     /// The connections whose clients match. Scans all of them.
     pub(crate) fn find(
         &self,
@@ -314,7 +319,7 @@ impl Drop for Watch<'_> {
 }
 
 /// The id of a client process, with its user's name if that is enforced.
-fn process(client: &Client) -> &str {
+pub(super) fn process(client: &Client) -> &str {
     if client.reply_address.is_empty() { &client.client_id } else { &client.reply_address }
 }
 

@@ -8,6 +8,7 @@ pub(crate) mod channels;
 mod classic;
 mod classic_groups;
 mod classic_registry;
+mod classic_subscriptions;
 mod classic_traffic;
 mod current_filters;
 pub(crate) mod filter_cache;

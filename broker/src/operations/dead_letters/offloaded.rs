@@ -9,7 +9,7 @@ use crate::replica::Error;
 
 impl DeadLetterOps {
     /// An `Expired` command must have one handle.
-    pub(super) async fn propose_failure(
+    pub(crate) async fn propose_failure(
         &self,
         failure: FailureCommand,
         deadline: Instant,

@@ -15,7 +15,9 @@ use crate::operations::clients::ClientOps;
 use crate::operations::handover::HandoverOps;
 use crate::operations::messages::MessageOps;
 use crate::operations::offsets::OffsetOps;
+use crate::operations::pull::ConsumerFeatures;
 use crate::operations::quotas::QuotaOps;
+use crate::operations::rollouts::RolloutOps;
 use crate::replica::{Replica, View};
 use in_flight::ack_merger::AckMerger;
 use in_flight::attempts::LastAttempts;
@@ -35,6 +37,7 @@ pub(crate) struct DeliveryOps {
     clients: Arc<ClientOps>,
     offsets: Arc<OffsetOps>,
     handover: Arc<HandoverOps>,
+    rollouts: Arc<RolloutOps>,
     pub(super) reservations: Reservations,
     /// Cached message groups of FIFO messages that await delivery.
     blocks: MessageGroupCache,
@@ -46,15 +49,9 @@ pub(crate) struct DeliveryOps {
 }
 
 impl DeliveryOps {
-    pub(super) fn new(
-        replica: Arc<Replica>,
-        messages: Arc<MessageOps>,
-        catalog: Arc<CatalogOps>,
-        quotas: Arc<QuotaOps>,
-        clients: Arc<ClientOps>,
-        offsets: Arc<OffsetOps>,
-        handover: Arc<HandoverOps>,
-    ) -> Self {
+    pub(super) fn new(replica: Arc<Replica>, features: ConsumerFeatures) -> Self {
+        let ConsumerFeatures { messages, catalog, quotas, clients, offsets, handover, rollouts } =
+            features;
         Self {
             reservations: Reservations::default(),
             blocks: MessageGroupCache::default(),
@@ -71,6 +68,7 @@ impl DeliveryOps {
             clients,
             offsets,
             handover,
+            rollouts,
         }
     }
 

@@ -3,13 +3,14 @@
 
 pub(crate) mod assemble;
 mod filter;
+mod interest;
 pub(crate) mod key_index;
 pub(crate) mod request;
 mod retries;
 mod stored;
 
 pub(crate) use assemble::{Body, Packed, split_classic_part};
-pub(crate) use filter::Prefilter;
+pub(crate) use interest::{Interests, WantedBy};
 pub(crate) use key_index::{MORE_KEYS, id_hash};
 pub(crate) use request::{PROPOSAL_RESERVE, Pull, ReceiveRequest, Sent, id_of};
 pub(crate) use retries::signed;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gateway::local::pull::{ClassicPull, PulledRecords};
-use proto::classic::{Response, Stored};
+use proto::classic::{Response, Stored, Subscription};
 use proto::v2::FilterExpression;
 use proto::{Filter, Queue, QueueId, QueueOffset, TagFilter};
 use tokio::time::timeout_at;
@@ -12,6 +12,7 @@ use tokio::time::timeout_at;
 use super::PullOps;
 use super::output::Format;
 use super::request::{OpenPull, Pulled, Step};
+use super::rollout::Puller;
 use super::scan::{InvalidPullOffset, TopicOrigin};
 use super::source::Source;
 use crate::machine::base::level;
@@ -163,7 +164,12 @@ impl PullOps {
                 open
             }
         };
-        let mut pulled = match self.advance_pull(open, format).await? {
+        let puller = Puller {
+            protocol: format.protocol(),
+            subscription_version: request.filter.is_none().then_some(request.subscription_version),
+            may_be_gone: state.has_waited,
+        };
+        let mut pulled = match self.advance_pull(open, format, puller).await? {
             Step::Done(pulled) => pulled,
             Step::Wait(_) if self.has_conflict(request, open.source) => {
                 Pulled::nothing(request.offset)
@@ -191,13 +197,10 @@ impl PullOps {
         Ok(Step::Done(self.classic_response(open, pulled, format)?))
     }
 
-    /// Whether the group has a newer subscription than the pull, with another filter.
+    /// Whether a newer subscription than that of the pull was reported, with another filter.
     fn is_superseded(&self, request: &ClassicPull, filter: &Filter) -> bool {
-        let newest = || {
-            self.clients.classic.subscription(request.group.as_str(), request.queue.topic.as_str())
-        };
         request.filter.is_none()
-            && newest().is_some_and(|newest| {
+            && self.reported_subscription(request).is_some_and(|newest| {
                 newest.version > request.subscription_version
                     && self.clients.filters.filter(newest.filter.as_ref()).ok().as_ref()
                         != Some(filter)
@@ -353,7 +356,8 @@ impl PullOps {
         }
     }
 
-    /// The pull's own filter, else the group's. Never an outdated one: what it skips is lost.
+    /// The pull's own filter, else its member's or its group's. Never an outdated one: what it skips
+    /// is lost.
     ///
     /// A rebalance raises a subscription's version, and Java may not report that until its next
     /// heartbeat, 30 s later. Meanwhile a client that checks tags gets every message. No client
@@ -365,8 +369,7 @@ impl PullOps {
         let until = Instant::now() + SUBSCRIPTION_TIMEOUT;
         let mut changes = self.clients.classic.changes();
         loop {
-            match self.clients.classic.subscription(pull.group.as_str(), pull.queue.topic.as_str())
-            {
+            match self.reported_subscription(pull) {
                 Some(newest) if newest.version >= pull.subscription_version => {
                     return Ok(Some(
                         self.clients.filters.filter(Some(&newest.filter.unwrap_or_default()))?,
@@ -379,6 +382,21 @@ impl PullOps {
                 return Ok(None);
             }
         }
+    }
+
+    /// The newest subscription of the pull's consumer group, or its member's own if they disagree.
+    fn reported_subscription(&self, pull: &ClassicPull) -> Option<Subscription> {
+        let registry = &self.clients.classic;
+        let group = &pull.group;
+        let topic = &pull.queue.topic;
+
+        if registry.has_conflict(group.as_str(), topic.as_str())
+            && self.view.level() >= level::ROLLOUTS
+            && let Some(own) = registry.subscription_of(group, topic, pull.client.as_ref())
+        {
+            return Some(own);
+        }
+        registry.subscription(group.as_str(), topic.as_str())
     }
 }
 

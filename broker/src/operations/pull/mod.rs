@@ -32,6 +32,7 @@
 mod classic;
 pub(crate) mod output;
 pub(crate) mod request;
+mod rollout;
 pub(crate) mod scan;
 mod served;
 mod skipped;
@@ -49,6 +50,7 @@ use crate::operations::handover::HandoverOps;
 use crate::operations::messages::MessageOps;
 use crate::operations::offsets::OffsetOps;
 use crate::operations::quotas::QuotaOps;
+use crate::operations::rollouts::RolloutOps;
 use crate::replica::{Replica, View};
 use served::Served;
 
@@ -62,19 +64,26 @@ pub(crate) struct PullOps {
     clients: Arc<ClientOps>,
     offsets: Arc<OffsetOps>,
     handover: Arc<HandoverOps>,
+    rollouts: Arc<RolloutOps>,
     served: Served,
 }
 
+/// The features that both pulls and pops call.
+#[derive(Clone)]
+pub(super) struct ConsumerFeatures {
+    pub(super) messages: Arc<MessageOps>,
+    pub(super) catalog: Arc<CatalogOps>,
+    pub(super) quotas: Arc<QuotaOps>,
+    pub(super) clients: Arc<ClientOps>,
+    pub(super) offsets: Arc<OffsetOps>,
+    pub(super) handover: Arc<HandoverOps>,
+    pub(super) rollouts: Arc<RolloutOps>,
+}
+
 impl PullOps {
-    pub(super) fn new(
-        replica: Arc<Replica>,
-        messages: Arc<MessageOps>,
-        catalog: Arc<CatalogOps>,
-        quotas: Arc<QuotaOps>,
-        clients: Arc<ClientOps>,
-        offsets: Arc<OffsetOps>,
-        handover: Arc<HandoverOps>,
-    ) -> Self {
+    pub(super) fn new(replica: Arc<Replica>, features: ConsumerFeatures) -> Self {
+        let ConsumerFeatures { messages, catalog, quotas, clients, offsets, handover, rollouts } =
+            features;
         Self {
             served: Served::default(),
             view: replica.view.clone(),
@@ -85,6 +94,7 @@ impl PullOps {
             clients,
             offsets,
             handover,
+            rollouts,
         }
     }
 }

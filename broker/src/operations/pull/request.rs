@@ -8,6 +8,7 @@ use proto::{QueueId, QueueOffset, Topic, limits};
 
 use super::PullOps;
 use super::output::{Format, Output};
+use super::rollout::Puller;
 use super::scan::{Found, InvalidPullOffset, ScanResult, TopicOrigin};
 use super::source::{Source, Ticket};
 use crate::machine::{Command, Count, FollowReset, Rejection, State};
@@ -83,7 +84,7 @@ impl PullOps {
         let mut open = self.open_pull(pull, RESPONSE_BYTES, source)?;
         loop {
             // Boxed, so that a waiting pull is small.
-            match Box::pin(self.advance_pull(&mut open, format)).await? {
+            match Box::pin(self.advance_pull(&mut open, format, Puller::GRPC)).await? {
                 Step::Done(pulled) => return Ok(pulled),
                 Step::Wait(waiter) => waiter.wait(open.pull.wait_until).await,
             }
@@ -120,6 +121,7 @@ impl PullOps {
         self: &Arc<Self>,
         open: &mut OpenPull,
         format: Format,
+        puller: Puller,
     ) -> Result<Step<Pulled>, Error> {
         let protocol = format.protocol();
         let mut waiter = None;
@@ -152,7 +154,15 @@ impl PullOps {
                 }
             }
             let max_bytes = open.max_bytes.min(self.replica.response_allowance());
-            match self.find_entries(&open.pull, source, protocol, max_bytes) {
+            let found = match self.find_entries(&open.pull, source, protocol, max_bytes) {
+                Ok(Found::Entries(scan)) if !self.rollouts_of(&open.pull).is_empty() => {
+                    let rescan =
+                        self.rescan_in_rollout(&mut open.pull, source, puller, scan, max_bytes);
+                    Box::pin(rescan).await
+                }
+                found => found,
+            };
+            match found {
                 Ok(Found::Entries(scan)) => {
                     let is_trusted = scan.is_full && is_fresh && open.trusts_backlog;
                     let ticket = open.unconfirmed.take_if(|_| !is_trusted);
@@ -198,7 +208,9 @@ impl PullOps {
                 _ if open.unconfirmed.is_some() => {
                     self.confirm_pull(open.unconfirmed.take(), deadline).await?;
                 }
-                Ok(Found::Nothing) => return Ok(Step::Done(Pulled::nothing(open.pull.offset))),
+                Ok(Found::Nothing | Found::PullAgain) => {
+                    return Ok(Step::Done(Pulled::nothing(open.pull.offset)));
+                }
                 Ok(Found::PendingReset) => {
                     let asked = Pull { offset: open.began, ..open.pull.clone() };
                     if let Some(misplaced) =

@@ -73,6 +73,8 @@ pub(crate) enum Found {
     /// At least one entry was scanned.
     Entries(ScanResult),
     Nothing,
+    /// Only a new pull may go on.
+    PullAgain,
     PendingReset,
     Misplaced(InvalidPullOffset),
 }

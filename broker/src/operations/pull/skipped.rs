@@ -68,7 +68,9 @@ impl PullOps {
         while probe.offset < end && Instant::now() < probe.deadline {
             let scan = match self.scan_from(probe, RESPONSE_BYTES) {
                 Ok(Found::Entries(scan)) => scan,
-                Ok(Found::Nothing | Found::PendingReset | Found::Misplaced(_)) => break,
+                Ok(
+                    Found::Nothing | Found::PullAgain | Found::PendingReset | Found::Misplaced(_),
+                ) => break,
                 Err(Error::NotCached(key)) => {
                     _block = self.view.fetch(key, probe.deadline).await?;
                     continue;

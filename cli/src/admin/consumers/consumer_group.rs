@@ -17,6 +17,7 @@ use proto::{
 use serde_json::{Value, json};
 
 use super::connections::{connections, is_producer};
+use super::rollouts::{self, Rollout};
 use super::{backoff, group_options};
 use crate::{
     admin::{
@@ -243,7 +244,17 @@ impl Progress {
         if !by_priority.is_empty() {
             json["lag_by_priority"] = json!(by_priority);
         }
+        let rollouts = rollouts::list(session, group, self.topic.as_ref()).await;
+        let rollout_lines = match rollouts {
+            Ok(rollouts) => {
+                json["rollouts"] = rollouts.iter().map(Rollout::json).collect();
+                rollouts.iter().flat_map(Rollout::lines).collect()
+            }
+            Err(error) => vec![format!("warning: rollouts are unknown: {error}")],
+        };
+
         let mut report = Report::new(json).rows(rows).line(format!("total lag: {total}"));
+        report = rollout_lines.into_iter().fold(report, Report::line);
         report =
             super::handovers::note(session, group).await.into_iter().fold(report, Report::line);
         for (topic, lags) in by_priority {

@@ -12,3 +12,4 @@ mod held_back;
 pub(super) mod in_flight;
 pub(super) mod offsets;
 mod reset_effect;
+mod rollouts;

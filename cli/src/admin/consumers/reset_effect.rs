@@ -40,9 +40,14 @@ impl Effect {
             }
             None => (from, 0),
         };
+        // Messages that a rollout has set aside lie below `from`. Only a reset to the end skips them.
+        let set_aside = unacknowledged.saturating_sub(next.saturating_sub(from));
+        let unacknowledged = unacknowledged - set_aside;
+        let is_end = progress.is_some_and(|queue| to >= queue.max_offset);
+
         let passed = unacknowledged.min(to.saturating_sub(from));
         Self {
-            skipped: to.saturating_sub(next) + passed,
+            skipped: to.saturating_sub(next) + passed + if is_end { set_aside } else { 0 },
             replayed: next.saturating_sub(to).saturating_sub(unacknowledged - passed),
         }
     }

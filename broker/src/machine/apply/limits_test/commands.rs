@@ -211,6 +211,9 @@ impl Generator<'_> {
     }
 
     pub(crate) fn command(&mut self) -> Encoded {
+        if self.one_in(25) {
+            return self.rollout().encode();
+        }
         match self.random.random_range(0..26) {
             24.. => self.with_message(Self::placement).encode(),
             23 => self.with_message(Self::specs).encode(),

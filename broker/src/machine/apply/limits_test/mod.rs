@@ -6,6 +6,7 @@
 
 mod commands;
 mod placement;
+mod rollouts;
 mod specs;
 mod tier;
 

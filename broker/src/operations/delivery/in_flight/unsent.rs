@@ -7,10 +7,11 @@ use futures::future::{BoxFuture, join_all};
 use proto::limits;
 
 use super::unconfirmed::{DeliveryBatch, Outgoing, ResponseOutcome};
+use crate::machine::rollouts::SetAsideAction;
 use crate::machine::{Ack, Command, Granted, Handle, Outcome};
 use crate::operations::delivery::DeliveryOps;
 use crate::operations::delivery::pop::reservations::Reservation;
-use crate::operations::messages::ReceiveRequest;
+use crate::operations::messages::{Interests, ReceiveRequest, StoredMessage, WantedBy};
 use crate::replica::{Error, SubscriptionKey};
 
 /// Delay until messages that could not be sent are visible again.
@@ -81,6 +82,41 @@ impl DeliveryOps {
                 let _ = ops.replica.propose(&ack, Instant::now() + CLEANUP_TIMEOUT).await;
             }
         });
+    }
+
+    /// Whether a filter of the consumer group's rollout wants a message that the call rejects.
+    pub(crate) fn is_for_other_member(
+        &self,
+        poll: &ReceiveRequest,
+        stored: StoredMessage<'_>,
+    ) -> Result<bool, Error> {
+        let key = SubscriptionKey { group: poll.group.clone(), topic: poll.topic.clone() };
+        let Some(filters) = self.rollouts.recorded(&key) else { return Ok(false) };
+
+        let interests = Interests::new(Some(&poll.filter), &filters);
+        let message = self.messages.as_filtered(stored)?;
+        Ok(self.messages.wanted_by(&interests, &message) != WantedBy::Nobody)
+    }
+
+    /// Sets messages aside until the rollout ends, and only then acknowledges their deliveries.
+    pub(crate) fn set_aside(self: &Arc<Self>, poll: &ReceiveRequest, handles: &[Handle]) {
+        for of_queue in handles.chunk_by(|first, second| first.queue == second.queue) {
+            let ops = Arc::clone(self);
+            let poll = poll.clone();
+            let handles = of_queue.to_vec();
+            tokio::spawn(async move {
+                let key = SubscriptionKey { group: poll.group.clone(), topic: poll.topic.clone() };
+                let queue = handles[0].queue;
+                let offsets: Vec<_> = handles.iter().map(|handle| handle.offset).collect();
+                let deadline = Instant::now() + CLEANUP_TIMEOUT;
+
+                let action = SetAsideAction::Add;
+                match ops.rollouts.update_set_aside(&key, queue, action, &offsets, deadline).await {
+                    Ok(()) => ops.ack_filtered(&poll, handles),
+                    Err(_) => ops.release_undelivered(&poll, handles),
+                }
+            });
+        }
     }
 
     /// Releases messages that cannot be sent to the client, so that they are soon visible again.

@@ -4,7 +4,7 @@
 //! messages that are not blocked, queue by queue. A queue with a proposal in flight is skipped
 //! until the outcome is known. Uses no clock and no lock.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ops::Range;
 
 use commitlog::position::LogOffset;
@@ -70,15 +70,26 @@ pub(crate) struct InspectedMessages<'a> {
     /// Message groups cached by other calls. Usable only if the tag alone decides whether a message
     /// matches.
     cache: Option<&'a MessageGroupCache>,
+    /// The messages that only another member wants. `None` unless a rollout has an SQL filter.
+    pub(crate) for_others: Option<HashSet<LogOffset>>,
 }
 
 impl<'a> InspectedMessages<'a> {
     pub(crate) fn with_cache(cache: Option<&'a MessageGroupCache>) -> Self {
-        Self { messages: HashMap::new(), cache }
+        Self { messages: HashMap::new(), cache, for_others: None }
     }
 
     pub(crate) fn add(&mut self, message: LogOffset, wanted: bool, block: u64) {
         self.messages.insert(message, (wanted, block));
+    }
+
+    /// Whether only another member wants a message; `None` if it must be read first.
+    fn is_for_other(&self, entry: &Entry, pick_request: &PickRequest<'_>) -> Option<bool> {
+        let Some(for_others) = &self.for_others else {
+            let verdict = pick_request.filter_state.verdict(entry.position, entry.tag_hash);
+            return Some(verdict == Verdict::ForOtherMember);
+        };
+        self.messages.contains_key(&entry.position).then(|| for_others.contains(&entry.position))
     }
 
     fn get(&self, message: LogOffset) -> Option<(bool, u64)> {
@@ -207,6 +218,15 @@ impl OrderedPlan {
             if self.plan.full {
                 return;
             }
+            match inspected.is_for_other(&held.entry, pick_request) {
+                Some(false) => {}
+                Some(true) => return,
+                None => {
+                    let rest = ready.messages[number..].iter();
+                    self.unread.extend(rest.map(|held| held.entry.message(queue)));
+                    return;
+                }
+            }
             // Only the first becomes a dead letter; the following ones are delivered.
             if (number > 0 || !held.exhausted) && !self.plan.add(queue, &held.entry, pick_request) {
                 return;
@@ -241,8 +261,8 @@ impl OrderedPlan {
             let verdict = pick_request.filter_state.verdict(entry.position, entry.tag_hash);
             let (wanted, block) = match (verdict, inspected.get(entry.position)) {
                 (Verdict::Unwanted, _) => (false, 0),
-                (Verdict::Wanted | Verdict::Unknown, Some(known)) => known,
-                (Verdict::Wanted | Verdict::Unknown, None) => {
+                (_, Some(known)) => known,
+                (_, None) => {
                     if !self.queue_for_reading(entry.message(queue)) {
                         break;
                     }
@@ -258,11 +278,13 @@ impl OrderedPlan {
             if awaits_handover && self.awaiting_handover > queues.handover_room() {
                 break;
             }
+            let must_wait =
+                awaits_handover || inspected.is_for_other(&entry, pick_request) == Some(true);
             if !wanted {
                 if passed.is_empty() {
                     to = entry.offset.next();
                 }
-            } else if !awaits_handover && self.is_free(queue, block, queues) {
+            } else if !must_wait && self.is_free(queue, block, queues) {
                 if !self.plan.add(queue, &entry, pick_request) {
                     break;
                 }

@@ -206,8 +206,8 @@ impl QueueView<'_> {
 }
 
 impl DeliveryOps {
-    /// Runs a planner on a group's view of a topic's queues; `None` if the topic does not exist. It
-    /// blocks applying, so it must be short.
+    /// Runs a planner on a group's view of a topic's queues; `None` if the topic does not exist, or
+    /// the filters of its rollout have changed. It blocks applying, so it must be short.
     pub(crate) fn plan<T>(
         &self,
         group: &ConsumerGroup,
@@ -216,7 +216,9 @@ impl DeliveryOps {
         planner: impl FnOnce(&QueueView<'_>) -> Result<T, Error>,
     ) -> Result<Option<T>, Error> {
         self.view.read(|state| {
-            if state.topic(topic).is_none() {
+            if state.topic(topic).is_none()
+                || state.rollout_filters(group, topic) != skipped.rollout()
+            {
                 return Ok(None);
             }
             skipped.validate(state.topics_version());

@@ -3,9 +3,9 @@
 //! Recording each of them at once would cost a command per send for every waiting consumer group. The
 //! poll remembers them instead, and proposes them with its next delivery, in bulk, or when it ends.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
-use proto::{QueueId, QueueOffset};
+use proto::{Filter, QueueId, QueueOffset};
 
 use super::misses::Misses;
 use super::unordered::MAX_QUEUES_PER_COMMAND;
@@ -20,6 +20,8 @@ pub(crate) struct Skipped {
     ranges: BTreeMap<QueueId, Range<QueueOffset>>,
     /// Version of the topics when the ranges were found.
     topics_version: u64,
+    /// The filters of the rollout under which the ranges were found.
+    rollout: Option<Arc<[Filter]>>,
     /// The poll is about to end, so nothing is deferred.
     pub(crate) flush: bool,
     /// The messages that the last scan could not examine.
@@ -30,6 +32,18 @@ impl Skipped {
     /// Forgets the ranges if a topic has changed: it may have been deleted and created again.
     pub(crate) fn validate(&mut self, topics_version: u64) {
         if std::mem::replace(&mut self.topics_version, topics_version) != topics_version {
+            self.ranges.clear();
+        }
+    }
+
+    pub(crate) fn rollout(&self) -> Option<&Arc<[Filter]>> {
+        self.rollout.as_ref()
+    }
+
+    /// Forgets the ranges if the filters have changed: a new member may want their messages.
+    pub(crate) fn set_rollout(&mut self, filters: Option<Arc<[Filter]>>) {
+        if self.rollout != filters {
+            self.rollout = filters;
             self.ranges.clear();
         }
     }

@@ -224,7 +224,8 @@ impl Plan {
             }
             match pick_request.filter_state.verdict(entry.position, entry.tag_hash) {
                 Verdict::Unwanted => (),
-                Verdict::Wanted => {
+                // Another member's message is granted too, and set aside when it is read.
+                Verdict::Wanted | Verdict::ForOtherMember => {
                     if !self.add(queue, &entry, pick_request) {
                         break;
                     }

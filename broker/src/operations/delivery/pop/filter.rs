@@ -4,16 +4,18 @@
 //! Messages are read without holding a lock, and the results are used when the call plans its
 //! batch. A message that has not been evaluated by then is left to the next round.
 
+use std::sync::Arc;
+
 use gateway::run_blocking;
 use proto::{QueueId, Topic};
 
 use super::{filter_state::Verdicts, reservations::ReservedOffsets};
-use crate::machine::MessageRef;
+use crate::machine::{MessageRef, Retry};
 use crate::operations::delivery::DeliveryOps;
 use crate::operations::delivery::plan::skipped::Skipped;
 use crate::operations::delivery::plan::unordered::Queues;
-use crate::operations::messages::{Prefilter, ReceiveRequest};
-use crate::replica::{Error, SubscriptionKey, View};
+use crate::operations::messages::{Interests, MessageOps, ReceiveRequest, WantedBy};
+use crate::replica::{Error, SubscriptionKey};
 
 /// Maximum messages read per round.
 const MAX_MESSAGES_EVALUATED: usize = 512;
@@ -30,7 +32,7 @@ impl DeliveryOps {
         poll: &ReceiveRequest,
         subscription: &SubscriptionKey,
         first: QueueId,
-        expression: &Prefilter,
+        interests: &Interests,
         skipped: &mut Skipped,
     ) -> Result<Verdicts, Error> {
         let (candidates, bytes) = {
@@ -41,14 +43,20 @@ impl DeliveryOps {
             found.unwrap_or_default()
         };
         if bytes <= INLINE_BYTES {
-            return read(&self.view, &poll.topic, &candidates, expression, poll.batch);
+            return read(&self.messages, &poll.topic, &candidates, interests, poll.batch);
         }
-        let view = self.view.clone();
-        let expression = expression.clone();
+        let messages = Arc::clone(&self.messages);
+        let interests = interests.clone();
         let enough = poll.batch;
         let topic = poll.topic.clone();
-        run_blocking(move || read(&view, &topic, &candidates, &expression, enough)).await
+        run_blocking(move || read(&messages, &topic, &candidates, &interests, enough)).await
     }
+}
+
+/// Whether messages are read and evaluated before they are granted. Retries and dead letters are not:
+/// entries that point to one stored message may differ in their properties.
+pub(super) fn is_prefiltered(poll: &ReceiveRequest, interests: &Interests) -> bool {
+    interests.needs_message() && !Retry::may_be_in(&poll.topic)
 }
 
 /// The next messages that are not reserved, and their total size.
@@ -77,17 +85,17 @@ fn candidates(
 }
 
 fn read(
-    view: &View,
+    messages: &MessageOps,
     topic: &Topic,
     candidates: &[MessageRef],
-    expression: &Prefilter,
+    interests: &Interests,
     enough: usize,
 ) -> Result<Verdicts, Error> {
     let mut verdicts = Verdicts::default();
     let mut wanted = 0;
-    for decoded in view.decode_retained(topic, candidates)? {
+    for decoded in messages.view.decode_retained(topic, candidates)? {
         let (position, message) = decoded?;
-        let matches = expression.matches(&message);
+        let matches = messages.wanted_by(interests, &message) != WantedBy::Nobody;
         verdicts.add(position, matches);
         wanted += usize::from(matches);
         if wanted == enough {

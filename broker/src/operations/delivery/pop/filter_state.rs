@@ -4,6 +4,8 @@ use std::collections::HashMap;
 
 use commitlog::position::LogOffset;
 
+use crate::operations::messages::{Interests, WantedBy};
+
 /// Decides which queue entries match a receive call's filter.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum FilterState<'a> {
@@ -11,6 +13,8 @@ pub(crate) enum FilterState<'a> {
     All,
     /// Matches tags with these hashes.
     Tags(&'a [u64]),
+    /// The tags of a rollout's filters.
+    Rollout(&'a Interests),
     /// Results of evaluating an expression on the messages read so far.
     Evaluated(&'a Verdicts),
 }
@@ -21,6 +25,8 @@ pub(crate) enum Verdict {
     Wanted,
     /// No match: the message counts as consumed.
     Unwanted,
+    /// Only another member wants the message, so it must not be skipped.
+    ForOtherMember,
     /// Not evaluated yet: the message must be neither delivered nor skipped.
     Unknown,
 }
@@ -36,12 +42,27 @@ impl Verdicts {
     }
 }
 
-impl FilterState<'_> {
+impl<'a> FilterState<'a> {
+    /// Decides by tags where they are enough, and otherwise matches every entry.
+    pub(crate) fn by_tags(interests: &'a Interests) -> Self {
+        if interests.needs_message() {
+            Self::All
+        } else if interests.is_rollout() {
+            Self::Rollout(interests)
+        } else {
+            interests.own_tag_hashes().map_or(Self::All, Self::Tags)
+        }
+    }
+
     /// Whether the message at `position` with this tag hash matches.
     pub(crate) fn verdict(&self, position: LogOffset, tag_hash: u64) -> Verdict {
         let wanted = match self {
             Self::All => Some(true),
             Self::Tags(hashes) => Some(hashes.contains(&tag_hash)),
+            Self::Rollout(interests) => match interests.by_tag(tag_hash) {
+                WantedBy::OtherMember => return Verdict::ForOtherMember,
+                wanted_by => Some(wanted_by == WantedBy::Reader),
+            },
             Self::Evaluated(verdicts) => verdicts.0.get(&position).copied(),
         };
         match wanted {

@@ -9,8 +9,9 @@ use std::time::{Duration, Instant};
 use gateway::capacity::Lease;
 use proto::clock::millis;
 use proto::v2::{MessageType, Permission};
-use proto::{Filter, QueueId, limits};
+use proto::{QueueId, limits};
 
+use super::filter::is_prefiltered;
 use super::offloaded::TierWait;
 use super::{filter_state::FilterState, reservations::Reservation};
 use crate::machine::QueueEntry;
@@ -22,12 +23,18 @@ use crate::operations::delivery::in_flight::unsent::{CLEANUP_TIMEOUT, outgoing_o
 use crate::operations::delivery::plan::skipped::Skipped;
 use crate::operations::delivery::plan::unordered::{HIGHEST_FIRST, PickRequest, Plan, plan};
 use crate::operations::messages::assemble::assemble;
-use crate::operations::messages::{Body, PROPOSAL_RESERVE, Packed, ReceiveRequest, StoredMessage};
+use crate::operations::messages::{
+    Body, Interests, PROPOSAL_RESERVE, Packed, ReceiveRequest, StoredMessage,
+};
 use crate::operations::quotas::quota_targets;
 use crate::replica::{
     Bound, CLIENT_RESERVE, Error, ErrorOutcome, Limit, MessageReader, RESPONSE_BYTES,
     RESPONSE_RESERVE, ResponseSize, SubscriptionKey, proposal_deadline, propose, unexpected,
 };
+
+/// How often the calls of a FIFO consumer group scan during a rollout. A wake-up goes to one call,
+/// which may have to leave the message to another member.
+const ORDERED_ROLLOUT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The granted messages of a call, sorted by what becomes of them.
 #[derive(Default)]
@@ -36,6 +43,8 @@ struct Assembled {
     /// Those that do not match the filter after all: tag hash collisions, dead letters, and
     /// redeliveries from before the filter changed.
     unwanted: Vec<Handle>,
+    /// Those that only another member wants.
+    for_others: Vec<Handle>,
     /// Those that do not fit the response.
     cut: Vec<Outgoing>,
 }
@@ -161,6 +170,7 @@ impl DeliveryOps {
         if self.has_outdated_filter(poll, &subscription) {
             return Ok(None);
         }
+        self.rollouts.note_call(&subscription, &poll.client, &poll.filter);
         if let Some(pending_pop) = self.try_take(poll, &subscription, &mut skipped).await? {
             return Ok(Some(pending_pop));
         }
@@ -196,13 +206,20 @@ impl DeliveryOps {
                 }
                 return Ok(None);
             }
+            let next_scan = Instant::now() + ORDERED_ROLLOUT_INTERVAL;
+            let is_ordered_rollout = skipped.rollout().is_some() && self.is_fifo_group(poll);
+            if is_ordered_rollout && next_scan < flush_at {
+                // A timeout leads to the next scan too.
+                let _ = tokio::time::timeout_at(next_scan.into(), wait.woken()).await;
+                continue;
+            }
             // A message that awaits a hand-over is due all the time. The hand-over's task wakes the
             // polls instead.
             let next_due = self.view.read(|state| {
                 let is_held = self.handover.gate(state, &poll.group, &poll.topic).is_some();
                 state.next_due_in_served(&poll.group, &poll.topic).filter(|_| !is_held)
             });
-            if let Some(due) = next_due {
+            if let Some(due) = next_due.filter(|_| !is_ordered_rollout) {
                 self.replica.waiting.due_at(&subscription, due);
             }
             let must_flush = !skipped.is_empty() && !skipped.flush;
@@ -259,10 +276,15 @@ impl DeliveryOps {
         subscription: &SubscriptionKey,
         skipped: &mut Skipped,
     ) -> Result<Option<PendingPop>, Error> {
+        skipped.set_rollout(self.rollouts.filters(subscription, poll.deadline).await?);
+        let rollout = skipped.rollout().map_or(&[][..], |filters| filters);
+        let interests = Interests::new(Some(&poll.filter), rollout);
+
         skipped.misses.clear();
-        let found = match self.is_fifo_group(poll) {
-            true => self.try_take_in_order(poll, subscription, skipped).await,
-            false => self.try_take_unordered(poll, subscription, skipped).await,
+        let found = if self.is_fifo_group(poll) {
+            self.try_take_in_order(poll, subscription, &interests, skipped).await
+        } else {
+            self.try_take_unordered(poll, subscription, &interests, skipped).await
         };
         if let Err(Error::NotCached(key)) = found {
             skipped.misses.add(key, self.view.is_failing(key));
@@ -279,22 +301,19 @@ impl DeliveryOps {
         &self,
         poll: &ReceiveRequest,
         subscription: &SubscriptionKey,
+        interests: &Interests,
         skipped: &mut Skipped,
     ) -> Result<Option<PendingPop>, Error> {
-        let Some(expression) = &self.messages.prefilter(poll) else {
-            let hashes = match &poll.filter {
-                Filter::Tags(tags) => tags.hashes(),
-                Filter::Sql(_) => None,
-            };
-            let filter_state = hashes.as_deref().map_or(FilterState::All, FilterState::Tags);
+        if !is_prefiltered(poll, interests) {
+            let filter_state = FilterState::by_tags(interests);
             let first = self.first_queue(poll, subscription);
             let scan = self.scan(poll, subscription, first, filter_state, skipped).await?;
             return Ok(scan.pending_pop());
-        };
+        }
         loop {
             let first = self.first_queue(poll, subscription);
             let verdicts =
-                self.evaluate_filter(poll, subscription, first, expression, skipped).await?;
+                self.evaluate_filter(poll, subscription, first, interests, skipped).await?;
             match self
                 .scan(poll, subscription, first, FilterState::Evaluated(&verdicts), skipped)
                 .await?
@@ -488,9 +507,10 @@ impl DeliveryOps {
         let asked = poll.clone();
         let read = move |size: &mut ResponseSize| ops.read_all(&asked, &granted, &plan, body, size);
         match self.replica.read_response(first, bytes, max, read).await {
-            Ok((Assembled { messages, unwanted, cut }, lease)) => {
+            Ok((Assembled { messages, unwanted, for_others, cut }, lease)) => {
                 self.count_delivered(poll, &messages);
                 self.ack_filtered(poll, unwanted);
+                self.set_aside(poll, &for_others);
                 self.release_unseen(poll, cut).await;
                 Ok(Delivery { messages, _lease: lease })
             }
@@ -534,7 +554,11 @@ impl DeliveryOps {
             let stored =
                 StoredMessage { topic: &poll.topic, at: location_of(granted), bytes: &bytes };
             let Some(message) = self.messages.read_matching(&poll.filter, stored)? else {
-                all.unwanted.push(outgoing.handle);
+                if self.is_for_other_member(poll, stored)? {
+                    all.for_others.push(outgoing.handle);
+                } else {
+                    all.unwanted.push(outgoing.handle);
+                }
                 continue;
             };
             let stamp = plan.stamps.get(&(granted.queue, granted.offset)).copied();

@@ -3,12 +3,13 @@
 //! The message group is stored only in the message, in the log. It is read without holding a lock
 //! and cached by log position, which is never reused.
 
-use std::{future::poll_fn, sync::Arc, task::Poll};
+use std::{collections::HashSet, future::poll_fn, sync::Arc, task::Poll};
 
 use commitlog::position::LogOffset;
 use gateway::run_blocking;
-use proto::{Filter, QueueId, classic::Message, clock::millis, tag_hash};
+use proto::{QueueId, classic::Message, clock::millis, tag_hash};
 
+use super::filter::is_prefiltered;
 use super::filter_state::FilterState;
 use super::receive::PendingPop;
 use super::reservations::{QueueReservation, ReservationTable, ReservedOffsets};
@@ -17,7 +18,7 @@ use crate::operations::delivery::DeliveryOps;
 use crate::operations::delivery::plan::fifo::{InspectedMessages, plan_in_order};
 use crate::operations::delivery::plan::skipped::Skipped;
 use crate::operations::delivery::plan::unordered::Plan;
-use crate::operations::messages::ReceiveRequest;
+use crate::operations::messages::{Interests, ReceiveRequest, WantedBy};
 use crate::replica::{Error, SubscriptionKey};
 
 /// Maximum rounds of reading before a call proposes the messages it has found.
@@ -51,24 +52,29 @@ impl DeliveryOps {
         &self,
         poll: &ReceiveRequest,
         subscription: &SubscriptionKey,
+        interests: &Interests,
         skipped: &mut Skipped,
     ) -> Result<Option<PendingPop>, Error> {
-        let hashes = match &poll.filter {
-            Filter::Tags(tags) => tags.hashes(),
-            Filter::Sql(_) => None,
-        };
-        let filter_state = hashes.as_deref().map_or(FilterState::All, FilterState::Tags);
+        let filter_state = FilterState::by_tags(interests);
+        let prefilter = is_prefiltered(poll, interests).then_some(interests);
         let first = self.first_queue(poll, subscription);
-        let cache = matches!(poll.filter, Filter::Tags(_)).then_some(&self.blocks);
+        let cache = (!interests.needs_message()).then_some(&self.blocks);
         let mut inspected = InspectedMessages::with_cache(cache);
+        inspected.for_others = prefilter.is_some_and(Interests::is_rollout).then(HashSet::new);
+
         let scan = Scan { poll, subscription, first, filter_state };
         for round in 0.. {
             match self.scan_in_order(&scan, &inspected, skipped, round < MAX_ROUNDS).await? {
                 ScanResult::PendingPop(pending_pop) => return Ok(Some(*pending_pop)),
                 ScanResult::Unread(unread) => {
-                    for (position, wanted, block) in self.read_blocks(poll, unread).await? {
+                    for (position, wanted_by, block) in
+                        self.read_blocks(poll, prefilter, unread).await?
+                    {
                         self.blocks.insert(position, block);
-                        inspected.add(position, wanted, block);
+                        inspected.add(position, wanted_by != WantedBy::Nobody, block);
+                        if wanted_by == WantedBy::OtherMember {
+                            inspected.for_others.get_or_insert_default().insert(position);
+                        }
                     }
                     tokio::task::yield_now().await;
                 }
@@ -82,17 +88,22 @@ impl DeliveryOps {
     async fn read_blocks(
         &self,
         poll: &ReceiveRequest,
+        prefilter: Option<&Interests>,
         unread: Vec<MessageRef>,
-    ) -> Result<Vec<(LogOffset, bool, u64)>, Error> {
+    ) -> Result<Vec<(LogOffset, WantedBy, u64)>, Error> {
         let cold = unread.first().is_some_and(|first| self.replica.is_cold(first.position));
         let view = self.view.clone();
-        let filter = self.messages.prefilter(poll);
+        let messages = Arc::clone(&self.messages);
+        let prefilter = prefilter.cloned();
         let topic = poll.topic.clone();
         let read = move || {
             let inspect = |(position, message)| {
                 // Every filter is applied again before the message is sent.
-                let wanted = filter.as_ref().is_none_or(|filter| filter.matches(&message));
-                (position, wanted, block_of(&message))
+                let wanted_by = match &prefilter {
+                    Some(interests) => messages.wanted_by(interests, &message),
+                    None => WantedBy::Reader,
+                };
+                (position, wanted_by, block_of(&message))
             };
             view.decode_retained(&topic, &unread)?.map(|decoded| decoded.map(inspect)).collect()
         };

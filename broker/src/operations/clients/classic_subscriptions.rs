@@ -1,0 +1,61 @@
+//! Looks up the subscriptions of individual classic consumers.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+use proto::classic::Subscription;
+use proto::v2::FilterExpression;
+use proto::{ClientId, ConsumerGroup, Topic};
+
+use super::classic_groups::Member;
+use super::classic_registry::{ClassicClients, broadcasts, process};
+
+impl ClassicClients {
+    /// A member's newest subscription to a topic, on any of its connections.
+    pub(crate) fn subscription_of(
+        &self,
+        group: &ConsumerGroup,
+        topic: &Topic,
+        client: Option<&ClientId>,
+    ) -> Option<Subscription> {
+        let connections = self.connections_of(group, client);
+        let reported = connections.iter().filter_map(|member| member.subscription(topic.as_str()));
+        reported.max_by_key(|subscription| subscription.version).cloned()
+    }
+
+    pub(crate) fn is_broadcasting(&self, group: &ConsumerGroup, client: Option<&ClientId>) -> bool {
+        self.connections_of(group, client).iter().any(|member| broadcasts(member.consumer()))
+    }
+
+    /// The newest filter of each member that shares the consumer group's offsets.
+    pub(crate) fn filters_of(&self, group: &str, topic: &str) -> HashSet<FilterExpression> {
+        let members = self.members(group);
+        let mut newest = HashMap::<&str, &Subscription>::new();
+        for member in members.iter().filter(|member| !broadcasts(member.consumer())) {
+            let Some(subscription) = member.subscription(topic) else { continue };
+            let known = newest.entry(process(&member.client)).or_insert(subscription);
+            if subscription.version > known.version {
+                *known = subscription;
+            }
+        }
+
+        newest
+            .values()
+            .map(|subscription| subscription.filter.clone().unwrap_or_default())
+            .collect()
+    }
+
+    /// The topics that any member subscribes to.
+    pub(crate) fn topics_of(&self, group: &ConsumerGroup) -> Vec<Topic> {
+        let members = self.members(group.as_str());
+        let subscriptions = members.iter().flat_map(|member| &member.consumer().subscriptions);
+        let names: BTreeSet<&String> =
+            subscriptions.map(|subscription| &subscription.topic).collect();
+        names.into_iter().filter_map(|name| name.parse().ok()).collect()
+    }
+
+    fn connections_of(&self, group: &ConsumerGroup, client: Option<&ClientId>) -> Vec<Member> {
+        let mut members = self.members(group.as_str());
+        members.retain(|member| Some(process(&member.client)) == client.map(ClientId::as_str));
+        members
+    }
+}

@@ -1,0 +1,56 @@
+//! Rollouts: the time in which the members of a consumer group have different filters for a topic.
+//! Decision 52 has the reasons.
+//!
+//! 1. The leader notes each member's filter, from heartbeats, settings and receive calls (`members`).
+//! 2. Once there are two, it records them in the log (`filters`). A replica that has a later message
+//!    therefore knows the filters too.
+//! 3. A member never skips a message that a recorded filter wants. The message is first *set aside*
+//!    by a command, or an ordered consumer group waits at it (`pull/rollout.rs`, `delivery/pop`).
+//! 4. When the members agree, the leader resends the messages that their filter matches
+//!    (`broker/rollouts.rs`).
+//! 5. A filter without members is retired after a grace period. When one is left, the rollout ends,
+//!    and the remaining messages count as filtered out.
+
+mod filters;
+mod members;
+mod set_aside;
+mod status;
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+
+use crate::operations::clients::ClientOps;
+use crate::operations::messages::MessageOps;
+use crate::replica::{Replica, SubscriptionKey, View};
+use filters::Absences;
+use members::MemberFilters;
+
+#[derive(Debug)]
+pub(crate) struct RolloutOps {
+    replica: Arc<Replica>,
+    view: View,
+    messages: Arc<MessageOps>,
+    clients: Arc<ClientOps>,
+    members: MemberFilters,
+    absences: Mutex<HashMap<SubscriptionKey, Absences>>,
+    /// Held while filters are proposed, since each list is derived from the one before.
+    recording: tokio::sync::Mutex<()>,
+}
+
+impl RolloutOps {
+    pub(super) fn new(
+        replica: Arc<Replica>,
+        messages: Arc<MessageOps>,
+        clients: Arc<ClientOps>,
+    ) -> Self {
+        Self {
+            members: MemberFilters::default(),
+            absences: Mutex::default(),
+            recording: tokio::sync::Mutex::default(),
+            view: replica.view.clone(),
+            replica,
+            messages,
+            clients,
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! Examines the messages of a rollout, and proposes which of them are set aside.
+
+use std::collections::HashMap;
+use std::time::Instant;
+
+use proto::remoting::{self, properties};
+use proto::{QueueId, QueueOffset, Topic, classic::Message};
+
+use super::RolloutOps;
+use crate::machine::rollouts::{SetAsideAction, UpdateSetAside};
+use crate::machine::{Command, MessageRef, QueueEntry};
+use crate::operations::messages::{Interests, StoredMessage, WantedBy};
+use crate::replica::{Error, SubscriptionKey};
+
+impl RolloutOps {
+    pub(crate) async fn update_set_aside(
+        &self,
+        key: &SubscriptionKey,
+        queue: QueueId,
+        action: SetAsideAction,
+        offsets: &[QueueOffset],
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        for offsets in offsets.chunks(UpdateSetAside::MAX_OFFSETS) {
+            let group = key.group.clone();
+            let topic = key.topic.clone();
+            let command = UpdateSetAside { group, topic, queue, action, offsets: offsets.to_vec() };
+            self.replica.administer(&Command::UpdateSetAside(command), deadline).await?;
+        }
+        Ok(())
+    }
+
+    /// Who wants the message of an entry. `interests` are by topic: a classic retry is subject to those
+    /// of the topic that it was sent to, and goes to any reader if that has none. It may block.
+    pub(crate) fn examine(
+        &self,
+        topic: &Topic,
+        queue: QueueId,
+        entry: &QueueEntry,
+        interests: &HashMap<Topic, Interests>,
+    ) -> Result<WantedBy, Error> {
+        let of_topic = interests.get(topic);
+        if let Some(by_tags) = of_topic.filter(|interests| !interests.needs_message()) {
+            return Ok(by_tags.by_tag(entry.tag_hash));
+        }
+
+        if self.view.is_lost(entry.position) {
+            return Ok(WantedBy::Nobody);
+        }
+        let Some(bytes) = self.view.read_message(topic, MessageRef::new(queue, entry))? else {
+            // It has expired.
+            return Ok(WantedBy::Nobody);
+        };
+        let message = self.messages.as_filtered(StoredMessage::new(topic, queue, entry, &bytes))?;
+
+        match of_topic.or_else(|| interests.get(&first_topic(&message)?)) {
+            Some(interests) => Ok(self.messages.wanted_by(interests, &message)),
+            None => Ok(WantedBy::Reader),
+        }
+    }
+}
+
+/// The topic that a retry was first sent to.
+fn first_topic(message: &Message) -> Option<Topic> {
+    let name = message.classic.as_ref()?.properties.get(properties::RETRY_TOPIC)?;
+    remoting::topic(name).ok()
+}

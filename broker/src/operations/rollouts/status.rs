@@ -1,0 +1,48 @@
+//! Describes rollouts for operators.
+
+use proto::admin::{RolloutFilter, RolloutStatus};
+use proto::clock::millis;
+use proto::{ConsumerGroup, Topic};
+
+use super::RolloutOps;
+use crate::machine::rollouts::Rollout;
+use crate::replica::SubscriptionKey;
+
+impl RolloutOps {
+    pub(crate) fn statuses(&self, group: &ConsumerGroup) -> Vec<RolloutStatus> {
+        let topics: Vec<Topic> = self
+            .view
+            .read(|state| state.rollouts_of(group).map(|(topic, _)| topic.clone()).collect());
+        let keys = topics.into_iter().map(|topic| SubscriptionKey { group: group.clone(), topic });
+        keys.map(|key| self.status(&key)).collect()
+    }
+
+    pub(crate) fn status(&self, key: &SubscriptionKey) -> RolloutStatus {
+        let SubscriptionKey { group, topic } = key;
+        let mut status = RolloutStatus::default();
+        status.topic = topic.to_string();
+
+        let recorded = self.recorded(key).unwrap_or_default();
+        let remaining = self.remaining_grace(key, &recorded, &self.present_filters(key));
+        for (filter, left) in recorded.iter().zip(remaining) {
+            let mut described = RolloutFilter::default();
+            described.expression = filter.to_string();
+            described.retired_in_ms = left.map(millis);
+            status.filters.push(described);
+        }
+
+        self.view.read(|state| {
+            status.waiting = state.rollout(group, topic).map_or(0, Rollout::set_aside_count);
+            // Pull consumers take no locks, and wait in an ordered topic.
+            let may_pull_in_order = status.waiting == 0 && state.is_ordered_topic(topic);
+            status.ordered =
+                !recorded.is_empty() && (state.is_ordered_group(group, topic) || may_pull_in_order);
+
+            if status.ordered {
+                let mut lags = state.topic_lags(group).into_iter();
+                status.waiting = lags.find(|(name, _)| name == topic).map_or(0, |(_, lag)| lag);
+            }
+        });
+        status
+    }
+}
