@@ -158,6 +158,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node_id }}: backup uploads or deletions have been failing for two hours: see the leader's log"
+      - alert: RolloutStuck
+        expr: max by (cluster, consumer_group, topic) (raftmq_rollout_waiting_messages) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.consumer_group }}: messages of {{ $labels.topic }} wait because its members have had different filters for an hour: see mqadmin consumerProgress"
       - alert: TierUploadLag
         expr: max by (cluster, node_id) (raftmq_tier_upload_lag_seconds) > 300
         for: 5m

@@ -21,6 +21,7 @@ mod recreated_topics;
 mod releases;
 mod replica_reads;
 mod retries;
+mod rollouts;
 mod rounds;
 mod routes;
 mod sends;

@@ -175,7 +175,11 @@ async fn a_follower_leaves_a_group_with_different_filters_to_the_leader() {
     other.ok(subscribe("d", "A || B", 2)).await;
     other.ok(send_with("TAGS=B")).await;
     assert_no_progress(&next_response(&mut client).await, 1);
-    assert_eq!(records(client.ok(push_pull(1, 1)).await.body).len(), 1);
+
+    let passed = client.call(push_pull(1, 1).with("sysFlag", 0)).await;
+    assert_eq!((passed.field("nextBeginOffset"), passed.body.len()), (Some("2"), 0));
+    let leader = cluster.leader().await.0;
+    assert_eq!(leader.metric("raftmq_rollout_waiting_messages").await.ok(), Some(1.0));
     cluster.finish().await;
 }
 
