@@ -135,6 +135,11 @@ impl<'a> BorrowedMessage<'a> {
         values(encoded, field::USER_PROPERTIES).map(map_entry)
     }
 
+    /// Whether a classic producer sent it.
+    pub(crate) fn is_classic(&self) -> bool {
+        values(self.encoded, field::CLASSIC).next().is_some()
+    }
+
     /// The properties whose names RocketMQ reserves.
     pub(crate) fn reserved_properties(&self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
         let parts = values(self.encoded, field::CLASSIC);

@@ -96,7 +96,7 @@ impl<'a> DedupRule<'a> {
                 }
 
                 let key = coarse_key ^ u128::from(hash_keys(&keys));
-                digests.add_aliases(keys);
+                digests.add_aliases(keys, message.is_classic());
                 (key, digests)
             }
         }

@@ -17,13 +17,28 @@ const ATTEMPT_PROPERTIES: [&str; 7] = [
     "sw8-x",
 ];
 
+/// Reserved properties that carry an application's data. The others describe an attempt, a producer
+/// or a delivery, so they can differ between a message and its retry or its export.
+const APPLICATION_PROPERTIES: [&str; 10] = [
+    "BUYER_ID",
+    "CORRECTION_FLAG",
+    "CORRELATION_ID",
+    "DUP_INFO",
+    "EXTEND_UNIQ_INFO",
+    "INSTANCE_ID",
+    "MQ2_FLAG",
+    "MSG_TYPE",
+    "TRANSFER_FLAG",
+    "TTL",
+];
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Digests {
     pub body: u64,
     /// Covers the body, and all else that the application chose for the message.
     pub content: u64,
-    /// Two messages share an alias if they differ only in the order of their keys, or in where
-    /// those are split. A message has at most two.
+    /// Two messages share an alias if they differ only in the order of their keys, or if a classic
+    /// client has split the other's only key at its spaces. A message has at most two.
     pub aliases: Vec<u64>,
 }
 
@@ -40,10 +55,8 @@ impl Chain {
         self.bytes(&number.to_be_bytes())
     }
 
-    /// Adds keys as a classic client sees them: split at spaces.
-    fn words<'a>(self, keys: impl Iterator<Item = &'a [u8]>) -> Self {
-        let words = keys.flat_map(|key| key.split(|byte| *byte == b' '));
-        words.filter(|word| !word.is_empty()).fold(self, Self::bytes)
+    fn keys<'a>(self, keys: impl Iterator<Item = &'a [u8]>) -> Self {
+        keys.filter(|key| !key.is_empty()).fold(self, Self::bytes)
     }
 }
 
@@ -56,14 +69,17 @@ impl Digests {
     /// The digests of a message whose keys are part of its content.
     pub(super) fn of(message: &BorrowedMessage<'_>) -> Self {
         let mut digests = Self::without_keys(message);
-        digests.content = Chain(digests.content).words(message.keys()).0;
+        digests.content = Chain(digests.content).keys(message.keys()).0;
         digests
     }
 
     pub(super) fn without_keys(message: &BorrowedMessage<'_>) -> Self {
         let body = Chain::default().bytes(message.body());
         let is_content = |name: &[u8]| !is_one_of(name, &ATTEMPT_PROPERTIES);
-        let properties = message.user_properties().filter(|(name, _)| is_content(name));
+        let user = message.user_properties().filter(|(name, _)| is_content(name));
+        let reserved = message
+            .reserved_properties()
+            .filter(|(name, _)| is_one_of(name, &APPLICATION_PROPERTIES));
 
         let content = body
             .bytes(message.tag().unwrap_or_default().as_bytes())
@@ -71,26 +87,28 @@ impl Digests {
             .bytes(message.lite_topic)
             .bytes(&message.priority.unwrap_or(-1).to_be_bytes())
             .bytes(&message.flag.to_be_bytes())
-            .number(hash_properties(properties))
+            .number(hash_properties(user.chain(reserved)))
             .number(hash_delivery_time(message));
 
         Self { body: body.0, content: content.0, aliases: Vec::new() }
     }
 
-    /// Adds the aliases for these keys, as they were sent and sorted.
-    pub(super) fn add_aliases(&mut self, mut keys: Vec<&[u8]>) {
+    pub(super) fn add_aliases(&mut self, mut keys: Vec<&[u8]>, is_classic: bool) {
         let content = Chain(self.content);
-        let as_sent = content.words(keys.iter().copied());
-        keys.sort_unstable();
-        let sorted = content.words(keys.into_iter());
 
-        self.aliases = vec![as_sent.0, sorted.0];
+        // Only a classic client cannot tell several keys from one key with spaces.
+        if is_classic {
+            self.aliases.push(content.bytes(&keys.join(&b' ')).0);
+        }
+
+        keys.sort_unstable();
+        self.aliases.push(content.keys(keys.into_iter()).0);
         self.aliases.dedup();
     }
 }
 
 pub(super) fn hash_keys(keys: &[&[u8]]) -> u64 {
-    keys.iter().copied().fold(Chain::default(), Chain::bytes).0
+    Chain::default().keys(keys.iter().copied()).0
 }
 
 /// A sum, because the entries of a map are encoded in any order.

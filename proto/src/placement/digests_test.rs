@@ -20,6 +20,13 @@ fn classic(properties: &str, body: &'static str, now: u64) -> Message {
     envelope.message(0, &text, body.into()).unwrap()
 }
 
+fn grpc(keys: &[&str], body: &'static str) -> Message {
+    let mut message = Message { classic: None, ..classic("", body, 1) };
+    message.system_properties.as_mut().unwrap().keys =
+        keys.iter().map(ToString::to_string).collect();
+    message
+}
+
 fn exact_key(rule: DedupRule<'_>, message: &Message) -> (u128, Digests) {
     rule.exact_key(&rule.identify(&message.encode_to_vec()).unwrap())
 }
@@ -41,6 +48,22 @@ fn under_id_any_other_content_is_another_message() {
 }
 
 #[test]
+fn a_reserved_property_is_content_only_if_the_application_sets_it() {
+    let content = |properties| exact_key(DedupRule::Id, &classic(properties, "body", 1)).1.content;
+
+    assert_ne!(content("BUYER_ID=1"), content("BUYER_ID=2"));
+    assert_ne!(content("CORRELATION_ID=1"), content("CORRELATION_ID=2"));
+    assert_eq!(content("WAIT=true;PGROUP=p;REAL_QID=3;REPLY_TO_CLIENT=c"), content(""));
+}
+
+#[test]
+fn keys_that_are_split_elsewhere_are_other_content() {
+    let content = |keys: &[&str]| exact_key(DedupRule::Id, &grpc(keys, "body")).1.content;
+
+    assert_ne!(content(&["a b", "c"]), content(&["a", "b c"]));
+}
+
+#[test]
 fn the_same_delay_in_a_new_message_is_another_time() {
     let content = |id: &str, delay: &str| {
         let message = classic(&format!("UNIQ_KEY={id};KEYS=k;{delay}"), "body", 1);
@@ -54,22 +77,20 @@ fn the_same_delay_in_a_new_message_is_another_time() {
 
 #[test]
 fn keys_in_another_order_match_only_with_the_same_content() {
-    let of = |keys: &[&str], body| {
-        let mut message = classic("", body, 1);
-        message.system_properties.as_mut().unwrap().keys =
-            keys.iter().map(ToString::to_string).collect();
-        exact_key(DedupRule::Keys, &message)
-    };
+    let of = |keys: &[&str], body| exact_key(DedupRule::Keys, &grpc(keys, body));
+    let of_classic = |keys| exact_key(DedupRule::Keys, &classic(keys, "x", 1));
     let matches = |one: (u128, Digests), other: (u128, Digests)| {
         one.0 == other.0 || one.1.aliases.iter().any(|alias| other.1.aliases.contains(alias))
     };
 
     assert!(matches(of(&["a", "b"], "x"), of(&["a", "b"], "y")));
     assert!(matches(of(&["a", "c b"], "x"), of(&["c b", "a"], "x")));
-    assert!(matches(of(&["order 1"], "x"), of(&["order", "1"], "x")));
+    assert!(matches(of(&["order 1"], "x"), of_classic("KEYS=order 1")));
+    assert!(matches(of(&["a", "b"], "x"), of_classic("KEYS=b a")));
 
     assert!(!matches(of(&["a", "b"], "x"), of(&["b", "a"], "y")));
-    assert!(!matches(of(&["a b", "c"], "x"), of(&["a", "b c"], "y")));
+    assert!(!matches(of(&["a b", "c"], "x"), of(&["a", "b c"], "x")));
+    assert!(!matches(of(&["order 1"], "x"), of(&["order", "1"], "x")));
     assert!(!matches(of(&["order 1 line 2"], "x"), of(&["order 2 line 1"], "x")));
     assert!(!matches(of(&["1", "1", "2"], "x"), of(&["1", "2", "2"], "x")));
 }
@@ -85,7 +106,7 @@ fn digests_never_change() {
 
     let expected = [
         "b718adec73e04ce349aa3578a695b6c4 84f2c8ee187fe1fa a5d838a9bc9315cc []",
-        "cc9cd4dd26c51371e1beecf3c80dd3d 84f2c8ee187fe1fa e1718824e8230727 [a5d838a9bc9315cc, 4df2917e69a944be]",
+        "cc9cd4dd26c51371e1beecf3c80dd3d 84f2c8ee187fe1fa e1718824e8230727 [8fc99844a2926818, 4df2917e69a944be]",
         "8f14e45fceea167a5a36dedd4bea2543 84f2c8ee187fe1fa a5d838a9bc9315cc []",
     ];
     assert_eq!(found, expected);
