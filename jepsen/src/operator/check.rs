@@ -35,7 +35,8 @@ pub(super) enum Kind {
     Overtaken,
     /// A message that was sent again is stored twice.
     Duplicate,
-    /// A message was delivered although it was rolled back, recalled, purged or filtered out.
+    /// A message was delivered although it was rolled back, recalled, purged or filtered out. Or an
+    /// incident of the mixed run has seen something else that must not happen.
     Unexpected,
     Panic,
 }

@@ -1,4 +1,6 @@
-//! Single-member consumer groups, which read every queue in their route.
+//! Consumers, which read every queue in their route unless they are assigned one.
+
+mod members;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -9,7 +11,7 @@ use tokio::time::sleep;
 
 use super::client::{Client, identify, message_queue};
 use super::failures::{Failures, MAX_RETRIES};
-use super::history::{Event, History, Mode, Protocol};
+use super::history::{Event, History, Mode};
 use super::ledger::Entry;
 use super::stage::{Stage, Stages};
 use crate::client::routed::{Pulled, retry_topic};
@@ -54,7 +56,9 @@ pub(super) struct Consumer<'a> {
     /// Where the next pull of each queue starts.
     offsets: BTreeMap<Queue, u64>,
     committed: BTreeMap<Queue, u64>,
-    /// The only tag that it subscribes to.
+    /// The id of its queue, while other members have the rest.
+    assigned: Option<u32>,
+    /// The tag expression that it subscribes to.
     tag: Option<&'static str>,
     failures: Option<Failures>,
 }
@@ -67,13 +71,18 @@ impl<'a> Consumer<'a> {
         nameserver: SocketAddr,
         history: &'a History,
     ) -> Self {
-        let protocol = match mode {
-            Mode::Pop | Mode::Ordered => Protocol::Grpc,
-            Mode::Clustering | Mode::Orderly { .. } | Mode::FinalRead => Protocol::Remoting,
-            Mode::Broadcast(protocol) => protocol,
-        };
         history.record(Event::Consumer { group: group.clone(), topic, mode });
-        let client = Client::new(protocol, nameserver, &group);
+        let client = Client::new(mode.protocol(), nameserver, &group);
+        Self::with_client(group, topic, mode, client, history)
+    }
+
+    fn with_client(
+        group: String,
+        topic: &'static str,
+        mode: Mode,
+        client: Client,
+        history: &'a History,
+    ) -> Self {
         Self {
             group,
             topic,
@@ -83,13 +92,20 @@ impl<'a> Consumer<'a> {
             route: None,
             offsets: BTreeMap::new(),
             committed: BTreeMap::new(),
+            assigned: None,
             tag: None,
             failures: None,
         }
     }
 
-    pub(super) fn with_filter(mut self, tag: &'static str) -> Self {
+    /// Its whole consumer group wants only this tag.
+    pub(super) fn with_filter(self, tag: &'static str) -> Self {
         self.history.record(Event::Ledger(Entry::Filter { group: self.group.clone(), tag }));
+        self.subscribed_to(tag)
+    }
+
+    /// Sets the filter of this member alone, which excuses no missing message.
+    pub(super) fn subscribed_to(mut self, tag: &'static str) -> Self {
         if let Client::Remoting(client) = &mut self.client {
             client.subscribe(tag);
         }
@@ -167,6 +183,7 @@ impl<'a> Consumer<'a> {
     async fn rebalance(&mut self) -> Result<(), Failure> {
         let since = Instant::now();
         let mut queues = self.client.route(self.topic).await?.readable;
+        queues.retain(|queue| self.assigned.is_none_or(|id| id == queue.id));
         if self.failures.is_some() && self.mode.commits() {
             // The retry topic has one queue in each broker group.
             let first_queues = queues.iter().filter(|queue| queue.id == 0).cloned();

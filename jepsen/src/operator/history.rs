@@ -44,6 +44,7 @@ pub(super) enum Action {
     /// The request of Apache's `updateTopic`.
     ApacheUpdate,
     Purge,
+    Delete,
     Resend,
     Redrive,
     Resolve,
@@ -92,6 +93,14 @@ pub(super) enum Mode {
 }
 
 impl Mode {
+    pub(super) fn protocol(self) -> Protocol {
+        match self {
+            Self::Pop | Self::Ordered => Protocol::Grpc,
+            Self::Clustering | Self::Orderly { .. } | Self::FinalRead => Protocol::Remoting,
+            Self::Broadcast(protocol) => protocol,
+        }
+    }
+
     pub(super) fn pops(self) -> bool {
         matches!(self, Self::Pop | Self::Ordered)
     }

@@ -18,7 +18,7 @@ use self::accounts::{Accounts, Group, Topic};
 pub(super) use self::entry::{Attempt, Entry};
 pub(super) use self::fate::Fate;
 use super::check::{Kind, Verdict};
-use super::history::{Line, Mode, Outcome};
+use super::history::{History, Line, Mode, Outcome};
 
 /// Adds the ledger's counts and anomalies to the verdict.
 pub(super) fn check(history: &[Line], verdict: &mut Verdict) {
@@ -26,6 +26,7 @@ pub(super) fn check(history: &[Line], verdict: &mut Verdict) {
 
     for (name, topic) in &accounts.topics {
         verdict.add(Kind::RefusedSend, name, refusals(topic));
+        verdict.add(Kind::Unexpected, name, topic.unexpected.clone());
     }
 
     for (name, group) in &accounts.groups {
@@ -51,6 +52,16 @@ pub(super) fn check(history: &[Line], verdict: &mut Verdict) {
             verdict.add(Kind::Skipped, name, [missing, missing_resends(group)].concat());
         }
     }
+}
+
+/// Whether an acknowledged send has no fate in this consumer group so far.
+pub(super) fn lacks_messages(history: &History, group: &str) -> bool {
+    let lines = history.lines();
+    let accounts = Accounts::read(&lines);
+    let group = &accounts.groups[group];
+
+    let topic = accounts.topics.get(group.topic);
+    topic.is_some_and(|topic| !count_fates(topic, group, &mut BTreeMap::new()).is_empty())
 }
 
 /// Returns the messages that have an acknowledged send without a fate.

@@ -2,14 +2,15 @@
 //!
 //! [`catalog`] lists the topics and consumer groups. Each topic has one of the [`applications`],
 //! which change their minds as real ones do. Meanwhile the [`nemesis`] administers the cluster and
-//! breaks it. The [`ledger`] then accounts for each send, and [`coverage`] checks that the run did
-//! all that it is meant to do.
+//! breaks it. The [`incidents`] follow. The [`ledger`] then accounts for each send, and [`coverage`]
+//! checks that the run did all that it is meant to do.
 
 mod applications;
 mod catalog;
 mod coverage;
 mod deliveries;
 mod draft;
+mod incidents;
 mod nemesis;
 mod producer;
 
@@ -25,6 +26,7 @@ use super::check::Verdict;
 use super::history::Line;
 use super::ledger;
 use super::mqadmin::Mqadmin;
+use super::regions;
 use super::stage::{Stage, Stages};
 use crate::db::{Cluster, Member};
 
@@ -45,12 +47,20 @@ pub(super) struct Site<'a> {
     /// The only replica of the second broker group.
     pub(super) second: &'a Member,
     pub(super) mqadmin: &'a Mqadmin<'a>,
+    /// The standbys in its second region have not been started.
+    pub(super) regions: Option<&'a regions::Operator<'a>>,
     /// The directory for the files that commands read.
     pub(super) scratch: &'a Path,
 }
 
-/// Makes at least one round of changes, and begins none after `time`.
 pub(super) async fn run(site: Site<'_>, seed: u64, time: Duration) -> Result<()> {
+    Box::pin(make_rounds(site, seed, time)).await?;
+    Box::pin(incidents::run(site)).await;
+    Ok(())
+}
+
+/// Makes at least one round of changes, and begins none after `time`.
+async fn make_rounds(site: Site<'_>, seed: u64, time: Duration) -> Result<()> {
     let mqadmin = site.mqadmin;
     catalog::create(mqadmin).await?;
 

@@ -13,7 +13,7 @@ use super::history::{Action, Event, History, Outcome, Placement};
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a command that must succeed is repeated.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// mqadmin's exit codes for a refusal and for a usage error.
 const REFUSED: [i32; 2] = [1, 2];

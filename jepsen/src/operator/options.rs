@@ -20,7 +20,8 @@ pub(crate) enum Nemesis {
     /// Switches to a standby region and back, and fails over twice. Runs alone.
     Regions,
     /// Mixes deduplication, transactions, recalls, purges, retries and order with changes and
-    /// partitions, and accounts for every acknowledged send. Runs alone.
+    /// partitions, then adds typos, rolling deploys and a failover. Accounts for every acknowledged
+    /// send. Runs alone.
     Mixed,
 }
 

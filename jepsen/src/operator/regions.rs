@@ -40,12 +40,19 @@ pub(super) struct Region<'a> {
 }
 
 impl Region<'_> {
-    fn members(&self) -> impl Iterator<Item = &Member> {
+    pub(super) fn members(&self) -> impl Iterator<Item = &Member> {
         self.brokers.iter().copied().chain([self.nameserver])
     }
 
+    pub(super) fn cut_off(&self, other: &Region<'_>, rules: &Rules) -> Result<()> {
+        let cuts = self.members().flat_map(|here| {
+            other.members().flat_map(move |there| Cut::between(here.address, there.address))
+        });
+        rules.set(0, "regions", cuts.collect())
+    }
+
     /// Waits until every broker is ready or, if `is_superseded`, says that it is not.
-    async fn settled(&self, is_superseded: bool) -> Result<()> {
+    pub(super) async fn settled(&self, is_superseded: bool) -> Result<()> {
         let since = Instant::now();
         let is_settled = |node: &&Member| match is_superseded {
             true => node.has_said_since("has superseded this replica", "joins as a standby"),
@@ -123,13 +130,7 @@ impl Operator<'_> {
                 [(&self.first, &self.second, true), (&self.second, &self.first, false)]
             {
                 sleep(Duration::from_millis(random.random_range(HOLD_MS))).await;
-                let pairs =
-                    lost.members().flat_map(|one| standby.members().map(move |other| (one, other)));
-                rules.set(
-                    0,
-                    "regions",
-                    pairs.flat_map(|(a, b)| Cut::between(a.address, b.address)).collect(),
-                )?;
+                lost.cut_off(standby, &rules)?;
                 sleep(Duration::from_millis(random.random_range(LAG_MS))).await;
                 if dies {
                     lost.members().for_each(Member::kill);

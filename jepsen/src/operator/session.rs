@@ -114,8 +114,7 @@ pub(crate) async fn run(options: &Options, id: &str, seed: u64, dir: &Path) -> R
     let mqadmin = mqadmin_at(&cluster.nameservers[0]);
     let voters: Vec<_> =
         cluster.nodes.iter().map(|it| (FIRST, it)).chain([(SECOND, &second)]).collect();
-    let standbys = options
-        .has(Nemesis::Regions)
+    let standbys = (options.has(Nemesis::Regions) || options.has(Nemesis::Mixed))
         .then(|| cluster.second_region(&layout, &voters))
         .transpose()?;
     let (name, target) = watch::channel(mqadmin.nameserver);
@@ -215,6 +214,7 @@ impl Session<'_> {
                 cluster: self.cluster,
                 second: self.second,
                 mqadmin: &self.mqadmin,
+                regions: self.regions.as_ref(),
                 scratch: self.dir,
             };
             let time = Duration::from_secs(self.options.time);

@@ -78,5 +78,6 @@ async fn every_send_is_accounted_for_when_the_features_are_mixed() {
 #[tokio::test]
 async fn d30c201_loses_repeats_and_reorders_messages_when_the_features_are_mixed() {
     let broker = released("d30c201", "bin/broker");
-    assert_anomalies(&broker, "mixed", &["duplicate", "lost", "overtaken", "skipped"]).await;
+    let expected = ["duplicate", "lost", "overtaken", "skipped", "unexpected"];
+    assert_anomalies(&broker, "mixed", &expected).await;
 }

@@ -16,7 +16,7 @@ use crate::client::parameters::RECEIVE_BATCH;
 use crate::history::{Delivery, Key, Queue, Response};
 
 pub(super) const LOCK: i32 = 41;
-const UNLOCK: i32 = 42;
+pub(super) const UNLOCK: i32 = 42;
 /// Maximum number of locks in doubt that are tracked; older ones expire on the server.
 const MAX_IN_DOUBT: usize = 16;
 

@@ -11,7 +11,7 @@ use serde_json::json;
 use tokio::sync::mpsc;
 
 use super::connections::Connections;
-use super::orderly::{LOCK, is_granted, lock_frame};
+use super::orderly::{LOCK, UNLOCK, is_granted, lock_frame};
 use super::{
     HAS_SUBSCRIPTION, HEARTBEAT, MAX_OFFSET, PULL, PULL_NOT_FOUND, PULL_OFFSET_MOVED,
     QUERY_NOT_FOUND, QUERY_OFFSET, UPDATE_OFFSET, malformed, number, records,
@@ -20,6 +20,7 @@ use crate::client::{Failure, TransactionCheck};
 use crate::history::{Message, Queue};
 
 const UPDATE_TOPIC: i32 = 17;
+const UNREGISTER: i32 = 35;
 const SEND_BACK: i32 = 36;
 const ROUTE: i32 = 105;
 /// The broker has passed over messages that are not for this consumer group.
@@ -118,6 +119,12 @@ impl Routed {
         *self = Self { subscription: self.subscription, ..Self::new(self.nameserver, &self.id) };
     }
 
+    /// Closes its connections, and asks this NameServer from now on.
+    pub(crate) fn reconnect(&mut self, nameserver: SocketAddr) {
+        self.nameserver = nameserver;
+        self.disconnect();
+    }
+
     pub(crate) async fn route(&mut self, topic: &str) -> Result<Route, Failure> {
         let request = Frame::new(ROUTE).with("topic", topic);
         let response = self.connections.ok(self.nameserver, request).await?;
@@ -158,6 +165,15 @@ impl Routed {
         let body = json!({ "clientID": self.id, "consumerDataSet": [consumer] }).to_string();
         for master in self.masters.values() {
             self.connections.ok(*master, Frame::new(HEARTBEAT).with_body(body.clone())).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn unregister(&mut self, group: &str) -> Result<(), Failure> {
+        for master in self.masters.values() {
+            let request =
+                Frame::new(UNREGISTER).with("clientID", &self.id).with("consumerGroup", group);
+            self.connections.ok(*master, request).await?;
         }
         Ok(())
     }
@@ -220,6 +236,11 @@ impl Routed {
         } else {
             Err(Failure::NotDone { code: 0, message: "the queue is locked".into() })
         }
+    }
+
+    pub(crate) async fn unlock(&mut self, group: &str, queue: &Queue) -> Result<(), Failure> {
+        let request = lock_frame(UNLOCK, group, &self.id, queue);
+        self.call(queue, request, &[]).await.map(drop)
     }
 
     /// Returns a failed message, which becomes a retry or a dead letter.

@@ -18,6 +18,7 @@ pub(super) struct Topic<'a> {
     /// The messages that were sent with each key.
     pub(super) keys: BTreeMap<&'a str, BTreeSet<Message>>,
     pub(super) retention_ms: Option<u64>,
+    pub(super) unexpected: Vec<String>,
 }
 
 /// The history of one message.
@@ -96,6 +97,7 @@ impl<'a> Accounts<'a> {
             Entry::Resend { group, id, began_ms } => {
                 self.group(group).resent_ms.insert(*id, *began_ms);
             }
+            Entry::Unexpected { topic, what } => self.topic(topic).unexpected.push(what.clone()),
             Entry::Failed { .. } | Entry::Check { .. } => {}
         }
     }

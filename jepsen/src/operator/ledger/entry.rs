@@ -47,6 +47,11 @@ pub(in crate::operator) enum Entry {
         protocol: Protocol,
         resolution: Resolution,
     },
+    /// An incident has seen a fault that no send's fate shows.
+    Unexpected {
+        topic: &'static str,
+        what: String,
+    },
 }
 
 /// One send of a message.

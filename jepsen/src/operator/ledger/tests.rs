@@ -236,6 +236,12 @@ fn failed_and_resent_messages_must_come_again() {
 }
 
 #[test]
+fn an_incident_can_make_a_run_without_losses_invalid() {
+    let finding = Entry::Unexpected { topic: TOPIC, what: "a timer is left".into() };
+    online().send(FIRST).deliver(FIRST).entry(finding).assert_anomaly(Kind::Unexpected);
+}
+
+#[test]
 fn only_a_message_without_its_key_may_be_refused() {
     online().send_with(FIRST, |send| send.outcome = refusal()).assert_anomaly(Kind::RefusedSend);
 

@@ -39,7 +39,7 @@ pub(super) struct Topic {
     retention_ms: Option<u64>,
 }
 
-const fn topic(name: &'static str, message_type: &'static str, key: DedupKey) -> Topic {
+pub(super) const fn topic(name: &'static str, message_type: &'static str, key: DedupKey) -> Topic {
     Topic {
         name,
         message_type,
@@ -148,7 +148,7 @@ pub(super) async fn create(mqadmin: &Mqadmin<'_>) -> Result<()> {
 
 impl Topic {
     /// The mqadmin command that creates it.
-    fn creation(self) -> String {
+    pub(super) fn creation(self) -> String {
         let Self { name, message_type, .. } = self;
         let brokers = self.brokers.join(",");
         let key = match self.key {

@@ -83,6 +83,15 @@ impl<'a> Producer<'a> {
         }
     }
 
+    /// Sends `count` new messages, each until it is acknowledged.
+    pub(super) async fn send_new(&mut self, kind: Kind, count: usize) -> Result<()> {
+        for _ in 0..count {
+            let draft = self.draft(kind);
+            self.send(&draft).await?;
+        }
+        Ok(())
+    }
+
     /// Sends the message, and leaves the outcome to the ledger.
     pub(super) async fn send_once(&mut self, draft: &Draft) {
         let _ = self.attempt(draft).await;
