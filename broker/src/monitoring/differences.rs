@@ -9,6 +9,7 @@ pub(crate) struct DifferenceGauges {
     builds: Gauge,
     settings: Gauge,
     not_compared: Gauge,
+    shorter_limits: Gauge,
 }
 
 impl DifferenceGauges {
@@ -25,7 +26,15 @@ impl DifferenceGauges {
                 "Settings that differ between the replicas",
             ),
             not_compared: gauge("replicas_not_compared", "Replicas whose settings are unknown"),
+            shorter_limits: gauge(
+                "replica_limits_shorter",
+                "Limits of this replica that would delete sooner than those in force",
+            ),
         }
+    }
+
+    pub(crate) fn set_shorter_limits(&self, count: usize) {
+        self.shorter_limits.set(i64::try_from(count).unwrap_or(i64::MAX));
     }
 
     pub(crate) fn update(&self, comparison: &ReplicaComparison) {

@@ -24,9 +24,13 @@ pub(super) async fn run(broker: Arc<Broker>, admin: AdminFanout<Arc<RemoteDirect
     loop {
         let mut request = DescribeReplicasRequest::default();
         request.broker_name = broker.name().to_string();
+        let mut live = broker.view.live_settings();
         let response = admin.describe_replicas(Request::new(request)).await;
+        live.extend(broker.view.live_settings());
+
         // A node that waits to be added may not know its broker group yet.
         if let Some(mut comparison) = response.ok().and_then(|it| it.into_inner().groups.pop()) {
+            broker.retention.note_compared_limits(&comparison.replicas, &live);
             keep_unverified(&previous, &mut comparison);
             broker.replica.metrics.differences.update(&comparison);
             log_changes(&previous, &comparison.differences);

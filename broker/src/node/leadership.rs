@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use futures::FutureExt;
 use raft::Role;
 use tokio::{sync::watch, task::JoinSet};
 use tracing::info;
@@ -13,6 +14,10 @@ use crate::{node, operations::Broker};
 
 /// Follows role changes until consensus stops.
 pub async fn follow(broker: Arc<Broker>, mut role: watch::Receiver<Role>) {
+    // A replica must know the replicated settings before it leads: a planned switch checks that.
+    let settings = Arc::clone(&broker.replica).follow_live_settings();
+    let _follows_settings = JoinSet::from_iter([settings.boxed()]);
+
     let mut leader_tasks = JoinSet::new();
     let mut leading_term = None;
     loop {

@@ -75,6 +75,8 @@ enum Usage {
 #[derive(Debug)]
 pub struct Disk {
     settings: DiskSettings,
+    /// The broker group's thresholds for eviction. Sends are refused by this node's own.
+    eviction: Mutex<DiskSettings>,
     seen: Mutex<Space>,
     replicas: Mutex<Vec<ReplicaDisk>>,
     /// The usage last logged for each replica.
@@ -87,11 +89,17 @@ impl Disk {
     pub fn new(settings: DiskSettings) -> Self {
         Disk {
             settings,
+            eviction: Mutex::new(settings),
             seen: Mutex::default(),
             replicas: Mutex::default(),
             logged: Mutex::default(),
             shortage: Notify::new(),
         }
+    }
+
+    pub(super) fn set_eviction(&self, high: u64, reserve: u64) {
+        *self.eviction.lock().expect("no holder panics") =
+            DiskSettings { high, reserve, ..self.settings };
     }
 
     /// Records the disk reports of all members, including this node.
@@ -240,7 +248,7 @@ impl Disk {
     }
 
     pub(crate) fn excess_of(&self, space: Space) -> u64 {
-        let DiskSettings { high, reserve, .. } = self.settings;
+        let DiskSettings { high, reserve, .. } = *self.eviction.lock().expect("no holder panics");
         let min_free = space.total / 100 * 100_u64.saturating_sub(high);
         min_free.min(reserve).saturating_sub(space.free)
     }

@@ -1,6 +1,7 @@
 //! One replica of a broker group: its role, proposals, reads of its state and log, and wake-ups.
 
 pub(crate) mod classic_settings;
+pub(crate) mod deletion_limits;
 pub(crate) mod disk;
 pub(crate) mod error;
 pub(crate) mod level_task;
@@ -44,6 +45,7 @@ use crate::machine::Outcome;
 use crate::monitoring::Metrics;
 use crate::settings::EffectiveConfig;
 use crate::settings::fault::Fault;
+use deletion_limits::LimitsInForce;
 use reads::ReplicaReads;
 use tunables::Tunables;
 
@@ -134,6 +136,7 @@ pub(crate) struct Replica {
     turns: Box<[AtomicU32]>,
     pub(crate) classic_settings: ClassicSettings,
     tunables: RwLock<Arc<Tunables>>,
+    limits: watch::Sender<Arc<LimitsInForce>>,
     stopping: watch::Sender<bool>,
 }
 
@@ -146,10 +149,7 @@ impl Replica {
         metrics: Arc<Metrics>,
     ) -> Self {
         let merged = settings.book.overridden(&view.live_settings());
-        if let Some(tier) = &view.tier {
-            tier.set_live_settings(&merged.config);
-        }
-        Self {
+        let replica = Self {
             disk: Disk::new(settings.disk),
             capacity: Capacity::new(
                 settings.long_polls,
@@ -164,13 +164,16 @@ impl Replica {
             turns: (0..TURN_COUNTERS).map(|_| AtomicU32::new(0)).collect(),
             classic_settings: ClassicSettings::new(&settings.book),
             tunables: RwLock::new(Arc::new(tunables::tunables(&merged.config))),
+            limits: watch::Sender::default(),
             stopping: watch::Sender::new(false),
             settings,
             group,
             view,
             waiting,
             metrics,
-        }
+        };
+        replica.apply_settings();
+        replica
     }
 
     /// The group's name.

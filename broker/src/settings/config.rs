@@ -134,7 +134,7 @@ gateway::declare_settings! {
         disk_reserve: Size = Size::mib(16 << 10),
             "With this much free space, log.disk_high does not apply. For log.disk_full the amount is\nsmaller, in the ratio of their free percentages, so that eviction comes first.";
         retention_grace: Duration = "1m" => parse_duration,
-            "Delay before a retention limit that was lowered at run time deletes messages. Setting it back\nwithin this time loses nothing.";
+            "Delay before a retention limit that was lowered deletes messages. Setting it back\nwithin this time loses nothing.";
         retention_paused: bool = "false" => parse_bool,
             "No message expires by time or size, as for reading old messages after a restore. log.disk_high\nstill evicts. Set it on every replica.";
     }

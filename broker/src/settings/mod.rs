@@ -9,6 +9,7 @@ mod broker_conf;
 pub(crate) mod config;
 mod convert;
 mod default_dir;
+pub(crate) mod deletion;
 mod doubtful;
 mod effective;
 mod error;

@@ -54,6 +54,7 @@ prefixes! {
     RETAINED = 0x3c, "retained";
     SEGMENT_START = 0x3d, "segment-start";
     RETENTION_COUNTERS = 0x3e, "retained-mark";
+    AGREED_LIMITS = 0x3f, "agreed-limits";
     SETTING = 0x44, "setting";
     LIVE_SETTING = 0x45, "live-setting";
     USER = 0x46, "user";

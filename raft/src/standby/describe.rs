@@ -47,6 +47,9 @@ pub(super) fn replica(shared: &Shared) -> Replica {
     replica.set_standing(local.regions.standing());
     replica.is_connected = true;
     replica.tier_error.clone_from(&shared.reports.known().tier_error);
+    let shorter_limits = shared.reports.known().shorter_limits.clone();
+    replica.limits_compared = shorter_limits.is_some();
+    replica.shorter_limits = shorter_limits.unwrap_or_default();
     let Some(consensus) = shared.consensus.get() else { return replica };
     let last = consensus.log.last();
     replica.term = consensus.log.vote().map_or(0, |vote| vote.leader_id().term);

@@ -1,4 +1,5 @@
-//! Exchanges reports with the replicas of both regions. A group without standbys sends none.
+//! Exchanges reports with the replicas of both regions. In a group without standbys, only the
+//! leader does so, to learn the voters' limits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,6 +24,14 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// Of one exchange, which may have to connect first. A node that starts waits this long for the
 /// other region before it leads.
 const TIMEOUT: Duration = Duration::from_millis(2500);
+/// A voter that takes longer to report its limits is unknown, so that it does not delay the others.
+const LIMITS_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What a replica has said about itself.
+struct Description {
+    replica: Replica,
+    limits: BTreeMap<String, u64>,
+}
 
 /// Runs until dropped.
 pub(crate) async fn run(shared: Shared) {
@@ -79,10 +88,21 @@ async fn poll(shared: Shared, addr: String) {
 pub(super) async fn exchange_once(shared: &Shared, addr: &str) -> Option<Replica> {
     let link = shared.links.to_address(addr);
     timeout(TIMEOUT, link.resolve()).await.ok()?;
-    exchange(shared, &link).await.ok()
+    exchange(shared, &link).await.ok().map(|description| description.replica)
 }
 
-async fn exchange(shared: &Shared, link: &Link) -> Result<Replica, Status> {
+pub(super) async fn limits_of(shared: &Shared, node: NodeId) -> Option<BTreeMap<String, u64>> {
+    if node == shared.local.node {
+        return Some(shared.reports.known().limits.clone());
+    }
+
+    let link = shared.links.latest(node)?;
+    let wait = LIMITS_TIMEOUT + shared.presence.round_trip(node).unwrap_or_default();
+    let description = timeout(wait, exchange(shared, &link)).await.ok()?.ok()?;
+    (description.replica.node_id == node.0).then_some(description.limits)
+}
+
+async fn exchange(shared: &Shared, link: &Link) -> Result<Description, Status> {
     let nonce = auth::nonce();
     let asked_with = shared.reports.known().tally.latest();
     let mut message = DescribeRequest::default();
@@ -101,7 +121,7 @@ async fn exchange(shared: &Shared, link: &Link) -> Result<Replica, Status> {
     if let Some(backlog) = response.backlog {
         shared.reports.known().backlog = Some(Heard::now(KnownBacklog { backlog, asked_with }));
     }
-    Ok(replica)
+    Ok(Description { replica, limits: response.limits.into_iter().collect() })
 }
 
 /// Records a report from a request or a response, and reacts to a failover that it shows.

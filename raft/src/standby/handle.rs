@@ -1,5 +1,6 @@
 //! The application's interface to the two regions of its group.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use tonic::Status;
 
 use super::loss::MessageCount;
 use super::supersede::{self, LostEntries};
-use super::{describe, promote, switch};
+use super::{describe, exchange, promote, switch};
 use crate::membership::{self, regions};
 use crate::replica::shared::Shared;
 use crate::{Group, NodeId};
@@ -69,6 +70,19 @@ impl<'a> Regions<'a> {
         let mut known = self.0.reports.known();
         remoting_address.clone_into(&mut known.remoting_address);
         tier_error.clone_into(&mut known.tier_error);
+    }
+
+    /// Sets the limits that this node reports. `shorter` describes those that would delete sooner
+    /// than the group's, and is `None` if that is unknown. Both cases stop a planned switch.
+    pub fn describe_limits(self, limits: BTreeMap<String, u64>, shorter: Option<Vec<String>>) {
+        let mut known = self.0.reports.known();
+        known.limits = limits;
+        known.shorter_limits = shorter;
+    }
+
+    /// Asks a member for its limits. `None` if it does not respond; empty if it reports none.
+    pub async fn limits_of(self, node: NodeId) -> Option<BTreeMap<String, u64>> {
+        exchange::limits_of(self.0, node).await
     }
 
     /// Fails over to this node's region. `commands`, each in parts, begin the new history. It goes

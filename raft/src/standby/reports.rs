@@ -41,6 +41,9 @@ pub(crate) struct Known {
     pub(crate) leader_remoting_address: String,
     pub(crate) remoting_address: String,
     pub(crate) tier_error: String,
+    /// The application's limits, and those that are shorter than the group's, if it knows.
+    pub(crate) limits: BTreeMap<String, u64>,
+    pub(crate) shorter_limits: Option<Vec<String>>,
     pub(crate) tally: Tally,
 }
 

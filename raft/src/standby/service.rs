@@ -26,6 +26,7 @@ impl Regions for RegionService {
         response.report = Some(describe::report(shared));
         response.proof = shared.credentials.token(&message.nonce).into();
         response.backlog = describe::backlog(shared, &caller, message.counted_index);
+        response.limits.extend(shared.reports.known().limits.clone());
         Ok(Response::new(response))
     }
 

@@ -52,10 +52,38 @@ async fn ask_leader(shared: &Shared, request: SwitchRequest) -> Result<(), Statu
             "no leader is in reach in the other region. If that region is lost, use promoteStandby",
         )
     })?;
+    check_limits(shared, request)?;
+
     let mut client = link.regions();
     let response = timeout(LEADER_TIMEOUT, client.switch(link.request(Method::Switch, request)));
     let timed_out = |_| Status::unavailable("the leader did not respond; repeat the command");
     response.await.map_err(timed_out)?.map(drop)
+}
+
+/// Refuses if a standby would delete messages sooner, or cannot tell. One that does not respond
+/// can be left out: the switch needs a majority without it, and so does a shorter limit.
+fn check_limits(shared: &Shared, request: SwitchRequest) -> Result<(), Status> {
+    if request.force {
+        return Ok(());
+    }
+
+    for standby in describe::status(shared).standbys.iter().filter(|standby| standby.is_connected) {
+        let node = standby.node_id;
+        if !standby.shorter_limits.is_empty() {
+            return Err(Status::failed_precondition(format!(
+                "node {node} would delete messages sooner: {}. Restart it with the values in force, \
+                 or use --force, which keeps them",
+                standby.shorter_limits.join(", ")
+            )));
+        }
+        if !standby.limits_compared {
+            return Err(Status::unavailable(format!(
+                "node {node} cannot compare its retention limits until it has caught up and all \
+                 replicas support feature level 10. Wait, or compare them yourself and use --force"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// On the leader. It goes on if the standby's call ends.
@@ -66,6 +94,11 @@ pub(super) async fn execute(
 ) -> Result<SwitchResponse, Status> {
     let consensus = shared.consensus.get().filter(|_| shared.role.borrow().is_leader());
     let changer = consensus.ok_or_else(|| refusal(&ChangeError::NotLeader))?.changer.clone();
+    // A standby of an earlier release has not checked. A switch that is under way must finish.
+    if shared.local.regions.is_standby(caller) {
+        check_limits(shared, request)?;
+    }
+
     let switching =
         tokio::spawn(async move { changer.switch_region(caller, request.dry_run).await });
     let leader = switching.await.map_err(stopped)?.map_err(|error| refusal(&error))?;

@@ -9,6 +9,7 @@
 mod acknowledged;
 mod administration;
 mod aging;
+mod agreed_limits;
 mod architecture;
 mod audit;
 mod backup;

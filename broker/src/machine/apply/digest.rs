@@ -44,6 +44,9 @@ impl State {
             fold = fold.word(of.kind as u64).bytes(of.name.as_bytes()).word(version);
         }
         fold = self.catalog.live_settings.fold(fold);
+        if let Some(limits) = &self.catalog.agreed_limits {
+            fold = fold.bytes(&limits.to_bytes());
+        }
         fold = self.users.fold(fold);
         fold = fold
             .word(self.catalog.topics.next_id().0.into())

@@ -12,6 +12,7 @@ use proto::Topic;
 use super::mark::Mark;
 use crate::machine::base::level::{LEVEL, RaiseLevel};
 use crate::machine::base::{ApplyContext, DecodeError, Encoding, Input, Outcome};
+use crate::machine::catalog::agreed_limits::AgreedLimits;
 use crate::machine::catalog::{
     AddSubscriptions, CloseQueues, DeleteGroup, DeleteTopic, PutGroup, PutGroupOptions,
     PutGroupSpec, PutLiveSetting, PutQueues, PutQuota, PutRetention, PutSetting, PutTopic,
@@ -214,6 +215,8 @@ commands! {
         KeyedSend(Box<KeyedSend>): tag 190, level 10 => s.keyed_send(at, &c)?;
         RecordPurge(RecordPurge): tag 191, level 10 =>
             s.record_purge(&c).unwrap_or_else(Outcome::Rejected);
+        PutAgreedLimits(AgreedLimits): tag 192, level 10 =>
+            s.catalog.put_agreed_limits(&mut s.core, c);
         PutFilters(PutFilters): tag 201, level 10 => s.put_filters(c);
         UpdateSetAside(UpdateSetAside): tag 202, level 10 => s.update_set_aside(at, c)?;
     }

@@ -73,6 +73,9 @@ pub(crate) const RESENT_MESSAGES: u32 = 9;
 /// From this level on, keys are handed over at a change of placement, and a topic can deduplicate.
 pub(crate) const PLACED_SENDS: u32 = proto::internal::placement::LEVEL;
 
+/// From this level on, the limits that delete messages are recorded.
+pub(crate) const AGREED_LIMITS: u32 = 10;
+
 /// From this level on, a repeat is told by its content, and a half message takes its key at its commit.
 pub(crate) const EXACT_KEYS: u32 = proto::internal::placement::EXACT_KEYS_LEVEL;
 

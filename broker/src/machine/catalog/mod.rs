@@ -1,6 +1,7 @@
 //! The catalog: topics, consumer groups, and their settings. A change of a topic's queues alters
 //! routes and never removes a message: only retention and the deletion of the topic do.
 
+pub(crate) mod agreed_limits;
 mod attributes;
 mod changes;
 pub(crate) mod commands;
@@ -43,6 +44,7 @@ pub(crate) use topics::{TopicState, Topics};
 use crate::machine::base::Frontier;
 use crate::machine::base::keys::next_ids;
 use crate::store::{self, Kv, TopicId};
+use agreed_limits::AgreedLimits;
 use changes::ChangedTopics;
 use groups::ConsumerGroups;
 use lite_registry::Registry;
@@ -71,6 +73,7 @@ pub(crate) struct Catalog {
     pub(crate) quotas: Quotas,
     pub(crate) settings: SettingVersions,
     pub(crate) live_settings: LiveSettings,
+    pub(crate) agreed_limits: Option<AgreedLimits>,
 }
 
 impl Catalog {
@@ -91,6 +94,7 @@ impl Catalog {
             quotas: Quotas::load(kv)?,
             settings: SettingVersions::load(kv)?,
             live_settings: LiveSettings::load(kv)?,
+            agreed_limits: AgreedLimits::load(kv)?,
         })
     }
 }

@@ -57,7 +57,8 @@ async fn follow_role(broker: Arc<Broker>, store: Store, metrics: Arc<BackupMetri
     let schedule = Schedule::new(
         config.backup.interval,
         config.backup.snapshot_interval,
-        config.backup.keep,
+        // `Leader::retention_time` subtracts backup.keep, which can change during a term.
+        Duration::ZERO,
         config.raft.snapshot_rate.0,
     );
     let mut role = broker.role();
@@ -128,7 +129,7 @@ impl Replica for Leader {
     }
 
     fn retention_time(&self) -> Timestamp {
-        self.broker.view.clock().retention_time()
+        self.broker.view.clock().retention_time().minus(self.broker.replica.backup_keep())
     }
 
     fn entry(&self, index: LogIndex) -> Result<Option<EntryInfo>, commitlog::Error> {

@@ -39,7 +39,6 @@ pub(super) fn start_storage_tasks(
     }
     tier::start(broker, tasks);
     tasks.spawn(watch_disk(Arc::clone(broker), &environment.data_dir).boxed());
-    tasks.spawn(Arc::clone(&broker.replica).follow_live_settings().boxed());
     tasks.spawn(cleanup::run(Arc::clone(broker)).boxed());
     tasks.spawn(flush::run(Arc::clone(broker), replica.replayed_from).boxed());
 }

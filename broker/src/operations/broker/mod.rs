@@ -133,6 +133,7 @@ impl Broker {
             replica: replica.clone(),
             view: view.clone(),
             clients: clients.clone(),
+            compared_limits: Default::default(),
         });
         let queries = Arc::new(QueryOps {
             replica: replica.clone(),

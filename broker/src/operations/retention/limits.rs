@@ -11,6 +11,8 @@ use super::grace::{Grace, Limit};
 use super::rules::retention_time;
 use crate::machine::{Attributes, Retention, SettingKey, SettingKind};
 use crate::replica::RetentionSettings;
+use crate::replica::deletion_limits::LimitsInForce;
+use crate::settings::deletion::{DeletionLimit, LimitValues};
 
 /// The setting that limits the size of the log.
 pub(super) const LOG_BYTES_KEY: &str = "log.retention_bytes";
@@ -23,7 +25,7 @@ pub(super) fn default_time_key(topic: &Topic) -> &'static str {
 impl RetentionOps {
     /// The current value of `log.retention_grace`.
     pub(crate) fn retention_grace(&self) -> Duration {
-        self.replica.settings.book.overridden(&self.view.live_settings()).config.log.retention_grace
+        self.replica.limits().duration(DeletionLimit::Grace)
     }
 }
 
@@ -41,6 +43,8 @@ pub(crate) struct Limits {
     log_bytes: Limit,
     /// Time, size and the expiration of lite topics.
     topics: HashMap<Topic, [Limit; 3]>,
+    /// The values that the voters had agreed on in the last round.
+    agreed: LimitValues,
 }
 
 impl Limits {
@@ -48,15 +52,21 @@ impl Limits {
     pub(crate) async fn update(
         &mut self,
         ops: &RetentionOps,
+        in_force: &LimitsInForce,
     ) -> (RetentionSettings, Vec<TopicLimits>) {
         let view = &ops.view;
-        let mut settings = ops.replica.tunables().retention;
+        let mut settings = in_force.retention();
         let topics = view.topic_retentions();
         let grace = Grace {
             period: ops.retention_grace(),
             now: Instant::now(),
             group_time: view.clock().retention_time(),
         };
+
+        let served = self.lowered_by_voters(in_force);
+        if served.contains(&LOG_BYTES_KEY) {
+            self.log_bytes = Limit::default();
+        }
         let nonzero = |value: u64| (value > 0).then_some(value);
         let log_version = || view.live_setting_version(LOG_BYTES_KEY);
         settings.bytes =
@@ -81,6 +91,9 @@ impl Limits {
                 })
             };
             let [mut time, mut size, mut idle] = previous.remove(&topic).unwrap_or_default();
+            if own.ms == 0 && served.contains(&default_time_key(&topic)) {
+                time = Limit::default();
+            }
             let ms = retention_time(&settings, &topic, own.ms);
             let retention = Retention {
                 ms: grace.in_force(&mut time, ms, time_version).unwrap_or(Retention::FOREVER),
@@ -92,5 +105,20 @@ impl Limits {
             all.push(TopicLimits { topic, queues, retention, lite_expiration_s });
         }
         (settings, all)
+    }
+
+    /// The settings that the voters have lowered since the last round. They have had their grace
+    /// period, so they are treated as by a new leader, and wait again only after a recent command.
+    fn lowered_by_voters(&mut self, in_force: &LimitsInForce) -> Vec<&'static str> {
+        let previous = mem::take(&mut self.agreed);
+        let mut lowered = Vec::new();
+        for &limit in DeletionLimit::ALL {
+            let Some(value) = in_force.agreed(limit) else { continue };
+            self.agreed.insert(limit, value);
+            if previous.get(&limit).is_some_and(|old| limit.is_shorter(value, *old)) {
+                lowered.push(limit.key());
+            }
+        }
+        lowered
     }
 }

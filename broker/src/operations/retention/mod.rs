@@ -1,5 +1,7 @@
 //! Expires messages, and relocates the rest of old segments so that their files can be deleted.
 
+pub(crate) mod agreement;
+mod ballot;
 mod evictions;
 mod expire;
 mod grace;
@@ -13,14 +15,20 @@ mod relocate;
 pub(crate) mod rules;
 pub(crate) mod task;
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use raft::NodeId;
 
 use crate::operations::clients::ClientOps;
 use crate::replica::{Replica, View};
+use crate::settings::deletion::LimitValues;
 
 #[derive(Debug)]
 pub(crate) struct RetentionOps {
     pub(super) replica: Arc<Replica>,
     pub(super) view: View,
     pub(super) clients: Arc<ClientOps>,
+    /// See [`Self::note_compared_limits`].
+    pub(super) compared_limits: Mutex<BTreeMap<NodeId, LimitValues>>,
 }

@@ -14,7 +14,6 @@ use super::RetentionOps;
 use super::limits::{LOG_BYTES_KEY, default_time_key};
 use super::rules::{self, Rules};
 use crate::machine::{ExpiryBounds, State};
-use crate::replica::tunables::tunables;
 use crate::replica::{Error, error};
 use crate::store;
 
@@ -82,7 +81,7 @@ fn of_setting(ops: &RetentionOps, setting: &LiveSetting) -> Vec<(Topic, Cutoffs)
     }
     live.remove(&setting.key);
     live.extend(setting.value.clone().map(|value| (setting.key.clone(), value)));
-    let settings = tunables(&config.overridden(&live).config).retention;
+    let settings = ops.replica.retention_with(&live);
     let cut = rules::cut(&settings, &view.retention_stats(), None, 0);
     let evicted_before = cut.and_then(|base| view.segment_started(base));
     let rules = Rules { settings, now: view.now() };

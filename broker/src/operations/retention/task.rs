@@ -23,6 +23,7 @@ use super::{RetentionOps, lite, relocate};
 use crate::machine::{CheckTransactions, Command, ExpireTransactions, ExpiryBounds, Retention};
 use crate::monitoring::EvictionCause;
 use crate::replica::{Error, Head};
+use crate::settings::deletion::DeletionLimit;
 
 /// Interval between rounds.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -39,11 +40,6 @@ const _: () = assert!(MAX_TRANSACTIONS_PER_COMMAND <= CheckTransactions::MAX_ORP
 
 /// Runs until dropped.
 pub(crate) async fn run(ops: Arc<RetentionOps>) {
-    if ops.replica.settings.book.is_retention_paused() {
-        warn!(
-            "log.retention_paused is set: no message expires, and the log grows until log.disk_high"
-        );
-    }
     let mut changed = ops.view.topics_changed();
     let mut task = Task {
         ops,
@@ -52,6 +48,7 @@ pub(crate) async fn run(ops: Arc<RetentionOps>) {
         orphans: Orphans::default(),
         spans: RecentSpans::default(),
         over_limit: false,
+        is_paused: false,
     };
     loop {
         changed.mark_unchanged();
@@ -89,14 +86,23 @@ struct Task {
     spans: RecentSpans,
     /// Whether the log or the disk was over its limit in the last round.
     over_limit: bool,
+    is_paused: bool,
 }
 
 impl Task {
     /// Runs one round. Returns whether work may be left.
     async fn round(&mut self) -> Result<bool, Error> {
-        let (mut settings, topics) = self.limits.update(&self.ops).await;
+        let in_force = self.ops.replica.confirmed_limits().await;
+        let is_paused = in_force.get(DeletionLimit::Paused) > 0;
+        if is_paused && !self.is_paused {
+            warn!(
+                "log.retention_paused is set: no message expires, and the log grows until log.disk_high"
+            );
+        }
+        self.is_paused = is_paused;
+
+        let (mut settings, topics) = self.limits.update(&self.ops, &in_force).await;
         let kept = self.ops.view.retention_stats();
-        let is_paused = self.ops.replica.settings.book.is_retention_paused();
         let mut now = self.ops.view.clock().retention_time();
         if is_paused {
             now = Timestamp(0);
@@ -112,6 +118,9 @@ impl Task {
         let cut = cut(&settings, &kept, span, self.ops.replica.disk.excess());
         let cause = if cut > by_size { EvictionCause::Disk } else { EvictionCause::Size };
         let before = cut.and_then(|base| self.ops.view.segment_started(base));
+        // A leader that lacks the broker group's tier.url would evict what others offload.
+        let lacks_tier = in_force.get(DeletionLimit::TierUrl) > 0 && self.ops.view.tier.is_none();
+        let before = before.filter(|_| !lacks_tier);
         let before = pressure::offload_first(&self.ops.view, &topics, before).await?;
         // Offloads may have freed the segments since they were counted.
         if before.is_some() && self.ops.view.retention_stats().floor > kept.floor {

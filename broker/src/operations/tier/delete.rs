@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 
 use proto::Timestamp;
-use proto::clock::millis;
 
 use super::TierOps;
 use crate::machine::tier::keys::{TierHeader, dropped_before};
@@ -35,7 +34,7 @@ impl TierOps {
         let backed_up = self.replica.metrics.backup.get().and_then(|it| it.status.latest());
         let latest =
             if config.url.is_some() { now.min(backed_up.unwrap_or_default()) } else { now };
-        Timestamp(latest.0.saturating_sub(millis(config.keep)))
+        latest.minus(self.replica.backup_keep())
     }
 
     /// The inherited directories in which this broker group may delete now.
@@ -56,7 +55,7 @@ impl TierOps {
         }
         self.tier.check_as_leader().await?;
         let header = self.view.read(|state| state.tier.header.clone());
-        let keep = self.replica.settings.book.config.backup.keep;
+        let keep = self.replica.backup_keep();
         let readers = self.tier.readers(&header, self.view.now(), keep).await?;
         let (drops, waited_for) = self.due_drops(&readers, DROPS_PER_ROUND)?;
         self.report_readers(waited_for);

@@ -27,12 +27,16 @@ const UNREACHABLE_BACKOFF: Duration = Duration::from_secs(2);
 const NO_PRODUCER_BACKOFF: Duration = Duration::from_secs(60);
 /// Delay before retrying after a failed proposal.
 const FAILURE_PAUSE: Duration = Duration::from_millis(500);
+/// How long a new leader's checks wait for the voters' limits. Without them it parks nothing.
+const LIMITS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Sends checks until dropped.
 pub(crate) async fn run(ops: Arc<TransactionOps>) {
     if Bug::B34.is_injected() && ops.view.next_check(|_| true).is_some() {
         return;
     }
+    drop(tokio::time::timeout(LIMITS_TIMEOUT, ops.replica.confirmed_limits()).await);
+
     let view = &ops.view;
     let alarm = ops.view.check_alarm();
     let mut backoffs = Backoffs::default();
@@ -91,9 +95,11 @@ async fn turn(ops: &TransactionOps, sender: Sender) -> (Sender, Option<CheckFail
 async fn check_batch(ops: &TransactionOps, sender: &Sender) -> Result<Option<CheckFailure>, Error> {
     let now = ops.view.now();
     let due = ops.view.read(|state| state.checks_due_of(sender, now, BATCH_SIZE));
-    let settings = ops.replica.tunables().transactions;
+    let limits = ops.replica.limits();
+    let settings = limits.transactions();
     let is_exhausted = |orphan: &Transaction| {
-        orphan.checks >= settings.check_max || now.since(orphan.born) >= settings.max_age
+        limits.is_confirmed()
+            && (orphan.checks >= settings.check_max || now.since(orphan.born) >= settings.max_age)
     };
     let (exhausted, open): (Vec<_>, Vec<_>) = due.into_iter().partition(is_exhausted);
     if !exhausted.is_empty() {

@@ -10,7 +10,7 @@ use super::groups::{
     Group, Replica, Selection, all_or_none, already_active, await_routes, change_request, text_of,
     with_failures,
 };
-use super::status::{loss_json, loss_rows, problem, push_loss};
+use super::status::{limit_notes, loss_json, loss_rows, problem, push_loss};
 use crate::admin::session::Session;
 use crate::admin::session::nodes::Node;
 use crate::admin::tier::verify::first_findings;
@@ -167,7 +167,8 @@ fn describe(report: Report, plans: &[Plan<'_>]) -> Report {
     let problems = plans.iter().flat_map(|plan| {
         plan.status.standbys.iter().filter_map(|standby| problem(&plan.group.name, standby))
     });
-    let report = problems.fold(report.rows(rows), Report::line);
+    let limits = plans.iter().flat_map(|plan| limit_notes(&plan.status));
+    let report = problems.chain(limits).fold(report.rows(rows), Report::line);
     report.line("Whatever the other region acknowledged after these times may be missing.")
 }
 
@@ -178,6 +179,7 @@ fn to_json(plans: &[Plan<'_>], leaders: &[Result<u64, Failure>], tier: &[String]
         json!({
             "broker": plan.group.name,
             "loss": loss_json(plan.status.loss),
+            "limit_warnings": limit_notes(&plan.status),
             "leader_id": result.and_then(|it| it.as_ref().ok()),
             "error": result.and_then(|it| it.as_ref().err()).map(text_of),
         })

@@ -38,6 +38,7 @@ impl Status {
                 Ok(status) => {
                     push_loss(&mut rows, &status);
                     notes.extend(status.standbys.iter().filter_map(|it| problem(&group.name, it)));
+                    notes.extend(limit_notes(&status));
                     json.push(to_json(&status, &superseded));
                 }
                 Err(error) => errors.push(format!("{}: {error:#}", group.name)),
@@ -107,6 +108,38 @@ pub(super) fn problem(broker: &str, standby: &standby_rpc::Replica) -> Option<St
     Some(format!("{broker}: node {} at {} {problem}", standby.node_id, standby.raft_address))
 }
 
+/// A line for each standby whose limits are shorter or unknown, and one for a promoted replica that
+/// still has shorter ones.
+pub(super) fn limit_notes(status: &GetStatusResponse) -> Vec<String> {
+    let standbys = status.standbys.iter().filter(|standby| standby.is_connected);
+    let active = status
+        .replica
+        .iter()
+        .filter(|replica| replica.standing() == Standing::Active && replica.limits_compared);
+
+    let mut notes = Vec::new();
+    for replica in standbys.chain(active) {
+        let node = format!("{}: node {}", status.broker_name, replica.node_id);
+        if !replica.limits_compared {
+            notes.push(format!(
+                "{node} has not compared its retention limits, which needs feature level 10; after \
+                 a failover its own may apply"
+            ));
+        } else if !replica.shorter_limits.is_empty() {
+            let limits = replica.shorter_limits.join(", ");
+            notes.push(format!(
+                "{node} has shorter limits, which a failover does not apply: {limits}"
+            ));
+        }
+    }
+    notes
+}
+
+/// Null if they are unknown.
+fn shorter_limits_json(replica: &standby_rpc::Replica) -> Value {
+    json!((replica.is_connected && replica.limits_compared).then_some(&replica.shorter_limits))
+}
+
 pub(super) fn loss_json(loss: Option<Loss>) -> Value {
     loss.map_or(Value::Null, |loss| {
         json!({
@@ -130,6 +163,7 @@ fn to_json(status: &GetStatusResponse, superseded: &[u64]) -> Value {
             "last_index": standby.last.map(|id| id.index),
             "loss": loss_json(standby.loss),
             "tier_error": standby.tier_error,
+            "shorter_limits": shorter_limits_json(standby),
         })
     });
     json!({
@@ -138,5 +172,6 @@ fn to_json(status: &GetStatusResponse, superseded: &[u64]) -> Value {
         "loss": loss_json(status.loss),
         "standbys": standbys.collect::<Value>(),
         "superseded": superseded,
+        "limit_warnings": limit_notes(status),
     })
 }

@@ -26,7 +26,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 pub(crate) struct Switch {
     #[command(flatten)]
     selection: Selection,
-    /// Proceeds although a standby cannot use the store of its tier.url.
+    /// Proceeds although a standby cannot use the store of its tier.url, or has shorter or unknown retention limits.
     #[arg(long)]
     force: bool,
     /// Makes the checks, and switches nothing.

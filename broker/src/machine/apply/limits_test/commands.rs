@@ -15,6 +15,7 @@ use crate::machine::apply::mark::Mark;
 use crate::machine::apply::table::Command;
 use crate::machine::base::TimerId;
 use crate::machine::base::level::{LEVEL, RaiseLevel};
+use crate::machine::catalog::agreed_limits::{AgreedLimit, AgreedLimits};
 use crate::machine::catalog::commands::retention::Retention;
 use crate::machine::catalog::commands::settings::Setting;
 use crate::machine::catalog::commands::topics::QueueCounts;
@@ -575,6 +576,15 @@ impl Generator<'_> {
                 let account = (!self.one_in(4)).then(|| Account { secret, ..Account::default() });
                 let record = Record { name: key, version, account };
                 Command::PutUser(PutUser { record, base_version: self.version() })
+            }
+            10 if self.one_in(2) => {
+                let limit =
+                    AgreedLimit { value: large, inherited_at: self.one_in(2).then_some(version) };
+                Command::PutAgreedLimits(AgreedLimits {
+                    epoch: large,
+                    voter: large,
+                    limits: [(key, limit)].into(),
+                })
             }
             10 => Command::Mark(Mark),
             11 if self.one_in(3) => Command::RaiseLevel(RaiseLevel { level: LEVEL }),
