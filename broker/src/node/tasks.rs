@@ -34,6 +34,7 @@ pub fn start(broker: &Arc<Broker>, leader_tasks: &mut JoinSet<()>) {
     leader_tasks.spawn(lite::task::run(Arc::clone(&broker.lite)).boxed());
     leader_tasks.spawn(offsets::task::run(Arc::clone(&broker.offsets)).boxed());
     leader_tasks.spawn(transactions::task::run(Arc::clone(&broker.transactions)).boxed());
+    leader_tasks.spawn(timers::orphans::run(Arc::clone(&broker.timers)).boxed());
     leader_tasks.spawn(timers::task::run(Arc::clone(&broker.timers)).boxed());
     leader_tasks.spawn(retention::agreement::run(Arc::clone(&broker.retention)).boxed());
     leader_tasks.spawn(retention::task::run(Arc::clone(&broker.retention)).boxed());

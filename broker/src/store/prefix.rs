@@ -31,6 +31,8 @@ prefixes! {
     EXCLUSIVE = 0x12, "exclusive-range";
     RETRY = 0x13, "retry";
     RESENT = 0x14, "resent";
+    COPY = 0x15, "copy";
+    COPY_TOTAL = 0x16, "copy-total";
     TIMER = 0x18, "timer";
     TIMER_COUNTERS = 0x19, "timer-counters";
     TIMER_COUNT = 0x1a, "timer-count";

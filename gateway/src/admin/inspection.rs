@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use proto::admin::{
     BrowseMessagesRequest, BrowseMessagesResponse, BrowsedMessage, Error, ListStatsRequest,
-    ListStatsResponse, MessageCursor, PreviewRetentionRequest, PreviewRetentionResponse,
-    ScanMessagesRequest, ScanMessagesResponse, TrafficSample,
+    ListStatsResponse, MessageCursor, PreviewDeletionRequest, PreviewDeletionResponse,
+    PreviewRetentionRequest, PreviewRetentionResponse, ScanMessagesRequest, ScanMessagesResponse,
+    TrafficSample,
 };
 
 use super::{Fanout, calls, fanout::chosen, merge::Responses};
@@ -59,6 +60,22 @@ impl Fanout {
         for (topic, count) in parts.succeeded.into_iter().flat_map(|part| part.unread) {
             *merged.unread.entry(topic).or_default() += count;
         }
+        Ok(merged)
+    }
+
+    pub(super) async fn deletion_counts(
+        &self,
+        caller: &Caller,
+        request: PreviewDeletionRequest,
+    ) -> Result<PreviewDeletionResponse, Error> {
+        // A deletion goes to every broker group, whatever the topic's route says.
+        let groups = self.groups(caller).await?;
+        let parts = self.call_each_newer::<calls::PreviewDeletion>(caller, groups, request).await;
+        let parts = Responses::of(parts, |part| part.error.take());
+
+        let mut merged = PreviewDeletionResponse::default();
+        merged.error = parts.error();
+        merged.counts = parts.succeeded.into_iter().flat_map(|part| part.counts).collect();
         Ok(merged)
     }
 

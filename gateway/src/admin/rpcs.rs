@@ -118,6 +118,13 @@ declare! {
         },
         route: custom(Fanout::expiring),
     }
+    PreviewDeletion {
+        permissions: |r| match r.group.as_str() {
+            "" => [Permission::topic(&r.topic, GET.or(PUT).or(DELETE))],
+            group => [Permission::group(group, GET.or(DELETE))],
+        },
+        route: custom(Fanout::deletion_counts),
+    }
 }
 
 // Consumer groups.

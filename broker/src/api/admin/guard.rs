@@ -113,7 +113,7 @@ mod tests {
     ];
 
     /// Calls of these services that need no token: they only read, or do what any client can.
-    const OPEN: [&str; 41] = [
+    const OPEN: [&str; 42] = [
         "ListHandovers",
         "ListSpecs",
         "ScanMessages",
@@ -124,6 +124,7 @@ mod tests {
         "TierStatus",
         "VerifyTier",
         "PreviewRetention",
+        "PreviewDeletion",
         "ListStats",
         "BrowseMessages",
         "TrackRetries",

@@ -22,20 +22,21 @@ use proto::admin::{
     ListQueueConfigsRequest, ListQueueConfigsResponse, ListQuotasRequest, ListQuotasResponse,
     ListSpecsRequest, ListSpecsResponse, ListStatsRequest, ListStatsResponse, ListTimersRequest,
     ListTimersResponse, ListTopicsRequest, ListTopicsResponse, ListTransactionsRequest,
-    ListTransactionsResponse, MakeSnapshotRequest, MakeSnapshotResponse, PreviewRetentionRequest,
-    PreviewRetentionResponse, PurgeMessagesRequest, PurgeMessagesResponse, PutAttributesRequest,
-    PutAttributesResponse, PutGroupOptionsRequest, PutGroupOptionsResponse, PutGroupRequest,
-    PutGroupResponse, PutTopicRequest, PutTopicResponse, QueryMessagesRequest,
-    QueryMessagesResponse, QueueInfo, RaftStatusRequest, RaftStatusResponse, ReadPendingRequest,
-    ReadPendingResponse, RedriveDeadLettersRequest, RedriveDeadLettersResponse,
-    ReleaseHandoverRequest, ReleaseHandoverResponse, ResendDeadLettersRequest,
-    ResendDeadLettersResponse, ResendMessageRequest, ResendMessageResponse, ResetOffsetsRequest,
-    ResetOffsetsResponse, ResolveTransactionRequest, ResolveTransactionResponse,
-    ScanMessagesRequest, ScanMessagesResponse, SearchTierRequest, SearchTierResponse,
-    SkipTierObjectRequest, SkipTierObjectResponse, TierStatusRequest, TierStatusResponse,
-    TrackMessageRequest, TrackMessageResponse, TrackRetriesRequest, TrackRetriesResponse,
-    TransferLeaderRequest, TransferLeaderResponse, UpdateTopicRequest, UpdateTopicResponse,
-    VerifyTierRequest, VerifyTierResponse,
+    ListTransactionsResponse, MakeSnapshotRequest, MakeSnapshotResponse, PreviewDeletionRequest,
+    PreviewDeletionResponse, PreviewRetentionRequest, PreviewRetentionResponse,
+    PurgeMessagesRequest, PurgeMessagesResponse, PutAttributesRequest, PutAttributesResponse,
+    PutGroupOptionsRequest, PutGroupOptionsResponse, PutGroupRequest, PutGroupResponse,
+    PutTopicRequest, PutTopicResponse, QueryMessagesRequest, QueryMessagesResponse, QueueInfo,
+    RaftStatusRequest, RaftStatusResponse, ReadPendingRequest, ReadPendingResponse,
+    RedriveDeadLettersRequest, RedriveDeadLettersResponse, ReleaseHandoverRequest,
+    ReleaseHandoverResponse, ResendDeadLettersRequest, ResendDeadLettersResponse,
+    ResendMessageRequest, ResendMessageResponse, ResetOffsetsRequest, ResetOffsetsResponse,
+    ResolveTransactionRequest, ResolveTransactionResponse, ScanMessagesRequest,
+    ScanMessagesResponse, SearchTierRequest, SearchTierResponse, SkipTierObjectRequest,
+    SkipTierObjectResponse, TierStatusRequest, TierStatusResponse, TrackMessageRequest,
+    TrackMessageResponse, TrackRetriesRequest, TrackRetriesResponse, TransferLeaderRequest,
+    TransferLeaderResponse, UpdateTopicRequest, UpdateTopicResponse, VerifyTierRequest,
+    VerifyTierResponse,
 };
 use proto::{ConsumerGroup, Topic};
 use raft::NodeId;
@@ -480,6 +481,15 @@ impl Admin for LocalAdmin {
         self.leading()?;
         let preview = self.broker.retention.preview_retention(request.into_inner(), deadline());
         respond!(PreviewRetentionResponse, preview.await)
+    }
+
+    async fn preview_deletion(
+        &self,
+        request: Request<PreviewDeletionRequest>,
+    ) -> Result<Response<PreviewDeletionResponse>, Status> {
+        self.leading()?;
+        let preview = self.broker.retention.preview_deletion(request.into_inner(), deadline());
+        respond!(PreviewDeletionResponse, preview.await)
     }
 
     async fn tier_status(

@@ -27,6 +27,7 @@ impl State {
             fold = fold.word(topic.0.into()).word(queue.0.into()).word(first.0);
             fold = fold.word(end.0).word(u64::from(to.attempts) << 32 | u64::from(to.group.0));
         }
+        fold = self.dead_letters.copies.fold(fold);
         fold = self.transactions.fold(fold);
         fold = self.locks.fold(fold);
         fold = self.rollouts.fold(fold);

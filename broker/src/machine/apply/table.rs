@@ -39,7 +39,7 @@ use crate::machine::subscriptions::{
     Ack, ChangeInvisible, ConfirmDeliveries, Release, Renew, Requeue,
 };
 use crate::machine::tier::{AdoptObjects, ForgetObjects, Object, ObjectId, OpenTier, SkipBlocks};
-use crate::machine::timers::{AppendDelayed, Fire, Recall};
+use crate::machine::timers::{AppendDelayed, DropTimers, Fire, Recall};
 use crate::machine::traffic::RecordTraffic;
 use crate::machine::transactions::{
     AppendHalf, CheckTransactions, EndTransaction, ExpireTransactions, ParkTransactions,
@@ -217,6 +217,7 @@ commands! {
             s.record_purge(&c).unwrap_or_else(Outcome::Rejected);
         PutAgreedLimits(AgreedLimits): tag 192, level 10 =>
             s.catalog.put_agreed_limits(&mut s.core, c);
+        DropTimers(DropTimers): tag 195, level 10 => s.timer_applier().drop_timers(&c)?;
         PutFilters(PutFilters): tag 201, level 10 => s.put_filters(c);
         UpdateSetAside(UpdateSetAside): tag 202, level 10 => s.update_set_aside(at, c)?;
     }

@@ -8,6 +8,8 @@ use proto::{QueueId, QueueOffset, Timestamp};
 use super::script::{Script, config, group, handle, message, put_topic, topic};
 use super::table::Command;
 use crate::machine::Rejection;
+use crate::machine::base::level::{RaiseLevel, UNCOUNTED_COPIES};
+use crate::machine::dead_letters::ResendMessage;
 use crate::machine::dead_letters::{FailureCommand, WithMessage};
 use crate::machine::history::RebuildTopic;
 use crate::machine::tier::keys::dropped_before;
@@ -168,6 +170,33 @@ fn offloaded_messages_expire_an_object_at_a_time() {
     assert_eq!(script.state.oldest_of(&topic(), 29, 9).unwrap(), [(QUEUE, QueueOffset(3))]);
     expire(&mut script, 5);
     assert_eq!((script.state.tier.live_objects(), script.state.tier.dropped_objects()), (1, 1));
+}
+
+#[test]
+fn a_copy_counts_against_no_size_limit_before_or_after_its_offload() {
+    let mut script = tiered();
+    script.execute(Command::RaiseLevel(RaiseLevel { level: UNCOUNTED_COPIES }));
+    expire(&mut script, 8);
+    script.pops_range(8..9);
+
+    let resend =
+        ResendMessage { group: group(), topic: topic(), queue: QUEUE, offset: QueueOffset(8) };
+    script.execute_all(vec![Command::ResendMessage(resend); 2]);
+    script.appends(0, &[message("hello")]);
+    let check = |script: &Script| {
+        assert_eq!(script.state.topic_bytes(&topic()), 10);
+        assert_eq!(script.state.oldest_of(&topic(), 10, 9).unwrap(), [(QUEUE, QueueOffset(12))]);
+    };
+    check(&script);
+
+    let upload = Command::PutObject(object(&script, 2, 8..12));
+    let offload = Command::Offload(id(&script, 2));
+    assert_eq!(script.execute_all(vec![upload, offload]), vec![Outcome::Done; 2]);
+    let mut script = script.restarted();
+    check(&script);
+
+    expire(&mut script, 12);
+    assert_eq!(script.restarted().state.copies_of(&topic()).references, 0);
 }
 
 #[test]

@@ -70,6 +70,12 @@ pub(crate) const ROLLOUTS: u32 = 10;
 /// From this level on, any stored message can be resent to one consumer group.
 pub(crate) const RESENT_MESSAGES: u32 = 9;
 
+/// Resent messages do not count against their topic's size limit.
+pub(crate) const UNCOUNTED_COPIES: u32 = 10;
+
+/// The timers of a deleted topic are dropped before they are due.
+pub(crate) const DROPPED_TIMERS: u32 = 10;
+
 /// From this level on, keys are handed over at a change of placement, and a topic can deduplicate.
 pub(crate) const PLACED_SENDS: u32 = proto::internal::placement::LEVEL;
 

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use commitlog::position::LogOffset;
+use proto::queues::is_internal;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
 
 use super::commands::{
@@ -12,7 +13,7 @@ use super::commands::{
 };
 use super::keys::dead_letter::Origin;
 use super::{DeadLetterApplier, keys};
-use crate::machine::base::{ApplyContext, Effect, Outcome, Rejection};
+use crate::machine::base::{ApplyContext, Effect, Outcome, Rejection, level};
 use crate::machine::catalog::{self, TopicConfig};
 use crate::machine::queues::{self, Entry, QueueEntry};
 use crate::machine::subscriptions::InFlightKey;
@@ -150,7 +151,13 @@ impl DeadLetterApplier<'_> {
         let head = self.catalog.topics.get(topic).head(queue).expect("the queue was checked").max;
         let offset = self.queues.enqueue(self.catalog, topic, queue, entry, None);
         self.queues.grown.entry((topic, queue)).or_insert(head);
+
+        // Retry and dead-letter topics hold nothing but repeats, so their size limits count them.
         let name = self.catalog.topics.get(topic).name().clone();
+        if self.core.level >= level::UNCOUNTED_COPIES && !is_internal(&name) {
+            self.dead_letters.copies.add(&mut self.core.batch, (topic, queue, offset), entry.len);
+        }
+
         self.core.effects.push(Effect::Appended { topic: name, queue });
         self.core.unflushed.work += 1;
         offset

@@ -1,6 +1,7 @@
 //! Dead letters, their redrive, and the retries of classic consumers.
 
 pub(crate) mod commands;
+mod copies;
 mod dead_letter;
 mod exclusive;
 mod expired;
@@ -31,6 +32,7 @@ use crate::machine::queues::{EntryKey, Queues};
 use crate::machine::subscriptions::Subscriptions;
 use crate::machine::timers::Timers;
 use crate::store::{self, Kv, TopicId};
+use copies::Copies;
 use keys::{dead_letter::Origin, exclusive::Ranges, resent::Resent};
 
 #[derive(Debug)]
@@ -42,6 +44,7 @@ pub(crate) struct DeadLetters {
     pub(crate) resent: Resent,
     /// Dead letters that were redriven to one consumer group.
     pub(crate) exclusive: Ranges,
+    pub(crate) copies: Copies,
     /// Origins of new dead letters, which the store does not have yet.
     pub(crate) origins: BTreeMap<EntryKey, Origin>,
 }
@@ -53,6 +56,7 @@ impl DeadLetters {
             redriven: keys::redrive::load(&**kv)?,
             resent: keys::resent::load(&**kv)?,
             exclusive: keys::exclusive::load(&**kv)?,
+            copies: Copies::load(kv)?,
             origins: BTreeMap::new(),
         })
     }

@@ -71,6 +71,7 @@ mod tests {
     use super::*;
     use crate::machine::apply::script::{Script, group, topic};
     use crate::machine::apply::table::Command;
+    use crate::machine::base::level::{RaiseLevel, UNCOUNTED_COPIES};
 
     fn resend(offset: u64) -> Command {
         let offset = QueueOffset(offset);
@@ -92,6 +93,17 @@ mod tests {
         assert_eq!(entries[0].position, entries[1].position);
         let place = (state.catalog.topics.id(&topic()).unwrap(), QueueId(0), QueueOffset(2));
         assert_eq!(state.dead_letters.recipient(place), state.catalog.groups.id(&group()));
+    }
+
+    #[test]
+    fn copies_do_not_keep_a_segment_from_relocation() {
+        let mut script = Script::with_messages(1);
+        script.execute(Command::RaiseLevel(RaiseLevel { level: UNCOUNTED_COPIES }));
+        script.pops_range(0..1);
+        script.execute_all(vec![resend(0); 9]);
+
+        assert_eq!(script.state.relocation_candidate(100, false), None);
+        assert!(script.state.candidate_without_repeats(100, false).is_some());
     }
 
     #[test]

@@ -59,6 +59,7 @@ impl State {
             queue_head::put(&mut self.core.batch, id, queue, &head);
             let erased = kept.min..kept.max;
             self.dead_letters.delete_origins(&mut self.core, &self.catalog, id, queue, &erased);
+            self.dead_letters.copies.expire(&mut self.core.batch, id, queue, &erased)?;
             self.tier_applier().drop_expired(id)?;
         }
         let topic = self.catalog.topics.get(id);

@@ -72,7 +72,7 @@ impl State {
     }
 
     /// Dead letters that were resent or redriven count as consumed.
-    fn unconsumed(&self, id: TopicId, group: Option<ConsumerGroupId>) -> u64 {
+    pub(crate) fn unconsumed(&self, id: TopicId, group: Option<ConsumerGroupId>) -> u64 {
         let topic = self.catalog.topics.get(id);
         let subscription = group.and_then(|group| self.subscriptions.get(group, id));
         let rollout =

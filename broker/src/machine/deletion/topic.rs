@@ -31,6 +31,7 @@ impl State {
         );
         self.queues.grown.retain(|(topic, _), _| *topic != id);
         self.queues.moved.retain(|(topic, ..), _| *topic != id);
+        self.dead_letters.copies.forget(id);
         self.dead_letters.origins.retain(|(dlq, ..), _| *dlq != id);
         self.dead_letters.resent.retain(|(dlq, ..)| *dlq != id);
         self.dead_letters.redriven.retain(|(dlq, _), _| *dlq != id);

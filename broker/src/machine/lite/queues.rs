@@ -103,6 +103,12 @@ impl LiteApplier<'_> {
             self.subscriptions.end_deliveries(self.core, place, QueueOffset(u64::MAX));
             self.subscriptions.remove_lite_progress(&mut self.core.batch, place);
         }
+        self.dead_letters.copies.expire(
+            &mut self.core.batch,
+            topic,
+            queue,
+            &(head.min..head.max),
+        )?;
         self.dead_letters.expire_exclusive(self.core, topic, queue, head.max);
         self.queues.grown.remove(&(topic, queue));
         self.queues.moved.retain(|(of, at, _), _| (*of, *at) != (topic, queue));

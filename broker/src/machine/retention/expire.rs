@@ -51,6 +51,7 @@ impl State {
         self.catalog.put_head(&mut self.core, topic, c.queue);
         let expired = head.min..to;
         self.dead_letters.delete_origins(&mut self.core, &self.catalog, topic, c.queue, &expired);
+        self.dead_letters.copies.expire(&mut self.core.batch, topic, c.queue, &expired)?;
         self.dead_letters.expire_exclusive(&mut self.core, topic, c.queue, to);
         self.tier_applier().drop_expired(topic)?;
         Ok(Outcome::Done)

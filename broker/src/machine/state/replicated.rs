@@ -260,6 +260,7 @@ impl State {
         self.frontier().put(&mut self.core.batch);
         self.core.write_batch()?;
         self.dead_letters.origins.clear();
+        self.dead_letters.copies.unwritten.clear();
         self.queues.retries.clear();
         self.queues.moved.clear();
         self.tier.unwritten.clear();

@@ -2,12 +2,14 @@
 
 mod append;
 pub(crate) mod commands;
+mod drop_timers;
 mod fire;
 pub(crate) mod keys;
 mod recall;
 mod state;
 
 pub(crate) use commands::{AppendDelayed, Fire, Recall};
+pub(crate) use drop_timers::DropTimers;
 pub(crate) use recall::delete_expired_recalls;
 pub(crate) use state::Timers;
 

@@ -79,6 +79,11 @@ impl Timers {
         self.pending.get(&topic).copied().unwrap_or_default()
     }
 
+    /// The topics that have pending timers, including deleted ones.
+    pub(crate) fn topics(&self) -> impl Iterator<Item = TopicId> {
+        self.pending.keys().copied()
+    }
+
     /// The earliest due time. Valid only between calls of `apply`.
     pub(crate) fn next_due(&self) -> Option<Timestamp> {
         self.near.keys().next().map(|id| id.due)

@@ -2,6 +2,7 @@
 
 mod catalog;
 mod dead_letters;
+mod deletion;
 pub(crate) mod delivery;
 pub(crate) mod in_flight;
 pub(crate) mod lite;

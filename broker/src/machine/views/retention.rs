@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::ControlFlow;
 
 use commitlog::position::LogOffset;
+use proto::queues::is_internal;
 use proto::{QueueId, QueueOffset, Timestamp, Topic};
 
 use super::tier::MAX_EXPIRED_OBJECTS;
 use crate::machine::base::TimerId;
+use crate::machine::queues::QueueEntry;
 use crate::machine::queues::keys::retained::LiveRefs;
 use crate::machine::retention::Reference;
 use crate::machine::state::State;
@@ -120,6 +122,15 @@ impl State {
             .unwrap_or_default()
     }
 
+    /// The entries of a topic that repeat a message.
+    pub(crate) fn copies_of(&self, topic: &Topic) -> LiveRefs {
+        self.catalog
+            .topics
+            .id(topic)
+            .map(|id| self.dead_letters.copies.total(id))
+            .unwrap_or_default()
+    }
+
     /// The end offset of the messages that entered a queue before `since`, among its first `most`;
     /// `None` if there are none. The messages after that offset may be just as old. Offloaded
     /// messages are as old as the last of their object, and do not count towards `most`.
@@ -169,16 +180,12 @@ impl State {
         excess: u64,
         most: usize,
     ) -> Result<Vec<(QueueId, QueueOffset)>, store::Error> {
-        /// Entries read from a queue at a time.
-        const PAGE: usize = 64;
         const LITE_TOPICS: usize = 1024;
         let Some((id, known)) = self.catalog.topics.find(topic) else { return Ok(vec![]) };
         if !self.tier.cold(id).is_empty() {
             return self.oldest_offloaded(id, excess);
         }
-        let read = |queue, from| {
-            self.queues.entries(&self.catalog, id, queue, from, PAGE).map(VecDeque::from)
-        };
+        let read = |queue, from| self.counted_entries(id, queue, from);
         let mut pages = BTreeMap::new();
         let mut oldest = BTreeSet::new();
         // Read only the oldest lite topics, and stop at the age of the first one that is left out.
@@ -211,21 +218,67 @@ impl State {
         Ok(to.into_iter().collect())
     }
 
+    /// The next entries of a queue, with the lengths that a size limit counts: 0 for a copy.
+    fn counted_entries(
+        &self,
+        topic: TopicId,
+        queue: QueueId,
+        from: QueueOffset,
+    ) -> Result<VecDeque<QueueEntry>, store::Error> {
+        const PAGE: usize = 64;
+
+        let mut entries = self.queues.entries(&self.catalog, topic, queue, from, PAGE)?;
+        let first = entries.first().map_or(from, |entry| entry.offset);
+        let offsets = first..QueueOffset(first.0 + entries.len() as u64);
+
+        self.dead_letters.copies.visit(topic, queue, &offsets, |offset, _| {
+            entries[usize::try_from(offset.0 - first.0).expect("it is in the page")].len = 0;
+        })?;
+        Ok(entries.into())
+    }
+
     /// The oldest segment, if it is sparse enough to relocate: less than `1 / share` of it is live.
     /// The next segment must be sparse too, because otherwise the rest of the oldest is about to
     /// expire. `pressed` skips the condition on the next segment.
     #[must_use]
     pub fn relocation_candidate(&self, share: u64, pressed: bool) -> Option<(LogOffset, LiveRefs)> {
+        self.sparse_segment(share, pressed, |_, live| live.bytes)
+    }
+
+    /// Like [`Self::relocation_candidate`], on the assumption that every copy, retry and dead letter
+    /// shares its message with another reference.
+    pub(crate) fn candidate_without_repeats(
+        &self,
+        share: u64,
+        pressed: bool,
+    ) -> Option<(LogOffset, LiveRefs)> {
+        self.sparse_segment(share, pressed, |base, _| {
+            let mut bytes = 0;
+            for (topic, live) in self.queues.retained.topics_of(base) {
+                if !is_internal(self.catalog.topics.get(topic).name()) {
+                    bytes += live.bytes.saturating_sub(self.dead_letters.copies.total(topic).bytes);
+                }
+            }
+            bytes
+        })
+    }
+
+    fn sparse_segment(
+        &self,
+        share: u64,
+        pressed: bool,
+        bytes_of: impl Fn(LogOffset, LiveRefs) -> u64,
+    ) -> Option<(LogOffset, LiveRefs)> {
         let segment = self.queues.retained.segment();
         let end = self.queues.retained.mark().end;
         let mut segments = self.queues.retained.segments();
         let (base, live) = segments.next()?;
-        let is_sparse = |live: LiveRefs| live.bytes.saturating_mul(share) < segment;
+        let is_sparse = |base, live| bytes_of(base, live).saturating_mul(share) < segment;
         let next = LogOffset(base.0.saturating_add(segment));
         let after = segments.next().filter(|(after, _)| *after == next).map(|(_, live)| live);
         // The last segment is still growing, and receives the relocated messages.
-        let alone = next < end && after.is_none_or(is_sparse);
-        (base < end && is_sparse(live) && (alone || pressed)).then_some((base, live))
+        let alone = next < end && after.is_none_or(|after| is_sparse(next, after));
+        (base < end && is_sparse(base, live) && (alone || pressed)).then_some((base, live))
     }
 
     /// Up to `most` transactions that were parked before `until(topic)`.

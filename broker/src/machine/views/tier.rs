@@ -17,6 +17,11 @@ impl State {
 
     /// The size of the messages that count against a topic's size limit.
     pub(crate) fn topic_bytes(&self, topic: &Topic) -> u64 {
+        self.stored_bytes(topic).saturating_sub(self.copies_of(topic).bytes)
+    }
+
+    /// The size of a topic's messages, with its copies.
+    pub(crate) fn stored_bytes(&self, topic: &Topic) -> u64 {
         self.retained_of(topic).bytes + self.tiered_topic(topic).map_or(0, |it| it.offloaded_bytes)
     }
 
@@ -105,7 +110,15 @@ impl State {
         let mut ends = Vec::new();
         for number in cold.start..cold.end.min(cold.start + MAX_EXPIRED_OBJECTS) {
             let record = self.tier.object(topic, number)?.record;
-            let Some(left) = bytes.checked_sub(record.message_bytes.into()) else { break };
+            let mut counted = record.message_bytes;
+            for (queue, range) in record.ranges() {
+                let first = range.start.max(self.catalog.topics.get(topic).any_head(queue).min);
+                self.dead_letters.copies.visit(topic, queue, &(first..range.end), |_, len| {
+                    counted = counted.saturating_sub(len);
+                })?;
+            }
+
+            let Some(left) = bytes.checked_sub(counted.into()) else { break };
             bytes = left;
             ends = record.ranges().map(|(queue, it)| (queue, it.end)).collect();
         }

@@ -75,6 +75,36 @@ impl State {
         self.scan_timers(topic, from, until, scanned, scanned, Some(hash))
     }
 
+    /// Number of timers whose topic was deleted.
+    pub(crate) fn orphaned_timers(&self) -> u64 {
+        let deleted = self.timers.topics().filter(|id| self.catalog.topics.find_id(*id).is_none());
+        deleted.map(|id| self.timers.pending(id)).sum()
+    }
+
+    /// Looks for those among the next `scanned` timers. Returns where the scan continues.
+    pub(crate) fn find_orphaned_timers(
+        &self,
+        from: TimerId,
+        scanned: usize,
+        found: &mut Vec<TimerId>,
+    ) -> Result<Option<TimerId>, store::Error> {
+        let mut left = scanned;
+        let mut next = None;
+
+        timers::keys::timer::scan(&*self.core.kv, from, |id, timer| {
+            if left == 0 {
+                next = Some(id);
+                return ControlFlow::Break(());
+            }
+            left -= 1;
+            if self.catalog.topics.find_id(timer.topic).is_none() {
+                found.push(id);
+            }
+            ControlFlow::Continue(())
+        })?;
+        Ok(next)
+    }
+
     fn scan_timers(
         &self,
         topic: &Topic,

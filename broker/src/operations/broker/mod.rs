@@ -29,7 +29,7 @@ use crate::operations::offsets::OffsetOps;
 use crate::operations::pull::{ConsumerFeatures, PullOps};
 use crate::operations::queries::QueryOps;
 use crate::operations::quotas::QuotaOps;
-use crate::operations::retention::RetentionOps;
+use crate::operations::retention::{RetentionOps, relocate::DenseSegment};
 use crate::operations::rollouts::RolloutOps;
 use crate::operations::send::{self, SendOps};
 use crate::operations::tier::TierOps;
@@ -131,6 +131,8 @@ impl Broker {
         ));
         let retention = Arc::new(RetentionOps {
             replica: replica.clone(),
+            messages: messages.clone(),
+            dense_segment: DenseSegment::default(),
             view: view.clone(),
             clients: clients.clone(),
             compared_limits: Default::default(),

@@ -23,7 +23,7 @@ impl QueryOps {
         deadline: Instant,
     ) -> Result<Vec<u32>, Error> {
         self.replica.catch_up(deadline).await?;
-        if self.view.read(|state| state.topic_bytes(&topic)) == 0 {
+        if self.view.read(|state| state.stored_bytes(&topic)) == 0 {
             return Ok(Vec::new());
         }
         let ops = Arc::clone(self);

@@ -10,8 +10,9 @@ mod lite;
 mod orphans;
 mod pressure;
 mod preview;
+mod preview_deletion;
 mod purge;
-mod relocate;
+pub(crate) mod relocate;
 pub(crate) mod rules;
 pub(crate) mod task;
 
@@ -21,12 +22,15 @@ use std::sync::{Arc, Mutex};
 use raft::NodeId;
 
 use crate::operations::clients::ClientOps;
+use crate::operations::messages::MessageOps;
 use crate::replica::{Replica, View};
 use crate::settings::deletion::LimitValues;
 
 #[derive(Debug)]
 pub(crate) struct RetentionOps {
     pub(super) replica: Arc<Replica>,
+    pub(super) messages: Arc<MessageOps>,
+    pub(super) dense_segment: relocate::DenseSegment,
     pub(super) view: View,
     pub(super) clients: Arc<ClientOps>,
     /// See [`Self::note_compared_limits`].

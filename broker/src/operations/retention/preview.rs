@@ -1,6 +1,6 @@
 //! Counts the unread messages that new retention limits would delete.
 
-use std::{collections::BTreeMap, sync::Arc, time::Instant};
+use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Instant};
 
 use gateway::run_blocking;
 use proto::admin::error::Fate;
@@ -23,16 +23,16 @@ const EXACT_MESSAGES: u16 = 16_384;
 const EXACT_QUEUES: usize = 1024;
 
 /// Previews take turns. The access point's timeout bounds the wait.
-static PREVIEWS: Semaphore = Semaphore::const_new(1);
+pub(super) static PREVIEWS: Semaphore = Semaphore::const_new(1);
 
 /// The messages of a topic that would be deleted.
 #[derive(Default)]
-struct Cutoffs {
-    age: Option<ExpiryBounds>,
+pub(super) struct Cutoffs {
+    pub(super) age: Option<ExpiryBounds>,
     /// Lite topics whose last message is older.
-    idle_before: Option<Timestamp>,
+    pub(super) idle_before: Option<Timestamp>,
     /// The size limit; 0 is unlimited.
-    bytes: u64,
+    pub(super) bytes: u64,
 }
 
 impl RetentionOps {
@@ -113,27 +113,10 @@ fn count(
     let mut response = PreviewRetentionResponse::default();
     response.grace_ms = millis(ops.retention_grace());
     for (topic, cutoffs) in topics {
-        let queues: Vec<QueueId> = view.read(|state| {
-            state.topic(&topic).into_iter().flat_map(|it| it.queues_from(QueueId(0))).collect()
-        });
-        let (retained, bytes) = view.read(|it| (it.retained_of(&topic), it.topic_bytes(&topic)));
-        let mut by_size = BTreeMap::new();
-        let mut share = Share { part: 0, whole: 1 };
-        match rules::excess(bytes, cutoffs.bytes).filter(|_| cutoffs.bytes > 0) {
-            Some(excess)
-                if retained.bytes == bytes
-                    && retained.references <= u64::from(EXACT_MESSAGES)
-                    && queues.len() <= EXACT_QUEUES =>
-            {
-                by_size
-                    .extend(view.read(|it| it.oldest_of(&topic, excess, EXACT_MESSAGES.into()))?);
-            }
-            Some(excess) => {
-                share = Share { part: excess, whole: bytes };
-                response.is_estimate = true;
-            }
-            None => {}
-        }
+        let queues = view.read(|state| queues_of(state, &topic));
+        let by_size = view.read(|state| SizeCut::of(state, &topic, cutoffs.bytes))?;
+        response.is_estimate |= matches!(by_size, SizeCut::Share { .. });
+
         for queue in queues {
             if Instant::now() >= deadline {
                 let message = "counting timed out".to_owned();
@@ -141,8 +124,7 @@ fn count(
                 return Ok(response);
             }
             let unread = view.read(|state| {
-                let end = deleted_below(state, &topic, queue, &cutoffs, share)?;
-                let end = end.max(by_size.get(&queue).copied());
+                let end = deleted_below(state, &topic, queue, &cutoffs, &by_size)?;
                 Ok::<_, store::Error>(
                     end.map_or(0, |end| state.most_unread(&topic, &[(queue, end)])),
                 )
@@ -155,20 +137,62 @@ fn count(
     Ok(response)
 }
 
-/// The fraction `part / whole` of a queue's messages.
-#[derive(Clone, Copy)]
-struct Share {
-    part: u64,
-    whole: u64,
+pub(super) fn queues_of(state: &State, topic: &Topic) -> Vec<QueueId> {
+    state.topic(topic).into_iter().flat_map(|known| known.queues_from(QueueId(0))).collect()
 }
 
-/// The end of a queue's messages that are too old, or among its oldest `share`.
-fn deleted_below(
+/// The messages that a size limit evicts.
+pub(super) enum SizeCut {
+    Nothing,
+    /// The messages below an offset in each queue.
+    Exact(BTreeMap<QueueId, QueueOffset>),
+    /// About the oldest `part / whole` of each queue.
+    Share {
+        part: u64,
+        whole: u64,
+    },
+}
+
+impl SizeCut {
+    pub(super) fn of(state: &State, topic: &Topic, limit: u64) -> Result<Self, store::Error> {
+        let bytes = state.topic_bytes(topic);
+        let Some(excess) = rules::excess(bytes, limit).filter(|_| limit > 0) else {
+            return Ok(Self::Nothing);
+        };
+
+        let local = state.retained_of(topic);
+        if local.bytes < state.stored_bytes(topic)
+            || local.references > u64::from(EXACT_MESSAGES)
+            || queues_of(state, topic).len() > EXACT_QUEUES
+        {
+            return Ok(Self::Share { part: excess, whole: bytes });
+        }
+
+        let ends = state.oldest_of(topic, excess, EXACT_MESSAGES.into())?;
+        Ok(Self::Exact(ends.into_iter().collect()))
+    }
+
+    fn end(&self, queue: QueueId, held: &Range<QueueOffset>) -> Option<QueueOffset> {
+        match self {
+            Self::Nothing => None,
+            Self::Exact(ends) => ends.get(&queue).copied(),
+            Self::Share { part, whole } => {
+                let messages = held.end.0 - held.start.0;
+                let oldest =
+                    (u128::from(messages) * u128::from(*part)).div_ceil(u128::from(*whole));
+                Some(QueueOffset(held.start.0 + u64::try_from(oldest).unwrap_or(messages)))
+            }
+        }
+    }
+}
+
+/// The end of a queue's messages that are too old, or are evicted.
+pub(super) fn deleted_below(
     state: &State,
     topic: &Topic,
     queue: QueueId,
     cutoffs: &Cutoffs,
-    share: Share,
+    by_size: &SizeCut,
 ) -> Result<Option<QueueOffset>, store::Error> {
     let Some(held) = state.topic(topic).and_then(|it| it.offsets(queue)) else { return Ok(None) };
     if let Some(before) = cutoffs.idle_before.filter(|_| is_lite(queue))
@@ -176,9 +200,7 @@ fn deleted_below(
     {
         return Ok(Some(held.end));
     }
-    let messages = held.end.0 - held.start.0;
-    let oldest = (u128::from(messages) * u128::from(share.part)).div_ceil(share.whole.into());
-    let mut end = Some(QueueOffset(held.start.0 + u64::try_from(oldest).unwrap_or(messages)));
+    let mut end = by_size.end(queue, &held);
     if let Some(age) = cutoffs.age
         && state.older_than(topic, queue, age.first_before, 1)?.is_some()
     {

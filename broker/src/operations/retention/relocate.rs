@@ -1,7 +1,7 @@
 //! Relocates the few retained messages of old segments, so that those can be deleted.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use raft::LogOffset;
@@ -23,6 +23,8 @@ const MAX_SCANNED: usize = 2048;
 const COMMAND_BYTES: u64 = 1 << 20;
 /// Maximum references per command.
 const COMMAND_REFERENCES: usize = 2048;
+/// Maximum references that are held in memory to find those that share a message.
+const MAX_COLLECTED: usize = 262_144;
 /// Rate limit of relocation, which leaves capacity for sends.
 const BYTES_PER_SECOND: u64 = 32 << 20;
 
@@ -36,7 +38,7 @@ pub(super) async fn relocate_oldest(
 ) -> Result<bool, Error> {
     for _ in 0..SEGMENTS {
         let Some((base, live)) = ops.view.relocation_candidate(SHARE, over_limit) else {
-            return Ok(false);
+            return relocate_repeated(ops, over_limit).await;
         };
         let moved = segment(ops, base, live.references).await?;
         info!(segment = base.0, messages = moved, bytes = live.bytes, "messages relocated");
@@ -70,6 +72,81 @@ async fn segment(ops: &Arc<RetentionOps>, base: LogOffset, expected: u64) -> Res
     Ok(moved)
 }
 
+/// The segment that a scan last found too full to relocate, with its number of references then.
+#[derive(Debug, Default)]
+pub(crate) struct DenseSegment(Mutex<Option<(LogOffset, u64)>>);
+
+impl DenseSegment {
+    /// A segment is worth another scan only after it has lost references.
+    fn is_known(&self, base: LogOffset, references: u64) -> bool {
+        let last = *self.0.lock().expect("no holder panics");
+        matches!(last, Some((known, before)) if known == base && before <= references)
+    }
+
+    fn remember(&self, base: LogOffset, references: u64) {
+        *self.0.lock().expect("no holder panics") = Some((base, references));
+    }
+}
+
+/// Relocates the oldest segment if it only looks full, because its messages were resent or retried.
+/// Otherwise a consumer could keep it in place until a limit of the log evicts it.
+async fn relocate_repeated(ops: &Arc<RetentionOps>, over_limit: bool) -> Result<bool, Error> {
+    let candidate = ops.view.read(|state| state.candidate_without_repeats(SHARE, over_limit));
+    let Some((base, live)) = candidate else { return Ok(false) };
+    if ops.dense_segment.is_known(base, live.references) {
+        return Ok(false);
+    }
+    let Some(mut locations) = collect_if_sparse(ops, base, live.references).await? else {
+        ops.dense_segment.remember(base, live.references);
+        return Ok(false);
+    };
+
+    // The references to a message must share a command, so that it is written once.
+    locations.sort_by_key(|location| location.position);
+    let mut batch = RelocationBatch::default();
+    let mut moved = 0;
+    for location in locations {
+        if batch.is_full_with(&location) {
+            moved += std::mem::take(&mut batch).propose(ops).await?;
+        }
+        batch.add(location);
+    }
+    moved += batch.propose(ops).await?;
+
+    info!(segment = base.0, messages = moved, "messages relocated");
+    Ok(moved > 0)
+}
+
+/// The references into a segment, unless its distinct messages are too many to relocate.
+async fn collect_if_sparse(
+    ops: &RetentionOps,
+    base: LogOffset,
+    expected: u64,
+) -> Result<Option<Vec<MessageLocation>>, Error> {
+    let max_bytes = ops.view.retention_stats().segment / SHARE;
+    let mut locations = Vec::new();
+    let mut positions = BTreeSet::new();
+    let mut bytes = 0;
+
+    let mut cursor = ReferenceCursor::BEGIN;
+    while cursor != ReferenceCursor::Done && (locations.len() as u64) < expected {
+        let (found, next) = ops.view.segment_references(base, cursor, MAX_SCANNED)?;
+        for location in found {
+            if positions.insert(location.position) {
+                bytes += u64::from(location.len);
+            }
+            locations.push(location);
+        }
+
+        if bytes >= max_bytes || locations.len() > MAX_COLLECTED {
+            return Ok(None);
+        }
+        cursor = next;
+        tokio::task::yield_now().await;
+    }
+    Ok(Some(locations))
+}
+
 /// The messages of one command.
 #[derive(Debug, Default)]
 struct RelocationBatch {
@@ -81,8 +158,9 @@ struct RelocationBatch {
 
 impl RelocationBatch {
     fn is_full_with(&self, next: &MessageLocation) -> bool {
-        let bytes = self.bytes + u64::from(next.len);
-        self.references > 0 && (self.references == COMMAND_REFERENCES || bytes > COMMAND_BYTES)
+        let is_new = !self.messages.contains_key(&(next.position, next.len));
+        let is_too_large = is_new && self.bytes + u64::from(next.len) > COMMAND_BYTES;
+        self.references > 0 && (self.references == COMMAND_REFERENCES || is_too_large)
     }
 
     fn add(&mut self, lying: MessageLocation) {
@@ -136,6 +214,7 @@ mod tests {
         let large = lying(0, 4 << 20);
         assert!(!load.is_full_with(&large));
         load.add(large);
+        assert!(!load.is_full_with(&lying(0, 4 << 20)), "a further reference adds no bytes");
         assert!(load.is_full_with(&lying(1, 1)));
         let mut load = RelocationBatch::default();
         let mut count = 0;

@@ -2,6 +2,7 @@
 
 mod cancel;
 pub(crate) mod list;
+pub(crate) mod orphans;
 mod recall;
 pub(crate) mod task;
 

@@ -48,7 +48,7 @@ use crate::machine::subscriptions::{
     Ack, ChangeInvisible, ConfirmDeliveries, Handle, Release, Renew, Requeue,
 };
 use crate::machine::timers::commands::DelayedMessage;
-use crate::machine::timers::{AppendDelayed, Fire, Recall};
+use crate::machine::timers::{AppendDelayed, DropTimers, Fire, Recall};
 use crate::machine::traffic::RecordTraffic;
 use crate::machine::traffic::commands::{Count, Series};
 use crate::machine::transactions::commands::Orphan;
@@ -463,6 +463,12 @@ impl Generator<'_> {
         let transaction = self.u64(number);
         let orphans = vec![Orphan { transaction, checks: self.u32(checks) }; 2];
         match self.random.random_range(0..8) {
+            0 if self.state.orphaned_timers() > 0 || self.one_in(8) => {
+                let first = TimerId { due: Timestamp(0), number: 0 };
+                let mut timers = vec![first];
+                self.state.find_orphaned_timers(first, 9, &mut timers).unwrap();
+                Command::DropTimers(DropTimers { timers })
+            }
             0 | 1 => Command::Fire(Fire { most: self.below(4).min(1000) }),
             2 => {
                 let topic = self.topic();

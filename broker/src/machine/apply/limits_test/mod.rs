@@ -160,7 +160,11 @@ fn check_queues(state: &State) {
         let name = topic.name();
         let halves = state.transactions(Some(name), false, 0, usize::MAX).len();
         let mut references = state.timers_pending_of(name) + halves as u64;
+        let id = state.catalog.topics.id(name).unwrap();
+        let mut copies = 0;
         for queue in topic.queues_from(QueueId(0)) {
+            let held = topic.offsets(queue).unwrap();
+            state.dead_letters.copies.visit(id, queue, &held, |_, _| copies += 1).unwrap();
             let local = topic.local_start(queue);
             for offset in (topic.any_head(queue).min.0..local.0).map(QueueOffset) {
                 assert!(state.object_of(name, queue, offset).unwrap().is_some(), "{name} {offset}");
@@ -171,6 +175,7 @@ fn check_queues(state: &State) {
                 assert_eq!(backlog.lag(), backlog.progress.lag());
             }
         }
+        assert_eq!(state.copies_of(name).references, copies, "{name}");
         assert_eq!(state.retained_of(name).references, references, "{name}");
     }
 }

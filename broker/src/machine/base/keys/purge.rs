@@ -7,7 +7,7 @@
 use crate::store::{self, Batch, ConsumerGroupId, Family, TopicId};
 
 /// Keys `prefix | topic id 4 ..`.
-const BY_TOPIC: [u8; 16] = [
+const BY_TOPIC: [u8; 18] = [
     store::prefix::KEY_WINDOW,
     store::prefix::TICKET_SHIFT,
     store::prefix::RESENT,
@@ -18,6 +18,8 @@ const BY_TOPIC: [u8; 16] = [
     store::prefix::TOPIC_ATTRIBUTES,
     store::prefix::RETRY,
     store::prefix::EXCLUSIVE,
+    store::prefix::COPY,
+    store::prefix::COPY_TOTAL,
     store::prefix::TOPIC,
     store::prefix::QUEUE_HEAD,
     store::prefix::TOPIC_METADATA,
