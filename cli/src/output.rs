@@ -11,6 +11,7 @@ use serde_json::Value;
 pub struct Report {
     parts: Vec<Part>,
     json: Value,
+    note: Option<String>,
     /// Set if the command fails after printing the report.
     failed: Option<String>,
     /// Whether that failure is retryable.
@@ -93,6 +94,12 @@ impl Report {
         Self { retryable: true, ..self.failing(why) }
     }
 
+    /// Adds the JSON's `note`. With text it is a warning, because scripts compare the output.
+    pub(crate) fn note(mut self, note: Option<String>) -> Self {
+        self.json["note"] = note.clone().into();
+        Self { note, ..self }
+    }
+
     /// The JSON form.
     pub fn json(&self) -> &Value {
         &self.json
@@ -109,7 +116,13 @@ impl Report {
         if as_json {
             return writeln!(out, "{:#}", self.json);
         }
-        writeln!(out, "{}", self.text())
+
+        writeln!(out, "{}", self.text())?;
+        if let Some(note) = &self.note {
+            out.flush()?;
+            crate::terminal::warn(note);
+        }
+        Ok(())
     }
 
     /// The text form.

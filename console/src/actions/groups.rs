@@ -91,5 +91,5 @@ pub(super) fn delete(form: &Params) -> Result<Plan, Problem> {
         Step::Delete(Change::DeleteGroup(name)),
     )
     .leading_to("/groups".to_owned())
-    .warning("Its offsets are deleted. Consumers that go on start at the oldest retained message."))
+    .warning("Its offsets are deleted. Consumers that go on start at the oldest retained message. Its retries and dead letters stay."))
 }

@@ -170,7 +170,7 @@ pub(super) async fn delete(ctx: &RequestContext) -> Result<Plan, Problem> {
     let back = link("/topic", &[("name", &name)]);
     Ok(Plan::new(title, back, Step::Delete(Change::DeleteTopic(name)))
         .leading_to("/topics".to_owned())
-        .warning("Its messages and every consumer group's offsets in it are deleted. This cannot be undone.")
+        .warning("Its messages and every consumer group's offsets in it are deleted. This cannot be undone. Retries and dead letters stay.")
         .detail("Messages", format::number(retained(&queues))))
 }
 
@@ -190,7 +190,7 @@ pub(super) async fn purge(ctx: &RequestContext) -> Result<Plan, Problem> {
     let before = format::time_with_zone(request.before_ms);
     let title = text("Purge the messages of {0}", &[&name]);
     Ok(Plan::new(title, link("/messages", &[("topic", &name)]), Step::Purge(request))
-        .warning("The messages are deleted for every consumer group. This cannot be undone.")
+        .warning("The messages are deleted for every consumer group. This cannot be undone. Delayed and half messages, retries and dead letters stay.")
         .detail("Stored before", before)
         .detail("Messages", format!("{at_least}{}", format::number(count.messages)))
         .detail("Unread by the slowest consumer group", format::number(count.unread)))

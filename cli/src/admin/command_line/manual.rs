@@ -113,7 +113,7 @@ pub(crate) const PAGES: &[Page] = &[
     mutating("skipTierObject", "skipTierObject -b broker-a --object NAME --yes"),
     mutating("adoptTierObjects", "adoptTierObjects -b broker-a --yes"),
     mutating("exportSpec", "exportSpec"),
-    mutating("apply", "apply -f mq.yaml"),
+    mutating("apply", "apply -f mq.yaml --keepUnread"),
     mutating("exportMessages", "exportMessages -t orders -f orders.jsonl"),
     mutating("importMessages", "importMessages -t orders-copy -f orders.jsonl"),
     mutating("resendMessage", "resendMessage -g billing -t orders -b broker-a -q 0 -o 0"),

@@ -21,6 +21,7 @@ use super::rollouts::{self, Rollout};
 use super::{backoff, group_options};
 use crate::{
     admin::{
+        metadata::deletion::Deletion,
         session::{Session, change, resolve, specs},
         topics::{lite, topic},
         ui::{
@@ -152,17 +153,21 @@ impl DeleteGroup {
         self.confirmation
             .get(&format!("delete consumer group {} with its progress", self.group))?;
         let done = change::delete(session, Change::DeleteGroup(self.group.to_string())).await?;
+        let remains = Deletion::Group(self.group.as_str()).remains(session).await;
         let json = json!({ "done": done.name(), "group": self.group.to_string() });
-        Ok(Report::new(json).line(format!("consumer group {} {done}", self.group)))
+        Ok(Report::new(json).line(format!("consumer group {} {done}", self.group)).note(remains))
     }
 
     async fn keep_offsets(&self, session: &Session) -> Result<Report> {
         self.confirmation.get(&format!("delete the settings of consumer group {}", self.group))?;
         let exists = find(session, &self.group).await?.is_some();
         group_options::delete_settings(session, &self.group).await?;
+        let remains = Deletion::Group(self.group.as_str()).remains(session).await;
         let done = if exists { change::Deleted::Now } else { change::Deleted::Absent };
         let json = json!({ "done": done.name(), "group": self.group.to_string() });
-        Ok(Report::new(json).line(format!("consumer group {} {done}; offsets kept", self.group)))
+        Ok(Report::new(json)
+            .line(format!("consumer group {} {done}; offsets kept", self.group))
+            .note(remains))
     }
 }
 

@@ -11,6 +11,7 @@ use serde_json::json;
 use super::scan::dead_letter_topic;
 use crate::{
     admin::{
+        metadata::deletion::Deletion,
         session::Session,
         ui::{
             confirmation::Confirmation,
@@ -56,7 +57,11 @@ struct Options {
 
 impl Purge {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
-        self.options.purge(session, &self.topic, self.end).await
+        let report = self.options.purge(session, &self.topic, self.end).await?;
+        if self.options.dry_run {
+            return Ok(report);
+        }
+        Ok(report.note(Deletion::Purge(self.topic.as_str()).remains(session).await))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Commands that export and import topics, consumer groups and settings.
 
+pub(super) mod deletion;
 pub(super) mod export;
 pub(super) mod file;
 pub(super) mod import_metadata;

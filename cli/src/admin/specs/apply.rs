@@ -7,11 +7,12 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use proto::{admin::PreviewRetentionRequest, lite::TopicAttributes, text::escaped};
+use proto::text::escaped;
 use serde_json::json;
 
 use super::{
     file::Wanted,
+    keep_unread::{self, Fence},
     plan::{self, Action, Drift},
     prune::{self, Current},
     users,
@@ -48,6 +49,9 @@ pub(crate) struct Apply {
     /// section. May be repeated.
     #[arg(long, value_name = "PREFIX", value_parser = prefix)]
     prune: Vec<String>,
+    /// Changes nothing if a lower limit or --prune would delete an unread message.
+    #[arg(long = "keepUnread", alias = "keep-unread")]
+    keep_unread: bool,
     /// A directory with the secret keys of users, each in a file with the user's name.
     #[arg(long = "secretsDir", value_name = "DIR")]
     secrets: Option<PathBuf>,
@@ -83,6 +87,9 @@ impl Apply {
             return Ok(report.line("the cluster matches the files"));
         }
 
+        if self.keep_unread {
+            keep_unread::check(session, &drifts).await.context("nothing was changed")?;
+        }
         let expires_unread = warn_of_expiry(session, &drifts).await;
         let checks = vec![drifts.iter().filter_map(dry_run_of).collect()];
         let checked = run_all(session, "checking", checks).await.map_err(|(_, error)| error);
@@ -101,11 +108,23 @@ impl Apply {
             self.confirmation.get_at_terminal("apply this")?;
         }
 
+        let mut fence = Fence::default();
+        if let Err(error) = self.change(session, drifts, &mut fence).await {
+            fence.reopen(session).await;
+            return Err(error);
+        }
+        Ok(report.line(format!("{created} created, {updated} updated, {deleted} deleted")))
+    }
+
+    async fn change(&self, session: &Session, drifts: Vec<Drift>, fence: &mut Fence) -> Result<()> {
+        if self.keep_unread {
+            fence.close(session, &drifts).await.context("nothing was applied")?;
+        }
+
         let total = drifts.len();
         run_all(session, "applying", stages(session, drifts)).await.map_err(|(done, error)| {
             error.context(format!("at least {done} of {total} changes made (safe to repeat)"))
-        })?;
-        Ok(report.line(format!("{created} created, {updated} updated, {deleted} deleted")))
+        })
     }
 
     async fn compare(&self, session: &Session, wanted: &Wanted) -> Result<Vec<Drift>> {
@@ -155,21 +174,7 @@ fn print(drifts: &[Drift]) -> io::Result<()> {
 
 /// Returns whether a new limit of an existing topic may delete unread messages.
 async fn warn_of_expiry(session: &Session, drifts: &[Drift]) -> bool {
-    let preview = |drift: &Drift| {
-        let Step::Alter(request) = &drift.step else { return None };
-        let change = request.topic.as_ref().filter(|_| drift.action == Action::Update)?;
-        let mut set = change.attributes.clone();
-        set.retain(|_, value| !value.is_empty());
-        let mut preview = PreviewRetentionRequest::default();
-        preview.ms = change.retention_ms;
-        preview.bytes = change.retention_bytes;
-        preview.lite_expiration_s =
-            TopicAttributes::parse(&set).ok().map(|it| it.expiration_s).filter(|it| *it > 0);
-        let has_limit = preview != PreviewRetentionRequest::default();
-        preview.topic.clone_from(&change.topic);
-        has_limit.then_some(preview)
-    };
-    let preview = Preview::of(session, drifts.iter().filter_map(preview).collect()).await;
+    let preview = Preview::of(session, drifts.iter().filter_map(Drift::new_limits).collect()).await;
     preview.warn("with the retention of the files", "apply with higher limits")
 }
 

@@ -4,6 +4,7 @@ pub(super) mod apply;
 mod entries;
 pub(super) mod export;
 mod file;
+mod keep_unread;
 mod plan;
 mod prune;
 mod users;

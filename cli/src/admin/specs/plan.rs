@@ -3,9 +3,11 @@
 use anyhow::{Result, bail};
 use proto::{
     admin::{
-        GroupSpec, LimitedKind, Quota, SpecDifference, TopicHost, TopicSpec, change_request::Change,
+        GroupSpec, LimitedKind, PreviewRetentionRequest, Quota, SpecDifference, TopicHost,
+        TopicSpec, change_request::Change,
     },
     internal::spec::{explicit, group_change, table_change, type_names},
+    lite::TopicAttributes,
     text::nearest,
 };
 use serde_json::{Value, json};
@@ -15,7 +17,7 @@ use super::{
     file::WantedTopic,
 };
 use crate::admin::{
-    metadata::steps::Step,
+    metadata::{deletion::Deletion, steps::Step},
     session::specs::{group_request, topic_request},
 };
 
@@ -56,6 +58,33 @@ impl Drift {
             }
         };
         Some(Self { action, kind, name: name.to_owned(), differences, note: None, step: step() })
+    }
+
+    /// The topic or consumer group that this deletes.
+    pub(super) fn deletion(&self) -> Option<Deletion<'_>> {
+        match &self.step {
+            Step::Change(Change::DeleteTopic(topic)) => Some(Deletion::Topic(topic)),
+            Step::Change(Change::DeleteGroup(group)) => Some(Deletion::Group(group)),
+            _ => None,
+        }
+    }
+
+    /// The limits that this changes in an existing topic.
+    pub(super) fn new_limits(&self) -> Option<PreviewRetentionRequest> {
+        let Step::Alter(request) = &self.step else { return None };
+        let change = request.topic.as_ref().filter(|_| self.action == Action::Update)?;
+        let mut attributes = change.attributes.clone();
+        attributes.retain(|_, value| !value.is_empty());
+        let expiration = TopicAttributes::parse(&attributes).map(|parsed| parsed.expiration_s);
+
+        let mut limits = PreviewRetentionRequest::default();
+        limits.ms = change.retention_ms;
+        limits.bytes = change.retention_bytes;
+        limits.lite_expiration_s = expiration.ok().filter(|seconds| *seconds > 0);
+
+        let has_limit = limits != PreviewRetentionRequest::default();
+        limits.topic.clone_from(&change.topic);
+        has_limit.then_some(limits)
     }
 
     pub(super) fn title(&self) -> String {

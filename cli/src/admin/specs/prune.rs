@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
+use futures::future::join_all;
 use proto::{
     admin::{ListStatsRequest, Quota, change_request::Change},
     users::{Account, change_user_request::Change as UserChange},
@@ -15,7 +16,7 @@ use super::{
 use crate::{
     admin::{
         consumers::connections,
-        metadata::steps::Step,
+        metadata::{deletion::CONCURRENCY, steps::Step},
         session::{Session, specs::Specs},
     },
     failure::Failure,
@@ -59,6 +60,9 @@ pub(super) async fn deletions(
             let step = Step::Change(Change::DeleteGroup(name.clone()));
             all.push(deletion("consumer group", name, Some(content.of_group(name)), step));
         }
+        for drifts in all.chunks_mut(CONCURRENCY) {
+            join_all(drifts.iter_mut().map(|drift| note_remains(session, drift))).await;
+        }
     }
     for quota in current.quotas.iter().filter(|quota| is_covered("quotas", &quota.name)) {
         if !wanted.quotas.contains_key(&(quota.kind(), quota.name.clone())) {
@@ -75,6 +79,14 @@ pub(super) async fn deletions(
         }
     }
     Ok(all)
+}
+
+async fn note_remains(session: &Session, drift: &mut Drift) {
+    if let Some(deletion) = drift.deletion()
+        && let Some(remains) = deletion.remains(session).await
+    {
+        drift.note.get_or_insert_default().extend(["; ", &remains]);
+    }
 }
 
 fn deletion(kind: &'static str, name: &str, note: Option<String>, step: Step) -> Drift {

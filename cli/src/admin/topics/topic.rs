@@ -24,6 +24,7 @@ use super::{
 };
 use crate::{
     admin::{
+        metadata::deletion::Deletion,
         session::{Session, change, resolve, specs},
         ui::confirmation::Confirmation,
     },
@@ -329,9 +330,10 @@ impl DeleteTopic {
         }
         let session = &session.within(self.cluster.as_deref()).await?;
         self.confirmation.get(&format!("delete topic {} with its messages", self.topic))?;
+        let remains = Deletion::Topic(self.topic.as_str()).remains(session).await;
         let done = change::delete(session, Change::DeleteTopic(self.topic.to_string())).await?;
         let json = json!({ "done": done.name(), "topic": self.topic.to_string() });
-        Ok(Report::new(json).line(format!("topic {} {done}", self.topic)))
+        Ok(Report::new(json).line(format!("topic {} {done}", self.topic)).note(remains))
     }
 
     async fn retire(&self, session: &Session, broker: &BrokerName) -> Result<Report> {
@@ -358,9 +360,12 @@ impl DeleteTopic {
             broker_name: broker.to_string(),
             force: self.force,
         };
+        let remains = Deletion::Topic(self.topic.as_str()).remains(session).await;
         change::change(session, Change::RetireTopic(retire)).await?;
         let json = json!({ "done": "deleted", "topic": self.topic.to_string(), "broker": broker.as_str() });
-        Ok(Report::new(json).line(format!("topic {} deleted from {broker}", self.topic)))
+        Ok(Report::new(json)
+            .line(format!("topic {} deleted from {broker}", self.topic))
+            .note(remains))
     }
 }
 

@@ -15,18 +15,18 @@ fn config(cluster: &Cluster) -> ClientConfig {
     ClientConfig::new(&cluster.nameservers[0].address.to_string()).expect("an address")
 }
 
-async fn producer(cluster: &Cluster, topic: &str) -> Producer {
+pub(super) async fn producer(cluster: &Cluster, topic: &str) -> Producer {
     Producer::builder(config(cluster)).topic(topic).build().await.expect("it starts")
 }
 
-async fn consumer(cluster: &Cluster, group: &str, topic: &str) -> SimpleConsumer {
+pub(super) async fn consumer(cluster: &Cluster, group: &str, topic: &str) -> SimpleConsumer {
     let builder = SimpleConsumer::builder(config(cluster), group);
     let builder = builder.await_duration(Duration::from_millis(200));
     builder.subscribe(topic, FilterExpression::all()).build().await.expect("it starts")
 }
 
 /// Receives and acknowledges this many messages, and returns their bodies.
-async fn consume(consumer: &SimpleConsumer, count: usize) -> Vec<Vec<u8>> {
+pub(super) async fn consume(consumer: &SimpleConsumer, count: usize) -> Vec<Vec<u8>> {
     let mut bodies = Vec::new();
     eventually("the messages arrive", ELECTION, async || {
         for message in consumer.receive(32, Duration::from_secs(60)).await.unwrap_or_default() {

@@ -1,0 +1,121 @@
+//! Only an operator's decision deletes an unread message, and then in all its forms.
+
+use std::time::Duration;
+
+use proto::v2::MessageType;
+use raftmq_client::Message;
+use tests::cluster::{CATCH_UP, ELECTION};
+use tests::{Cluster, eventually};
+
+use super::messages::{consume, consumer, producer};
+use super::shell::{Shell, assert_has};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn resent_messages_evict_nothing() {
+    let cluster = Cluster::of(1).set("log.retention_grace", "0s").start().await;
+    let shell = Shell(&cluster);
+    shell.ok("updateTopic -t orders -w 1").await;
+    shell.ok("checkMsgSendRT -t orders -a 10 -s 10240").await;
+    consume(&consumer(&cluster, "billing", "orders").await, 10).await;
+    for _ in 0..5 {
+        shell.ok("resendMessage -g billing -t orders -b broker-a -q 0 -o 9").await;
+    }
+
+    // One message over the limit shows that retention has run.
+    shell.ok("checkMsgSendRT -t orders -a 1 -s 10240").await;
+    shell.ok("updateTopic -t orders --retentionBytes 110KiB").await;
+    let first = eventually("a message is evicted", CATCH_UP, async || {
+        let status = shell.json("topicStatus -t orders").await;
+        let first = status["queues"][0]["min_offset"].as_u64();
+        first.filter(|offset| *offset > 0).ok_or_else(|| status.to_string())
+    })
+    .await;
+    assert_eq!(first, 1);
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keep_unread_refuses_until_every_message_is_read() {
+    let cluster = Cluster::of(1).groups(2).start().await;
+    let shell = Shell(&cluster);
+    let apply = async |code: i32, specs: &str| {
+        let file = shell.file("mq.yaml", specs);
+        shell.exits(code, &format!("apply -f {file} --prune shop- --keepUnread --yes")).await
+    };
+    apply(0, "topics: {shop-orders: {queues: 1, retention: forever}}").await;
+    shell.ok("checkMsgSendRT -t shop-orders -a 10 -s 10240").await;
+
+    let before = shell.ok("exportSpec").await;
+    for specs in [
+        "topics: {new: {}}",
+        "topics: {new: {}, shop-orders: {queues: 1, retention: 10m}}",
+        "topics: {new: {}, shop-orders: {queues: 1, retention_bytes: 1KiB}}",
+    ] {
+        assert_has(&apply(1, specs).await, "10 messages that no consumer group reads");
+    }
+    assert_eq!(shell.ok("exportSpec").await, before);
+
+    // These limits leave time to read, or are higher than the current one.
+    apply(0, "topics: {shop-orders: {queues: 1, retention: 7d}}").await;
+    shell.ok("updateTopic -t shop-orders --retentionMs 20m").await;
+    apply(0, "topics: {shop-orders: {queues: 1, retention: 30m}}").await;
+
+    let billing = consumer(&cluster, "shop-billing", "shop-orders").await;
+    consume(&billing, 10).await;
+    shell.ok("sendMessage -t shop-orders -p late").await;
+    for specs in ["topics:", "consumer_groups:"] {
+        assert_has(&apply(1, specs).await, "1 messages of shop-orders that shop-billing has not");
+    }
+
+    consume(&billing, 1).await;
+    assert_has(&apply(0, "topics:\nconsumer_groups:").await, "2 deleted");
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_outside_the_queues_are_deleted_or_named() {
+    let cluster = Cluster::of(1).set("limits.invisible_min", "10ms").start().await;
+    let shell = Shell(&cluster);
+    cluster.topic("shop-orders", 1).await;
+    cluster.topic_of("shop-payments", 1, MessageType::Transaction).await;
+    cluster.topic_of("shop-reminders", 1, MessageType::Delay).await;
+
+    let sender = producer(&cluster, "shop-payments").await;
+    let half = Message::new("shop-payments", "pay");
+    let _open = sender.send_transactional(half).await.expect("it is stored");
+    shell.ok("sendMessage -t shop-reminders -p later --delayMs 3600000").await;
+    shell.ok("updateSubGroup -g billing -r 0").await;
+    shell.ok("sendMessage -t shop-orders -p poison").await;
+    let billing = consumer(&cluster, "billing", "shop-orders").await;
+    eventually("it is a dead letter", ELECTION, async || {
+        drop(billing.receive(1, Duration::from_millis(10)).await);
+        let letters = shell.run("exportMessages -g billing").await.1;
+        if letters.contains("poison") { Ok(()) } else { Err(letters) }
+    })
+    .await;
+
+    let file = shell.file("mq.yaml", "topics:");
+    let refusal = shell.exits(1, &format!("apply -f {file} --prune shop- --keepUnread -y")).await;
+    for loss in ["orders has 1 dead letters", "payments has 1 half", "reminders has 1 delayed"] {
+        assert_has(&refusal, loss);
+    }
+
+    for (line, remains) in [
+        ("purgeMessages -t shop-reminders -e now -y", "these stay: 1 delayed messages"),
+        ("deleteTopic -t shop-orders -y", "these stay: 1 dead letters of billing"),
+        ("deleteSubGroup -g billing -y", "these stay: 1 dead letters of billing"),
+    ] {
+        assert_has(&shell.ok(line).await, remains);
+    }
+
+    shell.ok("deleteTopic -t shop-reminders -y").await;
+    let leader = cluster.leader().await.0;
+    eventually("the timer is dropped", CATCH_UP, async || {
+        match leader.metric("raftmq_timers_pending").await {
+            Ok(pending) if pending < 1.0 => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })
+    .await;
+    cluster.finish().await;
+}
