@@ -86,8 +86,21 @@ class Chart(unittest.TestCase):
     def test_a_job_applies_the_specs(self):
         self.assertNotIn("kind: Job", render() + render("--set", "specs=null"))
         rendered = render("--set", "specs.file=topics: [],specs.prune={shop-},specs.secretName=keys,groups.pay.replicas=1")
-        for text in ["kind: Job", "specs.yaml: dG9waWNzOiBbXQ==", "--prune=shop-", 'secretName: "keys"', 'value: "broker-a pay"']:
+        for text in ["specs.yaml: dG9waWNzOiBbXQ==", "--prune=shop-"]:
             self.assertEqual(rendered.count(text), 1, text)
+        for text in ["kind: Job", 'secretName: "keys"', 'value: "broker-a pay"']:
+            self.assertEqual(rendered.count(text), 2, text)
+        self.assertNotIn("--keepUnread", rendered)
+
+    def test_a_rollback_never_prunes(self):
+        for prune in ["", ",specs.prune={shop-}"]:
+            documents = render("--set", f"specs.file=topics: [],specs.keepUnread=true{prune}").split("\n---\n")
+            [rollback] = [text for text in documents if "post-rollback" in text]
+            [upgrade] = [text for text in documents if "post-upgrade" in text]
+            self.assertNotIn("--prune", rollback)
+            self.assertEqual("--prune=shop-" in upgrade, bool(prune))
+            for job in [rollback, upgrade]:
+                self.assertIn("--keepUnread", job)
 
     def test_ip_families_reach_every_service(self):
         self.assertNotIn("ipFamil", render())

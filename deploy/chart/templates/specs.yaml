@@ -13,12 +13,18 @@ kind: ConfigMap
 metadata: {{- include "raftmq.metadata" $object | nindent 2 }}
 binaryData:
   specs.yaml: {{ b64enc $specs.file }}
+{{- $jobs := list (dict "name" "specs" "hooks" "post-install,post-upgrade,post-rollback") }}
+{{- if $specs.prune }}
+{{- /* An older file lacks the topics that were added since, so a rollback must not prune. Helm does not render again for a rollback, so it needs its own Job. */}}
+{{- $jobs = list (dict "name" "specs" "hooks" "post-install,post-upgrade" "prune" $specs.prune) (dict "name" "rollback" "hooks" "post-rollback") }}
+{{- end }}
+{{- range $job := $jobs }}
 ---
 apiVersion: batch/v1
 kind: Job
-metadata: {{- include "raftmq.metadata" $object | nindent 2 }}
+metadata: {{- include "raftmq.metadata" (dict "root" $ "component" $job.name) | nindent 2 }}
   annotations:
-    helm.sh/hook: post-install,post-upgrade,post-rollback
+    helm.sh/hook: {{ $job.hooks }}
     # The last Job stays, because its log has the difference.
     helm.sh/hook-delete-policy: before-hook-creation
 spec:
@@ -29,18 +35,18 @@ spec:
       # Not the servers' name, by which Services and the PodMonitor select.
       labels:
         app.kubernetes.io/name: raftmq-specs
-        app.kubernetes.io/instance: {{ quote .Release.Name }}
+        app.kubernetes.io/instance: {{ quote $.Release.Name }}
     spec:
       restartPolicy: Never
       enableServiceLinks: false
       automountServiceAccountToken: false
       securityContext: {{ toJson $contexts.podSecurityContext }}
-      {{- range $key, $value := pick .Values.namesrv "nodeSelector" "tolerations" "priorityClassName" }}
+      {{- range $key, $value := pick $.Values.namesrv "nodeSelector" "tolerations" "priorityClassName" }}
       {{- if $value }}
       {{ $key }}: {{ toJson $value }}
       {{- end }}
       {{- end }}
-      {{- with .Values.image.pullSecrets }}
+      {{- with $.Values.image.pullSecrets }}
       imagePullSecrets:
         {{- range . }}
         - name: {{ quote . }}
@@ -48,27 +54,30 @@ spec:
       {{- end }}
       containers:
         - name: apply
-          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
-          command: [bash, -c, {{ .Files.Get "apply-specs.sh" | toJson }}, apply-specs]
+          image: "{{ $.Values.image.repository }}:{{ $.Values.image.tag | default $.Chart.AppVersion }}"
+          imagePullPolicy: {{ $.Values.image.pullPolicy }}
+          command: [bash, -c, {{ $.Files.Get "apply-specs.sh" | toJson }}, apply-specs]
           args:
-            - --clusterName={{ .Values.cluster }}
+            - --clusterName={{ $.Values.cluster }}
             - --file=/etc/raftmq/specs/specs.yaml
             {{- if $specs.secretName }}
             - --secretsDir=/etc/raftmq/users
             {{- end }}
-            {{- range $specs.prune }}
+            {{- range $job.prune }}
             - {{ print "--prune=" . | quote }}
+            {{- end }}
+            {{- if $specs.keepUnread }}
+            - --keepUnread
             {{- end }}
             - --yes
           env:
-            - {name: BROKER_GROUPS, value: {{ keys .Values.groups | sortAlpha | join " " | quote }}}
-            - {name: NAMESRV_ADDR, value: {{ include "raftmq.nameServers" . | quote }}}
+            - {name: BROKER_GROUPS, value: {{ keys $.Values.groups | sortAlpha | join " " | quote }}}
+            - {name: NAMESRV_ADDR, value: {{ include "raftmq.nameServers" $ | quote }}}
             - {name: RAFTMQ_CREDENTIALS_FILE, value: /etc/raftmq/security/admin.yml}
             - {name: RAFTMQ_TLS_CA_FILE, value: /etc/raftmq/security/ca.pem}
             - {name: RAFTMQ_TLS_CERTIFICATE_FILE, value: /etc/raftmq/security/node.pem}
             - {name: RAFTMQ_TLS_KEY_FILE, value: /etc/raftmq/security/node.key}
-          resources: {{ toJson .Values.namesrv.resources }}
+          resources: {{ toJson $.Values.namesrv.resources }}
           securityContext: {{ toJson $contexts.containerSecurityContext }}
           volumeMounts:
             - {name: security, mountPath: /etc/raftmq/security, readOnly: true}
@@ -77,11 +86,12 @@ spec:
             - {name: users, mountPath: /etc/raftmq/users, readOnly: true}
             {{- end }}
       volumes:
-        {{- include "raftmq.securityVolume" (dict "root" . "files" (list "ca.pem" "node.pem" "node.key" "admin.yml")) | nindent 8 }}
+        {{- include "raftmq.securityVolume" (dict "root" $ "files" (list "ca.pem" "node.pem" "node.key" "admin.yml")) | nindent 8 }}
         - name: specs
-          configMap: {name: {{ .Release.Name }}-specs}
+          configMap: {name: {{ $.Release.Name }}-specs}
         {{- with $specs.secretName }}
         - name: users
           secret: {secretName: {{ quote . }}, defaultMode: 0440}
         {{- end }}
+{{- end }}
 {{- end }}
