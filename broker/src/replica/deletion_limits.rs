@@ -156,7 +156,8 @@ impl Replica {
                 continue;
             }
             let Some(known) = group.limits.get(key) else {
-                is_complete = false;
+                // Voters of 0.1.3 lack this one, and their broker group has no rollouts.
+                is_complete &= *limit == DeletionLimit::RolloutGrace;
                 continue;
             };
             *value = known.value;

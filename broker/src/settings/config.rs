@@ -159,6 +159,8 @@ gateway::declare_settings! {
         invisible_min: Duration = proto::limits::INVISIBLE_MIN,
             "Minimum invisible duration of a gRPC receive call; at most 1 minute.";
         clients: usize = 100_000, "Clients that can be registered with the leader.";
+        rollout_grace: Duration = "5m" => parse_duration,
+            "Time without a member after which a consumer group's newest filter counts as rolled back.\nThe messages that only it wants are then skipped.";
     }
     // RocketMQ's defaults, except for `max_age`, which it does not have.
     transaction: TransactionConfig {
@@ -267,6 +269,7 @@ pub(super) const LIVE: &[&str] = &[
     "log.retention_grace",
     "limits.timers_per_second",
     "limits.invisible_min",
+    "limits.rollout_grace",
     "transaction.timeout",
     "transaction.check_interval",
     "transaction.check_max",

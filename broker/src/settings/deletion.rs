@@ -81,6 +81,7 @@ limits! { |config|
         millis(config.transaction.check_interval);
     CheckMax: "transaction.check_max", Number, High => config.transaction.check_max.into();
     MaxAge: "transaction.max_age", Milliseconds, High => millis(config.transaction.max_age);
+    RolloutGrace: "limits.rollout_grace", Milliseconds, High => millis(config.limits.rollout_grace);
     /// It deletes restore points, and the tiered objects that they need.
     BackupKeep: "backup.keep", Milliseconds, High => millis(config.backup.keep);
     /// This and the next decide which topics are offloaded instead of evicted.

@@ -53,6 +53,7 @@ impl Config {
         let mut settings = vec![
             ("backup.keep", duration(self.backup.keep)),
             ("backup.url", url(self.backup.url.as_ref())),
+            ("limits.rollout_grace", duration(self.limits.rollout_grace)),
             ("log.retention_grace", duration(self.log.retention_grace)),
             ("log.retention_paused", self.log.retention_paused.to_string()),
             ("raft.auto_replace", self.raft.auto_replace.to_string()),

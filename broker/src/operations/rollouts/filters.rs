@@ -13,6 +13,7 @@ use crate::machine::base::level;
 use crate::machine::rollouts::PutFilters;
 use crate::machine::{Command, State};
 use crate::replica::{Error, SubscriptionKey};
+use crate::settings::deletion::DeletionLimit;
 
 /// A filter that a newer one has replaced is retired after this long without a member. A classic
 /// member that has reconnected is unknown until its next heartbeat, for up to 30 s.
@@ -127,7 +128,7 @@ impl RolloutOps {
         let is_paused = present.is_empty() && self.view.consumer_group(&key.group).is_some();
         let present: Vec<Filter> = present.iter().cloned().map(recordable).collect();
         let newest_present = recorded.iter().rposition(|filter| present.contains(filter));
-        let full_grace = Duration::from_secs(300);
+        let full_grace = self.replica.limits().duration(DeletionLimit::RolloutGrace);
 
         let mut all_absences = self.absences();
         let absences = all_absences.entry(key.clone()).or_default();

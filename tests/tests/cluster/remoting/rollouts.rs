@@ -144,7 +144,7 @@ async fn a_wider_classic_filter_gets_its_messages_through_a_leader_change() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restart_of_the_new_version_loses_nothing_and_a_rollback_leaves_nothing() {
-    let cluster = Cluster::of(1).set("log.retention_grace", "0s").start().await;
+    let cluster = Cluster::of(1).start().await;
     let mut producer = connect(&cluster, 1).await;
     let mut old = Member::join(&cluster, "old", "a").await;
     Member::join(&cluster, "new", "a || b").await.leave().await;
