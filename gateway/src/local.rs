@@ -12,7 +12,7 @@ use futures::Stream;
 use proto::{
     BrokerName, ClientId, ConsumerGroup, Queue, QueueOffset, SendMessageRequest, Topic, admin,
     classic,
-    hop_rpc::{RoundResult, SendBatch},
+    hop_rpc::{Reader, RoundResult, SendBatch},
     remoting::PlainMessage,
     session::GroupSettings,
     v2,
@@ -190,6 +190,17 @@ pub trait Local: Send + Sync + 'static {
         Err(NOT_LEADER)
     }
 
+    /// Like [`Self::classic`], for a pull, a commit or an offset lookup of this reader.
+    #[doc(hidden)]
+    async fn classic_as_reader(
+        &self,
+        caller: &Caller,
+        request: classic::Request,
+        _reader: Reader,
+    ) -> Result<classic::Response, LeaderError> {
+        self.classic(caller, request).await
+    }
+
     /// Whether this node leads, so that [`Self::store_round`] takes the rounds of its own clients.
     #[doc(hidden)]
     fn stores_rounds(&self) -> bool {
@@ -250,7 +261,7 @@ pub trait Local: Send + Sync + 'static {
         false
     }
 
-    /// The id of the topic that has this name on this replica, as its tickets and pulls report it.
+    /// The id of the topic that has this name on this replica, as its tickets report it.
     /// A topic from before feature level 9 has only the low bits of its id there.
     fn topic_id(&self, _topic: &Topic) -> Option<u32> {
         None

@@ -10,7 +10,7 @@ use proto::admin::{
     ListGroupOptionsRequest, ListGroupOptionsResponse, ListQueueConfigsRequest,
     ListQueueConfigsResponse,
 };
-use proto::hop_rpc::{RoundResult, SendBatch};
+use proto::hop_rpc::{Reader, RoundResult, SendBatch};
 use proto::session::GroupSettings;
 use proto::v2::{
     AckMessageRequest, AckMessageResponse, ChangeInvisibleDurationRequest,
@@ -212,7 +212,23 @@ impl Local for BrokerAdapter {
         caller: &Caller,
         request: classic::Request,
     ) -> Result<classic::Response, LeaderError> {
-        self.run_classic(caller, request).await
+        self.run_classic(caller, request, Reader::default()).await
+    }
+
+    async fn classic_as_reader(
+        &self,
+        caller: &Caller,
+        request: classic::Request,
+        reader: Reader,
+    ) -> Result<classic::Response, LeaderError> {
+        // A poll of this node's own client has its share already.
+        let _share = match caller.hop.then(|| self.poll_share(caller, &request)).transpose() {
+            Ok(share) => share,
+            Err(status) => {
+                return Ok(classic::Response { status: Some(status), ..Default::default() });
+            }
+        };
+        self.run_classic(caller, request, reader).await
     }
 
     fn stores_rounds(&self) -> bool {
@@ -241,11 +257,10 @@ impl Local for BrokerAdapter {
     }
 
     fn defer_commit(&self, request: &ClassicPull, offset: QueueOffset) -> bool {
-        self.broker.offsets.defer_commit(&request.group, &request.queue, offset)
+        self.broker.offsets.defer_commit(&request.group, &request.queue, offset, &request.reader)
     }
 
     fn topic_id(&self, topic: &Topic) -> Option<u32> {
-        // The gateway compares it with the ids that pulls report.
         self.broker.view().read(|state| state.topic_id_in_tickets(topic))
     }
 

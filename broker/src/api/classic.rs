@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use gateway::capacity::PollKind;
+use gateway::capacity::{PollKind, PollShare};
 use gateway::local::pull::ClassicPull;
 use gateway::status::{Refusal, refusal};
 use gateway::{Caller, LeaderError};
@@ -13,12 +13,14 @@ use proto::classic::query::By;
 use proto::classic::request::Operation;
 use proto::classic::{self, Request, Response};
 use proto::hop::CARRIED_COMMIT;
-use proto::{ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic, TransactionId};
+use proto::hop_rpc::Reader;
+use proto::{ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic, TransactionId, v2};
 
 use super::classic_sends::{parse_queue as queue, store_batch};
 use super::{adapter::BrokerAdapter, status};
 use crate::machine::{CommitOffset, QueueLocks, Verdict};
 use crate::monitoring::{REMOTING, Rpc};
+use crate::operations::offsets::Doubt;
 use crate::operations::{Broker, MessageQuery, Query, pulling_time};
 use crate::replica::Error;
 
@@ -29,15 +31,8 @@ impl Operations for BrokerAdapter {
         request: tonic::Request<Request>,
     ) -> Result<tonic::Response<Response>, tonic::Status> {
         let caller = Caller::of(&request);
-        let admit =
-            |kind| self.broker.replica.capacity.poll_shares().admit(kind, caller.access.as_ref());
-        let share = match request.get_ref().operation {
-            Some(Operation::Pull(_)) => admit(PollKind::Pull),
-            Some(Operation::Pop(_)) => admit(PollKind::Receive),
-            Some(_) | None => Ok(None),
-        };
-        let response = match share {
-            Ok(_share) => self.run_classic(&caller, request.into_inner()).await,
+        let response = match self.poll_share(&caller, request.get_ref()) {
+            Ok(_share) => self.run_classic(&caller, request.into_inner(), Reader::default()).await,
             Err(status) => Ok(Response { status: Some(status), ..Response::default() }),
         };
         response.map(tonic::Response::new).map_err(|leader_error| refusal(&leader_error))
@@ -45,10 +40,25 @@ impl Operations for BrokerAdapter {
 }
 
 impl BrokerAdapter {
+    /// Counts a forwarded long poll against its user's share.
+    pub(super) fn poll_share(
+        &self,
+        caller: &Caller,
+        request: &Request,
+    ) -> Result<Option<Box<PollShare>>, v2::Status> {
+        let kind = match request.operation {
+            Some(Operation::Pull(_)) => PollKind::Pull,
+            Some(Operation::Pop(_)) => PollKind::Receive,
+            Some(_) | None => return Ok(None),
+        };
+        self.broker.replica.capacity.poll_shares().admit(kind, caller.access.as_ref())
+    }
+
     pub(super) async fn run_classic(
         &self,
         caller: &Caller,
         request: Request,
+        reader: Reader,
     ) -> Result<Response, LeaderError> {
         let start = Instant::now();
         let rpc = match request.operation {
@@ -74,9 +84,10 @@ impl BrokerAdapter {
                 let status = Some(Refusal::from(denial).to_payload());
                 return Ok(Response { status, ..Response::default() });
             }
-            result = run(&self.broker, request, caller.deadline) => result,
+            result = run(&self.broker, request, reader, caller.deadline) => result,
         };
         let response = match result {
+            Ok(refusal) if refusal.status.is_some() => Ok(refusal),
             Ok(response) => Ok(Response { status: Some(status::ok()), ..response }),
             Err(failure) => status::for_client(&failure)
                 .map(|status| Response { status: Some(status), ..Response::default() }),
@@ -90,7 +101,12 @@ impl BrokerAdapter {
     }
 }
 
-async fn run(broker: &Arc<Broker>, request: Request, deadline: Instant) -> Result<Response, Error> {
+async fn run(
+    broker: &Arc<Broker>,
+    request: Request,
+    reader: Reader,
+    deadline: Instant,
+) -> Result<Response, Error> {
     broker.replica.serves_classic().await?;
     let mut response = Response::default();
     let physical = |wire: Option<&classic::Queue>| broker.catalog.physical_queue(queue(wire)?);
@@ -102,7 +118,9 @@ async fn run(broker: &Arc<Broker>, request: Request, deadline: Instant) -> Resul
         Operation::Pull(pull) => {
             let left = deadline.saturating_duration_since(Instant::now());
             let wait = pulling_time(Some(Duration::from_millis(pull.wait_ms)), left);
-            return broker.pull.classic_pull(&ClassicPull::from_wire(pull, wait, deadline)?).await;
+            let mut pull = ClassicPull::from_wire(pull, wait, deadline)?;
+            pull.reader = reader;
+            return broker.pull.classic_pull(&pull).await;
         }
         Operation::Pop(pop) => {
             response.messages = broker.delivery.classic_pop(pop, deadline).await?;
@@ -137,6 +155,9 @@ async fn run(broker: &Arc<Broker>, request: Request, deadline: Instant) -> Resul
                 .offsets
                 .classic_offset(&group, &queue, query.zero_if_young, deadline)
                 .await?;
+            if let Some(offset) = offset {
+                broker.offsets.note_lookup(&reader, &queue, offset);
+            }
             response.offset = offset.map(|offset| offset.0);
         }
         Operation::Commit(request) => {
@@ -144,18 +165,23 @@ async fn run(broker: &Arc<Broker>, request: Request, deadline: Instant) -> Resul
             let group = request.group.parse()?;
             let offset = QueueOffset(request.offset);
             if request.rewind == CARRIED_COMMIT
-                && broker.offsets.defer_commit(&group, &named, offset)
+                && broker.offsets.defer_commit(&group, &named, offset, &reader)
             {
                 return Ok(response);
             }
             let Queue { topic, id } = broker.catalog.physical_queue(named)?;
             let commit = CommitOffset { group, topic, queue: id, offset };
+            if let Some(doubt) = broker.offsets.check_commit(&commit, &reader)? {
+                return Ok(refused_commit(doubt));
+            }
             return broker.offsets.classic_commit(commit, request.rewind(), deadline).await;
         }
         Operation::Bounds(bounds) => {
             let queue = physical(bounds.queue.as_ref())?;
             let time = bounds.time_ms.map(Timestamp);
-            return broker.offsets.bounds(&queue, time, deadline).await;
+            response = broker.offsets.bounds(&queue, time, deadline).await?;
+            let found = QueueOffset(response.offset.unwrap_or(response.max_offset));
+            broker.offsets.note_lookup(&reader, &queue, found);
         }
         Operation::Locate(classic::Locate { ticket, topic, message_id }) => {
             let topic = (!topic.is_empty()).then(|| topic.parse::<Topic>()).transpose()?;
@@ -237,6 +263,14 @@ async fn run(broker: &Arc<Broker>, request: Request, deadline: Instant) -> Resul
         Operation::GroupsOf(topic) => response.groups = groups_of(broker, &topic.parse()?),
     }
     Ok(response)
+}
+
+fn refused_commit(doubt: Doubt) -> Response {
+    let offset = match doubt {
+        Doubt::OtherHistory { resume_at } => Some(resume_at.0),
+        Doubt::UnknownClient | Doubt::Unread => None,
+    };
+    Response { status: Some(status::doubted(doubt)), offset, ..Response::default() }
 }
 
 /// The consumer groups that have offsets in a topic, or a member that subscribes to it.

@@ -7,6 +7,7 @@ use proto::{InvalidMessage, NameKind};
 use tracing::error;
 
 use crate::machine::{LiteRejection, Rejection};
+use crate::operations::offsets::Doubt;
 use crate::operations::pull::scan;
 use crate::replica::{Error, ErrorOutcome, LiteError};
 
@@ -66,6 +67,11 @@ pub fn no_new_message() -> v2::Status {
 
 /// The status of a pull from an illegal offset.
 pub fn misplaced(why: scan::InvalidPullOffset) -> v2::Status {
+    v2::Status { code: Code::IllegalOffset.into(), message: why.to_string() }
+}
+
+/// The status of a commit that may be from another history.
+pub(crate) fn doubted(why: Doubt) -> v2::Status {
     v2::Status { code: Code::IllegalOffset.into(), message: why.to_string() }
 }
 

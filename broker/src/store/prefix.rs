@@ -42,6 +42,9 @@ prefixes! {
     HALF_KEY = 0x22, "half-key";
     RESET = 0x28, "reset";
     QUEUE_LOCK = 0x29, "queue-lock";
+    DELETION_FORK = 0x2a, "deletion-fork";
+    RESTORE_FORK = 0x2b, "restore-fork";
+    ADMISSION = 0x2c, "admission";
     TOPIC_METADATA = 0x30, "topic-standing";
     GROUP_METADATA = 0x31, "group-standing";
     NEXT_IDS = 0x32, "next-ids";

@@ -16,6 +16,8 @@ pub(super) struct QueueState {
     committed: Option<i64>,
     /// [`Positions::seeks`] at this queue's last seek. Responses to earlier pulls are discarded.
     pub(super) seeks: u64,
+    /// The application has chosen `next`, and the server has not been told.
+    pub(super) is_unannounced: bool,
 }
 
 /// The queues of one consumer, read round-robin.
@@ -48,6 +50,7 @@ impl Positions {
                 delivered: None,
                 committed: None,
                 seeks: self.seeks,
+                is_unannounced: false,
             });
             state.routed = routed.clone();
             state.filter = filter.clone();
@@ -118,10 +121,17 @@ impl Positions {
         let Some(state) = self.queues.get_mut(queue) else { return false };
         state.next = offset;
         state.delivered = offset;
+        state.is_unannounced = offset.is_some();
         state.committed = None;
         self.seeks += 1;
         state.seeks = self.seeks;
         true
+    }
+
+    pub(super) fn set_announced(&mut self, queue: &MessageQueue) {
+        if let Some(state) = self.queues.get_mut(queue) {
+            state.is_unannounced = false;
+        }
     }
 
     /// Moves to the offset that the server gave for an out-of-range pull, and discards uncommitted

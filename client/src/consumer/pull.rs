@@ -404,7 +404,10 @@ impl Inner {
                     tracing::error!(%error, queue = %routed.queue, "failed to save an offset");
                     Error::Application { what: "the offset store" }
                 }),
-                None => offsets::update(client, group, &routed, offset).await,
+                None => {
+                    self.reader.announce_seek(&routed).await;
+                    offsets::update(client, group, &routed, offset).await
+                }
             };
             match done {
                 Ok(()) => self.reader.positions().committed(&routed.queue, offset),

@@ -53,9 +53,16 @@ impl Reader {
     pub(super) async fn pull(&self, state: &QueueState) -> Result<PullResult, Error> {
         let QueueState { routed, filter, next, seeks, .. } = state;
         let offset = match next {
-            Some(next) => *next,
+            Some(next) => {
+                self.announce_seek(routed).await;
+                *next
+            }
             None => {
                 let offset = match self.committed(routed).await? {
+                    Some(stored) if self.broadcast.is_some() => {
+                        self.announce_choice(routed).await;
+                        stored
+                    }
                     Some(offset) => offset,
                     None => offsets::query(&self.client, routed, self.initial_offset).await?,
                 };
@@ -65,6 +72,25 @@ impl Reader {
         };
         let pull = |address| self.pull_at(routed, filter, offset, address);
         self.client.with_failover(self.client.addresses_for(routed), pull).await
+    }
+
+    /// Announces the last seek in a queue, unless that was done.
+    pub(super) async fn announce_seek(&self, routed: &RoutedQueue) {
+        let is_due = self.positions().get(&routed.queue).is_some_and(|state| state.is_unannounced);
+        if is_due {
+            self.announce_choice(routed).await;
+            self.positions().set_announced(&routed.queue);
+        }
+    }
+
+    /// In a re-created or restored queue, the server accepts an offset that it did not give out only
+    /// after a lookup. If the lookup fails, the consumer is at worst sent back.
+    async fn announce_choice(&self, routed: &RoutedQueue) {
+        if let Err(error) =
+            Box::pin(offsets::query(&self.client, routed, InitialOffset::First)).await
+        {
+            tracing::debug!(%error, queue = %routed.queue, "failed to announce a seek");
+        }
     }
 
     async fn pull_at(

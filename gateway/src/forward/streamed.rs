@@ -9,7 +9,8 @@ use proto::{
     clock::millis,
     forward::{self, forward_client::ForwardClient, result::Outcome},
     hop_rpc::{
-        Call, CallResult, Calls, Round, RoundResult, classic_calls_client::ClassicCallsClient,
+        Call, CallResult, Calls, ReaderRequest, Round, RoundResult,
+        classic_calls_client::ClassicCallsClient,
     },
     limits::GRPC_BYTES,
     v2::SendMessageResponse,
@@ -61,13 +62,14 @@ impl Streamed for Sends {
 pub(super) struct ClassicCalls;
 
 impl Streamed for ClassicCalls {
-    type Request = classic::Request;
+    type Request = ReaderRequest;
     type Call = Call;
     type Response = classic::Response;
 
     fn call(caller: &Caller, group: &BrokerName, request: &Self::Request) -> Option<Call> {
         let mut call = Call::default();
-        call.request = Some(request.clone());
+        call.request.clone_from(&request.request);
+        call.reader = request.reader;
         call.timeout_ms = millis(caller.remaining(Instant::now()));
         call.broker_name = group.to_string();
         call.grant = grant(caller);

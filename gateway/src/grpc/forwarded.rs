@@ -14,7 +14,7 @@ use proto::{
     forward::{self, Results, Sends, forward_server::Forward, result::Outcome},
     hop,
     hop_rpc::{
-        Call, CallResult, CallResults, Calls, Round, RoundResult,
+        Call, CallResult, CallResults, Calls, ReaderRequest, Round, RoundResult,
         classic_calls_server::ClassicCalls,
     },
     users::Grant,
@@ -56,6 +56,18 @@ impl ClassicCalls for AccessPoint {
             Ok(frame)
         });
         Ok(Response::new(frames.boxed()))
+    }
+
+    async fn call_as_reader(
+        &self,
+        request: Request<ReaderRequest>,
+    ) -> Result<Response<proto::classic::Response>, Status> {
+        let caller = Caller { hop: true, ..Caller::of(&request) };
+        let ReaderRequest { request, reader, .. } = request.into_inner();
+        let reader = reader.unwrap_or_default();
+
+        let response = self.local().classic_as_reader(&caller, request.unwrap_or_default(), reader);
+        response.await.map(Response::new).map_err(|error| status::refusal(&error))
     }
 
     async fn rounds(
@@ -130,10 +142,12 @@ async fn send(gateway: AccessPoint, mut node: Caller, send: forward::Send) -> fo
 }
 
 async fn classic(gateway: AccessPoint, node: Caller, call: Call) -> CallResult {
-    let Call { id, request, timeout_ms, broker_name, grant, .. } = call;
+    let Call { id, request, timeout_ms, broker_name, grant, reader, .. } = call;
+    let reader = reader.unwrap_or_default();
     let response = async {
         let caller = gateway.caller_behind(node, &broker_name, timeout_ms, grant)?;
-        let response = gateway.local().classic(&caller, request.unwrap_or_default());
+        let response =
+            gateway.local().classic_as_reader(&caller, request.unwrap_or_default(), reader);
         response.await.map_err(|error| status::refusal(&error))
     };
     let response = response.await;

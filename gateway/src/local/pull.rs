@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use proto::{
     ClientId, ConsumerGroup, InvalidName, Queue, QueueId, QueueOffset, classic, clock::millis,
-    v2::FilterExpression,
+    hop_rpc::Reader, v2::FilterExpression,
 };
 
 /// A validated [`classic::Pull`], which documents the fields.
@@ -27,9 +27,11 @@ pub struct ClassicPull {
     pub checks_tags: bool,
     /// The leader has just given the client this offset, which an outdated state could misread.
     pub is_repositioned: bool,
-    /// [`PulledRecords::topic_id`] of the response that ended at this offset.
+    /// Unused: brokers find an offset of a deleted topic by its reader.
     pub topic_id: Option<u32>,
     pub client: Option<ClientId>,
+    #[doc(hidden)]
+    pub reader: Reader,
     pub wait_until: Instant,
     pub deadline: Instant,
 }
@@ -57,6 +59,7 @@ impl ClassicPull {
             is_repositioned: false,
             topic_id: None,
             client: wire.client_id.parse().ok(),
+            reader: Reader::default(),
             wait_until: Instant::now() + wait,
             deadline,
         })
@@ -95,7 +98,7 @@ pub struct PulledRecords {
     pub records: Bytes,
     /// The node id of a follower that should serve the next pull.
     pub follower: Option<u64>,
-    /// As in tickets. It tells the topic from an earlier one with the same name.
+    /// Unused, like [`ClassicPull::topic_id`].
     pub topic_id: Option<u32>,
 }
 

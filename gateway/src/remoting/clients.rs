@@ -29,7 +29,7 @@ use crate::{Caller, auth::Access, capacity::shares::Shares, status::remoting::Re
 /// A client times out after this long without a heartbeat, as in RocketMQ.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(120);
 /// Clients send a heartbeat every 30 s.
-const NEXT_HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(35);
+pub(super) const NEXT_HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(35);
 /// How long a heartbeat waits until it is announced to its leaders.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
 /// At most one refused heartbeat is logged in this interval.

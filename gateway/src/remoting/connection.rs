@@ -18,7 +18,10 @@ use tokio::{
     time::timeout,
 };
 
-use super::cursor::{Cursor, CursorKey};
+use super::{
+    cursor::{Cursor, CursorKey},
+    identity::Identity,
+};
 use crate::{
     capacity::account::{Account, Charge},
     status::remoting::Rejection,
@@ -75,6 +78,7 @@ pub(super) struct Connection {
     pub(super) peer: SocketAddr,
     pub(super) local: SocketAddr,
     pub(super) listener: usize,
+    pub(super) identity: Identity,
     pub(super) is_java: AtomicBool,
     pub(super) follows_go_away: AtomicBool,
     /// There was a send since the last heartbeat.
@@ -132,6 +136,7 @@ impl Connection {
             peer,
             local,
             listener,
+            identity: Identity::new(),
             is_java: AtomicBool::new(false),
             follows_go_away: AtomicBool::new(false),
             has_sent: AtomicBool::new(false),

@@ -1,11 +1,11 @@
 //! The record that a connection keeps of a queue between requests. It gives a pull or a commit the
-//! context that the protocol leaves out, such as the topic that an offset belongs to.
+//! context that the protocol leaves out, such as the offset that the client was just sent to.
 
 use std::time::{Duration, Instant};
 
-use proto::{BrokerName, ConsumerGroup, Queue};
+use proto::{BrokerName, ConsumerGroup, Queue, classic::Response};
 
-use crate::local::pull::{ClassicPull, PulledRecords};
+use crate::local::pull::ClassicPull;
 
 /// At most one piggybacked commit per queue is sent in this interval. Clients send their latest
 /// offset every 5 s, and when they release the queue.
@@ -32,12 +32,13 @@ impl CursorKey {
 #[derive(Debug, Default)]
 pub(super) struct Cursor {
     has_pulled: bool,
-    /// Where the next pull should start, if its topic is known.
-    position: Option<Position>,
+    /// Set from a pull that was sent back, until the client has pulled that far again.
+    replay: Option<Replay>,
     /// The connection's filter epoch at the last pull.
     filter_epoch: u32,
-    origin: Origin,
-    /// Commits for a deleted topic since the last pull.
+    /// The offset that the client was told to continue at since its last pull.
+    told: Option<u64>,
+    /// Commits of another history's offsets since the last pull.
     stale_commits: u8,
     /// The last commit that was piggybacked on a pull.
     last_commit: Option<(u64, Instant)>,
@@ -46,29 +47,17 @@ pub(super) struct Cursor {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Position {
-    offset: u64,
-    topic_id: u32,
-}
-
-/// Where the client's offsets come from.
-#[derive(Debug, Default, Clone, Copy)]
-pub(super) struct Origin {
-    /// The topic that they belong to. A new topic of the same name replaces it only once the client
-    /// has pulled from a valid offset there.
-    pub(super) topic_id: Option<u32>,
-    /// The version of the topic's route at which a leader last confirmed `topic_id`.
-    pub(super) confirmed_route: Option<u64>,
-    /// The offset that the client was told to continue at since its last pull.
-    pub(super) told: Option<u64>,
+struct Replay {
+    /// The offset of the next pull.
+    next: u64,
+    /// The offset that the client was sent back from.
+    end: u64,
 }
 
 /// The context that a new pull takes from the earlier requests for its queue.
 pub(super) struct PullContext {
     /// See [`ClassicPull::is_repositioned`].
     pub(super) is_repositioned: bool,
-    /// See [`ClassicPull::topic_id`].
-    pub(super) topic_id: Option<u32>,
     pub(super) last_filter_epoch: u32,
 }
 
@@ -83,37 +72,32 @@ impl Cursor {
         self.stale_commits = 0;
         self.stored.take_if(|stored| commit.is_some_and(|commit| commit != *stored));
         PullContext {
-            is_repositioned: self.origin.told.take() == Some(offset),
-            topic_id: self.position.filter(|at| at.offset == offset).map(|at| at.topic_id),
+            is_repositioned: self.told.take() == Some(offset),
             last_filter_epoch: std::mem::replace(&mut self.filter_epoch, filter_epoch),
         }
     }
 
-    /// Records that a pull waits at `offset` of this topic. It may never get a result.
-    pub(super) fn note_wait(&mut self, offset: u64, topic_id: u32) {
-        self.position = Some(Position { offset, topic_id });
-        self.origin.topic_id.get_or_insert(topic_id);
-    }
-
-    /// Records the result of a pull's read.
-    pub(super) fn end_pull(&mut self, pulled: &PulledRecords) {
-        let next = pulled.response.offset;
+    /// Records the result of a pull from `offset`.
+    pub(super) fn end_pull(&mut self, offset: u64, response: &Response) {
         self.has_pulled = true;
-        self.position =
-            next.zip(pulled.topic_id).map(|(offset, topic_id)| Position { offset, topic_id });
-        if pulled.response.moved {
-            self.origin.told = next;
-        } else if pulled.topic_id.is_some() && pulled.topic_id != self.origin.topic_id {
-            self.origin.topic_id = pulled.topic_id;
-            self.origin.confirmed_route = None;
+        let Some(next) = response.offset else { return };
+
+        let mut end = self.replay.map_or(0, |replay| replay.end);
+        if response.moved {
+            self.told = Some(next);
+            end = end.max(offset);
         }
+        self.replay = (next < end).then_some(Replay { next, end });
     }
 
-    /// Records that the result of the last read was dropped, so the client stays at `offset`.
-    pub(super) fn rewind(&mut self, offset: u64) {
-        if let Some(position) = &mut self.position {
-            position.offset = offset;
-        }
+    /// Whether the client can have this offset only from before it was sent back. A lite pull
+    /// consumer keeps committing such an offset until its application polls again.
+    pub(super) fn is_unread(&self, offset: u64) -> bool {
+        self.replay.is_some_and(|replay| replay.next < offset && offset <= replay.end)
+    }
+
+    pub(super) fn was_told(&self, offset: u64) -> bool {
+        self.told == Some(offset)
     }
 
     pub(super) fn has_pulled(&self) -> bool {
@@ -133,7 +117,7 @@ impl Cursor {
 
     /// Records the response to an offset query. The client will pull from there.
     pub(super) fn note_query(&mut self, offset: u64) {
-        self.origin.told = Some(offset);
+        self.told = Some(offset);
         self.stored = Some(offset);
     }
 
@@ -151,22 +135,13 @@ impl Cursor {
         self.stored == Some(offset)
     }
 
-    pub(super) fn origin(&self) -> Origin {
-        self.origin
-    }
-
-    /// Records that a leader still had the origin's topic at this version of the route.
-    pub(super) fn confirm_origin(&mut self, route_version: Option<u64>) {
-        self.origin.confirmed_route = route_version;
-    }
-
-    /// Counts a commit for a deleted topic. True if the client has stopped pulling, so that the
-    /// caller must send it to offset 0.
-    pub(super) fn note_stale_commit(&mut self) -> bool {
+    /// Counts a commit of another history's offset. True if the client has stopped pulling, so that
+    /// the caller must send it to `resume_at`.
+    pub(super) fn note_stale_commit(&mut self, resume_at: u64) -> bool {
         self.stale_commits = self.stale_commits.saturating_add(1);
-        let is_stuck = self.stale_commits == COMMITS_UNTIL_STUCK && self.origin.told.is_none();
+        let is_stuck = self.stale_commits == COMMITS_UNTIL_STUCK && self.told.is_none();
         if is_stuck {
-            self.origin.told = Some(0);
+            self.told = Some(resume_at);
         }
         is_stuck
     }

@@ -5,12 +5,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures::future::BoxFuture;
+use futures::{FutureExt, future::BoxFuture};
 use proto::{
     BrokerName, ConsumerGroup, Topic,
     admin::{ListGroupOptionsRequest, QueueConfig},
     classic::{Request, Response, request::Operation},
-    hop_rpc::{Round, RoundResult},
+    hop_rpc::{Reader, ReaderRequest, Round, RoundResult},
     remoting,
 };
 use tonic::metadata::MetadataMap;
@@ -137,7 +137,18 @@ impl Leaders {
         group: &'a BrokerName,
         operation: Operation,
     ) -> BoxFuture<'a, Result<Response, Rejection>> {
-        Box::pin(self.forward(caller, group, operation))
+        Box::pin(self.forward(caller, group, operation, None).map(checked))
+    }
+
+    /// Like [`Self::call`], for a pull, a commit or an offset lookup. The result must be [`checked`].
+    pub(super) fn call_as_reader<'a>(
+        &'a self,
+        caller: &'a Caller,
+        group: &'a BrokerName,
+        operation: Operation,
+        reader: Reader,
+    ) -> BoxFuture<'a, Result<Response, Rejection>> {
+        Box::pin(self.forward(caller, group, operation, Some(reader)))
     }
 
     /// Sends a round to the node that is known to lead, without waiting for an election. It was
@@ -167,6 +178,7 @@ impl Leaders {
         caller: &Caller,
         group: &BrokerName,
         operation: Operation,
+        reader: Option<Reader>,
     ) -> Result<Response, Rejection> {
         let bulk = matches!(
             operation,
@@ -184,12 +196,21 @@ impl Leaders {
             can_reroute: false,
         };
         let forwarder = &self.0.inner.forwarder;
-        let request = Request { operation: Some(operation) };
-        let mut response = match bulk {
-            true => forwarder.call::<Classic<true>>(&context, request).await?,
-            false => forwarder.call::<Classic<false>>(&context, request).await?,
-        };
-        Rejection::check(response.status.take())?;
-        Ok(response)
+        let mut request = ReaderRequest::default();
+        request.request = Some(Request { operation: Some(operation) });
+        request.reader = reader;
+
+        if bulk {
+            Ok(forwarder.call::<Classic<true>>(&context, request).await?)
+        } else {
+            Ok(forwarder.call::<Classic<false>>(&context, request).await?)
+        }
     }
+}
+
+/// Turns a response whose status is not OK into its rejection.
+pub(super) fn checked(result: Result<Response, Rejection>) -> Result<Response, Rejection> {
+    let mut response = result?;
+    Rejection::check(response.status.take())?;
+    Ok(response)
 }

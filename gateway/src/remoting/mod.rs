@@ -24,6 +24,7 @@ mod connection;
 mod cursor;
 mod dispatch;
 mod field;
+mod identity;
 pub(crate) mod latency;
 mod leaders;
 mod links;

@@ -2,13 +2,18 @@
 
 use gateway::{Caller, LeaderError};
 use proto::v2::{
-    GetOffsetRequest, GetOffsetResponse, MessageQueue, QueryOffsetPolicy, QueryOffsetRequest,
-    QueryOffsetResponse, UpdateOffsetRequest, UpdateOffsetResponse,
+    GetOffsetRequest, GetOffsetResponse, Language, MessageQueue, QueryOffsetPolicy,
+    QueryOffsetRequest, QueryOffsetResponse, UpdateOffsetRequest, UpdateOffsetResponse,
 };
-use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
+use proto::{
+    ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic, hop_rpc::Reader, tag_hash,
+};
 
 use crate::api::adapter::BrokerAdapter;
 use crate::{api::status, machine::CommitOffset, operations::OffsetSpec, replica::Error};
+
+/// These releases of our SDK continue at a stored offset without a lookup.
+const SDKS_WITHOUT_LOOKUPS: [&str; 4] = ["5.9.0", "5.9.1", "5.9.2", "5.9.3"];
 
 impl BrokerAdapter {
     pub(crate) async fn update(
@@ -20,7 +25,7 @@ impl BrokerAdapter {
             let group = ConsumerGroup::from_resource(request.group.as_ref())?;
             let (topic, queue) = queue(request.message_queue.as_ref())?;
             let commit = CommitOffset { group, topic, queue, offset: offset(request.offset)? };
-            self.broker.offsets.commit_offset(commit, caller.deadline).await
+            self.broker.offsets.commit_as_reader(commit, &reader(caller), caller.deadline).await
         };
         let status = match outcome.await {
             Ok(_committed) => status::ok(),
@@ -51,11 +56,25 @@ impl BrokerAdapter {
         let outcome = async {
             let (topic, queue) = queue(request.message_queue.as_ref())?;
             let spot = spot(&request)?;
-            self.broker.offsets.find_offset(&topic, queue, spot, caller.deadline).await
+            let found =
+                self.broker.offsets.find_offset(&topic, queue, spot, caller.deadline).await?;
+
+            let mut reader = reader(caller);
+            reader.is_seeking = spot != OffsetSpec::End;
+            self.broker.offsets.note_lookup(&reader, &Queue { topic, id: queue }, found);
+            Ok(found)
         };
         let (status, offset) = status_and_offset(outcome.await)?;
         Ok(QueryOffsetResponse { status: Some(status), offset })
     }
+}
+
+pub(super) fn reader(caller: &Caller) -> Reader {
+    let mut reader = Reader::default();
+    reader.client = caller.client_id.as_ref().map_or(0, |id| tag_hash(id.as_str()));
+    reader.shares_offsets = caller.language == Language::Rust
+        && SDKS_WITHOUT_LOOKUPS.contains(&caller.version.as_str());
+    reader
 }
 
 fn status_and_offset(

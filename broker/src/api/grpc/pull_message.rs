@@ -31,9 +31,10 @@ impl BrokerAdapter {
         let broker = Arc::clone(&self.broker);
         let pull = parse(&broker.clients.filters, caller, request, start);
         let format = if caller.bulk_receive { Format::Batches } else { Format::Messages };
+        let reader = offsets::reader(caller);
         let response = stream::once(async move {
             let pulled = match pull {
-                Ok(pull) => broker.pull.pull_as(pull, format).await,
+                Ok(pull) => broker.pull.pull_as(pull, reader, format).await,
                 Err(error) => Err(error),
             };
             response(&broker, pulled, start)

@@ -59,6 +59,7 @@ impl State {
         fold = self.traffic.fold(fold);
         fold = self.tier.fold(fold);
         fold = self.queues.fold_histories(fold);
+        fold = self.admissions.fold(self.forks.fold(fold));
         let (sends, sends_digest) = self.queues.dedupe.counters();
         Digest(fold.word(sends).word(sends_digest).word(self.queues.keys.counters().next).0)
     }

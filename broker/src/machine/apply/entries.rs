@@ -86,6 +86,7 @@ impl State {
     ) -> Result<Vec<Outcome>, Error> {
         let mut outcomes = Vec::with_capacity(commands.len());
         self.begin_history_if_ended();
+        self.update_forks();
         self.core.effects.reserve(commands.len());
         for (number, command) in commands.into_iter().enumerate() {
             let len = command.bytes.len();

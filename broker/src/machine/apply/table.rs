@@ -23,7 +23,7 @@ use crate::machine::dead_letters::{
     AppendDeadLetter, DeadLetter, DeadLetterExpired, MoveRetries, Redrive, RedriveToGroup,
     ResendDeadLetters, ResendMessage, SendBack,
 };
-use crate::machine::history::{EndHistory, RebuildTopic};
+use crate::machine::history::{AdmitReader, EndHistory, RebuildTopic};
 use crate::machine::lite::LiteCommand;
 use crate::machine::locks::QueueLocks;
 use crate::machine::offsets::{CommitOffset, FollowReset, ResetOffsets};
@@ -218,6 +218,7 @@ commands! {
         PutAgreedLimits(AgreedLimits): tag 192, level 10 =>
             s.catalog.put_agreed_limits(&mut s.core, c);
         DropTimers(DropTimers): tag 195, level 10 => s.timer_applier().drop_timers(&c)?;
+        AdmitReader(AdmitReader): tag 198, level 10 => s.admit_reader(c);
         PutFilters(PutFilters): tag 201, level 10 => s.put_filters(c);
         UpdateSetAside(UpdateSetAside): tag 202, level 10 => s.update_set_aside(at, c)?;
     }

@@ -24,6 +24,10 @@ impl Tombstones {
         self.0.get(&(kind, name.to_owned())).copied().unwrap_or(0)
     }
 
+    pub(crate) fn has_topic(&self, name: &str) -> bool {
+        !self.0.is_empty() && self.version(Kind::Topic, name) > 0
+    }
+
     /// `version` is the highest of the deleted parts. Versions are times, so log time also covers
     /// the changes that this broker group has missed.
     pub(super) fn add(&mut self, core: &mut Core, kind: Kind, name: &str, version: u64) {

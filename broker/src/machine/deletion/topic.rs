@@ -1,7 +1,7 @@
 //! Applies `DeleteTopic`: removes a topic and all state that refers to it.
 
 use crate::machine::base::keys::purge;
-use crate::machine::base::{Outcome, Rejection};
+use crate::machine::base::{Outcome, Rejection, level};
 use crate::machine::catalog::{DeleteTopic, QuotaTarget, SettingKind};
 use crate::machine::state::State;
 use crate::machine::transactions;
@@ -38,6 +38,12 @@ impl State {
         self.dead_letters.exclusive.retain(|(topic, ..), _| *topic != id);
         self.queues.histories.shifts.retain(|(topic, ..), _| *topic != id);
         self.restore_points.retain(|(topic, _), _| *topic != id);
+        self.admissions.remove_topic(&mut self.core.batch, id);
+        if self.core.level >= level::FORKS {
+            let ends = self.catalog.topics.get(id).heads().iter().map(|head| head.max);
+            let end = ends.max().unwrap_or_default();
+            self.forks.add_deletion(&mut self.core.batch, &c.topic, self.core.stamp, end);
+        }
         self.catalog.lite.topics.remove(&id);
         self.catalog.topic_options.remove(&mut self.core.batch, id.0);
         self.catalog.other_hosts.remove(&mut self.core.batch, id.0);

@@ -2,7 +2,9 @@
 
 mod apply;
 pub(crate) mod commands;
+mod forks;
 mod rebuild;
 
 pub(crate) use commands::EndHistory;
+pub(crate) use forks::AdmitReader;
 pub(crate) use rebuild::RebuildTopic;

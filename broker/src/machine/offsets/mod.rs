@@ -1,7 +1,9 @@
 //! Consumer offsets: commits, resets, and the subscriptions of pull consumers.
 
+pub(crate) mod admissions;
 pub(crate) mod commands;
 pub(crate) mod commit;
+pub(crate) mod forks;
 pub(crate) mod keys;
 mod reset;
 mod subscribe;

@@ -15,6 +15,8 @@ use crate::machine::base::{self, Core, Digest, Frontier, TimerId, level};
 use crate::machine::catalog::{Catalog, Topics};
 use crate::machine::dead_letters::DeadLetters;
 use crate::machine::locks::state::Locks;
+use crate::machine::offsets::admissions::Admissions;
+use crate::machine::offsets::forks::Forks;
 use crate::machine::offsets::keys::RestorePoints;
 use crate::machine::queues::keys::key_log;
 use crate::machine::queues::message_keys::KeyCounters;
@@ -58,6 +60,8 @@ pub struct State {
     pub(in crate::machine) subscriptions: Subscriptions,
     pub(in crate::machine) dead_letters: DeadLetters,
     pub(in crate::machine) restore_points: RestorePoints,
+    pub(crate) forks: Forks,
+    pub(crate) admissions: Admissions,
     pub(in crate::machine) marks: Marks,
     /// The end of the last command that this process applied. Only for statistics.
     pub(crate) applied_end: Option<LogOffset>,
@@ -104,6 +108,8 @@ impl State {
             subscriptions: Subscriptions::load(&*kv, level, limits)?,
             dead_letters: DeadLetters::load(&kv)?,
             restore_points: offsets::keys::load(&*kv)?,
+            forks: Forks::load(&*kv)?,
+            admissions: Admissions::load(&*kv)?,
             marks: Marks::default(),
             applied_end: None,
             loaded_at: frontier.applied,

@@ -4,10 +4,11 @@ use std::time::Instant;
 
 use proto::classic::Response;
 use proto::classic::commit::Rewind;
+use proto::hop_rpc::Reader;
 use proto::{ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic, remoting};
 use tokio::time::timeout_at;
 
-use super::{OffsetOps, commit::OffsetSpec, restore_fence::Protocol};
+use super::{OffsetOps, commit::OffsetSpec};
 use crate::machine::{Command, CommitOffset, Rejection};
 use crate::replica::Error;
 
@@ -37,7 +38,7 @@ impl OffsetOps {
     }
 
     /// Commits an offset, and returns the group's as `offset`. `moved` means that nothing was
-    /// stored, because the group must first pull from there after a reset or a restore.
+    /// stored, because the group must first pull from there after a reset.
     pub(crate) async fn classic_commit(
         &self,
         commit: CommitOffset,
@@ -64,9 +65,6 @@ impl OffsetOps {
                 return Err(Rejection::OffsetOutOfRange { min: empty, max: empty }.into());
             }
             return at(empty, false);
-        }
-        if let Some(to) = self.stale_since_restore(&commit, Protocol::Classic)? {
-            return at(to, true);
         }
         let offset = offset.max(self.view.queue_range(&topic, queue)?.start);
         let is_reset = self.view.pending_reset(&group, &topic, queue).is_some();
@@ -104,6 +102,7 @@ impl OffsetOps {
         group: &ConsumerGroup,
         queue: &Queue,
         offset: QueueOffset,
+        reader: &Reader,
     ) -> bool {
         if !self.replica.is_leader() {
             return self.recent_offset(group, queue).is_some_and(|committed| offset <= committed);
@@ -112,8 +111,11 @@ impl OffsetOps {
             return false;
         };
         let commit = CommitOffset { group: group.clone(), topic, queue: id, offset };
-        self.committed_before(&commit)
-            .is_some_and(|committed| offset <= committed || self.deferred_commits.add(commit))
+        self.committed_before(&commit).is_some_and(|committed| {
+            offset <= committed
+                || (self.check_commit(&commit, reader) == Ok(None)
+                    && self.deferred_commits.add(commit))
+        })
     }
 
     /// The group's offset on this replica, if that is recent enough to drop a commit that no client
@@ -133,9 +135,7 @@ impl OffsetOps {
     /// would be refused.
     fn committed_before(&self, commit: &CommitOffset) -> Option<QueueOffset> {
         let CommitOffset { group, topic, queue, offset } = commit;
-        if !self.replica.role.borrow().is_leader()
-            || self.stale_since_restore(commit, Protocol::Classic) != Ok(None)
-        {
+        if !self.replica.role.borrow().is_leader() {
             return None;
         }
         self.view.read(|state| {

@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 
 use commitlog::Bug;
 use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
+use proto::hop_rpc::Reader;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
-use super::{OffsetOps, restore_fence::Protocol};
+use super::{Doubt, OffsetOps};
 use crate::machine::{
     Command, CommitOffset, Outcome, QueueReset, Rejection, ResetOffsets, ResetTo,
 };
@@ -38,9 +39,19 @@ impl OffsetOps {
         commit: CommitOffset,
         deadline: Instant,
     ) -> Result<QueueOffset, Error> {
+        self.commit_as_reader(commit, &Reader::default(), deadline).await
+    }
+
+    /// Like [`Self::commit_offset`], for a gRPC client.
+    pub(crate) async fn commit_as_reader(
+        &self,
+        commit: CommitOffset,
+        reader: &Reader,
+        deadline: Instant,
+    ) -> Result<QueueOffset, Error> {
         self.replica.leading()?;
-        if let Some(to) = self.stale_since_restore(&commit, Protocol::Grpc)? {
-            return Err(Rejection::OffsetReset { to }.into());
+        if let Some(Doubt::OtherHistory { resume_at }) = self.check_commit(&commit, reader)? {
+            return Err(Rejection::OffsetReset { to: resume_at }.into());
         }
         match self.replica.propose(&Command::CommitOffset(commit), deadline).await? {
             Outcome::OffsetCommitted { offset } => Ok(offset),

@@ -5,17 +5,18 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use proto::QueueOffset;
+use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
-use super::restore_fence::GroupQueue;
 use crate::machine::CommitOffset;
 
 /// How long commits are collected.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum queues in a batch, over all consumer groups. Further commits are not deferred.
 const MAX_COMMITS: usize = 16_384;
+
+type GroupQueue = (ConsumerGroup, Topic, QueueId);
 
 #[derive(Debug, Default)]
 pub(crate) struct DeferredCommits {
@@ -94,7 +95,6 @@ mod tests {
     use std::pin::pin;
 
     use futures::{FutureExt, poll};
-    use proto::QueueId;
 
     use super::*;
     use crate::machine::apply::script::{group, topic};

@@ -4,12 +4,12 @@ mod classic;
 mod client_reset;
 pub(crate) mod commit;
 mod deferred;
+mod fence;
 mod pulled;
-mod restore_fence;
 mod start;
 pub(crate) mod task;
 
-pub(crate) use restore_fence::Protocol;
+pub(crate) use fence::{Doubt, Fenced};
 
 use std::sync::Arc;
 
@@ -17,8 +17,8 @@ use crate::operations::catalog::CatalogOps;
 use crate::operations::clients::ClientOps;
 use crate::replica::{Replica, View};
 use deferred::DeferredCommits;
+use fence::Fence;
 use pulled::PullOffsets;
-use restore_fence::Resumed;
 
 #[derive(Debug)]
 pub(crate) struct OffsetOps {
@@ -28,7 +28,7 @@ pub(crate) struct OffsetOps {
     clients: Arc<ClientOps>,
     pub(crate) pulled: PullOffsets,
     deferred_commits: DeferredCommits,
-    resumed: Resumed,
+    fence: Fence,
 }
 
 impl OffsetOps {
@@ -40,7 +40,7 @@ impl OffsetOps {
         Self {
             pulled: PullOffsets::default(),
             deferred_commits: DeferredCommits::default(),
-            resumed: Resumed::default(),
+            fence: Fence::default(),
             view: replica.view.clone(),
             replica,
             catalog,
@@ -51,6 +51,7 @@ impl OffsetOps {
     /// Forgets the state that only a leader keeps.
     pub(super) fn clear(&self) {
         self.pulled.clear();
+        self.fence.lookups.clear();
         self.deferred_commits.clear();
     }
 }

@@ -13,7 +13,7 @@ use super::PullOps;
 use super::output::Format;
 use super::request::{OpenPull, Pulled, Step};
 use super::rollout::Puller;
-use super::scan::{InvalidPullOffset, TopicOrigin};
+use super::scan::InvalidPullOffset;
 use super::source::Source;
 use crate::machine::base::level;
 use crate::operations::messages::Pull;
@@ -169,7 +169,7 @@ impl PullOps {
             subscription_version: request.filter.is_none().then_some(request.subscription_version),
             may_be_gone: state.has_waited,
         };
-        let mut pulled = match self.advance_pull(open, format, puller).await? {
+        let mut pulled = match self.advance_pull(open, &request.reader, format, puller).await? {
             Step::Done(pulled) => pulled,
             Step::Wait(_) if self.has_conflict(request, open.source) => {
                 Pulled::nothing(request.offset)
@@ -246,20 +246,19 @@ impl PullOps {
         };
         let mut open = self.open_pull(pull, max_bytes, source)?;
         open.trusts_backlog = !request.is_repositioned && !confirms_filter;
-        open.origin = TopicOrigin {
-            id: request.topic_id,
-            is_checked: !request.is_repositioned,
-            is_replaced: false,
-        };
         Ok(open)
     }
 
     fn classic_response(
         &self,
-        OpenPull { pull, source, origin, .. }: &OpenPull,
+        OpenPull { pull, source, .. }: &OpenPull,
         mut pulled: Pulled,
         format: Format,
     ) -> Result<Box<PulledRecords>, Error> {
+        if pulled.needs_heartbeat {
+            return Ok(without_records(Response { no_subscription: true, ..Response::default() }));
+        }
+
         let Pull { group, topic, queue, .. } = pull;
         let held = match self.view.queue_range(topic, *queue) {
             // A retry topic that does not exist yet.
@@ -292,7 +291,6 @@ impl PullOps {
             committed,
             ..Response::default()
         });
-        done.topic_id = origin.id;
         if format == Format::ClassicMessages {
             let ticket = self.view.read(|state| state.tickets(topic, *queue));
             let messages = pulled.messages.into_iter().zip(pulled.delivered);

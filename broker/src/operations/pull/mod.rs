@@ -27,7 +27,8 @@
 //! With `read.mode = follower`, a follower confirms nothing.
 //!
 //! A follower fails a pull with `NotLeader` when only the leader can decide: the offset is beyond its
-//! end of the queue, a reset is pending, or the confirmation fails. The gateway then forwards it.
+//! end of the queue, a reset is pending, the reader is not admitted after a fork, or the confirmation
+//! fails. The gateway then forwards it.
 
 mod classic;
 pub(crate) mod output;

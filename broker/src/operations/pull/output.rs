@@ -12,7 +12,6 @@ use proto::{Filter, QueueId, QueueOffset, TagFilter, classic};
 use super::PullOps;
 use crate::machine::{MessageRef, QueueEntry, Retry};
 use crate::operations::messages::{Body, Packed, Pull, StoredMessage};
-use crate::operations::offsets::Protocol;
 use crate::replica::{Error, MessageReader, ResponseSize};
 
 /// A batch ends once it has this many bytes, so that it fills about one HTTP/2 frame.
@@ -32,6 +31,12 @@ pub(crate) enum Format {
     ClassicMessages,
     /// One part, with the records for a classic client.
     Records { store_host: SocketAddr },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Protocol {
+    Classic,
+    Grpc,
 }
 
 impl Format {

@@ -4,17 +4,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gateway::capacity::Lease;
-use proto::{QueueId, QueueOffset, Topic, limits};
+use proto::{QueueId, QueueOffset, Topic, hop_rpc::Reader, limits};
 
 use super::PullOps;
-use super::output::{Format, Output};
+use super::output::{Format, Output, Protocol};
 use super::rollout::Puller;
-use super::scan::{Found, InvalidPullOffset, ScanResult, TopicOrigin};
+use super::scan::{Found, InvalidPullOffset, ScanResult};
 use super::source::{Source, Ticket};
 use crate::machine::{Command, Count, FollowReset, Rejection, State};
 use crate::monitoring::Tally;
 use crate::operations::messages::{Packed, Pull};
-use crate::operations::offsets::Protocol;
+use crate::operations::offsets::{Doubt, Fenced};
 use crate::operations::quotas::quota_targets;
 use crate::replica::{
     Bound, CLIENT_RESERVE, Error, PullWaiter, RESPONSE_BYTES, RESPONSE_RESERVE, ResponseSize,
@@ -38,6 +38,8 @@ pub struct Pulled {
     pub(crate) delivered: Vec<(QueueOffset, usize)>,
     /// The messages are far behind the end of the log.
     pub(crate) is_cold: bool,
+    /// The offset can be judged only once the classic client has said who it is.
+    pub(crate) needs_heartbeat: bool,
     _lease: Option<Lease>,
 }
 
@@ -51,7 +53,6 @@ pub(super) struct OpenPull {
     /// Limits the messages, once decompressed, unless the first alone is larger.
     max_bytes: u64,
     pub(super) source: Source,
-    pub(super) origin: TopicOrigin,
     /// A full batch needs no confirmation while the state is fresh.
     pub(super) trusts_backlog: bool,
     /// Until the state is known to hold everything that was committed when the pull arrived.
@@ -67,14 +68,15 @@ pub(crate) enum Step<T> {
 impl PullOps {
     /// Waits for messages at or after an offset, and reads them. Linearizable on the leader. A
     /// follower that may serve reads returns what it has applied, and defers to the leader for what
-    /// it cannot know. Changes no state, except to record that a reset was followed.
+    /// it cannot know. Changes no state, except to record that a reset or a fork was followed.
     pub(crate) async fn pull(self: &Arc<Self>, pull: Pull) -> Result<Pulled, Error> {
-        self.pull_as(pull, Format::Messages).await
+        self.pull_as(pull, Reader::default(), Format::Messages).await
     }
 
     pub(crate) async fn pull_as(
         self: &Arc<Self>,
         pull: Pull,
+        reader: Reader,
         format: Format,
     ) -> Result<Pulled, Error> {
         let source = self.replica.reading()?.into();
@@ -84,7 +86,7 @@ impl PullOps {
         let mut open = self.open_pull(pull, RESPONSE_BYTES, source)?;
         loop {
             // Boxed, so that a waiting pull is small.
-            match Box::pin(self.advance_pull(&mut open, format, Puller::GRPC)).await? {
+            match Box::pin(self.advance_pull(&mut open, &reader, format, Puller::GRPC)).await? {
                 Step::Done(pulled) => return Ok(pulled),
                 Step::Wait(waiter) => waiter.wait(open.pull.wait_until).await,
             }
@@ -109,7 +111,6 @@ impl PullOps {
             pull,
             max_bytes,
             source,
-            origin: TopicOrigin::default(),
             trusts_backlog: false,
             unconfirmed,
         })
@@ -120,6 +121,7 @@ impl PullOps {
     pub(super) async fn advance_pull(
         self: &Arc<Self>,
         open: &mut OpenPull,
+        reader: &Reader,
         format: Format,
         puller: Puller,
     ) -> Result<Step<Pulled>, Error> {
@@ -139,22 +141,9 @@ impl PullOps {
             let may_wait = !self.replica.is_stopping() && Instant::now() < wait_until;
             let may_park = may_wait
                 && (open.unconfirmed.is_none() || wait_until + CONFIRM_RESERVE <= deadline);
-            let (topics_version, topic_id) = self.view.read(|state| {
-                (state.topics_version(), state.topic_id_in_tickets(&open.pull.topic))
-            });
-            // Continuing would skip the first messages of the new topic.
-            if open.origin.is_replaced_by(topic_id)
-                && let Ok(held) = self.view.queue_range(&open.pull.topic, open.pull.queue)
-            {
-                if open.pull.offset <= held.start {
-                    open.origin.is_replaced = false;
-                } else if open.pull.offset <= held.end {
-                    let reset = InvalidPullOffset::Reset { to: held.start };
-                    return Ok(Step::Done(Pulled::misplaced(reset)));
-                }
-            }
+            let topics_version = self.view.read(State::topics_version);
             let max_bytes = open.max_bytes.min(self.replica.response_allowance());
-            let found = match self.find_entries(&open.pull, source, protocol, max_bytes) {
+            let found = match self.find_entries(&open.pull, source, protocol, reader, max_bytes) {
                 Ok(Found::Entries(scan)) if !self.rollouts_of(&open.pull).is_empty() => {
                     let rescan =
                         self.rescan_in_rollout(&mut open.pull, source, puller, scan, max_bytes);
@@ -188,7 +177,7 @@ impl PullOps {
                     // Entries never change, but their topic may, and the right to read them.
                     if ticket.is_some()
                         && (self.view.read(State::topics_version) != topics_version
-                            || self.admit_pull(&open.pull, source, protocol)?.is_some())
+                            || self.admit_pull(&open.pull, source, reader)?.is_some())
                     {
                         continue;
                     }
@@ -218,6 +207,12 @@ impl PullOps {
                     {
                         return Ok(Step::Done(Pulled::misplaced(misplaced)));
                     }
+                }
+                Ok(Found::Fenced(Fenced::NeedsAdmission(admission))) => {
+                    Box::pin(self.offsets.admit(admission, deadline)).await?;
+                }
+                Ok(Found::Fenced(Fenced::Doubted(doubt))) => {
+                    return Ok(Step::Done(Pulled::doubted(doubt, open.began)));
                 }
                 // This replica may just be lagging.
                 Ok(Found::Misplaced(InvalidPullOffset::BeyondEnd { .. }))
@@ -313,6 +308,7 @@ impl PullOps {
             misplaced: None,
             delivered: messages,
             is_cold: self.replica.is_cold(first),
+            needs_heartbeat: false,
             _lease: lease,
         })
     }
@@ -326,7 +322,16 @@ impl Pulled {
             misplaced: None,
             delivered: Vec::new(),
             is_cold: false,
+            needs_heartbeat: false,
             _lease: None,
+        }
+    }
+
+    fn doubted(doubt: Doubt, asked: QueueOffset) -> Self {
+        if let Doubt::OtherHistory { resume_at } = doubt {
+            Self::misplaced(InvalidPullOffset::Reset { to: resume_at })
+        } else {
+            Pulled { needs_heartbeat: true, ..Pulled::nothing(asked) }
         }
     }
 

@@ -7,12 +7,12 @@ use gateway::run_blocking;
 use proto::{Filter, QueueOffset, TagFilter, Topic, remoting};
 
 use super::PullOps;
+use super::output::Protocol;
 use super::scan::{Found, ScanResult};
 use super::source::Source;
 use crate::machine::QueueEntry;
 use crate::machine::rollouts::SetAsideAction;
 use crate::operations::messages::{Interests, Pull, WantedBy};
-use crate::operations::offsets::Protocol;
 use crate::replica::{Error, SubscriptionKey};
 
 /// Maximum entries that one step examines.

@@ -1,11 +1,11 @@
 //! Finds what this replica's state holds for a pull.
 
-use proto::{Filter, Queue, QueueOffset, lite::is_lite, v2::Permission};
+use proto::{Filter, Queue, QueueOffset, hop_rpc::Reader, lite::is_lite, v2::Permission};
 
-use super::{PullOps, source::Source};
+use super::{PullOps, output::Protocol, source::Source};
 use crate::machine::{QueueEntry, Rejection, TopicState};
 use crate::operations::messages::Pull;
-use crate::operations::offsets::Protocol;
+use crate::operations::offsets::Fenced;
 use crate::replica::Error;
 
 /// Maximum entries scanned per step with a tag filter.
@@ -40,24 +40,6 @@ pub enum InvalidPullOffset {
     },
 }
 
-/// Which of the topics that have had a name a pull's offset belongs to.
-#[derive(Debug, Default)]
-pub(crate) struct TopicOrigin {
-    pub(crate) id: Option<u32>,
-    pub(super) is_checked: bool,
-    /// Kept across attempts: a follower may apply the new topic before its messages.
-    pub(super) is_replaced: bool,
-}
-
-impl TopicOrigin {
-    /// Records the topic that has the name now. True if the offset belongs to a deleted one.
-    pub(super) fn is_replaced_by(&mut self, now: Option<u32>) -> bool {
-        self.is_replaced |=
-            now.is_some_and(|now| self.id.replace(now).is_some_and(|before| before != now));
-        self.is_replaced && self.is_checked
-    }
-}
-
 /// The result of scanning part of a queue on this replica.
 pub(crate) struct ScanResult {
     /// Entries whose tags may match.
@@ -76,6 +58,7 @@ pub(crate) enum Found {
     /// Only a new pull may go on.
     PullAgain,
     PendingReset,
+    Fenced(Fenced),
     Misplaced(InvalidPullOffset),
 }
 
@@ -85,6 +68,7 @@ impl PullOps {
         pull: &Pull,
         source: Source,
         protocol: Protocol,
+        reader: &Reader,
         max_bytes: u64,
     ) -> Result<Found, Error> {
         // Admitted afterwards, so that no entry is newer than the state that admits it.
@@ -99,7 +83,7 @@ impl PullOps {
         {
             return Ok(Found::Nothing);
         }
-        match self.admit_pull(pull, source, protocol)? {
+        match self.admit_pull(pull, source, reader)? {
             Some(instead) => Ok(instead),
             // The topic may have been created meanwhile.
             None => found.or_else(|_| self.scan_from(pull, max_bytes)),
@@ -111,7 +95,7 @@ impl PullOps {
         &self,
         pull: &Pull,
         source: Source,
-        protocol: Protocol,
+        reader: &Reader,
     ) -> Result<Option<Found>, Error> {
         let Pull { group, topic, queue, .. } = pull;
         self.view.read(|state| {
@@ -124,9 +108,10 @@ impl PullOps {
         if self.view.pending_reset(group, topic, *queue).is_some() {
             return Ok(Some(Found::PendingReset));
         }
-        let resume_at =
-            self.offsets.resume_after_restore(pull, protocol, source == Source::Leader)?;
-        Ok(resume_at.map(|to| Found::Misplaced(InvalidPullOffset::Reset { to })))
+        match self.offsets.check_pull(pull, reader)? {
+            Some(_) if source != Source::Leader => Err(self.replica.not_leader()),
+            fenced => Ok(fenced.map(Found::Fenced)),
+        }
     }
 
     pub(super) fn scan_from(&self, pull: &Pull, max_bytes: u64) -> Result<Found, Error> {

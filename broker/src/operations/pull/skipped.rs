@@ -69,7 +69,11 @@ impl PullOps {
             let scan = match self.scan_from(probe, RESPONSE_BYTES) {
                 Ok(Found::Entries(scan)) => scan,
                 Ok(
-                    Found::Nothing | Found::PullAgain | Found::PendingReset | Found::Misplaced(_),
+                    Found::Nothing
+                    | Found::PullAgain
+                    | Found::PendingReset
+                    | Found::Fenced(_)
+                    | Found::Misplaced(_),
                 ) => break,
                 Err(Error::NotCached(key)) => {
                     _block = self.view.fetch(key, probe.deadline).await?;

@@ -5,15 +5,15 @@ use std::{sync::Arc, time::Duration};
 use proto::{
     BrokerName,
     classic::{
-        Request, Response,
+        Response,
         operations_client::OperationsClient,
         request::Operation::{Pop, Pull},
     },
     hop,
-    hop_rpc::{Round, RoundResult},
+    hop_rpc::{ReaderRequest, Round, RoundResult, classic_calls_client::ClassicCallsClient},
     limits::GRPC_BYTES,
 };
-use tonic::{Status, transport::Channel};
+use tonic::{Code, Extensions, Status, transport::Channel};
 
 use super::Operation;
 use crate::{
@@ -30,15 +30,15 @@ use crate::{
 pub(crate) struct Classic<const BULK: bool>;
 
 impl<const BULK: bool> Operation for Classic<BULK> {
-    type Request = Request;
+    type Request = ReaderRequest;
     type Response = Response;
     const LANE: Lane = if BULK { Lane::Streams } else { Lane::Unary };
     /// Leaders end an empty pull 100 ms before the deadline; that response must get through.
     const MARGIN: Duration = Duration::from_millis(if BULK { 30 } else { 150 });
 
-    fn polling_full(request: &Request) -> Option<impl FnOnce() -> Response> {
+    fn polling_full(request: &ReaderRequest) -> Option<impl FnOnce() -> Response> {
         let refusal = || Response { status: Some(Overload::Polls.into()), ..Response::default() };
-        matches!(request.operation, Some(Pull(_) | Pop(_))).then_some(refusal)
+        matches!(request.request.as_ref()?.operation, Some(Pull(_) | Pop(_))).then_some(refusal)
     }
 
     fn is_busy(response: &Response) -> bool {
@@ -49,16 +49,17 @@ impl<const BULK: bool> Operation for Classic<BULK> {
     async fn local(
         local: &dyn Local,
         caller: &Caller,
-        request: Request,
+        request: ReaderRequest,
     ) -> Result<Response, Failure> {
-        Ok(local.classic(caller, request).await?)
+        let reader = request.reader.unwrap_or_default();
+        Ok(local.classic_as_reader(caller, request.request.unwrap_or_default(), reader).await?)
     }
 
     async fn streamed(
         connection: &Connection,
         caller: &Caller,
         group: &BrokerName,
-        request: &Request,
+        request: &ReaderRequest,
     ) -> Option<Result<Response, Status>> {
         match BULK {
             true => None,
@@ -68,8 +69,25 @@ impl<const BULK: bool> Operation for Classic<BULK> {
 
     async fn remote(
         channel: Channel,
-        request: tonic::Request<Request>,
+        request: tonic::Request<ReaderRequest>,
     ) -> Result<Response, Status> {
+        if request.get_ref().reader.is_some() {
+            let metadata = request.metadata().clone();
+            let copy = tonic::Request::from_parts(
+                metadata,
+                Extensions::default(),
+                request.get_ref().clone(),
+            );
+            let mut client =
+                ClassicCallsClient::new(channel.clone()).max_decoding_message_size(GRPC_BYTES);
+            match client.call_as_reader(copy).await {
+                // A leader of an earlier release knows no readers.
+                Err(status) if status.code() == Code::Unimplemented => {}
+                response => return Ok(response?.into_inner()),
+            }
+        }
+
+        let request = request.map(|message| message.request.unwrap_or_default());
         let mut client = OperationsClient::new(channel).max_decoding_message_size(GRPC_BYTES);
         Ok(client.call(request).await?.into_inner())
     }

@@ -154,6 +154,7 @@ fn register(call: &mut Call) -> Result<(), Rejection> {
     let producers: BTreeSet<_> = producer_data_set.into_iter().map(|it| it.group_name).collect();
     call.server.clients.update(&call.connection, &call.caller, &call.frame, true, |client| {
         client.reply_address = call.own_client_id(&client_id);
+        call.connection.identity.note_heartbeat(&client.reply_address, &consumers);
         client.client_id = client_id;
         client.producer_groups = producers.into_iter().collect();
         for before in std::mem::replace(&mut client.consumers, consumers) {

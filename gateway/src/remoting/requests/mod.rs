@@ -12,5 +12,4 @@ pub(super) mod reply;
 pub(super) mod retry;
 pub(super) mod routes;
 pub(super) mod tickets;
-mod topic_origin;
 pub(super) mod transactions;

@@ -4,16 +4,19 @@ use proto::{
     ConsumerGroup, Queue, QueueId, QueueOffset,
     acl::Actions,
     classic::{self, Response, commit::Rewind, request::Operation},
+    hop_rpc::Reader,
     remoting::{self, Frame, Header},
     users::Permission,
 };
 
-use super::{commit_audit, topic_origin};
+use super::commit_audit;
 use crate::{
     remoting::{
         call::{Call, Outcome, on_topic, success, wire},
+        client_reset::client_reset,
         connection::{Change, Phase},
         cursor::CursorKey,
+        leaders::checked,
     },
     status::remoting::Rejection,
 };
@@ -33,10 +36,16 @@ pub(in crate::remoting) async fn query(call: &mut Call) -> Outcome {
     let query =
         classic::QueryOffset { group: group.to_string(), queue: wire(&queue), zero_if_young };
     let key = CursorKey { group, broker: call.broker_group().await?, queue };
-    let offset =
-        call.at(&key.broker, Operation::QueryOffset(query)).await?.offset.ok_or_else(|| {
-            Rejection::not_found("the consumer group has no offset in this queue")
-        })?;
+    let reader = call.connection.identity.anonymous();
+    let found = call.server.leaders.call_as_reader(
+        &call.caller,
+        &key.broker,
+        Operation::QueryOffset(query),
+        reader,
+    );
+    let offset = checked(found.await)?
+        .offset
+        .ok_or_else(|| Rejection::not_found("the consumer group has no offset in this queue"))?;
     call.connection.cursor(&key, |cursor| cursor.note_query(offset));
     Ok(success().with("offset", offset))
 }
@@ -86,7 +95,6 @@ pub(in crate::remoting) async fn update(call: &mut Call, change: Option<Change>)
     if let Some(change) = &change {
         change.await_turn().await;
     }
-    topic_origin::check_commit(call, &key, offset).await?;
     let has_pulled = call.connection.cursor(&key, |cursor| {
         cursor.begin_commit();
         cursor.has_pulled()
@@ -104,12 +112,16 @@ pub(in crate::remoting) async fn update(call: &mut Call, change: Option<Change>)
 /// arrives late. A second call moves the offset back.
 async fn store(call: &Call, key: &CursorKey, offset: u64, is_consumer: bool) -> Outcome {
     let is_awaited = is_awaited(&call.frame);
-    let commit = |rewind: Rewind| {
-        let group = key.group.to_string();
-        let queue = wire(&key.queue);
-        let commit = classic::Commit { group, queue, offset, rewind: rewind.into() };
-        call.at(&key.broker, Operation::Commit(commit))
-    };
+    let mut reader = call.connection.identity.reader(&key.group);
+    reader.is_tool = is_awaited && !is_consumer;
+    // A pull shows whether the application chooses its offsets, and a commit does not.
+    reader.shares_offsets = false;
+    call.connection.cursor(key, |cursor| {
+        reader.has_pulled = cursor.has_pulled() && !cursor.was_told(offset);
+        reader.commits_unread = cursor.is_unread(offset);
+    });
+
+    let commit = |rewind| commit_at_leader(call, key, offset, rewind, reader);
     let mut stored = commit(Rewind::Never).await?;
     // A tool may replace a reset, and a consumer must follow it. A leader of an older release
     // reports no offset.
@@ -126,7 +138,7 @@ async fn store(call: &Call, key: &CursorKey, offset: u64, is_consumer: bool) -> 
     }
     if stored.moved {
         return Err(Rejection::invalid(format!(
-            "the consumer group was reset or restored; pull from offset {} before committing",
+            "the consumer group was reset; pull from offset {} before committing",
             stored.offset()
         )));
     }
@@ -134,12 +146,41 @@ async fn store(call: &Call, key: &CursorKey, offset: u64, is_consumer: bool) -> 
     Ok(success())
 }
 
+async fn commit_at_leader(
+    call: &Call,
+    key: &CursorKey,
+    offset: u64,
+    rewind: Rewind,
+    reader: Reader,
+) -> Result<Response, Rejection> {
+    let CursorKey { group, broker, queue } = key;
+    let commit = Operation::Commit(classic::Commit {
+        group: group.to_string(),
+        queue: wire(queue),
+        offset,
+        rewind: rewind.into(),
+    });
+    let mut response =
+        call.server.leaders.call_as_reader(&call.caller, broker, commit, reader).await?;
+    let Err(rejection) = Rejection::check(response.status.take()) else { return Ok(response) };
+
+    // A consumer with a full buffer does not pull, so only a request can send it back.
+    if let Some(resume_at) = response.offset.filter(|_| !reader.is_tool)
+        && call.connection.cursor(key, |cursor| cursor.note_stale_commit(resume_at))
+    {
+        let offsets = [(queue.id, QueueOffset(resume_at))];
+        let reset = client_reset(&call.frame.language, group, broker, &queue.topic, &offsets);
+        call.connection.send(reset.one_way());
+    }
+    Err(rejection)
+}
+
 pub(in crate::remoting) async fn min(call: &mut Call) -> Outcome {
-    Ok(success().with("offset", bounds(call, None).await?.min_offset))
+    Ok(success().with("offset", bounds(call, Wanted::Start).await?.min_offset))
 }
 
 pub(in crate::remoting) async fn max(call: &mut Call) -> Outcome {
-    Ok(success().with("offset", bounds(call, None).await?.max_offset))
+    Ok(success().with("offset", bounds(call, Wanted::End).await?.max_offset))
 }
 
 /// The first offset stored at the time or later; for an upper boundary, the last one stored at the
@@ -148,12 +189,27 @@ pub(in crate::remoting) async fn search(call: &mut Call) -> Outcome {
     call.refuse_field("liteTopic")?;
     let time = u64::try_from(call.required::<i64>("timestamp")?).unwrap_or_default();
     let upper = u64::from(call.text("boundaryType").eq_ignore_ascii_case("upper"));
-    let found = bounds(call, Some(time + upper)).await?;
+    let found = bounds(call, Wanted::Time(time + upper)).await?;
     Ok(success().with("offset", found.offset().saturating_sub(upper).max(found.min_offset)))
 }
 
-async fn bounds(call: &mut Call, time_ms: Option<u64>) -> Result<Response, Rejection> {
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Wanted {
+    Start,
+    End,
+    Time(u64),
+}
+
+async fn bounds(call: &mut Call, wanted: Wanted) -> Result<Response, Rejection> {
     let queue = call.queue()?;
     call.authorize("QueryOffset", [on_topic(&queue.topic, READ)])?;
-    call.at_leader(Operation::Bounds(classic::Bounds { queue: wire(&queue), time_ms })).await
+
+    // Applications also ask for the end to measure their lag.
+    let mut reader = call.connection.identity.anonymous();
+    reader.is_seeking = wanted != Wanted::End;
+
+    let time_ms = if let Wanted::Time(time) = wanted { Some(time) } else { None };
+    let bounds = Operation::Bounds(classic::Bounds { queue: wire(&queue), time_ms });
+    let broker = call.broker_group().await?;
+    checked(call.server.leaders.call_as_reader(&call.caller, &broker, bounds, reader).await)
 }

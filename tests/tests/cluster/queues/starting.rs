@@ -114,5 +114,19 @@ async fn a_consumer_that_ran_through_a_restore_gets_the_new_messages() {
         assert_eq!(billing.consume(queue).await.len(), 10);
         assert_eq!(billing.start_of(queue).await, 15);
     }
+
+    // A member that comes back late is sent back, although the others have gone on.
+    let mut late = Client::of(&cluster, A, "billing").await;
+    billing.send(0..1, 10, "newer").await;
+    let moved = late.pull(0, 20).await;
+    assert_eq!((moved.code, number(&moved, "nextBeginOffset")), (PULL_OFFSET_MOVED, 15));
+
+    // The next leader knows that the broadcasting consumer was sent back already.
+    broadcasting.join("BROADCASTING").await;
+    assert_eq!(bodies(&broadcasting.pull(0, 15).await).len(), 10);
+    node.restart();
+    let mut broadcasting = Client::of(&cluster, A, "caches").await;
+    broadcasting.join("BROADCASTING").await;
+    assert_eq!(bodies(&broadcasting.pull(0, 20).await).len(), 5);
     cluster.finish().await;
 }

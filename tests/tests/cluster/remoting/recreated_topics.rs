@@ -1,9 +1,15 @@
 //! Consumers that keep running while their topic is deleted and created again.
 
-use proto::remoting::Frame;
-use tests::Cluster;
+use std::time::Duration;
 
-use super::{GROUP, TOPIC, commit, committed, consumers::next_reset, open_served, pull, send};
+use proto::remoting::Frame;
+use raftmq_client::{ClientConfig, FilterExpression, PullConsumer};
+use tests::{Cluster, cluster::DRAIN};
+
+use super::{
+    GROUP, TOPIC, commit, committed, consumers::next_reset, heartbeat, of_queue, open_served, pull,
+    send,
+};
 use crate::delivery::admin;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -39,7 +45,7 @@ async fn a_commit_for_the_old_topic_does_not_land_in_the_new_one() {
         let moved = consumer.call(in_group(with_commit)).await;
         assert_eq!((moved.code, moved.field("nextBeginOffset")), (21, Some("0")));
         assert_ne!(consumer.call(in_group(commit(5))).await.code, 0);
-        assert_eq!(consumer.ok(in_group(super::of_queue(14))).await.fields["offset"], "0");
+        assert_eq!(consumer.ok(in_group(of_queue(14))).await.fields["offset"], "0");
 
         assert_eq!(consumer.ok(in_group(pull(0))).await.fields["nextBeginOffset"], "30");
         consumer.ok(in_group(commit(5))).await;
@@ -85,5 +91,95 @@ async fn a_consumer_that_does_not_pull_is_sent_to_the_new_start() {
     for (consumer, _) in &mut consumers {
         consumer.ok(commit(0)).await;
     }
+    cluster.finish().await;
+}
+
+/// A topic that had 40 messages, and has 30 others now.
+async fn recreated(replicas: u64) -> Cluster {
+    let cluster = Cluster::of(replicas).start().await;
+    for count in [40, 30] {
+        cluster.topic(TOPIC, 1).await;
+        let mut producer = open_served(cluster.leader().await.0.addresses.client).await;
+        for _ in 0..count {
+            producer.ok(send(TOPIC, "body")).await;
+        }
+        if count == 40 {
+            admin(&cluster, &format!("deleteTopic -t {TOPIC} --yes")).await;
+        }
+    }
+
+    cluster.replicas_agree().await;
+    cluster
+}
+
+#[track_caller]
+fn assert_sent_to(response: &Frame, offset: &str) {
+    assert_eq!((response.code, response.field("nextBeginOffset")), (21, Some(offset)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_member_is_sent_back_once_whichever_replica_leads() {
+    let cluster = recreated(3).await;
+    let (leader, status) = cluster.leader().await;
+    let followers = cluster.followers().await;
+
+    let mut early = open_served(followers[0].addresses.client).await;
+    early.ok(heartbeat("early")).await;
+    assert_sent_to(&early.call(pull(20)).await, "0");
+    early.ok(pull(0).with("maxMsgNums", 10)).await;
+    assert_ne!(early.call(commit(20)).await.code, 0, "a lite pull consumer repeats its old offset");
+    early.ok(commit(4)).await;
+
+    leader.kill();
+    cluster.leader_after(status.term).await;
+    for address in [
+        followers[0].addresses.client,
+        followers[1].addresses.client,
+        cluster.nameservers[0].address,
+    ] {
+        // Go pulls and commits before its next heartbeat.
+        let mut late = open_served(address).await;
+        late.send(commit(20).one_way()).await;
+        assert_eq!(late.call(pull(20)).await.code, 24);
+        late.ok(heartbeat("late")).await;
+        assert_sent_to(&late.call(pull(20).with("sysFlag", 5).with("commitOffset", 20)).await, "4");
+        assert_eq!(committed(&mut late).await, "4");
+
+        let mut early = open_served(address).await;
+        assert_eq!(early.call(pull(10)).await.code, 24);
+        early.ok(heartbeat("early")).await;
+        early.ok(pull(10)).await;
+    }
+
+    leader.start();
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_offset_that_was_looked_up_is_accepted_in_both_protocols() {
+    let cluster = recreated(1).await;
+    let nameserver = &cluster.nameservers[0];
+
+    // Opening a connection looks up the end.
+    assert_eq!(open_served(nameserver.address).await.call(pull(30)).await.code, 19);
+    let mut seeking = open_served(nameserver.address).await;
+    assert_sent_to(&seeking.call(pull(12)).await, "0");
+    seeking.ok(of_queue(31)).await;
+    seeking.ok(pull(12)).await;
+
+    let stale = nameserver.rpc();
+    let queue = stale.query_route(TOPIC).await.unwrap().remove(0);
+    stale.pull(GROUP, &queue, 12, Duration::ZERO).await.unwrap_err();
+    stale.update_offset(GROUP, &queue, 12).await.unwrap_err();
+    stale.pull(GROUP, &queue, 0, Duration::ZERO).await.unwrap();
+    stale.update_offset(GROUP, &queue, 12).await.unwrap();
+
+    let config = ClientConfig::new(&nameserver.address.to_string()).unwrap();
+    let consumer = PullConsumer::builder(config, "seeking").build().await.unwrap();
+    let queues = consumer.message_queues(TOPIC).await.unwrap();
+    consumer.assign(TOPIC, &queues, FilterExpression::all()).await.unwrap();
+    consumer.seek(&queues[0], 25).unwrap();
+    assert_eq!(consumer.poll(DRAIN).await.unwrap().len(), 5);
+    consumer.close().await;
     cluster.finish().await;
 }

@@ -3,14 +3,16 @@
 use prost::Message as _;
 use proto::admin::{KeyPlacement, TopicKeys};
 use proto::internal::placement::Digests;
-use proto::{Timestamp, Topic};
+use proto::{QueueId, Timestamp, Topic};
 
 use super::commands::Generator;
 use crate::machine::apply::table::Command;
+use crate::machine::offsets::admissions::ReaderKey;
 use crate::machine::{
-    ConfirmPlacement, DedupKey, ExpireKeys, FinishHandover, KeyMode, KeyedSend, PlacedSend,
-    RecordPurge, RouteKeys, SendKey, Sends, TopicConfig, writable_hosts,
+    AdmitReader, ConfirmPlacement, DedupKey, ExpireKeys, FinishHandover, KeyMode, KeyedSend,
+    PlacedSend, RecordPurge, RouteKeys, SendKey, Sends, TopicConfig, writable_hosts,
 };
+use crate::store::TopicId;
 
 impl Generator<'_> {
     /// Keys that fit the route, as a leader checks.
@@ -49,8 +51,20 @@ impl Generator<'_> {
             }
             2 => Command::ExpireKeys(ExpireKeys(vec![topic])),
             3 => Command::RecordPurge(RecordPurge { topic, before: Timestamp(self.u64(60_000)) }),
+            4 if self.one_in(2) => self.admit_reader(),
             _ => self.placed_send(),
         }
+    }
+
+    fn admit_reader(&mut self) -> Command {
+        let reader = ReaderKey {
+            topic: TopicId(self.below(8)),
+            queue: QueueId(self.below(4)),
+            group: self.u64(2),
+            is_client: self.one_in(2),
+            id: self.u64(2),
+        };
+        Command::AdmitReader(AdmitReader { reader, fork: Timestamp(self.u64(60_000)) })
     }
 
     fn send_key(&mut self) -> SendKey {

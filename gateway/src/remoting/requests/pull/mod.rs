@@ -19,7 +19,7 @@
 //!
 //! The connection's [`Cursor`](crate::remoting::cursor::Cursor) is no part of a pull: it links one
 //! pull to the next. A pull copies its context from the cursor when it begins, and reports to the
-//! cursor when it has read, or begins to wait in a topic that the cursor does not know.
+//! cursor when it has read.
 //!
 //! # States
 //!
@@ -73,10 +73,7 @@ use self::{
     parked::{PULLS_PER_TURN, ParkedPulls},
     pending::PendingPull,
 };
-use super::{
-    members::{check_expression_type, filter},
-    topic_origin,
-};
+use super::members::{check_expression_type, filter};
 use crate::{
     capacity::{PollKind, PollShare},
     local::pull::ClassicPull,
@@ -85,6 +82,7 @@ use crate::{
         connection::Change,
         cursor::CursorKey,
         field::Field,
+        leaders::checked,
         permit::Permit,
     },
     status::remoting::{Rejection, ResponseStatus},
@@ -95,6 +93,7 @@ const HAS_COMMIT: i32 = 1;
 const MAY_SUSPEND: i32 = 2;
 const HAS_SUBSCRIPTION: i32 = 4;
 const CLASS_FILTER: i32 = 8;
+const LITE_PULL: i32 = 16;
 /// The `requestSource` with which RocketMQ's proxy has the broker keep broadcast offsets.
 const PROXY_FOR_BROADCAST: &str = "1";
 /// Responses of this size are written before the next pull is read, so that the client decodes one
@@ -202,7 +201,13 @@ fn parse(call: &mut Call, header: &Header) -> Result<Parsed, Rejection> {
     let suspend = field("suspendTimeoutMillis").optional()?.filter(|_| flags & MAY_SUSPEND != 0);
     let wait = Duration::from_millis(suspend.unwrap_or(0)).min(limits::LONG_POLL_MAX);
     let inline = flags & HAS_SUBSCRIPTION != 0;
+
+    // A lite pull consumer keeps its own position, and looks up the queue's start before a seek.
+    let mut reader = call.connection.identity.reader(&group);
+    reader.shares_offsets &= flags & LITE_PULL == 0;
+
     let request = ClassicPull {
+        reader,
         group,
         queue,
         offset: QueueOffset(offset.try_into().unwrap_or(0)),
@@ -227,14 +232,12 @@ async fn to_start(call: &Call, broker: &BrokerName, queue: &Queue) -> Outcome {
     Ok(pending::header(ResponseStatus::OffsetMoved, &bounds, bounds.min_offset))
 }
 
-/// See [`crate::Local::defer_commit`].
+/// See [`crate::Local::defer_commit`]. An offset from before the client was sent back is dropped.
 fn defer_commit(call: &Call, broker: &BrokerName, pull: &ClassicPull, offset: u64) -> bool {
     let local = call.server.leaders.replica_of(broker);
     let key = CursorKey::of_pull(broker, pull);
-    local.is_some_and(|local| {
-        topic_origin::is_current(&call.server, &call.connection, &key)
-            && local.defer_commit(pull, QueueOffset(offset))
-    })
+    call.connection.cursor(&key, |cursor| cursor.is_unread(offset))
+        || local.is_some_and(|local| local.defer_commit(pull, QueueOffset(offset)))
 }
 
 /// Commits in the background; the pull neither waits for the commit nor fails with it. This only
@@ -245,7 +248,10 @@ fn start_commit(call: &Call, broker: &BrokerName, pull: &ClassicPull, commit: Co
         return;
     }
     let key = CursorKey::of_pull(broker, pull);
-    if !call.connection.cursor(&key, |cursor| cursor.admit_piggybacked_commit(offset)) {
+    if !call
+        .connection
+        .cursor(&key, |cursor| !cursor.is_unread(offset) && cursor.admit_piggybacked_commit(offset))
+    {
         return;
     }
     let group = key.group.to_string();
@@ -253,17 +259,12 @@ fn start_commit(call: &Call, broker: &BrokerName, pull: &ClassicPull, commit: Co
     let rewind = CARRIED_COMMIT;
     let commit = Operation::Commit(classic::Commit { group, queue, offset, rewind });
     let server = Arc::clone(&call.server);
-    let connection = Arc::clone(&call.connection);
+    let reader = pull.reader;
     let caller = call.caller.clone();
     tokio::spawn(async move {
         change.await_turn().await;
-        let committed = async {
-            if topic_origin::is_stale(&server, &connection, &key, offset, caller.deadline).await? {
-                return Err(topic_origin::refusal(&key, offset));
-            }
-            server.leaders.call(&caller, &key.broker, commit).await
-        };
-        if let Err(rejection) = committed.await {
+        let committed = server.leaders.call_as_reader(&caller, &key.broker, commit, reader);
+        if let Err(rejection) = checked(committed.await) {
             tracing::debug!(?rejection, "failed to commit the offset of a pull");
         }
         drop(change);

@@ -9,7 +9,6 @@ use std::{
 use proto::{
     BrokerName,
     classic::{Response, request::Operation},
-    internal::topic_id_in,
     remoting::Frame,
 };
 use tokio::time::timeout_at;
@@ -21,6 +20,7 @@ use crate::{
         config::RemotingRoute,
         connection::Phase,
         cursor::CursorKey,
+        leaders::checked,
         records,
         requests::members::filter,
     },
@@ -49,7 +49,7 @@ pub(super) struct PendingPull {
 }
 
 /// A waiting pull takes about 1 KiB, with its names and the broker's part.
-const _: () = assert!(size_of::<PendingPull>() <= 336);
+const _: () = assert!(size_of::<PendingPull>() <= 360);
 
 impl PendingPull {
     /// `commit` is the offset that it carried.
@@ -71,7 +71,6 @@ impl PendingPull {
             pull.filter_epoch = context.last_filter_epoch;
         }
         pull.request.is_repositioned = context.is_repositioned;
-        pull.request.topic_id = context.topic_id;
         pull.begin_locally();
         pull
     }
@@ -139,7 +138,6 @@ impl PendingPull {
         let outcome = match read {
             Ok(None) if self.is_outdated() => Ok(self.nothing(ResponseStatus::PullAgain)),
             Ok(Some(pulled)) if self.is_outdated() && !pulled.response.moved => {
-                self.discard(*pulled);
                 Ok(self.nothing(ResponseStatus::PullAgain))
             }
             Ok(None) => {
@@ -148,7 +146,7 @@ impl PendingPull {
                 return Some(self);
             }
             Ok(Some(pulled)) if !pulled.records.is_empty() && connection.is_congested() => {
-                self.discard(*pulled);
+                drop(pulled);
                 Ok(self.after_congestion().await)
             }
             Ok(Some(pulled)) => self.response(*pulled),
@@ -167,14 +165,6 @@ impl PendingPull {
         };
         self.call.respond(outcome);
         None
-    }
-
-    /// Drops a result. The repeated pull must still know the topic that its offset belongs to.
-    fn discard(&self, pulled: PulledRecords) {
-        drop(pulled);
-        self.call
-            .connection
-            .cursor(&self.cursor_key(), |cursor| cursor.rewind(self.request.offset.0));
     }
 
     async fn after_congestion(&self) -> Frame {
@@ -220,10 +210,7 @@ impl PendingPull {
                 None => PullStep::Forward,
             };
             let mut pulled = match step {
-                PullStep::Waiting => {
-                    self.learn_topic();
-                    return Ok(None);
-                }
+                PullStep::Waiting => return Ok(None),
                 PullStep::Done(pulled) => pulled,
                 PullStep::Restart => {
                     self.begin_locally();
@@ -251,22 +238,10 @@ impl PendingPull {
                 self.begin_locally();
                 continue;
             }
-            self.call.connection.cursor(&self.cursor_key(), |cursor| cursor.end_pull(&pulled));
+            self.call.connection.cursor(&self.cursor_key(), |cursor| {
+                cursor.end_pull(self.request.offset.0, &pulled.response)
+            });
             return Ok(Some(pulled));
-        }
-    }
-
-    /// Ties the offset of a first pull to the topic that it waits in. If that topic is deleted, the
-    /// pull fails, and the client repeats it in the topic's successor.
-    fn learn_topic(&mut self) {
-        if self.request.topic_id.is_none()
-            && let Some(replica) = self.call.server.leaders.replica_of(&self.broker)
-            && let Some(id) = replica.topic_id(&self.request.queue.topic)
-        {
-            self.request.topic_id = Some(id);
-            self.call
-                .connection
-                .cursor(&self.cursor_key(), |cursor| cursor.note_wait(self.request.offset.0, id));
         }
     }
 
@@ -274,21 +249,20 @@ impl PendingPull {
     async fn forward(&self) -> Result<Option<Box<PulledRecords>>, Rejection> {
         let Self { call, broker, request, .. } = self;
         let caller = call.caller(request.deadline);
+        let pull = Operation::Pull(request.to_wire());
         let mut response = tokio::select! {
             denial = caller.revoked() => return Err(denial.into()),
             () = call.connection.filter_changed(self.filter_epoch) => return Ok(None),
-            response = call.server.leaders.call(&caller, broker, Operation::Pull(request.to_wire())) => response?,
+            response = call.server.leaders.call_as_reader(&caller, broker, pull, request.reader) => checked(response)?,
         };
         let host = store_host(&call.server, &call.connection, broker);
         let cluster = call.server.cluster_of(broker);
-        let topic_id = check_topic(request, &mut response);
         let messages = std::mem::take(&mut response.messages);
         let (records, cut) = records::write(messages, &request.queue.topic, host, &cluster)?;
         response.offset = cut.map(|offset| offset.0).or(response.offset);
         Ok(Some(Box::new(PulledRecords {
             response,
             records: records.into(),
-            topic_id,
             ..Default::default()
         })))
     }
@@ -298,8 +272,7 @@ impl PendingPull {
         PulledRecords { response, records, follower, .. }: PulledRecords,
     ) -> Outcome {
         if response.no_subscription {
-            let remark =
-                "the group's current subscription is not known yet; it comes with a heartbeat";
+            let remark = "the client or its group's current subscription is not known yet; it comes with a heartbeat";
             return Err(Rejection::unknown_subscription(remark));
         }
         let next = response.offset.unwrap_or(self.request.offset.0);
@@ -322,20 +295,6 @@ impl PendingPull {
     fn nothing(&self, status: ResponseStatus) -> Frame {
         header(status, &Response::default(), self.request.offset.0)
     }
-}
-
-/// Returns the id of the topic that the leader's response continues in. If the pull's offset belongs
-/// to a deleted topic, moves the client to the new queue's start, which it would otherwise skip.
-fn check_topic(request: &ClassicPull, response: &mut Response) -> Option<u32> {
-    let expected = request.topic_id.filter(|_| !request.is_repositioned && !response.moved);
-    let first = response.messages.first().and_then(|stored| topic_id_in(stored.ticket));
-    let Some(found) = first else { return expected };
-    if expected.is_some_and(|id| id != found) && request.offset.0 > response.min_offset {
-        response.messages.clear();
-        response.moved = true;
-        response.offset = Some(response.min_offset);
-    }
-    Some(found)
 }
 
 pub(super) fn header(status: ResponseStatus, pulled: &Response, next: u64) -> Frame {
