@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use proto::classic::Subscription;
+use proto::classic::{Client, Subscription};
 use proto::v2::FilterExpression;
 use proto::{ClientId, ConsumerGroup, Topic};
 
@@ -51,6 +51,15 @@ impl ClassicClients {
         let names: BTreeSet<&String> =
             subscriptions.map(|subscription| &subscription.topic).collect();
         names.into_iter().filter_map(|name| name.parse().ok()).collect()
+    }
+
+    /// A member as its heartbeat describes it.
+    pub(crate) fn client_of(
+        &self,
+        group: &ConsumerGroup,
+        client: Option<&ClientId>,
+    ) -> Option<Client> {
+        self.connections_of(group, client).first().map(|member| Client::clone(&member.client))
     }
 
     fn connections_of(&self, group: &ConsumerGroup, client: Option<&ClientId>) -> Vec<Member> {

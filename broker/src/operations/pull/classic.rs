@@ -194,7 +194,10 @@ impl PullOps {
             // As for a superseded filter.
             pulled = Pulled::nothing(request.offset);
         }
-        Ok(Step::Done(self.classic_response(open, pulled, format)?))
+
+        let mut done = self.classic_response(open, pulled, format)?;
+        self.adapt_rewind(request, &mut done.response);
+        Ok(Step::Done(done))
     }
 
     /// Whether a newer subscription than that of the pull was reported, with another filter.

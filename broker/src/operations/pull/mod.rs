@@ -30,6 +30,7 @@
 //! end of the queue, a reset is pending, the reader is not admitted after a fork, or the confirmation
 //! fails. The gateway then forwards it.
 
+mod broadcast_rewind;
 mod classic;
 pub(crate) mod output;
 pub(crate) mod request;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use proto::remoting::Frame;
 use raftmq_client::{ClientConfig, FilterExpression, PullConsumer};
+use serde_json::json;
 use tests::{Cluster, cluster::DRAIN};
 
 use super::{
@@ -150,6 +151,15 @@ async fn each_member_is_sent_back_once_whichever_replica_leads() {
         early.ok(heartbeat("early")).await;
         early.ok(pull(10)).await;
     }
+
+    // A broadcasting consumer of Java 4 follows only an empty response, and ignores the group's offset.
+    let subscriptions = json!([{ "topic": TOPIC, "subString": "*", "subVersion": 5 }]);
+    let consumer = json!({ "groupName": GROUP, "messageModel": "BROADCASTING", "subscriptionDataSet": subscriptions });
+    let body = json!({ "clientID": "cache", "consumerDataSet": [consumer] }).to_string();
+    let mut cache = open_served(followers[0].addresses.client).await;
+    cache.ok(Frame { version: 401, ..Frame::new(34) }.with_body(body)).await;
+    let empty = cache.call(pull(20).with("sysFlag", 0)).await;
+    assert_eq!((empty.code, empty.field("nextBeginOffset")), (19, Some("0")));
 
     leader.start();
     cluster.finish().await;
