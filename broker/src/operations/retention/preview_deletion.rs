@@ -86,7 +86,9 @@ impl Counter<'_> {
         self.add_waiting(topic);
         self.add_queued(topic, self.all_queued(topic)?);
 
-        for group in view.read(|state| state.readers_of(topic)) {
+        // The messages of a retry topic are the retries, and were counted above.
+        let readers = view.read(|state| state.readers_of(topic));
+        for group in readers.into_iter().filter(|group| retry_topic(group) != *topic) {
             let retries = view.read(|state| state.pending_retries(&group));
             self.add(Kind::Retries, None, group.as_str(), retries);
             let dead_letters = self.dead_letters_from(topic, &group);
