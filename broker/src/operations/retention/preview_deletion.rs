@@ -108,6 +108,7 @@ impl Counter<'_> {
         let mut topics = view.read(|state| state.topics_read_by(group));
         topics.remove(&retry_topic(group));
         for topic in &topics {
+            self.add_waiting(topic);
             let unread = self.all_queued(topic)?.unread.remove(group).unwrap_or(0);
             self.add(Kind::Unread, Some(topic), group.as_str(), unread);
         }
@@ -128,8 +129,10 @@ impl Counter<'_> {
         let cutoffs = lowered_cutoffs(self.ops, topic, limits);
         let by_size = view.read(|state| SizeCut::of(state, topic, cutoffs.bytes))?;
 
-        let queued = if matches!(by_size, SizeCut::Share { .. }) {
-            // An estimate cannot tell which messages stay.
+        // A file asks for the default time by omission, which is no decision to give up a message.
+        let falls_to_default = limits.ms == Some(0) && cutoffs.age.is_some();
+        let is_estimate = matches!(by_size, SizeCut::Share { .. });
+        let queued = if falls_to_default || is_estimate {
             self.all_queued(topic)?
         } else {
             self.queued(topic, |state, queue| {
@@ -138,8 +141,10 @@ impl Counter<'_> {
         };
         self.add_queued(topic, queued);
 
-        if !matches!(by_size, SizeCut::Nothing) {
-            // A topic over its limit may evict these as soon as they enter a queue.
+        // These limits may delete a message soon after it enters its queue.
+        let is_short = cutoffs.age.is_some_and(|age| age.keep_since >= view.now());
+        let is_over_size = !matches!(by_size, SizeCut::Nothing);
+        if falls_to_default || is_short || is_over_size {
             self.add_waiting(topic);
         } else if let Some(age) = cutoffs.age {
             let parked = view.read(|state| state.parked_messages(topic, age.keep_since));

@@ -101,8 +101,8 @@ fn describe_one(item: &MessageCount) -> String {
         Kind::Broadcast => {
             format!("{count} messages that the broadcasting {group} may not have read")
         }
-        Kind::Delayed => format!("{count} delayed messages"),
-        Kind::Half => format!("{count} half messages"),
+        Kind::Delayed => format!("{count} delayed messages of {topic}"),
+        Kind::Half => format!("{count} half messages of {topic}"),
         Kind::Retries => format!("{count} retries of {group} (from any of its topics)"),
         Kind::DeadLetters => format!("{count} dead letters of {group}"),
         Kind::Copies => format!("{count} resent messages"),

@@ -53,7 +53,11 @@ async fn loss(session: &Session, drift: &Drift) -> Result<Option<String>> {
         })
         .with_context(|| format!("--keepUnread cannot count the unread messages of {title}"))?;
 
-    counts.retain(|item| !matches!(item.kind(), Kind::Copies | Kind::Objects));
+    counts.retain(|item| match item.kind() {
+        Kind::Copies | Kind::Objects => false,
+        Kind::Retries | Kind::DeadLetters => drift.deletion().is_some(),
+        _ => true,
+    });
     Ok((!counts.is_empty()).then(|| format!("{title} has {}", deletion::describe(&counts))))
 }
 
@@ -63,7 +67,10 @@ fn preview_request(drift: &Drift) -> Option<PreviewDeletionRequest> {
     }
 
     let mut request = Deletion::Topic(&drift.name).request();
-    request.limits = Some(drift.new_limits()?);
+    // Hidden messages would expire unread, so the whole topic is counted then.
+    if !drift.hides_queues {
+        request.limits = Some(drift.new_limits()?);
+    }
     Some(request)
 }
 

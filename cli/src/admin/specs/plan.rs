@@ -36,6 +36,8 @@ pub(super) struct Drift {
     pub(super) differences: Vec<SpecDifference>,
     /// What else the operator should know, such as the messages that a deletion removes.
     pub(super) note: Option<String>,
+    /// Whether it lowers a read count, which hides queues from consumers.
+    pub(super) hides_queues: bool,
     pub(super) step: Step,
 }
 
@@ -57,7 +59,15 @@ impl Drift {
                 (Action::Create, differences(&Entry::new(), &given))
             }
         };
-        Some(Self { action, kind, name: name.to_owned(), differences, note: None, step: step() })
+        Some(Self {
+            action,
+            kind,
+            name: name.to_owned(),
+            differences,
+            note: None,
+            hides_queues: false,
+            step: step(),
+        })
     }
 
     /// The topic or consumer group that this deletes.
@@ -131,14 +141,24 @@ pub(super) fn topic(
     new.hosts = hosts(wanted, old.map_or(&[], |old| &old.hosts), brokers)?;
     let entry = |spec| entries::topic(spec, brokers);
     let step = || Step::Alter(topic_request(topic_change(old, &new)).into());
-    Ok(Drift::of(
+    let drift = Drift::of(
         "topic",
         &new.topic,
         old.map(entry),
         entry(&new),
         &entries::topic_defaults(),
         step,
-    ))
+    );
+
+    let hides_queues = old.is_some_and(|old| lowers_read_count(old, &new));
+    Ok(drift.map(|drift| Drift { hides_queues, ..drift }))
+}
+
+fn lowers_read_count(old: &TopicSpec, new: &TopicSpec) -> bool {
+    old.hosts.iter().any(|before| {
+        let after = new.hosts.iter().find(|host| host.broker_name == before.broker_name);
+        after.is_some_and(|after| after.read_queues() < before.read_queues())
+    })
 }
 
 /// The settings that each broker group is to have.

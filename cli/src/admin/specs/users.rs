@@ -40,6 +40,7 @@ pub(super) async fn compare(
                 name: name.to_owned(),
                 differences: Vec::new(),
                 note: None,
+                hides_queues: false,
                 step: step(),
             });
             let mut difference = SpecDifference::default();

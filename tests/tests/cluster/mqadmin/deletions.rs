@@ -42,23 +42,25 @@ async fn keep_unread_refuses_until_every_message_is_read() {
         let file = shell.file("mq.yaml", specs);
         shell.exits(code, &format!("apply -f {file} --prune shop- --keepUnread --yes")).await
     };
-    apply(0, "topics: {shop-orders: {queues: 1, retention: forever}}").await;
+    apply(0, "topics: {shop-orders: {queues: 2, retention: forever}}").await;
     shell.ok("checkMsgSendRT -t shop-orders -a 10 -s 10240").await;
 
     let before = shell.ok("exportSpec").await;
     for specs in [
         "topics: {new: {}}",
-        "topics: {new: {}, shop-orders: {queues: 1, retention: 10m}}",
-        "topics: {new: {}, shop-orders: {queues: 1, retention_bytes: 1KiB}}",
+        "topics: {new: {}, shop-orders: {queues: 2}}",
+        "topics: {new: {}, shop-orders: {queues: 1, read_queues: 1, retention: forever}}",
+        "topics: {new: {}, shop-orders: {queues: 2, retention: 10m}}",
+        "topics: {new: {}, shop-orders: {queues: 2, retention: forever, retention_bytes: 1KiB}}",
     ] {
         assert_has(&apply(1, specs).await, "10 messages that no consumer group reads");
     }
     assert_eq!(shell.ok("exportSpec").await, before);
 
     // These limits leave time to read, or are higher than the current one.
-    apply(0, "topics: {shop-orders: {queues: 1, retention: 7d}}").await;
+    apply(0, "topics: {shop-orders: {queues: 2, retention: 7d}}").await;
     shell.ok("updateTopic -t shop-orders --retentionMs 20m").await;
-    apply(0, "topics: {shop-orders: {queues: 1, retention: 30m}}").await;
+    apply(0, "topics: {shop-orders: {queues: 2, retention: 30m}}").await;
 
     let billing = consumer(&cluster, "shop-billing", "shop-orders").await;
     consume(&billing, 10).await;
@@ -99,6 +101,9 @@ async fn messages_outside_the_queues_are_deleted_or_named() {
     for loss in ["orders has 1 dead letters", "payments has 1 half", "reminders has 1 delayed"] {
         assert_has(&refusal, loss);
     }
+
+    let short = shell.file("short.yaml", "topics: {shop-reminders: {type: DELAY, retention: 1s}}");
+    assert_has(&shell.exits(1, &format!("apply -f {short} --keepUnread")).await, "has 1 delayed");
 
     for (line, remains) in [
         ("purgeMessages -t shop-reminders -e now -y", "these stay: 1 delayed messages"),
