@@ -232,12 +232,10 @@ async fn to_start(call: &Call, broker: &BrokerName, queue: &Queue) -> Outcome {
     Ok(pending::header(ResponseStatus::OffsetMoved, &bounds, bounds.min_offset))
 }
 
-/// See [`crate::Local::defer_commit`]. An offset from before the client was sent back is dropped.
+/// See [`crate::Local::defer_commit`].
 fn defer_commit(call: &Call, broker: &BrokerName, pull: &ClassicPull, offset: u64) -> bool {
     let local = call.server.leaders.replica_of(broker);
-    let key = CursorKey::of_pull(broker, pull);
-    call.connection.cursor(&key, |cursor| cursor.is_unread(offset))
-        || local.is_some_and(|local| local.defer_commit(pull, QueueOffset(offset)))
+    local.is_some_and(|local| local.defer_commit(pull, QueueOffset(offset)))
 }
 
 /// Commits in the background; the pull neither waits for the commit nor fails with it. This only
@@ -248,10 +246,7 @@ fn start_commit(call: &Call, broker: &BrokerName, pull: &ClassicPull, commit: Co
         return;
     }
     let key = CursorKey::of_pull(broker, pull);
-    if !call
-        .connection
-        .cursor(&key, |cursor| !cursor.is_unread(offset) && cursor.admit_piggybacked_commit(offset))
-    {
+    if !call.connection.cursor(&key, |cursor| cursor.admit_piggybacked_commit(offset)) {
         return;
     }
     let group = key.group.to_string();
