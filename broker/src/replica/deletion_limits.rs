@@ -15,7 +15,7 @@ use crate::settings::deletion::{DeletionLimit, LimitValues};
 
 /// The origins in `getBrokerConfig` of a value that differs from this node's own.
 const AGREED: &str = "broker group";
-const INHERITED: &str = "other region";
+const INHERITED: &str = "inherited";
 
 /// The result of the leader's latest poll of the voters.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

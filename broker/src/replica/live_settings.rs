@@ -112,7 +112,7 @@ impl Replica {
         self.leading()?;
         self.catch_up(deadline).await?;
         let current = self.view.live_setting_version(&key);
-        // A reset gives up a limit from the other region, even one that is no live setting.
+        // A reset gives up an inherited limit, even one that is no live setting.
         let resets_limit = value.is_none() && DeletionLimit::with_key(&key).is_some();
         if !resets_limit {
             let checked =

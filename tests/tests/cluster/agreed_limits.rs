@@ -97,7 +97,7 @@ async fn a_standby_with_a_shorter_limit_is_refused_a_switch_and_inherits_in_a_fa
     regions.kill_first();
     regions.expect(second, "promoteStandby --yes", 0, DIFFERENCE).await;
     let show = "getBrokerConfig -b broker-a -k log.retention_time";
-    operator.run(show, "other region").await;
+    operator.run(show, "inherited").await;
     let promoted = &regions.second[0].nodes[0];
     promoted.restart();
     until_ready(promoted).await;

@@ -18,11 +18,9 @@ const KEY: [u8; 1] = [prefix::AGREED_LIMITS];
 /// The encoded size of a limit with an empty key.
 const MIN_LIMIT_BYTES: usize = 11;
 
-/// The record, and the command that replaces it. Its content is opaque to the state.
+/// The record, and the command that replaces it. Keys and values are opaque to the state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct AgreedLimits {
-    /// The number of failovers so far.
-    pub(crate) epoch: u64,
     /// One of the voters. If it is a standby now, the regions have switched since.
     pub(crate) voter: u64,
     /// By the key of the setting. Live settings override these values.
@@ -32,8 +30,8 @@ pub(crate) struct AgreedLimits {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct AgreedLimit {
     pub(crate) value: u64,
-    /// Set if the value was inherited from the other region. The voters cannot lower it while its
-    /// live setting still has this version.
+    /// Set if the value was inherited from a backup or the other region. The voters cannot lower it
+    /// while its live setting still has this version.
     pub(crate) inherited_at: Option<u64>,
 }
 
@@ -59,11 +57,20 @@ impl Catalog {
         core.effects.push(Effect::LiveSettingChanged);
         Outcome::Done
     }
+
+    /// Protects the limits from the voters of a new history, whose settings were never in force.
+    /// Below feature level 10 there is no record, so this changes nothing.
+    pub(crate) fn inherit_limits(&mut self, core: &mut Core) {
+        let Some(mut agreed) = self.agreed_limits.take() else { return };
+        for (key, limit) in &mut agreed.limits {
+            limit.inherited_at = Some(self.live_setting_version(key));
+        }
+        let _done = self.put_agreed_limits(core, agreed);
+    }
 }
 
 impl Encoding for AgreedLimits {
     fn encode(&self, out: &mut BytesMut) {
-        out.put_u64(self.epoch);
         out.put_u64(self.voter);
         out.put_u16(count_u16(self.limits.len()));
         for (key, limit) in &self.limits {
@@ -77,7 +84,6 @@ impl Encoding for AgreedLimits {
     }
 
     fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let epoch = input.u64()?;
         let voter = input.u64()?;
         let limits = input.list(MIN_LIMIT_BYTES, |input| {
             let key = input.text("key")?;
@@ -85,7 +91,7 @@ impl Encoding for AgreedLimits {
             let inherited_at = input.flag("inherited")?.then(|| input.u64()).transpose()?;
             Ok((key, AgreedLimit { value, inherited_at }))
         })?;
-        Ok(Self { epoch, voter, limits: limits.into_iter().collect() })
+        Ok(Self { voter, limits: limits.into_iter().collect() })
     }
 }
 
@@ -100,12 +106,12 @@ mod tests {
             ("a".to_owned(), AgreedLimit { value: 3, inherited_at: None }),
             ("b".to_owned(), AgreedLimit { value: 4, inherited_at: Some(5) }),
         ];
-        AgreedLimits { epoch: 1, voter: 2, limits: limits.into() }
+        AgreedLimits { voter: 2, limits: limits.into() }
     }
 
     #[test]
     fn golden() {
-        let expected = b"\xc0\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x02\0\x02\
+        let expected = b"\xc0\0\0\0\0\0\0\0\x02\0\x02\
             \0\x01a\0\0\0\0\0\0\0\x03\0\
             \0\x01b\0\0\0\0\0\0\0\x04\x01\0\0\0\0\0\0\0\x05";
         assert_eq!(Command::PutAgreedLimits(agreed()).encode().concat(), expected);

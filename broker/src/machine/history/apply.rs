@@ -36,6 +36,7 @@ impl State {
                 .end_transaction(at, EndTransaction { transaction, verdict, by });
         }
         self.tier_applier().end_history();
+        self.catalog.inherit_limits(&mut self.core);
         let history = self.queues.histories.current.get_or_insert_default();
         history.began = None;
         history.next_id = at.delivery + 1;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
+use proto::clock::millis;
 use proto::{QueueId, Timestamp};
 use raft::LogOffset;
 use raftmq_backup::format_time;
@@ -12,6 +13,7 @@ use crate::machine::{Reference, ReferenceCursor, State, timers};
 use crate::operations::retention_time;
 use crate::replica::tunables::tunables;
 use crate::settings::EffectiveConfig;
+use crate::settings::deletion::DeletionLimit;
 use crate::store;
 
 /// Consumers are assumed to catch up within this time after a restore.
@@ -85,6 +87,24 @@ pub(super) fn outdated_objects(
              may have been deleted; run mqadmin verifyTier --quick after the start"))
 }
 
+/// The settings with the backup's retention times, where those are longer.
+fn with_inherited_times(state: &State, config: &EffectiveConfig) -> EffectiveConfig {
+    let longer = |limit: DeletionLimit, own: Duration| {
+        let agreed = state.catalog.agreed_limits.as_ref();
+        let inherited = agreed.and_then(|agreed| agreed.limits.get(limit.key()));
+        let inherited =
+            inherited.filter(|inherited| limit.is_shorter(millis(own), inherited.value));
+        inherited.map_or(own, |inherited| Duration::from_millis(inherited.value))
+    };
+
+    let mut config = config.clone();
+    let log = &mut config.config.log;
+    log.retention_time = longer(DeletionLimit::RetentionTime, log.retention_time);
+    log.dead_letter_retention_time =
+        longer(DeletionLimit::DeadLetterTime, log.dead_letter_retention_time);
+    config
+}
+
 /// A line for each topic whose retention time is about to remove unread messages.
 pub(super) fn expiring_messages(
     state: &State,
@@ -92,6 +112,7 @@ pub(super) fn expiring_messages(
     now: Timestamp,
 ) -> Result<Vec<String>, store::Error> {
     let live = state.live_settings().map(|(key, value)| (key.to_owned(), value.to_owned()));
+    let config = &with_inherited_times(state, config);
     let settings = tunables(&config.overridden(&live.collect()).config).retention;
     let mut lines = Vec::new();
     for topic in state.topics().filter(|_| !config.is_retention_paused()) {

@@ -77,19 +77,21 @@ async fn round(ops: &Arc<RetentionOps>, ballot: &mut Ballot) -> Result<(), Error
         return Ok(());
     }
 
+    let is_first_count = ballot.decision.voted.is_empty();
     let previous = ballot.decision.agreed.clone();
-    let epoch = epoch_of(status.term.0);
     let has_switched = replica.regions().standbys().contains(&NodeId(previous.voter));
-    if epoch > previous.epoch || has_switched {
+    if has_switched {
         ballot.inherit(&poll);
     }
-    ballot.decision.agreed.epoch = epoch;
+    if previous.limits.is_empty() && epoch_of(status.term.0) > 0 {
+        ballot.assume_unlimited_retention();
+    }
     ballot.decision.agreed.voter = voters[0].0;
     let lowered = ballot.count(&poll);
 
     // The decision does not wait for its record, which a full log may refuse.
     replica.decide_limits(Some(ballot.decision.clone()));
-    log_changes(&previous, &ballot.decision.agreed);
+    log_changes(&previous, &ballot.decision.agreed, is_first_count);
     for limit in lowered {
         warn_of_lowering(ops, limit, ballot.decision.voted[&limit]).await;
     }
@@ -153,17 +155,17 @@ async fn record(replica: &Replica, agreed: &AgreedLimits) -> Result<(), Error> {
     replica.administer(&command, Instant::now() + PROPOSAL_TIMEOUT).await
 }
 
-fn log_changes(previous: &AgreedLimits, current: &AgreedLimits) {
+fn log_changes(previous: &AgreedLimits, current: &AgreedLimits, is_first_count: bool) {
     for limit in DeletionLimit::ALL {
         let key = limit.key();
         let Some(old) = previous.limits.get(key) else { continue };
-        let Some(new) = current.limits.get(key).filter(|new| *new != old) else { continue };
+        let Some(new) = current.limits.get(key) else { continue };
 
         let value = limit.format(new.value);
-        if new.inherited_at.is_some() {
+        if new.inherited_at.is_some() && (is_first_count || new != old) {
             warn!(
-                "{key} stays {value}, as in the other region, although the voters have a shorter \
-                 limit; to use theirs, run mqadmin updateBrokerConfig -k {key} --own"
+                "{key} stays {value}, as in the backup or the other region, although the voters have \
+                 a shorter limit; to use theirs, run mqadmin updateBrokerConfig -k {key} --own"
             );
         } else if new.value != old.value {
             info!("the voters have changed {key} from {} to {value}", limit.format(old.value));

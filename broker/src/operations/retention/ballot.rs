@@ -65,12 +65,22 @@ impl Ballot {
         Self { decision: Decision { agreed, voted: LimitValues::new() }, pending: BTreeMap::new() }
     }
 
-    /// Protects the limits from the voters of a region that has just become active.
+    /// Protects the limits from the voters of a region that a planned switch has made active.
     pub(super) fn inherit(&mut self, poll: &Poll) {
         for (limit, version) in &poll.versions {
             if let Some(agreed) = self.decision.agreed.limits.get_mut(limit.key()) {
                 agreed.inherited_at = Some(*version);
             }
+        }
+    }
+
+    /// For a failover without a record: any retention may be shorter than the lost region's, so it
+    /// gets the grace period and the warning.
+    pub(super) fn assume_unlimited_retention(&mut self) {
+        use DeletionLimit::{DeadLetterTime, RetentionBytes, RetentionTime};
+        for limit in [RetentionTime, DeadLetterTime, RetentionBytes] {
+            let unlimited = AgreedLimit { value: 0, inherited_at: None };
+            self.decision.agreed.limits.insert(limit.key().to_owned(), unlimited);
         }
     }
 
@@ -177,6 +187,13 @@ mod tests {
     fn the_first_decision_waits_only_if_the_voters_differ() {
         assert_eq!(Leader::new().hears(&[1, 1, 1]), [1, 1]);
         assert_eq!(Leader::new().hears(&[1, 1, 7]), [7, 1]);
+    }
+
+    #[test]
+    fn a_failover_without_a_record_waits() {
+        let mut leader = Leader::new();
+        leader.ballot.assume_unlimited_retention();
+        assert_eq!(leader.hears(&[1]), [0, 1]);
     }
 
     #[test]

@@ -191,19 +191,25 @@ async fn expired_messages_can_be_read_from_an_earlier_moment() {
         (found.iter().sum::<u64>() == count).then_some(()).ok_or(format!("{found:?}"))
     };
     assert_eq!(cluster.producer("orders").send(50, 4).await, 50);
+    let before_change = format!("--until {}", site.moment().await.0);
+    admin(cluster, "updateBrokerConfig -k log.retention_time -v 1s").await;
     let until = format!("--until {}", site.moment().await.0);
-    set(node, "log.retention_time=1s");
-    node.restart();
+    let end_grace = "updateBrokerConfig -k log.retention_grace -v 0s";
+    admin(cluster, end_grace).await;
     cluster.topic("another", 1).await;
     eventually("they expire", TIMEOUT, async || has(0).await).await;
     site.backed_up().await;
     site.lose_all_disks();
 
-    assert!(!site.try_restore(&until).await.unwrap().contains("retention"));
+    let shorter = format!("{before_change} --set log.retention_time=1s");
+    assert!(!site.try_restore(&shorter).await.unwrap().contains("retention"));
     set(node, "log.retention_time=1s log.retention_paused=true");
-    let output = site.restore(&format!("{until} --set log.retention_time=1s")).await;
+    let output = site.restore(&until).await;
     assert_has(&output, "topic orders: retention expires 50 unread messages");
     assert_has(&output, "log.retention_paused=true");
+    // The backup's limit is kept, although the only voter has a shorter one.
+    node.says(0, "log.retention_time stays 3days").await;
+    admin(cluster, end_grace).await;
     // A change of a topic starts a round of retention.
     cluster.topic("another", 1).await;
     throughout("they stay", Duration::from_secs(2), async || has(50).await).await;

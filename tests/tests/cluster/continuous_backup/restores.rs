@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tests::cluster::DRAIN;
 use tests::node::Node;
 use tests::scratch::Scratch;
-use tests::{Cluster, Ledger, Producer, eventually};
+use tests::{Cluster, Ledger, Producer, eventually, mqadmin};
 
 use super::site::{Site, TIMEOUT, assert_has, failed_start};
 use super::{BODY, id_of, next_snapshot, set, start};
@@ -122,6 +122,21 @@ async fn start_drill(site: &mut Site) -> Arc<Node> {
     );
     drill.set_arguments(settings.split(' ').map(|it| format!("--set={it}").into()).collect());
     drill.start();
+
+    // Only with its own backup.keep does the drill delete anything.
+    drill.says(0, "backup.keep stays").await;
+    let address = drill.addresses.client.to_string();
+    for change in ["log.retention_grace -v 0s", "backup.keep --own"] {
+        let line = format!("updateBrokerConfig -b broker-a -k {change}");
+        eventually(&line, TIMEOUT, async || {
+            match mqadmin::run(&site.cluster, &address, &line, TIMEOUT).await {
+                (0, _) => Ok(()),
+                (_, output) => Err(output),
+            }
+        })
+        .await;
+    }
+    drill.says(0, "the voters have changed backup.keep").await;
     next_snapshot(&drill).await;
     drill
 }

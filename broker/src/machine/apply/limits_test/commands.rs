@@ -587,7 +587,6 @@ impl Generator<'_> {
                 let limit =
                     AgreedLimit { value: large, inherited_at: self.one_in(2).then_some(version) };
                 Command::PutAgreedLimits(AgreedLimits {
-                    epoch: large,
                     voter: large,
                     limits: [(key, limit)].into(),
                 })
