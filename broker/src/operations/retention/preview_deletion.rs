@@ -260,9 +260,11 @@ fn lowered_cutoffs(ops: &RetentionOps, topic: &Topic, new: &PreviewRetentionRequ
     };
     let old_idle = ops.view.read(|state| state.catalog.topic_attributes(topic).expiration_s);
 
-    let settings = ops.replica.tunables().retention;
-    let time = |ms| retention_time(&settings, topic, ms).unwrap_or(0);
-    let ms = new.ms.filter(|ms| is_lower(time(*ms), time(old.ms)));
+    // The new time may be a default that is itself still in its grace period.
+    let settings = ops.replica.retention_with(&ops.view.live_settings());
+    let new_time = |ms| retention_time(&settings, topic, ms).unwrap_or(0);
+    let old_time = retention_time(&ops.replica.tunables().retention, topic, old.ms).unwrap_or(0);
+    let ms = new.ms.filter(|ms| is_lower(new_time(*ms), old_time));
     let idle = new.lite_expiration_s.map(u64::from).filter(|idle| is_lower(*idle, old_idle.into()));
 
     let now = ops.view.now().plus(ops.retention_grace()).plus(TIME_TO_READ);
