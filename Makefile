@@ -88,7 +88,7 @@ test-tutorials: release packages-clients ## the tutorials in docs/develop (ONLY=
 	@.ci/packages tutorials
 	tests/tutorials/run "$(RELEASE)" "$(TARGET)/tutorials" $(ONLY:%=-k %)
 
-jepsen: programs packages-faults ## eleven minutes of fault runs, with one round of the mixed operator run
+jepsen: programs packages-faults ## ten minutes of fault runs, with one round of the mixed operator run
 	@"$(PROGRAMS)/jepsen" ci --store "$(TARGET)/jepsen"
 	@"$(PROGRAMS)/jepsen" operator --nemesis mixed --store "$(TARGET)/jepsen-operator"
 
