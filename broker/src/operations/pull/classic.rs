@@ -169,7 +169,12 @@ impl PullOps {
             subscription_version: request.filter.is_none().then_some(request.subscription_version),
             may_be_gone: state.has_waited,
         };
-        let mut pulled = match self.advance_pull(open, &request.reader, format, puller).await? {
+
+        // Only pull consumers seek, and they send their filter with each pull.
+        let mut reader = request.reader;
+        reader.is_seeking = request.filter.is_some();
+
+        let mut pulled = match self.advance_pull(open, &reader, format, puller).await? {
             Step::Done(pulled) => pulled,
             Step::Wait(_) if self.has_conflict(request, open.source) => {
                 Pulled::nothing(request.offset)

@@ -158,6 +158,8 @@ async fn each_member_is_sent_back_once_whichever_replica_leads() {
     let body = json!({ "clientID": "cache", "consumerDataSet": [consumer] }).to_string();
     let mut cache = open_served(followers[0].addresses.client).await;
     cache.ok(Frame { version: 401, ..Frame::new(34) }.with_body(body)).await;
+    // A monitor in its process asks for the start, which is no seek.
+    cache.ok(of_queue(31)).await;
     let empty = cache.call(pull(20).with("sysFlag", 0)).await;
     assert_eq!((empty.code, empty.field("nextBeginOffset")), (19, Some("0")));
 

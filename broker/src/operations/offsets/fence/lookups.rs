@@ -66,8 +66,12 @@ impl Lookups {
         let any = Lookup::of_any_offset(topic, claim.queue, claim.reader);
         let exact = Lookup { offset: Some(claim.offset), ..any };
 
+        // A push consumer never seeks, but may share its connection with a monitor that looks up offsets.
+        let reader = claim.reader;
+        let may_seek = reader.is_seeking || reader.is_tool || reader.connection == 0;
+
         self.time_of(exact).is_some()
-            || self.time_of(any).is_some_and(|time| time.elapsed() < SEEK_WINDOW)
+            || (may_seek && self.time_of(any).is_some_and(|time| time.elapsed() < SEEK_WINDOW))
     }
 
     pub(crate) fn clear(&self) {
