@@ -22,6 +22,8 @@ use crate::replica::{Error, SubscriptionKey};
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The members must have agreed for this long. It lets the old ones' queues find their new owners.
 const AGREEMENT_TIME: Duration = Duration::from_secs(3);
+/// Before a rollout has ended, a pass is repeated at most this often.
+const PASS_INTERVAL: Duration = Duration::from_secs(15);
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum messages that are examined and resent in one step.
 const BATCH_SIZE: usize = 256;
@@ -110,8 +112,8 @@ async fn step(
         pass.log(key);
     }
 
-    // A request from before the end may still set a message aside, which takes another pass.
-    current.take_if(|pass| pass.agreement.is_final);
+    // A late request, or a member without a heartbeat, may still set a message aside.
+    current.take_if(|pass| pass.agreement.is_final || pass.begins.elapsed() >= PASS_INTERVAL);
     Ok(INTERVAL)
 }
 

@@ -146,7 +146,7 @@ impl PullOps {
             let found = match self.find_entries(&open.pull, source, protocol, reader, max_bytes) {
                 Ok(Found::Entries(scan)) if !self.rollouts_of(&open.pull).is_empty() => {
                     let rescan =
-                        self.rescan_in_rollout(&mut open.pull, source, puller, scan, max_bytes);
+                        self.rescan_in_rollout(&open.pull, source, puller, scan, max_bytes);
                     Box::pin(rescan).await
                 }
                 found => found,

@@ -41,7 +41,7 @@ impl PullOps {
     /// that no entry is newer than the state in which the rollout is looked up.
     pub(super) async fn rescan_in_rollout(
         self: &Arc<Self>,
-        pull: &mut Pull,
+        pull: &Pull,
         source: Source,
         puller: Puller,
         scan: ScanResult,
@@ -85,11 +85,10 @@ impl PullOps {
         if self.rollouts.may_have_filters(&own) { vec![own] } else { Vec::new() }
     }
 
-    /// Empty if the pull may skip what its filter rejects. The pull gets its member's own filter, if
-    /// that is known.
+    /// Empty if the pull may skip what its filter rejects.
     async fn rollout_interests(
         &self,
-        pull: &mut Pull,
+        pull: &Pull,
         puller: Puller,
     ) -> Result<RolloutInterests, Error> {
         let mut interests = RolloutInterests::new();
@@ -100,9 +99,6 @@ impl PullOps {
         for key in self.rollouts_of(pull) {
             let Some(filters) = self.rollouts.filters(&key, pull.deadline).await? else { continue };
             let own = self.own_filter(pull, puller, &key.topic);
-            if let Some(own) = own.as_ref().filter(|_| key.topic == pull.topic) {
-                pull.filter = own.clone();
-            }
             interests.insert(key.topic, Interests::new(own.as_ref(), &filters));
         }
         Ok(interests)
@@ -119,7 +115,7 @@ impl PullOps {
         }
     }
 
-    /// `None` if the client may have a filter that no heartbeat has reported.
+    /// `None` if no heartbeat has reported the filter with which the client checks this response.
     fn own_filter(&self, pull: &Pull, puller: Puller, topic: &Topic) -> Option<Filter> {
         let is_retry = *topic != pull.topic;
         if puller.subscription_version.is_none() && !is_retry {
@@ -129,9 +125,11 @@ impl PullOps {
         let reported =
             self.clients.classic.subscription_of(&pull.group, topic, pull.client.as_ref())?;
         let filter = self.clients.filters.filter(reported.filter.as_ref()).ok()?;
-        let version = Some(reported.version);
-        let is_unchanged = version > puller.subscription_version && filter == pull.filter;
-        (is_retry || version == puller.subscription_version || is_unchanged).then_some(filter)
+
+        // Java reports the version of a rebalance late. Until then its pulls take every message.
+        let is_reported_late =
+            Some(reported.version) <= puller.subscription_version && takes_all(pull);
+        (is_retry || filter == pull.filter || is_reported_late).then_some(filter)
     }
 
     /// Picks the client's messages from an unfiltered scan, and sets aside those of others.
@@ -192,10 +190,10 @@ impl PullOps {
         for entry in entries {
             let has_room = sorted.own.len() < pull.batch;
             match self.rollouts.examine(&pull.topic, pull.queue, &entry, interests)? {
-                WantedBy::Reader if has_room => sorted.own.push(entry),
+                WantedBy::Nobody if !takes_all(pull) => {}
+                WantedBy::Reader | WantedBy::Nobody if has_room => sorted.own.push(entry),
                 WantedBy::OtherMember if may_set_aside => sorted.others.push(entry.offset),
-                WantedBy::Nobody => {}
-                WantedBy::Reader | WantedBy::OtherMember => {
+                WantedBy::Reader | WantedBy::OtherMember | WantedBy::Nobody => {
                     sorted.stop = Some(entry.offset);
                     break;
                 }
@@ -211,4 +209,8 @@ struct Sorted {
     others: Vec<QueueOffset>,
     /// The first entry that the pull cannot pass.
     stop: Option<QueueOffset>,
+}
+
+fn takes_all(pull: &Pull) -> bool {
+    pull.filter == Filter::Tags(TagFilter::ALL)
 }

@@ -15,7 +15,7 @@ use crate::machine::{Command, State};
 use crate::replica::{Error, SubscriptionKey};
 use crate::settings::deletion::DeletionLimit;
 
-/// A filter that a newer one has replaced is retired after this long without a member. A classic
+/// A filter that another one has replaced is retired after this long without a member. A classic
 /// member that has reconnected is unknown until its next heartbeat, for up to 30 s.
 const REPLACED_GRACE: Duration = Duration::from_secs(40);
 
@@ -128,6 +128,7 @@ impl RolloutOps {
         let is_paused = present.is_empty() && self.view.consumer_group(&key.group).is_some();
         let present: Vec<Filter> = present.iter().cloned().map(recordable).collect();
         let newest_present = recorded.iter().rposition(|filter| present.contains(filter));
+        let is_ordered = self.view.read(|state| waits_in_order(state, key));
         let full_grace = self.replica.limits().duration(DeletionLimit::RolloutGrace);
 
         let mut all_absences = self.absences();
@@ -145,7 +146,11 @@ impl RolloutOps {
             let since = known.map_or_else(Instant::now, |(_, since)| *since);
             absences.push((filter.clone(), since));
 
-            let is_replaced = newest_present.is_some_and(|newest| index < newest);
+            // The order of joining may be wrong about which version is new. It decides only where the
+            // full grace period would stop queues.
+            let is_older = newest_present.is_some_and(|newest| index < newest);
+            let is_covered = present.iter().any(|wider| covers(wider, filter));
+            let is_replaced = is_covered || (is_ordered && is_older);
             let grace = if is_replaced { full_grace.min(REPLACED_GRACE) } else { full_grace };
             remaining.push(Some(grace.saturating_sub(since.elapsed())));
         }
@@ -155,6 +160,24 @@ impl RolloutOps {
     fn absences(&self) -> MutexGuard<'_, HashMap<SubscriptionKey, Absences>> {
         self.absences.lock().expect("no holder panics")
     }
+}
+
+/// Whether the members wait at each other's messages, instead of setting them aside.
+pub(super) fn waits_in_order(state: &State, key: &SubscriptionKey) -> bool {
+    let SubscriptionKey { group, topic } = key;
+
+    // Pull consumers take no locks, and wait in an ordered topic.
+    let sets_aside = state.rollout(group, topic).is_some_and(|known| !known.set_aside.is_empty());
+    state.is_ordered_group(group, topic) || (state.is_ordered_topic(topic) && !sets_aside)
+}
+
+/// Whether `wider` is known to match every message that `filter` matches.
+fn covers(wider: &Filter, filter: &Filter) -> bool {
+    let Filter::Tags(wider) = wider else { return false };
+    let Some(wider) = wider.hashes() else { return true };
+    let Filter::Tags(tags) = filter else { return false };
+
+    tags.hashes().is_some_and(|tags| tags.iter().all(|tag| wider.contains(tag)))
 }
 
 fn may_have_rollout(state: &State, key: &SubscriptionKey) -> bool {
@@ -192,4 +215,21 @@ fn expression(filter: &Filter) -> FilterExpression {
         Filter::Sql(_) => FilterType::Sql,
     };
     FilterExpression { r#type: kind.into(), expression: filter.to_string() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_filter_with_all_its_tags_covers_another() {
+        let tags = |text: &str| Filter::Tags(text.parse().unwrap());
+        let sql = Filter::Sql(Arc::new("a > 1".parse().unwrap()));
+
+        assert!(covers(&tags("a || b"), &tags("a")));
+        assert!(covers(&tags("*"), &sql));
+        assert!(!covers(&tags("a"), &tags("a || b")));
+        assert!(!covers(&tags("a"), &tags("*")));
+        assert!(!covers(&sql, &tags("a")));
+    }
 }

@@ -5,6 +5,7 @@ use proto::clock::millis;
 use proto::{ConsumerGroup, Topic};
 
 use super::RolloutOps;
+use super::filters::waits_in_order;
 use crate::machine::rollouts::Rollout;
 use crate::replica::SubscriptionKey;
 
@@ -33,10 +34,7 @@ impl RolloutOps {
 
         self.view.read(|state| {
             status.waiting = state.rollout(group, topic).map_or(0, Rollout::set_aside_count);
-            // Pull consumers take no locks, and wait in an ordered topic.
-            let may_pull_in_order = status.waiting == 0 && state.is_ordered_topic(topic);
-            status.ordered =
-                !recorded.is_empty() && (state.is_ordered_group(group, topic) || may_pull_in_order);
+            status.ordered = !recorded.is_empty() && waits_in_order(state, key);
 
             if status.ordered {
                 let mut lags = state.topic_lags(group).into_iter();

@@ -39,7 +39,10 @@ pub(super) async fn list(
 
 impl Rollout {
     pub(super) fn json(&self) -> Value {
-        let filter = |filter: &RolloutFilter| json!({ "expression": filter.expression, "retired_in_ms": filter.retired_in_ms });
+        let filter = |filter: &RolloutFilter| {
+            let RolloutFilter { expression, retired_in_ms, .. } = filter;
+            json!({ "expression": expression, "retired_in_ms": retired_in_ms })
+        };
         json!({
             "topic": self.status.topic,
             "broker": self.broker,

@@ -47,6 +47,7 @@ struct Member {
     connection: Connection,
     topic: &'static str,
     offset: u64,
+    version: u64,
 }
 
 impl Member {
@@ -55,11 +56,12 @@ impl Member {
         let node = followers.first().unwrap_or(&cluster.nodes[0]);
         let mut connection = open_served(node.addresses.client).await;
         connection.ok(subscribe(name, tags, 1)).await;
-        Self { connection, topic: TOPIC, offset: 0 }
+        Self { connection, topic: TOPIC, offset: 0, version: 1 }
     }
 
     async fn pull_records(&mut self) -> Vec<Record> {
-        let mut pull = push_pull(self.offset, 1).with("topic", self.topic).with("sysFlag", 0);
+        let mut pull =
+            push_pull(self.offset, self.version).with("topic", self.topic).with("sysFlag", 0);
         if self.topic == RETRY_TOPIC {
             pull = pull.with("sysFlag", 4).with("subscription", "*");
         }
@@ -146,10 +148,13 @@ async fn a_wider_classic_filter_gets_its_messages_through_a_leader_change() {
 async fn a_restart_of_the_new_version_loses_nothing_and_a_rollback_leaves_nothing() {
     let cluster = Cluster::of(1).start().await;
     let mut producer = connect(&cluster, 1).await;
+    let canary = Member::join(&cluster, "new", "a || b").await;
     let mut old = Member::join(&cluster, "old", "a").await;
-    Member::join(&cluster, "new", "a || b").await.leave().await;
+    canary.leave().await;
     send_all(&mut producer, "b1 a1").await;
     assert_eq!(old.pull().await, "a1");
+    let wider = &progress(&cluster).await["rollouts"][0]["filters"][0];
+    assert!(wider["retired_in_ms"].as_u64() > Some(40_000), "{wider}");
 
     let mut new = Member::join(&cluster, "new", "a || b").await;
     new.offset = old.offset;
@@ -201,6 +206,8 @@ async fn an_orderly_classic_consumer_waits_at_a_message_of_another_member() {
     assert_eq!(old.pull().await, "");
     assert_eq!(progress(&cluster).await["rollouts"][0]["waiting"], 2);
 
+    // Java raises its version in a rebalance, and reports that with its next heartbeat.
+    new.version += 1;
     new.offset = old.offset;
     assert_eq!(new.pull().await, "b1 a2");
     cluster.finish().await;
