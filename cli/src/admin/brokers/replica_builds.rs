@@ -1,6 +1,6 @@
 //! The builds of the replicas, and the differences between them, as `clusterList` shows them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto::{
     admin::{
@@ -12,6 +12,9 @@ use serde_json::{Value, json};
 use tonic::{Code, Status};
 
 use crate::{admin::session::Session, failure::Failure};
+
+/// With different values of these, a topic keeps its messages longer on one broker group than on another.
+const RETENTION_TIMES: [&str; 2] = ["log.retention_time", "log.dead_letter_retention_time"];
 
 /// The comparison of each broker group, or the reason why there is none.
 pub(super) struct Comparisons(Result<Vec<ReplicaComparison>, String>);
@@ -82,8 +85,10 @@ impl Comparisons {
         if let Err(why) = &self.0 {
             return vec![format!("builds and settings were not compared: {why}")];
         }
-        let mut lines = Vec::new();
-        for group in brokers.filter_map(|broker| self.group(broker)) {
+        let groups: Vec<_> = brokers.filter_map(|broker| self.group(broker)).collect();
+        let mut lines: Vec<String> =
+            RETENTION_TIMES.iter().filter_map(|key| difference_among(&groups, key)).collect();
+        for group in groups {
             let broker = &group.broker_name;
             for difference in &group.differences {
                 lines.push(format!("warning: {broker}: {}", differences::describe(difference)));
@@ -101,6 +106,25 @@ impl Comparisons {
         }
         lines
     }
+}
+
+/// A warning, if broker groups differ in a setting. One whose replicas differ has a warning of its own.
+fn difference_among(groups: &[&ReplicaComparison], key: &str) -> Option<String> {
+    let mut brokers_by_value = BTreeMap::<&str, Vec<&str>>::new();
+    for group in groups {
+        let values: BTreeSet<&String> =
+            group.replicas.iter().filter_map(|replica| replica.settings.get(key)).collect();
+        if let Some(value) = values.first().filter(|_| values.len() == 1) {
+            brokers_by_value.entry(value.as_str()).or_default().push(&group.broker_name);
+        }
+    }
+
+    let parts: Vec<String> = brokers_by_value
+        .iter()
+        .map(|(value, brokers)| format!("{value:?} on {}", brokers.join(", ")))
+        .collect();
+    (parts.len() > 1)
+        .then(|| format!("warning: {key} differs between broker groups: {}", parts.join("; ")))
 }
 
 /// A node's build, as far as it is known.

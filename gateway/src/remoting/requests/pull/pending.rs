@@ -239,7 +239,7 @@ impl PendingPull {
                 continue;
             }
             self.call.connection.cursor(&self.cursor_key(), |cursor| {
-                cursor.end_pull(self.request.offset.0, &pulled.response)
+                cursor.end_pull(self.request.offset.0, &pulled.response);
             });
             return Ok(Some(pulled));
         }
