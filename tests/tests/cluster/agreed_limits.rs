@@ -114,12 +114,10 @@ async fn a_standby_with_a_shorter_limit_is_refused_a_switch_and_inherits_in_a_fa
 async fn the_cluster_list_names_a_broker_group_with_another_retention() {
     let cluster = Cluster::of(1).groups(2).start().await;
     let address = cluster.nameservers[0].address.to_string();
-    let run = async |command| {
-        tests::mqadmin::run(&cluster, &address, command, tests::mqadmin::SOON).await.1
-    };
+    let run = async |command| mqadmin::run(&cluster, &address, command, mqadmin::SOON).await.1;
     let warning = r#"log.retention_time differs between broker groups: "3days" on broker-a; "7s" on broker-b"#;
 
-    eventually("clusterList warns", tests::cluster::ELECTION, async || {
+    eventually("clusterList warns", CATCH_UP, async || {
         run("updateBrokerConfig -b broker-b -k log.retention_time -v 7s").await;
         let list = run("clusterList").await;
         if list.contains(warning) { Ok(()) } else { Err(list) }
