@@ -172,7 +172,13 @@ fn check_queues(state: &State) {
             references += state.scan(name, queue, local, usize::MAX).unwrap().len() as u64;
             for (group, _) in state.groups() {
                 let backlog = state.backlog(group, name, queue, state.log_time()).unwrap().unwrap();
-                assert_eq!(backlog.lag(), backlog.progress.lag());
+                let sets = state.set_aside(group, name, queue).into_iter();
+                let set_aside: Vec<_> =
+                    sets.flat_map(|set| set.iter_from(QueueOffset(0))).collect();
+                assert!(set_aside.iter().all(|offset| held.contains(offset)), "{name} {group}");
+
+                let passed = set_aside.partition_point(|offset| *offset < backlog.progress.next);
+                assert_eq!(backlog.lag(), backlog.progress.lag() + passed as u64);
             }
         }
         assert_eq!(state.copies_of(name).references, copies, "{name}");
