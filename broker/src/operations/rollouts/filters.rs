@@ -15,7 +15,7 @@ use crate::machine::{Command, State};
 use crate::replica::{Error, SubscriptionKey};
 use crate::settings::deletion::DeletionLimit;
 
-/// A filter that another one has replaced is retired after this long without a member. A classic
+/// A filter that a wider one has replaced is retired after this long without a member. A classic
 /// member that has reconnected is unknown until its next heartbeat, for up to 30 s.
 const REPLACED_GRACE: Duration = Duration::from_secs(40);
 
@@ -127,8 +127,6 @@ impl RolloutOps {
         // While all members are down, nothing shows which version will come back.
         let is_paused = present.is_empty() && self.view.consumer_group(&key.group).is_some();
         let present: Vec<Filter> = present.iter().cloned().map(recordable).collect();
-        let newest_present = recorded.iter().rposition(|filter| present.contains(filter));
-        let is_ordered = self.view.read(|state| waits_in_order(state, key));
         let full_grace = self.replica.limits().duration(DeletionLimit::RolloutGrace);
 
         let mut all_absences = self.absences();
@@ -136,7 +134,7 @@ impl RolloutOps {
         let earlier = std::mem::take(absences);
 
         let mut remaining = Vec::new();
-        for (index, filter) in recorded.iter().enumerate() {
+        for filter in recorded {
             if is_paused || present.contains(filter) {
                 remaining.push(None);
                 continue;
@@ -146,11 +144,7 @@ impl RolloutOps {
             let since = known.map_or_else(Instant::now, |(_, since)| *since);
             absences.push((filter.clone(), since));
 
-            // The order of joining may be wrong about which version is new. It decides only where the
-            // full grace period would stop queues.
-            let is_older = newest_present.is_some_and(|newest| index < newest);
-            let is_covered = present.iter().any(|wider| covers(wider, filter));
-            let is_replaced = is_covered || (is_ordered && is_older);
+            let is_replaced = present.iter().any(|wider| covers(wider, filter));
             let grace = if is_replaced { full_grace.min(REPLACED_GRACE) } else { full_grace };
             remaining.push(Some(grace.saturating_sub(since.elapsed())));
         }
@@ -160,15 +154,6 @@ impl RolloutOps {
     fn absences(&self) -> MutexGuard<'_, HashMap<SubscriptionKey, Absences>> {
         self.absences.lock().expect("no holder panics")
     }
-}
-
-/// Whether the members wait at each other's messages, instead of setting them aside.
-pub(super) fn waits_in_order(state: &State, key: &SubscriptionKey) -> bool {
-    let SubscriptionKey { group, topic } = key;
-
-    // Pull consumers take no locks, and wait in an ordered topic.
-    let sets_aside = state.rollout(group, topic).is_some_and(|known| !known.set_aside.is_empty());
-    state.is_ordered_group(group, topic) || (state.is_ordered_topic(topic) && !sets_aside)
 }
 
 /// Whether `wider` is known to match every message that `filter` matches.

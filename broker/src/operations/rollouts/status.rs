@@ -5,7 +5,7 @@ use proto::clock::millis;
 use proto::{ConsumerGroup, Topic};
 
 use super::RolloutOps;
-use super::filters::waits_in_order;
+use crate::machine::State;
 use crate::machine::rollouts::Rollout;
 use crate::replica::SubscriptionKey;
 
@@ -43,4 +43,13 @@ impl RolloutOps {
         });
         status
     }
+}
+
+/// Whether the members wait at each other's messages, instead of setting them aside.
+fn waits_in_order(state: &State, key: &SubscriptionKey) -> bool {
+    let SubscriptionKey { group, topic } = key;
+
+    // Pull consumers take no locks, and wait in an ordered topic.
+    let sets_aside = state.rollout(group, topic).is_some_and(|known| !known.set_aside.is_empty());
+    state.is_ordered_group(group, topic) || (state.is_ordered_topic(topic) && !sets_aside)
 }
