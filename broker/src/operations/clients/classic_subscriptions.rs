@@ -26,6 +26,12 @@ impl ClassicClients {
         self.connections_of(group, client).iter().any(|member| broadcasts(member.consumer()))
     }
 
+    /// Whether a member's heartbeat is that of a push consumer.
+    pub(crate) fn is_passive(&self, group: &ConsumerGroup, client: Option<&ClientId>) -> bool {
+        let connections = self.connections_of(group, client);
+        connections.iter().any(|member| member.consumer().consume_type == "CONSUME_PASSIVELY")
+    }
+
     /// The newest filter of each member that shares the consumer group's offsets.
     pub(crate) fn filters_of(&self, group: &str, topic: &str) -> HashSet<FilterExpression> {
         let members = self.members(group);

@@ -19,7 +19,7 @@ impl PullOps {
             return;
         }
 
-        let is_push_pull = request.filter.is_none();
+        let is_push_pull = self.is_push_consumer(request);
         let may_broadcast = reader.broadcasts
             || (reader.expects_heartbeat
                 && response.committed == 0

@@ -170,9 +170,12 @@ impl PullOps {
             may_be_gone: state.has_waited,
         };
 
-        // Only pull consumers seek, and they send their filter with each pull.
+        // Only pull consumers seek, which matters only after a fork.
+        let Pull { topic, queue, .. } = &open.pull;
         let mut reader = request.reader;
-        reader.is_seeking = request.filter.is_some();
+        reader.is_seeking = request.filter.is_some()
+            && !(self.view.read(|state| state.may_have_forked(topic, *queue))
+                && self.is_push_consumer(request));
 
         let mut pulled = match self.advance_pull(open, &reader, format, puller).await? {
             Step::Done(pulled) => pulled,
@@ -203,6 +206,12 @@ impl PullOps {
         let mut done = self.classic_response(open, pulled, format)?;
         self.adapt_rewind(request, &mut done.response);
         Ok(Step::Done(done))
+    }
+
+    /// Pull consumers always send their filter with a pull, and push consumers only as an option.
+    pub(super) fn is_push_consumer(&self, request: &ClassicPull) -> bool {
+        request.filter.is_none()
+            || self.clients.classic.is_passive(&request.group, request.client.as_ref())
     }
 
     /// Whether a newer subscription than that of the pull was reported, with another filter.

@@ -154,14 +154,22 @@ async fn each_member_is_sent_back_once_whichever_replica_leads() {
 
     // A broadcasting consumer of Java 4 follows only an empty response, and ignores the group's offset.
     let subscriptions = json!([{ "topic": TOPIC, "subString": "*", "subVersion": 5 }]);
-    let consumer = json!({ "groupName": GROUP, "messageModel": "BROADCASTING", "subscriptionDataSet": subscriptions });
+    let consumer = json!({
+        "groupName": GROUP,
+        "consumeType": "CONSUME_PASSIVELY",
+        "messageModel": "BROADCASTING",
+        "subscriptionDataSet": subscriptions,
+    });
     let body = json!({ "clientID": "cache", "consumerDataSet": [consumer] }).to_string();
     let mut cache = open_served(followers[0].addresses.client).await;
     cache.ok(Frame { version: 401, ..Frame::new(34) }.with_body(body)).await;
     // A monitor in its process asks for the start, which is no seek.
     cache.ok(of_queue(31)).await;
-    let empty = cache.call(pull(20).with("sysFlag", 0)).await;
-    assert_eq!((empty.code, empty.field("nextBeginOffset")), (19, Some("0")));
+    // A push consumer may send its filter with a pull.
+    for flags in [0, 4] {
+        let empty = cache.call(pull(20).with("sysFlag", flags)).await;
+        assert_eq!((empty.code, empty.field("nextBeginOffset")), (19, Some("0")));
+    }
 
     leader.start();
     cluster.finish().await;
