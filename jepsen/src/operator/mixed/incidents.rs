@@ -30,7 +30,7 @@ const WRONG_RETENTION: &str = "1s";
 /// A limit that is in force has deleted its messages after this long.
 const EXPIRY: Duration = Duration::from_secs(9);
 /// How long a consumer waits for a message that is already in its queue.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_PAUSE: Duration = Duration::from_millis(250);
 
 /// The numbers are above those of the applications and the operator's tasks.
@@ -76,7 +76,7 @@ fn consumer<'a>(mqadmin: &Mqadmin<'a>, topic: Topic, suffix: &str, mode: Mode) -
 }
 
 async fn final_read(mqadmin: &Mqadmin<'_>, topic: Topic) -> Result<()> {
-    consumer(mqadmin, topic, "final", Mode::FinalRead).finish(PATIENCE).await
+    consumer(mqadmin, topic, "final", Mode::FinalRead).finish(TIMEOUT).await
 }
 
 /// Repeats a command until it succeeds, or is refused with `reason` in its error.

@@ -56,6 +56,8 @@ async fn a_drill_deletes_no_object_of_production_until_it_adopts_them() {
     drill.offload(120).await;
     drill.replays(0..120).await;
     drill.until("it has inherited objects", |it| it.has_inherited_objects).await;
+    // A restore keeps the longer limit until an operator lowers it.
+    drill.mqadmin("updateBrokerConfig -k backup.keep --own").await.unwrap();
     drill.delete_topic().await;
     store.holds(count).await;
     let adopt = async || {

@@ -8,8 +8,8 @@ use proto::clock::wall_now;
 use tokio::time::sleep;
 
 use super::{
-    BATCH, EXPIRY, PATIENCE, POLL_PAUSE, WRONG_RETENTION, consumer, create, final_read,
-    is_accepted, normal_topic, producer, record_unexpected, send,
+    BATCH, EXPIRY, POLL_PAUSE, TIMEOUT, WRONG_RETENTION, consumer, create, final_read, is_accepted,
+    normal_topic, producer, record_unexpected, send,
 };
 use crate::db::{Member, http};
 use crate::operator::history::{Action, Mode, Outcome, Protocol};
@@ -79,26 +79,26 @@ pub(super) async fn recreate_topic(mqadmin: &Mqadmin<'_>) -> Result<()> {
     create(mqadmin, topic).await?;
     send(mqadmin, topic, BATCH).await?;
     let mut reader = consumer(mqadmin, topic, "classic", Mode::Clustering);
-    reader.catch_up(PATIENCE).await?;
+    reader.catch_up(TIMEOUT).await?;
 
     reader.reconnect(mqadmin.nameserver);
     delete(mqadmin, topic).await?;
     create(mqadmin, topic).await?;
     send(mqadmin, topic, 2 * BATCH).await?;
 
-    reader.finish(PATIENCE).await
+    reader.finish(TIMEOUT).await
 }
 
 async fn delete(mqadmin: &Mqadmin<'_>, topic: Topic) -> Result<()> {
     mqadmin.apply(Action::Delete, &format!("deleteTopic -t {} --yes", topic.name)).await
 }
 
-/// Returns the number of pending timers once it is `expected`, or [`PATIENCE`] has passed.
+/// Returns the number of pending timers once it is `expected`, or [`TIMEOUT`] has passed.
 async fn wait_for_timers(broker: &Member, expected: f64) -> Result<f64> {
     let since = Instant::now();
     loop {
         let pending = pending_timers(broker).await;
-        if pending.as_ref().is_ok_and(|count| *count == expected) || since.elapsed() > PATIENCE {
+        if pending.as_ref().is_ok_and(|count| *count == expected) || since.elapsed() > TIMEOUT {
             return pending;
         }
         sleep(POLL_PAUSE).await;

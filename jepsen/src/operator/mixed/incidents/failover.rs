@@ -5,7 +5,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::limits::wrong_retention;
 use super::{
-    BATCH, EXPIRY, PATIENCE, consumer, create, final_read, is_accepted, normal_topic,
+    BATCH, EXPIRY, TIMEOUT, consumer, create, final_read, is_accepted, normal_topic,
     record_unexpected, send,
 };
 use crate::db::Member;
@@ -35,14 +35,14 @@ pub(super) async fn lose_region(site: Site<'_>) -> Result<()> {
     let mut late = consumer(lost, CONSUMED, "classic", Mode::Clustering);
     let mut broadcasting =
         consumer(lost, CONSUMED, "broadcast", Mode::Broadcast(Protocol::Remoting));
-    late.catch_up(PATIENCE).await?;
+    late.catch_up(TIMEOUT).await?;
     start_standbys(second).await?;
 
     // The failover loses these messages, and gives their offsets to new ones.
     first.cut_off(second, &Rules::build()?)?;
     send(lost, CONSUMED, BATCH).await?;
-    late.catch_up(PATIENCE).await?;
-    broadcasting.catch_up(PATIENCE).await?;
+    late.catch_up(TIMEOUT).await?;
+    broadcasting.catch_up(TIMEOUT).await?;
 
     first.members().for_each(Member::kill);
     promoted.apply(Action::Failover, "promoteStandby --yes").await?;
@@ -72,20 +72,20 @@ async fn start_standbys(region: &Region<'_>) -> Result<()> {
 async fn return_late(mqadmin: &Mqadmin<'_>, mut late: Consumer<'_>) -> Result<()> {
     let mut other = late.second_member(mqadmin.nameserver);
     send(mqadmin, CONSUMED, QUEUES as usize).await?;
-    other.catch_up(PATIENCE).await?;
+    other.catch_up(TIMEOUT).await?;
     send(mqadmin, CONSUMED, BATCH).await?;
 
     other.assign(Some(1));
     other.poll().await?;
     late.assign(Some(0));
     late.reconnect(mqadmin.nameserver);
-    late.finish(PATIENCE).await
+    late.finish(TIMEOUT).await
 }
 
 /// The consumer must be sent back after the failover, but not again by the next leader.
 async fn resume_broadcast(mqadmin: &Mqadmin<'_>, mut reader: Consumer<'_>) -> Result<()> {
     reader.reconnect(mqadmin.nameserver);
-    reader.catch_up(PATIENCE).await?;
+    reader.catch_up(TIMEOUT).await?;
 
     mqadmin.apply(Action::Maintain, &format!("transferLeader -b {FIRST}")).await?;
     reader.reconnect(mqadmin.nameserver);
@@ -96,5 +96,5 @@ async fn resume_broadcast(mqadmin: &Mqadmin<'_>, mut reader: Consumer<'_>) -> Re
         let what = format!("a leader change repeated {repeated} messages of a broadcast");
         record_unexpected(mqadmin, CONSUMED, what);
     }
-    reader.finish(PATIENCE).await
+    reader.finish(TIMEOUT).await
 }

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use tokio::time::sleep;
 
 use super::{
-    BATCH, EXPIRY, PATIENCE, POLL_PAUSE, WRONG_RETENTION, consumer, create, final_read,
+    BATCH, EXPIRY, POLL_PAUSE, TIMEOUT, WRONG_RETENTION, consumer, create, final_read,
     normal_topic, send,
 };
 use crate::db::status::Role;
@@ -27,7 +27,7 @@ pub(super) async fn resend_beyond_size_limit(mqadmin: &Mqadmin<'_>) -> Result<()
     let creation = format!("{} --retentionBytes {SIZE_LIMIT}", topic.creation());
     mqadmin.apply(Action::Create, &creation).await?;
     send(mqadmin, topic, BATCH).await?;
-    consumer(mqadmin, topic, "resent", Mode::Pop).finish(PATIENCE).await?;
+    consumer(mqadmin, topic, "resent", Mode::Pop).finish(TIMEOUT).await?;
 
     // Later resends fail if the earlier ones have evicted the message.
     let resend = format!("resendMessage -g {name}-resent -t {name} -b {FIRST} -q 0 -o 0");
