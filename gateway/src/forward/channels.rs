@@ -15,7 +15,7 @@ use tracing::debug;
 
 use super::{
     call_stream::CallStream,
-    streamed::{ClassicCalls, Rounds, Sends},
+    streamed::{Acks, ClassicCalls, Rounds, Sends},
 };
 use crate::transport::Transport;
 
@@ -72,6 +72,7 @@ type Slots = Vec<Arc<Slot>>;
 pub(crate) struct Connection {
     pub(crate) channel: Channel,
     pub(super) sends: CallStream<Sends>,
+    pub(super) acks: CallStream<Acks>,
     pub(super) classic: CallStream<ClassicCalls>,
     pub(super) rounds: CallStream<Rounds>,
 }
@@ -114,6 +115,7 @@ impl Channels {
             Ok(Arc::new(Connection {
                 channel,
                 sends: CallStream::default(),
+                acks: CallStream::default(),
                 classic: CallStream::default(),
                 rounds: CallStream::default(),
             }))

@@ -193,7 +193,20 @@ unary!(
         connection.sends.call(&connection.channel, caller, group, request).await
     }
 );
-unary!(AckMessage, ack_message, v2::AckMessageRequest, v2::AckMessageResponse);
+unary!(
+    AckMessage,
+    ack_message,
+    v2::AckMessageRequest,
+    v2::AckMessageResponse,
+    async fn streamed(
+        connection: &Connection,
+        caller: &Caller,
+        group: &BrokerName,
+        request: &Self::Request,
+    ) -> Option<Result<Self::Response, Status>> {
+        connection.acks.call(&connection.channel, caller, group, request).await
+    }
+);
 unary!(
     ChangeInvisibleDuration,
     change_invisible_duration,

@@ -9,11 +9,11 @@ use proto::{
     clock::millis,
     forward::{self, forward_client::ForwardClient, result::Outcome},
     hop_rpc::{
-        Call, CallResult, Calls, ReaderRequest, Round, RoundResult,
-        classic_calls_client::ClassicCallsClient,
+        AckCall, AckCalls, AckResult, Call, CallResult, Calls, ReaderRequest, Round, RoundResult,
+        acks_client::AcksClient, classic_calls_client::ClassicCallsClient,
     },
     limits::GRPC_BYTES,
-    v2::SendMessageResponse,
+    v2::{AckMessageRequest, AckMessageResponse, SendMessageResponse},
 };
 use tonic::{Code, Status, metadata::MetadataMap, transport::Channel};
 
@@ -55,6 +55,50 @@ impl Streamed for Sends {
         let mut client = ForwardClient::new(channel).max_decoding_message_size(GRPC_BYTES);
         let frames = client.open(frames).await?.into_inner();
         Ok(frames.map_ok(move |frame| frame.results.into_iter().map(result).collect()).boxed())
+    }
+}
+
+/// The acknowledgements of gRPC clients that make a call for each message.
+pub(super) struct Acks;
+
+impl Streamed for Acks {
+    type Request = AckMessageRequest;
+    type Call = AckCall;
+    type Response = AckMessageResponse;
+    /// A response repeats its request, and a frame of responses must fit a gRPC message.
+    const REQUEST_BYTES: usize = 4 << 10;
+
+    fn call(caller: &Caller, group: &BrokerName, request: &Self::Request) -> Option<AckCall> {
+        if request.entries.len() != 1 {
+            return None;
+        }
+
+        let mut call = AckCall::default();
+        call.request = Some(request.clone());
+        call.timeout_ms = millis(caller.remaining(Instant::now()));
+        call.broker_name = group.as_str().to_owned();
+        call.grant = grant(caller);
+        Some(call)
+    }
+
+    async fn open(
+        channel: Channel,
+        frames: impl Stream<Item = Vec<(u64, AckCall)>> + Send + 'static,
+    ) -> Result<Results<Self::Response>, Status> {
+        let frames = frames.map(|calls| {
+            let mut frame = AckCalls::default();
+            for (id, mut call) in calls {
+                call.id = id;
+                frame.calls.push(call);
+            }
+            frame
+        });
+        let outcome =
+            |result: AckResult| (result.id, result.response.ok_or_else(|| status(result.error)));
+
+        let mut client = AcksClient::new(channel).max_decoding_message_size(GRPC_BYTES);
+        let frames = client.open(frames).await?.into_inner();
+        Ok(frames.map_ok(move |frame| frame.results.into_iter().map(outcome).collect()).boxed())
     }
 }
 

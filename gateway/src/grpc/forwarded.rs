@@ -1,4 +1,4 @@
-//! Serves the sends and the classic calls that another access point forwards over streams.
+//! Serves the sends, acknowledgements and classic calls that another access point forwards over streams.
 
 use std::time::{Duration, Instant};
 
@@ -14,8 +14,8 @@ use proto::{
     forward::{self, Results, Sends, forward_server::Forward, result::Outcome},
     hop,
     hop_rpc::{
-        Call, CallResult, CallResults, Calls, ReaderRequest, Round, RoundResult,
-        classic_calls_server::ClassicCalls,
+        AckCall, AckCalls, AckResult, AckResults, Call, CallResult, CallResults, Calls,
+        ReaderRequest, Round, RoundResult, acks_server::Acks, classic_calls_server::ClassicCalls,
     },
     users::Grant,
 };
@@ -41,6 +41,21 @@ impl Forward for AccessPoint {
     ) -> Result<Response<Self::OpenStream>, Status> {
         let results = self.serve_calls(request, |frame| frame.sends, send)?;
         Ok(Response::new(results.map(|results| Ok(Results { results })).boxed()))
+    }
+}
+
+#[tonic::async_trait]
+impl Acks for AccessPoint {
+    async fn open(
+        &self,
+        request: Request<Streaming<AckCalls>>,
+    ) -> Result<Response<BoxStream<'static, Result<AckResults, Status>>>, Status> {
+        let frames = self.serve_calls(request, |frame| frame.calls, ack)?.map(|results| {
+            let mut frame = AckResults::default();
+            frame.results = results;
+            Ok(frame)
+        });
+        Ok(Response::new(frames.boxed()))
     }
 }
 
@@ -139,6 +154,22 @@ async fn send(gateway: AccessPoint, mut node: Caller, send: forward::Send) -> fo
     };
     let outcome = response.await.map_or_else(|it| Outcome::Error(error(&it)), Outcome::Response);
     forward::Result { id, outcome: Some(outcome) }
+}
+
+async fn ack(gateway: AccessPoint, node: Caller, call: AckCall) -> AckResult {
+    let AckCall { id, request, timeout_ms, broker_name, grant, .. } = call;
+    let request = request.unwrap_or_default();
+    let response = async {
+        let caller = gateway.caller_behind(node, &broker_name, timeout_ms, grant)?;
+        gateway.local().ack_message(&caller, request).await.map_err(|error| status::refusal(&error))
+    };
+    let response = response.await;
+
+    let mut result = AckResult::default();
+    result.id = id;
+    result.error = response.as_ref().err().map(error);
+    result.response = response.ok();
+    result
 }
 
 async fn classic(gateway: AccessPoint, node: Caller, call: Call) -> CallResult {

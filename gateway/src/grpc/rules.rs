@@ -38,6 +38,7 @@ pub(super) fn rule(path: &str) -> Option<Rule> {
             "raftmq.session.v1.Sessions"
             | "raftmq.users.v1.UserRecords"
             | "raftmq.classic.v1.Operations"
+            | "raftmq.hop.v1.Acks"
             | "raftmq.hop.v1.ClassicCalls"
             | "raftmq.hop.v1.ClassicPulls"
             | "raftmq.hop.v1.ReplicaReads"

@@ -7,7 +7,7 @@ use futures::{FutureExt, Stream, future::BoxFuture, stream::BoxStream};
 use http::{Request, Response};
 use proto::{
     admin::admin_server::{Admin, AdminServer},
-    hop_rpc::classic_calls_server::ClassicCallsServer,
+    hop_rpc::{acks_server::AcksServer, classic_calls_server::ClassicCallsServer},
     limits::GRPC_BYTES,
     users::users_server::UsersServer,
 };
@@ -43,7 +43,7 @@ pub struct Services {
 
 impl Services {
     /// The services that every access point has: `MessagingService`, `Produce`, both `Admin`
-    /// services, `Users`, health, reflection and, on a broker, `Forward` and `ClassicCalls`.
+    /// services, `Users`, health, reflection and, on a broker, `Forward`, `Acks` and `ClassicCalls`.
     pub fn new<L: Local, D: Directory>(
         gateway: &Gateway<L, D>,
         admin: Arc<Protected<impl Admin>>,
@@ -77,6 +77,7 @@ impl Services {
             let classic = ClassicCallsServer::new(access_point.clone());
             services = services
                 .add_service(limits::forward_server(access_point.clone()))
+                .add_service(AcksServer::new(access_point.clone()))
                 .add_service(classic.max_decoding_message_size(GRPC_BYTES));
         }
         services

@@ -18,7 +18,8 @@ use super::raw::{Call, GROUP, TOPIC, all_calls};
 use super::{DEADLINE, client, until_sent};
 
 /// Parts of the paths that only nodes may call.
-const NODES: [&str; 15] = [
+const NODES: [&str; 16] = [
+    ".Acks/",
     ".ClassicCalls/",
     ".ClassicPulls/",
     ".Handover/",
