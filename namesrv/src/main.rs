@@ -12,6 +12,10 @@ use namesrv::{
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::info;
 
+/// As in the broker: see docs/decisions/0008-an-allocator-of-its-own.md.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     gateway::exit_on_panic();
     proto::internal::build_info::set_commit(option_env!("RAFTMQ_COMMIT"));
