@@ -63,7 +63,7 @@ pub mod transport;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::{
-        admin::audit::record::audit_broker_change,
+        admin::{audit::record::audit_broker_change, declaration::AdminRequest},
         auth::store::confirm_users,
         directory::{remote::is_known_leaderless, table::REBUILT_VERSION},
         forward::{

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use futures::FutureExt;
 use tokio::task::JoinSet;
 
 use super::full_disk;
@@ -14,38 +13,45 @@ use crate::operations::traffic::recorder;
 use crate::operations::{
     Broker, dead_letters, handover, lite, offsets, retention, timers, transactions,
 };
-use crate::replica::level_task;
+use crate::replica::{Task, level_task};
 
 /// Starts all leader tasks. They end when `leader_tasks` is shut down.
 pub fn start(broker: &Arc<Broker>, leader_tasks: &mut JoinSet<()>) {
-    // Boxed, so that tokio's task code is compiled once and not for each future.
-    leader_tasks.spawn(lost_responses::run(Arc::clone(&broker.delivery)).boxed());
-    leader_tasks.spawn(auto_renew::run(Arc::clone(&broker.delivery)).boxed());
-    leader_tasks.spawn(confirm::run(Arc::clone(&broker.delivery)).boxed());
-    leader_tasks.spawn(release::expire(Arc::clone(&broker.clients)).boxed());
-    leader_tasks.spawn(full_disk::run(Arc::clone(broker)).boxed());
-    leader_tasks.spawn(dead_letters::task::run(Arc::clone(&broker.dead_letters)).boxed());
-    leader_tasks.spawn(dead_letters::task::move_retries(Arc::clone(&broker.dead_letters)).boxed());
-    leader_tasks.spawn(handover::confirm::run(Arc::clone(&broker.handover)).boxed());
-    leader_tasks.spawn(handover::progress::run(Arc::clone(&broker.handover)).boxed());
-    leader_tasks.spawn(handover::keys::expire(Arc::clone(&broker.handover)).boxed());
-    leader_tasks.spawn(in_flight_limits::run(Arc::clone(&broker.delivery)).boxed());
-    leader_tasks.spawn(level_task::run(Arc::clone(&broker.replica)).boxed());
-    leader_tasks.spawn(lite::task::run(Arc::clone(&broker.lite)).boxed());
-    leader_tasks.spawn(offsets::task::run(Arc::clone(&broker.offsets)).boxed());
-    leader_tasks.spawn(transactions::task::run(Arc::clone(&broker.transactions)).boxed());
-    leader_tasks.spawn(timers::orphans::run(Arc::clone(&broker.timers)).boxed());
-    leader_tasks.spawn(timers::task::run(Arc::clone(&broker.timers)).boxed());
-    leader_tasks.spawn(retention::agreement::run(Arc::clone(&broker.retention)).boxed());
-    leader_tasks.spawn(retention::task::run(Arc::clone(&broker.retention)).boxed());
-    leader_tasks.spawn(rollouts::run(Arc::clone(broker)).boxed());
-    leader_tasks.spawn(recorder::run(Arc::clone(&broker.traffic)).boxed());
-    if let Some(ops) = &broker.tier {
-        tier::task::lead(ops, leader_tasks);
-        leader_tasks
-            .spawn(dead_letters::task::run_offloaded(Arc::clone(&broker.dead_letters)).boxed());
-    }
     let waiting = Arc::clone(&broker.replica.waiting);
     let view = broker.view().clone();
-    leader_tasks.spawn(async move { waiting.watch_due_times(|| view.now()).await }.boxed());
+    let watch_due_times = async move { waiting.watch_due_times(|| view.now()).await };
+
+    let tasks = [
+        Task::new("lost responses", lost_responses::run(broker.delivery.clone())),
+        Task::listing("renewals", auto_renew::run(broker.delivery.clone())),
+        Task::listing("confirmed deliveries", confirm::run(broker.delivery.clone())),
+        Task::listing("client timeouts", release::expire(broker.clients.clone())),
+        Task::new("full disk", full_disk::run(broker.clone())),
+        Task::listing("dead letters", dead_letters::task::run(broker.dead_letters.clone())),
+        Task::listing("retries", dead_letters::task::move_retries(broker.dead_letters.clone())),
+        Task::listing("placements", handover::confirm::run(broker.handover.clone())),
+        Task::new("hand-overs", handover::progress::run(broker.handover.clone())),
+        Task::listing("deduplication keys", handover::keys::expire(broker.handover.clone())),
+        Task::listing("in-flight limits", in_flight_limits::run(broker.delivery.clone())),
+        Task::new("feature level", level_task::run(broker.replica.clone())),
+        Task::listing("lite subscribers", lite::task::run(broker.lite.clone())),
+        Task::new("deferred commits", offsets::task::run(broker.offsets.clone())),
+        Task::listing("transaction checks", transactions::task::run(broker.transactions.clone())),
+        Task::listing("orphaned timers", timers::orphans::run(broker.timers.clone())),
+        Task::new("timers", timers::task::run(broker.timers.clone())),
+        Task::new("agreed limits", retention::agreement::run(broker.retention.clone())),
+        Task::listing("retention", retention::task::run(broker.retention.clone())),
+        Task::listing("rollouts", rollouts::run(broker.clone())),
+        Task::listing("traffic records", recorder::run(broker.traffic.clone())),
+        Task::new("due redeliveries", watch_due_times),
+    ];
+    for task in tasks {
+        task.spawn(leader_tasks);
+    }
+
+    if let Some(ops) = &broker.tier {
+        tier::task::lead(ops, leader_tasks);
+        let offloaded = dead_letters::task::run_offloaded(broker.dead_letters.clone());
+        Task::listing("offloaded dead letters", offloaded).spawn(leader_tasks);
+    }
 }

@@ -13,6 +13,7 @@ mod regions;
 mod response_size;
 mod responses;
 pub(crate) mod signals;
+pub(crate) mod task;
 pub(crate) mod tunables;
 pub(crate) mod view;
 
@@ -28,6 +29,7 @@ pub(crate) use signals::long_poll::SubscriptionKey;
 pub(crate) use signals::pull_waiters::{PullWaiter, PullWaiters};
 pub(crate) use signals::receive_waiters::ReceiveWaiters;
 pub(crate) use signals::subscribers::{Pending, Subscriber};
+pub(crate) use task::Task;
 pub(crate) use tunables::RetentionSettings;
 pub(crate) use view::log::View;
 pub(crate) use view::retention::Head;

@@ -33,6 +33,10 @@ pub(super) trait Rpc: Method + Sized {
 
     fn filter(_response: &mut Self::Response, _access: &Access) {}
 
+    fn lists_all(_request: &Self::Request) -> bool {
+        false
+    }
+
     fn route(fanout: &Fanout, request: Request<Self::Request>) -> RpcFuture<'_, Self::Response>;
 
     fn route_at_broker<'a>(
@@ -42,6 +46,12 @@ pub(super) trait Rpc: Method + Sized {
     ) -> RpcFuture<'a, Self::Response> {
         Self::route(fanout, request)
     }
+}
+
+/// The request of an admin RPC.
+pub trait AdminRequest {
+    /// Whether its declaration lets it read the data of all tenants.
+    fn lists_all(&self) -> bool;
 }
 
 /// Reads from the messages of an RPC what the audit log needs.
@@ -62,6 +72,7 @@ pub(super) struct Audit<M: Method> {
 /// | `limit` | the size limit of the request, in place of [`Limit::DEFAULT`] |
 /// | `timeout` | the longest wait for leaders, in place of [`CALL_TIMEOUT`] |
 /// | `is_idempotent` | whether an attempt that may have been applied is retried, which is the default. If not, the caller gets an unknown outcome |
+/// | `lists_all` | whether the request reads the data of all tenants. A leader then locks its state for one page at a time. Any other request must cost the same however many tenants there are |
 /// | `route` | one of the routes below |
 /// | `route_at_broker` | a function that replaces `route` at a broker, to use its own replica |
 ///
@@ -80,6 +91,7 @@ macro_rules! declare {
         $(limit: $limit:expr,)?
         $(timeout: $timeout:expr,)?
         $(is_idempotent: |$retried:pat_param| $is_idempotent:expr,)?
+        $(lists_all: |$listing:pat_param| $lists_all:expr,)?
         route: $route:ident($argument:expr),
         $(route_at_broker: $at_broker:path,)?
     })*) => {$(
@@ -108,6 +120,10 @@ macro_rules! declare {
 
                 $(fn filter(response: &mut Self::Response, access: &$crate::auth::Access) {
                     $filter(response, access);
+                })?
+
+                $(fn lists_all($listing: &Self::Request) -> bool {
+                    $lists_all
                 })?
 
                 declaration::route!($route($argument));
@@ -159,7 +175,7 @@ macro_rules! route {
 }
 pub(super) use route;
 
-/// Gives the declarations to `auth` and `grpc`, which know an RPC by its request or its name.
+/// Gives the declarations to `auth`, `grpc` and tests, which know an RPC by its request or its name.
 macro_rules! export {
     ($($name:ident $rpc:ident($request:ident) -> $response:ident;)*) => {
         $(impl Declared for admin::$request {
@@ -168,6 +184,12 @@ macro_rules! export {
 
             fn permissions(&self) -> Vec<Permission> {
                 <calls::$name as Rpc>::permissions(self)
+            }
+        })*
+
+        $(impl AdminRequest for admin::$request {
+            fn lists_all(&self) -> bool {
+                <calls::$name as Rpc>::lists_all(self)
             }
         })*
 

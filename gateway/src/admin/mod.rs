@@ -18,7 +18,7 @@
 pub(crate) mod audit;
 mod calls;
 mod dead_letters;
-mod declaration;
+pub(crate) mod declaration;
 mod erased;
 mod fanout;
 mod filters;

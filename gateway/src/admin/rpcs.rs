@@ -1,4 +1,4 @@
-//! The declarations of the admin RPCs: permissions, audit, limits, retries and routing.
+//! The declarations of the admin RPCs: permissions, audit, limits, retries, cost and routing.
 //!
 //! [`declare`] explains the keys. The manual repeats the permissions and the size limits.
 
@@ -38,6 +38,7 @@ declare! {
             topic.into_iter().chain(group)
         },
         filter: filters::specs,
+        lists_all: |r| r.all_topics || r.all_groups || (r.topic.is_empty() && r.group.is_empty()),
         route: custom(Fanout::specs),
     }
     PutAttributes {
@@ -54,6 +55,7 @@ declare! {
     }
     ListAttributes {
         permissions: |r| [permissions::named(r.kind(), &r.name, GET.or(PUT))],
+        lists_all: |r| r.kind() == admin::LimitedKind::Unspecified,
         route: custom(Fanout::attributes),
     }
     Change {
@@ -63,6 +65,7 @@ declare! {
     }
     ListQuotas {
         permissions: |_| [Permission::cluster(GET)],
+        lists_all: |_| true,
         route: custom(Fanout::list_quotas),
     }
 }
@@ -89,6 +92,7 @@ declare! {
     ListTopics {
         permissions: |_| [],
         filter: filters::topics,
+        lists_all: |_| true,
         route: custom(Fanout::list_topics),
     }
     DescribeTopic {
@@ -102,6 +106,7 @@ declare! {
             topic.into_iter().chain(r.with_subscriptions.then(|| Permission::cluster(GET)))
         },
         filter: filters::queue_configs,
+        lists_all: |r| r.topic.is_empty(),
         route: custom(Fanout::queue_configs),
     }
     ListLiteTopics {
@@ -116,6 +121,7 @@ declare! {
             "" => [Permission::cluster(GET.or(UPDATE))],
             topic => [Permission::topic(topic, GET.or(PUT))],
         },
+        lists_all: |r| r.topic.is_empty(),
         route: custom(Fanout::expiring),
     }
     PreviewDeletion {
@@ -141,6 +147,7 @@ declare! {
     ListGroups {
         permissions: |_| [],
         filter: filters::groups,
+        lists_all: |_| true,
         route: custom(Fanout::list_groups),
     }
     PutGroupOptions {
@@ -157,6 +164,7 @@ declare! {
     ListGroupOptions {
         permissions: |r| (!r.group.is_empty()).then(|| Permission::group(&r.group, GET.or(PUT))),
         filter: filters::group_options,
+        lists_all: |r| r.group.is_empty(),
         route: custom(Fanout::group_options),
     }
     AddSubscriptions {
@@ -281,6 +289,8 @@ declare! {
     }
     ListTimers {
         permissions: |r| [Permission::topic(&r.topic, GET)],
+        // The timers of all topics are stored together, by due time.
+        lists_all: |_| true,
         route: custom(Fanout::timers),
     }
     ListTransactions {
@@ -288,6 +298,7 @@ declare! {
             "" => [Permission::cluster(GET)],
             topic => [Permission::topic(topic, GET)],
         },
+        lists_all: |r| r.topic.is_empty(),
         route: custom(Fanout::transactions),
     }
     ResolveTransaction {
@@ -302,6 +313,7 @@ declare! {
     }
     ListPending {
         permissions: |_| [Permission::cluster(GET)],
+        lists_all: |_| true,
         route: custom(Fanout::pending),
     }
     ReadPending {
@@ -316,6 +328,7 @@ declare! {
     ListConnections {
         permissions: |_| [],
         filter: filters::connections,
+        lists_all: |_| true,
         route: custom(Fanout::list_connections),
     }
     DescribeClients {
@@ -323,6 +336,7 @@ declare! {
             "" => [Permission::cluster(GET)],
             group => [Permission::group(group, GET)],
         },
+        lists_all: |r| r.group.is_empty(),
         route: leader_or_empty(|r| &r.broker_name),
     }
     ListStats {
@@ -333,6 +347,7 @@ declare! {
             [topic, group, of_cluster.then(|| Permission::cluster(GET))].into_iter().flatten()
         },
         filter: filters::stats,
+        lists_all: |r| r.topic.is_empty() && (r.with_topics || (r.with_groups && r.group.is_empty())),
         route: custom(Fanout::stats),
     }
     GetTraffic {
@@ -340,6 +355,7 @@ declare! {
             Kind::SendRate => [Permission::topic(&r.topic, GET.or(PUT))],
             _ => [Permission::cluster(GET)],
         },
+        lists_all: |r| r.kind() == Kind::Runtime,
         route: leader_or_empty(|r| &r.broker_name),
     }
 }
@@ -389,6 +405,7 @@ declare! {
     }
     BrokerStats {
         permissions: |_| [Permission::cluster(GET)],
+        lists_all: |_| true,
         route: this_node("this node is not a broker; send the request to the broker"),
     }
     GetConfig {
@@ -397,6 +414,7 @@ declare! {
     }
     Digest {
         permissions: |_| [Permission::cluster(GET)],
+        lists_all: |_| true,
         route: this_node("this node has no state; send the request to a broker"),
     }
 }
@@ -405,6 +423,7 @@ declare! {
 declare! {
     TierStatus {
         permissions: |_| [Permission::cluster(GET)],
+        lists_all: |r| r.topic.is_empty(),
         route: leader(|r| &r.broker_name),
     }
     SearchTier {

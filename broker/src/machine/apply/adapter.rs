@@ -30,6 +30,12 @@ pub(crate) struct Machine {
 
 type Listener = dyn Fn(&[Effect]) + Send + Sync;
 
+#[cfg(not(test))]
+type ReadGuard<'a> = RwLockReadGuard<'a, State>;
+/// Tests count the steps for which a reader keeps applies waiting.
+#[cfg(test)]
+type ReadGuard<'a> = tests::steps::Held<RwLockReadGuard<'a, State>>;
+
 /// A shared read handle to the state. Reads never see a partial `apply`, and block the next one:
 /// hold the guard briefly, and never wait while holding it.
 #[derive(Debug, Clone)]
@@ -38,8 +44,8 @@ pub struct SharedState(Arc<WriterFirstLock<State>>);
 impl SharedState {
     /// # Panics
     /// If an apply has panicked, in which case the process is already exiting.
-    pub fn read(&self) -> RwLockReadGuard<'_, State> {
-        self.0.read()
+    pub fn read(&self) -> ReadGuard<'_> {
+        ReadGuard::from(self.0.read())
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, State> {

@@ -4,7 +4,7 @@ pub(crate) mod adapter;
 #[cfg(test)]
 mod aging_test;
 #[cfg(test)]
-mod bystanders_test;
+pub(crate) mod bystanders_test;
 #[cfg(test)]
 mod classic_test;
 #[cfg(test)]

@@ -21,6 +21,7 @@ use super::old_brokers::{OldBrokers, Presence};
 use super::topics::{Table, Topics};
 use crate::operations::Broker;
 use crate::operations::broker::Recorder;
+use crate::replica::Task;
 use crate::settings::{Config, EffectiveConfig};
 
 const REGISTER_BROKER: i32 = 103;
@@ -85,7 +86,7 @@ pub(crate) fn register(broker: &Arc<Broker>, client_addresses: &[String], tasks:
     let own = client_addresses.get(listener).unwrap_or(&client_addresses[0]);
     let name_servers = broker.replica.settings.book.config.rocketmq.namesrv.clone();
     if !name_servers.is_empty() {
-        tasks.spawn(holds::run(Arc::clone(broker)));
+        Task::listing("migration holds", holds::run(Arc::clone(broker))).spawn(tasks);
     }
     for name_server in name_servers {
         let registrar = Registrar {
@@ -101,7 +102,7 @@ pub(crate) fn register(broker: &Arc<Broker>, client_addresses: &[String], tasks:
             paused_until: Instant::now(),
             led: None,
         };
-        tasks.spawn(registrar.run());
+        Task::listing("RocketMQ registration", registrar.run()).spawn(tasks);
     }
 }
 

@@ -1,10 +1,7 @@
 //! Starts the tasks that run on every replica. Those of a leader are in [`crate::node::tasks`].
-//!
-//! Each future is boxed, so that tokio's task code is compiled once.
 
 use std::sync::Arc;
 
-use futures::FutureExt;
 use gateway::http_endpoints::HttpEndpoints;
 use gateway::internal::SuccessionClient;
 use gateway::{AdminFanout, otlp};
@@ -21,7 +18,7 @@ use crate::operations::clients::succession;
 use crate::operations::traffic::samples;
 use crate::operations::users::UserSync;
 use crate::operations::{Broker, catalog, pull};
-use crate::replica::{ReplicaDisk, Space};
+use crate::replica::{ReplicaDisk, Space, Task};
 use crate::store::data_dir::DataDir;
 
 /// Disk space set aside for a snapshot: the state's memtables, and the files that describe them.
@@ -35,12 +32,12 @@ pub(super) fn start_storage_tasks(
 ) {
     let broker = &replica.broker;
     if let Some(backup) = replica.backup.take() {
-        tasks.spawn(backup.start(broker).boxed());
+        Task::new("backup", backup.start(broker)).spawn(tasks);
     }
     tier::start(broker, tasks);
-    tasks.spawn(watch_disk(Arc::clone(broker), &environment.data_dir).boxed());
-    tasks.spawn(cleanup::run(Arc::clone(broker)).boxed());
-    tasks.spawn(flush::run(Arc::clone(broker), replica.replayed_from).boxed());
+    Task::new("disk space", watch_disk(Arc::clone(broker), &environment.data_dir)).spawn(tasks);
+    Task::listing("cleanup", cleanup::run(Arc::clone(broker))).spawn(tasks);
+    Task::new("flush", flush::run(Arc::clone(broker), replica.replayed_from)).spawn(tasks);
 }
 
 /// The tasks that keep users, topics, routes and leaders in step with the rest of the cluster.
@@ -64,19 +61,28 @@ pub(super) fn start_cluster_tasks(
             cluster: cluster.clone(),
             initial_user: environment.initial_user.clone(),
         };
-        tasks.spawn(users.run().boxed());
+        Task::listing("users", users.run()).spawn(tasks);
     }
     if environment.effective.balances_leaders() {
-        tasks.spawn(balance::run(Arc::clone(broker), directory(), transport.clone()).boxed());
+        let balance = balance::run(Arc::clone(broker), directory(), transport.clone());
+        Task::new("leader balance", balance).spawn(tasks);
     }
-    tasks.spawn(differences::run(Arc::clone(broker), admin()).boxed());
-    tasks.spawn(tier::avoid_leading(Arc::clone(broker), admin()).boxed());
-    tasks.spawn(catch_up::run(Arc::clone(broker), directory(), admin()).boxed());
+
     let operator =
         history::Operator { admin: admin(), secret: environment.operator_secret.clone() };
-    tasks.spawn(history::run(Arc::clone(broker), directory(), operator).boxed());
-    tasks.spawn(catalog::task::run(Arc::clone(&broker.catalog), directory(), admin()).boxed());
-    tasks.spawn(directory::publish_group(Arc::clone(broker), cluster.clone(), directory()).boxed());
+    let subscriptions = catalog::task::run(broker.catalog.clone(), directory(), admin());
+    let routes = directory::publish_group(broker.clone(), cluster.clone(), directory());
+    let cluster_tasks = [
+        Task::new("replica differences", differences::run(broker.clone(), admin())),
+        Task::new("tier fitness", tier::avoid_leading(broker.clone(), admin())),
+        Task::listing("newer specifications", catch_up::run(broker.clone(), directory(), admin())),
+        Task::new("restored history", history::run(broker.clone(), directory(), operator)),
+        Task::listing("shared subscriptions", subscriptions),
+        Task::listing("routes", routes),
+    ];
+    for task in cluster_tasks {
+        task.spawn(tasks);
+    }
 }
 
 /// The tasks that serve this node's clients, or release them when it cannot.
@@ -86,21 +92,26 @@ pub(super) fn start_client_tasks(
     tasks: &mut JoinSet<()>,
 ) {
     let AccessPoint { broker, gateway, endpoints, registration } = node;
-    tasks.spawn(pull::task::run(Arc::clone(&broker.pull), gateway.read_index_client()).boxed());
-    let successor = SuccessionClient::new(gateway);
-    tasks.spawn(succession::run(Arc::clone(&broker.clients), successor).boxed());
+    let rounds = pull::task::run(Arc::clone(&broker.pull), gateway.read_index_client());
+    Task::new("read index", rounds).spawn(tasks);
+
+    let succession = succession::run(Arc::clone(&broker.clients), SuccessionClient::new(gateway));
+    Task::new("inherited clients", succession).spawn(tasks);
+
     let this_node = unready::ThisNode {
         group: broker.name().clone(),
         id: registration.node_id,
         name_servers: registration.name_servers.clone(),
     };
-    tasks.spawn(unready::run(this_node, Arc::clone(endpoints), gateway.clone()).boxed());
+    let readiness = unready::run(this_node, Arc::clone(endpoints), gateway.clone());
+    Task::new("readiness", readiness).spawn(tasks);
+
     let regions = standby::RegionTask {
         broker: Arc::clone(broker),
         gateway: gateway.clone(),
         authorizer: environment.security.authorizer().cloned(),
     };
-    tasks.spawn(regions.start().boxed());
+    Task::new("regions", regions.start()).spawn(tasks);
 }
 
 /// The tasks that sample and export metrics.
@@ -110,8 +121,8 @@ pub(super) fn start_monitoring_tasks(
     tasks: &mut JoinSet<()>,
 ) {
     let config = &environment.effective.config;
-    tasks.spawn(samples::run(Arc::clone(&node.broker.traffic)).boxed());
-    tasks.spawn(sample_rates(Arc::clone(&node.broker)).boxed());
+    Task::listing("charts", samples::run(Arc::clone(&node.broker.traffic))).spawn(tasks);
+    Task::listing("rates", sample_rates(Arc::clone(&node.broker))).spawn(tasks);
     if let Some(endpoint) = config.otlp_endpoint().expect("validated") {
         let resource = otlp::Node {
             service: "raftmq-broker",
@@ -120,7 +131,8 @@ pub(super) fn start_monitoring_tasks(
         };
         let endpoints = Arc::clone(&node.endpoints);
         let page = Arc::new(move || endpoints.metrics());
-        tasks.spawn(otlp::run(endpoint, config.otlp.interval, resource, page).boxed());
+        let export = otlp::run(endpoint, config.otlp.interval, resource, page);
+        Task::listing("OTLP", export).spawn(tasks);
     }
 }
 

@@ -16,6 +16,8 @@
 
 mod access_point;
 mod background;
+#[cfg(test)]
+mod bystanders_test;
 mod environment;
 pub(crate) mod error;
 mod listeners;

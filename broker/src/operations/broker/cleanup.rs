@@ -22,7 +22,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_mins(10);
 /// Runs until dropped.
 pub(crate) async fn run(broker: Arc<Broker>) {
     let mut changes = broker.view.signals.groups.subscribe();
-    let mut ticks = tokio::time::interval_at(tokio::time::Instant::now() + INTERVAL, INTERVAL);
+    let mut ticks = tokio::time::interval(INTERVAL);
     let active = &broker.replica.metrics.active_groups;
     loop {
         tokio::select! {

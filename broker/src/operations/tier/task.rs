@@ -16,7 +16,7 @@ use crate::machine::Command;
 use crate::machine::base::level;
 use crate::machine::tier::OpenTier;
 use crate::monitoring::tier::{Activity, TierTotals};
-use crate::replica::Error;
+use crate::replica::{Error, Task};
 use crate::tier::{name::directory_name, owner};
 
 /// The pause between rounds, and its increase for each topic, since a round reads them all.
@@ -40,25 +40,31 @@ type Round = fn(&Arc<TierOps>) -> BoxFuture<'_, Result<Duration, Error>>;
 
 /// Starts the tasks of a leader.
 pub(crate) fn lead(ops: &Arc<TierOps>, tasks: &mut JoinSet<()>) {
-    let rounds: [(Activity, Round); 5] = [
-        (Activity::Open, |ops| open(ops).boxed()),
-        (Activity::Upload, |ops| upload(ops).boxed()),
-        (Activity::Offload, |ops| offload(ops).boxed()),
-        (Activity::Delete, |ops| delete(ops).boxed()),
-        (Activity::Sweep, |ops| sweep(ops).boxed()),
+    let rounds = |activity, round: Round| repeat(Arc::clone(ops), activity, round);
+    let leader_tasks = [
+        Task::new("tier owner", rounds(Activity::Open, |ops| open(ops).boxed())),
+        Task::listing("uploads", rounds(Activity::Upload, |ops| upload(ops).boxed())),
+        Task::listing("offloads", rounds(Activity::Offload, |ops| offload(ops).boxed())),
+        Task::listing("dropped objects", rounds(Activity::Delete, |ops| delete(ops).boxed())),
+        Task::listing("orphaned objects", rounds(Activity::Sweep, |ops| sweep(ops).boxed())),
     ];
-    for (activity, round) in rounds {
-        tasks.spawn_on(repeat(Arc::clone(ops), activity, round).boxed(), &ops.tier.runtime);
+    for task in leader_tasks {
+        task.spawn_on(tasks, &ops.tier.runtime);
     }
 }
 
 /// Starts the tasks of every replica.
 pub(crate) fn watch(ops: &Arc<TierOps>, tasks: &mut JoinSet<()>) {
-    tasks.spawn_on(check_store(Arc::clone(ops)).boxed(), &ops.tier.runtime);
-    tasks.spawn_on(recheck_damaged(Arc::clone(ops)).boxed(), &ops.tier.runtime);
-    tasks.spawn_on(retry_refused(Arc::clone(ops)).boxed(), &ops.tier.runtime);
-    tasks.spawn_on(evict_unused(Arc::clone(ops)).boxed(), &ops.tier.runtime);
-    tasks.spawn_on(measure(Arc::clone(ops)).boxed(), &ops.tier.runtime);
+    let replica_tasks = [
+        Task::new("tier store", check_store(Arc::clone(ops))),
+        Task::new("damaged objects", recheck_damaged(Arc::clone(ops))),
+        Task::new("refused reads", retry_refused(Arc::clone(ops))),
+        Task::new("tier cache", evict_unused(Arc::clone(ops))),
+        Task::listing("tier metrics", measure(Arc::clone(ops))),
+    ];
+    for task in replica_tasks {
+        task.spawn_on(tasks, &ops.tier.runtime);
+    }
 }
 
 async fn repeat(ops: Arc<TierOps>, activity: Activity, round: Round) {

@@ -3,7 +3,7 @@
 //! Two replicas apply the same random log of every command of the table. Only one of them has the
 //! tenants. Their costs are compared in steps ([`tests::steps`]), not in time.
 
-mod tenant;
+pub(crate) mod tenant;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use crate::machine::{EndHistory, Outcome, PutTopic, RebuildTopic, State};
 use crate::store::{Rocks, RocksConfig, TopicId};
 
 /// Their deletions fill the table of tombstones.
-const TENANTS: u32 = 2100;
+pub(crate) const TENANTS: u32 = 2100;
 /// A scan takes at least 30 steps an entry. Lookups in deeper trees add less than this.
 const MAX_EXTRA_STEPS: u64 = 20 * TENANTS as u64;
 const COMMANDS: usize = 10_000;
@@ -124,12 +124,18 @@ fn rebuild_with_object(topic: TopicId) -> Vec<Vec<Bytes>> {
     vec![rebuild_topic(topic).encode(), Command::AttachObject(object).encode()]
 }
 
+/// Whether work scans the data of [`TENANTS`] bystanders, given its steps without and with them.
+pub(crate) fn has_grown(steps_alone: u64, steps_crowded: u64) -> bool {
+    // Work on many messages has a lookup in a deeper tree for each.
+    steps_crowded > steps_alone + steps_alone / 2 + MAX_EXTRA_STEPS
+}
+
 /// The commands of one tag.
 #[derive(Debug, Default)]
 struct Comparison {
     accepted: usize,
-    /// The most steps that the tenants have added to one of them.
-    extra_steps: u64,
+    /// The most steps of one that the tenants have made more expensive.
+    grown_to: Option<u64>,
 }
 
 fn compare(alone: &mut Replica, crowded: &mut Replica) -> BTreeMap<u8, Comparison> {
@@ -155,10 +161,10 @@ fn compare(alone: &mut Replica, crowded: &mut Replica) -> BTreeMap<u8, Compariso
             }
 
             let comparison = by_tag.entry(command[0]).or_default();
-            // A command with many messages has a lookup in a deeper tree for each.
-            let extra_steps = steps_crowded.saturating_sub(steps_alone + steps_alone / 2);
             comparison.accepted += usize::from(!matches!(outcome, Outcome::Rejected(_)));
-            comparison.extra_steps = comparison.extra_steps.max(extra_steps);
+            if has_grown(steps_alone, steps_crowded) {
+                comparison.grown_to = comparison.grown_to.max(Some(steps_crowded));
+            }
         }
     }
     by_tag
@@ -172,13 +178,13 @@ fn no_command_costs_more_beside_other_tenants() {
 
     let mut faults = Vec::new();
     for tag in (0..=u8::MAX).filter(|tag| level_of(*tag) <= LEVEL) {
-        let Comparison { accepted, extra_steps } = by_tag.remove(&tag).unwrap_or_default();
+        let Comparison { accepted, grown_to } = by_tag.remove(&tag).unwrap_or_default();
         if accepted == 0 {
             faults.push(format!("tag {tag}: no command was accepted"));
         }
         // The exceptions must be found too, which shows that steps are counted.
-        if (extra_steps > MAX_EXTRA_STEPS) != whole_state.contains(&tag) {
-            faults.push(format!("tag {tag}: the tenants add {extra_steps} steps"));
+        if grown_to.is_some() != whole_state.contains(&tag) {
+            faults.push(format!("tag {tag}: the tenants raise its steps to {grown_to:?}"));
         }
     }
     assert!(faults.is_empty(), "{faults:#?}");

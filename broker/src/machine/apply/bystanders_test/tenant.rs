@@ -1,11 +1,13 @@
 //! The state of one bystander: a record in each table that grows with the number of tenants.
 
+use bytes::Bytes;
+use prost::Message as _;
 use proto::lite::GroupAttributes;
 use proto::users::{Account, Record};
-use proto::v2::{FilterExpression, FilterType, MessageType};
+use proto::v2::{self, FilterExpression, FilterType, MessageType};
 use proto::{ClientId, ConsumerGroup, Queue, QueueId, QueueOffset, Topic};
 
-use crate::machine::apply::script::{config, delayed, half, message, pick, pop, put_topic};
+use crate::machine::apply::script::{config, delayed, half, pick, pop, put_topic};
 use crate::machine::rollouts::PutFilters;
 use crate::machine::{
     Append, AppendDeadLetter, AppendDelayed, AppendHalf, Attributes, Command, DeleteGroup,
@@ -15,10 +17,15 @@ use crate::machine::{
 };
 
 const QUEUE: QueueId = QueueId(0);
-const DISTANT_FUTURE: u64 = 1 << 40;
+const DISTANT_FUTURE: u64 = 1 << 42;
 
-pub(super) fn commands(number: u32) -> Vec<Command> {
-    let tenant = Tenant(format!("tenant-{number}"));
+/// The name of a tenant's topic, consumer group, client and user, and the id and key of its messages.
+pub(crate) fn name(number: u32) -> String {
+    format!("tenant-{number}")
+}
+
+pub(crate) fn commands(number: u32) -> Vec<Command> {
+    let tenant = Tenant(name(number));
     let departed = Tenant(format!("departed-{number}"));
 
     let parts = [
@@ -32,7 +39,23 @@ pub(super) fn commands(number: u32) -> Vec<Command> {
     parts.concat()
 }
 
-/// Its topic, consumer group, client and user have this name.
+/// An encoded message of the tenant with this name.
+pub(crate) fn encoded_message(name: &str) -> Bytes {
+    let properties = v2::SystemProperties {
+        message_id: name.to_owned(),
+        keys: vec![name.to_owned()],
+        message_type: MessageType::Normal.into(),
+        ..Default::default()
+    };
+    let message = v2::Message {
+        topic: Some(v2::Resource { name: name.to_owned(), ..Default::default() }),
+        system_properties: Some(Box::new(properties)),
+        body: Bytes::from_static(b"body"),
+        ..Default::default()
+    };
+    message.encode_to_vec().into()
+}
+
 struct Tenant(String);
 
 impl Tenant {
@@ -48,6 +71,11 @@ impl Tenant {
         self.0.parse().unwrap()
     }
 
+    fn message(&self) -> NewMessage {
+        let bytes = encoded_message(&self.0);
+        NewMessage { tag_hash: 0, key_hashes: Vec::new(), dedupe: None, bytes }
+    }
+
     fn append(&self, message: NewMessage) -> Append {
         Append { topic: self.topic(), queue: QUEUE, messages: vec![message] }
     }
@@ -57,15 +85,15 @@ impl Tenant {
         config.accepts.push(MessageType::Lite);
         // The generator uses lower keys.
         let key = 1000 + number;
-        let keyed =
-            NewMessage { key_hashes: vec![key.into()], dedupe: Some(key.into()), ..message("m") };
-        let messages = vec![delayed(DISTANT_FUTURE, message("later"))];
+        let key_hashes = vec![proto::tag_hash(&self.0)];
+        let keyed = NewMessage { key_hashes, dedupe: Some(key.into()), ..self.message() };
+        let messages = vec![delayed(DISTANT_FUTURE, self.message())];
 
         vec![
             put_topic(&self.0, config),
             Command::Append(self.append(keyed)),
             Command::AppendDelayed(AppendDelayed { topic: self.topic(), queue: QUEUE, messages }),
-            Command::AppendHalf(AppendHalf { topic: self.topic(), ..half(message("half")) }),
+            Command::AppendHalf(AppendHalf { topic: self.topic(), ..half(self.message()) }),
         ]
     }
 
@@ -88,7 +116,7 @@ impl Tenant {
             topic: self.topic(),
             queue: QUEUE,
             attempts: 1,
-            message: message("dead"),
+            message: self.message(),
         });
         let topic = dead_letter_topic(&self.group());
         let offsets = [QueueOffset(1)].into();
@@ -104,7 +132,7 @@ impl Tenant {
     fn lite_topic(&self) -> Vec<Command> {
         let bound = GroupAttributes { bind_topic: Some(self.topic()), ..Default::default() };
         let attributes = Attributes::Group(self.group(), bound);
-        let append = self.append(message("lite"));
+        let append = self.append(self.message());
 
         vec![
             Command::Lite(LiteCommand::PutAttributes { version: 1, attributes }),
@@ -133,7 +161,7 @@ impl Tenant {
     fn deletions(&self) -> Vec<Command> {
         vec![
             put_topic(&self.0, config(1, 1)),
-            Command::Append(self.append(message("m"))),
+            Command::Append(self.append(self.message())),
             Command::PutGroup(PutGroup { group: self.group(), config: GroupConfig::default() }),
             Command::DeleteTopic(DeleteTopic { topic: self.topic() }),
             Command::DeleteGroup(DeleteGroup { group: self.group() }),
