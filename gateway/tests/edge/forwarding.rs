@@ -23,7 +23,7 @@ const ORDERS: &str = "orders";
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A broker that leads its group, which hosts the topic, and an access point that knows it.
-fn led_by(leader: &ScriptedBroker) -> (LoopbackServer, LoopbackServer) {
+pub(crate) fn led_by(leader: &ScriptedBroker) -> (LoopbackServer, LoopbackServer) {
     let node = start_broker(leader);
     let (access, directory) = access_point();
     let address = node.address.as_str();
@@ -36,15 +36,15 @@ fn led_by(leader: &ScriptedBroker) -> (LoopbackServer, LoopbackServer) {
 }
 
 /// Two members of a group, of which the first leads, and an access point that knows them.
-struct Failover {
-    old: LoopbackServer,
-    new: LoopbackServer,
-    access: LoopbackServer,
+pub(crate) struct Failover {
+    pub(crate) old: LoopbackServer,
+    pub(crate) new: LoopbackServer,
+    pub(crate) access: LoopbackServer,
     directory: Arc<SharedDirectory>,
 }
 
 impl Failover {
-    fn of(old: &ScriptedBroker, new: &ScriptedBroker) -> Self {
+    pub(crate) fn of(old: &ScriptedBroker, new: &ScriptedBroker) -> Self {
         let old = start_broker(old);
         let new = start_broker(new);
         let (access, directory) = access_point();
@@ -54,7 +54,7 @@ impl Failover {
     }
 
     /// Makes the second member the leader.
-    fn elect_new_leader(&self) {
+    pub(crate) fn elect_new_leader(&self) {
         self.publish(2, &self.new);
     }
 
@@ -414,7 +414,7 @@ async fn a_group_that_just_lost_its_leader_is_passed_over() {
     assert_eq!(b.state().sends.len(), 4);
 }
 
-fn handle(broker: &str) -> String {
+pub(crate) fn handle(broker: &str) -> String {
     let group: ConsumerGroup = "billing".parse().expect("valid");
     ReceiptHandle {
         broker: name(broker),

@@ -2,6 +2,7 @@
 
 #![allow(clippy::tests_outside_test_module, reason = "an integration test is one")]
 
+mod acknowledgements;
 mod administration;
 mod clients;
 mod forwarding;

@@ -168,9 +168,10 @@ impl Local for ScriptedBroker {
 
     async fn ack_message(
         &self,
-        _: &Caller,
+        caller: &Caller,
         request: v2::AckMessageRequest,
     ) -> Result<v2::AckMessageResponse, LeaderError> {
+        self.state().callers.push(caller.clone());
         self.gate().await?;
         let entries = request.entries.into_iter().map(|entry| v2::AckMessageResultEntry {
             message_id: entry.message_id,
