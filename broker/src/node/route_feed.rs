@@ -24,21 +24,26 @@ pub(super) struct RouteFeed {
 impl RouteFeed {
     /// The changes since the last call, and whether they are the complete list of topics.
     pub(super) fn read(&mut self, view: &View) -> (TopicUpdate, bool) {
-        let (routes, is_complete): (TopicChanges, _) = view.read(|state| {
-            let entry = |name: &Topic| {
-                let config = state.topic(name).map(|it| it.config().clone());
-                (name.clone(), config.map(|config| Arc::new(route(name.clone(), config))))
-            };
-            let last = self.position.replace(state.topics_version());
-            match last.and_then(|last| state.catalog.topics_changed_since(last)) {
-                Some(changed) => (changed.map(entry).collect(), false),
-                None => (state.topics().map(|it| entry(it.name())).collect(), true),
-            }
+        // The position is taken first, so a topic that changes during this call is read again.
+        let changed = view.read(|state| {
+            let last = self.position.replace(state.topics_version())?;
+            Some(Vec::from_iter(state.catalog.topics_changed_since(last)?.cloned()))
         });
+        let is_complete = changed.is_none();
+
+        let entry = |name: Topic| {
+            let route = view.topic(&name).map(|config| Arc::new(route(name.clone(), config)));
+            (name, route)
+        };
+        let names = changed.unwrap_or_else(|| view.topic_names());
+        let mut routes: TopicChanges = names.into_iter().map(entry).collect();
+
         if is_complete {
+            routes.retain(|_, route| route.is_some());
             self.hashes = HashMap::new();
             self.version = 0;
         }
+
         for (topic, route) in &routes {
             self.version ^= self.hashes.remove(topic).unwrap_or(0);
             if let Some(hash) = route.as_deref().map(hash) {

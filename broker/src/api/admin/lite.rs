@@ -46,10 +46,28 @@ pub(super) async fn list_attributes(
     request: ListAttributesRequest,
 ) -> Result<Vec<admin::Attributes>, Error> {
     broker.replica.catch_up(deadline()).await?;
-    let all: Vec<_> = broker.view().read(|state| state.attribute_records().collect());
-    let all = all.into_iter().map(to_wire);
-    let every = request.kind() == LimitedKind::Unspecified;
-    Ok(all.filter(|it| every || it.kind == request.kind && it.name == request.name).collect())
+
+    let view = broker.view();
+    let (topics, groups) = match request.kind() {
+        LimitedKind::Unspecified => (view.topic_names(), view.group_names()),
+        LimitedKind::Topic => (Vec::from_iter(request.name.parse().ok()), Vec::new()),
+        LimitedKind::Group => (Vec::new(), Vec::from_iter(request.name.parse().ok())),
+        LimitedKind::Client => return Ok(Vec::new()),
+    };
+
+    let mut records = Vec::new();
+    for topic in topics {
+        records.extend(view.read(|state| {
+            let id = state.catalog.topics.id(&topic)?;
+            let &(version, values) = state.catalog.lite.topics.get(&id)?;
+            let attributes = Attributes::Topic(topic, values);
+            Some(AttributeRecord { version, attributes, wildcard: None })
+        }));
+    }
+    for group in groups {
+        records.extend(view.read(|state| Some(state.catalog.lite_group(&group)?.record(group))));
+    }
+    Ok(records.into_iter().map(to_wire).collect())
 }
 
 pub(super) fn to_wire(record: AttributeRecord) -> admin::Attributes {

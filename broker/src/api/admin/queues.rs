@@ -1,6 +1,6 @@
 //! The admin RPCs for read and write counts, and for the removal of topics.
 
-use std::{collections::HashMap, time::Instant};
+use std::time::Instant;
 
 use proto::admin::{
     AddSubscriptionsRequest, ListQueueConfigsRequest, ListQueueConfigsResponse, QueueConfig,
@@ -31,36 +31,40 @@ pub(crate) async fn list(
 ) -> Result<ListQueueConfigsResponse, Error> {
     let only = (!request.topic.is_empty()).then(|| request.topic.parse::<Topic>()).transpose()?;
     broker.replica.catch_up(deadline).await?;
-    let mut response = ListQueueConfigsResponse::default();
-    broker.view().read(|state| {
-        let mut subscriptions = HashMap::<&Topic, Vec<Subscription>>::new();
-        let wanted = request.with_subscriptions.then(|| state.all_subscriptions());
-        for (topic, group, since) in wanted.into_iter().flatten() {
-            if only.as_ref().is_none_or(|only| only == topic.name()) {
-                let mut wire = Subscription::default();
-                wire.topic = topic.name().to_string();
-                wire.group = group.to_string();
-                wire.since_ms = since.0;
-                wire.has_consumed = Some(state.has_consumed(group, topic.name()));
-                subscriptions.entry(topic.name()).or_default().push(wire);
-            }
+
+    let is_for_one = only.is_some();
+    let describe = |state: &State, topic: &Topic| {
+        let mut wire = queue_config(state, broker.name(), state.topic(topic)?);
+        if request.with_subscriptions {
+            wire.subscriptions = subscriptions_of(state, topic);
         }
-        let to_wire = |topic: &TopicState| {
-            let mut wire = queue_config(state, broker.name(), topic);
-            wire.subscriptions = subscriptions.remove(topic.name()).unwrap_or_default();
-            if request.with_subscriptions && only.is_some() {
-                let orderly = state.orderly_groups(topic.name());
-                wire.orderly_groups = orderly.iter().map(ToString::to_string).collect();
-            }
-            wire
-        };
-        response.queues = match &only {
-            Some(only) => state.topic(only).into_iter().map(to_wire).collect(),
-            None => state.topics().map(to_wire).collect(),
-        };
-        response.feature_level = state.level();
-    });
+        if request.with_subscriptions && is_for_one {
+            let orderly = state.orderly_groups(topic);
+            wire.orderly_groups = orderly.iter().map(ToString::to_string).collect();
+        }
+        Some(wire)
+    };
+
+    let view = broker.view();
+    let mut response = ListQueueConfigsResponse::default();
+    response.feature_level = view.level();
+    for topic in only.map_or_else(|| view.topic_names(), |topic| vec![topic]) {
+        response.queues.extend(view.read(|state| describe(state, &topic)));
+    }
     Ok(response)
+}
+
+fn subscriptions_of(state: &State, topic: &Topic) -> Vec<Subscription> {
+    let mut subscriptions = Vec::new();
+    for group in state.readers_of(topic) {
+        let mut wire = Subscription::default();
+        wire.topic = topic.to_string();
+        wire.group = group.to_string();
+        wire.since_ms = state.subscribed_since(&group, topic).unwrap_or_default().0;
+        wire.has_consumed = Some(state.has_consumed(&group, topic));
+        subscriptions.push(wire);
+    }
+    subscriptions
 }
 
 pub(super) fn queue_config(state: &State, own: &BrokerName, topic: &TopicState) -> QueueConfig {

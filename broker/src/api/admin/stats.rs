@@ -1,6 +1,7 @@
 //! `ListStats`: sizes, lags, dead letters and recent rates of this broker group.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use gateway::run_blocking;
 use proto::admin::{
@@ -11,7 +12,7 @@ use proto::{ConsumerGroup, Queue, QueueOffset, Topic, remoting};
 use tokio::sync::Semaphore;
 
 use super::local::deadline;
-use crate::machine::{DEAD_LETTER_QUEUE, Series, dead_letter_topic};
+use crate::machine::{DEAD_LETTER_QUEUE, Series, State, dead_letter_topic};
 use crate::operations::tier;
 use crate::operations::traffic::Subject;
 use crate::operations::{Broker, retention_time};
@@ -42,13 +43,19 @@ fn collect(broker: &Broker, request: &ListStatsRequest) -> Result<ListStatsRespo
     let mut response = ListStatsResponse::default();
     response.requires_operator_secret = broker.replica.settings.book.has_admin_secret();
     if request.with_topics {
-        let mut topics = broker.view.topic_retentions();
-        topics.retain(|(name, ..)| topic.as_ref().is_none_or(|only| only == name));
-        response.topics =
-            topics.iter().map(|(name, it, _)| topic_stats(broker, name, it.ms)).collect();
+        let topics = match &topic {
+            Some(only) => Vec::from_iter(broker.view.topic(only).map(|_| only.clone())),
+            None => broker.view.topic_names(),
+        };
+        response.topics = topics.iter().map(|name| topic_stats(broker, name)).collect();
     }
     if request.with_groups {
-        for name in group.clone().map_or_else(|| all_groups(broker), |only| vec![only]) {
+        let groups = match (&group, &topic) {
+            (Some(only), _) => BTreeSet::from([only.clone()]),
+            (None, Some(topic)) => broker.view.read(|state| groups_of(state, topic)),
+            (None, None) => all_groups(broker),
+        };
+        for name in groups {
             let stats = group_stats(broker, &name, topic.as_ref(), group.is_some())?;
             response
                 .groups
@@ -63,20 +70,26 @@ fn collect(broker: &Broker, request: &ListStatsRequest) -> Result<ListStatsRespo
 }
 
 /// Includes deleted consumer groups whose dead-letter queue remains.
-fn all_groups(broker: &Broker) -> Vec<ConsumerGroup> {
-    let mut all: Vec<_> = broker.view.consumer_groups().into_iter().map(|(name, _)| name).collect();
-    broker.view.read(|state| {
-        for topic in state.topics().filter(|it| it.name().is_dead_letters()) {
-            let owner = proto::name::owning_group(topic.name().as_str());
-            all.extend(owner.and_then(|it| it.parse::<ConsumerGroup>().ok()));
-        }
-    });
-    all.sort_unstable();
-    all.dedup();
-    all
+fn all_groups(broker: &Broker) -> BTreeSet<ConsumerGroup> {
+    let letters = broker.view.topic_names().into_iter().filter(Topic::is_dead_letters);
+    let owners =
+        letters.filter_map(|topic| proto::name::owning_group(topic.as_str())?.parse().ok());
+    broker.view.group_names().into_iter().chain(owners).collect()
 }
 
-fn topic_stats(broker: &Broker, topic: &Topic, retention_ms: u64) -> TopicStats {
+/// Those of [`all_groups`] that can have a backlog in a topic.
+fn groups_of(state: &State, topic: &Topic) -> BTreeSet<ConsumerGroup> {
+    let is_listed = |group: &ConsumerGroup| {
+        state.group(group).is_some() || state.topic(&dead_letter_topic(group)).is_some()
+    };
+
+    let mut groups = state.groups_reading(topic);
+    groups.extend(remoting::retrying_group(topic).filter(is_listed));
+    groups
+}
+
+fn topic_stats(broker: &Broker, topic: &Topic) -> TopicStats {
+    let retention_ms = broker.view.retention(topic).ms;
     let mut stats = TopicStats::default();
     let retained = broker.view.retained_of(topic);
     let (sent, time) = broker.replica.metrics.rates().last_minute(&Series::Sent(topic.clone()));

@@ -69,7 +69,7 @@ fn a_repeated_command_resends_each_message_once() {
     script.execute_all(vec![resend.clone(), resend, update(Remove, &[127, 299]), put_filters(&[])]);
 
     assert_eq!(script.state.lag_in(&group(), &topic(), 0..1), 2);
-    assert_eq!(script.restarted().state.all_rollouts().count(), 0);
+    assert!(script.restarted().state.rollouts.is_empty());
 }
 
 #[test]

@@ -8,9 +8,9 @@ use super::{commands::groups::GroupConfig, keys, keys::group_metadata::GroupMeta
 use crate::store::{self, ConsumerGroupId, Kv};
 
 #[derive(Debug)]
-struct GroupState {
-    name: ConsumerGroup,
-    config: GroupConfig,
+pub(crate) struct GroupState {
+    pub(crate) name: ConsumerGroup,
+    pub(crate) config: GroupConfig,
     metadata: GroupMetadata,
 }
 
@@ -59,6 +59,10 @@ impl ConsumerGroups {
         &self,
     ) -> impl Iterator<Item = (ConsumerGroupId, &ConsumerGroup, &GroupConfig)> {
         self.by_id.iter().map(|(id, group)| (*id, &group.name, &group.config))
+    }
+
+    pub(crate) fn by_id(&self) -> &BTreeMap<ConsumerGroupId, GroupState> {
+        &self.by_id
     }
 
     pub(crate) fn len(&self) -> usize {

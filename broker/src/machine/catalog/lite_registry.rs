@@ -79,6 +79,10 @@ impl Registry {
         self.groups.iter().map(|(id, group)| (*id, group))
     }
 
+    pub(crate) fn groups_by_id(&self) -> &BTreeMap<ConsumerGroupId, Group> {
+        &self.groups
+    }
+
     pub(crate) fn bound_to(&self, topic: &Topic) -> impl Iterator<Item = ConsumerGroupId> {
         let [first, last] = [0, u32::MAX].map(|id| (topic.clone(), ConsumerGroupId(id)));
         self.bound.range(first..=last).map(|(_, group)| *group)

@@ -28,8 +28,8 @@ impl<T: Message + Default, const PREFIX: u8> Table<T, PREFIX> {
         self.0.get(&id).map(|(_, options)| options)
     }
 
-    pub(crate) fn values(&self) -> impl Iterator<Item = &T> {
-        self.0.values().map(|(_, options)| options)
+    pub(crate) fn by_id(&self) -> &BTreeMap<u32, (Vec<u8>, T)> {
+        &self.0
     }
 
     pub(crate) fn put(&mut self, batch: &mut Batch, id: u32, bytes: &[u8]) {

@@ -32,7 +32,7 @@ fn topic_options_survive_a_restart_but_not_their_topic() {
     let mut script = script.restarted();
     assert_eq!(script.state.catalog.options_of_topic(&topic()), Some(&options));
     script.execute(Command::DeleteTopic(DeleteTopic { topic: topic() }));
-    assert_eq!(script.restarted().state.catalog.topic_options.values().count(), 0);
+    assert!(script.restarted().state.catalog.topic_options.by_id().is_empty());
 }
 
 #[test]

@@ -36,8 +36,8 @@ impl Placements {
         self.0.get(&topic)
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (TopicId, &Arc<PlacementHistory>)> {
-        self.0.iter().map(|(topic, history)| (*topic, history))
+    pub(crate) fn by_topic(&self) -> &BTreeMap<TopicId, Arc<PlacementHistory>> {
+        &self.0
     }
 
     pub(crate) fn put(&mut self, batch: &mut Batch, topic: TopicId, history: PlacementHistory) {
@@ -52,7 +52,9 @@ impl Placements {
     }
 
     pub(crate) fn fold(&self, fold: DigestHasher) -> DigestHasher {
-        self.iter().fold(fold, |fold, (id, it)| fold.word(id.0.into()).bytes(&it.encode_to_vec()))
+        self.0.iter().fold(fold, |fold, (id, history)| {
+            fold.word(id.0.into()).bytes(&history.encode_to_vec())
+        })
     }
 }
 

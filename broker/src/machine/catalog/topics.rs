@@ -262,6 +262,10 @@ impl Topics {
         self.by_id.values()
     }
 
+    pub(crate) fn by_id(&self) -> &BTreeMap<TopicId, TopicState> {
+        &self.by_id
+    }
+
     /// The ids of all topics, ascending.
     pub(crate) fn ids(&self) -> impl Iterator<Item = TopicId> {
         self.by_id.keys().copied()

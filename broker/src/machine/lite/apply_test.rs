@@ -183,7 +183,7 @@ fn a_wildcard_replaces_the_subscriptions_and_covers_every_lite_topic() {
     let digest = script.state.digest();
     let mut script = script.restarted();
     assert_eq!(script.state.digest(), digest);
-    assert_eq!(script.state.lite_subscribers().count(), 0);
+    assert!(script.state.catalog.lite.groups().all(|(_, group)| group.by_client.is_empty()));
 
     let parent = topic();
     let queues = script.state.lite_queues(&parent);

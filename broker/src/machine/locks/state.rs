@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::Timestamp;
+use proto::{ConsumerGroup, Timestamp, Topic};
 
 use super::commands::QueueLocks;
 use super::keys::{self, Lock, Locked};
@@ -15,6 +15,8 @@ use crate::store::{self, Kv};
 pub(crate) struct Locks {
     pub(crate) held: BTreeMap<Locked, Lock>,
     by_expiry: BTreeSet<(Timestamp, Locked)>,
+    /// The number of locks, by topic and consumer group; never 0.
+    counts: BTreeMap<Topic, BTreeMap<ConsumerGroup, usize>>,
 }
 
 impl Locks {
@@ -32,15 +34,40 @@ impl Locks {
         })
     }
 
+    /// The consumer groups with a lock on a queue of the topic, even an expired one.
+    pub(crate) fn groups_in(
+        &self,
+        topic: &Topic,
+    ) -> impl Iterator<Item = &ConsumerGroup> + use<'_> {
+        self.counts.get(topic).into_iter().flat_map(BTreeMap::keys)
+    }
+
+    /// Whether a consumer group is one of [`Self::groups_in`].
+    pub(crate) fn has_any(&self, group: &ConsumerGroup, topic: &Topic) -> bool {
+        self.counts.get(topic).is_some_and(|groups| groups.contains_key(group))
+    }
+
     pub(crate) fn insert(&mut self, locked: Locked, lock: Lock) {
         self.remove(&locked);
+
+        let groups = self.counts.entry(locked.queue.topic.clone()).or_default();
+        *groups.entry(locked.group.clone()).or_default() += 1;
         self.by_expiry.insert((lock.until, locked.clone()));
         self.held.insert(locked, lock);
     }
 
     pub(crate) fn remove(&mut self, locked: &Locked) {
-        if let Some((locked, lock)) = self.held.remove_entry(locked) {
-            self.by_expiry.remove(&(lock.until, locked));
+        let Some((key, lock)) = self.held.remove_entry(locked) else { return };
+        self.by_expiry.remove(&(lock.until, key));
+
+        let groups = self.counts.get_mut(&locked.queue.topic).expect("it was counted");
+        let count = groups.get_mut(&locked.group).expect("it was counted");
+        *count -= 1;
+        if *count == 0 {
+            groups.remove(&locked.group);
+        }
+        if groups.is_empty() {
+            self.counts.remove(&locked.queue.topic);
         }
     }
 }

@@ -108,7 +108,7 @@ fn a_key_is_known_for_its_whole_window_and_after_a_restart() {
     assert!(send(&mut script, &keys).into_iter().eq((0..1000).map(|offset| (offset, false))));
 
     script.at(START_MS + WINDOW_MS + 1).execute(Command::ExpireKeys(ExpireKeys(vec![topic()])));
-    assert_eq!(script.state.key_window_status(script.now()).0, 0);
+    assert_eq!(script.state.key_window_status(&topic(), script.now()).0, 0);
     assert_eq!(send(&mut script, &keys[..1]), [(1000, true)]);
 }
 

@@ -68,6 +68,10 @@ impl Rollouts {
         })
     }
 
+    pub(crate) fn by_topic(&self) -> &BTreeMap<TopicId, BTreeMap<ConsumerGroup, Rollout>> {
+        &self.by_topic
+    }
+
     pub(crate) fn of_group(
         &self,
         group: &ConsumerGroup,

@@ -80,7 +80,8 @@ mod tests {
         let outcome = script.at(start + 5000).execute(confirm(received, in_use));
         assert_eq!(outcome, Outcome::Renewed { count: 2 });
         let mut script = script.restarted();
-        let unrenewed: Vec<_> = script.state.unrenewed_responses().iter().map(|it| it.id).collect();
+        let unrenewed: Vec<_> =
+            script.state.unrenewed_responses(&group()).iter().map(|it| it.id).collect();
         assert_eq!(unrenewed, [in_use, lost]);
         assert_eq!(script.at(start + 64_000).due(), [2]);
     }

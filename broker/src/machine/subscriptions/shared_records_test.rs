@@ -121,8 +121,9 @@ fn groups_that_fill_the_pool_leave_the_others_their_reserve() {
 fn only_the_first_message_of_an_expired_ordered_batch_becomes_a_dead_letter() {
     let mut script = with_messages(3);
     assert_eq!(pop_ordered(&mut script, "audit", 0..3, |_| (7, true)), [0, 1, 2]);
-    let expired =
-        |script: &Script| script.state.expired_deliveries(script.now(), 10, |key| key.is_none());
+    let expired = |script: &Script| {
+        script.state.expired_deliveries(&group(), script.now(), 10, |key| key.is_none())
+    };
     assert_eq!(expired(script.at(999)), []);
     let command = expired(script.at(1000)).remove(0);
     script.execute(Command::DeadLetterExpired(command));

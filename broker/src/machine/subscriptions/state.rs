@@ -188,6 +188,15 @@ impl Subscriptions {
         self.entries_of.get(&group).copied().unwrap_or(0)
     }
 
+    /// The consumer groups that have in-flight records, with their number.
+    pub(crate) fn records_by_group(&self) -> &BTreeMap<ConsumerGroupId, usize> {
+        &self.entries_of
+    }
+
+    pub(crate) fn by_key(&self) -> &BTreeMap<(ConsumerGroupId, TopicId), Subscription> {
+        &self.map
+    }
+
     /// Grows whenever a subscription begins or ends. It is not the same on all replicas.
     pub(crate) fn version(&self) -> u64 {
         self.map.len() as u64 + 2 * self.ended
@@ -329,15 +338,13 @@ impl Subscriptions {
         in_queue(progress.in_flight - progress.waiting).min(budget.saturating_sub(used))
     }
 
-    /// Consumer groups that hold messages and have a queue at its in-flight limit.
-    pub(crate) fn at_limit(&self) -> impl Iterator<Item = ConsumerGroupId> {
-        self.entries_of.keys().copied().filter(|group| {
-            self.of_group(*group).any(|(topic, subscription)| {
-                let queues = subscription.in_flight.queues().take_while(|id| *id < FIRST_QUEUE);
-                // A lite topic holds one batch, so only the group's budget can limit it.
-                let any = subscription.in_flight.queues().next();
-                queues.chain(any).any(|queue| self.capacity(*group, topic, queue) == 0)
-            })
+    /// Whether a consumer group holds messages and has a queue at its in-flight limit.
+    pub(crate) fn is_at_limit(&self, group: ConsumerGroupId) -> bool {
+        self.of_group(group).any(|(topic, subscription)| {
+            let queues = subscription.in_flight.queues().take_while(|id| *id < FIRST_QUEUE);
+            // A lite topic holds one batch, so only the group's budget can limit it.
+            let any = subscription.in_flight.queues().next();
+            queues.chain(any).any(|queue| self.capacity(group, topic, queue) == 0)
         })
     }
 

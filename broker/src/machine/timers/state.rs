@@ -79,9 +79,9 @@ impl Timers {
         self.pending.get(&topic).copied().unwrap_or_default()
     }
 
-    /// The topics that have pending timers, including deleted ones.
-    pub(crate) fn topics(&self) -> impl Iterator<Item = TopicId> {
-        self.pending.keys().copied()
+    /// The number of timers of each topic that has any, including deleted ones.
+    pub(crate) fn pending_by_topic(&self) -> &BTreeMap<TopicId, u64> {
+        &self.pending
     }
 
     /// The earliest due time. Valid only between calls of `apply`.

@@ -1,6 +1,7 @@
 //! The in-memory table of unresolved transactions and recent resolutions.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use proto::{ClientId, Timestamp};
 
@@ -47,9 +48,23 @@ impl Transactions {
         self.unresolved.iter().map(|(number, half)| (*number, half))
     }
 
+    pub(crate) fn by_number(&self) -> &BTreeMap<u64, Half> {
+        &self.unresolved
+    }
+
+    /// The unresolved transactions of a topic after `number`, in order.
+    pub(crate) fn of_topic_after(
+        &self,
+        topic: TopicId,
+        number: u64,
+    ) -> impl Iterator<Item = (u64, &Half)> {
+        let later = (Excluded((topic, number)), Included((topic, u64::MAX)));
+        self.by_topic.range(later).map(|(_, number)| (*number, &self.unresolved[number]))
+    }
+
     /// The unresolved transactions after `number`, in order.
     pub(crate) fn after(&self, number: u64) -> impl Iterator<Item = (u64, &Half)> {
-        let later = (std::ops::Bound::Excluded(number), std::ops::Bound::Unbounded);
+        let later = (Excluded(number), Unbounded);
         self.unresolved.range(later).map(|(number, half)| (*number, half))
     }
 

@@ -13,15 +13,22 @@ use crate::machine::subscriptions::{Delivery, Handle, InFlightKey};
 use crate::store;
 
 impl State {
-    /// One command of up to `limit` handles for each subscription that has such messages.
+    /// One command of up to `limit` handles for each topic in which the consumer group has used up
+    /// the attempts of a message.
     /// `is_wanted` gets the key of an offloaded message, and `None` for a local one.
     pub(crate) fn expired_deliveries(
         &self,
+        group: &ConsumerGroup,
         now: Timestamp,
         limit: usize,
         is_wanted: impl Fn(Option<EntryKey>) -> bool,
     ) -> Vec<DeadLetterExpired> {
-        let commands = self.subscriptions.due(now).filter_map(|((group, topic), subscription)| {
+        let Some(group) = self.catalog.groups.id(group) else { return Vec::new() };
+        let subscriptions = self.subscriptions.of_group(group).filter(|(_, subscription)| {
+            subscription.in_flight.next_due().is_some_and(|due| due <= now)
+        });
+
+        let commands = subscriptions.filter_map(|(topic, subscription)| {
             let handles: Vec<_> = subscription
                 .in_flight
                 .ended_from_attempt(self.catalog.groups.config(group).max_attempts, now)

@@ -16,6 +16,13 @@ impl State {
         groups.map(|group| self.catalog.groups.name(group).clone()).collect()
     }
 
+    /// The readers of a topic, and the consumer groups that are bound to it.
+    pub(crate) fn groups_reading(&self, topic: &Topic) -> BTreeSet<ConsumerGroup> {
+        let bound = self.catalog.lite.bound_to(topic);
+        let bound = bound.map(|id| self.catalog.groups.name(id).clone());
+        bound.chain(self.readers_of(topic)).collect()
+    }
+
     pub(crate) fn topics_read_by(&self, group: &ConsumerGroup) -> BTreeSet<Topic> {
         let mut topics: BTreeSet<_> =
             self.catalog.bound_topic(group).into_iter().cloned().collect();
@@ -81,6 +88,9 @@ impl State {
 
     /// The half messages of a topic that were parked before a time.
     pub(crate) fn parked_messages(&self, topic: &Topic, before: Timestamp) -> u64 {
-        self.parked_before(usize::MAX, |name| (name == topic).then_some(before)).len() as u64
+        let Some(id) = self.catalog.topics.id(topic) else { return 0 };
+        let halves = self.transactions.of_topic(id).into_iter();
+        let halves = halves.filter_map(|number| self.transactions.get(number));
+        halves.filter(|half| half.is_parked_before(before)).count() as u64
     }
 }

@@ -1,5 +1,6 @@
 //! Queries about the progress of consumer groups and their messages in flight.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
@@ -308,13 +309,26 @@ impl State {
         limit: usize,
         trusted_since: impl Fn(&ClientId) -> Timestamp,
     ) -> Vec<RenewalCandidate> {
-        let mut found = std::collections::BTreeMap::new();
-        let with_deliveries = self.subscriptions.due(Timestamp(u64::MAX));
-        for ((group, topic), subscription) in with_deliveries {
+        let holders = self.subscriptions.records_by_group().keys();
+        let groups = holders.map(|id| self.catalog.groups.name(*id));
+        groups
+            .flat_map(|group| self.renewals_of(group, until, &trusted_since))
+            .take(limit)
+            .collect()
+    }
+
+    /// The [`State::renewal_candidates`] of one consumer group.
+    pub(crate) fn renewals_of(
+        &self,
+        group: &ConsumerGroup,
+        until: Timestamp,
+        trusted_since: impl Fn(&ClientId) -> Timestamp,
+    ) -> Vec<RenewalCandidate> {
+        let Some(id) = self.catalog.groups.id(group) else { return Vec::new() };
+
+        let mut found = BTreeMap::new();
+        for (topic, subscription) in self.subscriptions.of_group(id) {
             for (queue, _, record) in subscription.in_flight.expiring_renewals(until) {
-                if found.len() == limit {
-                    break;
-                }
                 let delivery = &record.delivery;
                 let longest = delivery.since.plus(proto::limits::AUTO_RENEW_TOTAL);
                 if !delivery.auto_renew || delivery.due >= longest {
@@ -323,13 +337,13 @@ impl State {
                 let trusted = trusted_since(self.subscriptions.client(record.client));
                 if !delivery.is_unconfirmed(trusted) {
                     // The first one visited has the earliest deadline.
-                    let place = (group, topic, queue, record.client);
-                    found.entry(place).or_insert((delivery.due, trusted));
+                    found.entry((topic, queue, record.client)).or_insert((delivery.due, trusted));
                 }
             }
         }
-        let holding = |((group, topic, queue, client), (due, trusted_since))| RenewalCandidate {
-            group: self.catalog.groups.name(group).clone(),
+
+        let holding = |((topic, queue, client), (due, trusted_since))| RenewalCandidate {
+            group: group.clone(),
             topic: self.catalog.topics.get(topic).name().clone(),
             queue,
             client: self.subscriptions.client(client).clone(),

@@ -48,14 +48,16 @@ impl State {
     }
 
     /// Those of one client and subscription are adjacent.
-    pub(crate) fn unrenewed_responses(&self) -> Vec<UnrenewedResponse> {
+    pub(crate) fn unrenewed_responses(&self, group: &ConsumerGroup) -> Vec<UnrenewedResponse> {
+        let Some(id) = self.catalog.groups.id(group) else { return Vec::new() };
+
         let mut responses = Vec::new();
-        for ((group, topic), subscription) in self.subscriptions.due(Timestamp(u64::MAX)) {
+        for (topic, subscription) in self.subscriptions.of_group(id) {
             let records = subscription.in_flight.unrenewed();
             let distinct: BTreeSet<_> =
                 records.map(|it| (it.client, it.delivery.id, it.delivery.since)).collect();
             responses.extend(distinct.into_iter().map(|(client, id, since)| UnrenewedResponse {
-                group: self.catalog.groups.name(group).clone(),
+                group: group.clone(),
                 topic: self.catalog.topics.get(topic).name().clone(),
                 client: self.subscriptions.client(client).clone(),
                 id,

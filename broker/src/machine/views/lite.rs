@@ -68,13 +68,6 @@ impl State {
         self.catalog.lite_group(group)?.by_client.get(client)
     }
 
-    /// Every client that has lite subscriptions, with its consumer group.
-    pub(crate) fn lite_subscribers(&self) -> impl Iterator<Item = (&ConsumerGroup, &ClientId)> {
-        self.catalog.lite.groups().flat_map(move |(id, group)| {
-            group.by_client.keys().map(move |client| (self.catalog.groups.name(id), client))
-        })
-    }
-
     /// Up to `most` of the lite topics that a consumer group reads, in order after a name: those that
     /// its clients subscribe to, or with a wildcard all that its parent has.
     pub(crate) fn subscribed_after(

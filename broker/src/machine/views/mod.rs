@@ -13,7 +13,6 @@ mod repeated_timers;
 mod repeats;
 pub(crate) mod retention;
 mod rollouts;
-mod stamps;
 mod tickets;
 mod tier;
 pub(crate) mod timers;

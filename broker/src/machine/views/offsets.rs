@@ -177,7 +177,14 @@ impl State {
 
     /// The consumer groups that are at an in-flight limit in any queue.
     pub fn groups_at_limit(&self) -> impl Iterator<Item = &ConsumerGroup> {
-        self.subscriptions.at_limit().map(|group| self.catalog.groups.name(group))
+        let holders = self.subscriptions.records_by_group().keys();
+        let at_limit = holders.filter(|group| self.subscriptions.is_at_limit(**group));
+        at_limit.map(|group| self.catalog.groups.name(*group))
+    }
+
+    /// Whether a consumer group is one of [`State::groups_at_limit`].
+    pub(crate) fn is_group_at_limit(&self, group: &ConsumerGroup) -> bool {
+        self.catalog.groups.id(group).is_some_and(|id| self.subscriptions.is_at_limit(id))
     }
 
     /// The status of a message in every consumer group that has received or committed anything of
@@ -221,19 +228,9 @@ impl State {
         Some(subscription.since.unwrap_or_default())
     }
 
-    /// On this node, changes whenever [`State::all_subscriptions`] does.
+    /// On this node, changes whenever a subscription begins or ends, or a topic changes.
     pub(crate) fn subscriptions_version(&self) -> u64 {
         self.subscriptions.version() + self.catalog.topics_version
-    }
-
-    /// Every subscription, with [`Subscribe::since`].
-    pub(crate) fn all_subscriptions(
-        &self,
-    ) -> impl Iterator<Item = (&TopicState, &ConsumerGroup, Timestamp)> {
-        self.subscriptions.iter().map(|((group, topic), subscription)| {
-            let since = subscription.since.unwrap_or_default();
-            (self.catalog.topics.get(topic), self.catalog.groups.name(group), since)
-        })
     }
 
     /// The client whose lock on a queue lasts beyond the current log time.

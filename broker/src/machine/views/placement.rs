@@ -1,15 +1,13 @@
 //! Queries about hand-overs and deduplication keys.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use proto::admin::{HandoverBacklog, HeldQueue, TopicOptions};
 use proto::placement_rpc::PlacementHistory;
 use proto::v2::MessageType;
-use proto::{ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic};
+use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
 use crate::machine::catalog::TopicState;
-use crate::machine::locks::keys::Locked;
 use crate::machine::queues::KeyRecord;
 use crate::machine::state::State;
 use crate::machine::subscriptions::state::Subscription;
@@ -49,7 +47,7 @@ impl State {
 
     /// Whether the consumer group's settings or its locks show that it consumes in order.
     pub(crate) fn is_ordered_group(&self, group: &ConsumerGroup, topic: &Topic) -> bool {
-        self.group(group).is_some_and(|config| config.fifo) || self.has_lock(group, topic)
+        self.group(group).is_some_and(|config| config.fifo) || self.locks.has_any(group, topic)
     }
 
     /// Whether the topic takes only FIFO messages, or is marked as ordered.
@@ -87,13 +85,6 @@ impl State {
     ) -> Option<QueueOffset> {
         let epochs = &self.catalog.placement_history(topic)?.epochs;
         epochs.iter().map(|epoch| epoch.first_offset(queue)).find(|first| offset < *first)
-    }
-
-    /// Every topic that has a placement history.
-    pub(crate) fn placement_histories(
-        &self,
-    ) -> impl Iterator<Item = (&Topic, &Arc<PlacementHistory>)> {
-        self.catalog.placements.iter().map(|(id, it)| (self.catalog.topics.get(id).name(), it))
     }
 
     /// What a consumer group has not finished of the messages from earlier placements. The names
@@ -178,21 +169,9 @@ impl State {
         self.catalog.groups.id(group).map_or(0, |id| self.subscriptions.records_of(id))
     }
 
-    /// The consumer groups with a lock on a queue of the topic, even an expired one. Scans all locks.
+    /// The consumer groups with a lock on a queue of the topic, even an expired one.
     pub(crate) fn orderly_groups(&self, topic: &Topic) -> Vec<&ConsumerGroup> {
-        let locked = self.locks.held.keys().filter(|it| it.queue.topic == *topic);
-        let mut groups: Vec<_> = locked.map(|it| &it.group).collect();
-        groups.dedup();
-        groups
-    }
-
-    /// Whether a consumer group has a lock on a queue of the topic, even an expired one.
-    fn has_lock(&self, group: &ConsumerGroup, topic: &Topic) -> bool {
-        let locked = |id| Locked {
-            group: group.clone(),
-            queue: Queue { topic: topic.clone(), id: QueueId(id) },
-        };
-        self.locks.held.range(locked(0)..=locked(u32::MAX)).next().is_some()
+        self.locks.groups_in(topic).collect()
     }
 
     /// The first message with this key, if that is in the topic's window at `now`.
@@ -214,18 +193,11 @@ impl State {
         end.map_or(Duration::ZERO, |end| end.since(now))
     }
 
-    /// The keys in the windows of all topics, and the topics that have keys to remove.
-    pub(crate) fn key_window_status(&self, now: Timestamp) -> (u64, Vec<Topic>) {
+    /// The number of keys in a topic's window, and whether it has keys to remove.
+    pub(crate) fn key_window_status(&self, topic: &Topic, now: Timestamp) -> (u64, bool) {
+        let Some(id) = self.catalog.topics.id(topic) else { return (0, false) };
         let windows = &self.queues.key_windows;
-        let mut keys = 0;
-        let mut expired = Vec::new();
-        for (id, _) in self.catalog.placements.iter() {
-            let window = self.dedup_window(id);
-            keys += windows.count(id, now.minus(window));
-            if windows.has_expired(id, window, now) {
-                expired.push(self.catalog.topics.get(id).name().clone());
-            }
-        }
-        (keys, expired)
+        let window = self.dedup_window(id);
+        (windows.count(id, now.minus(window)), windows.has_expired(id, window, now))
     }
 }

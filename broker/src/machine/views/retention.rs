@@ -289,7 +289,7 @@ impl State {
     ) -> Vec<u64> {
         let old = self.transactions.iter().filter(|(_, half)| {
             let until = until(self.catalog.topics.get(half.topic).name());
-            half.parked && until.is_some_and(|until| half.next_check < until)
+            until.is_some_and(|time| half.is_parked_before(time))
         });
         old.map(|(number, _)| number).take(most).collect()
     }

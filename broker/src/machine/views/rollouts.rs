@@ -25,10 +25,6 @@ impl State {
         (!filters.is_empty() && self.bound_topic(group) != Some(topic)).then_some(filters)
     }
 
-    pub(crate) fn all_rollouts(&self) -> impl Iterator<Item = (&ConsumerGroup, &Topic)> {
-        self.rollouts.iter().map(|(topic, group, _)| (group, self.catalog.topics.get(topic).name()))
-    }
-
     pub(crate) fn rollouts_of(
         &self,
         group: &ConsumerGroup,

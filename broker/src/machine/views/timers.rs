@@ -75,13 +75,8 @@ impl State {
         self.scan_timers(topic, from, until, scanned, scanned, Some(hash))
     }
 
-    /// Number of timers whose topic was deleted.
-    pub(crate) fn orphaned_timers(&self) -> u64 {
-        let deleted = self.timers.topics().filter(|id| self.catalog.topics.find_id(*id).is_none());
-        deleted.map(|id| self.timers.pending(id)).sum()
-    }
-
-    /// Looks for those among the next `scanned` timers. Returns where the scan continues.
+    /// Looks for the timers of deleted topics among the next `scanned`. Returns where the scan
+    /// continues.
     pub(crate) fn find_orphaned_timers(
         &self,
         from: TimerId,

@@ -6,6 +6,7 @@ use proto::{ClientId, QueueId, Timestamp, Topic};
 use crate::machine::catalog::TopicState;
 use crate::machine::state::State;
 use crate::machine::transactions::keys::half::Half;
+use crate::store::TopicId;
 
 /// A gRPC client or a classic producer group, with the topic that it sent half messages to.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -73,11 +74,14 @@ impl State {
         after: u64,
         limit: usize,
     ) -> Vec<Transaction> {
-        let id = topic.map(|topic| self.catalog.topics.id(topic));
-        let wanted = |half: &Half| {
-            (half.parked || !parked_only) && id.is_none_or(|id| id == Some(half.topic))
-        };
-        let found = self.transactions.after(after).filter(|(_, half)| wanted(half)).take(limit);
+        let later: Box<dyn Iterator<Item = (u64, &Half)>> =
+            match topic.map(|topic| self.catalog.topics.id(topic)) {
+                None => Box::new(self.transactions.after(after)),
+                Some(Some(id)) => Box::new(self.transactions.of_topic_after(id, after)),
+                Some(None) => return Vec::new(),
+            };
+
+        let found = later.filter(|(_, half)| half.parked || !parked_only).take(limit);
         found.map(|(number, half)| self.to_transaction(number, half)).collect()
     }
 
@@ -112,22 +116,19 @@ impl State {
     /// The time of the next transaction check among the topics that pass `wanted`.
     #[must_use]
     pub fn next_check(&self, wanted: impl Fn(&Topic) -> bool) -> Option<Timestamp> {
-        self.first_checks()
-            .into_iter()
-            .filter(|(sender, _)| wanted(&sender.topic))
-            .map(|(_, at)| at)
-            .min()
+        let topics = self.transactions.checks().keys();
+        let checks = topics.flat_map(|topic| self.first_checks(*topic));
+        checks.filter(|(sender, _)| wanted(&sender.topic)).map(|(_, at)| at).min()
     }
 
-    /// The time of the next check for each topic and sender.
-    pub(crate) fn first_checks(&self) -> Vec<(Sender, Timestamp)> {
+    /// The time of the next check for each sender of a topic.
+    pub(crate) fn first_checks(&self, id: TopicId) -> Vec<(Sender, Timestamp)> {
+        let topic = self.catalog.topics.get(id).name();
+
         let mut all = Vec::new();
-        for (topic, senders) in self.transactions.checks() {
-            let topic = self.catalog.topics.get(*topic).name();
-            for (client, checks) in senders {
-                if let Some((at, _)) = checks.first() {
-                    all.push((Sender { topic: topic.clone(), client: client.clone() }, *at));
-                }
+        for (client, checks) in self.transactions.checks().get(&id).into_iter().flatten() {
+            if let Some((at, _)) = checks.first() {
+                all.push((Sender { topic: topic.clone(), client: client.clone() }, *at));
             }
         }
         all

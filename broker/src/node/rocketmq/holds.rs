@@ -17,6 +17,7 @@ use tracing::warn;
 
 use crate::machine::{QueueCounts, State, TopicConfig};
 use crate::operations::{Broker, TopicSpec};
+use crate::replica::View;
 
 const UPDATE_AND_CREATE_TOPIC: i32 = 17;
 const GET_ALL_TOPIC_CONFIG: i32 = 21;
@@ -31,18 +32,20 @@ struct Hold {
     counts: QueueCounts,
 }
 
-fn holds(state: &State) -> BTreeMap<Topic, Hold> {
-    let held = state.topics().filter_map(|topic| {
-        let record = state.catalog.options_of_topic(topic.name())?.migration.as_ref()?;
-        (record.is_in_hold_stage() && record.hold_timeout_seconds > 0 && !record.hold_expired).then(
-            || {
-                let config = topic.config().clone();
-                let counts = topic.queue_config().counts;
-                (topic.name().clone(), Hold { record: record.clone(), config, counts })
-            },
-        )
-    });
-    held.collect()
+fn hold_of(state: &State, topic: &Topic) -> Option<Hold> {
+    let record = state.catalog.options_of_topic(topic)?.migration.as_ref()?;
+    if !record.is_in_hold_stage() || record.hold_timeout_seconds == 0 || record.hold_expired {
+        return None;
+    }
+
+    let topic = state.topic(topic)?;
+    let config = topic.config().clone();
+    Some(Hold { record: record.clone(), config, counts: topic.queue_config().counts })
+}
+
+fn holds(view: &View) -> BTreeMap<Topic, Hold> {
+    let hold = |topic: Topic| view.read(|state| hold_of(state, &topic)).map(|hold| (topic, hold));
+    view.topic_names().into_iter().filter_map(hold).collect()
 }
 
 /// Runs until dropped. Followers time the holds too, so that an election does not prolong them.
@@ -50,7 +53,7 @@ pub(super) async fn run(broker: Arc<Broker>) {
     let mut renewed = BTreeMap::<Topic, (TopicMove, Instant)>::new();
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let holds = broker.view().read(holds);
+        let holds = holds(broker.view());
         let mut releases = Vec::new();
         renewed
             .retain(|topic, (record, _)| holds.get(topic).is_some_and(|it| it.record == *record));
@@ -77,7 +80,7 @@ async fn expire(broker: Arc<Broker>, topic: Topic, hold: Hold) {
 async fn release(broker: &Broker, topic: &Topic, hold: Hold) -> Result<()> {
     // A deposed leader may have missed a renewal.
     broker.replica.catch_up(Instant::now() + QUORUM_TIMEOUT).await?;
-    if broker.view().read(holds).get(topic) != Some(&hold) {
+    if broker.view().read(|state| hold_of(state, topic)).as_ref() != Some(&hold) {
         return Ok(());
     }
     let Hold { mut record, config, mut counts } = hold;

@@ -6,12 +6,13 @@ use std::time::{Duration, Instant};
 use proto::admin::TopicMove;
 use proto::admin::topic_move::Stage;
 use proto::queues::is_internal;
-use proto::remoting;
 use proto::remoting::routes::{
     CLUSTER_SUFFIX, ClusterInfo, INHERIT, READ, REPLY_SUFFIX, TEMPLATE_TOPIC, WRITE, perm,
 };
+use proto::{Topic, remoting};
 
 use super::old_brokers::{OldBrokers, Presence};
+use crate::machine::State;
 use crate::operations::Broker;
 
 /// A NameServer keeps a topic that a registration omits. So a deleted one is registered without
@@ -36,36 +37,42 @@ impl Topics {
         let mut table = implicit_topics(broker, old, info);
         let now = Instant::now();
         let mut withheld = Vec::new();
-        broker.view().read(|state| {
-            for topic in state.topics() {
-                let options = state.catalog.options_of_topic(topic.name());
-                if options.is_some_and(|options| options.static_queues.is_some()) {
-                    continue;
-                }
-                let name = remoting::topic_name(topic.name().as_str());
-                let own = topic.queue_config().counts;
-                let queues =
-                    Queues { read: own.read, write: own.write, perm: perm(own.permission) };
-                // Retries, dead letters and traces are written on every broker.
-                let is_shared = is_internal(topic.name()) || name != topic.name().as_str();
-                let stage = options.and_then(|it| it.migration.as_ref()).map(TopicMove::stage);
-                let is_imported = !is_shared && old.topics.contains(name);
-                match routed(
-                    queues,
-                    stage.or(is_imported.then_some(Stage::NotStarted)),
-                    old.presence,
-                ) {
-                    Some(queues) => drop(table.insert(name.to_owned(), queues)),
-                    None => withheld.push(name.to_owned()),
-                }
+        for topic in broker.view().topic_names() {
+            let Some((queues, stage)) = broker.view().read(|state| stored(state, &topic)) else {
+                continue;
+            };
+
+            // Retries, dead letters and traces are written on every broker.
+            let name = remoting::topic_name(topic.as_str());
+            let is_shared = is_internal(&topic) || name != topic.as_str();
+            let is_imported = !is_shared && old.topics.contains(name);
+
+            let stage = stage.or(is_imported.then_some(Stage::NotStarted));
+            match routed(queues, stage, old.presence) {
+                Some(queues) => drop(table.insert(name.to_owned(), queues)),
+                None => withheld.push(name.to_owned()),
             }
-        });
+        }
+
         self.0.extend(table.keys().chain(&withheld).map(|name| (name.clone(), now)));
         self.0.retain(|_, last| now < *last + TOMBSTONE_TIME);
         let deleted = self.0.iter().filter(|(_, last)| **last < now);
         table.extend(deleted.map(|(name, _)| (name.clone(), Queues::default())));
         table
     }
+}
+
+/// A topic's own queues, and the stage of its move. `None` if it is static, or was deleted.
+fn stored(state: &State, topic: &Topic) -> Option<(Queues, Option<Stage>)> {
+    let options = state.catalog.options_of_topic(topic);
+    if options.is_some_and(|options| options.static_queues.is_some()) {
+        return None;
+    }
+
+    let own = state.topic(topic)?.queue_config().counts;
+    let queues = Queues { read: own.read, write: own.write, perm: perm(own.permission) };
+    let migration = options.and_then(|options| options.migration.as_ref());
+    Some((queues, migration.map(TopicMove::stage)))
 }
 
 /// A topic's queues in routes. `stage` is `None` if RocketMQ does not have the topic.
@@ -93,8 +100,7 @@ fn implicit_topics(broker: &Broker, old: &OldBrokers, info: &ClusterInfo) -> Tab
         (name.to_owned(), queues(1, READ | WRITE | INHERIT)),
     ]);
 
-    let mut groups: Vec<_> =
-        broker.view().read(|state| state.groups().map(|(group, _)| group.clone()).collect());
+    let mut groups = broker.view().group_names();
     for (_, client) in broker.clients.classic.find(|_| true) {
         groups.extend(client.consumers.iter().filter_map(|member| member.group.parse().ok()));
     }

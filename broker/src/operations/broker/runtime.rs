@@ -54,7 +54,7 @@ impl Broker {
             ("commitLogMaxOffset", span.end.to_string()),
             ("commitLogMinOffset", span.start.to_string()),
             ("consumerClients", consumers.to_string()),
-            ("consumerGroups", self.view.consumer_groups().len().to_string()),
+            ("consumerGroups", self.view.group_count().to_string()),
             ("dispatchBehindBytes", unapplied.to_string()),
             (
                 "dispatchBehindEntries",

@@ -26,7 +26,7 @@ impl Broker {
             return Ok(None);
         }
         let now = self.view.now();
-        let groups: Vec<_> = self.view.consumer_groups().into_iter().map(|it| it.0).collect();
+        let groups = self.view.group_names();
         let mut stats = BrokerGroupStats {
             topics: self.view.topic_count() as u64,
             consumer_groups: groups.len() as u64,

@@ -109,7 +109,7 @@ impl CatalogOps {
     ) -> Result<Vec<(ConsumerGroup, GroupConfig)>, Error> {
         self.replica.catch_up(deadline).await?;
         let mut groups = self.view.consumer_groups();
-        self.view.read(|state| groups.retain(|(group, _)| !state.catalog.is_deleted_group(group)));
+        groups.retain(|(group, _)| !self.view.read(|state| state.catalog.is_deleted_group(group)));
         Ok(groups)
     }
 

@@ -50,11 +50,19 @@ impl CatalogOps {
         deadline: Instant,
     ) -> Result<ListGroupOptionsResponse, Error> {
         self.replica.catch_up(deadline).await?;
-        let is_wanted = |it: &&GroupOptions| !it.deleted && (group.is_empty() || it.group == group);
+
         let mut response = ListGroupOptionsResponse::default();
-        response.options = self
-            .view
-            .read(|it| it.catalog.group_options.values().filter(is_wanted).cloned().collect());
+        if group.is_empty() {
+            response.options = self.view.list(
+                |state| state.catalog.group_options.by_id(),
+                |_, _, (_, options)| [options.clone()],
+            );
+        } else if let Ok(group) = group.parse() {
+            let options = self.view.read(|state| state.catalog.options_of_group(&group).cloned());
+            response.options.extend(options);
+        }
+        response.options.retain(|options| !options.deleted);
+
         response.pulls_by_default = !self.pops_by_default();
         Ok(response)
     }

@@ -15,6 +15,7 @@ use tracing::debug;
 
 use super::CatalogOps;
 use crate::machine::State;
+use crate::replica::View;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Topic changes are collected for this long per known notice, since a round reads them all.
@@ -56,7 +57,7 @@ pub(crate) async fn run(
         if complete_at.as_ref() == Some(&version) {
             continue;
         }
-        let mut due = ops.view.read(|state| notices(state, ops.replica.name()));
+        let mut due = notices(&ops.view, ops.replica.name());
         sent.retain(|notice| due.remove(notice).is_some());
         let due: Vec<_> = due.into_iter().filter(|(to, _)| version.1.contains(&to.0)).collect();
         let calls = due.chunk_by(|a, b| a.0.0 == b.0.0).map(|notices| send(&admin, notices));
@@ -66,14 +67,20 @@ pub(crate) async fn run(
     }
 }
 
-fn notices(state: &State, own: &BrokerName) -> BTreeMap<Notice, Timestamp> {
-    let mut notices = BTreeMap::new();
-    for (topic, group, since) in state.all_subscriptions() {
-        for (host, _) in topic.config().placement.iter().filter(|(host, _)| host != own) {
-            notices.insert((host.clone(), topic.name().clone(), group.clone()), since);
-        }
-    }
-    notices
+fn notices(view: &View, own: &BrokerName) -> BTreeMap<Notice, Timestamp> {
+    let notices = view.list(
+        |state| state.subscriptions.by_key(),
+        |state, (group, topic), subscription| {
+            let group = state.catalog.groups.name(*group);
+            let topic = state.catalog.topics.get(*topic);
+            let since = subscription.since.unwrap_or_default();
+
+            let others = topic.config().placement.iter().filter(|(host, _)| host != own);
+            let notice = |host: &BrokerName| (host.clone(), topic.name().clone(), group.clone());
+            Vec::from_iter(others.map(|(host, _)| (notice(host), since)))
+        },
+    );
+    BTreeMap::from_iter(notices)
 }
 
 /// Sends notices that are all for one broker group, and returns those that it took.

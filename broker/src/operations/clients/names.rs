@@ -53,10 +53,8 @@ impl ClientOps {
     /// The topics and consumer groups of the state, and those of the connected consumers.
     pub(crate) fn names_in_use(&self) -> Names {
         let mut names = self.consumer_names();
-        self.view.read(|state| {
-            names.topics.extend(state.topics().map(|topic| topic.name().clone()));
-            names.groups.extend(state.catalog.groups.iter().map(|(_, name, _)| name.clone()));
-        });
+        names.topics.extend(self.view.topic_names());
+        names.groups.extend(self.view.group_names());
         names
     }
 

@@ -28,9 +28,9 @@ pub(crate) async fn run(ops: Arc<DeadLetterOps>) {
 /// Returns whether messages may be left.
 async fn round(ops: &DeadLetterOps) -> bool {
     let now = ops.view.now();
-    let commands = ops
-        .view
-        .read(|state| state.expired_deliveries(now, MESSAGES_PER_COMMAND, |key| key.is_none()));
+    let commands = ops.view.list_deliveries(|state, group| {
+        state.expired_deliveries(group, now, MESSAGES_PER_COMMAND, |key| key.is_none())
+    });
     let proposals = stream::iter(commands).map(|command| async move {
         let full = command.handles.len() == MESSAGES_PER_COMMAND;
         let command = Command::DeadLetterExpired(command);
@@ -56,9 +56,10 @@ pub(crate) async fn run_offloaded(ops: Arc<DeadLetterOps>) {
         // Messages whose last read has failed come last, so that they hold up no others.
         let expired = |failing: bool| {
             let is_wanted = |key| ops.view.is_failing(key) == failing;
-            ops.view.read(|state| {
-                state
-                    .expired_deliveries(now, MESSAGES_PER_COMMAND, |key| key.is_some_and(is_wanted))
+            ops.view.list_deliveries(|state, group| {
+                state.expired_deliveries(group, now, MESSAGES_PER_COMMAND, |key| {
+                    key.is_some_and(is_wanted)
+                })
             })
         };
         for DeadLetterExpired { group, topic, handles } in

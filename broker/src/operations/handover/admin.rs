@@ -19,26 +19,14 @@ impl HandoverOps {
     ) -> Result<ListHandoversResponse, Error> {
         self.replica.catch_up(deadline).await?;
         let mut response = ListHandoversResponse::default();
-        let mut readers = Vec::new();
-        self.view.read(|state| {
+        let readers = self.view.read(|state| {
             let history = topic.and_then(|topic| state.catalog.placement_history(topic));
             if history.is_some_and(|history| !history.is_confirmed()) {
                 response.unconfirmed.push(self.replica.name().to_string());
             }
-            // A consumer group that has never consumed the topic has no subscription yet.
-            if let Some((group, topic)) = group.zip(topic) {
-                return readers.push((group.clone(), topic.clone()));
-            }
-            for (known, reader, _) in state.all_subscriptions() {
-                let name = known.name();
-                if topic.is_none_or(|it| it == name)
-                    && group.is_none_or(|it| it == reader)
-                    && state.catalog.placement_history(name).is_some()
-                {
-                    readers.push((reader.clone(), name.clone()));
-                }
-            }
+            selected_subscriptions(state, topic, group)
         });
+
         for (group, topic) in readers {
             let may_pull = self.may_pull(&group, &topic);
             self.view.read(|state| {
@@ -102,4 +90,29 @@ impl HandoverOps {
         }
         Ok(held)
     }
+}
+
+/// The subscriptions of a topic, or of a consumer group, that can have a hand-over.
+fn selected_subscriptions(
+    state: &State,
+    topic: Option<&Topic>,
+    group: Option<&ConsumerGroup>,
+) -> Vec<(ConsumerGroup, Topic)> {
+    let mut selected: Vec<_> = match (group, topic) {
+        // A consumer group that has never consumed the topic has no subscription yet.
+        (Some(group), Some(topic)) => return vec![(group.clone(), topic.clone())],
+        (Some(group), None) => {
+            state.topics_read_by(group).into_iter().map(|topic| (group.clone(), topic)).collect()
+        }
+        (None, Some(topic)) => {
+            state.readers_of(topic).into_iter().map(|group| (group, topic.clone())).collect()
+        }
+        (None, None) => Vec::new(),
+    };
+
+    selected.retain(|(group, topic)| {
+        state.subscribed_since(group, topic).is_some()
+            && state.catalog.placement_history(topic).is_some()
+    });
+    selected
 }

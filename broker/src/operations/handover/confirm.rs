@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use proto::placement_rpc::PlacementHistory;
 use proto::{BrokerName, Topic};
 use tracing::{debug, info};
 
@@ -31,19 +32,37 @@ pub(crate) async fn run(ops: Arc<HandoverOps>) {
 }
 
 impl HandoverOps {
+    /// The topics that have a placement history that is wanted.
+    pub(super) fn placed_topics(
+        &self,
+        is_wanted: impl Fn(&PlacementHistory) -> bool,
+    ) -> Vec<Topic> {
+        self.view.list(
+            |state| state.catalog.placements.by_topic(),
+            |state, id, history| {
+                is_wanted(history).then(|| state.catalog.topics.get(*id).name().clone())
+            },
+        )
+    }
+
     async fn confirm_placements(&self) {
         let mut versions = BTreeMap::<Topic, u64>::new();
         let mut topics_by_host = BTreeMap::<BrokerName, Vec<Topic>>::new();
-        self.view.read(|state| {
-            for (topic, history) in state.placement_histories().filter(|it| !it.1.is_confirmed()) {
+        for topic in self.placed_topics(|history| !history.is_confirmed()) {
+            self.view.read(|state| {
+                let history = state.catalog.placement_history(&topic);
+                let Some(history) = history.filter(|history| !history.is_confirmed()) else {
+                    return;
+                };
+
                 versions.insert(topic.clone(), history.version());
-                for host in
-                    hosts_of(state, topic).into_iter().filter(|it| it != self.replica.name())
-                {
+                let hosts = hosts_of(state, &topic).into_iter();
+                for host in hosts.filter(|host| host != self.replica.name()) {
                     topics_by_host.entry(host).or_default().push(topic.clone());
                 }
-            }
-        });
+            });
+        }
+
         let calls = topics_by_host.iter().map(|(host, topics)| async move {
             let queries: Vec<_> = topics.iter().map(|topic| query(topic, None)).collect();
             self.progress_at(host, &queries).await

@@ -247,14 +247,22 @@ fn match_keys(
 pub(crate) async fn expire(ops: Arc<HandoverOps>) {
     loop {
         let now = ops.view.now();
-        let (keys, expired) = ops.view.read(|state| {
+        ops.view.read(|state| {
             let is_asked = |topic: &Topic| {
                 let history = state.catalog.placement_history(topic);
                 history.is_some_and(|it| it.was_elsewhere(None, window_start(it, now)))
             };
             ops.former_keys().retain(|topic, _| is_asked(topic));
-            state.key_window_status(now)
         });
+
+        let mut keys = 0;
+        let mut expired = Vec::new();
+        for topic in ops.placed_topics(|_| true) {
+            let (count, has_expired) = ops.view.read(|state| state.key_window_status(&topic, now));
+            keys += count;
+            expired.extend(has_expired.then_some(topic));
+        }
+
         ops.replica.metrics.placement.keys.set(i64::try_from(keys).unwrap_or(i64::MAX));
         for topics in expired.chunks(ExpireKeys::MAX_TOPICS) {
             let command = Command::ExpireKeys(ExpireKeys(topics.to_vec()));

@@ -17,12 +17,15 @@ pub(crate) async fn run(ops: Arc<LiteOps>) {
     ops.view.subscribers().restart_wildcards();
     loop {
         tokio::time::sleep(INTERVAL).await;
-        let subscribers: HashSet<_> = ops.view.read(|state| {
-            state
-                .lite_subscribers()
-                .map(|(group, client)| (group.clone(), client.clone()))
-                .collect()
-        });
+        let subscribers = ops.view.list(
+            |state| state.catalog.lite.groups_by_id(),
+            |state, id, group| {
+                let name = state.catalog.groups.name(*id);
+                Vec::from_iter(group.by_client.keys().map(|client| (name.clone(), client.clone())))
+            },
+        );
+        let subscribers = HashSet::<_>::from_iter(subscribers);
+
         ops.view.subscribers().prune(|key| subscribers.contains(key));
         ops.view.subscribers().prune_wildcards();
         if elected.elapsed() < CLIENT_TIMEOUT {

@@ -43,8 +43,7 @@ impl QueryOps {
     /// Blocks. Retries and dead letters are left out: their messages were sent to another topic,
     /// where they are either lost too, or are delivered again.
     pub(crate) fn read_lost(&self, lost: LostEntries, sink: Sink<'_>) -> Result<(), Error> {
-        let mut topics: Vec<Topic> =
-            self.view.read(|it| it.topics().map(|it| it.name().clone()).collect());
+        let mut topics = self.view.topic_names();
         topics.retain(|topic| !queues::is_internal(topic));
         for topic in &topics {
             if self.lost_in_queues(topic, lost, sink)?.is_break()

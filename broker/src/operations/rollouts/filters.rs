@@ -54,11 +54,14 @@ impl RolloutOps {
     /// The subscriptions that have a rollout, or may need one.
     pub(crate) fn subscriptions(&self) -> HashSet<SubscriptionKey> {
         let mut keys = self.members.disagreeing();
-        self.view.read(|state| {
-            for (group, topic) in state.all_rollouts() {
-                keys.insert(SubscriptionKey { group: group.clone(), topic: topic.clone() });
-            }
-        });
+        keys.extend(self.view.list(
+            |state| state.rollouts.by_topic(),
+            |state, id, rollouts| {
+                let topic = state.catalog.topics.get(*id).name();
+                let key = |group| SubscriptionKey { group, topic: topic.clone() };
+                Vec::from_iter(rollouts.keys().cloned().map(key))
+            },
+        ));
 
         self.absences().retain(|key, _| keys.contains(key));
         keys

@@ -64,10 +64,15 @@ impl TierOps {
     /// The first live object at or after `from`.
     fn first_object(&self, from: ObjectId, only: Option<&Topic>) -> Result<Option<Object>, Error> {
         self.view.read(|state| {
-            let only = only.map(|name| state.catalog.topics.id(name));
-            let found = state.tier.topics.range(from.topic..).find_map(|(&topic, objects)| {
+            let topics = match only.map(|name| state.catalog.topics.id(name)) {
+                None => from.topic..=TopicId(u32::MAX),
+                Some(Some(id)) if id >= from.topic => id..=id,
+                Some(_) => return Ok(None),
+            };
+
+            let found = state.tier.topics.range(topics).find_map(|(&topic, objects)| {
                 let id = from.max(ObjectId { topic, number: objects.first });
-                (id.number < objects.next && only.is_none_or(|it| it == Some(topic))).then_some(id)
+                (id.number < objects.next).then_some(id)
             });
             found
                 .map(|id| state.tier.object(id.topic, id.number))

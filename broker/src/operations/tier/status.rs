@@ -59,11 +59,14 @@ pub(crate) fn of_group(
 ) -> Result<TierStatusResponse, Error> {
     let view = &replica.view;
     let mut status = TierStatusResponse::default();
-    for (topic, ..) in view.topic_retentions() {
-        if only.is_none_or(|only| *only == topic) {
-            status.topics.push(of_topic(replica, &topic)?);
-        }
+    let topics = match only {
+        Some(topic) => Vec::from_iter(view.topic(topic).map(|_| topic.clone())),
+        None => view.topic_names(),
+    };
+    for topic in &topics {
+        status.topics.push(of_topic(replica, topic)?);
     }
+
     view.read(|state| {
         let header = &state.tier.header;
         status.dropped_objects = state.tier.dropped_objects();

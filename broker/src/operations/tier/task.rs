@@ -114,7 +114,7 @@ async fn upload(ops: &Arc<TierOps>) -> Result<Duration, Error> {
     let pressure = ops.tier.pressure();
     let find = move || {
         let mut due = Vec::new();
-        for (topic, ..) in replica.view.topic_retentions() {
+        for topic in replica.view.topic_names() {
             due.extend(status::pending(&replica, &topic)?.filter(|it| it.is_due(now, pressure)));
         }
         Ok::<_, Error>(due)
@@ -133,7 +133,7 @@ async fn upload(ops: &Arc<TierOps>) -> Result<Duration, Error> {
 }
 
 async fn offload(ops: &TierOps) -> Result<Duration, Error> {
-    let topics: Vec<_> = ops.view.read(|state| state.tier.topics.keys().copied().collect());
+    let topics = ops.view.list(|state| &state.tier.topics, |_, id, _| [*id]);
     let is_usable = ops.directory().is_some() && !ops.is_store_down();
     let mut jobs = Vec::new();
     for topic in topics {

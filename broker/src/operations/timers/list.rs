@@ -49,7 +49,7 @@ pub struct ListedTimers {
 }
 
 impl TimerOps {
-    /// Lists pending delayed messages from one consistent state. Linearizable.
+    /// Lists pending delayed messages, with every change that was acknowledged before.
     pub(crate) async fn list_timers(
         &self,
         topic: &Topic,

@@ -11,14 +11,13 @@ use tracing::debug;
 use super::TimerOps;
 use crate::machine::base::level;
 use crate::machine::timers::DropTimers;
-use crate::machine::{Command, State, TimerId};
+use crate::machine::{Command, TimerId};
 use crate::replica::Error;
-use crate::replica::error::store;
 
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Minimum interval between sweeps, however often topics change.
 const SWEEP_PAUSE: Duration = Duration::from_millis(250);
-/// Reading a page blocks applying, so a sweep pauses after each.
+/// A sweep shares its thread with clients, so it pauses after each command's worth of timers.
 const PAGE_PAUSE: Duration = Duration::from_millis(5);
 
 /// Runs until dropped.
@@ -26,7 +25,7 @@ pub(crate) async fn run(ops: Arc<TimerOps>) {
     let mut topics = ops.view.topics_changed();
     loop {
         topics.mark_unchanged();
-        let orphans = ops.view.read(State::orphaned_timers);
+        let orphans = ops.view.orphaned_timers();
 
         if orphans == 0 {
             if topics.changed().await.is_err() {
@@ -46,11 +45,8 @@ async fn sweep(ops: &TimerOps, mut left: u64) -> Result<(), Error> {
     let mut next = Some(TimerId { due: Timestamp(0), number: 0 });
 
     while let Some(from) = next.filter(|_| left > 0) {
-        let mut timers = Vec::new();
-        next = ops
-            .view
-            .read(|state| state.find_orphaned_timers(from, DropTimers::MAX_TIMERS, &mut timers))
-            .map_err(|error| store(&error))?;
+        let (timers, rest) = ops.view.find_orphaned_timers(from, DropTimers::MAX_TIMERS)?;
+        next = rest;
 
         if !timers.is_empty() {
             left = left.saturating_sub(timers.len() as u64);

@@ -135,7 +135,7 @@ fn points(
             *deliveries.entry(group).or_insert(0) += messages;
         }
     }
-    for (group, _) in ops.view.consumer_groups() {
+    for group in ops.view.group_names() {
         let lags = ops.view.lags(&group)?;
         let lag = lags.iter().map(|(_, lag)| lag).sum();
         let topics: BTreeSet<Topic> = lags.into_iter().map(|(topic, _)| topic).collect();

@@ -13,7 +13,7 @@ use proto::{ClientId, Timestamp, Topic, remoting::producer_group};
 use tracing::debug;
 
 use super::{TransactionOps, check::CheckFailure};
-use crate::machine::{Sender, State, Transaction};
+use crate::machine::{Sender, Transaction};
 use crate::replica::Error;
 
 /// Maximum transactions in one turn of a sender.
@@ -32,7 +32,7 @@ const LIMITS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Sends checks until dropped.
 pub(crate) async fn run(ops: Arc<TransactionOps>) {
-    if Bug::B34.is_injected() && ops.view.next_check(|_| true).is_some() {
+    if Bug::B34.is_injected() && !ops.view.first_checks().is_empty() {
         return;
     }
     drop(tokio::time::timeout(LIMITS_TIMEOUT, ops.replica.confirmed_limits()).await);
@@ -45,7 +45,7 @@ pub(crate) async fn run(ops: Arc<TransactionOps>) {
     loop {
         alarm.arm();
         backoffs.expire(&ops, Instant::now());
-        let mut senders = view.read(State::first_checks);
+        let mut senders = view.first_checks();
         senders.retain(|(sender, _)| !busy.contains(sender) && !backoffs.holds(sender));
         let now = view.now();
         let next = senders.iter().map(|(_, at)| *at).filter(|at| *at > now).min();

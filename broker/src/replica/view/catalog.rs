@@ -57,8 +57,14 @@ impl View {
 
     /// All consumer groups, in creation order.
     pub fn consumer_groups(&self) -> Vec<(ConsumerGroup, GroupConfig)> {
-        let state = self.state.read();
-        state.groups().map(|(name, config)| (name.clone(), config.clone())).collect()
+        self.list(
+            |state| state.catalog.groups.by_id(),
+            |_, _, group| [(group.name.clone(), group.config.clone())],
+        )
+    }
+
+    pub(crate) fn group_count(&self) -> usize {
+        self.state.read().catalog.groups.len()
     }
 
     /// Subscribes to the names of consumer groups that change.
@@ -73,7 +79,7 @@ impl View {
 
     /// All quotas that set a limit.
     pub fn quotas(&self) -> Vec<(QuotaTarget, Quota)> {
-        self.state.read().quotas().map(|(of, quota)| (of.clone(), *quota)).collect()
+        self.list(|state| &state.catalog.quotas.0, |_, of, quota| [(of.clone(), *quota)])
     }
 
     /// The quotas of those targets in `of` that have one.

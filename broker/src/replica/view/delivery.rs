@@ -40,7 +40,10 @@ impl View {
         most: usize,
         trusted_since: impl Fn(&ClientId) -> Timestamp,
     ) -> Vec<RenewalCandidate> {
-        self.state.read().renewal_candidates(until, most, trusted_since)
+        let mut candidates =
+            self.list_deliveries(|state, group| state.renewals_of(group, until, &trusted_since));
+        candidates.truncate(most);
+        candidates
     }
 
     /// Whether a receive call with this attempt id would repeat an earlier call's deliveries.

@@ -22,9 +22,7 @@ impl View {
 
     /// Every topic with its retention setting and number of queues.
     pub fn topic_retentions(&self) -> Vec<(Topic, Retention, u32)> {
-        let state = self.state.read();
-        let kept = |t: &TopicState| (t.name().clone(), t.retention(), t.readable());
-        state.topics().map(kept).collect()
+        self.list_topics(|topic| [(topic.name().clone(), topic.retention(), topic.readable())])
     }
 
     /// Retention statistics of the log.
@@ -89,7 +87,15 @@ impl View {
         most: usize,
         until: impl Fn(&Topic) -> Option<Timestamp>,
     ) -> Vec<u64> {
-        self.state.read().parked_before(most, until)
+        let mut numbers = self.list(
+            |state| state.transactions.by_number(),
+            |state, number, half| {
+                let topic = state.catalog.topics.get(half.topic).name();
+                until(topic).is_some_and(|time| half.is_parked_before(time)).then_some(*number)
+            },
+        );
+        numbers.truncate(most);
+        numbers
     }
 
     /// See [`crate::machine::State::relocation_candidate`].

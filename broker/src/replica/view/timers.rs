@@ -3,6 +3,7 @@
 use proto::{Timestamp, Topic};
 
 use super::log::View;
+use super::pages::PAGE;
 use crate::machine::{TimerId, TimerPage};
 use crate::replica::error::{Error, store};
 use crate::replica::signals::alarm::Alarm;
@@ -37,8 +38,42 @@ impl View {
         most: usize,
         looked_at: usize,
     ) -> Result<(u64, TimerPage), Error> {
-        let state = self.state.read();
-        let page = state.timer_page(topic, from, most, looked_at).map_err(|error| store(&error))?;
-        Ok((state.timers_pending_of(topic), page))
+        let mut listed = TimerPage { timers: Vec::new(), next: Some(from) };
+        let mut left = looked_at;
+        while let Some(from) = listed.next.filter(|_| left > 0 && listed.timers.len() < most) {
+            let room = most - listed.timers.len();
+            let page = self.state.read().timer_page(topic, from, room, left.min(PAGE));
+            let page = page.map_err(|error| store(&error))?;
+
+            left = left.saturating_sub(PAGE);
+            listed.timers.extend(page.timers);
+            listed.next = page.next;
+        }
+        Ok((self.timers_pending_of(topic), listed))
+    }
+
+    /// Number of timers whose topic was deleted.
+    pub(crate) fn orphaned_timers(&self) -> u64 {
+        let counts = self.list(
+            |state| state.timers.pending_by_topic(),
+            |state, id, count| state.catalog.topics.find_id(*id).is_none().then_some(*count),
+        );
+        counts.into_iter().sum()
+    }
+
+    /// Looks for those among the next `scanned` timers. Returns them, and where the scan continues.
+    pub(crate) fn find_orphaned_timers(
+        &self,
+        from: TimerId,
+        scanned: usize,
+    ) -> Result<(Vec<TimerId>, Option<TimerId>), Error> {
+        let mut found = Vec::new();
+        let mut next = Some(from);
+        for _ in 0..scanned / PAGE {
+            let Some(from) = next else { break };
+            let page = self.state.read().find_orphaned_timers(from, PAGE, &mut found);
+            next = page.map_err(|error| store(&error))?;
+        }
+        Ok((found, next))
     }
 }

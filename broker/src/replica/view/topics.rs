@@ -18,8 +18,7 @@ impl View {
 
     /// All topics, in creation order.
     pub fn topics(&self) -> Vec<(Topic, TopicConfig)> {
-        let state = self.state.read();
-        state.topics().map(|topic| (topic.name().clone(), topic.config().clone())).collect()
+        self.list_topics(|topic| [(topic.name().clone(), topic.config().clone())])
     }
 
     pub(crate) fn topic_count(&self) -> usize {

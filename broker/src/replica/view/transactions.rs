@@ -3,7 +3,8 @@
 use proto::{Timestamp, Topic};
 
 use super::log::View;
-use crate::machine::{Transaction, Unresolved};
+use super::pages::PAGE;
+use crate::machine::{Sender, Transaction, Unresolved};
 use crate::replica::signals::alarm::Alarm;
 
 impl View {
@@ -25,7 +26,21 @@ impl View {
         after: u64,
         most: usize,
     ) -> Vec<Transaction> {
-        self.state.read().transactions(topic, parked_only, after, most)
+        let mut found = Vec::new();
+        let mut next = Some(after);
+        while let Some(after) = next.filter(|_| found.len() < most) {
+            let page = self.state.read().transactions(topic, false, after, PAGE);
+            next = page.get(PAGE - 1).map(|last| last.number);
+            found.extend(page.into_iter().filter(|transaction| transaction.parked || !parked_only));
+        }
+
+        found.truncate(most);
+        found
+    }
+
+    /// The time of the next check for each topic and sender.
+    pub(crate) fn first_checks(&self) -> Vec<(Sender, Timestamp)> {
+        self.list(|state| state.transactions.checks(), |state, topic, _| state.first_checks(*topic))
     }
 
     /// Counts of unresolved transactions.

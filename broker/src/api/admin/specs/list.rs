@@ -18,7 +18,7 @@ pub(in crate::api::admin) async fn respond(
     Ok(response)
 }
 
-/// Linearizable, and from one state.
+/// Linearizable. The parts of each specification are from one state.
 pub(crate) async fn list(
     broker: &Broker,
     request: &ListSpecsRequest,
@@ -27,32 +27,40 @@ pub(crate) async fn list(
     let group = (!request.group.is_empty()).then(|| request.group.parse::<ConsumerGroup>());
     let group = group.transpose()?;
     broker.replica.catch_up(deadline()).await?;
+
+    // The stamps come first, so that they never cover a change that the listing lacks.
+    let view = broker.view();
+    let mut listing = SpecListing::default();
+    listing.feature_level = view.level();
+    if topic.is_none() && group.is_none() {
+        listing.groups_stamp = Some(view.groups_stamp());
+    }
+    if !request.placed_on.is_empty() {
+        let groups_stamp = listing.groups_stamp.unwrap_or_else(|| view.groups_stamp());
+        listing.stamp = Some(view.specs_stamp(groups_stamp));
+        if listing.stamp == request.known_stamp {
+            return Ok(listing);
+        }
+    }
+
     let is_wanted = |topic: &&TopicState| {
         let mut hosts = topic.config().placement.iter().map(|(host, _)| host.as_str());
         request.placed_on.is_empty()
             || !is_internal(topic.name()) && hosts.any(|host| host == request.placed_on)
     };
-    let mut listing = SpecListing::default();
-    broker.view().read(|state| {
-        listing.feature_level = state.level();
-        if topic.is_none() && group.is_none() {
-            listing.groups_stamp = Some(state.groups_stamp());
-        }
-        listing.stamp = (!request.placed_on.is_empty()).then(|| state.specs_stamp());
-        if listing.stamp.is_some() && listing.stamp == request.known_stamp {
-            return;
-        }
-        let named = topic.iter().filter(|_| !request.all_topics).filter_map(|it| state.topic(it));
-        let all = request.all_topics.then(|| state.topics()).into_iter().flatten();
-        for topic in named.chain(all).filter(is_wanted) {
-            add_topic(&mut listing, state, broker.name(), topic);
-        }
-        let named = group.iter().filter(|_| !request.all_groups);
-        let all = request.all_groups.then(|| state.groups()).into_iter().flatten();
-        for group in named.chain(all.map(|(name, _)| name)) {
-            add_group(&mut listing, state, group);
-        }
-    });
+    let topics = if request.all_topics { view.topic_names() } else { Vec::from_iter(topic) };
+    for name in &topics {
+        view.read(|state| {
+            if let Some(topic) = state.topic(name).filter(is_wanted) {
+                add_topic(&mut listing, state, broker.name(), topic);
+            }
+        });
+    }
+
+    let groups = if request.all_groups { view.group_names() } else { Vec::from_iter(group) };
+    for group in &groups {
+        view.read(|state| add_group(&mut listing, state, group));
+    }
     Ok(listing)
 }
 

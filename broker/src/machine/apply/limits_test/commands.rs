@@ -245,7 +245,9 @@ impl Generator<'_> {
         let topic = self.topic();
         let queue = self.queue(&topic);
         let retries = proto::remoting::retry_topic(&group);
-        if let Some(it) = self.any(self.state.unrenewed_responses())
+        let state = self.state;
+        let responses = state.groups().flat_map(|(group, _)| state.unrenewed_responses(group));
+        if let Some(it) = self.any(responses)
             && self.one_in(2)
         {
             let received = [self.one_of([0, it.id])].into();
@@ -464,8 +466,10 @@ impl Generator<'_> {
         let (number, checks) = half.map_or((0, 0), |half| (half.number, half.checks));
         let transaction = self.u64(number);
         let orphans = vec![Orphan { transaction, checks: self.u32(checks) }; 2];
+        let mut topics = self.state.timers.pending_by_topic().keys();
+        let has_orphaned_timers = topics.any(|id| self.state.catalog.topics.find_id(*id).is_none());
         match self.random.random_range(0..8) {
-            0 if self.state.orphaned_timers() > 0 || self.one_in(8) => {
+            0 if has_orphaned_timers || self.one_in(8) => {
                 let first = TimerId { due: Timestamp(0), number: 0 };
                 let mut timers = vec![first];
                 self.state.find_orphaned_timers(first, 9, &mut timers).unwrap();

@@ -38,6 +38,12 @@ pub struct Half {
     pub client: ClientId,
 }
 
+impl Half {
+    pub(crate) fn is_parked_before(&self, time: Timestamp) -> bool {
+        self.parked && self.next_check < time
+    }
+}
+
 pub fn put(batch: &mut Batch, transaction: u64, half: &Half) {
     batch.put(Family::State, &key(transaction), &value(half));
 }

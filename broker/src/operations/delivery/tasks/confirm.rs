@@ -29,7 +29,7 @@ pub(crate) async fn run(ops: Arc<DeliveryOps>) {
     loop {
         let applied = ops.view.log_time();
         tokio::time::sleep(INTERVAL).await;
-        let responses = ops.view.read(State::unrenewed_responses);
+        let responses = ops.view.list_deliveries(State::unrenewed_responses);
         ops.receipts().retain(&responses);
         ops.last_attempts().expire(Instant::now());
         if ops.view.level() >= level::CONFIRMED_DELIVERIES {

@@ -12,7 +12,11 @@ const INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) async fn run(ops: Arc<DeliveryOps>) {
     let mut before = BTreeSet::new();
     loop {
-        let now: BTreeSet<_> = ops.view.read(|state| state.groups_at_limit().cloned().collect());
+        let at_limit = ops
+            .view
+            .list_deliveries(|state, group| state.is_group_at_limit(group).then(|| group.clone()));
+        let now = BTreeSet::from_iter(at_limit);
+
         for group in now.difference(&before) {
             warn!(
                 %group,
