@@ -247,8 +247,7 @@ async fn run(
             response.clients = broker.clients.member_list(&group).await?;
         }
         Operation::Producers(group) => {
-            let found =
-                broker.clients.classic.find(|client| client.producer_groups.contains(&group));
+            let found = broker.clients.classic.producers(&group);
             response.clients = found.into_iter().map(|(_, it)| Arc::unwrap_or_clone(it)).collect();
         }
         Operation::Relay(relay) => response.frame = broker.clients.relay(relay, deadline).await?,
@@ -277,16 +276,8 @@ fn refused_commit(doubt: Doubt) -> Response {
 fn groups_of(broker: &Broker, topic: &Topic) -> Vec<String> {
     let known = broker.view().consumptions(topic, QueueId(0), QueueOffset(0));
     let mut groups: BTreeSet<_> = known.into_iter().map(|(group, _)| group.to_string()).collect();
-    let subscribes =
-        |it: &&classic::Consumer| it.subscriptions.iter().any(|to| to.topic == topic.as_str());
-    for (_, client) in broker.clients.classic.find(|_| true) {
-        groups.extend(client.consumers.iter().filter(subscribes).map(|it| it.group.clone()));
-    }
-    for (_, client) in
-        broker.clients.registry().iter().filter(|(_, it)| it.topics.contains_key(topic))
-    {
-        groups.extend(client.group.as_ref().map(ToString::to_string));
-    }
+    groups.extend(broker.clients.classic.groups_of(topic.as_str()));
+    groups.extend(broker.clients.registry().groups_of(topic).iter().map(ToString::to_string));
     groups.into_iter().collect()
 }
 

@@ -100,6 +100,8 @@ impl Counter {
 
 struct RateState {
     counters: HashMap<Series, Counter>,
+    /// The [`Series::Delivered`] among them, by consumer group.
+    deliveries: HashMap<ConsumerGroup, Vec<Series>>,
     day: u64,
     /// Times of the samples, oldest first; never empty.
     sample_times: VecDeque<Instant>,
@@ -123,6 +125,7 @@ impl Rates {
     fn begun_at(started: Timestamp, begun: Instant) -> Self {
         let state = RateState {
             counters: HashMap::new(),
+            deliveries: HashMap::new(),
             day: started.0 / DAY_MS,
             sample_times: [begun].into(),
             hour: begun,
@@ -136,24 +139,29 @@ impl Rates {
 
     /// Adds a count to each of the series.
     pub(crate) fn add(&self, all: impl IntoIterator<Item = Series>, more: Count) {
-        let counters = &mut self.state().counters;
+        let RateState { counters, deliveries, .. } = &mut *self.state();
         for series in all {
             if let Some(counter) = counters.get_mut(&series) {
                 counter.now = counter.now.plus(more);
             } else if counters.len() < MAX_SERIES || series.is_total() {
+                if let Series::Delivered(group, _) = &series {
+                    deliveries.entry(group.clone()).or_default().push(series.clone());
+                }
                 counters.insert(series, Counter::new(more));
             }
         }
     }
 
     pub(crate) fn retain(&self, keep: &mut Keep<'_>) {
-        self.state().counters.retain(|series, _| match series {
+        let mut state = self.state();
+        state.counters.retain(|series, _| match series {
             Series::Sent(topic) => keep(topic, None),
             Series::Delivered(group, topic) | Series::SentBack(group, topic) => {
                 keep(topic, Some(group))
             }
             _ => true,
         });
+        state.prune_deliveries();
     }
 
     /// The counts since the last [`Self::take_unrecorded`], of one series or of all.
@@ -201,6 +209,10 @@ impl Rates {
             }
             series.is_total() || !counter.is_idle()
         });
+        if is_new_hour {
+            // Only the end of an hour makes a counter idle.
+            state.prune_deliveries();
+        }
     }
 
     /// When the process started.
@@ -285,16 +297,24 @@ impl Rates {
         let state = self.state();
         let now = Instant::now();
         let rate = |series: &Series| match series {
-            Series::Delivered(to, topic) if to == group => {
+            Series::Delivered(_, topic) => {
                 Some((topic.clone(), state.flow(series, now).messages_per_second))
             }
             _ => None,
         };
-        state.counters.keys().filter_map(rate).collect()
+        state.deliveries.get(group).into_iter().flatten().filter_map(rate).collect()
     }
 }
 
 impl RateState {
+    /// Must follow every removal of counters.
+    fn prune_deliveries(&mut self) {
+        self.deliveries.retain(|_, all| {
+            all.retain(|series| self.counters.contains_key(series));
+            !all.is_empty()
+        });
+    }
+
     /// The increase since the sample `back` samples ago or the oldest one, and the time since.
     fn since(&self, series: &Series, back: usize, now: Instant) -> (Count, Duration) {
         let Some(counter) = self.counters.get(series) else {

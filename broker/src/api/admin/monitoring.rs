@@ -8,11 +8,12 @@ use proto::admin::{
     GetTrafficResponse, PullOffset, TrafficWindow,
 };
 use proto::v2::{self, ClientType, FilterType};
-use proto::{ConsumerGroup, Filter};
+use proto::{ClientId, ConsumerGroup, Filter};
 
 use super::node;
 use crate::machine::{Count, Series, Span};
 use crate::operations::Broker;
+use crate::operations::clients::Client;
 use crate::replica::Error;
 
 /// The shortest time that a rate by hour or day is averaged over.
@@ -68,12 +69,16 @@ pub(super) async fn clients(
     let mut response = DescribeClientsResponse::default();
     response.is_supported = true;
     if request.group.is_empty() {
-        response.clients = grpc_clients(broker, None);
+        let registry = broker.clients.registry();
+        let producers = registry.iter().filter(|(_, client)| client.group.is_none());
+        response.clients = describe_grpc(producers);
+        drop(registry);
+
         response.clients.extend(classic_producers(broker));
         return Ok(response);
     }
     let group: ConsumerGroup = request.group.parse()?;
-    response.clients = grpc_clients(broker, Some(&group));
+    response.clients = describe_grpc(broker.clients.registry().members(&group));
     response.is_absent = broker.view().consumer_group(&group).is_none();
     let rates = broker.replica.metrics.rates().delivery_rates(&group).into_iter();
     response.deliveries_per_second = rates.map(|(topic, rate)| (topic.to_string(), rate)).collect();
@@ -87,11 +92,9 @@ pub(super) async fn clients(
     Ok(response)
 }
 
-/// The members of a consumer group, or the producers.
-fn grpc_clients(broker: &Broker, group: Option<&ConsumerGroup>) -> Vec<ClientInfo> {
-    let clients = broker.clients.registry();
+fn describe_grpc<'a>(clients: impl Iterator<Item = (&'a ClientId, &'a Client)>) -> Vec<ClientInfo> {
     let mut found = Vec::new();
-    for (id, client) in clients.iter().filter(|(_, client)| client.group.as_ref() == group) {
+    for (id, client) in clients {
         let mut info = ClientInfo::default();
         info.client_id = id.to_string();
         info.address = client.address.clone();

@@ -13,24 +13,8 @@ use super::connections::classic_subscriptions;
 use super::local::deadline;
 use crate::machine::State;
 use crate::operations::Broker;
-use crate::operations::clients::{Conflict, Subscriptions};
+use crate::operations::clients::{Conflict, Subscriptions, broadcasts};
 use crate::replica::Error;
-
-/// The topic and the consumer group that a request is limited to.
-struct Selection {
-    topic: Option<Topic>,
-    group: Option<ConsumerGroup>,
-}
-
-impl Selection {
-    fn has_topic(&self, topic: &Topic) -> bool {
-        self.topic.as_ref().is_none_or(|only| only == topic)
-    }
-
-    fn has_group(&self, group: &ConsumerGroup) -> bool {
-        self.group.as_ref().is_none_or(|only| only == group)
-    }
-}
 
 /// A connected member of a consumer group.
 struct Member {
@@ -45,68 +29,60 @@ pub(super) async fn list(
     broker: &Broker,
     request: ListSubscriptionsRequest,
 ) -> Result<ListSubscriptionsResponse, Error> {
-    let selection = Selection {
-        topic: (!request.topic.is_empty()).then(|| request.topic.parse()).transpose()?,
-        group: (!request.group.is_empty()).then(|| request.group.parse()).transpose()?,
-    };
+    let topic = (!request.topic.is_empty()).then(|| request.topic.parse::<Topic>()).transpose()?;
+    let group = (!request.group.is_empty()).then(|| request.group.parse()).transpose()?;
+
     // A new leader would otherwise report connected members as offline.
     broker.clients.await_announcements().await?;
     broker.replica.catch_up(deadline()).await?;
 
-    let mut members = BTreeMap::new();
-    add_grpc_members(broker, &selection, &mut members);
-    add_classic_members(broker, &selection, &mut members);
+    let groups = match (group, &topic) {
+        (Some(group), _) => BTreeSet::from([group]),
+        (None, Some(topic)) => groups_of(broker, topic),
+        (None, None) => {
+            return Err(Error::BadSetting { field: "topic", why: "is required without a group" });
+        }
+    };
 
-    let mut topics = broker.view().read(|state| stored_topics(state, &selection));
-    for (group, members) in &members {
-        let subscribed = members.values().flat_map(|member| member.topics.keys());
-        let selected = subscribed.filter(|topic| selection.has_topic(topic)).cloned();
-        topics.entry(group.clone()).or_default().extend(selected);
-    }
-
-    let offline = Members::new();
     let mut response = ListSubscriptionsResponse::default();
-    for (group, topics) in topics.iter().filter(|(_, topics)| !topics.is_empty()) {
-        let members = members.get(group).unwrap_or(&offline);
-        response.subscriptions.extend(describe(broker, group, topics, members));
+    for group in &groups {
+        let mut members = grpc_members(broker, group);
+        members.extend(classic_members(broker, group));
+
+        let mut topics = broker.view().read(|state| stored_topics(state, group));
+        topics.extend(members.values().flat_map(|member| member.topics.keys()).cloned());
+        topics.retain(|name| topic.as_ref().is_none_or(|only| only == name));
+        response.subscriptions.extend(describe(broker, group, &topics, &members));
     }
     Ok(response)
 }
 
-/// The selected topics that each consumer group has read, or is bound to.
-fn stored_topics(state: &State, selection: &Selection) -> BTreeMap<ConsumerGroup, BTreeSet<Topic>> {
-    let groups = match (&selection.group, &selection.topic) {
-        (Some(group), _) => vec![group.clone()],
-        (None, Some(topic)) => {
-            let bound = state.catalog.lite.bound_to(topic);
-            let bound = bound.map(|id| state.catalog.groups.name(id).clone());
-            bound.chain(state.readers_of(topic)).collect()
-        }
-        (None, None) => Vec::new(),
-    };
+/// The consumer groups that have read a topic, are bound to it, or have a member that subscribes to it.
+fn groups_of(broker: &Broker, topic: &Topic) -> BTreeSet<ConsumerGroup> {
+    let mut groups = broker.view().read(|state| state.groups_reading(topic));
+    groups.extend(broker.clients.registry().groups_of(topic));
 
-    let mut stored = BTreeMap::new();
-    for group in groups.into_iter().filter(|group| !state.catalog.is_deleted_group(group)) {
-        let mut topics = state.topics_read_by(&group);
-        topics.retain(|topic| {
-            selection.has_topic(topic) && remoting::retrying_group(topic).is_none()
-        });
-        stored.insert(group, topics);
-    }
-    stored
+    let classic = broker.clients.classic.groups_of(topic.as_str());
+    groups.extend(classic.iter().filter_map(|group| group.parse().ok()));
+    groups
 }
 
-fn add_grpc_members(
-    broker: &Broker,
-    selection: &Selection,
-    members: &mut BTreeMap<ConsumerGroup, Members>,
-) {
+/// The topics that a consumer group has read, or is bound to.
+fn stored_topics(state: &State, group: &ConsumerGroup) -> BTreeSet<Topic> {
+    if state.catalog.is_deleted_group(group) {
+        return BTreeSet::new();
+    }
+
+    let mut topics = state.topics_read_by(group);
+    topics.retain(|topic| remoting::retrying_group(topic).is_none());
+    topics
+}
+
+fn grpc_members(broker: &Broker, group: &ConsumerGroup) -> Members {
     let now = wall_now();
-    let clients = broker.clients.registry();
-    for (id, client) in clients.iter() {
-        let Some(group) = client.group.as_ref().filter(|group| selection.has_group(group)) else {
-            continue;
-        };
+
+    let mut members = Members::new();
+    for (id, client) in broker.clients.registry().members(group) {
         let mut description = SubscriptionMember::default();
         description.client_id = id.to_string();
         description.address.clone_from(&client.address);
@@ -114,41 +90,31 @@ fn add_grpc_members(
         description.version.clone_from(&client.version);
         description.last_seen_ms = Some(now.0.saturating_sub(millis(client.last_seen.elapsed())));
 
-        let member = Member { description, topics: client.topics.clone() };
-        members.entry(group.clone()).or_default().insert(id.clone(), member);
+        members.insert(id.clone(), Member { description, topics: client.topics.clone() });
     }
+    members
 }
 
 /// Leaves out pull consumers that choose their queues and name no topic.
-fn add_classic_members(
-    broker: &Broker,
-    selection: &Selection,
-    members: &mut BTreeMap<ConsumerGroup, Members>,
-) {
-    for (_, client) in broker.clients.classic.find(|client| !client.consumers.is_empty()) {
+fn classic_members(broker: &Broker, group: &ConsumerGroup) -> Members {
+    let mut members = Members::new();
+    for member in broker.clients.classic.members(group.as_str()) {
+        let client = &member.client;
         let Ok(id) = client.client_id.parse::<ClientId>() else { continue };
-        for consumer in &client.consumers {
-            let group = consumer
-                .group
-                .parse::<ConsumerGroup>()
-                .ok()
-                .filter(|group| selection.has_group(group));
-            let Some(group) = group else { continue };
-            let topics = classic_subscriptions(consumer);
-            if topics.is_empty() {
-                continue;
-            }
-
-            let mut description = SubscriptionMember::default();
-            description.client_id = id.to_string();
-            description.address.clone_from(&client.address);
-            description.language.clone_from(&client.language);
-            description.version = format!("remoting {}", client.version);
-            description.is_broadcasting =
-                consumer.message_model.eq_ignore_ascii_case("BROADCASTING");
-            members.entry(group).or_default().insert(id.clone(), Member { description, topics });
+        let topics = classic_subscriptions(member.consumer());
+        if topics.is_empty() {
+            continue;
         }
+
+        let mut description = SubscriptionMember::default();
+        description.client_id = id.to_string();
+        description.address.clone_from(&client.address);
+        description.language.clone_from(&client.language);
+        description.version = format!("remoting {}", client.version);
+        description.is_broadcasting = broadcasts(member.consumer());
+        members.insert(id, Member { description, topics });
     }
+    members
 }
 
 /// The subscriptions of one consumer group to these topics.

@@ -1,17 +1,15 @@
 //! Removes a topic from this broker group, or lists the pending work that a removal would lose.
 
-use std::{collections::BTreeMap, sync::Arc, time::Instant};
+use std::{collections::BTreeMap, time::Instant};
 
 use proto::admin::pending::Kind;
 use proto::admin::{ListPendingResponse, Pending};
-use proto::classic::Client;
 use proto::queues::{self, STALE_ROUTE};
 use proto::remoting::retrying_group;
 use proto::{Queue, QueueId, Timestamp, Topic};
 
 use super::Broker;
 use crate::machine::{Command, Rejection, RemoveDrainedTopic, RetireTopic, Undrained};
-use crate::operations::clients::broadcasts;
 use crate::replica::Error;
 
 impl Broker {
@@ -21,8 +19,8 @@ impl Broker {
         topic: Topic,
         deadline: Instant,
     ) -> Result<(), Error> {
-        let clients = self.all_classic_clients(deadline).await?;
-        let pending = self.pending_of(&topic, &clients);
+        self.await_clients_and_state(deadline).await?;
+        let pending = self.pending_of(&topic);
         if pending.iter().any(|it| it.kind() == Kind::WritableQueues) {
             return Err(Error::Rejected(Rejection::TopicOpen));
         }
@@ -46,10 +44,10 @@ impl Broker {
         &self,
         deadline: Instant,
     ) -> Result<ListPendingResponse, Error> {
-        let clients = self.all_classic_clients(deadline).await?;
+        self.await_clients_and_state(deadline).await?;
         let mut response = ListPendingResponse::default();
-        for (topic, _) in self.view.topics() {
-            response.pending.extend(self.pending_of(&topic, &clients));
+        for topic in self.view.topic_names() {
+            response.pending.extend(self.pending_of(&topic));
             response.history.extend(self.history_of(&topic));
             tokio::task::coop::consume_budget().await;
         }
@@ -69,13 +67,13 @@ impl Broker {
         (history.count > 0 && retrying_group(topic).is_none()).then_some(history)
     }
 
-    async fn all_classic_clients(&self, deadline: Instant) -> Result<Vec<Arc<Client>>, Error> {
+    /// A new leader must first learn of the connected clients.
+    async fn await_clients_and_state(&self, deadline: Instant) -> Result<(), Error> {
         self.clients.await_announcements().await?;
-        self.replica.catch_up(deadline).await?;
-        Ok(self.clients.classic.find(|_| true).into_iter().map(|(_, client)| client).collect())
+        self.replica.catch_up(deadline).await
     }
 
-    fn pending_of(&self, topic: &Topic, clients: &[Arc<Client>]) -> Vec<Pending> {
+    fn pending_of(&self, topic: &Topic) -> Vec<Pending> {
         let found = self.view.read(|state| {
             Some((state.undrained_of(topic)?, state.topic(topic)?.queue_config().closed))
         });
@@ -88,7 +86,7 @@ impl Broker {
         }));
         counts.extend([(Kind::Delayed, String::new(), delayed), (Kind::Half, String::new(), half)]);
         if writable == 0 && !queues::is_internal(topic) {
-            let unpulled = self.unpulled(topic, closed, clients).into_iter();
+            let unpulled = self.unpulled(topic, closed).into_iter();
             counts.extend(unpulled.map(|(group, count)| (Kind::Unpulled, group, count)));
             // The keys' new owners look for them here.
             let now = self.view.now();
@@ -99,7 +97,7 @@ impl Broker {
                 proto::clock::millis(keys).div_ceil(1000),
             ));
             // Access points choose the broker group for gRPC sends, so only classic routes go stale.
-            let has_producers = clients.iter().any(|client| !client.producer_groups.is_empty());
+            let has_producers = self.clients.classic.has_producers();
             if has_producers || self.clients.classic_traffic.has_recent_sends() {
                 let left = closed.plus(STALE_ROUTE).since(self.view.now());
                 let seconds = proto::clock::millis(left).div_ceil(1000);
@@ -118,28 +116,21 @@ impl Broker {
     }
 
     /// For each broadcasting group, the messages that its slowest connected member has not pulled.
-    fn unpulled(
-        &self,
-        topic: &Topic,
-        closed: Timestamp,
-        clients: &[Arc<Client>],
-    ) -> BTreeMap<String, u64> {
+    fn unpulled(&self, topic: &Topic, closed: Timestamp) -> BTreeMap<String, u64> {
         let queues = self.view.queue_ends(topic);
+
         let mut most = BTreeMap::<_, u64>::new();
-        for client in clients {
-            for member in client.consumers.iter().filter(|member| broadcasts(member)) {
-                if member.subscriptions.iter().all(|to| to.topic != topic.as_str()) {
-                    continue;
-                }
-                let left = queues.iter().map(|&(id, start, end)| {
-                    let queue = Queue { topic: topic.clone(), id };
-                    let reader = (member.group.clone(), client.reply_address.clone(), queue);
-                    let position = self.clients.classic_traffic.position(&reader, closed);
-                    end.0.saturating_sub(position.unwrap_or(start).max(start).0)
-                });
-                let most = most.entry(member.group.clone()).or_default();
-                *most = left.sum::<u64>().max(*most);
-            }
+        for member in self.clients.classic.broadcasters(topic) {
+            let group = &member.consumer().group;
+            let left = queues.iter().map(|&(id, start, end)| {
+                let queue = Queue { topic: topic.clone(), id };
+                let reader = (group.clone(), member.client.reply_address.clone(), queue);
+                let position = self.clients.classic_traffic.position(&reader, closed);
+                end.0.saturating_sub(position.unwrap_or(start).max(start).0)
+            });
+
+            let most = most.entry(group.clone()).or_default();
+            *most = left.sum::<u64>().max(*most);
         }
         most
     }

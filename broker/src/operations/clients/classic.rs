@@ -91,13 +91,10 @@ impl ClientOps {
             });
         }
         self.await_announcements().await?;
-        let mut connections = self.classic.find(|client| match relay.group.as_str() {
-            "" => client.reply_address == relay.client_id,
-            group => client.client_id == relay.client_id && consumer(client, group).is_some(),
-        });
-        connections.sort_by_cached_key(|(id, _)| !self.classic.is_reachable(*id));
+        let mut connections = self.classic.recipients(&relay);
+        connections.sort_by_cached_key(|id| !self.classic.is_reachable(*id));
         let until = deadline.checked_sub(2 * RESPONSE_RESERVE).unwrap_or(deadline);
-        for (connection, _) in connections {
+        for connection in connections {
             let request = Content::Request(relay.request.clone().unwrap_or_default());
             let response = self.classic.request_client(connection, request, until).await;
             if response.is_some() || Instant::now() >= until {
@@ -116,8 +113,7 @@ impl ClientOps {
             let source = client.address.parse::<SocketAddr>().ok()?.ip();
             self.authorizer.get()?.permits(&client.reply_address, source, &permission)
         };
-        let members =
-            self.classic.find(|client| client.producer_groups.iter().any(|it| it == group));
+        let members = self.classic.producers(group);
         let mut members: Vec<_> = members.iter().map(|(id, it)| (*id, may_publish(it))).collect();
         members.retain(|(id, may)| *may != Some(false) && self.classic.is_reachable(*id));
         members.shuffle(&mut rand::rng());

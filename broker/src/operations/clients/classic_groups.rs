@@ -7,6 +7,8 @@ use std::sync::Arc;
 use proto::classic::{Client, Consumer, Subscription};
 use proto::hop_rpc::{Conflict, Conflicts};
 
+use super::index::Index;
+
 /// A client's connection. The order keeps those of one access point together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ConnectionId {
@@ -18,6 +20,8 @@ pub(crate) struct ConnectionId {
 #[derive(Debug, Default)]
 pub(crate) struct Groups {
     groups: HashMap<String, Group>,
+    /// The groups in which a member subscribes to a topic.
+    by_topic: Index<String, String>,
     /// The groups that need [`Self::refresh`].
     stale: BTreeSet<String>,
     /// By group, the topics for which its members have different filters; never empty.
@@ -74,6 +78,10 @@ impl Groups {
         newest.binary_search_by_key(&topic, |to| &to.topic).ok().map(|at| &newest[at])
     }
 
+    pub(crate) fn subscribed_to(&self, topic: &str) -> impl Iterator<Item = &String> + use<'_> {
+        self.by_topic.get(topic)
+    }
+
     pub(crate) fn has_conflict(&self, group: &str, topic: &str) -> bool {
         self.conflicts.get(group).is_some_and(|topics| topics.contains(topic))
     }
@@ -115,7 +123,15 @@ impl Groups {
                     *known = to;
                 }
             }
+
+            for old in &group.newest {
+                self.by_topic.remove(&old.topic, &name);
+            }
             group.newest = newest.into_values().cloned().collect();
+            for new in &group.newest {
+                self.by_topic.insert(new.topic.clone(), name.clone());
+            }
+
             if group.members.is_empty() {
                 self.groups.remove(&name);
             }

@@ -6,12 +6,13 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use proto::classic::push::Content;
-use proto::classic::{Announce, Client, Consumer, Frame, Push, Relayed, Subscription};
+use proto::classic::{Announce, Client, Consumer, Frame, Push, Relay, Relayed, Subscription};
 use proto::hop_rpc::Conflicts;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::timeout_at;
 
 use super::classic_groups::{ConnectionId, Groups, Member};
+use super::index::Index;
 
 /// The clients of an access point that has not called for this long are gone. Above the classic
 /// heartbeat's 30 s, within which they appear at another one.
@@ -43,8 +44,10 @@ pub(crate) struct Orphans {
 struct Table {
     access_points: HashMap<u64, AccessPoint>,
     clients: BTreeMap<ConnectionId, Arc<Client>>,
-    /// The number of connections of each client process. A consumer has one to each replica.
-    processes: HashMap<String, usize>,
+    /// The connections of each client process. A consumer has one to each replica.
+    processes: Index<String, ConnectionId>,
+    /// The connections of each producer group.
+    producers: Index<String, ConnectionId>,
     groups: Groups,
     /// By the id of their push.
     awaited: HashMap<u64, oneshot::Sender<Option<Frame>>>,
@@ -124,8 +127,8 @@ impl ClassicClients {
         let mut refused = Vec::new();
         for client in clients {
             let id = ConnectionId { boot_id, connection: client.connection };
-            if table.processes.len() < max
-                || table.processes.contains_key(process(&client))
+            if table.processes.keys().len() < max
+                || table.processes.get(process(&client)).next().is_some()
                 || table.clients.contains_key(&id)
             {
                 table.replace(id, Some(client), &mut changed);
@@ -253,7 +256,7 @@ impl ClassicClients {
 
     /// Registered client processes, which count against `limits.clients`.
     pub(crate) fn len(&self) -> usize {
-        self.lock().processes.len()
+        self.lock().processes.keys().len()
     }
 
     /// An access point reports the outcome of a push.
@@ -282,6 +285,37 @@ impl ClassicClients {
     /// Whether a group's members have different filters for a topic.
     pub(crate) fn has_conflict(&self, group: &str, topic: &str) -> bool {
         self.lock().groups.has_conflict(group, topic)
+    }
+
+    /// The consumer groups with a member that subscribes to a topic.
+    pub(crate) fn groups_of(&self, topic: &str) -> Vec<String> {
+        self.lock().groups.subscribed_to(topic).cloned().collect()
+    }
+
+    pub(crate) fn has_producers(&self) -> bool {
+        self.lock().producers.keys().next().is_some()
+    }
+
+    /// The connections of a producer group's members.
+    pub(crate) fn producers(&self, group: &str) -> Vec<(ConnectionId, Arc<Client>)> {
+        let table = self.lock();
+        table.producers.get(group).map(|id| (*id, Arc::clone(&table.clients[id]))).collect()
+    }
+
+    /// The connections that a relayed request may go to: those of a member of its consumer group,
+    /// or without one those of its reply address.
+    pub(super) fn recipients(&self, relay: &Relay) -> Vec<ConnectionId> {
+        let table = self.lock();
+        if relay.group.is_empty() {
+            let connections = table.processes.get(&relay.client_id).copied();
+            return connections
+                .filter(|id| table.clients[id].reply_address == relay.client_id)
+                .collect();
+        }
+
+        let members = table.groups.members(&relay.group);
+        let named = members.filter(|(_, member)| member.client.client_id == relay.client_id);
+        named.map(|(id, _)| *id).collect()
     }
 
     /// The connections whose clients match. Scans all of them.
@@ -356,16 +390,20 @@ impl Table {
         let new = new.map(Arc::new);
         let before = shape(old.as_deref());
         let after = shape(new.as_deref());
-        if let Some(new) = &new {
-            *self.processes.entry(process(new).to_owned()).or_default() += 1;
-        }
-        if let Some(old) = old.as_deref().map(process) {
-            let connections = self.processes.get_mut(old).expect("it had this connection");
-            *connections -= 1;
-            if *connections == 0 {
-                self.processes.remove(old);
+
+        if let Some(old) = &old {
+            self.processes.remove(process(old), &id);
+            for group in &old.producer_groups {
+                self.producers.remove(group, &id);
             }
         }
+        if let Some(new) = &new {
+            self.processes.insert(process(new).to_owned(), id);
+            for group in &new.producer_groups {
+                self.producers.insert(group.clone(), id);
+            }
+        }
+
         self.groups.replace(id, old.as_deref(), new.as_ref());
         self.clients.extend(new.map(|client| (id, client)));
         changed.extend(before.symmetric_difference(&after).map(|(group, _)| group.clone()));

@@ -50,6 +50,16 @@ impl ClassicClients {
             .collect()
     }
 
+    /// The broadcasting members of all consumer groups that subscribe to a topic.
+    pub(crate) fn broadcasters(&self, topic: &Topic) -> Vec<Member> {
+        let groups = self.groups_of(topic.as_str());
+        let mut members = Vec::from_iter(groups.iter().flat_map(|group| self.members(group)));
+        members.retain(|member| {
+            broadcasts(member.consumer()) && member.subscription(topic.as_str()).is_some()
+        });
+        members
+    }
+
     /// The topics that any member subscribes to.
     pub(crate) fn topics_of(&self, group: &ConsumerGroup) -> Vec<Topic> {
         let members = self.members(group.as_str());

@@ -12,6 +12,7 @@ mod classic_subscriptions;
 mod classic_traffic;
 mod current_filters;
 pub(crate) mod filter_cache;
+mod index;
 mod locks;
 mod names;
 pub(crate) mod registry;

@@ -14,6 +14,7 @@ use proto::{ClientId, ConsumerGroup, Filter, Topic, session, v2};
 
 use super::ClientOps;
 use super::Names;
+use super::index::Index;
 
 /// A client that has not been seen for this long has timed out.
 pub const CLIENT_TIMEOUT: Duration = Duration::from_secs(90);
@@ -49,8 +50,9 @@ pub struct Client {
 pub struct Clients {
     bound: usize,
     known: HashMap<ClientId, Client>,
-    /// Index of the known producers by topic.
-    producers: HashMap<Topic, BTreeSet<ClientId>>,
+    producers: Index<Topic, ClientId>,
+    subscribers: Index<Topic, ClientId>,
+    members: Index<ConsumerGroup, ClientId>,
     /// Clients that sent requests without being announced here, with the time of the last one.
     unannounced: HashMap<ClientId, Instant>,
     conflicts_reported: HashSet<(ConsumerGroup, Topic)>,
@@ -96,7 +98,9 @@ impl Clients {
         Clients {
             bound,
             known: HashMap::new(),
-            producers: HashMap::new(),
+            producers: Index::default(),
+            subscribers: Index::default(),
+            members: Index::default(),
             unannounced: HashMap::new(),
             conflicts_reported: HashSet::new(),
         }
@@ -127,13 +131,9 @@ impl Clients {
         }
         if let Some(before) = self.known.remove(&id) {
             client.last_seen = client.last_seen.max(before.last_seen);
-            self.forget_producer(&id, &before);
+            self.remove_from_indexes(&id, &before);
         }
-        if client.kind == v2::ClientType::Producer {
-            for topic in client.topics.keys() {
-                self.producers.entry(topic.clone()).or_default().insert(id.clone());
-            }
-        }
+        self.add_to_indexes(&id, &client);
         self.known.insert(id, client);
         let Some(group) = group else { return Vec::new() };
         let mut new = self.conflicts_of(&group);
@@ -165,7 +165,7 @@ impl Clients {
         }
         self.unannounced.remove(id);
         let client = self.known.remove(id)?;
-        self.forget_producer(id, &client);
+        self.remove_from_indexes(id, &client);
         Some(Departed { client: id.clone(), group: client.group })
     }
 
@@ -174,18 +174,31 @@ impl Clients {
         let silent = |seen: Instant| now.saturating_duration_since(seen) >= CLIENT_TIMEOUT;
         self.unannounced.retain(|_, seen| !silent(*seen));
         let expired: Vec<_> = self.known.extract_if(|_, client| silent(client.last_seen)).collect();
-        expired.iter().for_each(|(id, client)| self.forget_producer(id, client));
+        expired.iter().for_each(|(id, client)| self.remove_from_indexes(id, client));
         expired.into_iter().map(|(client, gone)| Departed { client, group: gone.group }).collect()
     }
 
-    fn forget_producer(&mut self, id: &ClientId, client: &Client) {
+    fn add_to_indexes(&mut self, id: &ClientId, client: &Client) {
         for topic in client.topics.keys() {
-            if let Some(producers) = self.producers.get_mut(topic) {
-                producers.remove(id);
-                if producers.is_empty() {
-                    self.producers.remove(topic);
-                }
+            if client.kind == v2::ClientType::Producer {
+                self.producers.insert(topic.clone(), id.clone());
             }
+            if client.group.is_some() {
+                self.subscribers.insert(topic.clone(), id.clone());
+            }
+        }
+        if let Some(group) = &client.group {
+            self.members.insert(group.clone(), id.clone());
+        }
+    }
+
+    fn remove_from_indexes(&mut self, id: &ClientId, client: &Client) {
+        for topic in client.topics.keys() {
+            self.producers.remove(topic, id);
+            self.subscribers.remove(topic, id);
+        }
+        if let Some(group) = &client.group {
+            self.members.remove(group, id);
         }
     }
 
@@ -212,6 +225,19 @@ impl Clients {
         self.known.iter()
     }
 
+    /// The members of a consumer group, in the order of their ids.
+    pub(crate) fn members(
+        &self,
+        group: &ConsumerGroup,
+    ) -> impl Iterator<Item = (&ClientId, &Client)> + use<'_> {
+        self.members.get(group).map(|id| (id, &self.known[id]))
+    }
+
+    /// The consumer groups with a member that subscribes to a topic.
+    pub(crate) fn groups_of(&self, topic: &Topic) -> BTreeSet<ConsumerGroup> {
+        self.subscribers.get(topic).filter_map(|id| self.known[id].group.clone()).collect()
+    }
+
     /// The live pull consumers of a group that take part in a topic's queue assignment, sorted. One
     /// that names no topics takes part in all.
     pub fn pull_members(
@@ -222,19 +248,16 @@ impl Clients {
     ) -> Vec<ClientId> {
         let takes_part = |client: &Client| {
             client.kind == v2::ClientType::PullConsumer
-                && client.group.as_ref() == Some(group)
                 && (client.topics.is_empty() || client.topics.contains_key(topic))
                 && now.saturating_duration_since(client.last_seen) < PULL_MEMBER_TIMEOUT
         };
-        let members = self.known.iter().filter(|(_, client)| takes_part(client));
-        let mut members: Vec<ClientId> = members.map(|(id, _)| id.clone()).collect();
-        members.sort();
-        members
+        let members = self.members(group).filter(|(_, client)| takes_part(client));
+        members.map(|(id, _)| id.clone()).collect()
     }
 
     /// Producers that announced the topic, in the order of their ids.
     pub fn producers(&self, topic: &Topic) -> Vec<ClientId> {
-        self.producers.get(topic).into_iter().flatten().cloned().collect()
+        self.producers.get(topic).cloned().collect()
     }
 
     /// Whether a client is registered as a producer, of any topic.
@@ -244,16 +267,13 @@ impl Clients {
 
     /// All subscription conflicts.
     pub fn conflicts(&self) -> Vec<Conflict> {
-        let mut groups: Vec<&ConsumerGroup> =
-            self.known.values().filter_map(|client| client.group.as_ref()).collect();
-        groups.sort();
-        groups.dedup();
+        let groups = BTreeSet::from_iter(self.members.keys());
         groups.into_iter().flat_map(|group| self.conflicts_of(group)).collect()
     }
 
     fn conflicts_of(&self, group: &ConsumerGroup) -> Vec<Conflict> {
-        let members = self.known.iter().filter(|(_, c)| c.group.as_ref() == Some(group));
-        Conflict::among(group, &members.map(|(id, it)| (id, &it.topics)).collect())
+        let subscriptions = self.members(group).map(|(id, client)| (id, &client.topics));
+        Conflict::among(group, &subscriptions.collect())
     }
 }
 

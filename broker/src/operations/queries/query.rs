@@ -276,7 +276,7 @@ impl QueryOps {
         let clients = self.clients.registry();
         let tracks = self.view.consumptions(topic, queue, offset).into_iter();
         let track = |(group, consumption): (ConsumerGroup, _)| {
-            let members = clients.iter().filter(|(_, c)| c.group.as_ref() == Some(&group));
+            let members = clients.members(&group);
             let classic = self.clients.classic.subscription(group.as_str(), topic.as_str());
             let classic = classic.and_then(|it| Filter::from_expression(it.filter.as_ref()).ok());
             let filters: Vec<_> = members

@@ -21,7 +21,6 @@ use super::preview::{Cutoffs, PREVIEWS, SizeCut, deleted_below, queues_of};
 use super::rules::{Rules, retention_time};
 use crate::machine::dead_letters::commands::DEAD_LETTER_QUEUE;
 use crate::machine::{State, dead_letter_topic};
-use crate::operations::clients::broadcasts;
 use crate::replica::{Error, error};
 use crate::store;
 
@@ -283,14 +282,6 @@ fn is_lower(new: u64, old: u64) -> bool {
 
 /// The connected consumer groups that keep their own offsets in a topic.
 fn broadcasting_groups(ops: &RetentionOps, topic: &Topic) -> BTreeSet<String> {
-    let mut groups = BTreeSet::new();
-    for (_, client) in ops.clients.classic.find(|_| true) {
-        for member in client.consumers.iter().filter(|member| broadcasts(member)) {
-            if member.subscriptions.iter().any(|subscription| subscription.topic == topic.as_str())
-            {
-                groups.insert(member.group.clone());
-            }
-        }
-    }
-    groups
+    let members = ops.clients.classic.broadcasters(topic);
+    members.iter().map(|member| member.consumer().group.clone()).collect()
 }
