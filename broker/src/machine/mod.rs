@@ -85,6 +85,7 @@ pub(crate) use queues::keys::retry::Retry;
 pub(crate) use queues::keys::send_key::SendKey;
 pub(crate) use retention::commands::{Expire, Reference, Relocate, RelocatedMessage};
 pub(crate) use state::replicated::State;
+pub(crate) use subscriptions::DuePosition;
 pub(crate) use subscriptions::commands::{
     Ack, ChangeInvisible, ConfirmDeliveries, Handle, Release, Renew, Requeue, RequeuedDelivery,
 };

@@ -8,6 +8,7 @@ use super::commands::groups::DeleteGroup;
 use super::commands::topics::{
     AddSubscriptions, PutQueues, QueueCounts, RemoveDrainedTopic, Subscribe,
 };
+use crate::machine::DuePosition;
 use crate::machine::apply::script::{
     Script, commit, config, group, handle, message, pick, pop, topic,
 };
@@ -83,11 +84,14 @@ fn queues_beyond_the_read_count_keep_their_messages_and_redeliveries() {
     script.execute(put(1, 2, 2));
     let later = Timestamp(60_000);
     assert_eq!(backlogged(&script), [0; 0]);
-    assert_eq!(script.state.due_in_served(&group(), &topic(), later, 9), []);
+    let due = |script: &Script| {
+        script.state.due_in_served(&group(), &topic(), DuePosition::default(), later).count()
+    };
+    assert_eq!(due(&script), 0);
     assert_eq!(script.state.next_due_in_served(&group(), &topic()), None);
     script.execute(put(2, 2, 3));
     assert_eq!(backlogged(&script), [1]);
-    assert_eq!(script.state.due_in_served(&group(), &topic(), later, 9).len(), 1);
+    assert_eq!(due(&script), 1);
     assert_eq!(script.state.next_due_in_served(&group(), &topic()), Some(later));
 }
 

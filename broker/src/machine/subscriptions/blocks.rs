@@ -101,6 +101,15 @@ impl Blocks {
         self.ready.range(..=(until, QueueId(u32::MAX), QueueOffset(u64::MAX))).copied()
     }
 
+    /// [`Self::ready`] from one of its items on.
+    pub(super) fn ready_from(
+        &self,
+        from: (Timestamp, QueueId, QueueOffset),
+        until: Timestamp,
+    ) -> impl Iterator<Item = (Timestamp, QueueId, QueueOffset)> {
+        self.ready.range(from..).copied().take_while(move |(at, ..)| *at <= until)
+    }
+
     fn change(&mut self, queue: QueueId, block: u64, f: impl FnOnce(&mut Block)) {
         let entry = self.map.entry((queue, block)).or_default();
         let before = entry.head();

@@ -53,6 +53,13 @@ pub(crate) struct Entry {
     pub(crate) record: Record,
 }
 
+/// A position in the order of [`InFlight::due`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct DuePosition {
+    is_block: bool,
+    place: (Timestamp, QueueId, QueueOffset),
+}
+
 /// The pages that hold a record with a key.
 type Index<K> = BTreeSet<(K, QueueId, Page)>;
 
@@ -267,8 +274,31 @@ impl InFlight {
         &self,
         until: Timestamp,
     ) -> impl Iterator<Item = (QueueId, QueueOffset, &Record)> {
-        let ready = self.blocks.ready(until).map(|(_, queue, offset)| self.message(queue, offset));
-        self.expand(self.due.range(..=last(until)), Record::unordered_due).chain(ready)
+        self.due_from(DuePosition::default(), until).map(|(_, message)| message)
+    }
+
+    /// [`InFlight::due`] from a position on, each message with its own.
+    pub(crate) fn due_from(
+        &self,
+        from: DuePosition,
+        until: Timestamp,
+    ) -> impl Iterator<Item = (DuePosition, (QueueId, QueueOffset, &Record))> {
+        let (time, queue, offset) = from.place;
+        let pages = self.due.range((time, queue, Page::locate(offset).0)..);
+        let pages = pages.take_while(move |(due, ..)| !from.is_block && *due <= until);
+        let unordered = self.expand(pages, Record::unordered_due).map(|message| {
+            let (queue, offset, record) = message;
+            (DuePosition { is_block: false, place: (record.delivery.due, queue, offset) }, message)
+        });
+
+        let first_block = if from.is_block { from } else { DuePosition::default() };
+        let blocks = self
+            .blocks
+            .ready_from(first_block.place, until)
+            .map(|place| (DuePosition { is_block: true, place }, self.message(place.1, place.2)));
+
+        // The first page may begin before the position.
+        unordered.skip_while(move |(position, _)| *position < from).chain(blocks)
     }
 
     /// Like [`InFlight::due`], but the highest queue first.

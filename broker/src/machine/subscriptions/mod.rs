@@ -22,7 +22,7 @@ pub(crate) mod state;
 pub(crate) use commands::{
     Ack, ChangeInvisible, ConfirmDeliveries, Handle, Release, Renew, Requeue,
 };
-pub(crate) use in_flight::Record;
+pub(crate) use in_flight::{DuePosition, Record};
 pub(crate) use keys::in_flight::{Delivery, InFlightKey, Order};
 pub(crate) use keys::reset::Reset;
 pub(crate) use state::Subscriptions;

@@ -7,9 +7,9 @@ use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
 use crate::machine::catalog::TopicState;
 use crate::machine::state::State;
-use crate::machine::subscriptions::Record;
 use crate::machine::subscriptions::blocks::Block;
 use crate::machine::subscriptions::state::Subscription;
+use crate::machine::subscriptions::{DuePosition, Record};
 use crate::store::{ConsumerGroupId, TopicId};
 
 /// A consumer group's progress in a queue. `committed <= next <= max`.
@@ -191,11 +191,17 @@ impl State {
         &self,
         group: &ConsumerGroup,
         topic: &Topic,
+        from: DuePosition,
         now: Timestamp,
-        limit: usize,
-    ) -> Vec<DueDelivery> {
+    ) -> impl Iterator<Item = (DuePosition, DueDelivery)> {
         let served = self.catalog.topic(topic).map_or(0, TopicState::served);
-        self.due_in(group, topic, now).filter(|due| due.queue.0 < served).take(limit).collect()
+        let subscription = self.subscription(group, topic).into_iter();
+
+        let due = subscription.flat_map(move |known| known.in_flight.due_from(from, now));
+        due.map(|(position, (queue, offset, record))| {
+            (position, due_delivery(queue, offset, record))
+        })
+        .filter(move |(_, due)| due.queue.0 < served)
     }
 
     /// Like [`State::due_in_served`], but the highest queue first.
@@ -204,15 +210,13 @@ impl State {
         group: &ConsumerGroup,
         topic: &Topic,
         now: Timestamp,
-        limit: usize,
-    ) -> Vec<DueDelivery> {
+    ) -> impl Iterator<Item = DueDelivery> {
         let served = self.catalog.topic(topic).map_or(0, TopicState::served);
-        let subscription = self.ids(group, topic).and_then(|it| self.subscriptions.get(it.0, it.1));
-        let due = subscription.into_iter().flat_map(|it| it.in_flight.due_by_priority(now));
+        let subscription = self.subscription(group, topic).into_iter();
+
+        let due = subscription.flat_map(move |known| known.in_flight.due_by_priority(now));
         due.map(|(queue, offset, record)| due_delivery(queue, offset, record))
-            .filter(|due| due.queue.0 < served)
-            .take(limit)
-            .collect()
+            .filter(move |due| due.queue.0 < served)
     }
 
     /// [`State::next_due`] for a pop.

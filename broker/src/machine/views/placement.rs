@@ -28,7 +28,11 @@ pub(crate) struct HandoverMark {
 }
 
 impl State {
-    fn subscription(&self, group: &ConsumerGroup, topic: &Topic) -> Option<&Subscription> {
+    pub(super) fn subscription(
+        &self,
+        group: &ConsumerGroup,
+        topic: &Topic,
+    ) -> Option<&Subscription> {
         self.subscriptions.get(self.catalog.groups.id(group)?, self.catalog.topics.id(topic)?)
     }
 

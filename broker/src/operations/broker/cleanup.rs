@@ -52,6 +52,7 @@ impl Broker {
             self.clients.retain(&names);
             self.offsets.pulled.retain(&names);
             self.delivery.reservations.retain(&names);
+            self.delivery.sweeps.retain(&names);
         }
     }
 

@@ -25,6 +25,7 @@ use in_flight::cutoffs::ConfirmationCutoffs;
 use in_flight::receipts::Receipts;
 use in_flight::unconfirmed::UnconfirmedDeliveries;
 use plan::message_groups::MessageGroupCache;
+use plan::redeliveries::Sweeps;
 use pop::reservations::Reservations;
 
 #[derive(Debug)]
@@ -39,6 +40,7 @@ pub(crate) struct DeliveryOps {
     handover: Arc<HandoverOps>,
     rollouts: Arc<RolloutOps>,
     pub(super) reservations: Reservations,
+    pub(super) sweeps: Sweeps,
     /// Cached message groups of FIFO messages that await delivery.
     blocks: MessageGroupCache,
     ack_merger: Arc<AckMerger>,
@@ -54,6 +56,7 @@ impl DeliveryOps {
             features;
         Self {
             reservations: Reservations::default(),
+            sweeps: Sweeps::default(),
             blocks: MessageGroupCache::default(),
             ack_merger: Arc::default(),
             receipts: Mutex::default(),
@@ -75,6 +78,7 @@ impl DeliveryOps {
     /// Forgets the state that only a leader keeps.
     pub(super) fn clear(&self) {
         self.reservations.clear();
+        self.sweeps.clear();
         self.clear_unconfirmed();
         *self.last_attempts() = LastAttempts::default();
     }

@@ -106,31 +106,37 @@ async fn a_skip_covers_only_the_blocks_that_it_named() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unreadable_redeliveries_hold_up_no_others() {
+    /// More than one scan passes.
+    const LOST: u64 = 600;
+
     let (store, site) = start(1, &[("limits.invisible_min", "1s")]).await;
-    site.send(0..100).await;
-    site.offload(100).await;
+    site.send(0..LOST).await;
+    site.offload(LOST).await;
     let lost = store.objects();
     let mut consumer = site.cluster.consumer("billing", TOPIC);
     let mut receive = async |numbers: Range<u64>, invisible| {
         let mut missing = BTreeSet::from_iter(numbers);
         eventually("the messages arrive", CATCH_UP, async || {
-            for it in consumer.receive(32, invisible, POLL).await.map_err(|it| it.to_string())? {
-                missing.remove(&number(&it.raw.body));
+            for _ in 0..missing.len().div_ceil(32) {
+                let received = consumer.receive(32, invisible, POLL).await;
+                for delivery in received.map_err(|error| error.to_string())? {
+                    missing.remove(&number(&delivery.raw.body));
+                }
             }
             missing.is_empty().then_some(()).ok_or(format!("missing: {missing:?}"))
         })
         .await;
     };
-    receive(0..100, POLL).await;
-    site.send(100..120).await;
-    site.offload(120).await;
-    receive(100..120, 2 * POLL).await;
+    receive(0..LOST, POLL).await;
+    site.send(LOST..LOST + 20).await;
+    site.offload(LOST + 20).await;
+    receive(LOST..LOST + 20, 2 * POLL).await;
 
     lost.iter().for_each(|object| fs::remove_file(object).unwrap());
     site.nodes()[0].restart();
-    site.send(120..140).await;
-    site.offload(140).await;
-    receive(100..140, HOUR).await;
+    site.send(LOST + 20..LOST + 40).await;
+    site.offload(LOST + 40).await;
+    receive(LOST..LOST + 40, HOUR).await;
     site.cluster.finish().await;
 }
 

@@ -4,6 +4,7 @@ use proto::{QueueId, Timestamp};
 
 use super::fifo::{InspectedMessages, OrderedPlan, plan_in_order};
 use super::queue_view::QueueView;
+use super::redeliveries::Sweeps;
 use super::skipped::Skipped;
 use super::unordered::{MAX_QUEUES_PER_COMMAND, PickRequest};
 use crate::machine::apply::script::{Script, append, group, message, topic};
@@ -17,7 +18,9 @@ fn plan(script: &Script, first: u32, filter_state: FilterState<'_>) -> OrderedPl
     let group = &group();
     let topic = &topic();
     let skipped = &Skipped::default();
-    let queues = QueueView { state: &script.state, tier: None, group, topic, skipped, gate: None };
+    let sweeps = &Sweeps::default();
+    let state = &script.state;
+    let queues = QueueView { state, tier: None, group, topic, skipped, sweeps, gate: None };
     let first = QueueId(first);
     let now = Timestamp(0);
     let request = PickRequest { first, messages: 32, bytes: u64::MAX, filter_state, now };

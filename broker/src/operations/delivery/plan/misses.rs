@@ -19,6 +19,8 @@ pub(crate) struct Missed {
     pub(crate) failing: Vec<EntryKey>,
     /// The plan met offloaded messages, so it may have ended before the available ones did.
     pub(crate) is_partial: bool,
+    /// The plan has passed only some of the unreadable redeliveries; see `redeliveries`.
+    pub(crate) is_sweeping: bool,
     /// The store has failed this call, so lower priorities no longer wait for higher ones.
     pub(crate) has_failed: bool,
 }
@@ -33,6 +35,7 @@ impl Misses {
         missed.keys.clear();
         missed.failing.clear();
         missed.is_partial = false;
+        missed.is_sweeping = false;
     }
 
     /// One message of a queue is enough, which leaves room for other queues.
@@ -49,6 +52,12 @@ impl Misses {
     pub(crate) fn all(&self) -> Vec<EntryKey> {
         let missed = self.lock();
         [&missed.keys[..], &missed.failing].concat()
+    }
+
+    /// Whether the next plan may find messages without waiting for the store.
+    pub(crate) fn continues_sweep(&self) -> bool {
+        let missed = self.lock();
+        missed.is_sweeping && missed.keys.is_empty()
     }
 
     pub(super) fn blocks_lower_priorities(&self) -> bool {

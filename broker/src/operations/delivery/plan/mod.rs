@@ -9,5 +9,8 @@ pub(crate) mod misses;
 #[cfg(test)]
 mod priority_test;
 mod queue_view;
+pub(crate) mod redeliveries;
+#[cfg(test)]
+mod redeliveries_test;
 pub(crate) mod skipped;
 pub(crate) mod unordered;

@@ -8,6 +8,7 @@ use commitlog::Bug;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
 use super::fifo::{BlockMessage, DueBlock, OrderedQueues};
+use super::redeliveries::{Readiness, Search, Sweeps};
 use super::skipped::Skipped;
 use super::unordered::{Entry, HIGHEST_FIRST, Overdue, Queues};
 use crate::machine::QueueEntry;
@@ -18,9 +19,6 @@ use crate::operations::handover::Gate;
 use crate::replica::Error;
 use crate::replica::view::offloaded::scan_queue;
 use crate::tier::Tier;
-
-/// Maximum due messages that one plan passes because they cannot be read.
-const MAX_UNREADABLE: usize = 1 << 16;
 
 /// The in-flight records of a consumer group up to which messages that await a hand-over are
 /// deferred. The rest of its budget is left to the messages that they wait for.
@@ -35,6 +33,7 @@ pub(crate) struct QueueView<'a> {
     pub(crate) group: &'a ConsumerGroup,
     pub(crate) topic: &'a Topic,
     pub(crate) skipped: &'a Skipped,
+    pub(super) sweeps: &'a Sweeps,
     pub(super) gate: Option<Gate>,
 }
 
@@ -99,20 +98,15 @@ impl Queues for QueueView<'_> {
 
 impl OrderedQueues for QueueView<'_> {
     fn ready(&self, now: Timestamp, most: usize, by_priority: bool) -> Vec<DueDelivery> {
-        let mut limit = most;
-        loop {
-            let mut due = match by_priority {
-                true => self.state.due_by_priority(self.group, self.topic, now, limit),
-                false => self.state.due_in_served(self.group, self.topic, now, limit),
-            };
-            let found = due.len();
-            due.retain(|due| !self.is_unreadable(due) && !self.is_deferred_for_handover(due));
-            if due.len() >= most || found < limit || limit >= MAX_UNREADABLE {
-                due.truncate(most);
-                return due;
-            }
-            limit *= 8;
+        let Self { state, group, topic, .. } = *self;
+        let readiness = &|due: &DueDelivery| self.readiness(due);
+        let found =
+            Search { state, group, topic, now, most, by_priority, readiness }.run(self.sweeps);
+
+        if found.is_sweeping {
+            self.skipped.misses.lock().is_sweeping = true;
         }
+        found.ready
     }
 
     fn messages(&self, head: &DueDelivery, most: usize) -> Result<DueBlock, Error> {
@@ -164,6 +158,16 @@ impl QueueView<'_> {
                 Ok(Vec::new())
             }
             found => found,
+        }
+    }
+
+    fn readiness(&self, due: &DueDelivery) -> Readiness {
+        if self.is_unreadable(due) {
+            Readiness::Unreadable
+        } else if self.is_deferred_for_handover(due) {
+            Readiness::Deferred
+        } else {
+            Readiness::Ready
         }
     }
 
@@ -229,6 +233,7 @@ impl DeliveryOps {
                 group,
                 topic,
                 skipped,
+                sweeps: &self.sweeps,
                 gate,
             })
             .map(Some)

@@ -35,6 +35,8 @@ use crate::replica::{
 /// How often the calls of a FIFO consumer group scan during a rollout. A wake-up goes to one call,
 /// which may have to leave the message to another member.
 const ORDERED_ROLLOUT_INTERVAL: Duration = Duration::from_millis(200);
+/// The pause between two scans that pass unreadable redeliveries, in which other calls get the CPU.
+const SWEEP_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The granted messages of a call, sorted by what becomes of them.
 #[derive(Default)]
@@ -194,6 +196,11 @@ impl DeliveryOps {
             if let Some(pending_pop) = self.try_take(poll, &subscription, &mut skipped).await? {
                 return Ok(Some(pending_pop));
             }
+            if skipped.misses.continues_sweep() && poll.has_time() {
+                // A timeout leads to the next scan too.
+                let _ = tokio::time::timeout(SWEEP_INTERVAL, wait.woken()).await;
+                continue;
+            }
             if skipped.misses.lock().is_partial {
                 let fetched = Box::pin(self.await_offloaded(
                     poll,
@@ -290,8 +297,11 @@ impl DeliveryOps {
             skipped.misses.add(key, self.view.is_failing(key));
             return Ok(None);
         }
-        // Otherwise a steady flow of other messages would keep these from being fetched.
-        if let Some(tier) = &self.view.tier {
+
+        // Otherwise a steady flow of other messages would keep these from being fetched. The quick
+        // scans of a sweep leave it to their last one, to spare a store that fails.
+        let scans_again = matches!(found, Ok(None)) && skipped.misses.continues_sweep();
+        if let Some(tier) = self.view.tier.as_ref().filter(|_| !scans_again) {
             skipped.misses.all().into_iter().for_each(|key| tier.prefetch(key));
         }
         found
