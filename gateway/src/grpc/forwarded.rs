@@ -1,4 +1,5 @@
-//! Serves the sends, acknowledgements and classic calls that another access point forwards over streams.
+//! Serves the sends, acknowledgements and classic calls that another access point forwards over
+//! streams.
 
 use std::time::{Duration, Instant};
 
