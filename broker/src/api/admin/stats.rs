@@ -39,7 +39,8 @@ pub(super) async fn list(
 
 fn collect(broker: &Broker, request: &ListStatsRequest) -> Result<ListStatsResponse, Error> {
     let topic = (!request.topic.is_empty()).then(|| request.topic.parse::<Topic>()).transpose()?;
-    let group = (!request.group.is_empty()).then(|| request.group.parse()).transpose()?;
+    let group =
+        (!request.group.is_empty()).then(|| request.group.parse::<ConsumerGroup>()).transpose()?;
     let mut response = ListStatsResponse::default();
     response.requires_operator_secret = broker.replica.settings.book.has_admin_secret();
     if request.with_topics {

@@ -13,8 +13,8 @@ use super::metered::TIMEOUT;
 use crate::machine::apply::bystanders_test::tenant;
 use crate::machine::apply::script::{config, message, pick, pop};
 use crate::machine::{
-    Append, Command, Count, Pop, PutGroupOptions, PutTopicSpec, QueueCounts, Route, RouteKeys,
-    Series,
+    Append, Command, Count, DedupKey, PlacedSend, Pop, PutGroupOptions, PutTopicSpec, QueueCounts,
+    Route, RouteKeys, Sends, Series,
 };
 use crate::operations::Broker;
 
@@ -95,6 +95,9 @@ fn plain_commands(name: &str) -> Vec<Command> {
     let first_message = pick(0, 0..1, &[0]);
     let append =
         Append { topic: spec.topic.clone(), queue: first_message.queue, messages: vec![message] };
+    let key = DedupKey { key: 1, body_checksum: 0, message_id: name.to_owned().into() };
+    let send = PlacedSend { topic_version: 1, keys: vec![key], send: Sends::Append(append) };
+
     let pop = Pop {
         group: name.parse().unwrap(),
         topic: spec.topic.clone(),
@@ -105,7 +108,7 @@ fn plain_commands(name: &str) -> Vec<Command> {
     vec![
         Command::PutTopicSpec(Box::new(spec)),
         Command::PutGroupOptions(PutGroupOptions { group: pop.group.clone(), options }),
-        Command::Append(append),
+        Command::PlacedSend(Box::new(send)),
         Command::Pop(pop),
     ]
 }
