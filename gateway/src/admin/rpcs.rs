@@ -61,6 +61,8 @@ declare! {
     Change {
         permissions: |r| [permissions::change(r.change.as_ref())],
         audit: |r| changes::one_change(r.change.as_ref()),
+        // Only `ListQuotas` has a quota's current version.
+        lists_all: |r| matches!(r.change, Some(admin::change_request::Change::PutQuota(_))),
         route: custom(Fanout::apply_change),
     }
     ListQuotas {
@@ -381,6 +383,8 @@ declare! {
         audit: |r| Change::broker("TransferLeader", Subject::Leader, &r.broker_name),
         // A second attempt would depose the new leader.
         is_idempotent: |_| false,
+        // The leader first records the traffic of all tenants.
+        lists_all: |_| true,
         route: custom(Fanout::transfer_leader),
     }
     ChangeMembership {
@@ -396,6 +400,8 @@ declare! {
         audit: |r| {
             Change::broker("Drain", Subject::Drain { node_id: r.node_id, on: r.on }, &r.broker_name)
         },
+        // As a transfer of leadership does.
+        lists_all: |_| true,
         route: this_node("this node is not a leader; send the request to the broker"),
     }
     MakeSnapshot {

@@ -37,7 +37,8 @@ pub(super) fn start_storage_tasks(
     tier::start(broker, tasks);
     Task::new("disk space", watch_disk(Arc::clone(broker), &environment.data_dir)).spawn(tasks);
     Task::listing("cleanup", cleanup::run(Arc::clone(broker))).spawn(tasks);
-    Task::new("flush", flush::run(Arc::clone(broker), replica.replayed_from)).spawn(tasks);
+    // It writes the recent changes of all tenants.
+    Task::listing("flush", flush::run(Arc::clone(broker), replica.replayed_from)).spawn(tasks);
 }
 
 /// The tasks that keep users, topics, routes and leaders in step with the rest of the cluster.

@@ -29,6 +29,7 @@ use crate::settings::{Args, EffectiveConfig};
 pub(super) const TIMEOUT: Duration = Duration::from_mins(2);
 /// The leader starts this one last.
 const LAST_TASK: &str = "offloaded dead letters";
+const ROUTES_TASK: &str = "routes";
 
 pub(super) struct MeteredBroker {
     server: Server,
@@ -39,6 +40,8 @@ pub(super) struct MeteredBroker {
     consensus: Runtime,
     /// The tasks that the broker has tried to spawn.
     intercepted: mpsc::Receiver<Task>,
+    /// Those that have not been started yet.
+    listings: Vec<Task>,
     tasks: Vec<MeteredTask>,
     _dir: TempDir,
 }
@@ -71,22 +74,40 @@ impl MeteredBroker {
 
         let endpoint = Endpoint::from_shared(format!("http://{}", server.client_addr())).unwrap();
         let channel = endpoint.connect_lazy();
-        let tasks = Vec::new();
-        Self { server, channel, meter, services, consensus, intercepted, tasks, _dir: dir }
+        Self {
+            server,
+            channel,
+            meter,
+            services,
+            consensus,
+            intercepted,
+            listings: Vec::new(),
+            tasks: Vec::new(),
+            _dir: dir,
+        }
     }
 
     pub(super) fn operations(&self) -> &Broker {
         self.server.broker()
     }
 
-    /// Starts the background tasks, and waits until they have published the route of a topic.
+    /// Starts the background tasks that calls need, and waits for the route of a topic. The other
+    /// listings would take the CPU from the calls.
     pub(super) async fn start_tasks(&mut self, topic: &str) {
-        while self.tasks.iter().all(|task| task.name != LAST_TASK) {
-            let task = self.intercepted.recv_timeout(TIMEOUT).unwrap();
-            self.tasks.push(MeteredTask::start(task));
+        let mut tasks = Vec::<Task>::new();
+        while tasks.iter().all(|task| task.name != LAST_TASK) {
+            tasks.push(self.intercepted.recv_timeout(TIMEOUT).unwrap());
         }
         // The replica's tasks race with the leader's, but were all spawned when it had started.
-        self.tasks.extend(self.intercepted.try_iter().map(MeteredTask::start));
+        tasks.extend(self.intercepted.try_iter());
+
+        for task in tasks {
+            if task.lists_all && task.name != ROUTES_TASK {
+                self.listings.push(task);
+            } else {
+                self.tasks.push(MeteredTask::start(task));
+            }
+        }
 
         let directory = self.server.node.gateway.directory();
         let topic = topic.parse().unwrap();
@@ -97,6 +118,11 @@ impl MeteredBroker {
             Ok(())
         })
         .await;
+    }
+
+    /// Starts the remaining background tasks.
+    pub(super) fn start_listings(&mut self) {
+        self.tasks.extend(self.listings.drain(..).map(MeteredTask::start));
     }
 
     pub(super) fn admin(&self) -> AdminClient<Channel> {

@@ -149,6 +149,9 @@ async fn no_admin_rpc_or_task_costs_more_beside_other_tenants() {
     let calls_crowded = measure_calls(&crowded, &subjects).await;
     let mut found = faults(&calls_alone, &calls_crowded);
     found.extend(wrong_listings(&calls_alone, &calls_crowded));
+
+    alone.start_listings();
+    crowded.start_listings();
     found.extend(task_faults(&alone, &crowded).await);
 
     alone.stop().await;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::future::join_all;
 use prost::Message as _;
-use proto::admin::{Deduplication, GroupOptions, TopicKeys};
+use proto::admin::{Deduplication, GroupOptions, KeyPlacement, TopicKeys};
 use proto::{classic, session, v2};
 
 use super::metered::TIMEOUT;
@@ -14,7 +14,7 @@ use crate::machine::apply::bystanders_test::tenant;
 use crate::machine::apply::script::{config, message, pick, pop};
 use crate::machine::{
     Append, Command, Count, DedupKey, PlacedSend, Pop, PutGroupOptions, PutTopicSpec, QueueCounts,
-    Route, RouteKeys, Sends, Series,
+    Route, RouteKeys, Sends, Series, writable_hosts,
 };
 use crate::operations::Broker;
 
@@ -63,10 +63,12 @@ fn plain_commands(name: &str) -> Vec<Command> {
     deduplication.key = "keys".to_owned();
     deduplication.window_ms = 3_600_000;
     deduplication.max_keys = 1000;
-    let mut keys = TopicKeys::default();
-    keys.deduplication = Some(deduplication);
 
     let config = config(2, 1);
+    let mut keys = TopicKeys::default();
+    keys.deduplication = Some(deduplication);
+    keys.placement = KeyPlacement::initial(writable_hosts(&config));
+
     let broker = config.placement[0].0.clone();
     let route = Route {
         counts: QueueCounts { read: 2, write: 2, permission: config.permission },

@@ -6,6 +6,7 @@ use proto::admin::get_traffic_request::Kind;
 use proto::admin::query_messages_request::By;
 use proto::admin::reset_offsets_request::To;
 use proto::admin::{self, LimitedKind, change_membership_request};
+use proto::clock::wall_now;
 use proto::{TransactionId, v2};
 
 use super::calls::Call;
@@ -61,7 +62,7 @@ fn listings() -> Vec<Call> {
         ListGroupOptionsRequest,
         ListTransactionsRequest,
         ListTransactionsRequest { parked_only: true },
-        ListPendingRequest,
+        ListPendingRequest { broker_name: BROKER },
         ListSpecsRequest,
         ListSpecsRequest { all_topics: true, all_groups: true },
         ListQueueConfigsRequest { with_subscriptions: true },
@@ -79,7 +80,7 @@ fn node_calls() -> Vec<Call> {
     let promotion = change_membership_request::Change::Promote(2);
     calls![
         ClusterStatusRequest,
-        RaftStatusRequest,
+        RaftStatusRequest { broker_name: BROKER },
         DescribeReplicasRequest,
         GetConfigRequest,
         ListStatsRequest { with_history: true },
@@ -165,8 +166,8 @@ fn message_changes(broker: &Broker, name: &str, plain: &str) -> Vec<Call> {
         RedriveDeadLettersRequest { group: name },
         ResetOffsetsRequest { topic: plain, group: plain, to: To::Begin(true) },
         ReleaseHandoverRequest { topic: plain, group: plain },
-        PurgeMessagesRequest { topic: plain, before_ms: u64::MAX, dry_run: true },
-        PurgeMessagesRequest { topic: plain, before_ms: u64::MAX },
+        PurgeMessagesRequest { topic: plain, before_ms: wall_now().0, dry_run: true },
+        PurgeMessagesRequest { topic: plain, before_ms: wall_now().0 },
     ]
 }
 
@@ -196,6 +197,7 @@ fn setting_changes(name: &str) -> Vec<Call> {
             attributes: message!(Attributes { kind: LimitedKind::Group, name: name })
         },
         AddSubscriptionsRequest {
+            broker_name: BROKER,
             subscriptions: [message!(Subscription { topic: new_name, group: name })]
         },
         ChangeRequest { change: Change::PutQuota(quota) },
@@ -209,7 +211,7 @@ fn deletions(name: &str, plain: &str) -> Vec<Call> {
     let dead_letters = format!("%DLQ%{name}");
     let retirement = message!(RetireTopic { topic: dead_letters.as_str(), broker_name: BROKER });
     calls![
-        PurgeMessagesRequest { topic: dead_letters, before_ms: u64::MAX },
+        PurgeMessagesRequest { topic: dead_letters, before_ms: wall_now().0 },
         ChangeRequest { change: Change::RetireTopic(retirement) },
         ChangeRequest { change: Change::DeleteGroup(plain.to_owned()) },
         ChangeRequest { change: Change::DeleteTopic(plain.to_owned()) },
