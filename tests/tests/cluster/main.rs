@@ -58,6 +58,7 @@ mod sdk;
 mod sdk_examples;
 mod sdk_features;
 mod security;
+mod sessions;
 mod several_groups;
 mod shipped;
 mod short_polls;

@@ -1,7 +1,8 @@
 //! The session service: access points report their clients to this leader, and receive settings and
 //! commands.
 
-use std::{collections::HashSet, pin::Pin, sync::Arc, time::Instant};
+use std::collections::{BTreeSet, HashSet};
+use std::{pin::Pin, sync::Arc, time::Instant};
 
 use futures::Stream;
 use proto::session::sessions_server::Sessions;
@@ -22,6 +23,8 @@ use crate::replica::{Error, LOOKUP_TIMEOUT};
 
 /// Maximum messages queued for an access point that is not reading.
 const DOWN_MAX: usize = 64;
+/// An access point that has yet to get the settings of more consumer groups needs a new session.
+const MAX_CHANGED_GROUPS: usize = 1 << 17;
 
 /// Serves access points, this node's own included.
 #[derive(Debug, Clone)]
@@ -161,7 +164,11 @@ async fn follow(
     let mut role = broker.role();
     let mut stopping = broker.replica.stopping();
     let mut changes = broker.catalog.group_changes();
-    loop {
+    // A burst of changes waits here. The end of a session would stop the renewal of its clients'
+    // recent deliveries.
+    let mut changed_groups = BTreeSet::new();
+
+    while changed_groups.len() <= MAX_CHANGED_GROUPS {
         tokio::select! {
             said = incoming.message() => match said {
                 Ok(Some(up)) => {
@@ -181,17 +188,15 @@ async fn follow(
                 }
             },
             changed = changes.recv() => match changed {
-                Ok(group) => {
-                    let settings = broker.catalog.group_settings(&group);
-                    let event = Down { event: Some(down::Event::Settings(settings)) };
-                    // An access point that is this far behind is better served by a new session.
-                    if down.try_send(Ok(event)).is_err() {
-                        return;
-                    }
-                }
-                Err(RecvError::Lagged(_)) => return,
+                Ok(group) => drop(changed_groups.insert(group)),
+                Err(RecvError::Lagged(_)) => changed_groups.extend(groups_of(broker, session)),
                 Err(RecvError::Closed) => return,
             },
+            Ok(room) = down.reserve(), if !changed_groups.is_empty() => {
+                let group = changed_groups.pop_first().expect("the set is not empty");
+                let settings = broker.catalog.group_settings(&group);
+                room.send(Ok(Down { event: Some(down::Event::Settings(settings)) }));
+            }
             Ok(now) = role.wait_for(|role| !role.is_leader()) => {
                 drop(now);
                 let leader = match broker.replica.leading() {
@@ -208,6 +213,14 @@ async fn follow(
             () = down.closed() => return,
         }
     }
+}
+
+/// The consumer groups of a session's clients. An access point keeps the settings of others only
+/// briefly.
+fn groups_of(broker: &Broker, session: &Session) -> Vec<ConsumerGroup> {
+    let registry = broker.clients.registry();
+    let clients = session.clients.iter().filter_map(|id| registry.get(id.as_str()));
+    clients.filter_map(|client| client.group.clone()).collect()
 }
 
 /// Checks that a `Hello` names a protocol version that this node supports.
