@@ -53,6 +53,7 @@ impl DeliveryOps {
             return wait.error.take().or_else(timed_out).map_or(Ok(false), Err);
         }
         let until = end.min(now + RESCAN_INTERVAL).into();
+        let untried = misses.lock().keys.clone();
         let fetch = async {
             match select_ok(keys.into_iter().map(|key| self.view.fetch(key, poll.deadline))).await {
                 Ok((block, _)) => {
@@ -61,7 +62,11 @@ impl DeliveryOps {
                 }
                 Err(error) => {
                     wait.error = Some(error);
-                    sleep_until(until).await;
+
+                    // After a new failure, the next scan passes those messages and may find others.
+                    if !untried.iter().any(|key| self.view.is_failing(*key)) {
+                        sleep_until(until).await;
+                    }
                 }
             }
         };
