@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use proto::Timestamp;
+use proto::{QueueId, QueueOffset, Timestamp};
 
 use super::redeliveries::{Found, PAUSE, Readiness, Search, Sweeps, WINDOW};
 use crate::machine::apply::script::{Script, group, message, pick, pop, topic};
@@ -38,10 +38,12 @@ fn ordered() -> Script {
     script.execute(Command::PutGroup(PutGroup { group: group(), config }));
 
     for first in (0..MESSAGES).step_by(100) {
-        let range = pick(0, first..first + 100, &Vec::from_iter(first..first + 100));
-        let fresh = range.fresh.iter();
-        let fresh = fresh.map(|&offset| FifoFresh { offset, block: offset.0, deliver: true });
-        let (queue, from, to) = (range.queue, range.from, range.to);
+        let queue = QueueId(0);
+        let from = QueueOffset(first);
+        let to = QueueOffset(first + 100);
+        let fresh = (from.0..to.0).map(QueueOffset);
+        let fresh = fresh.map(|offset| FifoFresh { offset, block: offset.0, deliver: true });
+
         script.execute(Command::PopFifo(PopFifo {
             group: group(),
             topic: topic(),
