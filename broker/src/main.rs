@@ -1,6 +1,7 @@
 //! The `broker` binary.
 
 use std::{
+    fmt::Display,
     io,
     os::unix::process::CommandExt,
     process::ExitCode,
@@ -11,14 +12,19 @@ use std::{
     time::Duration,
 };
 
-use anyhow::Context;
+use anyhow::{Context, anyhow, bail};
 use broker::{
     config::{Args, Command, Convert, EffectiveConfig},
     internal::{self, ServerError},
     server::Server,
 };
 use clap::{CommandFactory, FromArgMatches};
-use gateway::{LogLevel, layers, listener, logging};
+use gateway::{
+    LogLevel,
+    internal::supervisor::{self, Failure},
+    layers, listener, logging,
+};
+use proto::internal::ErrorChain;
 use raft::{Refusal, Runtimes};
 use signal_hook::{
     consts::{SIGINT, SIGTERM},
@@ -40,6 +46,11 @@ const RESTART_COUNT_VAR: &str = "BROKER_STARTED_OVER";
 const MAX_RESTARTS: u32 = 16;
 /// Grace period for tasks that are still running at exit.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// The context of an error in the settings.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct InvalidSettings(String);
 
 fn main() -> ExitCode {
     gateway::exit_on_panic();
@@ -64,22 +75,25 @@ fn end(ended: anyhow::Result<()>) -> ! {
     use std::io::Write;
     let status = match ended {
         Ok(()) => 0,
-        Err(error) => {
-            // A failure to write to stderr cannot be reported anywhere.
-            let _ = writeln!(io::stderr(), "Error: {error:#}");
-            1
-        }
+        Err(error) => supervisor::report_failure(&format!("Error: {error:#}"), failure_of(&error)),
     };
     let _ = io::stdout().flush();
-    signal_hook::low_level::exit(status)
+    signal_hook::low_level::exit(status.into())
+}
+
+fn failure_of(error: &anyhow::Error) -> Failure {
+    let is_setting = error.is::<InvalidSettings>();
+    let is_permanent = error.downcast_ref().is_some_and(ServerError::is_permanent);
+
+    if is_setting || is_permanent { Failure::Permanent } else { Failure::Temporary }
 }
 
 fn serve(args: &Args) -> anyhow::Result<()> {
-    let (effective, warnings) =
-        EffectiveConfig::load(args, layers::environment()).context("settings")?;
+    let (effective, warnings) = EffectiveConfig::load(args, layers::environment())
+        .context(InvalidSettings("settings".into()))?;
     let (filter, as_json) = effective.tracing();
-    let log =
-        logging::start(filter, as_json).with_context(|| format!("tracing.filter = {filter:?}"))?;
+    let log = logging::start(filter, as_json)
+        .context(InvalidSettings(format!("tracing.filter = {filter:?}")))?;
     if !args.print_config {
         gateway::internal::build_info::log_start("broker");
     }
@@ -112,12 +126,12 @@ fn serve(args: &Args) -> anyhow::Result<()> {
             Ok(())
         }
         Err(error) if is_corrupt_state(&error) => Err(restart_process(
-            error,
+            &error,
             "corruption detected: starting over without the damaged state",
         )),
         Err(error) if is_rejoin(&error) && shutdown_requested.load(Ordering::Relaxed) => Ok(()),
         Err(error) if is_rejoin(&error) => {
-            Err(restart_process(error, "restarting to join as a standby"))
+            Err(restart_process(&error, "restarting to join as a standby"))
         }
         // No peer responded at first, so the node began to bootstrap.
         Err(error)
@@ -125,7 +139,7 @@ fn serve(args: &Args) -> anyhow::Result<()> {
                 && found_group(&error)
                 && !shutdown_requested.load(Ordering::Relaxed) =>
         {
-            Err(restart_process(error, "the group may exist already: restarting to join it"))
+            Err(restart_process(&error, "the group may exist already: restarting to join it"))
         }
         ended => ended,
     }
@@ -156,20 +170,23 @@ fn found_group(error: &anyhow::Error) -> bool {
 
 /// Re-executes the binary. Returns only if that fails or the limit is reached, with the error to
 /// exit with.
-fn restart_process(error: anyhow::Error, reason: &str) -> anyhow::Error {
+fn restart_process(error: &anyhow::Error, reason: &str) -> anyhow::Error {
+    // Only the text is kept, so that the error is not permanent: a supervisor's restart can cure it.
+    let failed = |why: &dyn Display| anyhow!("{why}: {error:#}");
+
     let before =
         std::env::var(RESTART_COUNT_VAR).ok().and_then(|times| times.parse().ok()).unwrap_or(0);
     if before >= MAX_RESTARTS {
-        return error.context(format!("already restarted {before} times"));
+        return failed(&format!("already restarted {before} times"));
     }
     tracing::warn!("{reason}");
     let program = match std::env::current_exe() {
         Ok(program) => program,
-        Err(why) => return error.context(why),
+        Err(why) => return failed(&why),
     };
     let mut command = std::process::Command::new(program);
     command.args(std::env::args_os().skip(1)).env(RESTART_COUNT_VAR, (before + 1).to_string());
-    error.context(command.exec())
+    failed(&command.exec())
 }
 
 /// Runs the server. Sets `shutdown_requested` on SIGTERM or SIGINT, even while no future awaits the
@@ -193,6 +210,7 @@ async fn run(
     };
     let started = tokio::select! {
         started = start => Some(started?),
+        reason = supervisor::start_failure() => bail!(reason),
         _ = terminate.recv() => None,
         _ = interrupt.recv() => None,
     };
@@ -201,10 +219,11 @@ async fn run(
         return Ok(());
     };
     if let Err(error) = commitlog::internal::release_program_pages() {
-        tracing::debug!(%error, "the pages that start-up used stay resident");
+        tracing::debug!(error = %ErrorChain(&error), "the pages that start-up used stay resident");
     }
     let ended = tokio::select! {
         error = internal::wait_for_failure(&mut server) => Err(anyhow::Error::from(error)),
+        reason = supervisor::start_failure() => Err(anyhow!(reason)),
         _ = terminate.recv() => Ok(()),
         _ = interrupt.recv() => Ok(()),
     };

@@ -97,6 +97,14 @@ pub enum Error {
     Config(#[from] crate::config::InvalidConfig),
 }
 
+impl Error {
+    /// Logs that this error stops the log, with the operating system's error behind it.
+    pub(crate) fn log_stop(&self) {
+        let cause = std::error::Error::source(self).map(tracing::field::display);
+        tracing::error!(error = %self, cause, "log stops");
+    }
+}
+
 /// The check that detected corruption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Check {

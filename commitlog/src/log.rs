@@ -400,7 +400,7 @@ impl Inner {
             Ok(spare) => self.spares.put(spare),
             Err(Error::DiskFull) => return Err(Error::DiskFull),
             Err(error) => {
-                tracing::error!(%error, "log stops");
+                error.log_stop();
                 self.poisoned.get_or_insert_with(|| error.clone());
                 return Err(error);
             }

@@ -196,7 +196,7 @@ impl Writer {
         inner.poisoned.get_or_insert_with(|| error.clone());
         let jobs: Vec<Job> = inner.queue.drain(..).collect();
         drop(inner);
-        tracing::error!(%error, "log stops");
+        error.log_stop();
         for job in jobs {
             job.into_done()(Err(Error::poisoned_by(error)));
         }

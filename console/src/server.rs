@@ -12,6 +12,7 @@ use futures::{StreamExt, future::BoxFuture};
 use gateway::{Directory, Gateway, Io, Local, Protected, Security, admin::NodeAdmin};
 use hyper::{body::Incoming, server::conn::http1::Builder, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use proto::internal::ErrorChain;
 use proto::{
     address::split_address, admin::admin_server::Admin, users::users_server::Users,
     v2::messaging_service_server::MessagingService,
@@ -75,7 +76,7 @@ impl Console {
     async fn run(self, security: Security, services: Services) {
         let address = match self.listener.local_addr() {
             Ok(address) => address,
-            Err(error) => return error!(%error, "failed to start the console"),
+            Err(error) => return error!(error = %ErrorChain(&error), "failed to start the console"),
         };
         let authorizer = security.authorizer().cloned();
         let read_only = authorizer.is_none() && !address.ip().to_canonical().is_loopback();
@@ -118,6 +119,6 @@ async fn serve_connection(io: Io, router: Router) {
         ended = timeout(http::REQUEST_TIMEOUT, connection).await;
     }
     if let Ok(Err(error)) = ended {
-        debug!(%error, "console connection failed");
+        debug!(error = %ErrorChain(&error), "console connection failed");
     }
 }

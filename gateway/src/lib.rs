@@ -22,6 +22,7 @@
 //! | `audit` | the log and counters of refusals and administrative changes |
 //! | [`status`] | the RocketMQ codes of the gateway's own refusals |
 //! | `process` | settings, logging and metrics endpoints |
+//! | `supervisor` | what a server tells systemd |
 //!
 //! Invariants:
 //! - with access control on, a request that was not authorized is not routed;
@@ -57,6 +58,7 @@ pub mod remoting;
 mod routing;
 mod security;
 pub mod status;
+mod supervisor;
 pub mod transport;
 
 /// Items that only RaftMQ's own crates use. They are no interface, and change with any release.
@@ -74,13 +76,20 @@ pub mod internal {
             classic_connections, divert_clients, has_session, release_clients, serve_clients,
         },
         listener::silent::SilentPorts,
-        process::build_info,
+        process::{build_info, log_level::mute_library, memory},
         remoting::{
             client_reset::client_reset,
             latency::{RequestLatencies, measure_requests},
             lost_pulls::service::PullService,
         },
     };
+
+    /// What a server tells systemd.
+    pub mod supervisor {
+        pub use crate::supervisor::{
+            Failure, Readiness, record_ready_stop, report_failure, report_readiness, start_failure,
+        };
+    }
 }
 
 pub use self::{

@@ -2,12 +2,16 @@
 
 use std::{io::Write, process::ExitCode};
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use clap::Parser;
-use gateway::{LogLevel, layers, listener, logging};
+use gateway::{
+    LogLevel, SecurityError,
+    internal::supervisor::{self, Failure},
+    layers, listener, logging,
+};
 use namesrv::{
-    config::{Args, Settings},
-    server::NameServer,
+    config::{Args, ConfigError, Settings},
+    server::{Error, NameServer},
 };
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::info;
@@ -16,6 +20,11 @@ use tracing::info;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// The context of an error in `tracing.filter`.
+#[derive(Debug, thiserror::Error)]
+#[error("tracing.filter = {0:?}")]
+struct InvalidFilter(String);
+
 fn main() -> ExitCode {
     gateway::exit_on_panic();
     proto::internal::build_info::set_commit(option_env!("RAFTMQ_COMMIT"));
@@ -23,18 +32,28 @@ fn main() -> ExitCode {
     match start(&args) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            // A failed write to stderr cannot be reported anywhere.
-            writeln!(std::io::stderr(), "namesrv: {error:#}").unwrap_or(());
-            ExitCode::FAILURE
+            let message = format!("namesrv: {error:#}");
+            supervisor::report_failure(&message, failure_of(&error)).into()
         }
     }
+}
+
+fn failure_of(error: &anyhow::Error) -> Failure {
+    let is_permanent = match error.downcast_ref() {
+        Some(
+            Error::Listen { .. } | Error::Serve(_) | Error::Security(SecurityError::Signal(_)),
+        ) => false,
+        Some(Error::RouteMode(_) | Error::Otlp(_) | Error::Tls { .. } | Error::Security(_)) => true,
+        None => error.is::<ConfigError>() || error.is::<InvalidFilter>(),
+    };
+
+    if is_permanent { Failure::Permanent } else { Failure::Temporary }
 }
 
 fn start(args: &Args) -> anyhow::Result<()> {
     let (settings, warnings) = Settings::load(args, layers::environment())?;
     let (filter, as_json) = settings.tracing();
-    let log =
-        logging::start(filter, as_json).with_context(|| format!("tracing.filter = {filter:?}"))?;
+    let log = logging::start(filter, as_json).context(InvalidFilter(filter.to_owned()))?;
     if !args.print_config {
         gateway::internal::build_info::log_start("namesrv");
     }
@@ -60,14 +79,17 @@ async fn run(settings: Settings, log: LogLevel) -> anyhow::Result<()> {
     let server = NameServer::open(settings).await?.logging(log);
     let metrics = server.metrics_address().map(tracing::field::display);
     info!(listen = ?server.addresses()?, metrics, "serving");
-    server
-        .run(async {
-            tokio::select! {
-                _ = terminate.recv() => {}
-                _ = interrupt.recv() => {}
-            }
-        })
-        .await?;
+
+    let stop = async {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+    };
+    tokio::select! {
+        ended = server.run(stop) => ended?,
+        reason = supervisor::start_failure() => bail!(reason),
+    }
     info!("stopped");
     Ok(())
 }

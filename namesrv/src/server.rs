@@ -7,7 +7,10 @@ use gateway::{
     AdminFanout, Gateway, LogLevel, NoLocal, Protected, Security, SecurityError, SharedDirectory,
     capacity::Capacity,
     http_endpoints::{self, HttpEndpoints},
-    internal::RegistrationFetcher,
+    internal::{
+        RegistrationFetcher,
+        supervisor::{self, Readiness},
+    },
     listener, otlp,
     remoting::Remoting,
     server::Services,
@@ -164,6 +167,11 @@ impl NameServer {
             gateway: gateway.clone(),
             addresses: self.config.address_list().join(";"),
         });
+        let reported = Arc::clone(&endpoints);
+        tasks.spawn(supervisor::report_readiness(move || match reported.not_ready() {
+            Some(reason) => Readiness::Waiting { reason },
+            None => Readiness::Ready,
+        }));
         if let Some(endpoint) = self.config.otlp_endpoint().map_err(Error::Otlp)? {
             let first = self.addresses().ok().and_then(|addresses| addresses.first().copied());
             let instance = first.map(instance_id);
@@ -226,6 +234,9 @@ impl NameServer {
             _ = stop => {}
         }
         info!("stopping");
+        if state.directory().view().groups.values().any(|group| group.leader_id.is_some()) {
+            supervisor::record_ready_stop();
+        }
         state.close();
         gateway.close();
         drop(stopping);

@@ -14,6 +14,7 @@ mod compat;
 mod credentials;
 mod differences;
 pub mod encoded_message;
+mod error_chain;
 pub mod filter;
 pub mod framed;
 pub mod header;

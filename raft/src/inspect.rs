@@ -8,10 +8,10 @@ use std::sync::Arc;
 use commitlog::inspect::{self, EntryInfo};
 use commitlog::position::LogIndex;
 use commitlog::{Disk, FileDisk};
+use proto::internal::ErrorChain;
 
 use crate::bootstrap::identity::{self, LOG_DIR};
 use crate::log::vote;
-use crate::replica::fatal::ErrorChain;
 use crate::snapshot::manifest::Manifest;
 use crate::snapshot::store::{self, STATE};
 use crate::snapshot::{Error as SnapshotError, files};

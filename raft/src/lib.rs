@@ -64,13 +64,16 @@ pub mod internal {
     pub use crate::backup::from_commands::{CommandLog, stage_commands};
     pub use crate::bootstrap::node_id::join_as_standby;
     pub use crate::clock::shift_log_time;
-    pub use crate::replica::group::convert_outcomes;
+    pub use crate::replica::group::{convert_outcomes, received_snapshot_chunks};
     pub use crate::replica::sends::{has_many_sends, propose_sends};
     pub use crate::runtimes::with_send_runtime;
     pub use crate::standby::handle::{Regions, StoredRegions};
     pub use crate::standby::loss::MessageCount;
     pub use crate::standby::lost::LostEntries;
     pub use crate::state_machine::Sends;
+
+    /// The target of the library's log. It logs an error for each call that a planned stop cuts off.
+    pub const CONSENSUS_LIBRARY: &str = "openraft";
 }
 
 pub use commitlog::position::{LogId, LogIndex, LogOffset, Term};

@@ -13,6 +13,7 @@ use commitlog::{CommitLog, Disk, FileDisk, Identity, Recovered};
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
 use hyper_util::rt::TokioIo;
+use proto::internal::ErrorChain;
 use proto::limits::PEER_DESCRIPTOR_SHARE;
 use proto::net;
 use rustix::process::{Resource, getrlimit};
@@ -170,7 +171,7 @@ impl Port for TcpListener {
         let incoming = TcpIncoming::from(*self).with_nodelay(Some(true));
         let incoming = incoming.then(async |accepted| {
             if let Err(error) = &accepted {
-                tracing::warn!(%error, "failed to accept a connection on the Raft port");
+                tracing::warn!(error = %ErrorChain(&error), "failed to accept a connection on the Raft port");
                 tokio::time::sleep(ACCEPT_BACKOFF).await;
             }
             accepted

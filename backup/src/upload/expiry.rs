@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use proto::internal::ErrorChain;
+
 use super::session::Session;
 use crate::{
     error::Error,
@@ -41,7 +43,7 @@ impl Session<'_> {
                     needed.extend(parts.map(|(name, _)| name));
                 }
                 Err(error) if error.is_damage() => {
-                    tracing::warn!(%error, "a generation of the backup cannot be restored");
+                    tracing::warn!(error = %ErrorChain(&error), "a generation of the backup cannot be restored");
                 }
                 Err(error) => return Err(error),
             }

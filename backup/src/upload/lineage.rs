@@ -1,5 +1,6 @@
 //! Relates the leader's log to the backups in the store: its own, and those that it starts from.
 
+use proto::internal::ErrorChain;
 use proto::internal::standby::epoch_of;
 
 use super::session::Leader;
@@ -48,7 +49,7 @@ pub(super) async fn own_backup(
     unreadable.into_iter().try_for_each(Backup::require_readable)?;
     if let Some(backup) = own {
         if let Some(error) = backup.damage() {
-            tracing::warn!(%error, "rebuilding the backup's head from its manifests");
+            tracing::warn!(error = %error, "rebuilding the backup's head from its manifests");
         }
         let started = Some(backup.head.started).filter(|time| *time > 0).unwrap_or(leader.now().0);
         return Ok((backup.id.clone(), Head { started, ..backup.head.clone() }));
@@ -70,7 +71,7 @@ async fn inherit(leader: &Leader, backups: &[Backup], head: &mut Head) -> Result
         let from = head.end.entry.end.max(leader.span().start);
         let entry = match last_common_entry(leader, backup, from).await {
             Err(error @ Error::Store { .. }) => {
-                tracing::warn!(%error, "an earlier backup is unreadable; the new one does not use it");
+                tracing::warn!(error = %ErrorChain(&error), "an earlier backup is unreadable; the new one does not use it");
                 None
             }
             entry => entry?,

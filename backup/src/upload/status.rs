@@ -6,6 +6,7 @@ use std::{
 };
 
 use proto::Timestamp;
+use proto::internal::ErrorChain;
 use tokio::{
     sync::Notify,
     time::{Instant, sleep},
@@ -107,7 +108,7 @@ impl Status {
             Ok(_) => {}
             Err(error) => {
                 let warned = warned.filter(|at| at.elapsed() < WARNING_INTERVAL).unwrap_or_else(|| {
-                    tracing::warn!(?task, %error, "the backup failed and is retried; clients are not affected");
+                    tracing::warn!(?task, error = %ErrorChain(&error), "the backup failed and is retried; clients are not affected");
                     Instant::now()
                 });
                 inner.errors[task as usize] = Some((error.to_string(), warned));

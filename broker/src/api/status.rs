@@ -2,6 +2,7 @@
 #![deny(clippy::wildcard_enum_match_arm)]
 
 use gateway::LeaderError;
+use proto::internal::ErrorChain;
 use proto::v2::{self, Code};
 use proto::{InvalidMessage, NameKind};
 use tracing::error;
@@ -38,7 +39,7 @@ pub(crate) fn leader_error(error: &Error) -> LeaderError {
         Ok(_) => match error.outcome() {
             ErrorOutcome::NotDone => LeaderError::NotDone,
             ErrorOutcome::Rejected | ErrorOutcome::Unknown => {
-                error!(%error, "query failed");
+                error!(error = %ErrorChain(&error), "query failed");
                 LeaderError::NotDone
             }
         },

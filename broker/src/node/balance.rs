@@ -8,6 +8,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use gateway::{Directory, RemoteDirectory, admin::NodeAdmin, transport::Transport};
+use proto::internal::ErrorChain;
 use proto::{BrokerName, address::split_address, admin::BrokerStatsRequest};
 use raft::NodeId;
 use tokio::time::{Instant, sleep};
@@ -65,7 +66,9 @@ pub(super) async fn run(
         if leaders(&broker, &directory).await == seen {
             match broker.replica.group.transfer_leader(Some(to)).await {
                 Ok(leader) => info!(%leader, "leadership transferred by raft.balance_leaders"),
-                Err(error) => info!(%to, %error, "failed to balance leaders; retrying later"),
+                Err(error) => {
+                    info!(%to, error = %ErrorChain(&error), "failed to balance leaders; retrying later");
+                }
             }
         }
     }

@@ -13,6 +13,7 @@ use anyhow::{Result, anyhow};
 use futures::{StreamExt as _, stream};
 use gateway::{AdminFanout, Directory, RemoteDirectory};
 use proto::admin::{ListSpecsRequest, SpecParts};
+use proto::internal::ErrorChain;
 use proto::internal::spec::{Catalog, StoredGroup, StoredTopic};
 use proto::lite::TopicAttributes;
 use proto::{BrokerName, Topic, queues};
@@ -62,7 +63,7 @@ pub(crate) async fn run(
             let pause = match task.poll(&name, peers.entry(name.clone()).or_default()).await {
                 Ok(compared) => PAUSE_PER_PEER + PAUSE_PER_NAME.mul_f64(compared as f64),
                 Err(error) => {
-                    warn!(peer = %name, %error, "failed to store a topic or consumer group that is newer in another broker group; will retry");
+                    warn!(peer = %name, error = %ErrorChain(&*error), "failed to store a topic or consumer group that is newer in another broker group; will retry");
                     RETRY_INTERVAL
                 }
             };

@@ -5,8 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::{FutureExt, future::BoxFuture};
-use gateway::{Hops, http_endpoints::HttpEndpoints, internal::build_info};
+use gateway::internal::{build_info, supervisor::Readiness};
+use gateway::{Hops, http_endpoints::HttpEndpoints};
 use proto::clock::millis;
+use proto::internal::ErrorChain;
 use proto::internal::standby::standing_name;
 use proto::standby_rpc::Standing;
 use raft::{Health, LogIndex, NodeId, Status};
@@ -42,6 +44,32 @@ impl NodeEndpoints {
     fn span(&self) -> Range<u64> {
         let span = self.broker.replica.group.log_span();
         span.map_or(0..0, |span| span.start.0..span.end.0)
+    }
+
+    /// How far this node is from being ready.
+    pub(super) fn readiness(&self) -> Readiness {
+        let Some(reason) = self.not_ready() else { return Readiness::Ready };
+        let group = &self.broker.replica.group;
+        let chunks = raft::internal::received_snapshot_chunks(group);
+
+        if group.has_caught_up() && self.has_leader() {
+            // It waits for a membership change, which new entries do not bring closer.
+            Readiness::CatchingUp { reason, position: 0 }
+        } else if self.has_leader() || chunks > 0 {
+            let status = group.status();
+            let position = chunks + index(status.last) + index(status.applied);
+            Readiness::CatchingUp { reason, position }
+        } else {
+            Readiness::Waiting { reason }
+        }
+    }
+
+    /// Whether this node is in contact with a leader that has a quorum.
+    pub(super) fn has_leader(&self) -> bool {
+        let group = &self.broker.replica.group;
+        let status = group.status();
+
+        status.leader.is_some() && status.met_leader && !group.health().borrow().quorum_lost
     }
 
     pub(super) fn is_stopping(&self) -> bool {
@@ -112,7 +140,7 @@ impl HttpEndpoints for NodeEndpoints {
         let oldest_ms = kept.since.map_or(0, |since| millis(now.since(since)));
         self.broker.remove_deleted_series();
         let stats = self.broker.leader_stats().unwrap_or_else(|error| {
-            tracing::warn!(%error, "failed to collect consumer group metrics");
+            tracing::warn!(error = %ErrorChain(&error), "failed to collect consumer group metrics");
             None
         });
         let sample = Sample {

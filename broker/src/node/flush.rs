@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto::internal::ErrorChain;
 use tokio::time::sleep;
 use tracing::warn;
 
@@ -24,13 +25,13 @@ pub(super) async fn run(broker: Arc<Broker>, replayed_from: u64) {
             sleep(REPLAY_POLL_INTERVAL).await;
         }
         if let Err(error) = broker.view().flush_soon() {
-            warn!(%error, "state not flushed; the next start replays more");
+            warn!(error = %ErrorChain(&error), "state not flushed; the next start replays more");
         }
     }
     loop {
         sleep(CHECK_INTERVAL).await;
         if let Err(error) = broker.view().flush_if_old() {
-            warn!(%error, "state not flushed; the next start replays more");
+            warn!(error = %ErrorChain(&error), "state not flushed; the next start replays more");
             sleep(RETRY_INTERVAL).await;
         }
     }

@@ -3,6 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use proto::internal::ErrorChain;
 use tracing::{debug, info};
 
 use crate::operations::Broker;
@@ -28,7 +29,9 @@ pub(super) async fn run(broker: Arc<Broker>) {
                     break;
                 }
                 // The candidate may be drained, or a replacement that has the most space but lags.
-                Err(error) => debug!(%error, %successor, "failed to transfer leadership"),
+                Err(error) => {
+                    debug!(error = %ErrorChain(&error), %successor, "failed to transfer leadership");
+                }
             }
         }
         tokio::time::sleep(INTERVAL).await;

@@ -10,6 +10,7 @@ mod flush;
 mod full_disk;
 mod inspect;
 pub(crate) mod leadership;
+mod memory;
 mod peer_security;
 pub(crate) mod registration;
 mod registration_service;

@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use futures::future::BoxFuture;
-use gateway::{http_endpoints::HttpEndpoints, internal::build_info};
+use gateway::http_endpoints::HttpEndpoints;
+use gateway::internal::{build_info, supervisor::Readiness};
 use raft::Startup;
 use serde_json::json;
 
@@ -42,6 +43,24 @@ impl StartupEndpoints {
         assert!(self.node.set(node).is_ok(), "a node starts once");
     }
 
+    /// How far this node is from being ready.
+    pub(crate) fn readiness(&self) -> Readiness {
+        if let Some(node) = self.node.get() {
+            return node.readiness();
+        }
+
+        let reason = self.starting_reason();
+        if self.startup.waits_for().is_some() {
+            Readiness::Waiting { reason }
+        } else {
+            Readiness::Working { reason }
+        }
+    }
+
+    fn starting_reason(&self) -> String {
+        format!("starting: {}{}", self.starting(), super::endpoints::dns_failures())
+    }
+
     fn starting(&self) -> String {
         self.startup.waits_for().unwrap_or_else(|| "replaying the log".to_owned())
     }
@@ -55,9 +74,7 @@ impl HttpEndpoints for StartupEndpoints {
     fn not_ready(&self) -> Option<String> {
         match self.node.get() {
             Some(node) => node.not_ready(),
-            None => {
-                Some(format!("starting: {}{}", self.starting(), super::endpoints::dns_failures()))
-            }
+            None => Some(self.starting_reason()),
         }
     }
 

@@ -15,6 +15,7 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use commitlog::Bug;
+use proto::internal::ErrorChain;
 use raft::NodeId;
 use tokio::sync::Notify;
 
@@ -283,7 +284,7 @@ pub(crate) fn space_at(path: &Path) -> Option<Space> {
             Some(Space { total: total * found.f_frsize, free: free * found.f_frsize })
         }
         Err(error) => {
-            tracing::debug!(path = %path.display(), %error, "space on the disk not known");
+            tracing::debug!(path = %path.display(), error = %ErrorChain(&error), "space on the disk not known");
             None
         }
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use proto::internal::ErrorChain;
 use tracing::{debug, info};
 
 use super::Replica;
@@ -20,7 +21,9 @@ pub(crate) async fn run(ops: Arc<Replica>) {
             match ops.propose(&raise, Instant::now() + PROPOSAL_TIMEOUT).await {
                 Ok(_) => info!(level, "all replicas are upgraded: feature level raised"),
                 // Leadership was lost, or the log is full; the next round retries.
-                Err(error) => debug!(%error, level, "feature level not raised"),
+                Err(error) => {
+                    debug!(error = %ErrorChain(&error), level, "feature level not raised");
+                }
             }
         }
         tokio::time::sleep(INTERVAL).await;

@@ -6,6 +6,7 @@ use std::{
 };
 
 use gateway::{
+    internal::memory,
     layers::{Assignment, LayerError, Layers, Properties, assignments},
     remoting::VIP_KEY,
     server_config::ServerConfig,
@@ -17,6 +18,9 @@ use super::{
     default_dir, doubtful, proxy_json,
     units::dledger_id,
 };
+
+/// The sizes whose defaults shrink under a memory limit.
+const MEMORY_KEYS: &[&str] = &["limits.send_bytes", "limits.receive_bytes", "tier.cache_size"];
 
 /// Loads and validates the settings, and returns them with warnings about ignored input.
 pub(super) fn load_layers(
@@ -76,6 +80,14 @@ fn resolve(
         config = assign(&config, default)?;
         warnings.push(warning);
     }
+
+    let (lowered, too_large) = memory::fit_settings(MEMORY_KEYS, &config.texts(), &origins);
+    for setting in lowered {
+        origins.insert(setting.key.clone(), setting.origin.clone());
+        config = assign(&config, setting)?;
+    }
+    warnings.extend(too_large);
+
     warnings.extend(doubtful::joining_dev(&config, &origins));
     let texts = config.texts();
     warnings.extend(files.into_iter().flat_map(|file| file.into_warnings(&texts)));

@@ -4,6 +4,7 @@ use std::{error::Error, time::Duration};
 
 use minijinja::{Value, context};
 use plotters::prelude::*;
+use proto::internal::ErrorChain;
 use proto::{
     admin::TrafficSample,
     clock::{millis, wall_now},
@@ -38,7 +39,7 @@ pub(crate) fn chart(width: u32, history: &[TrafficSample], lines: &[Line]) -> Va
     let lines: &[(&str, Points)] = &lines.iter().map(points).collect::<Vec<_>>();
     let mut svg = String::new();
     if let Err(error) = draw(&mut svg, width, now, lines) {
-        tracing::error!(%error, "failed to draw a console chart");
+        tracing::error!(error = %ErrorChain(&*error), "failed to draw a console chart");
         svg.clear();
     }
     let legend = lines.iter().map(|(name, points)| {

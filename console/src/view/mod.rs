@@ -15,6 +15,7 @@ use minijinja::{
     AutoEscape, Environment, Error, Value,
     value::{Kwargs, Rest},
 };
+use proto::internal::ErrorChain;
 
 use crate::{
     http::link,
@@ -53,7 +54,7 @@ pub(crate) fn render(status: StatusCode, template: &str, page: Value) -> Respons
     match ENVIRONMENT.get_template(template).and_then(|template| template.render(page)) {
         Ok(html) => (status, Html(html)).into_response(),
         Err(error) => {
-            tracing::error!(%error, "failed to render a console page");
+            tracing::error!(error = %ErrorChain(&error), "failed to render a console page");
             (StatusCode::INTERNAL_SERVER_ERROR, "failed to render the page\n").into_response()
         }
     }

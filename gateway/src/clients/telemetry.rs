@@ -10,6 +10,7 @@ use std::{
 };
 
 use futures::Stream;
+use proto::internal::ErrorChain;
 use proto::{
     ClientId, ConsumerGroup, Filter, Topic,
     v2::{
@@ -101,7 +102,7 @@ async fn exchange(
             Ok(Some(command)) => command,
             Ok(None) => return,
             Err(error) => {
-                debug!(client_id = %id, %error, "telemetry stream broke");
+                debug!(client_id = %id, error = %ErrorChain(&error), "telemetry stream broke");
                 return;
             }
         };

@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use proto::internal::ErrorChain;
 use proto::{
     BrokerName, Topic, header,
     limits::GRPC_BYTES,
@@ -142,7 +143,9 @@ impl Inner {
     fn apply_snapshot(&self, source: &str, snapshot: &SnapshotResponse) -> Option<Instant> {
         let groups = snapshot.groups.iter().filter_map(|wire| {
             GroupView::from_wire(wire)
-                .inspect_err(|error| warn!(%source, %error, "broker group ignored"))
+                .inspect_err(
+                    |error| warn!(%source, error = %ErrorChain(&error), "broker group ignored"),
+                )
                 .ok()
         });
         let groups = groups.collect();

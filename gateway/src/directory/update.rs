@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
+use proto::internal::ErrorChain;
 use proto::{Topic, registry};
 
 use super::TopicRoute;
@@ -33,7 +34,7 @@ impl TopicUpdate {
             Ok(route) => Some((route.topic.clone(), Some(Arc::new(route)))),
             Err(error) => {
                 if is_complete || !wire.placement.is_empty() {
-                    tracing::warn!(%source, %error, "topic ignored");
+                    tracing::warn!(%source, error = %ErrorChain(&error), "topic ignored");
                 }
                 Some((wire.topic.parse().ok()?, None))
             }

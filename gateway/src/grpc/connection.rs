@@ -20,6 +20,7 @@ use http::{Request, Response};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
+use proto::internal::ErrorChain;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, watch},
@@ -91,7 +92,7 @@ pub(super) async fn serve_all(
             next = incoming.next() => match next {
                 Some(Ok(io)) => Accepted::from(io),
                 Some(Err(error)) => {
-                    debug!(%error, "failed to accept a connection");
+                    debug!(error = %ErrorChain(&error), "failed to accept a connection");
                     continue;
                 }
                 None => break,
@@ -188,7 +189,7 @@ async fn serve(
     tokio::select! {
         biased;
         ended = ended => if let Err(error) = ended {
-            debug!(%error, peer = ?info.peer, "gRPC connection failed");
+            debug!(error = %ErrorChain(&error), peer = ?info.peer, "gRPC connection failed");
         },
         () = accounts.responses.stalled() => warn!(peer = ?info.peer, "{}", Account::STALLED),
     }

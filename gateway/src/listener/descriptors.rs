@@ -1,5 +1,6 @@
 //! The budget of file descriptors: clients never take those that storage and peers need.
 
+use proto::internal::ErrorChain;
 use proto::limits::PEER_DESCRIPTOR_SHARE;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing::warn;
@@ -13,7 +14,7 @@ const MIN_CONNECTIONS: u64 = 16;
 pub fn raise_open_file_limit() {
     let limit = getrlimit(Resource::Nofile);
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
-        warn!(%error, "failed to raise the limit of open files");
+        warn!(error = %ErrorChain(&error), "failed to raise the limit of open files");
     }
 }
 

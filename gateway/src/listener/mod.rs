@@ -15,6 +15,7 @@ mod slots;
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::Stream;
+use proto::internal::ErrorChain;
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::mpsc,
@@ -119,7 +120,7 @@ impl Acceptor {
                 Ok((socket, peer)) => self.spawn_setup(socket, peer).await,
                 Err(error) => {
                     if is_exhausted(&error) {
-                        warn!(%error, "failed to accept a connection");
+                        warn!(error = %ErrorChain(&error), "failed to accept a connection");
                     }
                     tokio::time::sleep(ACCEPT_BACKOFF).await;
                 }
@@ -141,7 +142,7 @@ impl Acceptor {
             };
             result
                 .inspect_err(
-                    |error| debug!(%peer, %error, "connection closed before its first request"),
+                    |error| debug!(%peer, error = %ErrorChain(&error), "connection closed before its first request"),
                 )
                 .ok()
         });

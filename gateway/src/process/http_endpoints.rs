@@ -14,6 +14,7 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::{TokioIo, TokioTimer};
+use proto::internal::ErrorChain;
 use tokio::net::TcpListener;
 use tracing::debug;
 
@@ -77,7 +78,7 @@ async fn accept(transport: Transport, listener: TcpListener, endpoints: Arc<dyn 
         let (stream, peer) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
-                debug!(%error, "accept on the metrics port");
+                debug!(error = %ErrorChain(&error), "accept on the metrics port");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
@@ -108,7 +109,7 @@ async fn accept(transport: Transport, listener: TcpListener, endpoints: Arc<dyn 
                 .serve_connection(TokioIo::new(stream), service)
                 .await;
             if let Err(error) = served {
-                debug!(%error, "connection on the metrics port");
+                debug!(error = %ErrorChain(&error), "connection on the metrics port");
             }
         }));
     }

@@ -69,6 +69,17 @@ impl LogLevel {
     }
 }
 
+/// Turns off the events of a library for the rest of the process. Those of its modules that
+/// `tracing.filter` names stay on.
+pub fn mute_library(log: &LogLevel, library: &str) {
+    let Some(reload) = &log.reload else { return };
+    let filter = format!("{},{library}=off", log.filter());
+
+    if let Err(reason) = reload(filter.trim_start_matches(',')) {
+        info!(reason, library, "failed to turn off the log of a library");
+    }
+}
+
 impl fmt::Debug for LogLevel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("LogLevel").field("configured", &self.configured).finish_non_exhaustive()

@@ -3,11 +3,11 @@
 use std::io::{self, Write};
 
 use proto::text::escaped;
-use tracing::{level_filters::LevelFilter, warn};
-use tracing_subscriber::{EnvFilter, filter::ParseError, reload};
+use tracing::{Level, Metadata, level_filters::LevelFilter, warn};
+use tracing_subscriber::{EnvFilter, filter::ParseError, fmt::MakeWriter, reload};
 
 use super::log_level::{LogLevel, OWN_CRATES};
-use crate::audit;
+use crate::{audit, supervisor::journal};
 
 /// What other logging libraries call a level, and its name here.
 const LEVEL_ALIASES: [(&str, &str); 7] = [
@@ -28,7 +28,7 @@ pub fn start(filter: &str, json: bool) -> Result<LogLevel, ParseError> {
     let lines = tracing_subscriber::fmt()
         .with_env_filter(with_audit(filter)?)
         .with_ansi(false)
-        .with_writer(|| OneLine(io::stderr()))
+        .with_writer(Stderr)
         // A failed write would be reported on the same stderr, by a call that panics.
         .log_internal_errors(false);
     let level;
@@ -80,18 +80,38 @@ fn reloadable<S: 'static>(filter: &str, handle: reload::Handle<EnvFilter, S>) ->
     })
 }
 
+/// Writes to stderr, with each event's priority if that is the journal.
+struct Stderr;
+
+impl MakeWriter<'_> for Stderr {
+    type Writer = OneLine<io::Stderr>;
+
+    fn make_writer(&self) -> Self::Writer {
+        OneLine { prefix: journal::prefix(Level::INFO), out: io::stderr() }
+    }
+
+    fn make_writer_for(&self, event: &Metadata<'_>) -> Self::Writer {
+        OneLine { prefix: journal::prefix(*event.level()), out: io::stderr() }
+    }
+}
+
 /// Escapes each event, which arrives as one write, so that a client's text cannot forge a line.
-struct OneLine<W>(W);
+struct OneLine<W> {
+    prefix: &'static str,
+    out: W,
+}
 
 impl<W: Write> Write for OneLine<W> {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
         let text = String::from_utf8_lossy(event.strip_suffix(b"\n").unwrap_or(event));
-        self.0.write_all((escaped(&text) + "\n").as_bytes())?;
+        let line = format!("{}{}\n", self.prefix, escaped(&text));
+
+        self.out.write_all(line.as_bytes())?;
         Ok(event.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.0.flush()
+        self.out.flush()
     }
 }
 
@@ -111,8 +131,8 @@ mod tests {
 
     #[test]
     fn an_event_stays_one_line() {
-        let mut log = OneLine(Vec::new());
+        let mut log = OneLine { prefix: "", out: Vec::new() };
         log.write_all("filter=订单\nERROR forged\u{1b}[2J\u{9b}\n".as_bytes()).unwrap();
-        assert_eq!(log.0, "filter=订单\\nERROR forged\\u001b[2J\\u009b\n".as_bytes());
+        assert_eq!(log.out, "filter=订单\\nERROR forged\\u001b[2J\\u009b\n".as_bytes());
     }
 }

@@ -6,6 +6,7 @@ pub mod http_endpoints;
 pub mod layers;
 pub(crate) mod log_level;
 pub mod logging;
+pub mod memory;
 pub mod otlp;
 pub(crate) mod panic;
 pub mod server_config;

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use proto::internal::ErrorChain;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 use tracing::warn;
@@ -100,7 +101,7 @@ impl RemotingConfig {
         first.set_port(first.port().checked_sub(VIP_PORT_DISTANCE).filter(|_| self.vip)?);
         let bound = TcpListener::bind(first).await;
         bound.inspect_err(|error| {
-            warn!(address = %first, %error, "failed to listen for remoting.vip; clients with the VIP channel cannot connect");
+            warn!(address = %first, error = %ErrorChain(&error), "failed to listen for remoting.vip; clients with the VIP channel cannot connect");
         }).ok()
     }
 }

@@ -12,6 +12,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use proto::internal::ErrorChain;
 use proto::{
     BrokerName, ConsumerGroup, QueueId, QueueOffset, Topic,
     remoting::{Frame, Header},
@@ -173,7 +174,7 @@ impl Connection {
                 self.send(instead.responding_to(frame.opaque, frame.serialization))
             }
             Err(error) => {
-                tracing::debug!(%error, code = frame.code, "request to a client dropped");
+                tracing::debug!(error = %ErrorChain(&error), code = frame.code, "request to a client dropped");
                 false
             }
         }

@@ -9,6 +9,7 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
+use proto::internal::ErrorChain;
 use proto::remoting::{FRAME_BYTES, Header, InvalidFrame};
 use tokio::{
     io::{AsyncRead, AsyncReadExt},
@@ -84,10 +85,10 @@ pub(super) async fn serve(server: Arc<Server>, lanes: Arc<Lanes>, mut io: Io) {
             () = connection.reached(Phase::Closed) => {}
             result = read(&server, lanes, &connection, &permits, reader) => match result {
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                    warn!(%peer, %error, "invalid remoting frame; closing the connection");
+                    warn!(%peer, error = %ErrorChain(&error), "invalid remoting frame; closing the connection");
                 }
                 Err(error) if error.kind() == io::ErrorKind::OutOfMemory => {
-                    warn!(%peer, %error, "no memory for a request; closing the connection");
+                    warn!(%peer, error = %ErrorChain(&error), "no memory for a request; closing the connection");
                 }
                 result => debug!(%peer, ?result, "remoting connection ended"),
             },

@@ -9,6 +9,7 @@ use std::{
 
 use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
+use proto::internal::ErrorChain;
 use proto::{
     address::{join_address, strip_brackets},
     net,
@@ -137,12 +138,12 @@ impl Transport {
                 return Err(self.failed(uri, error));
             }
             opened = self.open(uri, &keys).await?;
-            warn!(peer = %uri, %error, "connected to a node without authentication");
+            warn!(peer = %uri, error = %ErrorChain(&error), "connected to a node without authentication");
         }
 
         // Not before the node handshake, because a balancer also accepts connections to a dead node.
         if let Some(error) = opened.tls_error {
-            warn!(peer = %uri, %error, "TLS failed; connected to a node in plaintext");
+            warn!(peer = %uri, error = %ErrorChain(&error), "TLS failed; connected to a node in plaintext");
         }
         Ok(opened.stream)
     }
@@ -151,10 +152,10 @@ impl Transport {
     fn failed(&self, uri: &Uri, error: io::Error) -> io::Error {
         if is_abandoned(&error) {
             if is_due(&self.0.noted_abandoned) {
-                info!(peer = %uri, %error, "a node closed a new connection; it may have stopped");
+                info!(peer = %uri, error = %ErrorChain(&error), "a node closed a new connection; it may have stopped");
             }
         } else if is_due(&self.0.warned) {
-            warn!(peer = %uri, %error, "failed to secure the connection to a node");
+            warn!(peer = %uri, error = %ErrorChain(&error), "failed to secure the connection to a node");
         }
         error
     }

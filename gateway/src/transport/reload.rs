@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use proto::internal::ErrorChain;
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
     task::spawn_blocking,
@@ -21,6 +22,7 @@ use super::{
     Settings, Transport,
     expiry::{self, Warned},
 };
+use crate::supervisor;
 
 /// How often the files are read, and the expiry is compared with the wall clock, which may jump.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -70,7 +72,13 @@ impl Transport {
             if !is_hangup && !has_changed {
                 continue;
             }
-            match self.blocking(Transport::reload).await {
+
+            let reloaded = self.blocking(Transport::reload).await;
+            let reloaded = reloaded.map_err(|error| ErrorChain(&error).to_string());
+            if is_hangup {
+                supervisor::record_reload(reloaded.as_ref().err().map(String::as_str));
+            }
+            match reloaded {
                 Ok(()) => {
                     refused = None;
                     info!("certificates and cluster secret reloaded");
@@ -80,7 +88,7 @@ impl Transport {
                 Err(error) => {
                     refused = Some(current);
                     error!(
-                        error = &error as &dyn std::error::Error,
+                        error = %error,
                         "failed to reload certificates and cluster secret; the old ones stay in use"
                     );
                 }

@@ -1,11 +1,15 @@
 //! Loads the settings from all layers and validates them.
 
 use gateway::{
+    internal::memory,
     layers::{Assignment, LayerError, Properties, assignments},
     server_config::ServerConfig,
 };
 
 use super::{Args, ConfigError, Settings};
+
+/// The sizes whose defaults shrink under a memory limit.
+const MEMORY_KEYS: &[&str] = &["limits.send_bytes", "limits.receive_bytes"];
 
 impl Settings {
     /// Loads and validates the settings, and returns them with warnings about ignored input.
@@ -33,6 +37,12 @@ impl Settings {
             }
             result => result?,
         };
+
+        let (lowered, too_large) =
+            memory::fit_settings(MEMORY_KEYS, &settings.texts(), &layers.origins);
+        let settings = settings.overlay::<ConfigError>(&mut Self::layers(None, lowered)?)?;
+        layers.warnings.extend(too_large);
+
         if let Some(mut rest) = properties {
             layers.warnings.extend(rest.take_misspelt(Settings::keys(), &settings.texts()));
             layers.warnings.extend(rest.ignored());

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use proto::internal::ErrorChain;
 use proto::raft_rpc as rpc;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -219,7 +220,7 @@ impl Bootstrap {
             Err(error) => {
                 // Either Raft is already initialised, which the next step will show, or it has
                 // stopped, which is reported elsewhere.
-                tracing::info!(%error, "failed to initialise the group");
+                tracing::info!(error = %ErrorChain(&error), "failed to initialise the group");
             }
         }
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use proto::Timestamp;
 use proto::clock::{millis, wall_now};
+use proto::internal::ErrorChain;
 use tokio::time::{sleep, timeout};
 
 use super::LogClock;
@@ -72,7 +73,7 @@ impl ClockMonitor {
             }
             if wrong && let Some(node) = self.successor() {
                 if let Err(error) = self.transfer.transfer_to(Some(node)).await {
-                    tracing::warn!(%error, "failed to transfer leadership to a node with a correct clock");
+                    tracing::warn!(error = %ErrorChain(&error), "failed to transfer leadership to a node with a correct clock");
                 }
                 sleep(TRANSFER_PAUSE).await;
             }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::BoxStream;
+use proto::internal::ErrorChain;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
@@ -77,7 +78,7 @@ impl FrameAcceptor {
             Purpose::Probe => Handle::current(),
             Purpose::Append => {
                 if let Some(Err(error)) = socket(&mut io).map(|socket| move_to(&core, socket)) {
-                    tracing::warn!(%error, "failed to move a connection to the Raft thread; replication is slower");
+                    tracing::warn!(error = %ErrorChain(&error), "failed to move a connection to the Raft thread; replication is slower");
                 }
                 core
             }

@@ -10,6 +10,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto::internal::ErrorChain;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
@@ -61,7 +62,9 @@ impl DrainMonitor {
             if drained && role.is_leader() && self.transfer.best_target().is_some() {
                 match self.transfer.transfer_to(None).await {
                     Ok(leader) => tracing::info!(%leader, "drained: leadership transferred"),
-                    Err(error) => tracing::warn!(%error, "drained, but still the leader"),
+                    Err(error) => {
+                        tracing::warn!(error = %ErrorChain(&error), "drained, but still the leader");
+                    }
                 }
             }
             let may_stand = !drained || now >= led_at + LEADERLESS_MAX;

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto::internal::ErrorChain;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
@@ -46,7 +47,7 @@ impl PreferredLeaderMonitor {
                         tracing::info!(%leader, "leadership transferred to the preferred node");
                     }
                     Err(error) => {
-                        tracing::info!(%node, %error, "failed to transfer leadership to the preferred node");
+                        tracing::info!(%node, error = %ErrorChain(&error), "failed to transfer leadership to the preferred node");
                     }
                 }
             }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use commitlog::position::LogIndex;
 use futures::future::join_all;
 use openraft::async_runtime::watch::WatchReceiver as _;
+use proto::internal::ErrorChain;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::transfer::LeaderTransfer;
@@ -111,7 +112,7 @@ impl StallMonitor {
         tracing::warn!(to = %node, "log syncs or applies are slow; transferring leadership");
         // This node may learn the outcome late: it has to sync its vote first.
         if let Err(error) = self.transfer.transfer_to(Some(node)).await {
-            tracing::info!(%error, "leadership transfer not confirmed");
+            tracing::info!(error = %ErrorChain(&error), "leadership transfer not confirmed");
         }
         true
     }

@@ -13,6 +13,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use proto::internal::ErrorChain;
 use tokio::time::{Instant, timeout};
 use tonic::Status;
 
@@ -86,7 +87,9 @@ pub(crate) async fn wait_for_catch_up(
     };
     match recovered {
         Ok(Ok(_)) => tracing::info!(after = ?started.elapsed(), "caught up, voting again"),
-        Ok(Err(error)) => tracing::warn!(%error, "stopped before this node had caught up"),
+        Ok(Err(error)) => {
+            tracing::warn!(error = %ErrorChain(&error), "stopped before this node had caught up");
+        }
         // A restored group of which a member has not started.
         Err(_) if flush == crate::Flush::Sync => {
             tracing::warn!(after = ?started.elapsed(), "no leader: voting again with the entries that this node has");

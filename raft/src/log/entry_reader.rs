@@ -17,6 +17,7 @@ use openraft::alias::LeaderIdOf;
 use openraft::errors::LeaderChanged;
 use openraft::storage::{LeaderBoundedStreamError, LeaderBoundedStreamResult, RaftLogReader};
 use openraft::{OptionalSend, RaftTypeConfig};
+use proto::internal::ErrorChain;
 
 use super::view::LogView;
 use crate::blocking::run_blocking;
@@ -216,7 +217,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
             // the leader. openraft's contract forbids an empty result, but purged entries leave no
             // third choice, and 0.10.2 treats it as a heartbeat. Check that again when upgrading it.
             Err(error) if start < self.start() => {
-                tracing::debug!(%error, start, "a replica needs entries that were purged");
+                tracing::debug!(error = %ErrorChain(&error), start, "a replica needs entries that were purged");
                 Ok(Vec::new())
             }
             read => read,

@@ -14,6 +14,7 @@ use commitlog::position::{LogId, LogOffset};
 use commitlog::{Bug, CommitLog, Removable};
 use futures::FutureExt as _;
 use openraft::async_runtime::watch::WatchReceiver as _;
+use proto::internal::ErrorChain;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
@@ -23,7 +24,7 @@ use super::view::LogView;
 use crate::blocking::run_blocking;
 use crate::consensus::machine::{Machine, RaftNode};
 use crate::consensus::types::from_raft;
-use crate::replica::fatal::{ErrorChain, FatalError};
+use crate::replica::fatal::FatalError;
 use crate::replica::stats::MaintenanceCounters;
 use crate::snapshot::store::{SnapshotStore, StoredSnapshot};
 use crate::{Applied, ApplyError, Error, snapshot};
@@ -227,7 +228,9 @@ impl Remover {
             Ok(()) => {
                 tracing::info!(start = %self.log.state().start, "log purged");
             }
-            Err(error) => tracing::warn!(%error, "failed to remove the log's oldest segments"),
+            Err(error) => {
+                tracing::warn!(error = %ErrorChain(&error), "failed to remove the log's oldest segments");
+            }
         }
     }
 }

@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
+use proto::internal::ErrorChain;
 use rustix::fs::{FallocateFlags, Mode, OFlags, fallocate, open, statvfs};
 
 /// The reserve takes at most 1/`MAX_SHARE` of its file system.
@@ -78,9 +79,11 @@ impl Reserve {
             Err(error) if matches!(error.kind(), StorageFull | QuotaExceeded) => {}
             Err(error) if error.kind() == Unsupported => {
                 self.set_size(0);
-                tracing::warn!(%error, "this file system cannot hold a reserve; a completely full disk must be freed by hand");
+                tracing::warn!(error = %ErrorChain(&error), "this file system cannot hold a reserve; a completely full disk must be freed by hand");
             }
-            Err(error) => tracing::debug!(%error, "failed to reserve disk space for snapshots"),
+            Err(error) => {
+                tracing::debug!(error = %ErrorChain(&error), "failed to reserve disk space for snapshots");
+            }
         }
     }
 

@@ -16,10 +16,11 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use proto::internal::ErrorChain;
+
 use super::applied::AppliedMembership;
 use crate::NodeId;
 use crate::blocking::run_blocking;
-use crate::replica::fatal::ErrorChain;
 use crate::snapshot::{self, failed, files};
 
 const FILE: &str = "members";

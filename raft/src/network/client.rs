@@ -25,6 +25,7 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RPCTypes};
+use proto::internal::ErrorChain;
 use proto::internal::raft_metadata::PINNED;
 use proto::raft_rpc as rpc;
 use tokio::runtime::Handle;
@@ -46,7 +47,6 @@ use crate::connections::Purpose;
 use crate::consensus::types::{RaftLogId, RaftVote, TypeConfig, to_raft};
 use crate::log::view::LogView;
 use crate::membership::Node;
-use crate::replica::fatal::ErrorChain;
 use crate::replica::stats::MaintenanceCounters;
 use crate::snapshot::Snapshot;
 use crate::snapshot::send::{SendError, SnapshotPush, Source};

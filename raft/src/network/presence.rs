@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use proto::Timestamp;
+use proto::internal::ErrorChain;
 use proto::raft_rpc as rpc;
 use proto::wire::Mismatch;
 use tokio::sync::{Notify, watch};
@@ -504,7 +505,7 @@ impl Watcher {
                 if matches!(before, None | Some(io::ErrorKind::ConnectionRefused)) {
                     let peer = self.link.node;
                     let address = &self.link.addr;
-                    tracing::warn!(%peer, %address, %error, "cannot resolve or reach a peer");
+                    tracing::warn!(%peer, %address, error = %ErrorChain(&error), "cannot resolve or reach a peer");
                 }
                 DialResult::Inconclusive
             }

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use futures::{FutureExt as _, Stream, StreamExt, stream};
+use proto::internal::ErrorChain;
 use proto::internal::raft_metadata::{ENTRY, NEWLY_RESTORED, PINNED, STALL_MS};
 use proto::raft_rpc as rpc;
 use proto::raft_rpc::raft_server::{Raft, RaftServer};
@@ -78,7 +79,7 @@ impl Server {
             .add_service(service)
             .add_service(RegionsServer::new(regions));
         if let Err(error) = port.serve_with_frames(calls, frames, stopped(stop).boxed()).await {
-            tracing::error!(%error, "the raft port stopped serving");
+            tracing::error!(error = %ErrorChain(&error), "the raft port stopped serving");
         }
     }
 

@@ -19,6 +19,7 @@ use openraft::errors::{ClientWriteError, ForwardToLeader};
 use openraft::raft::ClientWriteResult;
 use proto::Timestamp;
 use proto::clock::millis;
+use proto::internal::ErrorChain;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
@@ -321,7 +322,7 @@ fn resolve(acks: Vec<Ack>, result: ClientWriteResult<TypeConfig>, raft: &RaftNod
             error @ (ClientWriteError::ChangeMembershipError(_)
             | ClientWriteError::PreconditionFailed(_)),
         ) => {
-            tracing::error!(%error, "unexpected response to a batch");
+            tracing::error!(error = %ErrorChain(&error), "unexpected response to a batch");
             ProposeError::Unknown
         }
     };

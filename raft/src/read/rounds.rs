@@ -15,6 +15,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver as _;
+use proto::internal::ErrorChain;
 use tokio::time::{Instant, MissedTickBehavior, Sleep, interval, sleep, timeout};
 
 use super::barrier::ReadBarrier;
@@ -175,7 +176,7 @@ impl Rounds {
         let probe = timeout(self.barrier.quorum_timeout, probe).map(move |result| {
             let voter =
                 result.unwrap_or_else(|elapsed| Err(elapsed.into())).unwrap_or_else(|error| {
-                    tracing::debug!(%error, peer = node, "term probe failed");
+                    tracing::debug!(error = %ErrorChain(&error), peer = node, "term probe failed");
                     Voter::Failed { until: Instant::now() + RETRY_DELAY }
                 });
             (node, voter)

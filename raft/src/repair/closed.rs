@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use commitlog::position::{LogIndex, LogOffset};
 use commitlog::{CommitLog, Disk, GroupId, Recovered, RepairCopy, inspect, repair_closed};
+use proto::internal::ErrorChain;
 use tokio::time::{Instant, sleep};
 
 use super::{corrupt_segment, fetch, wait_for_segment};
 use crate::Error;
 use crate::blocking::run_blocking_log;
-use crate::replica::fatal::ErrorChain;
 use crate::replica::shared::Shared;
 
 /// How long to wait for peers to become available.

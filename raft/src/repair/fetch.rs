@@ -6,6 +6,7 @@ use std::time::Duration;
 use commitlog::position::{LogIndex, LogOffset};
 use commitlog::{CommitLog, Extent, RepairCopy, VerifiedCopy};
 use futures::Stream;
+use proto::internal::ErrorChain;
 use proto::raft_rpc as rpc;
 use proto::raft_rpc::fetch_response::Step;
 use tokio::sync::mpsc;
@@ -17,7 +18,6 @@ use crate::blocking::run_blocking_log;
 use crate::network::auth::Method;
 use crate::network::convert;
 use crate::network::links::Link;
-use crate::replica::fatal::ErrorChain;
 use crate::snapshot::rate_limiter::RateLimiter;
 
 /// Bytes per message.

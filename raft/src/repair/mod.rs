@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use commitlog::position::{LogIndex, LogOffset};
 use commitlog::{CommitLog, Extent, RepairCopy};
+use proto::internal::ErrorChain;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::oneshot;
 use tokio::task::block_in_place;
@@ -30,7 +31,6 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::Startup;
 use crate::blocking::run_blocking_log;
 use crate::network::links::Link;
-use crate::replica::fatal::ErrorChain;
 use crate::replica::peers::Peers;
 use crate::replica::startup::WaitGuard;
 use crate::replica::stats::MaintenanceCounters;

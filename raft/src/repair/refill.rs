@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use commitlog::CommitLog;
 use commitlog::position::{LogId, LogIndex};
+use proto::internal::ErrorChain;
 use proto::raft_rpc as rpc;
 use proto::raft_rpc::refill_request::Step as RequestStep;
 use proto::raft_rpc::snapshot_request::Step;
@@ -22,7 +23,6 @@ use crate::consensus::types::RaftVote;
 use crate::log::purge;
 use crate::network::auth::Method;
 use crate::network::links::Link;
-use crate::replica::fatal::ErrorChain;
 use crate::replica::shared::Shared;
 use crate::replica::stats::MaintenanceCounters;
 use crate::snapshot::install::{self, Installed, Target};

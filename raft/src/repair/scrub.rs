@@ -7,12 +7,13 @@ use std::time::Duration;
 use commitlog::CommitLog;
 use commitlog::position::LogOffset;
 use futures::FutureExt as _;
+use proto::internal::ErrorChain;
 use tokio::time::{Instant, sleep_until};
 
 use super::{Repairer, corrupt_segment};
 use crate::blocking::{run_blocking, run_blocking_log};
 use crate::consensus::machine::{Machine, RaftNode};
-use crate::replica::fatal::{ErrorChain, FatalError};
+use crate::replica::fatal::FatalError;
 use crate::replica::stats::MaintenanceCounters;
 use crate::snapshot::rate_limiter::RateLimiter;
 use crate::snapshot::store::SnapshotStore;

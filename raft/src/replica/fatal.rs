@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::sync::Arc;
 
+use proto::internal::ErrorChain;
 use tokio::sync::watch;
 
 use crate::Error;
@@ -50,20 +51,5 @@ impl From<&(dyn Any + Send)> for Panicked {
         let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
         let text = text.or_else(|| panic.downcast_ref::<String>().cloned());
         Panicked(text.unwrap_or_else(|| "without a message".to_owned()))
-    }
-}
-
-/// Displays an error with its sources.
-pub(crate) struct ErrorChain<'a>(pub &'a (dyn std::error::Error + 'a));
-
-impl std::fmt::Display for ErrorChain<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}", self.0)?;
-        let mut source = self.0.source();
-        while let Some(error) = source {
-            write!(f, ": {error}")?;
-            source = error.source();
-        }
-        Ok(())
     }
 }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use commitlog::Checksum;
 use commitlog::position::{LogIndex, LogOffset, Term};
+use proto::internal::ErrorChain;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -639,14 +640,14 @@ impl Inner {
             Ok(leader) => tracing::info!(%leader, "leadership transferred"),
             Err(TransferError::NotLeader | TransferError::Stopped) => {}
             Err(TransferError::NoTarget) if members::active(&self.shared).len() <= 1 => {}
-            Err(error) => tracing::warn!(%error, "stopping as the leader"),
+            Err(error) => tracing::warn!(error = %ErrorChain(&error), "stopping as the leader"),
         }
         self.shared.stop.send_replace(true);
         self.proposals.abort(&ProposeError::Stopped);
         if let Some(consensus) = self.shared.consensus.get()
             && let Err(error) = consensus.raft.try_shutdown().await
         {
-            tracing::warn!(%error, "failed to stop Raft");
+            tracing::warn!(error = %ErrorChain(&error), "failed to stop Raft");
         }
         let mut tasks = std::mem::take(&mut *self.tasks.lock().expect("no holder panics"));
         // The server stops once it has closed its connections; all other tasks are aborted.
@@ -659,6 +660,12 @@ impl Inner {
             }
         }
     }
+}
+
+/// The number of snapshot chunks that this node has received since its start. It shows the progress
+/// of a catch-up while no index moves.
+pub fn received_snapshot_chunks<O>(group: &Group<O>) -> u64 {
+    group.inner.shared.local.snapshot_chunks.load(std::sync::atomic::Ordering::Relaxed)
 }
 
 impl Drop for Inner {

@@ -58,6 +58,8 @@ pub(crate) struct LocalNode {
     stall: Mutex<Option<Duration>>,
     caught_up: AtomicBool,
     auto_replace: AtomicBool,
+    /// Chunks of snapshots that this process has received.
+    pub(crate) snapshot_chunks: AtomicU64,
     /// The entry that a restore appended, if the log ended with it when it was opened.
     restore_entry: OnceLock<crate::LogIndex>,
     /// The node responds only to nodes that have not started either.
@@ -96,6 +98,7 @@ impl LocalNode {
             stall: Mutex::new(Some(Duration::ZERO)),
             caught_up: AtomicBool::new(false),
             auto_replace: AtomicBool::new(false),
+            snapshot_chunks: AtomicU64::new(0),
             restore_entry: OnceLock::new(),
             awaits_restore: AtomicBool::new(false),
             divergence: Divergence::default(),

@@ -10,9 +10,9 @@ use commitlog::{Bug, CommitLog, Disk, FaultDisk, GroupId, Identity, Recovered};
 use futures::{FutureExt as _, TryFutureExt as _};
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::{Config as RaftConfig, SnapshotPolicy};
+use proto::internal::ErrorChain;
 use proto::internal::standby::epoch_of;
 
-use super::fatal::ErrorChain;
 use super::shared::Shared;
 use crate::bootstrap::decision::format_peers;
 use crate::bootstrap::identity::{LOG_DIR, SyncStatus};

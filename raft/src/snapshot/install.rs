@@ -11,6 +11,7 @@ use std::sync::mpsc;
 
 use commitlog::position::{LogId, LogOffset};
 use commitlog::{CommitLog, Disk, Replacement, incoming_name};
+use proto::internal::ErrorChain;
 
 use super::manifest::Manifest;
 use super::store::{LOG, STATE, SnapshotStore};
@@ -130,7 +131,7 @@ pub(crate) fn holds(log: &CommitLog, id: LogId) -> Result<bool, Error> {
         Err(commitlog::Error::Purged { .. }) => Ok(false),
         // The snapshot will replace the corrupt entry.
         Err(error @ commitlog::Error::Corrupt { .. }) => {
-            tracing::warn!(%error, "ignoring a corrupt entry");
+            tracing::warn!(error = %ErrorChain(&error), "ignoring a corrupt entry");
             Ok(false)
         }
         Err(error) => Err(error.into()),

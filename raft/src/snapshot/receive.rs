@@ -2,11 +2,13 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use commitlog::{Bug, CommitLog, Pin};
 use openraft::alias::SnapshotOf;
 use openraft::async_runtime::watch::WatchReceiver as _;
+use proto::internal::ErrorChain;
 use proto::raft_rpc as rpc;
 use proto::raft_rpc::snapshot_request::Step;
 use proto::raft_rpc::snapshot_response::Step as ResponseStep;
@@ -23,7 +25,6 @@ use crate::consensus::machine::RaftNode;
 use crate::consensus::types::{RaftVote, TypeConfig};
 use crate::log::purge::Remover;
 use crate::network::convert;
-use crate::replica::fatal::ErrorChain;
 use crate::replica::local::LocalNode;
 
 /// Timeout for each message from the sender. Data already received is kept.
@@ -118,6 +119,7 @@ impl Receiver {
                         Ok(staging)
                     });
                     staging = written.await.map_err(|error| status(&error))?;
+                    self.local.snapshot_chunks.fetch_add(1, Ordering::Relaxed);
                 }
                 Step::Install(_) => break,
                 Step::Offer(_) => return Err(Status::invalid_argument("a second offer")),

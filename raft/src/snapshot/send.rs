@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use commitlog::position::LogId;
 use commitlog::{CommitLog, Extent, Pin};
+use proto::internal::ErrorChain;
 use proto::raft_rpc as rpc;
 use proto::raft_rpc::snapshot_request::Step;
 use proto::raft_rpc::snapshot_response::Step as ResponseStep;
@@ -28,7 +29,6 @@ use crate::consensus::types::RaftVote;
 use crate::network::auth::Method;
 use crate::network::convert;
 use crate::network::links::Link;
-use crate::replica::fatal::ErrorChain;
 use crate::replica::stats::MaintenanceCounters;
 
 /// Minimum and maximum bytes per message.

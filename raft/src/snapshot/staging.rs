@@ -17,6 +17,7 @@ use std::sync::Arc;
 use commitlog::{
     CommitLog, Disk, Extent, FileDisk, GroupId, SegmentLinks, check_segment, segment_name,
 };
+use proto::internal::ErrorChain;
 
 use super::install::holds;
 use super::manifest::{Manifest, StateFile};
@@ -194,7 +195,7 @@ impl Staging {
                     }
                     Ok(None) => {}
                     Err(error) => {
-                        tracing::warn!(%error, base = %extent.base, "fetching a segment again");
+                        tracing::warn!(error = %ErrorChain(&error), base = %extent.base, "fetching a segment again");
                         files::remove_file(&self.dir(dir).join(segment_name(extent.base)))?;
                     }
                 }

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 
 use commitlog::GroupId;
 use commitlog::position::LogId;
+use proto::internal::ErrorChain;
 
 use super::manifest::{Manifest, StateFile};
 use super::{Error, failed, files};
@@ -89,7 +90,7 @@ impl Drop for StoredSnapshot {
             && let Err(error) = files::remove_dir(&self.dir)
         {
             // The next start tries again.
-            tracing::warn!(%error, "failed to remove an old snapshot");
+            tracing::warn!(error = %ErrorChain(&error), "failed to remove an old snapshot");
         }
     }
 }
@@ -116,7 +117,7 @@ impl SnapshotStore {
                 Ok(manifest) => manifest,
                 Err(error @ Error::NewerVersion { .. }) => return Err(error),
                 Err(error) => {
-                    tracing::warn!(%error, %name, "a snapshot cannot be used and is removed");
+                    tracing::warn!(error = %ErrorChain(&error), %name, "a snapshot cannot be used and is removed");
                     files::remove_dir(&path)?;
                     continue;
                 }

@@ -10,6 +10,7 @@ use commitlog::position::LogId;
 use openraft::raft::AppendEntriesRequest;
 use prost::Message as _;
 use proto::Timestamp;
+use proto::internal::ErrorChain;
 use proto::internal::standby::{epoch_of, first_term};
 use proto::standby_rpc::{Activity, Promotion, Replica, Standing, View};
 use tonic::Status;
@@ -315,7 +316,7 @@ async fn set_successor(shared: &Shared, view: View) {
         let data_dir = shared.config.data_dir.clone();
         let result = run_blocking_log(move || Ok(store(&data_dir, &stored))).await;
         if let Ok(Err(error)) = result {
-            tracing::error!(%error, "failed to record that this replica is superseded");
+            tracing::error!(error = %ErrorChain(&error), "failed to record that this replica is superseded");
         }
     }
 }
@@ -332,7 +333,7 @@ pub(super) async fn reinstate(shared: &Shared) -> Result<(), Status> {
         _ => File::open(&data_dir)?.sync_all(),
     };
     if let Ok(Err(error)) = run_blocking_log(move || Ok(remove())).await {
-        tracing::error!(%error, "failed to record that this replica is no longer superseded");
+        tracing::error!(error = %ErrorChain(&error), "failed to record that this replica is no longer superseded");
         return Err(Status::internal(format!("remove the file {FILE}: {error}")));
     }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use proto::internal::ErrorChain;
 use proto::standby_rpc::{Standing, SwitchRequest, SwitchResponse};
 use tokio::time::timeout;
 use tonic::Status;
@@ -9,7 +10,6 @@ use tonic::Status;
 use super::describe;
 use super::promote::{await_leader, stopped};
 use crate::network::auth::Method;
-use crate::replica::fatal::ErrorChain;
 use crate::replica::shared::Shared;
 use crate::{ChangeError, ChangeRefusal, NodeId};
 

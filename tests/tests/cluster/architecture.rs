@@ -169,6 +169,21 @@ fn in_jepsen_only_the_simulation_links_the_product() {
     }
 }
 
+/// The shorthand shows only the outermost error. A value without causes is logged as
+/// `error = %error`.
+#[test]
+fn servers_log_errors_with_their_causes() {
+    let is_server = |file: &str| {
+        ["backup", "broker", "commitlog", "console", "gateway", "namesrv", "raft"]
+            .iter()
+            .any(|krate| file.starts_with(&format!("{krate}/src/")))
+    };
+    let mut found = code_with("%error,");
+    found.retain(|(file, line)| is_server(file) && !line.contains("= %error,"));
+
+    assert_eq!(found, [], "log these as `error = %ErrorChain(&error)`");
+}
+
 #[test]
 fn the_top_level_has_the_required_names() {
     for name in TOP_LEVEL {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures::future::{Either, Ready, ready};
+use proto::internal::ErrorChain;
 use proto::operator::{OperatorSecret, TOKEN_HEADER};
 use tonic::{Status, body::Body};
 use tower::{Layer, Service};
@@ -37,7 +38,7 @@ impl Guard {
         let token =
             request.headers().get(TOKEN_HEADER).map(|token| token.to_str().unwrap_or_default());
         secret.check_now(token).map_err(|error| {
-            warn!(path, %error, "request rejected");
+            warn!(path, error = %ErrorChain(&error), "request rejected");
             Status::unauthenticated(error.to_string())
         })
     }

@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::{pin::Pin, sync::Arc, time::Instant};
 
 use futures::Stream;
+use proto::internal::ErrorChain;
 use proto::session::sessions_server::Sessions;
 use proto::session::{
     DescribeGroupRequest, DescribeTopicRequest, DescribeTopicResponse, Down, Gone, GroupSettings,
@@ -183,7 +184,7 @@ async fn follow(
                 }
                 Ok(None) => return,
                 Err(error) => {
-                    debug!(%error, "session with an access point broke");
+                    debug!(error = %ErrorChain(&error), "session with an access point broke");
                     return;
                 }
             },

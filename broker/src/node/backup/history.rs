@@ -13,6 +13,7 @@ use proto::admin::{
     self, ListQueueConfigsRequest, ListTopicsRequest, TopicInfo, UpdateTopicRequest,
 };
 use proto::clock::wall_now;
+use proto::internal::ErrorChain;
 use proto::operator::{OperatorSecret, TOKEN_HEADER};
 use proto::{Timestamp, Topic, queues};
 use tonic::Request;
@@ -76,7 +77,7 @@ pub(crate) async fn run(broker: Arc<Broker>, directory: Arc<RemoteDirectory>, op
             Ok(()) if suspected.is_empty() => agreed = groups,
             Ok(()) => {}
             Err(error) => {
-                warn!(%error, "failed to update the restored topics from the other broker groups; will retry");
+                warn!(error = %ErrorChain(&*error), "failed to update the restored topics from the other broker groups; will retry");
                 tokio::time::sleep(RETRY_INTERVAL).await;
             }
         }

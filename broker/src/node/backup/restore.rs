@@ -20,10 +20,11 @@ use super::progress::{Note, Progress};
 use super::{findings, from_tier, space};
 use crate::machine::base::level::{self, RaiseLevel};
 use crate::machine::{Command, EndHistory, Machine};
+use crate::node::memory::store_config;
 use crate::settings::EffectiveConfig;
 use crate::settings::subcommands::Selection;
+use crate::store::Rocks;
 use crate::store::data_dir::{self, DataDir};
-use crate::store::{Rocks, RocksConfig};
 
 impl Selection {
     /// Completes the flags with the settings.
@@ -113,7 +114,7 @@ impl RestoreJob {
     }
 
     fn machine(&self, segment_size: u64) -> Result<Machine> {
-        let rocks = Arc::new(Rocks::open(&RocksConfig::new(self.data_dir.state()))?);
+        let rocks = Arc::new(Rocks::open(&store_config(&self.data_dir.state()))?);
         Ok(Machine::open(rocks, segment_size, |_effects| {})?)
     }
 

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use proto::internal::ErrorChain;
 use raft::{EmptyNode, NodeId, StagedRestore};
 use raftmq_backup::{Store, StoreUrl};
 use tokio::sync::oneshot;
@@ -143,7 +144,7 @@ async fn require_no_history(url: &StoreUrl, raft: &raft::Config, data_dir: &Path
         Ok(histories) => histories,
         Err(error) => {
             tracing::warn!(
-                %error,
+                error = %ErrorChain(&*error),
                 "{name} starts empty, and cannot see whether tier.url has a history of its name"
             );
             return Ok(());

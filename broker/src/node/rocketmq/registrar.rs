@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use proto::clock::wall_now;
+use proto::internal::ErrorChain;
 use proto::remoting::Frame;
 use proto::remoting::client::{Connection, Error};
 use proto::remoting::routes::{CLUSTER_SUFFIX, ClusterInfo};
@@ -137,12 +138,14 @@ impl Registrar {
         let mut failing_since = None;
         loop {
             let error = match self.stay_registered().await {
-                Ok(error) => return error!(%error, "not registering with RocketMQ until a restart"),
+                Ok(error) => {
+                    return error!(error = %ErrorChain(&error), "not registering with RocketMQ until a restart");
+                }
                 Err(error) => error,
             };
             if self.last.take().is_some() || failing_since.is_none() {
                 failing_since = Some(Instant::now());
-                warn!(%name_server, %error, "failed to register with a RocketMQ NameServer; retrying");
+                warn!(%name_server, error = %ErrorChain(&error), "failed to register with a RocketMQ NameServer; retrying");
             }
             let is_restarting = matches!(error, Error::Io(_))
                 && failing_since.is_some_and(|since| since.elapsed() < RESTART_TIMEOUT);

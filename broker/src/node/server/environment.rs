@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use gateway::http_endpoints::{self, HttpEndpoints};
+use gateway::internal::supervisor;
 use gateway::{Security, SecurityError};
 use proto::operator::OperatorSecret;
 use proto::users::Record;
@@ -51,6 +52,8 @@ impl Environment {
         let progress = Startup::default();
         let startup_endpoints =
             StartupEndpoints::new(&config.broker_name, config.node_id, progress.clone());
+        let reported = Arc::clone(&startup_endpoints);
+        tasks.spawn(supervisor::report_readiness(move || reported.readiness()));
         if let Some(listener) = listeners.metrics.take() {
             let endpoints = Arc::clone(&startup_endpoints) as Arc<dyn HttpEndpoints>;
             let serving =

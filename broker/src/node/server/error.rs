@@ -117,6 +117,67 @@ impl ServerError {
     pub fn is_removal(&self) -> bool {
         matches!(self, ServerError::Failed(error) if is_removal(error))
     }
+
+    /// Whether every restart must fail alike, until an operator changes this node's settings, files
+    /// or data. A cause that may lie in the network, a peer or a disk is not permanent.
+    pub fn is_permanent(&self) -> bool {
+        match self {
+            Self::Security(SecurityError::Signal(_)) => false,
+            Self::DataDir(DataDirError::Foreign { .. })
+            | Self::Secret { .. }
+            | Self::OperatorSecret { .. }
+            | Self::Tls(_)
+            | Self::Security(_) => true,
+            Self::Raft(error) => is_permanent(error),
+            Self::Failed(error) => is_permanent(error),
+            Self::DataDir(_)
+            | Self::Listen { .. }
+            | Self::State { .. }
+            | Self::RemoveState { .. }
+            | Self::StateDamaged { .. }
+            | Self::Backup { .. }
+            | Self::Tier { .. }
+            | Self::Rejoin { .. }
+            | Self::Serve(_) => false,
+        }
+    }
+}
+
+fn is_permanent(error: &raft::Error) -> bool {
+    use commitlog::Error as Log;
+    use raft::{Error, Refusal};
+
+    let is_setting = matches!(
+        error,
+        Error::NotInPeers { .. }
+            | Error::JoinWithPeers
+            | Error::JoinWithoutAddress
+            | Error::Timing { .. }
+            | Error::SegmentTooSmall { .. }
+            | Error::Limits { .. }
+            | Error::SnapshotRate { .. }
+            | Error::BrokerName { .. }
+            | Error::ShortSecret { .. }
+    );
+    let is_data = matches!(
+        error,
+        Error::Refused(
+            Refusal::OtherBroker { .. }
+                | Refusal::OtherNode { .. }
+                | Refusal::DamagedIdentity { .. }
+                | Refusal::NewerIdentity { .. }
+                | Refusal::LogWithoutIdentity { .. }
+                | Refusal::LogGone { .. }
+                | Refusal::Wiped { .. }
+                | Refusal::Removed { .. }
+        ) | Error::Log(
+            Log::HardStateDamaged
+                | Log::ForeignGroup { .. }
+                | Log::ForeignNode { .. }
+                | Log::NewerVersion { .. }
+        )
+    );
+    is_setting || is_data
 }
 
 pub(crate) fn is_removal(error: &raft::Error) -> bool {

@@ -71,6 +71,7 @@ pub struct Server {
     /// When this node was last the leader, if routes then named it.
     last_led: watch::Receiver<Option<Instant>>,
     data_dir: Arc<DataDir>,
+    log: LogLevel,
 }
 
 /// Starts a broker, with consensus on `runtimes`. When this returns it accepts clients.
@@ -140,7 +141,7 @@ impl Server {
         }
 
         let silent_ports = SilentPorts::of(&listeners.ports).ok();
-        let serving = services::serve(&environment, &node, listeners, log, &mut tasks);
+        let serving = services::serve(&environment, &node, listeners, log.clone(), &mut tasks);
         rocketmq::register(broker, &environment.client_addresses, &mut tasks);
         report_start(broker, client_addr, replica.replayed_from, started);
         Ok(Server {
@@ -157,6 +158,7 @@ impl Server {
             silent_ports,
             last_led,
             data_dir,
+            log,
         })
     }
 

@@ -3,11 +3,13 @@
 use std::path::Path;
 use std::sync::{Arc, Weak};
 
+use proto::internal::ErrorChain;
 use tokio::sync::watch;
 use tracing::warn;
 
 use super::error::ServerError;
 use crate::machine::Machine;
+use crate::node::memory::store_config;
 use crate::replica::Signals;
 use crate::store::{self, data_dir::DataDir};
 
@@ -34,7 +36,7 @@ pub(super) fn open_state(
     let failed = |source| ServerError::State { path: path.clone(), source };
     match try_open_state(&path, segment, signals) {
         Err(error) if error.is_corruption() => {
-            tracing::error!(%error, path = %path.display(), "the state is corrupt and is removed");
+            tracing::error!(error = %ErrorChain(&error), path = %path.display(), "the state is corrupt and is removed");
             data_dir.remove_state().map_err(removed)?;
             try_open_state(&path, segment, signals).map_err(failed)
         }
@@ -47,7 +49,7 @@ fn try_open_state(
     segment: u64,
     signals: &Arc<Signals>,
 ) -> Result<OpenedState, store::Error> {
-    let rocks = Arc::new(store::Rocks::open(&store::RocksConfig::new(path))?);
+    let rocks = Arc::new(store::Rocks::open(&store_config(path))?);
     let store = Arc::downgrade(&rocks);
     let damaged = rocks.corruption_detected();
     let signals = Arc::clone(signals);

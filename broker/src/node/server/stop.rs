@@ -11,7 +11,9 @@
 use std::sync::Weak;
 use std::time::{Duration, Instant};
 
-use gateway::internal::classic_connections;
+use gateway::http_endpoints::HttpEndpoints;
+use gateway::internal::{classic_connections, mute_library, supervisor};
+use proto::internal::ErrorChain;
 use tokio::sync::watch;
 use tokio::time::{sleep, sleep_until, timeout, timeout_at};
 use tracing::{info, warn};
@@ -46,6 +48,7 @@ impl Server {
         let mut tasks = self._tasks;
         let mut reporters = self.reporters;
         let started = Instant::now();
+        let was_ready = endpoints.not_ready().is_none();
         info!("stopping");
         reporters.flush(&broker).await;
         broker.traffic.record_traffic().await;
@@ -75,7 +78,7 @@ impl Server {
         if let Some(ports) = &mut ports {
             info!("handing clients over");
             if let Err(error) = ports.ignore_connections().await {
-                warn!(%error, "failed to hold back new connections; their first requests may fail");
+                warn!(error = %ErrorChain(&error), "failed to hold back new connections; their first requests may fail");
             }
         }
         gateway.close();
@@ -95,12 +98,18 @@ impl Server {
         // A balancer must see this process fail, or it would send clients to the next one too early.
         sleep_until(forward_until).await;
 
+        // Only now, because the loss of a majority shows after a moment.
+        if was_ready && is_forwarding && endpoints.has_leader() {
+            supervisor::record_ready_stop();
+        }
+
+        mute_library(&self.log, raft::internal::CONSENSUS_LIBRARY);
         if timeout(LOG_CLOSE_TIMEOUT, broker.replica.group.shutdown()).await.is_err() {
             warn!(waited = ?LOG_CLOSE_TIMEOUT, "the log did not close in time; the next start checks it");
         }
         self.leadership.abort();
         if let Err(error) = broker.view().flush() {
-            warn!(%error, "state not flushed; the next start replays more");
+            warn!(error = %ErrorChain(&error), "state not flushed; the next start replays more");
         }
         drop((broker, gateway, endpoints, registration));
         tasks.shutdown().await;
@@ -161,7 +170,7 @@ async fn transfer_leadership(broker: &Broker) -> bool {
             true
         }
         Ok(Err(error)) => {
-            warn!(%error, "failed to transfer leadership");
+            warn!(error = %ErrorChain(&error), "failed to transfer leadership");
             false
         }
         Err(_) => {

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use futures::future::try_join_all;
 use futures::stream::{FuturesUnordered, StreamExt};
 use gateway::run_blocking;
+use proto::internal::ErrorChain;
 use proto::{Filter, QueueId, QueueOffset, Topic, remoting};
 
 use super::Broker;
@@ -76,7 +77,7 @@ async fn follow(broker: &Arc<Broker>, key: SubscriptionKey) -> SubscriptionKey {
     let mut pass = None;
     loop {
         let pause = step(broker, &key, &mut pass).await.unwrap_or_else(|error| {
-            tracing::warn!(%group, %topic, %error, "failed to advance a rollout; will retry");
+            tracing::warn!(%group, %topic, error = %ErrorChain(&error), "failed to advance a rollout; will retry");
             STEP_TIMEOUT
         });
 

@@ -8,6 +8,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use proto::internal::ErrorChain;
 use tokio::task::spawn_blocking;
 use tracing::warn;
 
@@ -66,7 +67,7 @@ impl Recorder {
             Ok(Ok(())) => *self = Self { recorded: names.len(), has_warned: false },
             Ok(Err(error)) if !self.has_warned => {
                 self.has_warned = true;
-                warn!(%error, file = FILE, "failed to record RocketMQ's brokers; retrying");
+                warn!(error = %ErrorChain(&error), file = FILE, "failed to record RocketMQ's brokers; retrying");
             }
             Ok(Err(_)) | Err(_) => {}
         }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use proto::internal::ErrorChain;
 use proto::{ClientId, ConsumerGroup, clock::millis};
 use tracing::{debug, info};
 
@@ -51,7 +52,7 @@ impl ClientOps {
         if let Err(error) =
             self.replica.propose(&command, Instant::now() + CLEAR_LITE_TIMEOUT).await
         {
-            debug!(%error, "failed to end lite subscriptions; retrying when the client times out");
+            debug!(error = %ErrorChain(&error), "failed to end lite subscriptions; retrying when the client times out");
         }
     }
 }

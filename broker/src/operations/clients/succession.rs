@@ -8,6 +8,7 @@ use futures::future::join_all;
 use gateway::internal::SuccessionClient;
 use proto::clock::millis;
 use proto::hop_rpc::InheritClientsRequest;
+use proto::internal::ErrorChain;
 use tracing::debug;
 
 use super::ClientOps;
@@ -45,6 +46,6 @@ async fn pass_on(ops: &ClientOps, leader: &SuccessionClient, orphans: Orphans) {
         return ops.inherit(request);
     }
     if let Err(error) = leader.inherit_clients(name, request, Instant::now() + CALL_TIMEOUT).await {
-        debug!(%error, "classic clients not passed on; they register with their next heartbeat");
+        debug!(error = %ErrorChain(&error), "classic clients not passed on; they register with their next heartbeat");
     }
 }

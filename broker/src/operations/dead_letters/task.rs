@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::{StreamExt, stream};
+use proto::internal::ErrorChain;
 use tracing::debug;
 
 use super::DeadLetterOps;
@@ -36,7 +37,7 @@ async fn round(ops: &DeadLetterOps) -> bool {
         let command = Command::DeadLetterExpired(command);
         let result = ops.replica.propose(&command, Instant::now() + PROPOSAL_TIMEOUT).await;
         result
-            .inspect_err(|error| debug!(%error, "failed to move dead letters; will retry"))
+            .inspect_err(|error| debug!(error = %ErrorChain(&error), "failed to move dead letters; will retry"))
             .is_ok()
             && full
     });
@@ -95,7 +96,9 @@ pub(crate) async fn move_retries(ops: Arc<DeadLetterOps>) {
         for group in ops.groups_without_retry_reader() {
             match ops.move_from_retry_topic(group, Instant::now() + PROPOSAL_TIMEOUT).await {
                 Ok(more) => has_more |= more,
-                Err(error) => debug!(%error, "failed to move retries; will retry"),
+                Err(error) => {
+                    debug!(error = %ErrorChain(&error), "failed to move retries; will retry");
+                }
             }
         }
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use proto::internal::ErrorChain;
 use proto::placement_rpc::PlacementHistory;
 use proto::{BrokerName, Topic};
 use tracing::{debug, info};
@@ -84,7 +85,9 @@ impl HandoverOps {
         let command = Command::ConfirmPlacement(ConfirmPlacement { topic: topic.clone(), version });
         match self.replica.administer(&command, Instant::now() + CALL_TIMEOUT).await {
             Ok(()) => info!(%topic, version, "placement confirmed"),
-            Err(error) => debug!(%topic, %error, "failed to confirm a placement; will retry"),
+            Err(error) => {
+                debug!(%topic, error = %ErrorChain(&error), "failed to confirm a placement; will retry");
+            }
         }
     }
 }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::future::join_all;
 use proto::admin::KeyRanges;
+use proto::internal::ErrorChain;
 use proto::placement_rpc::{FindKeysRequest, FoundKey, PlacementHistory};
 use proto::queues::STALE_ROUTE;
 use proto::{BrokerName, Timestamp, Topic};
@@ -269,7 +270,7 @@ pub(crate) async fn expire(ops: Arc<HandoverOps>) {
             if let Err(error) =
                 ops.replica.administer(&command, Instant::now() + CALL_TIMEOUT).await
             {
-                debug!(%error, "failed to remove expired keys; will retry");
+                debug!(error = %ErrorChain(&error), "failed to remove expired keys; will retry");
             }
         }
         tokio::time::sleep(EXPIRY_INTERVAL).await;

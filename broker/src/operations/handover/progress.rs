@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use proto::BrokerName;
+use proto::internal::ErrorChain;
 use tracing::{debug, info};
 
 use super::gate::{Evidence, Report, Watch};
@@ -113,7 +114,7 @@ impl HandoverOps {
         match self.replica.administer(&Command::FinishHandover(finish), deadline).await {
             Ok(()) => info!(%group, %topic, version, "hand-over finished"),
             Err(error) => {
-                debug!(%group, %topic, %error, "failed to finish a hand-over; will retry");
+                debug!(%group, %topic, error = %ErrorChain(&error), "failed to finish a hand-over; will retry");
             }
         }
     }

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Instant};
 
 use futures::{StreamExt, stream};
+use proto::internal::ErrorChain;
 
 use super::OffsetOps;
 use crate::machine::{Command, CommitOffset};
@@ -26,6 +27,6 @@ async fn commit(ops: &OffsetOps, commit: CommitOffset, deadline: Instant) {
     if committed.is_some_and(|committed| committed < commit.offset)
         && let Err(error) = ops.replica.propose(&Command::CommitOffset(commit), deadline).await
     {
-        tracing::debug!(%error, "failed to commit the offset of a pull");
+        tracing::debug!(error = %ErrorChain(&error), "failed to commit the offset of a pull");
     }
 }

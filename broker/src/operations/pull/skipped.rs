@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use proto::internal::ErrorChain;
 use proto::{ConsumerGroup, Queue, QueueOffset};
 
 use super::PullOps;
@@ -50,7 +51,7 @@ impl PullOps {
             probe.offset = probe.offset.max(start.min(run.lowest_pull));
         }
         if let Err(error) = self.skip_filtered(&mut probe, pull.offset).await {
-            tracing::debug!(%queue, %error, "failed to find skipped messages; the next pull retries");
+            tracing::debug!(%queue, error = %ErrorChain(&error), "failed to find skipped messages; the next pull retries");
         }
 
         run.end = probe.offset.min(pull.offset);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use gateway::run_blocking;
+use proto::internal::ErrorChain;
 use proto::{ConsumerGroup, Filter, QueueId, QueueOffset, Timestamp, Topic, lite::is_lite, v2};
 use tokio::time::timeout_at;
 
@@ -257,7 +258,7 @@ impl QueryOps {
         };
         let mut found = run_blocking(search).await.unwrap_or_else(|error| {
             // The time is optional, so a failed search does not fail the request.
-            tracing::warn!(%error, "failed to find the time of consumption in the log");
+            tracing::warn!(error = %ErrorChain(&error), "failed to find the time of consumption in the log");
             BTreeMap::new()
         });
         for track in &mut tracks {

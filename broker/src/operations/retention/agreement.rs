@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use proto::admin::{LiveSetting, PreviewRetentionRequest};
+use proto::internal::ErrorChain;
 use proto::internal::standby::epoch_of;
 use raft::NodeId;
 use tokio::time::{sleep, timeout};
@@ -49,7 +50,7 @@ pub(crate) async fn run(ops: Arc<RetentionOps>) {
     let mut failed_polls = 0_u64;
     loop {
         if let Err(error) = round(&ops, &mut ballot).await {
-            debug!(%error, "the agreed limits are not recorded; will retry");
+            debug!(error = %ErrorChain(&error), "the agreed limits are not recorded; will retry");
         }
         if ops.replica.limits().is_confirmed() {
             sleep(INTERVAL).await;

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use futures::{StreamExt as _, stream};
+use proto::internal::ErrorChain;
 use proto::{QueueId, QueueOffset, Topic};
 use tracing::debug;
 
@@ -41,7 +42,9 @@ pub(crate) async fn expire(
         match outcome {
             Ok(eviction) => evicted.add(eviction.unwrap_or_default()),
             // The topic or the queue was deleted meanwhile.
-            Err(error @ Error::Rejected(_)) => debug!(%topic, %error, "nothing to expire"),
+            Err(error @ Error::Rejected(_)) => {
+                debug!(%topic, error = %ErrorChain(&error), "nothing to expire");
+            }
             Err(error) => result = Err(error),
         }
     }

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use proto::internal::ErrorChain;
 use proto::remoting::retrying_group;
 use proto::{ConsumerGroup, Timestamp, Topic, queues};
 use tracing::{debug, info};
@@ -94,7 +95,9 @@ async fn remove(ops: &RetentionOps, topic: Topic) -> Result<(), Error> {
     let command = Command::RemoveDrainedTopic(RemoveDrainedTopic { topic: topic.clone() });
     match ops.replica.propose(&command, Instant::now() + PROPOSAL_TIMEOUT).await {
         Ok(_) => info!(%topic, "empty topic of a deleted consumer group removed"),
-        Err(error @ Error::Rejected(_)) => debug!(%topic, %error, "topic not removed"),
+        Err(error @ Error::Rejected(_)) => {
+            debug!(%topic, error = %ErrorChain(&error), "topic not removed");
+        }
         Err(error) => return Err(error),
     }
     Ok(())

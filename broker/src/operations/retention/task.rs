@@ -10,6 +10,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use proto::internal::ErrorChain;
 use proto::{Timestamp, Topic};
 use tokio::time::timeout;
 use tracing::{debug, info, warn};
@@ -56,7 +57,7 @@ pub(crate) async fn run(ops: Arc<RetentionOps>) {
             Ok(more) => more,
             Err(error) => {
                 // Leadership was lost, or the log is full; the next round retries.
-                debug!(%error, "retention round failed; will retry");
+                debug!(error = %ErrorChain(&error), "retention round failed; will retry");
                 false
             }
         };

@@ -7,6 +7,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use proto::internal::ErrorChain;
 use proto::{ClientId, Filter, classic};
 
 use super::RolloutOps;
@@ -145,7 +146,7 @@ impl RolloutOps {
         }
         for (key, _) in &announced {
             if let Err(error) = self.filters(key, deadline).await {
-                tracing::debug!(?key, %error, "failed to record a filter; the next pull retries");
+                tracing::debug!(?key, error = %ErrorChain(&error), "failed to record a filter; the next pull retries");
             }
         }
         Some(refused)

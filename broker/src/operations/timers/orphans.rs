@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use proto::Timestamp;
+use proto::internal::ErrorChain;
 use tracing::debug;
 
 use super::TimerOps;
@@ -34,7 +35,7 @@ pub(crate) async fn run(ops: Arc<TimerOps>) {
         } else if ops.view.level() >= level::DROPPED_TIMERS
             && let Err(error) = sweep(&ops, orphans).await
         {
-            debug!(%error, "failed to drop the timers of deleted topics; will retry");
+            debug!(error = %ErrorChain(&error), "failed to drop the timers of deleted topics; will retry");
         }
         tokio::time::sleep(SWEEP_PAUSE).await;
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use commitlog::Bug;
+use proto::internal::ErrorChain;
 use tracing::{debug, warn};
 
 use super::TimerOps;
@@ -80,7 +81,7 @@ impl Task {
             // Leadership was lost, or the log is full; the task retries while this node is the
             // leader.
             Err(error) => {
-                debug!(%error, "due messages not delivered yet");
+                debug!(error = %ErrorChain(&error), "due messages not delivered yet");
                 tokio::time::sleep(FAILURE_PAUSE).await;
             }
         }

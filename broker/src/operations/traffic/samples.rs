@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use gateway::run_blocking;
+use proto::internal::ErrorChain;
 use proto::{ConsumerGroup, Topic, admin::TrafficSample, clock::wall_now};
 
 use super::TrafficOps;
@@ -110,7 +111,7 @@ pub(crate) async fn run(ops: Arc<TrafficOps>) {
                 Ok(points) => {
                     ops.samples.push(Sample { ticks: last_tick + 1..=tick, seconds, points });
                 }
-                Err(error) => tracing::debug!(%error, "failed to sample lags"),
+                Err(error) => tracing::debug!(error = %ErrorChain(&error), "failed to sample lags"),
             }
         }
         previous = Some((tick, started, traffic));

@@ -10,6 +10,7 @@ use std::time::Instant;
 
 use futures::{StreamExt, stream};
 use proto::clock::millis;
+use proto::internal::ErrorChain;
 use proto::v2::{RecoverOrphanedTransactionCommand, TelemetryCommand, telemetry_command};
 use proto::{ClientId, Topic, TransactionId};
 use tracing::{debug, info};
@@ -64,7 +65,7 @@ impl TransactionOps {
                 Ok(outcome) => outcome,
                 // The sender's other transactions are still checked.
                 Err(error) => {
-                    tracing::error!(%error, transaction = orphan.number, "half message cannot be read");
+                    tracing::error!(error = %ErrorChain(&error), transaction = orphan.number, "half message cannot be read");
                     return (orphan, Err(CheckFailure::Deaf));
                 }
             };

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use commitlog::Bug;
 use futures::{StreamExt, stream::FuturesUnordered};
+use proto::internal::ErrorChain;
 use proto::{ClientId, Timestamp, Topic, remoting::producer_group};
 use tracing::debug;
 
@@ -86,7 +87,7 @@ pub(crate) async fn run(ops: Arc<TransactionOps>) {
 async fn turn(ops: &TransactionOps, sender: Sender) -> (Sender, Option<CheckFailure>) {
     let result = check_batch(ops, &sender).await;
     if let Err(error) = &result {
-        debug!(%error, "checks not recorded");
+        debug!(error = %ErrorChain(&error), "checks not recorded");
         tokio::time::sleep(FAILURE_PAUSE).await;
     }
     (sender, result.ok().flatten())

@@ -2,6 +2,7 @@
 
 use gateway::Security;
 use gateway::auth::{self, AuthMode, InvalidSetting};
+use proto::internal::ErrorChain;
 use proto::users::Record;
 use tracing::warn;
 
@@ -24,7 +25,7 @@ pub(crate) fn publish_users(view: &View, security: &Security, config: &Config) {
         // A replica stores its group's users even if it does not check them.
         None if !records.is_empty() => {
             if let Err(error) = data_dir::make_private(&data_dir) {
-                warn!(%error, "secret keys may be readable by other users of this machine");
+                warn!(error = %ErrorChain(&error), "secret keys may be readable by other users of this machine");
             }
         }
         None => {}

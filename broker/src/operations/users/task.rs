@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gateway::{Directory, RemoteDirectory, auth::Authorizer};
+use proto::internal::ErrorChain;
 use proto::users::Record;
 use tracing::{debug, info, warn};
 
@@ -65,10 +66,10 @@ impl UserSync {
         match self.ops.put_user(record.clone(), record.version, deadline).await {
             Ok(()) => info!(user, "user stored in this broker group"),
             Err(error) if error.outcome() == ErrorOutcome::Rejected => {
-                warn!(user, %error, "failed to store a user in this broker group");
+                warn!(user, error = %ErrorChain(&error), "failed to store a user in this broker group");
             }
             Err(error) => {
-                debug!(user, %error, "user not stored yet");
+                debug!(user, error = %ErrorChain(&error), "user not stored yet");
                 return false;
             }
         }

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
+use proto::internal::ErrorChain;
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
     BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompactionStyle,
@@ -120,7 +121,7 @@ impl Rocks {
             && error.is_corruption()
             && !self.corrupted.send_replace(true)
         {
-            tracing::error!(%error, "the state is corrupt");
+            tracing::error!(error = %ErrorChain(&error), "the state is corrupt");
         }
         done
     }

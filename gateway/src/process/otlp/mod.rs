@@ -18,6 +18,7 @@ use opentelemetry_proto::tonic::{
 };
 use prost::Message as _;
 use proto::clock::wall_now;
+use proto::internal::ErrorChain;
 use tracing::{info, warn};
 
 use self::convert::attribute;
@@ -81,7 +82,7 @@ async fn push_periodically(
         match (push::push(&endpoint, body).await, failing) {
             (Ok(()), true) => info!(%endpoint, "OTLP export works again"),
             (Err(error), false) => {
-                warn!(%endpoint, %error, "failed to export metrics to the OTLP collector");
+                warn!(%endpoint, error = %ErrorChain(&error), "failed to export metrics to the OTLP collector");
             }
             (Ok(()), false) | (Err(_), true) => continue,
         }

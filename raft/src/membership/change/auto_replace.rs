@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use openraft::ChangeMembers;
+use proto::internal::ErrorChain;
 use tokio::time::{Instant, sleep};
 
 use super::changer::{Changer, ExpectedRole};
@@ -69,7 +70,7 @@ impl Changer {
             let deadline = Instant::now() + CHANGE_TIMEOUT;
             let error = self.clone().execute(change.clone(), deadline).await.err();
             if let Some(error) = error.as_ref().filter(|_| error != last_error) {
-                tracing::info!(%change, %error, "replacement postponed");
+                tracing::info!(%change, error = %ErrorChain(&error), "replacement postponed");
             }
             last_error = error;
         }

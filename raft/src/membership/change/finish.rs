@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use openraft::ChangeMembers;
 use openraft::async_runtime::watch::WatchReceiver as _;
+use proto::internal::ErrorChain;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::lock::ChangeLock;
@@ -37,14 +38,14 @@ pub(crate) async fn finish_changes(transfer: LeaderTransfer, change_lock: Change
             match raft.change_membership(no_change, true).await {
                 Ok(_) => tracing::info!("completed a pending membership change"),
                 Err(error) => {
-                    tracing::info!(%error, "failed to complete a pending membership change");
+                    tracing::info!(error = %ErrorChain(&error), "failed to complete a pending membership change");
                 }
             }
         }
         if leads_without_vote(&raft)
             && let Err(error) = transfer.transfer_to(None).await
         {
-            tracing::debug!(%error, "failed to transfer leadership to the new voters");
+            tracing::debug!(error = %ErrorChain(&error), "failed to transfer leadership to the new voters");
         }
     }
 }

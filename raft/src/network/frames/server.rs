@@ -7,6 +7,7 @@ use std::io::{self, ErrorKind};
 use std::sync::{Arc, Mutex};
 
 use futures::{StreamExt, TryStreamExt, stream};
+use proto::internal::ErrorChain;
 use proto::raft_rpc as rpc;
 use tokio::io::{AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::sync::{Notify, mpsc, oneshot};
@@ -43,7 +44,7 @@ pub(crate) async fn run(server: Server, mut incoming: mpsc::UnboundedReceiver<Di
         let frames = frames.clone();
         let serving = async move {
             if let Err(error) = frames.serve(io, peer, purpose).await {
-                tracing::debug!(%error, peer = ?peer.address, ?purpose, "frame connection closed");
+                tracing::debug!(error = %ErrorChain(&error), peer = ?peer.address, ?purpose, "frame connection closed");
             }
         };
         connections.spawn_on(serving, &runtime);

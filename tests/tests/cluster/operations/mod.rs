@@ -12,6 +12,7 @@ pub(crate) mod prometheus;
 mod replacement;
 mod rescaling;
 mod slow_disk;
+mod supervisor;
 mod unreadable_file;
 
 use tests::{Cluster, mqadmin};

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use gateway::capacity::Lease;
 use proto::clock::millis;
+use proto::internal::ErrorChain;
 use proto::v2::{MessageType, Permission};
 use proto::{QueueId, limits};
 
@@ -534,7 +535,7 @@ impl DeliveryOps {
                 Err(error)
             }
             Err(error) => {
-                tracing::error!(%error, topic = %poll.topic, "failed to read a message");
+                tracing::error!(error = %ErrorChain(&error), topic = %poll.topic, "failed to read a message");
                 let first = outgoing.iter().filter(|outgoing| !outgoing.repeated);
                 self.release_undelivered(poll, first.map(|outgoing| outgoing.handle).collect());
                 Err(error)

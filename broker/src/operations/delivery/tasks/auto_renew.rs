@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::{StreamExt, stream};
+use proto::internal::ErrorChain;
 use proto::{ClientId, Timestamp, clock::millis, limits::AUTO_RENEW_INVISIBLE};
 use tracing::debug;
 
@@ -73,7 +74,7 @@ async fn renew(ops: &Arc<DeliveryOps>, held: RenewalCandidate) {
         Ok(Outcome::Renewed { .. }) => (),
         Ok(other) => replica::unexpected(&other),
         // The next round tries again.
-        Err(error) => debug!(%error, "failed to renew invisible durations"),
+        Err(error) => debug!(error = %ErrorChain(&error), "failed to renew invisible durations"),
     }
 }
 

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use futures::{StreamExt, stream};
 use proto::Timestamp;
+use proto::internal::ErrorChain;
 use tracing::debug;
 
 use crate::machine::base::level;
@@ -80,6 +81,6 @@ fn command(ops: &DeliveryOps, responses: &[UnrenewedResponse]) -> Option<Confirm
 async fn propose(ops: &DeliveryOps, command: ConfirmDeliveries) {
     let parts = Command::ConfirmDeliveries(command).encode();
     if let Err(error) = ops.replica.submit(parts, Instant::now() + LOOKUP_TIMEOUT).await {
-        debug!(%error, "failed to confirm deliveries; will retry");
+        debug!(error = %ErrorChain(&error), "failed to confirm deliveries; will retry");
     }
 }

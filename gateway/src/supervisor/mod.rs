@@ -1,0 +1,43 @@
+//! What a server tells systemd: when its start is complete, whether a reload worked, the priority of
+//! each log line, and whether a restart can cure the error that ends it.
+//!
+//! Each part is active only if systemd has set its variable. So a server that is started by hand, in
+//! a container or by a unit of an earlier release behaves as it always has.
+//! `docs/decisions/0058-a-start-ends-with-readiness.md` has the reasons.
+
+mod exit;
+pub(crate) mod journal;
+mod runtime_files;
+mod start;
+
+use sd_notify::NotifyState;
+use tracing::debug;
+
+use proto::internal::ErrorChain;
+
+pub(crate) use self::runtime_files::record_reload;
+pub use self::{
+    exit::{Failure, report_failure},
+    runtime_files::record_ready_stop,
+    start::{Readiness, report_readiness, start_failure},
+};
+
+/// Whether the unit has `Type=notify`.
+fn is_listening() -> bool {
+    std::env::var_os("NOTIFY_SOCKET").is_some()
+}
+
+/// Sets the line that `systemctl status` shows, and sends `others` with it.
+fn notify(status: &str, others: &[NotifyState<'_>]) {
+    let line = one_line(status);
+    let states = [&[NotifyState::Status(&line)], others].concat();
+
+    if let Err(error) = sd_notify::notify(&states) {
+        debug!(error = %ErrorChain(&error), "failed to notify systemd");
+    }
+}
+
+/// A line break would begin another assignment of the notification.
+fn one_line(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
