@@ -24,10 +24,14 @@ endif
 # Compiles the named binaries and their dependencies, nothing else. `-p tests` only makes cargo
 # select the same features as for the demo and the benchmarks, so each dependency is built once.
 BUILD_RELEASE := .ci/cargo build --locked --release -p broker -p namesrv -p cli -p tests $(SHIPPED:%=--bin %)
+FOR_ARM64 := .ci/arm64 "$(TARGET)/arm64"
+ARM64_RELEASE := $(TARGET)/arm64/aarch64-unknown-linux-gnu/release
+VERSION = $(shell sed -n 's/^version = "\(.*\)"$$/\1/p' Cargo.toml)
 # `--examples` makes cargo select the features of dev-dependencies, so `cargo test` reuses this build.
 BUILD_TEST := .ci/cargo build --locked --workspace --all-features --profile test --examples
 # $(call RUN_TESTS,PROFILE) runs tests against the binaries of that profile.
-RUN_TESTS = MQTEST_BIN_DIR="$(PROGRAMS)$(filter -test,-$1)" MQTEST_PYTHON="$(TARGET)/clients/python/bin/python" .ci/test.py \
+RUN_TESTS = $(call RUN_TESTS_IN,$(PROGRAMS)$(filter -test,-$1))
+RUN_TESTS_IN = MQTEST_BIN_DIR="$1" MQTEST_PYTHON="$(TARGET)/clients/python/bin/python" .ci/test.py \
 	--scratch="$(or $(MQTEST_DIR),$(TARGET)/scratch)" --jobs=$(TEST_THREADS) \
 	--repeat="make $@$(if $(filter release,$(PROFILE)), PROFILE=release)"
 # The modules of the cluster tests that have a time limit.
@@ -38,8 +42,8 @@ CLIPPY := .ci/cargo clippy --locked --workspace --all-features
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help demo cluster install test test-all test-long test-clients test-backup test-deploy test-tutorials lint advisories fix check \
-	bench bench-clients bench-acl bench-backup bench-company bench-long bench-peers bench-tier bench-timing jepsen jepsen-short api-baseline doc dist package \
+.PHONY: help demo cluster install test test-all test-long test-clients test-backup test-deploy test-machines test-arm64 test-tutorials lint advisories fix check \
+	bench bench-clients bench-acl bench-backup bench-company bench-long bench-peers bench-tier bench-timing jepsen jepsen-short api-baseline doc dist dist-arm64 package \
 	release build programs programs-test clients packages packages-clients packages-faults
 
 help: ## list the targets
@@ -60,11 +64,17 @@ dist: release ## build the release archive, in dist/ of the target directory
 	@.ci/dist check "$(RELEASE)"
 	@.ci/dist pack "$(RELEASE)" "$(TARGET)/dist"
 
+dist-arm64: packages ## cross-compile the release archive for ARM64, into the same directory
+	@.ci/packages dist
+	$(FOR_ARM64) $(BUILD_RELEASE)
+	@$(FOR_ARM64) .ci/dist check "$(ARM64_RELEASE)"
+	@$(FOR_ARM64) .ci/dist pack "$(ARM64_RELEASE)" "$(TARGET)/dist"
+
 test: programs$(filter -test,-$(PROFILE)) clients ## unit, property, crash and cluster tests (ONLY=part of a test's name, PROFILE=test|release)
 	@$(call RUN_TESTS,$(PROFILE)) $(if $(filter test,$(PROFILE)),--skip=shipped::) $(ONLY)
 
 test-all: ## every suite, and a table of results; needs root and micromamba
-	@.ci/suites lint test test-long test-clients test-tutorials test-backup test-deploy jepsen
+	@.ci/suites lint test test-long test-clients test-tutorials test-backup test-deploy test-machines test-arm64 jepsen
 
 test-long: programs clients ## cluster tests at full volume, upgrades from the releases, and operator runs
 	@MQTEST_RELEASED="$$(.ci/released "$(TARGET)/released")"; export MQTEST_RELEASED; \
@@ -83,6 +93,18 @@ test-backup: programs packages-clients ## continuous backup against MinIO and Se
 test-deploy: release packages-clients ## the Helm chart, the image, Compose and the three-machine set-up; needs root and micromamba (ONLY=NAME)
 	@.ci/packages deploy
 	tests/deploy/run "$(RELEASE)" "$(TARGET)/deploy" $(ONLY:%=-k %)
+
+test-machines: release packages-clients ## the units and the chart in virtual machines, with systemd and a kubelet; needs root and micromamba (ONLY=NAME)
+	@.ci/packages deploy
+	@.ci/packages machines
+	tests/deploy/machines/run "$(RELEASE)" "$(TARGET)/deploy" $(ONLY:%=-k %)
+
+# Emulated servers are too slow to run many tests at a time.
+test-arm64: TEST_THREADS = 2
+test-arm64: dist-arm64 release clients ## the ARM64 archive under qemu: a leader kill, mixed replicas and the stored fixtures (ONLY=NAME)
+	@.ci/emulate "$(TARGET)/dist/raftmq-$(VERSION)-aarch64-linux.tar.gz" "$(TARGET)/arm64/emulated"
+	@MQTEST_NATIVE_DIR="$(RELEASE)" $(call RUN_TESTS_IN,$(TARGET)/arm64/emulated/bin) \
+		--test=arm64 --test=cluster $(or $(ONLY),architectures:: fixture::)
 
 test-tutorials: release packages-clients ## the tutorials in docs/develop (ONLY=Java, Spring, Go, Python or part of a test's name)
 	@.ci/packages tutorials

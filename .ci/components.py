@@ -152,7 +152,8 @@ def components() -> tuple[list[Component], set[str]]:
     """All third-party components, and the package URLs of those that our own crates use."""
     linked = linked_crates()
     host = find(r"host: (\S+)", run(os.environ.get("RUSTC", "rustc"), "-vV"))[1]
-    metadata = json.loads(cargo("metadata", "--format-version=1", f"--filter-platform={host}"))
+    target = os.environ.get("CARGO_BUILD_TARGET", host)
+    metadata = json.loads(cargo("metadata", "--format-version=1", f"--filter-platform={target}"))
     packages: list[Package] = sorted(metadata["packages"], key=lambda it: str(it["id"]))
     locked = r'name = "(.+)"\nversion = "(.+)"\nsource = .+\nchecksum = "(.+)"'
     checksums = {
@@ -231,7 +232,8 @@ def main() -> None:
     parser.add_argument("broker", type=Path, help="the binary, which names its version and commit")
     parser.add_argument("out", type=Path, help="the directory for both files")
     arguments = parser.parse_args()
-    printed = run(str(arguments.broker.resolve()), "--version")
+    emulator = os.environ.get("EMULATOR", "").split()
+    printed = run(*emulator, str(arguments.broker.resolve()), "--version")
     version, commit = find(r"broker (\S+) \(commit ([^,]+),", printed).groups()
     found, direct = components()
     files = {

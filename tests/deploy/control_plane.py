@@ -1,4 +1,4 @@
-"""A real Kubernetes control plane with three nodes that have no kubelet."""
+"""A real Kubernetes control plane, for a real kubelet or with three nodes that have none."""
 
 import json
 import secrets
@@ -8,10 +8,11 @@ import urllib.request
 from contextlib import ExitStack
 from typing import Any
 
-from network import create_bridge
+from network import GATEWAY, create_bridge
 from processes import WORK, Process, eventually, run
 
-SERVER = "https://127.0.0.1:6443"
+SERVER = f"https://{GATEWAY}:6443"
+SERVICE_SUBNET = "10.96.0.0/24"
 NAMESPACE = "mq"
 CORE = f"api/v1/namespaces/{NAMESPACE}"
 CONTROLLERS = "statefulset,job,disruption,endpointslice,garbagecollector,pvc-protection"
@@ -30,7 +31,7 @@ def api(path: str, method: str = "GET", body: object = None) -> Any:
         return json.load(response)
 
 
-def start(cleanup: ExitStack) -> None:
+def start(cleanup: ExitStack, has_real_node: bool = False) -> None:
     """Also writes the configuration of kubectl and Helm."""
 
     def spawn(*command: str) -> None:
@@ -50,16 +51,18 @@ def start(cleanup: ExitStack) -> None:
     run("openssl", "genrsa", "-out", home / "accounts.key", "2048")
     spawn("etcd", f"--data-dir={home}/etcd", "--unsafe-no-fsync")
     spawn(
-        "kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", "--bind-address=127.0.0.1",
-        "--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none", f"--cert-dir={home}",
+        "kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", f"--bind-address={GATEWAY}",
+        f"--advertise-address={GATEWAY}", "--endpoint-reconciler-type=none", f"--cert-dir={home}",
         f"--token-auth-file={home}/tokens.csv", f"--service-account-key-file={home}/accounts.key",
         f"--service-account-signing-key-file={home}/accounts.key", "--service-account-issuer=test",
-        "--service-cluster-ip-range=10.96.0.0/24,fd00:96::/112",
+        f"--service-cluster-ip-range={SERVICE_SUBNET},fd00:96::/112", "--kubelet-preferred-address-types=InternalIP",
         "--disable-admission-plugins=ServiceAccount,TaintNodesByCondition",
     )
     eventually("the API server is ready", lambda: run("kubectl", "get", "--raw=/readyz"))
-    # Claims stay unbound: the stand-in kubelet gives each a directory.
-    volume_plugins = [{"name": name} for name in ["VolumeBinding", "VolumeZone", "NodeVolumeLimits"]]
+
+    # Without a real node, claims stay unbound: the stand-in kubelet gives each a directory.
+    controllers = f"{CONTROLLERS},persistentvolume-binder" if has_real_node else CONTROLLERS
+    volume_plugins = [] if has_real_node else [{"name": name} for name in ["VolumeBinding", "VolumeZone", "NodeVolumeLimits"]]
     (home / "scheduler.json").write_text(json.dumps({
         "apiVersion": "kubescheduler.config.k8s.io/v1",
         "kind": "KubeSchedulerConfiguration",
@@ -67,8 +70,11 @@ def start(cleanup: ExitStack) -> None:
         "profiles": [{"plugins": {"multiPoint": {"disabled": volume_plugins}}}],
     }))
     alone = ["--leader-elect=false", "--secure-port=0"]
-    spawn("kube-controller-manager", f"--kubeconfig={home}/config", f"--controllers={CONTROLLERS}", *alone)
+    spawn("kube-controller-manager", f"--kubeconfig={home}/config", f"--controllers={controllers}", *alone)
     spawn("kube-scheduler", f"--config={home}/scheduler.json", *alone)
+    if has_real_node:
+        return
+
     for node in ["node-1", "node-2", "node-3"]:
         api("api/v1/nodes", "POST", {
             "metadata": {"name": node, "labels": {"kubernetes.io/hostname": node}},

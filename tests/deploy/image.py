@@ -45,6 +45,10 @@ class Image:
         prefix = chroot(host, self.root, mounts, user or self.config["User"])
         return [*prefix, "env", "-C", cwd or self.config["WorkingDir"], *(f"{name}={value}" for name, value in env.items())]
 
+    def export(self, name: str, path: Path) -> None:
+        """Writes the image under another name, for `ctr images import`."""
+        run(*BUILDAH, "push", "raftmq", f"docker-archive:{path}:{name}")
+
     def new_volume(self, target: str) -> Path:
         """As in Docker, it has the owner of the image's directory."""
         volume, original = Path(tempfile.mkdtemp(dir=WORK, prefix="volume-")), self.root / target.lstrip("/")

@@ -59,6 +59,8 @@ class Pod:
             self.projected = volume["projected"]
             self._project_secret()
             return self.secrets
+        if "emptyDir" in volume:
+            return self._files(volume["name"], {})
         if "configMap" in volume:
             return self._files(volume["name"], api(f"{CORE}/configmaps/{volume['configMap']['name']}")["binaryData"])
         if "secret" in volume:

@@ -134,8 +134,8 @@ class Kills(unittest.TestCase):
 
     def test_behind_haproxy(self):
         self.install("kills-haproxy", floating=False)
-        for balancer, names in zip(self.balancers, BROKER_NAMES):
-            servers = [f"MQ{number}={name}:8081" for number, name in enumerate(names, 1)]
+        for balancer, group in zip(self.balancers, self.groups):
+            servers = [f"MQ{number}={machine.ip}:8081" for number, machine in enumerate(group, 1)]
             command = [*balancer.enter, "env", *servers, "haproxy", "-db", "-f", ARCHIVE / "deploy/haproxy.cfg"]
             self.addCleanup(Process("kills-haproxy", command).stop)
         self.assert_consumers_resume()

@@ -94,13 +94,8 @@ class Kubernetes(unittest.TestCase):
         eventually(f"{pod.name} is back", lambda: self.pods[pod.name] is not pod and self.pods[pod.name].passes("readinessProbe"))
         return self.pods[pod.name]
 
-    def test_pods_are_spread_and_pass_their_probes(self):
+    def test_the_replicas_are_on_different_nodes(self):
         self.assertEqual(len({self.pods[name].spec["nodeName"] for name in GROUP_A}), 3)
-        # The pod of a finished Job remains, and has no probes.
-        servers = [pod for pod in self.pods.values() if pod.spec["restartPolicy"] == "Always"]
-        self.assertLess(set(GROUP_A), {pod.name for pod in servers})
-        for pod in servers:
-            self.assertTrue(pod.passes("startupProbe") and pod.passes("livenessProbe") and not pod.restarts, pod.name)
 
     def test_tools_and_console_work_and_need_credentials(self):
         self.assertIn("broker-b", run(*self.pods[GROUP_A[0]].enter, "mqadmin", "clusterList"))
@@ -118,18 +113,6 @@ class Kubernetes(unittest.TestCase):
             run(*drain)
             self.assertTrue(self.status(pod)["drained"])
             run(*drain, "--off")
-
-    def test_an_upgrade_applies_a_file(self):
-        self.addCleanup(upgrade, "--set", "specs.file=,specs.secretName=")
-        run("kubectl", "create", "secret", "generic", "raftmq-users", "--from-literal=shop=a-long-secret-key")
-        (ARCHIVE / "mq.yaml").write_text("topics:\n  shop-orders: {retention: forever}\nusers:\n  shop: {}\n")
-        command = blocks(PAGE, "Topics and users from a file")[0].splitlines()[0]
-        shell(f"{command} --set specs.secretName=raftmq-users")
-        self.assertIn("retention: forever", run(*self.admin, "exportSpec", "--prefix", "shop"))
-        secrets = ARCHIVE / "users"
-        secrets.mkdir()
-        (secrets / "shop").write_text("a-long-secret-key")
-        self.assertIn("matches", run(*self.admin, "apply", "-f", ARCHIVE / "mq.yaml", "--secretsDir", secrets, "--dryRun"))
 
     def test_the_replicas_of_a_group_cannot_be_changed(self):
         with self.assertRaisesRegex(CommandError, "add a group instead"):

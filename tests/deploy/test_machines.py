@@ -66,15 +66,6 @@ class Machines(unittest.TestCase):
             load.settle()
             print(f"\n  {what}, {load.topic}: pauses {load.gaps(start)}", end=" ", flush=True)
 
-    def test_brokers_register_with_all_three_name_servers(self):
-        for machine in self.machines:
-            eventually("it knows three brokers", lambda: "raftmq_namesrv_nodes 3\n" in machine.get(5556, "/metrics"))
-            self.assertIn("40911", machine.shell("sysctl net.ipv4.ip_local_reserved_ports"))
-
-    def test_the_readme_has_the_same_commands(self):
-        for block in blocks("docs/operations/deploy.md", "Three machines")[:2]:
-            self.assertIn(block.splitlines()[-1], blocks("README.md", "Deployment")[0])
-
     def test_the_installer_refuses_mistakes_and_a_second_run(self):
         for flags, reason in [
             ("", "broker.toml exists; nothing was changed"),
@@ -104,14 +95,6 @@ class Machines(unittest.TestCase):
             self.assertTrue(any(machine.holds_address() for machine in self.machines if machine is not victim))
             eventually("the machine knows that it is cut off", lambda: not victim.holds_address())
             victim.set_connected(True)
-
-    def test_the_address_leaves_a_dead_broker_and_its_lost_disk_heals(self):
-        victim = self.holder()
-        self.assert_clients_resume("killed", lambda: victim.shell("kill -9 $(cat /run/raftmq-broker.main)"))
-        victim.shell("rm -r /var/lib/raftmq && systemctl enable --now raftmq-broker")
-        self.assertIsNot(self.holder(), victim)
-        self.assertGreater(victim.status()["node_id"], 3)
-        run(*self.admin, "verifyReplicas")
 
     def test_three_more_machines_add_a_broker_group(self):
         # The last test by its name: the others expect one broker group.

@@ -62,7 +62,9 @@ class Restarts(unittest.TestCase):
 
     def test_behind_haproxy(self):
         self.install("haproxy", floating=False, advertise=f"{BALANCER}:10911")
-        self.addCleanup(Process("haproxy", [*self.balancer.enter, "haproxy", "-db", "-f", ARCHIVE / "deploy/haproxy.cfg"]).stop)
+        servers = [f"MQ{number}={machine.ip}:8081" for number, machine in enumerate(self.machines, 1)]
+        command = [*self.balancer.enter, "env", *servers, "haproxy", "-db", "-f", ARCHIVE / "deploy/haproxy.cfg"]
+        self.addCleanup(Process("haproxy", command).stop)
         self.assert_unnoticed("haproxy")
 
     def test_with_a_floating_address(self):

@@ -119,6 +119,7 @@ spec:
           startupProbe:
             httpGet: {path: /health, port: metrics}
             periodSeconds: 1
+            timeoutSeconds: 5
             failureThreshold: 300
           livenessProbe:
             httpGet: {path: /health, port: metrics}
@@ -139,10 +140,13 @@ spec:
           securityContext: {{ toJson $contexts.containerSecurityContext }}
           volumeMounts:
             - {name: security, mountPath: /etc/raftmq/security, readOnly: true}
+            # mqadmin keeps its input from a pipe here. Not on the data volume, which it could fill.
+            - {name: tmp, mountPath: /tmp}
             {{- if $isBroker }}
             - {name: data, mountPath: /var/lib/raftmq}
             {{- end }}
       volumes:
+        - {name: tmp, emptyDir: {}}
         {{- $files := list "cluster.secret" "ca.pem" "node.pem" "node.key" (ternary "admin.yml" "" $isBroker) $backup.caKey }}
         {{- include "raftmq.securityVolume" (dict "root" .root "files" $files) | nindent 8 }}
   {{- with $values.storage }}

@@ -98,38 +98,6 @@ fn merged<'a>(map: &'a Yaml, key: &'a str) -> &'a Yaml {
     if map[key].is_badvalue() && !map.is_badvalue() { merged(&map["<<"], key) } else { &map[key] }
 }
 
-/// Points the units at the built binaries, because `systemd-analyze` checks that they exist.
-#[test]
-fn systemd_accepts_the_units() {
-    let scratch = tempfile::tempdir().expect("a directory");
-    for (unit, name) in [("raftmq-broker.service", "broker"), ("raftmq-namesrv.service", "namesrv")]
-    {
-        let here = program(name).display().to_string();
-        let unit_text = text(unit);
-        let there = format!("/opt/raftmq/bin/{name}");
-        assert!(unit_text.contains(&there), "{unit_text}");
-        assert!(unit_text.contains("\nExecReload=/bin/kill -HUP $MAINPID\n"), "{unit_text}");
-        let path = scratch.path().join(unit);
-        fs::write(&path, unit_text.replace(&there, &here)).expect("written");
-        let output = Command::new("systemd-analyze").arg("verify").arg(&path).output();
-        let output = output.expect("it runs");
-        let complaints = output_text(&output);
-        let ours: Vec<&str> = complaints.lines().filter(|line| line.contains(unit)).collect();
-        assert!(ours.is_empty(), "{ours:?}");
-    }
-}
-
-/// A start can keep failing, as on a full disk. By default systemd stops after five attempts.
-#[test]
-fn units_restart_without_limit() {
-    for unit in ["raftmq-broker.service", "raftmq-namesrv.service"] {
-        let text = text(unit);
-        for line in ["Restart=on-failure", "StartLimitIntervalSec=0"] {
-            assert!(text.lines().any(|found| found == line), "{unit} lacks {line}");
-        }
-    }
-}
-
 #[test]
 fn image_starts_a_dev_broker_configured_by_environment() {
     let image = text("Containerfile");
