@@ -1,6 +1,9 @@
 //! The `namesrv` binary.
 
-use std::{io::Write, process::ExitCode};
+use std::{
+    io::{ErrorKind, Write},
+    process::ExitCode,
+};
 
 use anyhow::{Context, bail};
 use clap::Parser;
@@ -13,6 +16,7 @@ use namesrv::{
     config::{Args, ConfigError, Settings},
     server::{Error, NameServer},
 };
+use proto::internal::ErrorChain;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::info;
 
@@ -32,7 +36,7 @@ fn main() -> ExitCode {
     match start(&args) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            let message = format!("namesrv: {error:#}");
+            let message = format!("namesrv: {}", ErrorChain(&*error));
             supervisor::report_failure(&message, failure_of(&error)).into()
         }
     }
@@ -40,9 +44,8 @@ fn main() -> ExitCode {
 
 fn failure_of(error: &anyhow::Error) -> Failure {
     let is_permanent = match error.downcast_ref() {
-        Some(
-            Error::Listen { .. } | Error::Serve(_) | Error::Security(SecurityError::Signal(_)),
-        ) => false,
+        Some(Error::Listen { source, .. }) => source.kind() == ErrorKind::PermissionDenied,
+        Some(Error::Serve(_) | Error::Security(SecurityError::Signal(_))) => false,
         Some(Error::RouteMode(_) | Error::Otlp(_) | Error::Tls { .. } | Error::Security(_)) => true,
         None => error.is::<ConfigError>() || error.is::<InvalidFilter>(),
     };

@@ -172,7 +172,7 @@ pub enum Refusal {
     #[error(
         "node {node} was permanently removed from the group; to bring this machine back, delete \
          its data directory and start it with raft.auto_replace, or with --join and a node id \
-         that was never used"
+         that was never used; then add it with mqadmin addLearner"
     )]
     Removed { node: NodeId },
 }

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
+const REGISTERED: &str = "registered";
+
 /// By address: the state, and when the NameServer's certificate expires in ms since 1970.
 type Table = BTreeMap<String, (&'static str, Option<u64>)>;
 
@@ -15,8 +17,13 @@ impl NameServerStates {
     }
 
     pub(crate) fn responded(&self, address: &str, accepted: bool, certificate_expiry: Option<u64>) {
-        let state = if accepted { "registered" } else { "refused" };
+        let state = if accepted { REGISTERED } else { "refused" };
         self.lock().insert(address.to_owned(), (state, certificate_expiry));
+    }
+
+    /// Whether any NameServer has accepted the last registration.
+    pub(crate) fn is_registered(&self) -> bool {
+        self.lock().values().any(|(state, _)| *state == REGISTERED)
     }
 
     /// Keeps the expiry, which may be the cause.

@@ -46,9 +46,18 @@ impl NodeEndpoints {
         span.map_or(0..0, |span| span.start.0..span.end.0)
     }
 
-    /// How far this node is from being ready.
+    /// How far this node is from being ready. Unlike `/ready`, this needs a NameServer too: a
+    /// balancer should keep a broker that has none, but a rolling restart must stop there.
     pub(super) fn readiness(&self) -> Readiness {
-        let Some(reason) = self.not_ready() else { return Readiness::Ready };
+        let reason = match self.not_ready() {
+            Some(reason) => reason,
+            None if self.lacks_name_server() => {
+                let reason = "no NameServer has accepted this broker's registration".to_owned();
+                return Readiness::Waiting { reason };
+            }
+            None => return Readiness::Ready,
+        };
+
         let group = &self.broker.replica.group;
         let chunks = raft::internal::received_snapshot_chunks(group);
 
@@ -62,6 +71,13 @@ impl NodeEndpoints {
         } else {
             Readiness::Waiting { reason }
         }
+    }
+
+    fn lacks_name_server(&self) -> bool {
+        let replica = &self.broker.replica;
+        let is_configured = !replica.settings.book.config.namesrv.0.is_empty();
+
+        is_configured && !replica.metrics.name_servers.is_registered()
     }
 
     /// Whether this node is in contact with a leader that has a quorum.

@@ -8,7 +8,8 @@ use tracing::warn;
 
 use super::{is_listening, one_line};
 
-/// Holds the id of a process that was ready when it stopped.
+/// Holds the id of a process that was ready when it stopped. `deploy/upgrade` writes it for an
+/// earlier release.
 const READY_STOP_FILE: &str = "stopped-ready";
 /// Holds `ok`, or the error of the last reload. `deploy/reload` reads it.
 const RELOAD_FILE: &str = "reload";
@@ -19,13 +20,20 @@ pub fn record_ready_stop() {
     write(READY_STOP_FILE, &process::id().to_string());
 }
 
-/// Whether an earlier process recorded a ready stop. Only the first start after it finds that.
-pub(super) fn take_ready_stop() -> bool {
+/// Whether an earlier process recorded a ready stop, and no start has ended since.
+pub(super) fn has_ready_stop() -> bool {
     let Some(path) = path(READY_STOP_FILE) else { return false };
-    let Ok(writer) = fs::read_to_string(&path) else { return false };
+    let Ok(writer) = fs::read_to_string(path) else { return false };
 
     // A broker that re-executes itself keeps its id, and systemd sees no new start.
-    fs::remove_file(path).is_ok() && writer.trim() != process::id().to_string()
+    writer.trim() != process::id().to_string()
+}
+
+pub(super) fn forget_ready_stop() {
+    if let Some(path) = path(READY_STOP_FILE) {
+        // It is missing after any other kind of stop.
+        let _ = fs::remove_file(path);
+    }
 }
 
 /// Records the result of a reload that a signal asked for.

@@ -14,7 +14,10 @@ use tokio::{
 };
 use tracing::warn;
 
-use super::{is_listening, notify, runtime_files::take_ready_stop};
+use super::{
+    is_listening, notify,
+    runtime_files::{forget_ready_stop, has_ready_stop},
+};
 
 /// How long a node waits for its peers, unless it was ready before.
 const FIRST_START_LIMIT: Duration = Duration::from_secs(15);
@@ -80,7 +83,7 @@ async fn report(probe: Box<dyn Fn() -> Readiness + Send + Sync>) {
         return;
     }
 
-    let mut start = Start::new(take_ready_stop(), Instant::now());
+    let mut start = Start::new(has_ready_stop(), Instant::now());
     let mut shown = String::new();
     let mut show = |readiness: &Readiness| {
         let status = readiness.status();
@@ -98,6 +101,9 @@ async fn report(probe: Box<dyn Fn() -> Readiness + Send + Sync>) {
         }
         sleep(START_POLL_INTERVAL).await;
     };
+
+    // Only now, so that a start which is interrupted and repeated is still judged as a restart.
+    forget_ready_stop();
 
     let status = last.status();
     if last != Readiness::Ready {
@@ -127,36 +133,36 @@ struct Start {
     /// The previous process was ready when it stopped.
     was_ready: bool,
     last_progress: Instant,
+    last_not_waiting: Instant,
     position: Option<u64>,
 }
 
 impl Start {
     fn new(was_ready: bool, now: Instant) -> Self {
-        Self { was_ready, last_progress: now, position: None }
+        Self { was_ready, last_progress: now, last_not_waiting: now, position: None }
     }
 
     /// If the start ends now, returns how long it has made no progress.
     fn end(&mut self, readiness: &Readiness, now: Instant) -> Option<Duration> {
-        let limit = match readiness {
+        match readiness {
             Readiness::Ready => return Some(Duration::ZERO),
             Readiness::Working { .. } => {
                 self.last_progress = now;
-                return None;
+                self.last_not_waiting = now;
             }
             Readiness::CatchingUp { position, .. } => {
                 if self.position.replace(*position) != Some(*position) {
                     self.last_progress = now;
                 }
-                STALL_LIMIT
+                self.last_not_waiting = now;
             }
-            // An election during a catch-up is no reason to give up.
-            Readiness::Waiting { .. } if self.position.is_some() => STALL_LIMIT,
-            Readiness::Waiting { .. } if self.was_ready => RESTART_LIMIT,
-            Readiness::Waiting { .. } => FIRST_START_LIMIT,
-        };
+            Readiness::Waiting { .. } => {}
+        }
 
-        let waited = now - self.last_progress;
-        (waited >= limit).then_some(waited)
+        let waiting_limit = if self.was_ready { RESTART_LIMIT } else { FIRST_START_LIMIT };
+        let waited = now - self.last_not_waiting;
+        let stalled = now - self.last_progress;
+        (waited >= waiting_limit || stalled >= STALL_LIMIT).then_some(stalled)
     }
 }
 
@@ -194,12 +200,19 @@ mod tests {
     fn a_long_replay_and_a_long_catch_up_are_awaited() {
         let readiness = |second| match second {
             0..1000 => Readiness::Working { reason: "replaying the log".into() },
-            1000..1005 | 5000..5100 => waiting(),
+            1000..1005 | 5000..5010 => waiting(),
             DAY => Readiness::Ready,
             _ => catching_up(second / 200),
         };
 
         assert_eq!(end_of(false, readiness), Some(DAY));
+    }
+
+    #[test]
+    fn the_wait_for_peers_is_limited_after_a_catch_up_too() {
+        let readiness = |second| if second <= 100 { catching_up(second) } else { waiting() };
+
+        assert_eq!(end_of(false, readiness), Some(115));
     }
 
     #[test]

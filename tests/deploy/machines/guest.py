@@ -28,7 +28,7 @@ class Guest:
         self.disks = {disk: WORK / f"{name}-{disk}.img" for disk in ["root", "data", "files"]}
         self.ssh = [
             "ssh", "-F", "none", "-i", str(DISK / "key"), "-o", "BatchMode=yes", "-o", "LogLevel=error",
-            "-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=/dev/null", "-o", "ConnectTimeout=10",
+            "-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=/dev/null", "-o", "ConnectTimeout=30",
             "-o", "KexAlgorithms=curve25519-sha256", "-o", "ControlPath=/run/guest.ssh", f"root@{self.ip}",
         ]
 

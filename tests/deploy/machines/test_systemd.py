@@ -162,10 +162,10 @@ class Systemd(unittest.TestCase):
         self.guest.shell(f"systemctl start {BROKER} {NAMESRV}")
 
     def test_a_restart_that_cuts_the_node_off_fails(self):
-        undo = self.edit("/etc/raftmq/broker.toml", 's/^raft_listen = .*/raft_listen = "[::]:40912"/')
+        undo = self.edit("/etc/raftmq/broker.toml", "/^namesrv/s/9876/9877/g")
 
         self.assertNotEqual(self.guest.attempt(f"systemctl restart {BROKER}").returncode, 0)
-        self.assertIn("was ready before its restart", self.journal(f"-p err -u {BROKER}"))
+        self.assertRegex(self.journal(f"-p err -u {BROKER}"), "was ready before its restart.*no NameServer")
         eventually("it runs again", lambda: self.unit(BROKER)["ActiveState"] == "active")
 
         undo()
@@ -219,8 +219,8 @@ class Systemd(unittest.TestCase):
 
         for unit in PORTS:
             self.assertNotEqual(self.guest.attempt(f"systemctl reload {unit}").returncode, 0)
-            errors = [json.loads(line) for line in self.journal(f"-p err -u {unit}").splitlines() if line.startswith("{")]
-            self.assertIn(f"{KEY}: Permission denied", errors[0]["fields"]["error"])
+            # The broker logs JSON, and the NameServer text.
+            self.assertRegex(self.journal(f"-p err -u {unit}"), f"failed to reload .*{KEY}: Permission denied")
             self.assertEqual(self.get(unit, "/ready"), "ready\n")
 
     def test_the_priority_of_each_line_is_its_level(self):
@@ -242,16 +242,14 @@ class Systemd(unittest.TestCase):
             eventually("keepalived has ended", lambda: not (machine.root / "run/keepalived.pid").exists())
             machine.shell("systemctl enable --now keepalived")
 
-        self.guest.write("/root/slow-curl", '#!/bin/sh\nsleep 6\necho >>/tmp/checks\nexec /usr/bin/curl.real "$@"\n')
-        self.guest.shell("cp /usr/bin/curl /usr/bin/curl.real; install slow-curl /usr/bin/curl")
-        restore = "[ ! -e /usr/bin/curl.real ] || mv /usr/bin/curl.real /usr/bin/curl"
-        self.addCleanup(self.guest.shell, restore)
+        undo = self.edit("/opt/raftmq/deploy/check-broker", "1a sleep 6; echo >>/tmp/checks")
         # Both checks, each more often than its `fall`.
-        eventually("slow checks have passed", lambda: int(self.guest.shell("wc -l </tmp/checks")) >= 8, 60)
+        eventually("slow checks have passed", lambda: int(self.guest.shell("wc -l </tmp/checks")) >= 12, 60)
         self.assertTrue(self.holds_address())
         self.assertNotIn("Entering FAULT", self.journal("-u keepalived"))
 
-        self.guest.shell(f"{restore}; systemctl kill --signal=KILL {BROKER}")
+        undo()
+        self.guest.shell(f"systemctl kill --signal=KILL {BROKER}")
         eventually("the address has moved", lambda: any(map(Machine.holds_address, self.others)))
 
     def test_a_reboot_loses_nothing(self):
@@ -310,6 +308,7 @@ class Systemd(unittest.TestCase):
         undo()
         self.guest.shell(f"cp {unit} /opt/raftmq/deploy")
 
+        self.guest.shell(f"deploy/upgrade; systemctl reload {BROKER}; test -e /run/{BROKER}/stopped-ready")
         self.guest.shell(blocks("docs/operations/upgrade.md", "Procedure")[0])
         self.assertEqual(self.get(BROKER, "/ready"), "ready\n")
         self.guest.shell(f"""

@@ -128,10 +128,15 @@ impl ServerError {
             | Self::OperatorSecret { .. }
             | Self::Tls(_)
             | Self::Security(_) => true,
+            Self::DataDir(DataDirError::Io { source, .. }) | Self::Listen { source, .. } => {
+                matches!(
+                    source.kind(),
+                    io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem
+                )
+            }
             Self::Raft(error) => is_permanent(error),
             Self::Failed(error) => is_permanent(error),
             Self::DataDir(_)
-            | Self::Listen { .. }
             | Self::State { .. }
             | Self::RemoveState { .. }
             | Self::StateDamaged { .. }
@@ -175,6 +180,7 @@ fn is_permanent(error: &raft::Error) -> bool {
                 | Log::ForeignGroup { .. }
                 | Log::ForeignNode { .. }
                 | Log::NewerVersion { .. }
+                | Log::SegmentSize { .. }
         )
     );
     is_setting || is_data

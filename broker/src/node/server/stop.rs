@@ -11,8 +11,8 @@
 use std::sync::Weak;
 use std::time::{Duration, Instant};
 
-use gateway::http_endpoints::HttpEndpoints;
-use gateway::internal::{classic_connections, mute_library, supervisor};
+use gateway::internal::supervisor::{self, Readiness};
+use gateway::internal::{classic_connections, mute_library};
 use proto::internal::ErrorChain;
 use tokio::sync::watch;
 use tokio::time::{sleep, sleep_until, timeout, timeout_at};
@@ -48,7 +48,7 @@ impl Server {
         let mut tasks = self._tasks;
         let mut reporters = self.reporters;
         let started = Instant::now();
-        let was_ready = endpoints.not_ready().is_none();
+        let was_ready = endpoints.readiness() == Readiness::Ready;
         info!("stopping");
         reporters.flush(&broker).await;
         broker.traffic.record_traffic().await;
