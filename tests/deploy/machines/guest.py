@@ -21,14 +21,15 @@ class Guest:
     # As in build-disk.
     ip = f"{SUBNET}.200"
 
-    def __init__(self, name: str, files: Path, cpus: int, memory_mib: int) -> None:
+    def __init__(self, name: str, files: Path, memory_mib: int) -> None:
         create_bridge()
         self.name = name
-        self.size = ["-smp", str(cpus), "-m", str(memory_mib)]
+        self.memory_mib = memory_mib
         self.disks = {disk: WORK / f"{name}-{disk}.img" for disk in ["root", "data", "files"]}
         self.ssh = [
             "ssh", "-F", "none", "-i", str(DISK / "key"), "-o", "BatchMode=yes", "-o", "LogLevel=error",
             "-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=/dev/null", "-o", "ConnectTimeout=30",
+            "-o", "ServerAliveInterval=10", "-o", "ServerAliveCountMax=12",
             "-o", "KexAlgorithms=curve25519-sha256", "-o", "ControlPath=/run/guest.ssh", f"root@{self.ip}",
         ]
 
@@ -44,10 +45,11 @@ class Guest:
     def power_on(self) -> None:
         has_kvm = os.access("/dev/kvm", os.R_OK | os.W_OK)
         cpu = ["-accel", "kvm", "-cpu", "host"] if has_kvm else ["-accel", "tcg", "-cpu", "Westmere"]
-        kernel = f"root=/dev/nvme0n1 rw console=ttyS0 quiet mitigations=off net.ifnames=0 systemd.hostname={self.name}"
+        # With random addresses, qemu would translate each program again every time it starts.
+        kernel = f"root=/dev/nvme0n1 rw console=ttyS0 quiet mitigations=off norandmaps net.ifnames=0 systemd.hostname={self.name}"
 
         self.qemu = Process(self.name, [
-            "qemu-system-x86_64", *cpu, *self.size, "-nodefaults", "-nographic",
+            "qemu-system-x86_64", *cpu, "-smp", "2", "-m", str(self.memory_mib), "-nodefaults", "-nographic",
             "-serial", "stdio", "-kernel", DISK / "kernel", "-append", kernel, "-device", "virtio-rng-pci",
             "-drive", f"id=root,if=none,format=qcow2,file={self.disks['root']}", "-device", "nvme,serial=root,drive=root",
             "-drive", f"if=virtio,format=raw,file={self.disks['data']}",

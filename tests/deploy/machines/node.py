@@ -44,7 +44,7 @@ KUBELET = {
 
 def start(cleanup: ExitStack, image: str, volumes: int) -> Guest:
     """Joins the running control plane. The node has `image`, and local volumes on XFS."""
-    guest = Guest(NAME, _collect_files(image), cpus=2, memory_mib=3072)
+    guest = Guest(NAME, _collect_files(image), memory_mib=3072)
     cleanup.callback(guest.remove)
     cleanup.callback(guest.save_journal)
     for subnet in [POD_SUBNET, SERVICE_SUBNET]:
@@ -55,7 +55,7 @@ def start(cleanup: ExitStack, image: str, volumes: int) -> Guest:
     guest.write("/etc/containerd/config.toml", CONTAINERD)
     guest.write("/etc/cni/net.d/pods.conflist", json.dumps(NETWORK))
     guest.write("/etc/kubelet.json", json.dumps(KUBELET))
-    guest.shell(f"""
+    guest.shell("""
         modprobe br_netfilter
         sysctl net.ipv4.ip_forward=1
         systemctl start containerd

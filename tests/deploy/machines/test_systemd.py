@@ -30,7 +30,7 @@ class Systemd(unittest.TestCase):
     def setUpClass(cls):
         files = WORK / "systemd-files"
         shutil.copytree(ARCHIVE, files)
-        guest = cls.guest = Guest(NAMES[0], files, cpus=1, memory_mib=1024)
+        guest = cls.guest = Guest(NAMES[0], files, memory_mib=1024)
         cls.addClassCleanup(guest.remove)
         cls.addClassCleanup(guest.save_journal)
 
@@ -78,7 +78,7 @@ class Systemd(unittest.TestCase):
 
     def journal(self, flags):
         """The lines since the test began."""
-        return self.guest.shell(f"journalctl --sync; journalctl --quiet --all -o cat --after-cursor='{self.cursor}' {flags}")
+        return self.guest.shell(f"journalctl --sync; journalctl --quiet --all -o cat --cursor='{self.cursor}' {flags}")
 
     def edit(self, path, script):
         """Edits a file with sed, and returns the function that undoes it."""
@@ -259,7 +259,7 @@ class Systemd(unittest.TestCase):
 
         eventually("it is ready", lambda: self.unit(BROKER)["StatusText"] == "ready")
         load.settle().stop()
-        self.assertEqual(self.guest.shell(f"journalctl --quiet --boot=-1 -p err --after-cursor='{self.cursor}' -u 'raftmq-*'"), "")
+        self.assertEqual(self.guest.shell(f"journalctl --quiet --boot=-1 -p err --cursor='{self.cursor}' -u 'raftmq-*'"), "")
         self.assertNotIn("raftmq", self.guest.shell("systemctl show multi-user.target -p After"))
         run(*self.admin, "verifyReplicas")
 
@@ -297,6 +297,7 @@ class Systemd(unittest.TestCase):
             echo old | tee docs/{{removed,README}}.md /opt/raftmq/{{raftmq.cdx.json,THIRD-PARTY-NOTICES.txt}}
             {blocks("docs/operations/upgrade.md", "Rollback")[0]}
             systemctl restart {BROKER}
+            rm -rf /run/{BROKER}
         """)
         self.assertEqual(self.guest.shell(f"systemctl show {BROKER} -p Type"), "Type=exec\n")
         eventually("the older unit works", lambda: self.get(BROKER, "/ready"))
