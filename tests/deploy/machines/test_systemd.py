@@ -174,10 +174,13 @@ class Systemd(unittest.TestCase):
     def test_a_restart_without_a_majority_ends(self):
         for machine in self.others:
             self.kill_broker(machine)
-        self.guest.shell(f"systemctl restart {BROKER}")
-        alone = self.unit(BROKER)
-        for machine in self.others:
-            self.start_broker(machine)
+        try:
+            eventually("it has noticed", lambda: self.unit(BROKER)["StatusText"] != "ready")
+            self.guest.shell(f"systemctl restart {BROKER}")
+            alone = self.unit(BROKER)
+        finally:
+            for machine in self.others:
+                self.start_broker(machine)
 
         self.assertRegex(alone["StatusText"], "^not ready: ")
         eventually("it is ready", lambda: self.unit(BROKER)["StatusText"] == "ready")

@@ -170,11 +170,11 @@ fn in_jepsen_only_the_simulation_links_the_product() {
 }
 
 /// The shorthand shows only the outermost error. A value without causes is logged as
-/// `error = %error`.
+/// `error = %error`. `commitlog` cannot use `ErrorChain`, which is in `proto`.
 #[test]
 fn servers_log_errors_with_their_causes() {
     let is_server = |file: &str| {
-        ["backup", "broker", "commitlog", "console", "gateway", "namesrv", "raft"]
+        ["backup", "broker", "console", "gateway", "namesrv", "raft"]
             .iter()
             .any(|krate| file.starts_with(&format!("{krate}/src/")))
     };
