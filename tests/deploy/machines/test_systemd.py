@@ -291,7 +291,7 @@ class Systemd(unittest.TestCase):
     def test_an_upgrade_replaces_the_unit_of_an_earlier_release_and_the_manual(self):
         unit = f"/etc/systemd/system/{BROKER}.service"
         # An archive with the earlier unit and other files. Earlier binaries could not open this data.
-        self.guest.write(f"/root/old/deploy/{BROKER}.service", Path(__file__).with_name("broker-0.1.3.service").read_text())
+        self.guest.write(f"old/deploy/{BROKER}.service", Path(__file__).with_name("broker-0.1.3.service").read_text())
         self.guest.shell(f"""
             cd old
             cp ../deploy/{NAMESRV}.service deploy

@@ -1,5 +1,4 @@
-//! What a server's exit status and log tell a supervisor. `make test-machines` tests the units under
-//! systemd itself.
+//! Exit statuses and journal priorities. `make test-machines` tests the units under systemd itself.
 
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
