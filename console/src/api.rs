@@ -25,6 +25,7 @@ use proto::{
         admin_server::Admin, error::Fate,
     },
     header,
+    internal::Unpoisoned,
     scope::Scope,
     users::{self, Permission, users_server::Users},
     v2::{self, SendMessageResponse, SendResultEntry},
@@ -316,19 +317,19 @@ impl Api {
 
     /// Adds a failure to the page, unless it has one of that kind: its calls mostly fail together.
     pub(crate) fn report(&self, problem: Problem) {
-        let mut problems = self.problems.lock().expect("no holder panics");
+        let mut problems = self.problems.lock().unpoisoned();
         if problems.iter().all(|known| known.status != problem.status) {
             problems.push(problem);
         }
     }
 
     pub(crate) fn problems(&self) -> Vec<Problem> {
-        self.problems.lock().expect("no holder panics").clone()
+        self.problems.lock().unpoisoned().clone()
     }
 
     /// Whether every [`Self::read`] so far was complete.
     pub(crate) fn is_complete(&self) -> bool {
-        self.problems.lock().expect("no holder panics").is_empty()
+        self.problems.lock().unpoisoned().is_empty()
     }
 
     fn request<T>(&self, message: T, timeout: Duration) -> Request<T> {

@@ -14,6 +14,7 @@ use prometheus_client::{
     metrics::{counter::Counter, family::Family},
     registry::Registry,
 };
+use proto::internal::Unpoisoned;
 use tracing::warn;
 
 /// The `tracing` target of audit events.
@@ -109,7 +110,7 @@ impl Audit {
         enforced: bool,
     ) {
         self.refusals.get_or_create(&reason.label()).inc();
-        let mut recent = self.recent.lock().expect("no holder panics");
+        let mut recent = self.recent.lock().unpoisoned();
         let Some(suppressed) = recent.admit(of, reason, Instant::now()) else { return };
         drop(recent);
         let Subject { user, source, operation } = of;

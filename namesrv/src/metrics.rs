@@ -7,7 +7,7 @@ use prometheus_client::{
     metrics::{counter::Counter, family::Family, gauge::Gauge},
     registry::Registry,
 };
-use proto::standby_rpc::MissingGroup;
+use proto::{internal::Unpoisoned, standby_rpc::MissingGroup};
 
 /// The labels by which brokers name their broker group.
 type GroupLabels = Vec<(&'static str, String)>;
@@ -89,11 +89,11 @@ impl Default for Metrics {
 impl Metrics {
     /// Adds the counters of the audit log, and the expiry of certificates.
     pub(crate) fn add_security(&self, security: &gateway::Security) {
-        security.register_metrics(&mut self.registry.lock().expect("no holder panics"));
+        security.register_metrics(&mut self.registry.lock().unpoisoned());
     }
 
     pub(crate) fn add_capacity(&self, capacity: &gateway::capacity::Capacity) {
-        capacity.register_metrics(&mut self.registry.lock().expect("no holder panics"));
+        capacity.register_metrics(&mut self.registry.lock().unpoisoned());
     }
 
     /// Counts a broker report.
@@ -104,8 +104,8 @@ impl Metrics {
 
     pub(crate) fn set_missing_groups(&self, groups: Vec<MissingGroup>) {
         // The lock keeps a concurrent scrape from seeing a part of them.
-        let _registry = self.registry.lock().expect("no holder panics");
-        let gauges = self.missing_groups.lock().expect("no holder panics");
+        let _registry = self.registry.lock().unpoisoned();
+        let gauges = self.missing_groups.lock().unpoisoned();
         gauges.clear();
         for group in groups {
             let labels = vec![("cluster", group.cluster), ("node_id", group.broker_name)];
@@ -127,10 +127,10 @@ impl Metrics {
             gauge.set(i64::try_from(value).unwrap_or(i64::MAX));
         }
         let mut text = String::new();
-        let registry = self.registry.lock().expect("no holder panics");
+        let registry = self.registry.lock().unpoisoned();
         // Under the lock, so that concurrent scrapes do not add the same increase twice.
         self.forwarded.inc_by(sample.forwarded.saturating_sub(self.forwarded.get()));
-        let build = self.build.lock().expect("no holder panics");
+        let build = self.build.lock().unpoisoned();
         encode_registry(&mut text, &build).expect("a String takes any text");
         encode(&mut text, &registry).expect("a String takes any text");
         text

@@ -2,6 +2,7 @@
 
 pub use crate::error_chain::ErrorChain;
 pub use crate::legacy::raft_metadata;
+pub use crate::locks::Unpoisoned;
 pub use crate::remoting::wide_ticket::{WideTicket, topic_id_in};
 
 /// The identity of this build.

@@ -27,6 +27,7 @@ mod legacy;
 pub mod limits;
 mod linger;
 pub mod lite;
+mod locks;
 #[doc(hidden)]
 pub mod lookup;
 pub mod message;

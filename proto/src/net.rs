@@ -13,7 +13,10 @@ use std::{
 
 use tokio::{net::TcpStream, sync::watch, task::JoinSet, time::timeout};
 
-use crate::address::{split_address, strip_brackets};
+use crate::{
+    address::{split_address, strip_brackets},
+    internal::Unpoisoned,
+};
 
 /// The longest wait for a name without a known address.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
@@ -129,7 +132,7 @@ pub fn prefetch(address: &str) {
 
 /// Each name that has never resolved, with the reason.
 pub fn unresolved() -> Vec<String> {
-    let names = NAMES.lock().expect("no holder panics");
+    let names = NAMES.lock().unpoisoned();
     let describe = |(host, name): (&String, &watch::Sender<Name>)| {
         let name = name.borrow();
         let is_overdue = name.started.is_some_and(|at| at.elapsed() > OVERDUE_AFTER);
@@ -176,7 +179,7 @@ fn look_up(host: &str, max_age: Duration) -> watch::Receiver<Name> {
 }
 
 fn entry(host: &str) -> watch::Sender<Name> {
-    let mut names = NAMES.lock().expect("no holder panics");
+    let mut names = NAMES.lock().unpoisoned();
     if let Some(name) = names.get(host) {
         return name.clone();
     }

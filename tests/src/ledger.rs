@@ -5,6 +5,7 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::Instant;
 
 use jepsen::{Action, Event, History, Message, Outcome, Verdict};
+use proto::internal::Unpoisoned;
 
 /// The operations of all clients of a test.
 #[derive(Debug)]
@@ -28,7 +29,7 @@ impl Ledger {
     }
 
     fn records(&self) -> MutexGuard<'_, Records> {
-        self.records.lock().expect("no holder panics")
+        self.records.lock().unpoisoned()
     }
 
     /// Nanoseconds since the ledger was opened.

@@ -7,6 +7,7 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use proto::internal::Unpoisoned;
 
 use crate::binaries;
 use crate::http;
@@ -34,7 +35,7 @@ impl NameServer {
     /// # Panics
     /// When another test thread panicked while it held the process.
     pub fn process(&self) -> MutexGuard<'_, Process> {
-        self.process.lock().expect("no holder panics")
+        self.process.lock().unpoisoned()
     }
 
     pub fn start(&self) {

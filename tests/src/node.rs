@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use jepsen::db::arguments::{CLIENT_PORT, METRICS_PORT, RAFT_PORT, replica};
+use proto::internal::Unpoisoned;
 use raftmq_client::Credentials;
 
 use crate::address::Host;
@@ -94,7 +95,7 @@ impl Node {
     /// # Panics
     /// When another test thread panicked while it held the process.
     pub fn process(&self) -> MutexGuard<'_, Process> {
-        self.process.lock().expect("no holder panics")
+        self.process.lock().unpoisoned()
     }
 
     pub fn start(&self) {

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use jepsen::{Action, Event, History, Message, Outcome};
+use proto::internal::Unpoisoned;
 use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
@@ -255,13 +256,13 @@ impl Official {
     /// Never: no holder of the lock panics.
     #[must_use]
     pub fn lines(&self) -> Vec<Line> {
-        self.lines.lock().expect("no holder panics").clone()
+        self.lines.lock().unpoisoned().clone()
     }
 
     /// The lines of one kind.
     #[must_use]
     pub fn of(&self, event: &str) -> Vec<Line> {
-        let lines = self.lines.lock().expect("no holder panics");
+        let lines = self.lines.lock().unpoisoned();
         lines.iter().filter(|l| l.event == event).cloned().collect()
     }
 
@@ -302,7 +303,7 @@ impl Official {
                 // Its last lines may still be in the pipe.
                 self.read_to_end().await;
             }
-            let lines = self.lines.lock().expect("no holder panics");
+            let lines = self.lines.lock().unpoisoned();
             let have = lines.iter().filter(|l| l.event == event).count();
             if have >= count {
                 return Ok(());
@@ -412,7 +413,7 @@ async fn read(output: tokio::process::ChildStdout, lines: Arc<Mutex<Vec<Line>>>,
         let _ = writeln!(copy, "{text}");
         // Libraries print to standard output too; lines that are not reports are theirs.
         if let Ok(line) = serde_json::from_str(&text) {
-            lines.lock().expect("no holder panics").push(line);
+            lines.lock().unpoisoned().push(line);
         }
     }
 }

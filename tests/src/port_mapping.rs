@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use proto::internal::Unpoisoned;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -105,7 +106,7 @@ impl PortMapping {
 
 impl Link {
     fn conditions(&self) -> std::sync::MutexGuard<'_, Conditions> {
-        self.conditions.lock().expect("no holder panics")
+        self.conditions.lock().unpoisoned()
     }
 
     async fn relay(self: Arc<Self>, mut outer: TcpStream, to: SocketAddr) -> io::Result<()> {
@@ -158,7 +159,7 @@ impl Link {
     /// When `len` more bytes have been transmitted; `None` if their connection is forgotten.
     fn transmit(&self, len: usize, used: &Mutex<Instant>) -> Option<Instant> {
         let mut link = self.conditions();
-        let mut used = used.lock().expect("no holder panics");
+        let mut used = used.lock().unpoisoned();
         if link.idle_limit.is_some_and(|limit| used.elapsed() > limit) {
             self.forgotten.fetch_add(1, Ordering::Relaxed);
             return None;

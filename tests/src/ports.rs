@@ -6,6 +6,8 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::Mutex;
 
+use proto::internal::Unpoisoned;
+
 /// Above the servers' defaults, and below the range of outgoing connections and of port 0.
 const PORTS: Range<u16> = 21_000..32_700;
 /// A server may also listen two below its port, for the VIP channel.
@@ -21,7 +23,7 @@ pub(crate) fn reserve(host: IpAddr) -> u16 {
         if let Ok(reservation) = UnixDatagram::bind_addr(&name.expect("a short name"))
             && TcpStream::connect((host, port)).is_err()
         {
-            RESERVATIONS.lock().expect("no holder panics").push(reservation);
+            RESERVATIONS.lock().unpoisoned().push(reservation);
             return port;
         }
     }

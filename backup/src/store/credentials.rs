@@ -10,6 +10,7 @@ use object_store::{
     CredentialProvider, Result,
     aws::{AwsCredential, AwsCredentialProvider},
 };
+use proto::internal::Unpoisoned;
 use tokio::time::{Instant, timeout};
 
 use crate::error::describe;
@@ -47,7 +48,7 @@ impl KeptCredentials {
 impl Shared {
     async fn renew(self: Arc<Self>) -> Result<Arc<AwsCredential>> {
         let result = self.issuer.get_credential().await;
-        let mut last = self.last.lock().expect("no holder panics");
+        let mut last = self.last.lock().unpoisoned();
         match (&result, &mut *last) {
             (Ok(key), _) => {
                 let until = Instant::now() + REMAINING_LIFETIME;
@@ -71,7 +72,7 @@ impl Shared {
 
     /// The key that is still valid, and whether the caller is the one to renew it.
     fn current(&self) -> Option<(Arc<AwsCredential>, bool)> {
-        let mut last = self.last.lock().expect("no holder panics");
+        let mut last = self.last.lock().unpoisoned();
         let kept = last.as_mut().filter(|kept| Instant::now() < kept.until)?;
         Some((Arc::clone(&kept.key), !std::mem::replace(&mut kept.is_renewing, true)))
     }

@@ -5,8 +5,8 @@ use std::{
     time::Duration,
 };
 
-use proto::Timestamp;
 use proto::internal::ErrorChain;
+use proto::{Timestamp, internal::Unpoisoned};
 use tokio::{
     sync::Notify,
     time::{Instant, sleep},
@@ -87,7 +87,7 @@ impl Status {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("no holder panics")
+        self.inner.lock().unpoisoned()
     }
 
     pub(super) fn set_divergence(&self, error: Option<String>) {

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Instant;
 
-use proto::ConsumerGroup;
+use proto::{ConsumerGroup, internal::Unpoisoned};
 
 /// The last delivery to each consumer group. One that pulls and never commits, as in broadcasting,
 /// may be missing from the state without having been deleted.
@@ -13,7 +13,7 @@ pub(crate) struct ActiveGroups(Mutex<HashMap<ConsumerGroup, Instant>>);
 
 impl ActiveGroups {
     pub(crate) fn lock(&self) -> MutexGuard<'_, HashMap<ConsumerGroup, Instant>> {
-        self.0.lock().expect("no holder panics")
+        self.0.lock().unpoisoned()
     }
 
     pub(crate) fn delivered(&self, group: &ConsumerGroup) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType::{Counter, Gauge};
-use proto::Timestamp;
+use proto::{Timestamp, internal::Unpoisoned};
 use raft::LogClock;
 use raftmq_backup::Status;
 
@@ -27,13 +27,13 @@ impl BackupMetrics {
     }
 
     pub(crate) fn set_leading(&self, leads: bool) {
-        *self.leading_since.lock().expect("no holder panics") = leads.then(|| self.clock.wall());
+        *self.leading_since.lock().unpoisoned() = leads.then(|| self.clock.wall());
     }
 
     /// The time since the latest restore point, or since the backup began if it has none. `None` on
     /// a follower.
     fn age(&self) -> Option<Duration> {
-        let elected = (*self.leading_since.lock().expect("no holder panics"))?;
+        let elected = (*self.leading_since.lock().unpoisoned())?;
         let since = match (self.status.started(), self.status.error()) {
             (Some(started), _) => self.status.latest().unwrap_or(started),
             // The store cannot be read. Elections must not reset the age.

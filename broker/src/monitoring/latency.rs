@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use proto::clock::millis;
+use proto::{clock::millis, internal::Unpoisoned};
 
 use super::rates::MINUTE;
 
@@ -55,7 +55,7 @@ impl Latency {
 
     /// Call it every [`super::rates::TICK`].
     pub(crate) fn sample(&self) {
-        let mut samples = self.samples.lock().expect("no holder panics");
+        let mut samples = self.samples.lock().unpoisoned();
         samples.push_back(self.counts());
         if samples.len() > MINUTE {
             samples.pop_front();
@@ -68,7 +68,7 @@ impl Latency {
 
     /// The entries of the runtime table.
     pub(crate) fn entries(&self) -> [(&'static str, String); 5] {
-        let samples = self.samples.lock().expect("no holder panics");
+        let samples = self.samples.lock().unpoisoned();
         let mut counts = self.counts();
         for (count, before) in counts.iter_mut().zip(samples.front().into_iter().flatten()) {
             *count -= before;

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
+use proto::internal::Unpoisoned;
+
 const REGISTERED: &str = "registered";
 
 /// By address: the state, and when the NameServer's certificate expires in ms since 1970.
@@ -13,7 +15,7 @@ pub(crate) struct NameServerStates(Mutex<Table>);
 
 impl NameServerStates {
     fn lock(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().expect("no holder panics")
+        self.0.lock().unpoisoned()
     }
 
     pub(crate) fn responded(&self, address: &str, accepted: bool, certificate_expiry: Option<u64>) {

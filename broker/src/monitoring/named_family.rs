@@ -8,7 +8,7 @@ use std::sync::{Arc, RwLock};
 
 use prometheus_client::encoding::{EncodeLabelSet, EncodeMetric, MetricEncoder};
 use prometheus_client::metrics::{MetricType, TypedMetric};
-use proto::{ConsumerGroup, Topic};
+use proto::{ConsumerGroup, Topic, internal::Unpoisoned};
 
 /// Decides by its names whether a series stays.
 pub(crate) type Keep<'a> = dyn FnMut(&Topic, Option<&ConsumerGroup>) -> bool + 'a;
@@ -37,15 +37,15 @@ impl<L: Named, M: Clone> NamedFamily<L, M> {
     }
 
     pub(super) fn get_or_create(&self, labels: &L) -> M {
-        if let Some(metric) = self.series.read().expect("no holder panics").get(labels) {
+        if let Some(metric) = self.series.read().unpoisoned().get(labels) {
             return metric.clone();
         }
-        let mut series = self.series.write().expect("no holder panics");
+        let mut series = self.series.write().unpoisoned();
         series.entry(labels.clone()).or_insert_with(self.create).clone()
     }
 
     pub(crate) fn retain(&self, keep: &mut Keep<'_>) {
-        self.series.write().expect("no holder panics").retain(|labels, _| {
+        self.series.write().unpoisoned().retain(|labels, _| {
             let (topic, group) = labels.names();
             keep(topic, group)
         });
@@ -57,7 +57,7 @@ impl<L: Named + EncodeLabelSet, M: Clone + EncodeMetric + TypedMetric> EncodeMet
 {
     fn encode(&self, mut encoder: MetricEncoder<'_>) -> fmt::Result {
         // Copied, so that no request waits for the encoding.
-        let series = self.series.read().expect("no holder panics").clone();
+        let series = self.series.read().unpoisoned().clone();
         series.iter().try_for_each(|(labels, metric)| metric.encode(encoder.encode_family(labels)?))
     }
 
@@ -66,6 +66,6 @@ impl<L: Named + EncodeLabelSet, M: Clone + EncodeMetric + TypedMetric> EncodeMet
     }
 
     fn is_empty(&self) -> bool {
-        self.series.read().expect("no holder panics").is_empty()
+        self.series.read().unpoisoned().is_empty()
     }
 }

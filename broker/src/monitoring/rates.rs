@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use proto::{ConsumerGroup, Timestamp, Topic, clock::wall_now};
+use proto::{ConsumerGroup, Timestamp, Topic, clock::wall_now, internal::Unpoisoned};
 
 use super::{label::count, named_family::Keep};
 use crate::machine::{Count, MAX_SERIES, Series};
@@ -134,7 +134,7 @@ impl Rates {
     }
 
     fn state(&self) -> MutexGuard<'_, RateState> {
-        self.state.lock().expect("no holder panics")
+        self.state.lock().unpoisoned()
     }
 
     /// Adds a count to each of the series.

@@ -14,7 +14,9 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
-use proto::{ConsumerGroup, Timestamp, Topic, clock::millis, v2::MessageType};
+use proto::{
+    ConsumerGroup, Timestamp, Topic, clock::millis, internal::Unpoisoned, v2::MessageType,
+};
 use raft::MaintenanceStats;
 
 use super::active_groups::ActiveGroups;
@@ -519,7 +521,7 @@ impl Metrics {
             counter.inc_by(more);
         }
         let mut page = String::new();
-        let registry = self.registry.lock().expect("no holder panics");
+        let registry = self.registry.lock().unpoisoned();
         let storage =
             Storage { bytes: sample.log.end - sample.log.start, reserve_ms: sample.oldest_ms };
         text::encode_registry(&mut page, &registry)
@@ -531,7 +533,7 @@ impl Metrics {
 
     pub(crate) fn add_backup(&self, metrics: BackupMetrics) -> Arc<BackupMetrics> {
         let metrics = self.backup.get_or_init(|| Arc::new(metrics));
-        let mut registry = self.registry.lock().expect("no holder panics");
+        let mut registry = self.registry.lock().unpoisoned();
         registry.register_collector(Box::new(Arc::clone(metrics)));
         Arc::clone(metrics)
     }
@@ -541,17 +543,17 @@ impl Metrics {
     }
 
     pub(crate) fn add_tier(&self, metrics: Arc<TierMetrics>) {
-        self.registry.lock().expect("no holder panics").register_collector(Box::new(metrics));
+        self.registry.lock().unpoisoned().register_collector(Box::new(metrics));
     }
 
     /// Adds the counters of the audit log, and the expiry of certificates.
     pub(crate) fn add_security(&self, security: &gateway::Security) {
         self.transport.get_or_init(|| security.transport().clone());
-        security.register_metrics(&mut self.registry.lock().expect("no holder panics"));
+        security.register_metrics(&mut self.registry.lock().unpoisoned());
     }
 
     pub(crate) fn add_capacity(&self, capacity: &gateway::capacity::Capacity) {
-        capacity.register_metrics(&mut self.registry.lock().expect("no holder panics"));
+        capacity.register_metrics(&mut self.registry.lock().unpoisoned());
     }
 }
 

@@ -12,7 +12,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
-use proto::{ConsumerGroup, Timestamp, Topic, v2::MessageType};
+use proto::{ConsumerGroup, Timestamp, Topic, internal::Unpoisoned, v2::MessageType};
 
 use super::detail::Detail;
 use super::gauges::{BrokerGroupStats, Storage, TypeStats};
@@ -284,7 +284,7 @@ impl Events {
         group_stats: Option<&BrokerGroupStats>,
         by_type: &TypeStats,
     ) -> fmt::Result {
-        let registry = self.registry.lock().expect("no holder panics");
+        let registry = self.registry.lock().unpoisoned();
         text::encode_registry(page, &registry)?;
         text::encode_registry(page, &storage.registry(&self.base))?;
         match group_stats {

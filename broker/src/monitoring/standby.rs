@@ -6,7 +6,10 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
-use proto::standby_rpc::{GetStatusResponse, Replica, Standing};
+use proto::{
+    internal::Unpoisoned,
+    standby_rpc::{GetStatusResponse, Replica, Standing},
+};
 
 /// The last status. A broker group without standbys has only `superseded`.
 #[derive(Debug, Default, Clone)]
@@ -20,13 +23,13 @@ impl StandbyGauges {
     }
 
     pub(crate) fn update(&self, status: GetStatusResponse) {
-        *self.0.lock().expect("no holder panics") = status;
+        *self.0.lock().unpoisoned() = status;
     }
 }
 
 impl Collector for StandbyGauges {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
-        let status = self.0.lock().expect("no holder panics");
+        let status = self.0.lock().unpoisoned();
         let mut gauge = |name, help, value: f64| {
             encoder.encode_descriptor(name, help, None, MetricType::Gauge)?.encode_gauge(&value)
         };

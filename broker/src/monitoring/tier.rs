@@ -7,6 +7,7 @@ use std::sync::{Mutex, MutexGuard};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::{MetricType, counter::Counter};
+use proto::internal::Unpoisoned;
 
 /// The activities that can fail, most fundamental first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -61,7 +62,7 @@ pub(crate) struct TierTotals {
 
 impl TierMetrics {
     pub(crate) fn status(&self) -> MutexGuard<'_, TierStatus> {
-        self.status.lock().expect("no holder panics")
+        self.status.lock().unpoisoned()
     }
 
     /// Records the result of an activity, and logs when it begins or ceases to fail.

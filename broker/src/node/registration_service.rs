@@ -3,9 +3,12 @@
 use std::sync::{Arc, Mutex};
 
 use gateway::{Directory, RemoteDirectory};
-use proto::registry::{RegisterRequest, Role};
 use proto::standby_rpc::registrations_server::Registrations;
 use proto::standby_rpc::{FetchRequest, FetchResponse};
+use proto::{
+    internal::Unpoisoned,
+    registry::{RegisterRequest, Role},
+};
 use tonic::{Request, Response, Status};
 
 use super::registration::Registration;
@@ -26,7 +29,7 @@ impl RegistrationService {
     /// Adds all topics, unless the caller has them.
     fn add_topics(&self, report: &mut RegisterRequest, known_version: u64) {
         let view = self.registration.broker.view();
-        let mut feed = self.feed.lock().expect("no holder panics");
+        let mut feed = self.feed.lock().unpoisoned();
         feed.read(view);
 
         if known_version == 0 || known_version != feed.version {

@@ -15,7 +15,7 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use commitlog::Bug;
-use proto::internal::ErrorChain;
+use proto::internal::{ErrorChain, Unpoisoned};
 use raft::NodeId;
 use tokio::sync::Notify;
 
@@ -99,13 +99,12 @@ impl Disk {
     }
 
     pub(super) fn set_eviction(&self, high: u64, reserve: u64) {
-        *self.eviction.lock().expect("no holder panics") =
-            DiskSettings { high, reserve, ..self.settings };
+        *self.eviction.lock().unpoisoned() = DiskSettings { high, reserve, ..self.settings };
     }
 
     /// Records the disk reports of all members, including this node.
     pub fn observe_replicas(&self, replicas: Vec<ReplicaDisk>) {
-        let mut logged = self.logged.lock().expect("no holder panics");
+        let mut logged = self.logged.lock().unpoisoned();
         for ReplicaDisk { node, space, .. } in &replicas {
             let Some(space) = *space else { continue };
             let before = logged.insert(*node, self.usage_of(space));
@@ -124,7 +123,7 @@ impl Disk {
         }
         logged.retain(|node, _| replicas.iter().any(|replica| replica.node == *node));
         drop(logged);
-        *self.replicas.lock().expect("no holder panics") = replicas;
+        *self.replicas.lock().unpoisoned() = replicas;
         if self.excess() > 0 {
             self.shortage.notify_one();
         }
@@ -159,7 +158,7 @@ impl Disk {
 
     /// Usage of the fullest disk among the replicas that have reported.
     pub fn fullest_percent(&self) -> u64 {
-        let replicas = self.replicas.lock().expect("no holder panics");
+        let replicas = self.replicas.lock().unpoisoned();
         let used = replicas.iter().filter_map(|replica| replica.space);
         let fullest = used.map(Space::used_percent).max().unwrap_or(0);
         fullest.max(self.space().used_percent())
@@ -167,7 +166,7 @@ impl Disk {
 
     /// Number of replicas whose disk is above the `high` threshold.
     pub fn short_replicas(&self) -> u64 {
-        let replicas = self.replicas.lock().expect("no holder panics");
+        let replicas = self.replicas.lock().unpoisoned();
         let spaces = replicas.iter().filter_map(|replica| replica.space);
         spaces.filter(|space| self.usage_of(*space) > Usage::Fine).count() as u64
     }
@@ -175,7 +174,7 @@ impl Disk {
     /// Whether no voter is full, or a majority reports space. With one voter down, a full one would
     /// soon block every command.
     fn majority_has_space(&self) -> bool {
-        let replicas = self.replicas.lock().expect("no holder panics");
+        let replicas = self.replicas.lock().unpoisoned();
         let voters = replicas.iter().filter(|replica| replica.voter);
         let spaces = voters.clone().filter_map(|replica| replica.space);
         let full = spaces.clone().filter(|space| self.is_full_at(*space)).count();
@@ -188,7 +187,7 @@ impl Disk {
         if !self.is_full_at(self.space()) || !self.majority_has_space() {
             return Vec::new();
         }
-        let replicas = self.replicas.lock().expect("no holder panics");
+        let replicas = self.replicas.lock().unpoisoned();
         let others = replicas.iter().filter(|replica| replica.voter && replica.node != own);
         let spaces = others.filter_map(|replica| Some((replica.space?, replica.node)));
         let mut able: Vec<_> = spaces.filter(|(space, _)| !self.is_full_at(*space)).collect();
@@ -197,7 +196,7 @@ impl Disk {
     }
 
     fn seen(&self) -> MutexGuard<'_, Space> {
-        self.seen.lock().expect("no holder panics")
+        self.seen.lock().unpoisoned()
     }
 
     /// Records this node's current disk space.
@@ -234,7 +233,7 @@ impl Disk {
             self.usage_of(Space { free: space.free.saturating_sub(margin), ..space }) > Usage::Fine
         };
 
-        let replicas = self.replicas.lock().expect("no holder panics").clone();
+        let replicas = self.replicas.lock().unpoisoned().clone();
         let voters = replicas.iter().filter(|replica| replica.voter);
         let near = voters.clone().filter(|replica| replica.space.is_some_and(is_near)).count();
         self.is_full() || near > voters.count() / 2
@@ -254,7 +253,7 @@ impl Disk {
     /// Bytes to free until no majority of the voters is short of space. Until the voters are known,
     /// this node's own disk counts.
     pub fn excess(&self) -> u64 {
-        let replicas = self.replicas.lock().expect("no holder panics");
+        let replicas = self.replicas.lock().unpoisoned();
         let voters = replicas.iter().filter(|replica| replica.voter);
         let excess = |replica: &ReplicaDisk| replica.space.map_or(0, |space| self.excess_of(space));
         let mut excesses: Vec<u64> = voters.map(excess).collect();
@@ -263,7 +262,7 @@ impl Disk {
     }
 
     pub(crate) fn excess_of(&self, space: Space) -> u64 {
-        let DiskSettings { high, reserve, .. } = *self.eviction.lock().expect("no holder panics");
+        let DiskSettings { high, reserve, .. } = *self.eviction.lock().unpoisoned();
         let min_free = space.total / 100 * 100_u64.saturating_sub(high);
         min_free.min(reserve).saturating_sub(space.free)
     }

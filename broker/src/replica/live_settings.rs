@@ -4,7 +4,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use proto::units::{format_size, parse_size};
+use proto::{
+    internal::Unpoisoned,
+    units::{format_size, parse_size},
+};
 use tracing::{info, warn};
 
 use super::Replica;
@@ -22,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 impl Replica {
     /// The settings currently in effect.
     pub(crate) fn tunables(&self) -> Arc<Tunables> {
-        Arc::clone(&self.tunables.read().expect("no holder panics"))
+        Arc::clone(&self.tunables.read().unpoisoned())
     }
 
     /// Applies changes of the live settings and of the recorded limits. Runs until dropped.
@@ -77,7 +80,7 @@ impl Replica {
             limits.get(DeletionLimit::DiskHigh),
             limits.get(DeletionLimit::DiskReserve),
         );
-        *self.tunables.write().expect("no holder panics") = Arc::new(Tunables {
+        *self.tunables.write().unpoisoned() = Arc::new(Tunables {
             retention: limits.retention(),
             transactions: limits.transactions(),
             ..tunables(&effective.config)

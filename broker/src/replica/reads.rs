@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use proto::{ConsumerGroup, Topic, hop_rpc::Conflicts};
+use proto::{ConsumerGroup, Topic, hop_rpc::Conflicts, internal::Unpoisoned};
 use tokio::{sync::Notify, time::timeout_at};
 
 use crate::settings::Reads;
@@ -59,7 +59,7 @@ impl ReplicaReads {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no holder panics")
+        self.state.lock().unpoisoned()
     }
 
     pub(super) fn set_mode(&self, mode: Reads) {

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
-use proto::queues::is_internal;
 use proto::{Timestamp, Topic};
+use proto::{internal::Unpoisoned, queues::is_internal};
 use tokio::sync::{Notify, watch};
 
 use crate::machine::base::trace::Event;
@@ -76,7 +76,7 @@ impl Pending {
 
 impl TraceBuffer {
     fn lock(&self) -> MutexGuard<'_, Pending> {
-        self.pending.lock().expect("no holder panics")
+        self.pending.lock().unpoisoned()
     }
 
     pub(crate) fn is_leading(&self) -> bool {

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::{Mutex, MutexGuard};
 
 use bytes::{Buf as _, BufMut as _, TryGetError};
+use proto::internal::Unpoisoned;
 
 use super::kv::{Batch, CheckpointVisitor, Durable, Edit, Error, Family, Kv, ScanVisitor};
 
@@ -47,7 +48,7 @@ impl Memory {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("nothing panics while it holds the lock")
+        self.inner.lock().unpoisoned()
     }
 }
 

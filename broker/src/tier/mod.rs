@@ -24,9 +24,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use futures::FutureExt;
-use proto::Timestamp;
 use proto::admin::DamagedObject;
 use proto::clock::millis;
+use proto::{Timestamp, internal::Unpoisoned};
 use raftmq_backup::{Store, StoreUrl};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
@@ -213,5 +213,5 @@ impl Tier {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no holder panics")
+    mutex.lock().unpoisoned()
 }

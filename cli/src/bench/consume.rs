@@ -12,7 +12,7 @@ use anyhow::{Result, bail};
 use clap::{Args, ValueEnum};
 use futures::future::join_all;
 use prost::Message as _;
-use proto::{ConsumerGroup, Topic, clock, limits, v2};
+use proto::{ConsumerGroup, Topic, clock, internal::Unpoisoned, limits, v2};
 use serde::Serialize;
 use tokio::{sync::watch, task::JoinSet, time};
 
@@ -172,7 +172,7 @@ impl Consumers {
 
 impl Shared {
     fn counters(&self) -> std::sync::MutexGuard<'_, Counters> {
-        self.counters.lock().expect("no receiver panics while it counts")
+        self.counters.lock().unpoisoned()
     }
 
     fn arrived(&self, message: &v2::Message, at: Instant) {

@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::Result;
-use proto::{SendMessageRequest, v2};
+use proto::{SendMessageRequest, internal::Unpoisoned, v2};
 use tokio::{task::JoinSet, time};
 
 use super::{
@@ -96,7 +96,7 @@ pub(super) fn template(load: &LoadArgs, run: Run, queue_id: i32) -> Result<Templ
 }
 
 fn recorded(shared: &Shared) -> std::sync::MutexGuard<'_, Recorder> {
-    shared.recorder.lock().expect("no sender panics while it counts")
+    shared.recorder.lock().unpoisoned()
 }
 
 async fn send_until_the_end(mut client: Client, shared: Arc<Shared>) {
@@ -116,7 +116,7 @@ async fn send_until_the_end(mut client: Client, shared: Arc<Shared>) {
                 backoff = INITIAL_BACKOFF;
                 recorded(&shared).success(due, ended, count);
                 if let Some(stored) = &shared.stored {
-                    let mut stored = stored.lock().expect("nobody panics while marking");
+                    let mut stored = stored.lock().unpoisoned();
                     for number in first..first + count {
                         stored.insert(number);
                     }

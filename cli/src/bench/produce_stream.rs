@@ -8,7 +8,9 @@ use std::{
 
 use anyhow::{Context, Result};
 use proto::{
-    SendMessageRequest, limits,
+    SendMessageRequest,
+    internal::Unpoisoned,
+    limits,
     produce::{Results, Send as SendOne, Sends, produce_client::ProduceClient},
     v2::SendMessageResponse,
 };
@@ -74,7 +76,7 @@ async fn write(
     while submitted.recv_many(&mut batch, MAX_BATCH).await > 0 {
         let mut sends = Vec::with_capacity(batch.len());
         {
-            let mut waiting = waiting.lock().expect("no holder panics");
+            let mut waiting = waiting.lock().unpoisoned();
             for (request, responder) in batch.drain(..) {
                 waiting.insert(next, responder);
                 let messages = request.messages;
@@ -90,7 +92,7 @@ async fn write(
 
 async fn read(mut results: Streaming<Results>, waiting: PendingResponses) {
     while let Some(Ok(Results { results })) = results.next().await {
-        let mut waiting = waiting.lock().expect("no holder panics");
+        let mut waiting = waiting.lock().unpoisoned();
         for result in results {
             if let Some(responder) = waiting.remove(&result.id) {
                 // The caller may have timed out.
@@ -99,5 +101,5 @@ async fn read(mut results: Streaming<Results>, waiting: PendingResponses) {
         }
     }
     // Dropping the senders wakes all waiters.
-    waiting.lock().expect("no holder panics").clear();
+    waiting.lock().unpoisoned().clear();
 }

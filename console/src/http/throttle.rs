@@ -9,6 +9,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use proto::internal::Unpoisoned;
+
 /// Failures in a row before an address has to wait.
 const BURST: u32 = 10;
 /// One failure is forgotten in this time.
@@ -31,7 +33,7 @@ impl Throttle {
     ) -> Result<Result<T, E>, Duration> {
         let client = client_of(address);
         // Held during the login, so that concurrent attempts cannot exceed the burst.
-        let mut clients = self.0.lock().expect("no holder panics");
+        let mut clients = self.0.lock().unpoisoned();
         let backlog = clients.get(&client).map_or(Duration::ZERO, |at| at.duration_since(now));
         let wait = backlog.saturating_sub(INTERVAL * (BURST - 1));
         if !wait.is_zero() {

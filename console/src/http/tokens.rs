@@ -6,6 +6,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use proto::internal::Unpoisoned;
+
 pub(crate) struct Tokens<T> {
     capacity: usize,
     lifetime: Duration,
@@ -47,7 +49,7 @@ impl<T> Tokens<T> {
     }
 
     fn unexpired(&self) -> MutexGuard<'_, HashMap<String, (Instant, T)>> {
-        let mut entries = self.entries.lock().expect("no holder panics");
+        let mut entries = self.entries.lock().unpoisoned();
         entries.retain(|_, (since, _)| since.elapsed() < self.lifetime);
         entries
     }

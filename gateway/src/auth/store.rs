@@ -7,7 +7,7 @@ use std::{
 };
 
 use hmac::{Hmac, KeyInit, Mac};
-use proto::{BrokerName, acl::Rule, users::Record};
+use proto::{BrokerName, acl::Rule, internal::Unpoisoned, users::Record};
 use sha1::Sha1;
 use tokio::sync::watch;
 
@@ -87,7 +87,7 @@ impl UserStore {
         records: Vec<Arc<Record>>,
         complete: bool,
     ) {
-        let mut sources = self.sources.lock().expect("no holder panics");
+        let mut sources = self.sources.lock().unpoisoned();
         let (known_cluster, users) = sources.entry(source).or_default();
         *known_cluster = cluster.into();
         let mut before = if complete { std::mem::take(users) } else { ByName::new() };
@@ -115,7 +115,7 @@ impl UserStore {
 
     /// Whether the records of this broker group have arrived.
     pub fn has_synced(&self, group: &BrokerName) -> bool {
-        self.sources.lock().expect("no holder panics").contains_key(&Some(group.clone()))
+        self.sources.lock().unpoisoned().contains_key(&Some(group.clone()))
     }
 
     /// The newest record of every user of a cluster, deleted ones included.

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use proto::v2;
+use proto::{internal::Unpoisoned, v2};
 
 use super::shares::Shares;
 use crate::{auth::Access, status::Overload};
@@ -43,7 +43,7 @@ impl PollShares {
     ) -> Result<Option<Box<PollShare>>, v2::Status> {
         let Some(user) = access.and_then(Access::tenant) else { return Ok(None) };
         let shares = &self.0[kind as usize];
-        if !shares.lock().expect("no holder panics").resize(Some(user), 0, 1) {
+        if !shares.lock().unpoisoned().resize(Some(user), 0, 1) {
             return Err(Overload::PollShare.into());
         }
         Ok(Some(Box::new(PollShare { shares: Arc::clone(shares), user: Arc::clone(user) })))
@@ -52,6 +52,6 @@ impl PollShares {
 
 impl Drop for PollShare {
     fn drop(&mut self) {
-        self.shares.lock().expect("no holder panics").release(Some(&self.user), 1);
+        self.shares.lock().unpoisoned().release(Some(&self.user), 1);
     }
 }

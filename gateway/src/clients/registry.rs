@@ -5,7 +5,7 @@ use std::{
     time::Instant,
 };
 
-use proto::{ClientId, v2::TelemetryCommand};
+use proto::{ClientId, internal::Unpoisoned, v2::TelemetryCommand};
 use tokio::sync::watch;
 use tracing::debug;
 
@@ -25,7 +25,7 @@ impl Registry {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Clients> {
-        self.clients.lock().expect("no holder panics")
+        self.clients.lock().unpoisoned()
     }
 
     /// Notifies the sessions that the table may have changed.

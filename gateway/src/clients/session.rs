@@ -12,6 +12,7 @@ use std::{
 
 use proto::{
     BrokerName, ConsumerGroup, hop,
+    internal::Unpoisoned,
     limits::GRPC_BYTES,
     session::{
         Alive, Answered, Down, GroupSettings, Hello, Receipt, Up, down,
@@ -71,14 +72,14 @@ impl OpenSessions {
     /// The session counts as open until the result is dropped.
     fn add(&self, group: &BrokerName) -> Arc<()> {
         let open = Arc::new(());
-        let mut sessions = self.0.lock().expect("no holder panics");
+        let mut sessions = self.0.lock().unpoisoned();
         sessions.retain(|_, session| session.strong_count() > 0);
         sessions.insert(group.clone(), Arc::downgrade(&open));
         open
     }
 
     pub(crate) fn contains(&self, group: &BrokerName) -> bool {
-        let sessions = self.0.lock().expect("no holder panics");
+        let sessions = self.0.lock().unpoisoned();
         sessions.get(group).is_some_and(|session| session.strong_count() > 0)
     }
 }

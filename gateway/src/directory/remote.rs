@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proto::internal::ErrorChain;
+use proto::internal::{ErrorChain, Unpoisoned};
 use proto::{
     BrokerName, Topic, header,
     limits::GRPC_BYTES,
@@ -117,7 +117,7 @@ impl RemoteDirectory {
 /// Whether every NameServer has said that the group has no leader. One that cannot be reached keeps
 /// its last word, so a node that is cut off does not take its own state for the group's.
 pub fn is_known_leaderless(directory: &RemoteDirectory, group: &BrokerName) -> bool {
-    let table = directory.inner.table.lock().expect("no holder panics");
+    let table = directory.inner.table.lock().unpoisoned();
     let is_leaderless =
         |source: &String| table.group_at(source, group).is_some_and(|it| it.leader_id.is_none());
     !directory.name_servers.is_empty() && directory.name_servers.iter().all(is_leaderless)
@@ -125,7 +125,7 @@ pub fn is_known_leaderless(directory: &RemoteDirectory, group: &BrokerName) -> b
 
 impl Inner {
     fn update(&self, change: impl FnOnce(&mut Table)) -> Option<Instant> {
-        let mut table = self.table.lock().expect("no holder panics");
+        let mut table = self.table.lock().unpoisoned();
         change(&mut table);
         let (groups, refresh_at) = table.groups(Instant::now());
         self.shared.publish_changes(groups, table.take_changes());
@@ -133,7 +133,7 @@ impl Inner {
     }
 
     fn lists_own_group(&self, snapshot: &SnapshotResponse) -> bool {
-        let table = self.table.lock().expect("no holder panics");
+        let table = self.table.lock().unpoisoned();
         snapshot.groups.iter().any(|listed| {
             let own = listed.broker_name.parse().ok().and_then(|name| table.group_at(OWN, &name));
             own.is_some_and(|own| !own.group_id.is_empty() && own.group_id == listed.group_id)

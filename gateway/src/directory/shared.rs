@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex, RwLock},
 };
 
-use proto::{BrokerName, Topic};
+use proto::{BrokerName, Topic, internal::Unpoisoned};
 use tokio::sync::watch;
 
 use super::{Directory, GroupView, TopicChanges, TopicRoute, View};
@@ -41,13 +41,13 @@ impl SharedDirectory {
     /// Replaces the view, and notifies watchers if it changed.
     pub fn publish(&self, view: View) {
         {
-            let mut current = self.view.write().expect("no holder panics");
+            let mut current = self.view.write().unpoisoned();
             if **current == view {
                 return;
             }
             self.drop_outdated(&view);
             if !Arc::ptr_eq(&current.topics, &view.topics) {
-                let mut hosts = self.hosts.write().expect("no holder panics");
+                let mut hosts = self.hosts.write().unpoisoned();
                 hosts.clear();
                 view.topics.values().for_each(|route| count_hosts(&mut hosts, route, 1));
             }
@@ -64,14 +64,14 @@ impl SharedDirectory {
         topics: TopicChanges,
     ) {
         {
-            let mut current = self.view.write().expect("no holder panics");
+            let mut current = self.view.write().unpoisoned();
             if current.groups == groups && topics.is_empty() {
                 return;
             }
             let view = Arc::make_mut(&mut current);
             view.groups = groups;
             self.drop_outdated(view);
-            let mut hosts = self.hosts.write().expect("no holder panics");
+            let mut hosts = self.hosts.write().unpoisoned();
             for (topic, route) in topics {
                 let routes = Arc::make_mut(&mut view.topics);
                 if let Some(old) = routes.remove(&topic) {
@@ -89,9 +89,9 @@ impl SharedDirectory {
 
     /// Sets [`Directory::remoting_address`] for a group of the view. An empty address clears it.
     pub fn set_remoting_address(&self, name: &str, address: &str) {
-        let view = self.view.read().expect("no holder panics");
+        let view = self.view.read().unpoisoned();
         let Some((name, _)) = view.groups.get_key_value(name) else { return };
-        let mut addresses = self.remoting_addresses.write().expect("no holder panics");
+        let mut addresses = self.remoting_addresses.write().unpoisoned();
         let old = match address {
             "" => addresses.remove(name),
             _ => addresses.insert(name.clone(), address.to_owned()),
@@ -104,34 +104,34 @@ impl SharedDirectory {
     /// Sets [`Directory::standbys`] of all groups.
     #[doc(hidden)]
     pub fn set_standbys(&self, standbys: HashMap<BrokerName, Vec<String>>) {
-        *self.standbys.write().expect("no holder panics") = standbys;
+        *self.standbys.write().unpoisoned() = standbys;
     }
 
     /// The newest view.
     pub fn view(&self) -> Arc<View> {
-        Arc::clone(&self.view.read().expect("no holder panics"))
+        Arc::clone(&self.view.read().unpoisoned())
     }
 
     /// Drops the addresses of groups that are gone, and the hints that a claim has resolved.
     fn drop_outdated(&self, view: &View) {
-        let mut addresses = self.remoting_addresses.write().expect("no holder panics");
+        let mut addresses = self.remoting_addresses.write().unpoisoned();
         addresses.retain(|name, _| view.groups.contains_key(name));
-        let mut hints = self.hints.lock().expect("no holder panics");
+        let mut hints = self.hints.lock().unpoisoned();
         hints.retain(|name, _| view.groups.get(name).is_some_and(|group| group.leader.is_none()));
     }
 }
 
 impl Directory for SharedDirectory {
     fn topic(&self, topic: &Topic) -> Option<Arc<TopicRoute>> {
-        self.view.read().expect("no holder panics").topics.get(topic).cloned()
+        self.view.read().unpoisoned().topics.get(topic).cloned()
     }
 
     fn group(&self, name: &BrokerName) -> Option<Arc<GroupView>> {
-        let group = self.view.read().expect("no holder panics").groups.get(name).cloned()?;
+        let group = self.view.read().unpoisoned().groups.get(name).cloned()?;
         if group.leader.is_some() {
             return Some(group);
         }
-        let hint = self.hints.lock().expect("no holder panics").get(name).cloned();
+        let hint = self.hints.lock().unpoisoned().get(name).cloned();
         match hint {
             None => Some(group),
             Some(address) => {
@@ -143,9 +143,9 @@ impl Directory for SharedDirectory {
     }
 
     fn groups(&self) -> Vec<BrokerName> {
-        let view = self.view.read().expect("no holder panics");
+        let view = self.view.read().unpoisoned();
         let mut names: Vec<_> = view.groups.keys().cloned().collect();
-        let hosts = self.hosts.read().expect("no holder panics");
+        let hosts = self.hosts.read().unpoisoned();
         let unknown = hosts.keys().filter(|name| !view.groups.contains_key(*name));
         names.extend(unknown.cloned());
         names.sort();
@@ -157,29 +157,25 @@ impl Directory for SharedDirectory {
     }
 
     fn remoting_address(&self, name: &BrokerName) -> Option<String> {
-        self.remoting_addresses.read().expect("no holder panics").get(name).cloned()
+        self.remoting_addresses.read().unpoisoned().get(name).cloned()
     }
 
     fn standbys(&self, name: &BrokerName) -> Vec<String> {
-        self.standbys.read().expect("no holder panics").get(name).cloned().unwrap_or_default()
+        self.standbys.read().unpoisoned().get(name).cloned().unwrap_or_default()
     }
 
     fn report_leader(&self, name: &BrokerName, client_address: &str) {
         let leaderless = self
             .view
             .read()
-            .expect("no holder panics")
+            .unpoisoned()
             .groups
             .get(name)
             .is_some_and(|group| group.leader.is_none());
         if !leaderless {
             return;
         }
-        let old = self
-            .hints
-            .lock()
-            .expect("no holder panics")
-            .insert(name.clone(), client_address.to_owned());
+        let old = self.hints.lock().unpoisoned().insert(name.clone(), client_address.to_owned());
         if old.as_deref() != Some(client_address) {
             self.changes.send_modify(|count| *count += 1);
         }

@@ -12,7 +12,7 @@ use std::{
 
 use futures::{Stream, StreamExt, TryStreamExt, future::ready, stream::BoxStream};
 use prost::Message;
-use proto::BrokerName;
+use proto::{BrokerName, internal::Unpoisoned};
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, transport::Channel};
@@ -168,5 +168,5 @@ async fn read<S: Streamed>(
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no holder panics")
+    mutex.lock().unpoisoned()
 }

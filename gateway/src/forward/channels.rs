@@ -9,6 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use proto::internal::Unpoisoned;
 use tokio::{sync::OnceCell, time::timeout};
 use tonic::transport::{Channel, Endpoint};
 use tracing::debug;
@@ -126,11 +127,11 @@ impl Channels {
     /// Drops a failed connection, so that the next caller reconnects.
     pub(crate) fn drop_connection(&self, address: &str, lane: Lane) {
         let key = (address.to_owned(), lane);
-        self.slots.lock().expect("no holder panics").remove(&key);
+        self.slots.lock().unpoisoned().remove(&key);
     }
 
     fn slot(&self, address: &str, lane: Lane) -> Arc<Slot> {
-        let mut slots = self.slots.lock().expect("no holder panics");
+        let mut slots = self.slots.lock().unpoisoned();
         if slots.len() >= ADDRESSES_MAX {
             slots.retain(|_, slots| slots.iter().any(|slot| slot.calls() > 0));
         }
@@ -178,12 +179,12 @@ impl Slot {
     }
 
     fn refused(&self) -> Result<Channel, NotConnected> {
-        *self.refused_at.lock().expect("no holder panics") = Some(Instant::now());
+        *self.refused_at.lock().unpoisoned() = Some(Instant::now());
         Err(NotConnected)
     }
 
     fn is_refused(&self, now: Instant) -> bool {
-        let refused_at = *self.refused_at.lock().expect("no holder panics");
+        let refused_at = *self.refused_at.lock().unpoisoned();
         refused_at.is_some_and(|at| now < at + RECONNECT_BACKOFF)
     }
 }

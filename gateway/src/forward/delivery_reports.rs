@@ -13,7 +13,7 @@ use std::{
     },
 };
 
-use proto::{BrokerName, hop::CallId, session};
+use proto::{BrokerName, hop::CallId, internal::Unpoisoned, session};
 use tokio::sync::watch;
 
 /// Reports kept per broker group. If a session misses evicted ones, the leader treats them as late,
@@ -44,7 +44,7 @@ impl DeliveryReports {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<BrokerName, ReportLog>> {
-        self.log.lock().expect("no holder panics")
+        self.log.lock().unpoisoned()
     }
 
     /// Allocates the id of a new call.

@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
-use proto::limits::GRPC_BYTES;
+use proto::{internal::Unpoisoned, limits::GRPC_BYTES};
 use tonic::Status;
 
 use crate::capacity::shares::Shares;
@@ -31,7 +31,7 @@ impl Arriving {
     }
 
     fn lock(&self) -> MutexGuard<'_, Shares> {
-        self.0.lock().expect("no holder panics")
+        self.0.lock().unpoisoned()
     }
 }
 

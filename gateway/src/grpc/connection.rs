@@ -20,7 +20,7 @@ use http::{Request, Response};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
-use proto::internal::ErrorChain;
+use proto::internal::{ErrorChain, Unpoisoned};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, watch},
@@ -146,7 +146,7 @@ async fn serve(
         } else if is_client && is_diverted(&diversion, &request) {
             ready(Ok(Status::unavailable(diversion::REASON).into_http())).boxed()
         } else {
-            call(&mut service.lock().expect("no holder panics"), request, is_short)
+            call(&mut service.lock().unpoisoned(), request, is_short)
         };
         response.map_ok(|response| counted(response, account, permit.and_then(Result::ok)))
     });
@@ -253,7 +253,7 @@ struct Started {
 
 impl Executor {
     fn lock(&self) -> MutexGuard<'_, Started> {
-        self.0.lock().expect("no holder panics")
+        self.0.lock().unpoisoned()
     }
 }
 

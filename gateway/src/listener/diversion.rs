@@ -21,6 +21,7 @@ use std::{
     time::Duration,
 };
 
+use proto::internal::Unpoisoned;
 use tokio::{
     io::{AsyncRead, AsyncReadExt},
     sync::watch,
@@ -139,7 +140,7 @@ impl Diversion {
     }
 
     fn client_hosts(&self) -> MutexGuard<'_, HashSet<IpAddr>> {
-        self.client_hosts.lock().expect("no holder panics")
+        self.client_hosts.lock().unpoisoned()
     }
 }
 

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use proto::internal::Unpoisoned;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, oneshot},
     time::timeout,
@@ -39,7 +40,7 @@ impl Slots {
     }
 
     fn lock(&self) -> MutexGuard<'_, Evictable> {
-        self.evictable.lock().expect("no holder panics")
+        self.evictable.lock().unpoisoned()
     }
 
     /// A slot for a new connection; `None` if it is refused.

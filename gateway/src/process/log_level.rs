@@ -8,7 +8,10 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use proto::v2::{ChangeLogLevelRequest, ChangeLogLevelResponse, change_log_level_request::Level};
+use proto::{
+    internal::Unpoisoned,
+    v2::{ChangeLogLevelRequest, ChangeLogLevelResponse, change_log_level_request::Level},
+};
 use tonic::Status;
 use tracing::info;
 
@@ -40,7 +43,7 @@ impl LogLevel {
 
     /// The directives in effect.
     pub(crate) fn filter(&self) -> String {
-        self.current.lock().expect("no holder panics").clone()
+        self.current.lock().unpoisoned().clone()
     }
 
     /// Handles the `ChangeLogLevel` RPC.
@@ -61,7 +64,7 @@ impl LogLevel {
         let Some(reload) = &self.reload else {
             return Err(Status::failed_precondition("the log level of this process is fixed"));
         };
-        let mut current = self.current.lock().expect("no holder panics");
+        let mut current = self.current.lock().unpoisoned();
         let filter = directives(&self.configured, name(level));
         reload(&filter).map_err(Status::internal)?;
         *current = filter;

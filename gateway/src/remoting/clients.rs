@@ -15,6 +15,7 @@ use proto::{
     BrokerName, ConsumerGroup, Topic,
     acl::Actions,
     classic::{Announce, Client, Consumer, Subscription},
+    internal::Unpoisoned,
     limits::GRPC_BYTES,
     remoting::{self, Frame},
     users::Permission,
@@ -121,7 +122,7 @@ impl Clients {
     }
 
     fn lock(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().expect("no holder panics")
+        self.table.lock().unpoisoned()
     }
 
     /// Registers the client of a connection, or changes it.

@@ -12,7 +12,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use proto::internal::ErrorChain;
+use proto::internal::{ErrorChain, Unpoisoned};
 use proto::{
     BrokerName, ConsumerGroup, QueueId, QueueOffset, Topic,
     remoting::{Frame, Header},
@@ -268,7 +268,7 @@ impl Connection {
     }
 
     fn awaited(&self) -> MutexGuard<'_, HashMap<i32, oneshot::Sender<Frame>>> {
-        self.awaited.lock().expect("no holder panics")
+        self.awaited.lock().unpoisoned()
     }
 
     pub(super) fn begin_change(self: &Arc<Self>, sequence: u64, request: &Header) -> Change {
@@ -297,17 +297,17 @@ impl Connection {
     }
 
     pub(super) fn pending_resets(&self) -> MutexGuard<'_, PendingResets> {
-        self.pending_resets.lock().expect("no holder panics")
+        self.pending_resets.lock().unpoisoned()
     }
 
     /// Unlike [`Self::cursor`], it adds no cursor.
     pub(super) fn pull_state(&self, key: &CursorKey) -> PullState {
-        let cursors = self.cursors.lock().expect("no holder panics");
+        let cursors = self.cursors.lock().unpoisoned();
         cursors.get(key).map(Cursor::pull_state).unwrap_or_default()
     }
 
     pub(super) fn cursor<T>(&self, key: &CursorKey, change: impl FnOnce(&mut Cursor) -> T) -> T {
-        let mut cursors = self.cursors.lock().expect("no holder panics");
+        let mut cursors = self.cursors.lock().unpoisoned();
         if let Some(cursor) = cursors.get_mut(key) {
             return change(cursor);
         }

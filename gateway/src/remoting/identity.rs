@@ -8,7 +8,7 @@ use std::{
     time::Instant,
 };
 
-use proto::{ConsumerGroup, classic::Consumer, hop_rpc::Reader, tag_hash};
+use proto::{ConsumerGroup, classic::Consumer, hop_rpc::Reader, internal::Unpoisoned, tag_hash};
 
 use super::clients::NEXT_HEARTBEAT_TIMEOUT;
 
@@ -30,7 +30,7 @@ impl Identity {
     }
 
     fn readers(&self) -> MutexGuard<'_, HashMap<String, Reader>> {
-        self.readers.lock().expect("no holder panics")
+        self.readers.lock().unpoisoned()
     }
 
     pub(super) fn note_heartbeat(&self, client_id: &str, consumers: &[Consumer]) {

@@ -11,6 +11,7 @@ use futures::future::join_all;
 use proto::{
     BrokerName, Topic,
     admin::{ListQueueConfigsRequest, QueueConfig},
+    internal::Unpoisoned,
 };
 use tonic::metadata::MetadataMap;
 
@@ -64,7 +65,7 @@ impl QueueConfigCache {
         route: &TopicRoute,
         group: &BrokerName,
     ) -> Option<QueueConfig> {
-        let cache = || self.0.lock().expect("no holder panics");
+        let cache = || self.0.lock().unpoisoned();
         let key = (route.topic.clone(), group.clone());
         let known = cache().get(&key).cloned();
         let is_fresh = known.as_ref().is_some_and(|(at, config)| {

@@ -16,6 +16,7 @@ use futures::{StreamExt, stream::FuturesUnordered};
 use proto::{
     BrokerName, Topic,
     admin::{QueueConfig, TopicKeys},
+    internal::Unpoisoned,
 };
 
 use super::queue_configs;
@@ -65,7 +66,7 @@ impl KeyCache {
         if !self.has_keys.load(Ordering::Relaxed) {
             return None;
         }
-        self.entries.read().expect("no holder panics").get(topic)?.keys.clone()
+        self.entries.read().unpoisoned().get(topic)?.keys.clone()
     }
 
     /// The keys of the topic's version in the directory, if they were fetched already.
@@ -121,11 +122,11 @@ impl KeyCache {
     }
 
     fn entry(&self, topic: &Topic) -> Option<Entry> {
-        self.entries.read().expect("no holder panics").get(topic).cloned()
+        self.entries.read().unpoisoned().get(topic).cloned()
     }
 
     fn update(&self, topic: &Topic, change: impl FnOnce(&mut Entry)) -> Entry {
-        let mut entries = self.entries.write().expect("no holder panics");
+        let mut entries = self.entries.write().unpoisoned();
         if entries.len() >= ENTRIES {
             entries.clear();
         }

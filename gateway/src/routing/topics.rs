@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures::future::join_all;
-use proto::{BrokerName, Topic};
+use proto::{BrokerName, Topic, internal::Unpoisoned};
 use tonic::metadata::MetadataMap;
 
 use crate::{
@@ -35,13 +35,13 @@ pub(crate) struct TopicCache(Mutex<HashMap<Topic, (Instant, Arc<TopicRoute>)>>);
 
 impl TopicCache {
     fn get(&self, topic: &Topic, now: Instant) -> Option<Arc<TopicRoute>> {
-        let cache = self.0.lock().expect("no holder panics");
+        let cache = self.0.lock().unpoisoned();
         let (until, route) = cache.get(topic)?;
         (now < *until).then(|| Arc::clone(route))
     }
 
     fn put(&self, route: &Arc<TopicRoute>, now: Instant) {
-        let mut cache = self.0.lock().expect("no holder panics");
+        let mut cache = self.0.lock().unpoisoned();
         if cache.len() >= TOPICS_MAX {
             cache.clear();
         }

@@ -24,6 +24,7 @@ use std::{
 };
 
 use prometheus_client::registry::Registry;
+use proto::internal::Unpoisoned;
 use tokio::sync::mpsc;
 
 use self::expiry::{Expiry, ExpiryMetric};
@@ -131,7 +132,7 @@ impl Transport {
 
     fn install(&self, keys: Keys) {
         keys.expiry.export(&self.0.expiry_metric);
-        *self.0.keys.write().expect("no holder panics") = Arc::new(keys);
+        *self.0.keys.write().unpoisoned() = Arc::new(keys);
     }
 
     pub(crate) fn register_metrics(&self, registry: &mut Registry) {
@@ -144,7 +145,7 @@ impl Transport {
     }
 
     pub(crate) fn keys(&self) -> Arc<Keys> {
-        Arc::clone(&self.0.keys.read().expect("no holder panics"))
+        Arc::clone(&self.0.keys.read().unpoisoned())
     }
 }
 

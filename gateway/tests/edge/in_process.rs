@@ -27,6 +27,7 @@ use proto::{
     admin::{
         Error, SkipTierObjectRequest, SkipTierObjectResponse, admin_server::Admin, error::Fate,
     },
+    internal::Unpoisoned,
     mock::RpcResult,
     users::{Account, Record, Secret},
 };
@@ -67,7 +68,7 @@ struct Call {
 
 impl Leader {
     fn take_call(&self) -> Option<Call> {
-        self.calls.lock().expect("no holder panics").pop()
+        self.calls.lock().unpoisoned().pop()
     }
 }
 
@@ -79,7 +80,7 @@ impl Admin for Leader {
     ) -> RpcResult<SkipTierObjectResponse> {
         let (running, _held) = oneshot::channel();
         let call = Call { caller: Caller::of(&request), running };
-        self.calls.lock().expect("no holder panics").push(call);
+        self.calls.lock().unpoisoned().push(call);
         match request.get_ref().name.as_str() {
             HANGS => pending().await,
             FAILS => Err(Status::internal("the store is broken")),

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use proto::admin;
 use proto::v2;
+use proto::{admin, internal::Unpoisoned};
 
 use super::administration::{add, check_error, extend, list, parked, read, remove, timed, write};
 use super::membership::Members;
@@ -75,7 +75,7 @@ impl SharedState {
     }
 
     fn tokens(&self) -> MutexGuard<'_, Tokens> {
-        self.tokens.lock().expect("no holder panics")
+        self.tokens.lock().unpoisoned()
     }
 
     fn queue(&self, key: Key) -> &Queue {

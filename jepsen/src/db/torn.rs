@@ -42,6 +42,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use fuser::{Config, MountOption, Session};
+use proto::internal::Unpoisoned;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use self::server::Server;
@@ -94,7 +95,7 @@ impl Torn {
     }
 
     fn process(&self) -> MutexGuard<'_, Option<ServerProcess>> {
-        self.process.lock().expect("no holder panics")
+        self.process.lock().unpoisoned()
     }
 
     /// Mounts the disk, as when power returns.

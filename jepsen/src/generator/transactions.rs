@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use proto::internal::Unpoisoned;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
@@ -55,7 +56,7 @@ fn opposite(resolution: Resolution) -> Resolution {
 }
 
 fn lock(ledger: &Mutex<Ledger>) -> MutexGuard<'_, Ledger> {
-    ledger.lock().expect("no holder panics")
+    ledger.lock().unpoisoned()
 }
 
 /// A producer of transactions.

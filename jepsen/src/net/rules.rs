@@ -9,6 +9,7 @@ use std::net::Ipv4Addr;
 use std::sync::Mutex;
 
 use anyhow::{Context, Result};
+use proto::internal::Unpoisoned;
 
 use super::tool::{output, run_input};
 
@@ -57,7 +58,7 @@ impl Rules {
 
     /// Atomically replaces the rules of one fault. Dropped packets are counted under `counter`.
     pub fn set(&self, fault: u64, counter: &str, cuts: Vec<Cut>) -> Result<()> {
-        let mut all = self.cuts.lock().expect("no holder panics");
+        let mut all = self.cuts.lock().unpoisoned();
         if cuts.is_empty() {
             all.remove(&fault);
         } else {
@@ -93,7 +94,7 @@ impl Rules {
 
     /// Removes all rules.
     pub fn clear(&self) -> Result<()> {
-        self.cuts.lock().expect("no holder panics").clear();
+        self.cuts.lock().unpoisoned().clear();
         run_input("nft", "-f -", "flush chain bridge cuts dropped\n").map(drop)
     }
 }

@@ -7,6 +7,7 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::Instant;
 
 use anyhow::{Context, Result};
+use proto::internal::Unpoisoned;
 use serde::Serialize;
 
 use super::ledger::Entry;
@@ -209,7 +210,7 @@ impl History {
     }
 
     pub(super) fn lines(&self) -> MutexGuard<'_, Vec<Line>> {
-        self.lines.lock().expect("no holder panics")
+        self.lines.lock().unpoisoned()
     }
 
     pub(super) fn write(&self, path: &Path) -> Result<()> {

@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use proto::internal::Unpoisoned;
+
 use crate::db::status::{Role, Status};
 use crate::db::{Cluster, Member};
 use crate::history::Observation;
@@ -112,7 +114,7 @@ impl Monitor {
     /// Notes that a node's disk became full, or has space again.
     pub fn disk_is_full(&self, node: &str, full: bool) {
         let now = Instant::now();
-        let mut disks = self.full.lock().expect("no holder panics");
+        let mut disks = self.full.lock().unpoisoned();
         let new = || FullDisk { since: now, until: None, failed_writes: 0 };
         let disk = disks.entry(node.to_owned()).or_insert_with(new);
         if full {
@@ -124,7 +126,7 @@ impl Monitor {
     }
 
     fn is_documented(&self, member: &Member, ran: Duration) -> bool {
-        let mut disks = self.full.lock().expect("no holder panics");
+        let mut disks = self.full.lock().unpoisoned();
         let disk = disks.get_mut(&member.name);
         // A node that discards its corrupt state starts again in the same process.
         let is_starting =
@@ -145,7 +147,7 @@ impl Monitor {
     }
 
     fn lock_leader(&self) -> MutexGuard<'_, Option<(usize, u64)>> {
-        self.leader.lock().expect("no holder panics")
+        self.leader.lock().unpoisoned()
     }
 
     /// Whether a majority waits for a state that no node has, so the cluster cannot recover.

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
+use proto::internal::Unpoisoned;
+
 use crate::history::{Call, Key, Outcome, Response};
 
 /// Counts writes in flight, and tracks each group's latest deliveries.
@@ -28,7 +30,7 @@ fn adds_messages(call: &Call) -> bool {
 
 impl Progress {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no holder panics")
+        self.state.lock().unpoisoned()
     }
 
     pub(super) fn on_invoke(&self, call: &Call) {

@@ -9,6 +9,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
+use proto::internal::Unpoisoned;
 
 use crate::history::{Body, Observation, Process, Writer};
 
@@ -47,7 +48,7 @@ impl Recorder {
     /// Records an event and returns its timestamp. Does nothing after [`Recorder::finish`].
     pub fn record(&self, process: Process, body: Body) -> u64 {
         // The timestamp is taken under the lock, so lines are in timestamp order.
-        let sender = self.sender.lock().expect("no holder panics");
+        let sender = self.sender.lock().unpoisoned();
         let now = self.now();
         if let Some(sender) = &*sender {
             // If the writer has exited, `finish` reports its error.
@@ -62,8 +63,8 @@ impl Recorder {
 
     /// Closes the history. Fails if it could not be written.
     pub fn finish(&self) -> Result<()> {
-        drop(self.sender.lock().expect("no holder panics").take());
-        let writing = self.writing.lock().expect("no holder panics").take();
+        drop(self.sender.lock().unpoisoned().take());
+        let writing = self.writing.lock().unpoisoned().take();
         let writing = writing.context("the history is already closed")?;
         writing.join().map_err(|_| anyhow!("the history writer panicked"))?
     }

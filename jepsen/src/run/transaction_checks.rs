@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
+use proto::internal::Unpoisoned;
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::sync::mpsc::Receiver;
 
@@ -25,7 +26,7 @@ pub(super) async fn respond_to_checks(
     let mut at = 0;
     while let Some(check) = next(&checks).await {
         let tx = check.tx;
-        let resolution = ledger.lock().expect("no holder panics").answer(tx);
+        let resolution = ledger.lock().unpoisoned().answer(tx);
         let (node, rpc) = &points[at % points.len()];
         let client = Process::Client(process);
         let call = Call::Check { tx };

@@ -7,6 +7,7 @@ use std::sync::Mutex;
 use std::time::Instant;
 
 use anyhow::{Context, Result};
+use proto::internal::Unpoisoned;
 
 use super::place::Place;
 use super::simulated;
@@ -57,24 +58,24 @@ pub fn run(
     let report = Mutex::new(Report::default());
     let work = || -> Result<()> {
         loop {
-            let Some(job) = jobs.lock().expect("no holder panics").pop_front() else {
+            let Some(job) = jobs.lock().unpoisoned().pop_front() else {
                 return Ok(());
             };
             match job {
                 Job::Case(case) => {
                     let outcome = run_case(config, case)?;
                     println!("{}", outcome.line());
-                    report.lock().expect("no holder panics").outcomes.push(outcome);
+                    report.lock().unpoisoned().outcomes.push(outcome);
                 }
                 Job::Control(setup) => {
                     let tried = run_once(config, &setup, None, first_seed(config))?;
                     println!("{} without a bug: {}", setup.name(), tried.verdict());
-                    report.lock().expect("no holder panics").controls.push((setup, tried));
+                    report.lock().unpoisoned().controls.push((setup, tried));
                 }
                 Job::Simulated(bug) => {
                     let found = simulated::find(config, bug)?;
                     println!("{}", found.line());
-                    report.lock().expect("no holder panics").simulated.push(found);
+                    report.lock().unpoisoned().simulated.push(found);
                 }
             }
         }
@@ -83,7 +84,7 @@ pub fn run(
         let workers: Vec<_> = (0..config.jobs.max(1)).map(|_| scope.spawn(work)).collect();
         workers.into_iter().try_for_each(|worker| worker.join().expect("no worker panics"))
     })?;
-    Ok(report.into_inner().expect("no holder panics"))
+    Ok(report.into_inner().unpoisoned())
 }
 
 fn first_seed(config: &Place) -> u64 {

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use proto::Timestamp;
+use proto::{Timestamp, internal::Unpoisoned};
 use tokio::runtime::{Handle, Id};
 
 /// The time of a correct clock at the start of a simulation. It leaves room for negative skew.
@@ -18,7 +18,7 @@ pub(crate) const SKEWED_START_MS: std::ops::Range<u64> =
 static CLOCKS: Mutex<Vec<(Id, Clock)>> = Mutex::new(Vec::new());
 
 fn clocks_by_runtime() -> MutexGuard<'static, Vec<(Id, Clock)>> {
-    CLOCKS.lock().expect("no holder panics")
+    CLOCKS.lock().unpoisoned()
 }
 
 /// A wall clock, stored as its reading at the start of the simulation. Clones share it.

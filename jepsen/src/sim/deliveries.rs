@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard};
 
 use broker::command::Granted;
 use jepsen::history::Message;
-use proto::{ConsumerGroup, Timestamp};
+use proto::{ConsumerGroup, Timestamp, internal::Unpoisoned};
 
 use crate::journal::Journal;
 use crate::ledger::Position;
@@ -59,7 +59,7 @@ impl Deliveries {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("no holder panics")
+        self.inner.lock().unpoisoned()
     }
 
     /// The number of confirmed acks. A receive that starts now must not deliver those messages.

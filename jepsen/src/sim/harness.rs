@@ -6,6 +6,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use jepsen::exit::{HARNESS, INVALID, UNKNOWN, VALID};
+use proto::internal::Unpoisoned;
 
 use crate::args::Args;
 use crate::journal::Journal;
@@ -20,7 +21,7 @@ static PANIC: Mutex<Option<String>> = Mutex::new(None);
 /// Records panics from now on, and injects the requested bug.
 pub(crate) fn prepare(args: &Args) {
     std::panic::set_hook(Box::new(|panic| {
-        let mut first = PANIC.lock().expect("this does not panic");
+        let mut first = PANIC.lock().unpoisoned();
         first.get_or_insert_with(|| panic.to_string().replace('\n', " "));
     }));
     if let Some(bug) = args.bug {
@@ -30,7 +31,7 @@ pub(crate) fn prepare(args: &Args) {
 
 /// The first panic of any task since the last call.
 pub(crate) fn take_panic() -> Option<String> {
-    PANIC.lock().expect("no holder panics").take()
+    PANIC.lock().unpoisoned().take()
 }
 
 /// Prints the result, and returns the exit code.

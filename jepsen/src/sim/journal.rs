@@ -6,6 +6,8 @@ use std::hash::{DefaultHasher, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use proto::internal::Unpoisoned;
+
 /// Clones write into the same journal.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Journal(Arc<Mutex<Inner>>);
@@ -20,7 +22,7 @@ struct Inner {
 
 impl Journal {
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().expect("no holder panics")
+        self.0.lock().unpoisoned()
     }
 
     /// Sets the simulated time for the following lines.

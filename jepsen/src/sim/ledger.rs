@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard};
 
-use proto::Timestamp;
+use proto::{Timestamp, internal::Unpoisoned};
 
 use crate::journal::Journal;
 use crate::messages::{Kind, Serial};
@@ -59,7 +59,7 @@ impl Ledger {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("no holder panics")
+        self.inner.lock().unpoisoned()
     }
 
     /// The next message to send, and whether this is its first attempt. With `repeat`, a send with

@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use proto::internal::Unpoisoned;
+
 use crate::node::{Node, Origin};
 use crate::platform::host;
 
@@ -20,7 +22,7 @@ impl Machines {
     }
 
     fn nodes(&self) -> MutexGuard<'_, Vec<Arc<Node>>> {
-        self.nodes.lock().expect("no holder panics")
+        self.nodes.lock().unpoisoned()
     }
 
     /// By ascending id.

@@ -9,8 +9,8 @@ use gateway::Directory as _;
 use namesrv::grpc::RegistryService;
 use namesrv::internal::StandbyService;
 use namesrv::state::State;
-use proto::registry::registry_server::RegistryServer;
 use proto::standby_rpc::standby_registry_server::StandbyRegistryServer;
+use proto::{internal::Unpoisoned, registry::registry_server::RegistryServer};
 use raft::Term;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
@@ -36,7 +36,7 @@ pub(crate) fn addresses() -> Vec<String> {
 impl NameServers {
     /// The state of each running NameServer.
     fn running(&self) -> MutexGuard<'_, BTreeMap<&'static str, Arc<State>>> {
-        self.0.lock().expect("no holder panics")
+        self.0.lock().unpoisoned()
     }
 
     pub(crate) fn start(&self, sim: &mut Sim<'_>) {

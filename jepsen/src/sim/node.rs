@@ -9,7 +9,7 @@ use broker::command::Outcome;
 use broker::kv::Memory;
 use broker::state::SharedState;
 use commitlog::{Loss, SimDisk};
-use proto::BrokerName;
+use proto::{BrokerName, internal::Unpoisoned};
 use raft::{BootId, Change, Group, Refusal};
 
 use crate::clocks::Clock;
@@ -148,7 +148,7 @@ impl Node {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("no holder panics")
+        self.inner.lock().unpoisoned()
     }
 
     pub(crate) fn disk(&self) -> SimDisk {

@@ -12,6 +12,7 @@ use commitlog::{CommitLog, Disk, Identity, Recovered, SimDisk};
 use futures::future::{BoxFuture, FutureExt as _, pending};
 use futures::{StreamExt as _, stream};
 use hyper_util::rt::TokioIo;
+use proto::internal::Unpoisoned;
 use raft::connections::{Connection, FrameAcceptor, Identified, Peer};
 use raft::{Platform, Port};
 use tonic::transport::server::Router;
@@ -39,7 +40,7 @@ pub(crate) struct Cuts(Mutex<BTreeSet<(u64, u64)>>);
 
 impl Cuts {
     pub(crate) fn set(&self, from: u64, to: u64, cut: bool) {
-        let mut cuts = self.0.lock().expect("no holder panics");
+        let mut cuts = self.0.lock().unpoisoned();
         if cut {
             cuts.insert((from, to))
         } else {
@@ -49,7 +50,7 @@ impl Cuts {
 
     /// Whether a connection attempt between the two gets no response.
     fn is_blocked(&self, a: u64, b: u64) -> bool {
-        let cuts = self.0.lock().expect("no holder panics");
+        let cuts = self.0.lock().unpoisoned();
         cuts.contains(&(a, b)) || cuts.contains(&(b, a))
     }
 }

@@ -9,6 +9,7 @@ use jepsen::history::{
     Body, Call, Event, Failure, Group, Key, Limits, MinCoverage, Observation, Plan, Process, Queue,
     Record, Response, Workload,
 };
+use proto::internal::Unpoisoned;
 use raft::ProposeError;
 
 use crate::journal::Journal;
@@ -37,7 +38,7 @@ impl Recorder {
     }
 
     fn events(&self) -> MutexGuard<'_, Vec<Event>> {
-        self.events.lock().expect("no holder panics")
+        self.events.lock().unpoisoned()
     }
 
     fn record(&self, process: Option<Process>, body: Body) -> Process {

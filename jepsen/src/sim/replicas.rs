@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use broker::state::Digest;
 use commitlog::{Kind, Reader};
-use proto::internal::standby::epoch_of;
+use proto::internal::{Unpoisoned, standby::epoch_of};
 use raft::internal::Regions;
 use raft::{LogId, LogIndex, Refusal, Term};
 
@@ -86,7 +86,7 @@ impl Replicas {
     }
 
     fn lock(&self) -> MutexGuard<'_, Observations> {
-        self.seen.lock().expect("no holder panics")
+        self.seen.lock().unpoisoned()
     }
 
     /// Checks every running replica.

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
-use proto::raft_rpc as rpc;
+use proto::{internal::Unpoisoned, raft_rpc as rpc};
 use tokio::sync::watch;
 
 use super::decision::DataState;
@@ -34,13 +34,13 @@ impl Adoption {
 
     /// Stores `group` as this node's group, unless it already has one. Durable on return.
     pub(crate) fn adopt(&self, group: GroupId) -> Result<(), Error> {
-        let _deciding = self.deciding.lock().expect("no holder panics");
+        let _deciding = self.deciding.lock().unpoisoned();
         self.store(group, false)
     }
 
     /// Like [`Adoption::adopt`], for an existing group that this node joins.
     pub(crate) fn join(&self, group: GroupId) -> Result<(), Error> {
-        let _deciding = self.deciding.lock().expect("no holder panics");
+        let _deciding = self.deciding.lock().unpoisoned();
         self.store(group, true)
     }
 
@@ -65,7 +65,7 @@ impl Adoption {
         from: Option<&rpc::Introduction>,
         group: GroupId,
     ) -> bool {
-        let _deciding = self.deciding.lock().expect("no holder panics");
+        let _deciding = self.deciding.lock().unpoisoned();
         match self.local.data_state() {
             DataState::Adopted(ours) | DataState::Formed(ours) => return ours == group,
             DataState::Empty => {}

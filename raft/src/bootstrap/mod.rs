@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use proto::internal::ErrorChain;
+use proto::internal::{ErrorChain, Unpoisoned};
 use proto::raft_rpc as rpc;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -54,11 +54,11 @@ pub(crate) struct WaitingFor(Mutex<Vec<NodeId>>);
 
 impl WaitingFor {
     pub(crate) fn get(&self) -> Vec<NodeId> {
-        self.0.lock().expect("no holder panics").clone()
+        self.0.lock().unpoisoned().clone()
     }
 
     fn set(&self, nodes: Vec<NodeId>) {
-        *self.0.lock().expect("no holder panics") = nodes;
+        *self.0.lock().unpoisoned() = nodes;
     }
 }
 

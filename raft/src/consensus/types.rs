@@ -13,6 +13,7 @@ use openraft::alias::{LogIdOf, VoteOf};
 use openraft::entry::{RaftEntry, RaftPayload};
 use openraft::vote::leader_id_std::{CommittedLeaderId, LeaderId};
 use openraft::{OptionalSend, RaftTypeConfig};
+use proto::internal::Unpoisoned;
 
 use crate::membership::{self, Membership, Node};
 
@@ -204,7 +205,7 @@ impl Reply {
     }
 
     pub(crate) fn into_outcomes(self) -> Vec<AnyOutcome> {
-        self.0.into_inner().expect("nobody panics holding it")
+        self.0.into_inner().unpoisoned()
     }
 }
 

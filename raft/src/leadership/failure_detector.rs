@@ -17,7 +17,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver as _;
-use proto::raft_rpc as rpc;
+use proto::{internal::Unpoisoned, raft_rpc as rpc};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -95,11 +95,11 @@ impl FailureDetector {
 
     /// Records that this node has granted its vote to another node.
     pub(crate) fn record_vote(&self, now: Instant) {
-        *self.voted_at.lock().expect("no holder panics") = Some(now);
+        *self.voted_at.lock().unpoisoned() = Some(now);
     }
 
     fn has_just_voted(&self) -> bool {
-        let voted_at = *self.voted_at.lock().expect("no holder panics");
+        let voted_at = *self.voted_at.lock().unpoisoned();
         voted_at.is_some_and(|at| at.elapsed() < ELECTION_BACKOFF + self.network_delay())
     }
 
@@ -128,14 +128,14 @@ impl FailureDetector {
         };
         self.presence.mark_alive(from, boot_id);
         let leader = Leader { term: vote.term, node: from, boot_id: Some(boot_id) };
-        let mut contact = self.contact.lock().expect("no holder panics");
+        let mut contact = self.contact.lock().unpoisoned();
         if contact.is_none_or(|last| last.leader.term <= leader.term) {
             *contact = Some(Contact { leader, at: Instant::now(), timed_out: false });
         }
     }
 
     fn contact_with(&self, term: u64, node: NodeId) -> Option<Contact> {
-        let contact = *self.contact.lock().expect("no holder panics");
+        let contact = *self.contact.lock().unpoisoned();
         contact.filter(|contact| (contact.leader.term, contact.leader.node) == (term, node))
     }
 
@@ -147,7 +147,7 @@ impl FailureDetector {
 
     /// Records the outcome of a ping, unless a message has arrived after `heard_at`.
     pub(super) fn record_ping(&self, heard_at: Instant, responded: bool) {
-        let mut contact = self.contact.lock().expect("no holder panics");
+        let mut contact = self.contact.lock().unpoisoned();
         let Some(contact) = contact.as_mut().filter(|contact| contact.at == heard_at) else {
             return;
         };

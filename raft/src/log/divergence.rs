@@ -9,7 +9,7 @@ use std::sync::{Mutex, MutexGuard, OnceLock};
 
 use commitlog::EntryInfo;
 use commitlog::position::{LogId, LogIndex};
-use proto::raft_rpc as rpc;
+use proto::{internal::Unpoisoned, raft_rpc as rpc};
 use tonic::Status;
 
 use super::view::LogView;
@@ -25,7 +25,7 @@ pub(crate) struct Divergence {
 
 impl Divergence {
     fn lock(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
-        self.peers.lock().expect("no holder panics")
+        self.peers.lock().unpoisoned()
     }
 
     pub(crate) fn peers(&self) -> Vec<NodeId> {

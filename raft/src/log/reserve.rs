@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
-use proto::internal::ErrorChain;
+use proto::internal::{ErrorChain, Unpoisoned};
 use rustix::fs::{FallocateFlags, Mode, OFlags, fallocate, open, statvfs};
 
 /// The reserve takes at most 1/`MAX_SHARE` of its file system.
@@ -111,7 +111,7 @@ impl Reserve {
     }
 
     fn file(&self) -> MutexGuard<'_, Option<File>> {
-        self.file.lock().expect("no holder panics")
+        self.file.lock().unpoisoned()
     }
 }
 

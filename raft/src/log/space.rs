@@ -9,6 +9,7 @@
 use std::sync::{Arc, Mutex};
 
 use commitlog::{CommitLog, FRAME_HEADER};
+use proto::internal::Unpoisoned;
 
 use crate::DiskSpaceCheck;
 
@@ -85,7 +86,7 @@ impl Space {
     ) -> Result<Claim, Full> {
         let frames = frames as u64;
         let bytes = bytes as u64 + frames * 2 * FRAME_HEADER;
-        let mut claimed = self.claimed.lock().expect("no holder panics");
+        let mut claimed = self.claimed.lock().unpoisoned();
         let all = claimed.bytes + bytes + reserved;
         let count = claimed.frames + frames + 1;
         // Any other error has failed the log: the append reports it, and the node stops.
@@ -108,7 +109,7 @@ impl Space {
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        let mut claimed = self.space.claimed.lock().expect("no holder panics");
+        let mut claimed = self.space.claimed.lock().unpoisoned();
         claimed.bytes -= self.bytes;
         claimed.frames -= self.frames;
     }

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use commitlog::position::{LogId, LogIndex, LogOffset};
+use proto::internal::Unpoisoned;
 use tokio::sync::{Notify, watch};
 
 use super::watermarks::Watermarks;
@@ -65,11 +66,11 @@ impl LogView {
     }
 
     pub(crate) fn last(&self) -> Option<LogId> {
-        *self.last.lock().expect("no holder panics")
+        *self.last.lock().unpoisoned()
     }
 
     pub(crate) fn vote(&self) -> Option<RaftVote> {
-        *self.vote.lock().expect("no holder panics")
+        *self.vote.lock().unpoisoned()
     }
 
     /// The term at startup. If this node led this term or an earlier one, a previous process did:
@@ -79,7 +80,7 @@ impl LogView {
     }
 
     pub(crate) fn set_vote(&self, vote: RaftVote) {
-        *self.vote.lock().expect("no holder panics") = Some(vote);
+        *self.vote.lock().unpoisoned() = Some(vote);
     }
 
     pub(crate) fn last_stamp(&self) -> u64 {
@@ -89,18 +90,18 @@ impl LogView {
     /// Entries up to `last` are in the log, the last one stamped `stamp`.
     pub(crate) fn appended(&self, last: LogId, stamp: u64) {
         self.watermarks.appended(last.index);
-        *self.last.lock().expect("no holder panics") = Some(last);
+        *self.last.lock().unpoisoned() = Some(last);
         self.last_stamp.store(stamp, Ordering::Release);
     }
 
     pub(crate) fn apply_took(&self, took: Duration) {
         if took >= STALL {
-            *self.slow_applies.lock().expect("no holder panics") += took;
+            *self.slow_applies.lock().unpoisoned() += took;
         }
     }
 
     pub(crate) fn slow_applies(&self) -> Duration {
-        *self.slow_applies.lock().expect("no holder panics")
+        *self.slow_applies.lock().unpoisoned()
     }
 
     pub(crate) fn stored(&self) -> Option<LogIndex> {
@@ -115,7 +116,7 @@ impl LogView {
     pub(crate) fn truncated(&self, last: Option<LogId>) {
         let index = last.map(|last| last.index);
         self.watermarks.truncated(index);
-        *self.last.lock().expect("no holder panics") = last;
+        *self.last.lock().unpoisoned() = last;
     }
 
     /// Lowers the stored index to at most `last`.
@@ -127,7 +128,7 @@ impl LogView {
     /// Records that the entries up to `upto` are being purged.
     pub(crate) fn purged(&self, upto: LogId) {
         self.watermarks.purged(upto.index);
-        let mut last = self.last.lock().expect("no holder panics");
+        let mut last = self.last.lock().unpoisoned();
         *last = (*last).max(Some(upto));
         self.set_stored(upto.index);
     }
@@ -135,7 +136,7 @@ impl LogView {
     /// A snapshot as of `last` was installed; the log now ends at `log_last`.
     pub(crate) fn installed(&self, last: LogId, log_last: LogId, stamp: u64) {
         self.watermarks.installed(last, log_last);
-        *self.last.lock().expect("no holder panics") = Some(log_last);
+        *self.last.lock().unpoisoned() = Some(log_last);
         self.last_stamp.store(stamp, Ordering::Release);
         self.stored.send_replace(Some(log_last.index));
     }
@@ -152,11 +153,11 @@ impl LogView {
 
     /// The state machine's value after the last apply.
     pub(crate) fn sends(&self) -> Option<Sends> {
-        *self.sends.lock().expect("no holder panics")
+        *self.sends.lock().unpoisoned()
     }
 
     pub(crate) fn set_sends(&self, sends: Option<Sends>) {
-        *self.sends.lock().expect("no holder panics") = sends;
+        *self.sends.lock().unpoisoned() = sends;
     }
 
     pub(crate) fn reset_stamp(&self, stamp: u64) {

@@ -4,6 +4,7 @@
 use std::sync::Mutex;
 
 use commitlog::position::{LogId, LogIndex};
+use proto::internal::Unpoisoned;
 
 /// The marks of one replica. Each is the index of an entry, `None` before the first.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -108,16 +109,16 @@ impl Watermarks {
     }
 
     pub(crate) fn marks(&self) -> Marks {
-        self.0.lock().expect("no holder panics but on a broken invariant").marks
+        self.0.lock().unpoisoned().marks
     }
 
     /// The last entry applied or installed since the start.
     pub(crate) fn applied_id(&self) -> Option<LogId> {
-        self.0.lock().expect("no holder panics but on a broken invariant").applied_id
+        self.0.lock().unpoisoned().applied_id
     }
 
     fn update(&self, change: impl FnOnce(&mut State)) {
-        let mut state = self.0.lock().expect("no holder panics but on a broken invariant");
+        let mut state = self.0.lock().unpoisoned();
         change(&mut state);
         state.check();
     }

@@ -25,8 +25,8 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RPCTypes};
-use proto::internal::ErrorChain;
 use proto::internal::raft_metadata::PINNED;
+use proto::internal::{ErrorChain, Unpoisoned};
 use proto::raft_rpc as rpc;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot};
@@ -422,21 +422,21 @@ struct Outstanding {
 
 impl OutstandingRequests {
     fn push(&self, request: Outstanding) {
-        self.0.lock().expect("no holder panics").push_back(request);
+        self.0.lock().unpoisoned().push_back(request);
     }
 
     fn pop(&self) -> Option<Outstanding> {
-        self.0.lock().expect("no holder panics").pop_front()
+        self.0.lock().unpoisoned().pop_front()
     }
 
     /// The last entry of the oldest request that has entries.
     fn first_entry(&self) -> Option<LogIndex> {
-        let requests = self.0.lock().expect("no holder panics");
+        let requests = self.0.lock().unpoisoned();
         requests.iter().find_map(|request| request.last).map(|id| LogIndex(id.index()))
     }
 
     fn oldest(&self) -> Option<Instant> {
-        self.0.lock().expect("no holder panics").front().map(|request| request.sent_at)
+        self.0.lock().unpoisoned().front().map(|request| request.sent_at)
     }
 }
 

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use futures::{FutureExt as _, Stream, StreamExt, stream};
-use proto::internal::ErrorChain;
 use proto::internal::raft_metadata::{ENTRY, NEWLY_RESTORED, PINNED, STALL_MS};
+use proto::internal::{ErrorChain, Unpoisoned};
 use proto::raft_rpc as rpc;
 use proto::raft_rpc::raft_server::{Raft, RaftServer};
 use proto::standby_rpc::regions_server::{Regions, RegionsServer};
@@ -112,7 +112,7 @@ impl Server {
             });
             std::future::ready(match taken {
                 Ok((request, claim)) => {
-                    pending_claims.lock().expect("no holder panics").push_back(claim);
+                    pending_claims.lock().unpoisoned().push_back(claim);
                     Some(request)
                 }
                 Err(status) => {
@@ -124,7 +124,7 @@ impl Server {
             })
         });
         let responses = consensus.raft.stream_append(requests).map(move |result| {
-            claims.lock().expect("no holder panics").pop_front();
+            claims.lock().unpoisoned().pop_front();
             match result {
                 Ok(result) => Ok(convert::append_response(&result)),
                 Err(error) => Err(fatal(error)),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use proto::internal::Unpoisoned;
 use tokio::sync::Notify;
 
 use crate::NodeId;
@@ -36,7 +37,7 @@ impl TermAcks {
 
     /// Records that `peer` had voted in no later term when it received `request`.
     pub(crate) fn record(&self, peer: NodeId, request: RequestId) {
-        let mut latest = self.latest.lock().expect("no holder panics");
+        let mut latest = self.latest.lock().unpoisoned();
         latest.entry(peer).and_modify(|known| *known = request.max(*known)).or_insert(request);
         drop(latest);
         self.changed.notify_waiters();
@@ -50,7 +51,7 @@ impl TermAcks {
         term: u64,
         sequence: u64,
     ) -> bool {
-        let latest = self.latest.lock().expect("no holder panics");
+        let latest = self.latest.lock().unpoisoned();
         let counts = |request: &RequestId| request.term == term && request.sequence >= sequence;
         membership::is_quorum_by(membership, |node| {
             node == leader || latest.get(&NodeId(node)).is_some_and(counts)

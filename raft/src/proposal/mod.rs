@@ -17,9 +17,9 @@ use commitlog::Bug;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, ForwardToLeader};
 use openraft::raft::ClientWriteResult;
-use proto::Timestamp;
 use proto::clock::millis;
 use proto::internal::ErrorChain;
+use proto::{Timestamp, internal::Unpoisoned};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
@@ -56,7 +56,7 @@ impl Proposals {
     }
 
     fn batcher(&self) -> MutexGuard<'_, Batcher<Ack>> {
-        self.batcher.lock().expect("no holder panics but on a broken invariant")
+        self.batcher.lock().unpoisoned()
     }
 
     /// Changes the batcher, and wakes the submitter if that leaves a batch ready.
@@ -277,7 +277,7 @@ enum Stage {
 
 impl InFlightEntry {
     fn commit(&self) {
-        let mut stage = self.stage.lock().expect("no holder panics");
+        let mut stage = self.stage.lock().unpoisoned();
         if matches!(*stage, Stage::Sent(_)) {
             *stage = Stage::Committed;
             self.proposals.update(|batcher| batcher.committed(self.size, self.sent_at.elapsed()));
@@ -285,7 +285,7 @@ impl InFlightEntry {
     }
 
     fn finish(&self) {
-        let mut stage = self.stage.lock().expect("no holder panics");
+        let mut stage = self.stage.lock().unpoisoned();
         match std::mem::replace(&mut *stage, Stage::Finished) {
             Stage::Sent(_) => self.proposals.update(|batcher| batcher.abandoned(self.size)),
             Stage::Committed => self.proposals.update(|batcher| batcher.applied(self.size)),

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use commitlog::Checksum;
 use commitlog::position::{LogIndex, LogOffset, Term};
-use proto::internal::ErrorChain;
+use proto::internal::{ErrorChain, Unpoisoned};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -485,7 +485,7 @@ async fn run_replica<S: StateMachine>(
 
 impl Inner {
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.tasks.lock().expect("no holder panics").spawn(task);
+        self.tasks.lock().unpoisoned().spawn(task);
     }
 
     fn watch_peers(&self) {
@@ -649,7 +649,7 @@ impl Inner {
         {
             tracing::warn!(error = %ErrorChain(&error), "failed to stop Raft");
         }
-        let mut tasks = std::mem::take(&mut *self.tasks.lock().expect("no holder panics"));
+        let mut tasks = std::mem::take(&mut *self.tasks.lock().unpoisoned());
         // The server stops once it has closed its connections; all other tasks are aborted.
         let _ = tokio::time::timeout(CLOSE_TIMEOUT, async { tasks.join_next().await }).await;
         tasks.shutdown().await;

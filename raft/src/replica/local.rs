@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use proto::raft_rpc as rpc;
 use proto::wire;
+use proto::{internal::Unpoisoned, raft_rpc as rpc};
 use tokio::sync::watch;
 
 use crate::bootstrap::decision::{DataState, PeerInfo};
@@ -133,13 +133,13 @@ impl LocalNode {
     }
 
     pub(crate) fn set_stall(&self, score: Option<Duration>) {
-        *self.stall.lock().expect("no holder panics") = score;
+        *self.stall.lock().unpoisoned() = score;
     }
 
     /// This node's stall score, unless it avoids leadership for any reason.
     pub(crate) fn stall_if_fit(&self) -> Option<Duration> {
         let unfit = self.unfit.load(Ordering::Relaxed) || self.clock_wrong.load(Ordering::Relaxed);
-        self.stall.lock().expect("no holder panics").filter(|_| !unfit)
+        self.stall.lock().unpoisoned().filter(|_| !unfit)
     }
 
     /// Whether leadership should be transferred to this node.
@@ -168,11 +168,11 @@ impl LocalNode {
     }
 
     pub(crate) fn set_disk(&self, space: DiskSpace) {
-        *self.disk.lock().expect("no holder panics") = space;
+        *self.disk.lock().unpoisoned() = space;
     }
 
     pub(crate) fn disk(&self) -> DiskSpace {
-        *self.disk.lock().expect("no holder panics")
+        *self.disk.lock().unpoisoned()
     }
 
     pub(crate) fn set_members(&self, members: BTreeMap<NodeId, String>) {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use openraft::async_runtime::watch::WatchReceiver as _;
+use proto::internal::Unpoisoned;
 use tokio::sync::SetOnce;
 use tokio::time::timeout;
 
@@ -37,13 +38,13 @@ impl Peers {
         let Some(Ok(stored)) = membership.map(membership::decode) else { return };
         let nodes = stored.membership.nodes();
         let known = nodes.map(|(id, node)| (NodeId(*id), node.raft_addr.clone())).collect();
-        *self.known.lock().expect("no holder panics") = known;
+        *self.known.lock().unpoisoned() = known;
     }
 
     /// Adds the members from the `members` file, because the state may be older. Call this last:
     /// the listed nodes may have left, and must not prevent querying the seeds.
     pub(crate) fn load_cached(&self) {
-        let mut known = self.known.lock().expect("no holder panics");
+        let mut known = self.known.lock().unpoisoned();
         for (id, addr) in members_file::load(&self.config.data_dir) {
             known.entry(id).or_insert(addr);
         }
@@ -63,7 +64,7 @@ impl Peers {
             Some((NodeId(reply.from.node_id), addr.clone()))
         });
         let found = join_all(found).await.into_iter().flatten().collect();
-        *self.known.lock().expect("no holder panics") = found;
+        *self.known.lock().unpoisoned() = found;
     }
 
     /// The members as far as this node knows; empty if unknown.
@@ -74,7 +75,7 @@ impl Peers {
             let nodes = membership.nodes();
             nodes.map(|(id, node)| (NodeId(*id), node.raft_addr.clone())).collect()
         });
-        let known = || self.known.lock().expect("no holder panics").clone();
+        let known = || self.known.lock().unpoisoned().clone();
         running.filter(|members: &BTreeMap<_, _>| !members.is_empty()).unwrap_or_else(known)
     }
 

@@ -2,6 +2,8 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use proto::internal::Unpoisoned;
+
 /// Startup status, shared by the node and its owner. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct Startup(Arc<Mutex<Option<String>>>);
@@ -25,7 +27,7 @@ impl Startup {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<String>> {
-        self.0.lock().expect("no holder panics")
+        self.0.lock().unpoisoned()
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use proto::internal::Unpoisoned;
 use tokio::time::Instant;
 
 use crate::NodeId;
@@ -47,7 +48,7 @@ pub(crate) struct Transfers(Mutex<BTreeMap<NodeId, Arc<Transfer>>>);
 
 impl Transfers {
     fn map(&self) -> MutexGuard<'_, BTreeMap<NodeId, Arc<Transfer>>> {
-        self.0.lock().expect("no holder panics")
+        self.0.lock().unpoisoned()
     }
 
     /// The progress of the transfer to `peer`, if any.

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 
 use commitlog::GroupId;
 use commitlog::position::LogId;
-use proto::internal::ErrorChain;
+use proto::internal::{ErrorChain, Unpoisoned};
 
 use super::manifest::{Manifest, StateFile};
 use super::{Error, failed, files};
@@ -141,7 +141,7 @@ impl SnapshotStore {
     }
 
     pub(crate) fn current(&self) -> Option<Arc<StoredSnapshot>> {
-        self.current.lock().expect("no holder panics").clone()
+        self.current.lock().unpoisoned().clone()
     }
 
     /// The last entry in the current snapshot.
@@ -170,7 +170,7 @@ impl SnapshotStore {
 
     /// Discards a corrupt snapshot, which may be the current one.
     pub(crate) fn discard(&self, corrupt: &Arc<StoredSnapshot>) {
-        let mut current = self.current.lock().expect("no holder panics");
+        let mut current = self.current.lock().unpoisoned();
         if current.as_ref().is_some_and(|current| Arc::ptr_eq(current, corrupt)) {
             *current = None;
         }
@@ -197,7 +197,7 @@ impl SnapshotStore {
         checkpoint: Checkpoint,
         corrupt: Option<&Arc<StoredSnapshot>>,
     ) -> Result<Arc<StoredSnapshot>, Error> {
-        let _building = self.building.lock().expect("no holder panics");
+        let _building = self.building.lock().unpoisoned();
         let dir = self.dir.join(BUILDING);
         files::remove_dir(&dir)?;
         files::create_dir(&dir)?;
@@ -230,7 +230,7 @@ impl SnapshotStore {
         let manifest =
             Manifest { group: self.group, last, membership, files: Vec::new(), log_end: None };
         let stored = StoredSnapshot::new(self.dir.join(name(last)), manifest);
-        *self.current.lock().expect("no holder panics") = Some(stored.clone());
+        *self.current.lock().unpoisoned() = Some(stored.clone());
         Ok(stored)
     }
 
@@ -245,7 +245,7 @@ impl SnapshotStore {
         files::remove_dir(&path)?;
         files::rename(dir, &path)?;
         let stored = StoredSnapshot::new(path, manifest);
-        let mut current = self.current.lock().expect("no holder panics");
+        let mut current = self.current.lock().unpoisoned();
         if let Some(older) = current.replace(stored.clone())
             && older.dir != stored.dir
         {

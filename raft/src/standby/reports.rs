@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use proto::standby_rpc::{Replica, View};
+use proto::{
+    internal::Unpoisoned,
+    standby_rpc::{Replica, View},
+};
 use tokio::time::Instant;
 
 use super::loss::{KnownBacklog, Tally};
@@ -83,6 +86,6 @@ pub(crate) struct Reports {
 
 impl Reports {
     pub(crate) fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().expect("no holder panics")
+        self.known.lock().unpoisoned()
     }
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use jepsen::Message;
-use proto::v2;
+use proto::{internal::Unpoisoned, v2};
 use tests::cluster::ELECTION;
 use tests::producer::normal_message;
 use tests::rpc::{DEADLINE, Rpc};
@@ -81,7 +81,7 @@ struct Workload {
 
 impl Workload {
     fn checker(&self) -> MutexGuard<'_, OrderChecker> {
-        self.checker.lock().expect("the lock is not poisoned")
+        self.checker.lock().unpoisoned()
     }
 }
 

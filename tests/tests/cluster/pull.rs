@@ -5,13 +5,16 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use proto::admin::{
-    self, GroupProgressRequest, PutGroupRequest, QueryMessagesRequest, QueueChoice, QueuePlace,
-    ResetOffsetsRequest, TrackMessageRequest, message_track, query_messages_request::By,
-    reset_offsets_request::To,
-};
 use proto::clock::wall_now;
 use proto::v2;
+use proto::{
+    admin::{
+        self, GroupProgressRequest, PutGroupRequest, QueryMessagesRequest, QueueChoice, QueuePlace,
+        ResetOffsetsRequest, TrackMessageRequest, message_track, query_messages_request::By,
+        reset_offsets_request::To,
+    },
+    internal::Unpoisoned,
+};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tests::cluster::{DRAIN, ELECTION};
@@ -476,7 +479,7 @@ async fn messages_are_found_and_tracked() {
     let held = Mutex::new(Vec::new());
     eventually("everything is received", DRAIN, async || {
         let received = consumer.receive(BATCH, INVISIBLE, Duration::from_secs(5)).await;
-        let mut held = held.lock().expect("not poisoned");
+        let mut held = held.lock().unpoisoned();
         held.extend(received.map_err(|e| format!("{e:?}"))?);
         if held.len() == 40 { Ok(()) } else { Err(format!("{}", held.len())) }
     })
@@ -494,7 +497,7 @@ async fn messages_are_found_and_tracked() {
     };
     let held_now = track(stored.offset).await;
     assert_eq!((held_now.state(), held_now.done_ms), (message_track::State::InFlight, 0));
-    let held = held.into_inner().expect("not poisoned");
+    let held = held.into_inner().unpoisoned();
     let one = held.iter().find(|delivery| delivery.id == "id-7").expect("it was received");
     let before = wall_now();
     consumer.ack(std::slice::from_ref(one)).await.expect("acks");

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use proto::{admin, v2};
+use proto::{admin, internal::Unpoisoned, v2};
 use raftmq_client::{
     ClientConfig, ConsumeResult, FilterExpression, InitialOffset, MemoryOffsets, Message,
     MessageQueue, Producer, PullConsumer, PushConsumer, QueueSelector, Resolution, SimpleConsumer,
@@ -40,15 +40,15 @@ struct Received(Arc<Mutex<BTreeMap<String, u32>>>);
 
 impl Received {
     fn add(&self, text: String) {
-        *self.0.lock().expect("not poisoned").entry(text).or_default() += 1;
+        *self.0.lock().unpoisoned().entry(text).or_default() += 1;
     }
 
     fn texts(&self) -> BTreeSet<String> {
-        self.0.lock().expect("not poisoned").keys().cloned().collect()
+        self.0.lock().unpoisoned().keys().cloned().collect()
     }
 
     fn deliveries(&self) -> u32 {
-        self.0.lock().expect("not poisoned").values().sum()
+        self.0.lock().unpoisoned().values().sum()
     }
 }
 
@@ -72,19 +72,17 @@ async fn queues_by_body(cluster: &Cluster, count: usize) -> BTreeMap<String, Mes
     let add = Arc::clone(&queues);
     let consumer = PushConsumer::builder(config(cluster), "places").subscribe("orders", "*");
     let listening = consumer.listen(move |message| {
-        add.lock().expect("not poisoned").insert(text(&message), message.queue().clone());
+        add.lock().unpoisoned().insert(text(&message), message.queue().clone());
         async { ConsumeResult::Success }
     });
     let consumer = listening.await.expect("it starts");
-    eventually("everything arrives", DRAIN, async || {
-        match queues.lock().expect("not poisoned").len() {
-            received_count if received_count == count => Ok(()),
-            received_count => Err(format!("{received_count} of {count}")),
-        }
+    eventually("everything arrives", DRAIN, async || match queues.lock().unpoisoned().len() {
+        received_count if received_count == count => Ok(()),
+        received_count => Err(format!("{received_count} of {count}")),
     })
     .await;
     assert!(consumer.close().await);
-    let queues = queues.lock().expect("not poisoned");
+    let queues = queues.lock().unpoisoned();
     queues.clone()
 }
 
@@ -262,7 +260,7 @@ async fn message_order_survives_a_leader_kill() {
         .listen(move |message| {
             let group = message.message_group().expect("it is ordered").to_owned();
             let step = text(&message).parse().expect("a number");
-            let mut seen = recorder.lock().expect("not poisoned");
+            let mut seen = recorder.lock().unpoisoned();
             let steps = seen.entry(group).or_default();
             // Duplicates are allowed, reordering is not.
             if !steps.contains(&step) {
@@ -289,12 +287,12 @@ async fn message_order_survives_a_leader_kill() {
     }
     cluster.leader_after(status.term).await;
     wait("every step is done", DRAIN, async || {
-        let seen = seen.lock().expect("not poisoned");
+        let seen = seen.lock().unpoisoned();
         let count: usize = seen.values().map(Vec::len).sum();
         if count == GROUPS * EACH { Ok(()) } else { Err(count) }
     })
     .await;
-    for (group, steps) in &*seen.lock().expect("not poisoned") {
+    for (group, steps) in &*seen.lock().unpoisoned() {
         assert!(steps.is_sorted(), "{group}: {steps:?}");
     }
     assert!(consumer.close().await);

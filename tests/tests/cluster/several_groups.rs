@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use jepsen::{Anomaly, Message, Outcome};
-use proto::{admin, v2};
+use proto::{admin, internal::Unpoisoned, v2};
 use tests::cluster::{DRAIN, ELECTION};
 use tests::producer::normal_message;
 use tests::rpc::{DEADLINE, Rpc};
@@ -80,7 +80,7 @@ struct Workload {
 
 impl Workload {
     fn checker(&self) -> MutexGuard<'_, OrderChecker> {
-        self.checker.lock().expect("the lock is not poisoned")
+        self.checker.lock().unpoisoned()
     }
 }
 
@@ -375,7 +375,7 @@ async fn unordered_traffic_continues_while_a_broker_group_is_down() {
                 while !*stopped.borrow() {
                     let fate = producer.send_one().await;
                     assert_eq!(fate, Outcome::Done, "every send succeeds after retries");
-                    gap.lock().expect("the lock is not poisoned").sent();
+                    gap.lock().unpoisoned().sent();
                     tokio::time::sleep(Duration::from_millis(2)).await;
                 }
             });
@@ -388,7 +388,7 @@ async fn unordered_traffic_continues_while_a_broker_group_is_down() {
         async move { reader.consume_until(stopped).await }
     });
     let longest = || {
-        let mut gap = gap.lock().expect("the lock is not poisoned");
+        let mut gap = gap.lock().unpoisoned();
         std::mem::take(&mut gap.longest)
     };
     let sent = || cluster.ledger.acknowledged();

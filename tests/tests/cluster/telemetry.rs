@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::Request;
+use proto::internal::Unpoisoned;
 use serde_json::Value;
 use tests::address::Host;
 use tests::cluster::ELECTION;
@@ -61,14 +62,14 @@ impl Collector {
         let port = listener.local_addr().expect("an address").port();
         let last = Arc::clone(&self.0);
         tokio::spawn(http_server::serve(listener, move |request| {
-            *last.lock().expect("not poisoned") = Some(request);
+            *last.lock().unpoisoned() = Some(request);
             String::new()
         }));
         port
     }
 
     fn last(&self) -> Result<Request<Bytes>, &'static str> {
-        self.0.lock().expect("not poisoned").clone().ok_or("no request yet")
+        self.0.lock().unpoisoned().clone().ok_or("no request yet")
     }
 }
 

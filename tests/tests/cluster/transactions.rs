@@ -6,8 +6,11 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use jepsen::{Action, Message, Outcome};
-use proto::admin::{self, ListTransactionsRequest, ResolveTransactionRequest, Transaction};
 use proto::v2::{self, MessageType, TransactionResolution};
+use proto::{
+    admin::{self, ListTransactionsRequest, ResolveTransactionRequest, Transaction},
+    internal::Unpoisoned,
+};
 use rand::RngExt;
 use tests::cluster::{DRAIN, ELECTION};
 use tests::official::{LANGUAGES, Official};
@@ -87,21 +90,21 @@ async fn bodies(cluster: &Cluster, group: &str, count: usize) -> BTreeSet<String
     let noted = Arc::clone(&seen);
     let identify = Arc::new(move |message: &v2::Message| {
         let body = String::from_utf8_lossy(&message.body).into_owned();
-        noted.lock().expect("not poisoned").insert(body);
+        noted.lock().unpoisoned().insert(body);
         None
     });
     let mut consumer = cluster.consumer(group, TOPIC).identifying_by(identify);
     let start = Instant::now();
     while start.elapsed() < DRAIN {
         let found = consumer.receive(32, Duration::from_secs(30), Duration::from_secs(5)).await;
-        let enough = seen.lock().expect("not poisoned").len() >= count;
+        let enough = seen.lock().unpoisoned().len() >= count;
         match found {
             Ok(found) if found.is_empty() && enough => break,
             Ok(found) => drop(consumer.ack(&found).await),
             Err(_) => tokio::time::sleep(PAUSE).await,
         }
     }
-    let seen = seen.lock().expect("not poisoned");
+    let seen = seen.lock().unpoisoned();
     seen.clone()
 }
 
@@ -186,7 +189,7 @@ impl Applications {
         let (number, mut message) = self.producer.next_message();
         let system = message.system_properties.as_mut().expect("system properties");
         system.message_type = MessageType::Transaction.into();
-        self.plans.lock().expect("not poisoned").insert(number, plan);
+        self.plans.lock().unpoisoned().insert(number, plan);
         // Keep the client id across retries: sends are deduplicated by client and message id.
         let id = self.rpc().client_id().to_owned();
         let mut retry = Retry::new();
@@ -220,11 +223,11 @@ impl Applications {
             let action = Action::Send { message, fate: Outcome::Done, offset: None };
             self.cluster.ledger.record(began, action);
         }
-        self.ended.lock().expect("not poisoned").insert(message);
+        self.ended.lock().unpoisoned().insert(message);
     }
 
     fn verdict(&self, message: Message) -> TransactionResolution {
-        let plan = self.plans.lock().expect("not poisoned")[&message];
+        let plan = self.plans.lock().unpoisoned()[&message];
         match plan {
             Plan::Commit => COMMIT,
             Plan::OnCheck if message.0.is_multiple_of(2) => COMMIT,
@@ -291,7 +294,7 @@ async fn transaction_outcomes_survive_leader_kills() {
     })
     .await;
     eventually("every resolution is confirmed", ELECTION, async || {
-        let ended = applications.ended.lock().expect("not poisoned").len();
+        let ended = applications.ended.lock().unpoisoned().len();
         if ended == ROUNDS * EACH { Ok(()) } else { Err(format!("{ended} ended")) }
     })
     .await;

@@ -7,6 +7,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use proto::internal::Unpoisoned;
+
 #[derive(Debug)]
 pub(super) struct WriterFirstLock<T> {
     value: RwLock<T>,
@@ -29,13 +31,13 @@ impl<T> WriterFirstLock<T> {
         if self.has_waiting_writer.load(Ordering::Acquire) {
             drop(self.turnstile.lock());
         }
-        self.value.read().expect("apply does not panic")
+        self.value.read().unpoisoned()
     }
 
     pub(super) fn write(&self) -> RwLockWriteGuard<'_, T> {
         let _turnstile = self.turnstile.lock();
         self.has_waiting_writer.store(true, Ordering::Release);
-        let guard = self.value.write().expect("apply does not panic");
+        let guard = self.value.write().unpoisoned();
         self.has_waiting_writer.store(false, Ordering::Relaxed);
         guard
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use proto::{QueueId, QueueOffset};
+use proto::{QueueId, QueueOffset, internal::Unpoisoned};
 
 use super::{keys, keys::consume_queue::CheckedEntry};
 use crate::store::{self, Kv, TopicId, corrupt};
@@ -84,7 +84,7 @@ impl ReadAhead {
     }
 
     fn lock(&self) -> MutexGuard<'_, Windows> {
-        self.0.lock().expect("no holder panics")
+        self.0.lock().unpoisoned()
     }
 }
 

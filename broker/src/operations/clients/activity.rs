@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard};
 
-use proto::{ClientId, ConsumerGroup, Queue, Topic};
+use proto::{ClientId, ConsumerGroup, Queue, Topic, internal::Unpoisoned};
 
 use super::Names;
 
@@ -21,7 +21,7 @@ struct Tables {
 
 impl ConsumerActivity {
     fn lock(&self) -> MutexGuard<'_, Tables> {
-        self.0.lock().expect("no holder panics")
+        self.0.lock().unpoisoned()
     }
 
     pub(crate) fn note_pull(&self, group: ConsumerGroup, queue: Queue, client: ClientId) {

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use proto::{ClientId, ConsumerGroup, Topic};
+use proto::{ClientId, ConsumerGroup, Topic, internal::Unpoisoned};
 use raft::Term;
 
 use super::ClientOps;
@@ -43,6 +43,6 @@ impl ClientOps {
     }
 
     fn announce_deadline(&self, term: Term) -> Instant {
-        self.announce_period.lock().expect("no holder panics").end(term, Instant::now())
+        self.announce_period.lock().unpoisoned().end(term, Instant::now())
     }
 }

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use proto::ClientId;
 use proto::session::{Down, ToClient, down};
 use proto::v2::TelemetryCommand;
+use proto::{ClientId, internal::Unpoisoned};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tonic::Status;
@@ -48,7 +48,7 @@ struct Session {
 
 impl ClientChannels {
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("no holder panics")
+        self.inner.lock().unpoisoned()
     }
 
     /// Registers a new session of an access point.

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use proto::classic::push::Content;
 use proto::classic::{Announce, Client, Consumer, Frame, Push, Relay, Relayed, Subscription};
 use proto::hop_rpc::Conflicts;
+use proto::{classic::push::Content, internal::Unpoisoned};
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::timeout_at;
 
@@ -74,7 +74,7 @@ impl AccessPoint {
 
 impl ClassicClients {
     fn lock(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().expect("no holder panics")
+        self.table.lock().unpoisoned()
     }
 
     /// Counts the announcements.

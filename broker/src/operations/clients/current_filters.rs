@@ -6,7 +6,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard};
 
-use proto::{ClientId, ConsumerGroup, Filter, Topic};
+use proto::{ClientId, ConsumerGroup, Filter, Topic, internal::Unpoisoned};
 
 /// A client's subscription to a topic.
 pub(crate) type Subscriber = (ClientId, ConsumerGroup, Topic);
@@ -28,7 +28,7 @@ pub(crate) struct Registration<'a> {
 
 impl CurrentFilters {
     fn lock(&self) -> MutexGuard<'_, HashMap<Subscriber, Entry>> {
-        self.0.lock().expect("no holder panics")
+        self.0.lock().unpoisoned()
     }
 
     /// Registers a call. Its filter replaces that of the client's earlier calls.

@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
-use proto::filter::Expression;
 use proto::v2::{FilterExpression, FilterType};
 use proto::{Filter, InvalidFilter};
+use proto::{filter::Expression, internal::Unpoisoned};
 
 /// Cache capacity, the same as RocketMQ's. A consumer group has one expression per topic.
 const CAPACITY: usize = 100;
@@ -52,7 +52,7 @@ impl FilterCache {
     }
 
     fn find(&self, text: &str) -> Option<Arc<Expression>> {
-        let mut entries = self.entries.lock().expect("no holder panics");
+        let mut entries = self.entries.lock().unpoisoned();
         entries.uses += 1;
         let last = entries.uses;
         let found = entries.by_text.get_mut(text)?;
@@ -62,7 +62,7 @@ impl FilterCache {
 
     /// Inserts an expression, evicting the least recently used one if the cache is full.
     fn insert(&self, text: &str, expression: &Arc<Expression>) {
-        let mut entries = self.entries.lock().expect("no holder panics");
+        let mut entries = self.entries.lock().unpoisoned();
         if entries.by_text.len() >= CAPACITY {
             let oldest = entries.by_text.iter().min_by_key(|(_, used)| used.last);
             let oldest = oldest.map(|(text, _)| text.clone()).expect("it is full");

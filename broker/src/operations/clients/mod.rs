@@ -23,6 +23,7 @@ pub(crate) use channels::SessionId;
 pub(crate) use classic_registry::{broadcasts, consumer};
 pub(crate) use filter_cache::FilterCache;
 pub(crate) use names::Names;
+use proto::internal::Unpoisoned;
 pub(crate) use registry::{CLIENT_TIMEOUT, Client, Conflict, Subscriptions};
 
 use std::sync::{Arc, Mutex, OnceLock};
@@ -88,7 +89,7 @@ impl ClientOps {
 
     /// Logs that a client is over `limits.clients`, at most once in [`LIMIT_WARNING_INTERVAL`].
     pub(crate) fn warn_of_limit(&self) {
-        let mut last = self.last_limit_warning.lock().expect("no holder panics");
+        let mut last = self.last_limit_warning.lock().unpoisoned();
         if last.is_none_or(|at| at.elapsed() >= LIMIT_WARNING_INTERVAL) {
             *last = Some(Instant::now());
             tracing::warn!(

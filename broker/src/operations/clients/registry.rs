@@ -10,7 +10,7 @@ use std::sync::MutexGuard;
 use std::time::{Duration, Instant};
 
 use commitlog::Bug;
-use proto::{ClientId, ConsumerGroup, Filter, Topic, session, v2};
+use proto::{ClientId, ConsumerGroup, Filter, Topic, internal::Unpoisoned, session, v2};
 
 use super::ClientOps;
 use super::Names;
@@ -348,7 +348,7 @@ impl Client {
 impl ClientOps {
     /// The registry of connected clients.
     pub(crate) fn registry(&self) -> MutexGuard<'_, Clients> {
-        self.registry.lock().expect("no holder panics")
+        self.registry.lock().unpoisoned()
     }
 }
 

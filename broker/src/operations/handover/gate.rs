@@ -5,10 +5,10 @@ use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 
 use commitlog::Bug;
-use proto::admin::HandoverBacklog;
 use proto::internal::placement::Arrival;
 use proto::placement_rpc::PlacementHistory;
 use proto::{BrokerName, ConsumerGroup, QueueId, QueueOffset, Topic};
+use proto::{admin::HandoverBacklog, internal::Unpoisoned};
 
 use super::HandoverOps;
 use crate::machine::{HandoverMark, State};
@@ -92,7 +92,7 @@ impl Gate {
 
 impl HandoverOps {
     pub(super) fn watches(&self) -> MutexGuard<'_, Watches> {
-        self.watches.lock().expect("no holder panics")
+        self.watches.lock().unpoisoned()
     }
 
     /// `None` if the consumer group is not ordered, or has nothing to wait for.

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::future::join_all;
-use proto::admin::KeyRanges;
 use proto::internal::ErrorChain;
 use proto::placement_rpc::{FindKeysRequest, FoundKey, PlacementHistory};
 use proto::queues::STALE_ROUTE;
 use proto::{BrokerName, Timestamp, Topic};
+use proto::{admin::KeyRanges, internal::Unpoisoned};
 use tracing::debug;
 
 use super::{CALL_TIMEOUT, HandoverOps, hosts_of, unreachable};
@@ -60,7 +60,7 @@ pub(super) fn window_start(history: &PlacementHistory, now: Timestamp) -> Timest
 
 impl HandoverOps {
     pub(super) fn former_keys(&self) -> MutexGuard<'_, FormerKeys> {
-        self.former_keys.lock().expect("no holder panics")
+        self.former_keys.lock().unpoisoned()
     }
 
     /// Whether another broker group may have a key that this one is sent now.

@@ -8,8 +8,8 @@
 use std::collections::HashMap;
 use std::sync::MutexGuard;
 
-use proto::admin::HandoverBacklog;
 use proto::{ConsumerGroup, Filter, Queue, QueueId, QueueOffset, Topic};
+use proto::{admin::HandoverBacklog, internal::Unpoisoned};
 
 use super::{HandoverOps, placement_version};
 use crate::machine::State;
@@ -55,7 +55,7 @@ impl SkippedRun {
 
 impl HandoverOps {
     pub(super) fn skipped_runs(&self) -> MutexGuard<'_, SkippedRuns> {
-        self.skipped.lock().expect("no holder panics")
+        self.skipped.lock().unpoisoned()
     }
 
     /// The run that a pull from `offset` continues, or else an empty one.

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use commitlog::Bug;
 use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
-use proto::hop_rpc::Reader;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
+use proto::{hop_rpc::Reader, internal::Unpoisoned};
 
 use super::{Doubt, OffsetOps};
 use crate::machine::{
@@ -167,7 +167,7 @@ static STALE_OFFSETS: Mutex<BTreeMap<(Topic, QueueId), (QueueOffset, Instant)>> 
 
 /// B08: returns a recently cached committed offset instead of the current one.
 fn stale_offset(topic: &Topic, queue: QueueId, committed: QueueOffset) -> QueueOffset {
-    let mut cached = STALE_OFFSETS.lock().expect("no holder panics");
+    let mut cached = STALE_OFFSETS.lock().unpoisoned();
     let stale_offset = cached.entry((topic.clone(), queue)).or_insert((committed, Instant::now()));
     if stale_offset.1.elapsed() > STALE_FOR {
         *stale_offset = (committed, Instant::now());

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
+use proto::{ConsumerGroup, QueueId, QueueOffset, Topic, internal::Unpoisoned};
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
@@ -40,7 +40,7 @@ struct Batch {
 
 impl DeferredCommits {
     fn lock(&self) -> MutexGuard<'_, Batches> {
-        self.batches.lock().expect("no holder panics")
+        self.batches.lock().unpoisoned()
     }
 
     /// Keeps the highest offset of each queue. False if the batch is full.

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Mutex, MutexGuard};
 
-use proto::{ConsumerGroup, Queue, QueueOffset};
+use proto::{ConsumerGroup, Queue, QueueOffset, internal::Unpoisoned};
 
 use super::OffsetOps;
 use crate::operations::clients::Names;
@@ -24,7 +24,7 @@ struct Positions {
 
 impl PullOffsets {
     fn lock(&self) -> MutexGuard<'_, Positions> {
-        self.0.lock().expect("no holder panics")
+        self.0.lock().unpoisoned()
     }
 
     pub(crate) fn note(&self, group: ConsumerGroup, queue: Queue, next: u64, committed: u64) {

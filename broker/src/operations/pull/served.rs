@@ -3,7 +3,9 @@
 
 use std::{collections::HashMap, sync::Mutex};
 
-use proto::{ClientId, ConsumerGroup, Queue, QueueId, classic, hop_rpc::ServedPulls};
+use proto::{
+    ClientId, ConsumerGroup, Queue, QueueId, classic, hop_rpc::ServedPulls, internal::Unpoisoned,
+};
 
 use super::PullOps;
 use crate::machine::{Count, Series};
@@ -27,7 +29,7 @@ pub(crate) struct Report {
 impl Served {
     pub(crate) fn note(&self, pull: &Pull, change: impl FnOnce(&mut Report)) {
         let key = (pull.group.clone(), Queue { topic: pull.topic.clone(), id: pull.queue });
-        let mut reports = self.0.lock().expect("no holder panics");
+        let mut reports = self.0.lock().unpoisoned();
         if reports.len() < MAX_REPORTED || reports.contains_key(&key) {
             let report = reports.entry(key).or_default();
             report.client.clone_from(&pull.client);
@@ -36,7 +38,7 @@ impl Served {
     }
 
     pub(crate) fn take(&self) -> Vec<ServedPulls> {
-        let reports = std::mem::take(&mut *self.0.lock().expect("no holder panics"));
+        let reports = std::mem::take(&mut *self.0.lock().unpoisoned());
         let wire = reports.into_iter().map(|((group, queue), report)| {
             let mut wire = ServedPulls::default();
             wire.responses = report.responses;

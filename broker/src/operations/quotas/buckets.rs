@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use proto::{ClientId, ConsumerGroup};
+use proto::{ClientId, ConsumerGroup, internal::Unpoisoned};
 
 use crate::machine::{Quota, QuotaTarget};
 
@@ -103,7 +103,7 @@ impl Buckets {
         now: Instant,
         act: impl FnOnce(&mut HashMap<QuotaTarget, Pair>, &[(QuotaTarget, Quota)]) -> T,
     ) -> T {
-        let mut pairs = self.0.lock().expect("no holder panics");
+        let mut pairs = self.0.lock().unpoisoned();
         if pairs.len() >= BUCKETS {
             pairs.clear();
         }

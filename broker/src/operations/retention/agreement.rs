@@ -10,9 +10,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use proto::admin::{LiveSetting, PreviewRetentionRequest};
 use proto::internal::ErrorChain;
 use proto::internal::standby::epoch_of;
+use proto::{
+    admin::{LiveSetting, PreviewRetentionRequest},
+    internal::Unpoisoned,
+};
 use raft::NodeId;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
@@ -118,7 +121,7 @@ async fn values_of(ops: &RetentionOps, voter: NodeId) -> LimitValues {
         return LimitValues::new();
     };
     if reported.is_empty() {
-        let compared = ops.compared_limits.lock().expect("no holder panics");
+        let compared = ops.compared_limits.lock().unpoisoned();
         return compared.get(&voter).cloned().unwrap_or_default();
     }
 
@@ -142,7 +145,7 @@ impl RetentionOps {
             });
             compared.insert(NodeId(replica.node_id), values.collect());
         }
-        *self.compared_limits.lock().expect("no holder panics") = compared;
+        *self.compared_limits.lock().unpoisoned() = compared;
     }
 }
 

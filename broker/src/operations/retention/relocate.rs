@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use proto::internal::Unpoisoned;
 use raft::LogOffset;
 use tracing::info;
 
@@ -79,12 +80,12 @@ pub(crate) struct DenseSegment(Mutex<Option<(LogOffset, u64)>>);
 impl DenseSegment {
     /// A segment is worth another scan only after it has lost references.
     fn is_known(&self, base: LogOffset, references: u64) -> bool {
-        let last = *self.0.lock().expect("no holder panics");
+        let last = *self.0.lock().unpoisoned();
         matches!(last, Some((known, before)) if known == base && before <= references)
     }
 
     fn remember(&self, base: LogOffset, references: u64) {
-        *self.0.lock().expect("no holder panics") = Some((base, references));
+        *self.0.lock().unpoisoned() = Some((base, references));
     }
 }
 

@@ -4,8 +4,11 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 
-use proto::v2::{FilterExpression, FilterType};
 use proto::{Filter, TagFilter};
+use proto::{
+    internal::Unpoisoned,
+    v2::{FilterExpression, FilterType},
+};
 use tokio::time::timeout_at;
 
 use super::RolloutOps;
@@ -155,7 +158,7 @@ impl RolloutOps {
     }
 
     fn absences(&self) -> MutexGuard<'_, HashMap<SubscriptionKey, Absences>> {
-        self.absences.lock().expect("no holder panics")
+        self.absences.lock().unpoisoned()
     }
 }
 

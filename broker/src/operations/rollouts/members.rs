@@ -7,7 +7,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use proto::internal::ErrorChain;
+use proto::internal::{ErrorChain, Unpoisoned};
 use proto::{ClientId, Filter, classic};
 
 use super::RolloutOps;
@@ -47,7 +47,7 @@ struct Sighting {
 
 impl MemberFilters {
     fn lock(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().expect("no holder panics")
+        self.0.lock().unpoisoned()
     }
 
     pub(super) fn disagree(&self, key: &SubscriptionKey) -> bool {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use proto::{ConsumerGroup, Queue, QueueOffset, Timestamp, remoting};
+use proto::{ConsumerGroup, Queue, QueueOffset, Timestamp, internal::Unpoisoned, remoting};
 
 use super::TrafficOps;
 use crate::machine::{Command, Count, History, RecordTraffic, Series, Span};
@@ -34,7 +34,7 @@ struct Pending {
 
 impl Recorder {
     fn pending(&self) -> MutexGuard<'_, Pending> {
-        self.pending.lock().expect("no holder panics")
+        self.pending.lock().unpoisoned()
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use gateway::run_blocking;
-use proto::internal::ErrorChain;
+use proto::internal::{ErrorChain, Unpoisoned};
 use proto::{ConsumerGroup, Topic, admin::TrafficSample, clock::wall_now};
 
 use super::TrafficOps;
@@ -52,7 +52,7 @@ pub(crate) struct Samples(Mutex<VecDeque<Sample>>);
 
 impl Samples {
     fn lock(&self) -> MutexGuard<'_, VecDeque<Sample>> {
-        self.0.lock().expect("no holder panics")
+        self.0.lock().unpoisoned()
     }
 
     fn push(&self, sample: Sample) {

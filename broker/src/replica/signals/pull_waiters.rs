@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Poll, Waker};
 use std::time::Instant;
 
-use proto::{QueueId, Topic};
+use proto::{QueueId, Topic, internal::Unpoisoned};
 
 use super::long_poll::TooManyWaiters;
 
@@ -109,7 +109,7 @@ impl PullWaiters {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("no holder panics")
+        self.inner.lock().unpoisoned()
     }
 }
 

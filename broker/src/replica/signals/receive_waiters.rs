@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use proto::{Timestamp, Topic};
+use proto::{Timestamp, Topic, internal::Unpoisoned};
 use tokio::sync::{Notify, oneshot};
 
 use super::long_poll::{LongPolls, SubscriptionKey, TooManyWaiters, WaitId};
@@ -121,7 +121,7 @@ impl ReceiveWaiters {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Inner> {
-        self.inner.lock().expect("no holder panics")
+        self.inner.lock().unpoisoned()
     }
 }
 

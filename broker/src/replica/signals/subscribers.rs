@@ -7,7 +7,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use proto::{ClientId, ConsumerGroup, QueueId, Topic};
+use proto::{ClientId, ConsumerGroup, QueueId, Topic, internal::Unpoisoned};
 use tokio::sync::Notify;
 
 #[derive(Debug, Default)]
@@ -43,7 +43,7 @@ pub(crate) struct Pending {
 
 impl Subscriber {
     pub(crate) fn pending(&self) -> MutexGuard<'_, Pending> {
-        self.pending.lock().expect("no holder panics")
+        self.pending.lock().unpoisoned()
     }
 
     fn add(&self, queue: QueueId) {
@@ -60,11 +60,11 @@ impl Subscriber {
 
 impl Subscribers {
     fn lock(&self) -> MutexGuard<'_, HashMap<(ConsumerGroup, ClientId), Arc<Subscriber>>> {
-        self.clients.lock().expect("no holder panics")
+        self.clients.lock().unpoisoned()
     }
 
     fn wildcards(&self) -> MutexGuard<'_, HashMap<Topic, HashMap<ConsumerGroup, WildcardGroup>>> {
-        self.wildcards.lock().expect("no holder panics")
+        self.wildcards.lock().unpoisoned()
     }
 
     pub(crate) fn of(&self, group: &ConsumerGroup, client: &ClientId) -> Arc<Subscriber> {

@@ -6,7 +6,10 @@
 use std::sync::Mutex;
 
 use anyhow::Result;
-use proto::admin::{self, error::Fate};
+use proto::{
+    admin::{self, error::Fate},
+    internal::Unpoisoned,
+};
 use tonic::{Status, transport::Channel};
 
 use super::effects::Effect;
@@ -54,7 +57,7 @@ impl AccessPoints {
     }
 
     pub(super) fn current(&self) -> Connection {
-        self.current.lock().expect("no holder panics").clone()
+        self.current.lock().unpoisoned().clone()
     }
 
     /// Makes `address` the current one, unless a concurrent call has done so.
@@ -67,7 +70,7 @@ impl AccessPoints {
         let channel = self.connector.dial_one(address).await?;
         let connection = Connection { address: address.to_owned(), channel };
 
-        let mut current = self.current.lock().expect("no holder panics");
+        let mut current = self.current.lock().unpoisoned();
         if current.address != address {
             terminal::warn(&format!("{} has failed; continuing at {address}", current.address));
             *current = connection;

@@ -9,7 +9,10 @@ use std::{
 };
 
 use prost::Message as _;
-use proto::{SendMessageRequest, mock::MessagingMock, produce::produce_server::ProduceServer, v2};
+use proto::{
+    SendMessageRequest, internal::Unpoisoned, mock::MessagingMock,
+    produce::produce_server::ProduceServer, v2,
+};
 use raftmq_client::Code;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::TcpListenerStream;
@@ -113,7 +116,7 @@ impl ScriptedBroker {
         let produce = streams.then(|| ProduceServer::new(service.clone()));
         let record = MapRequestLayer::new(move |request: http::Request<tonic::body::Body>| {
             let signed = request.headers().contains_key(proto::header::AUTHORIZATION);
-            let mut state = service.state.lock().expect("no holder panics");
+            let mut state = service.state.lock().unpoisoned();
             state.signed.push((request.uri().path().to_owned(), signed));
             request
         });
@@ -128,7 +131,7 @@ impl ScriptedBroker {
     }
 
     pub fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no holder panics")
+        self.state.lock().unpoisoned()
     }
 
     /// A topic with queues of broker `a` here.

@@ -8,6 +8,7 @@ use proto::{
     SendMessageRequest,
     address::split_address,
     clock,
+    internal::Unpoisoned,
     mock::{MessagingMock, ResponseStream, RpcResult},
     v2::{self, telemetry_command::Command},
 };
@@ -20,7 +21,7 @@ use super::{Script, Service, State, Topic, status};
 
 impl Service {
     fn with<T>(&self, act: impl FnOnce(&mut State) -> T) -> T {
-        act(&mut self.state.lock().expect("no holder panics"))
+        act(&mut self.state.lock().unpoisoned())
     }
 
     /// Follows the script. `refuse` builds the response of a refusal.

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proto::ConsumerGroup;
+use proto::{ConsumerGroup, internal::Unpoisoned};
 
 /// Maximum consumer groups that are checked on one connection.
 const MAX_GROUPS: usize = 1024;
@@ -53,7 +53,7 @@ pub(super) enum Check {
 
 impl Checks {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no holder panics")
+        self.0.lock().unpoisoned()
     }
 
     /// Whether a check is due. If so, it counts as running.

@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
-use proto::{BrokerName, ConsumerGroup, Queue};
+use proto::{BrokerName, ConsumerGroup, Queue, internal::Unpoisoned};
 
 use crate::remoting::{
     connection::{Connection, Phase},
@@ -26,7 +26,7 @@ struct Table {
 
 impl Readers {
     fn lock(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().expect("no holder panics")
+        self.0.lock().unpoisoned()
     }
 
     pub(in crate::remoting) fn add(&self, group: &ConsumerGroup, connection: &Arc<Connection>) {

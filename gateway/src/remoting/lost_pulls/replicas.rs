@@ -12,6 +12,7 @@ use proto::{
     hop_rpc::{
         FindOpenPullsRequest, WatchReplicaRequest, classic_pulls_client::ClassicPullsClient,
     },
+    internal::Unpoisoned,
 };
 use tokio::{
     sync::watch,
@@ -53,7 +54,7 @@ impl Replicas {
     }
 
     fn watched(&self) -> MutexGuard<'_, HashMap<String, State>> {
-        self.watched.lock().expect("no holder panics")
+        self.watched.lock().unpoisoned()
     }
 
     /// The last crash, if clients may still wait for pulls that it lost.

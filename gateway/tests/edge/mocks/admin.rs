@@ -22,6 +22,7 @@ use proto::{
         ResolveTransactionResponse, TimerStretch, TrackMessageRequest, TrackMessageResponse,
         Transaction, admin_server::Admin, change_request::Change, error::Fate,
     },
+    internal::Unpoisoned,
     mock::RpcResult,
     session::sessions_server::SessionsServer,
 };
@@ -53,7 +54,7 @@ pub(crate) struct Recorded {
 
 impl FakeAdmin {
     pub(crate) fn recorded(&self) -> std::sync::MutexGuard<'_, Recorded> {
-        self.recorded.lock().expect("no holder panics")
+        self.recorded.lock().unpoisoned()
     }
 
     /// The first call for the name `unsure` has an unknown outcome.

@@ -11,6 +11,7 @@ use gateway::{Caller, LeaderError, Local, PullStream, ReceiveStream, TopicRoute}
 use proto::{
     BrokerName, ClientId, ConsumerGroup, SendMessageRequest, Topic,
     hop::CallId,
+    internal::Unpoisoned,
     session::{
         DescribeGroupRequest, DescribeTopicRequest, DescribeTopicResponse, Down, GroupSettings,
         ListMembersRequest, ListMembersResponse, Placement, Up, sessions_server::Sessions, up,
@@ -91,7 +92,7 @@ impl ScriptedBroker {
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, BrokerState> {
-        self.state.lock().expect("no holder panics")
+        self.state.lock().unpoisoned()
     }
 
     async fn gate(&self) -> Result<(), LeaderError> {

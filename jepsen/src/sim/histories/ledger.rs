@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use proto::standby_rpc::{Membership, Promotion};
+use proto::{
+    internal::Unpoisoned,
+    standby_rpc::{Membership, Promotion},
+};
 use raft::NodeId;
 
 use super::machine::{Machine, Region};
@@ -42,7 +45,7 @@ impl Ledger {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("no holder panics")
+        self.inner.lock().unpoisoned()
     }
 
     pub(super) fn has_group(&self) -> bool {

@@ -8,8 +8,8 @@ use std::{fmt, fs};
 
 use commitlog::SimDisk;
 use futures::future::BoxFuture;
-use proto::registry::Member;
 use proto::standby_rpc::{GetStatusResponse, Replica, Standing, View};
+use proto::{internal::Unpoisoned, registry::Member};
 use raft::internal::Regions;
 use raft::{Group, NodeId, Role};
 use tokio::sync::mpsc::UnboundedSender;
@@ -138,11 +138,11 @@ impl Machine {
     }
 
     pub(super) fn data(&self) -> MutexGuard<'_, Data> {
-        self.data.lock().expect("no holder panics")
+        self.data.lock().unpoisoned()
     }
 
     pub(super) fn process(&self) -> MutexGuard<'_, Process> {
-        self.process.lock().expect("no holder panics")
+        self.process.lock().unpoisoned()
     }
 
     pub(super) fn erase(&self) {

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use proto::raft_rpc as rpc;
+use proto::{internal::Unpoisoned, raft_rpc as rpc};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::Status;
@@ -70,7 +70,7 @@ impl JoinHandler {
     fn pending(&self, wanted: impl Fn(&PendingNode) -> bool) -> Vec<WaitingNode> {
         let now = Instant::now();
         let members = self.local.members().borrow().clone();
-        let mut pending = self.pending.lock().expect("no holder panics");
+        let mut pending = self.pending.lock().unpoisoned();
         pending.retain(|node, entry| {
             now < entry.requested_at + PENDING_TTL && !members.contains_key(node)
         });
@@ -150,7 +150,7 @@ impl JoinHandler {
         };
         let ready = matches!(info.data_state, DataState::Adopted(_));
         let entry = PendingNode { node, requested_at: Instant::now(), ready };
-        let before = self.pending.lock().expect("no holder panics").insert(info.node, entry);
+        let before = self.pending.lock().unpoisoned().insert(info.node, entry);
         if ready && before.is_none_or(|before| !before.ready) {
             tracing::info!(node = %info.node, addr = %from.raft_addr, "a node waits to be added");
         }

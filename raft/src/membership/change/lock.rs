@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use proto::internal::Unpoisoned;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use super::ChangeError;
@@ -16,7 +17,7 @@ pub(crate) struct ChangeLock {
 impl ChangeLock {
     pub(crate) fn take(&self, description: &str) -> Result<OwnedMutexGuard<()>, ChangeError> {
         let taken = self.lock.clone().try_lock_owned();
-        let mut holder = self.description.lock().expect("no holder panics");
+        let mut holder = self.description.lock().unpoisoned();
         match taken {
             Ok(guard) => {
                 description.clone_into(&mut holder);
@@ -29,6 +30,6 @@ impl ChangeLock {
     /// The change in progress, if any.
     pub(crate) fn holder(&self) -> Option<String> {
         let free = self.lock.try_lock().is_ok();
-        (!free).then(|| self.description.lock().expect("no holder panics").clone())
+        (!free).then(|| self.description.lock().unpoisoned().clone())
     }
 }

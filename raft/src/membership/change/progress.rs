@@ -7,6 +7,7 @@ use std::time::Duration;
 use commitlog::CommitLog;
 use commitlog::position::{LogIndex, LogOffset, Term};
 use openraft::async_runtime::watch::WatchReceiver as _;
+use proto::internal::Unpoisoned;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::lag::Lag;
@@ -106,7 +107,7 @@ pub(crate) struct PositionHistories {
 impl PositionHistories {
     /// The current status of each member except this node.
     pub(crate) fn statuses(&self, presence: &Presence) -> BTreeMap<NodeId, MemberStatus> {
-        let members = self.members.lock().expect("no holder panics");
+        let members = self.members.lock().unpoisoned();
         let status = |(node, track): (&NodeId, &PositionHistory)| {
             (
                 *node,
@@ -122,7 +123,7 @@ impl PositionHistories {
 
     /// A member's position, lag, rate and estimated time to catch up.
     pub(crate) fn of(&self, node: NodeId, leader: NodeId) -> ReplicaProgress {
-        let members = self.members.lock().expect("no holder panics");
+        let members = self.members.lock().unpoisoned();
         let Some(track) = members.get(&node) else { return ReplicaProgress::default() };
         let leader_rate = members.get(&leader).map_or(0, PositionHistory::rate);
         let rate = track.rate();
@@ -167,13 +168,13 @@ impl ProgressTracker {
     /// Refreshes each member's position and lag; with `sample`, also records a rate sample.
     pub(crate) fn refresh(&self, sample: bool) {
         let metrics = self.raft.metrics().borrow_watched().clone();
-        let mut ends = self.tracks.ends.lock().expect("no holder panics");
+        let mut ends = self.tracks.ends.lock().unpoisoned();
         if sample {
             ends.truncate(STALE_SAMPLES);
             ends.push_front(metrics.last_log_index.unwrap_or(0));
         }
         let overdue = ends.get(STALE_SAMPLES).copied().min(metrics.last_log_index).map(LogIndex);
-        let mut members = self.tracks.members.lock().expect("no holder panics");
+        let mut members = self.tracks.members.lock().unpoisoned();
         let Some(replication) = metrics.replication else {
             members.clear();
             return;

@@ -7,7 +7,7 @@ use std::io::{self, ErrorKind};
 use std::sync::{Arc, Mutex};
 
 use futures::{StreamExt, TryStreamExt, stream};
-use proto::internal::ErrorChain;
+use proto::internal::{ErrorChain, Unpoisoned};
 use proto::raft_rpc as rpc;
 use tokio::io::{AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::sync::{Notify, mpsc, oneshot};
@@ -63,7 +63,7 @@ impl FrameServer {
         }
         let caller = self.authenticate(opening, peer, purpose)?;
         let (current, replaced) = oneshot::channel();
-        self.open.lock().expect("no holder panics").insert((caller, purpose), current);
+        self.open.lock().unpoisoned().insert((caller, purpose), current);
         let serving = async {
             writer.write_u8(purpose as u8).await?;
             writer.flush().await?;

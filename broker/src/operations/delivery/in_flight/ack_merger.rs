@@ -6,7 +6,7 @@ use std::collections::hash_map::Entry;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
-use proto::limits::ACK_ENTRIES;
+use proto::{internal::Unpoisoned, limits::ACK_ENTRIES};
 use raft::Group;
 use tokio::{sync::oneshot, time::timeout_at};
 
@@ -70,7 +70,7 @@ impl DeliveryOps {
 
 impl AckMerger {
     fn lock(&self) -> MutexGuard<'_, HashMap<SubscriptionKey, Vec<PendingAck>>> {
-        self.0.lock().expect("no holder panics")
+        self.0.lock().unpoisoned()
     }
 
     async fn run(

@@ -4,9 +4,12 @@ use std::collections::HashSet;
 use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 
-use proto::hop::{CallId, DELIVERY_REPORT};
 use proto::session::Answer;
 use proto::{ClientId, Timestamp};
+use proto::{
+    hop::{CallId, DELIVERY_REPORT},
+    internal::Unpoisoned,
+};
 use tokio::task::JoinHandle;
 use tracing::debug;
 
@@ -27,7 +30,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 impl DeliveryOps {
     fn unconfirmed(&self) -> MutexGuard<'_, UnconfirmedDeliveries> {
-        self.unconfirmed.lock().expect("no holder panics")
+        self.unconfirmed.lock().unpoisoned()
     }
 
     /// Number of unconfirmed responses. At the limit no more messages are delivered.
@@ -65,7 +68,7 @@ impl DeliveryOps {
     }
 
     pub(crate) fn last_attempts(&self) -> MutexGuard<'_, LastAttempts> {
-        self.last_attempts.lock().expect("no holder panics")
+        self.last_attempts.lock().unpoisoned()
     }
 
     /// Handles an access point's report of the outcomes of responses.
@@ -203,11 +206,11 @@ impl DeliveryOps {
     }
 
     pub(crate) fn receipts(&self) -> MutexGuard<'_, Receipts> {
-        self.receipts.lock().expect("no holder panics")
+        self.receipts.lock().unpoisoned()
     }
 
     fn confirmation_cutoffs(&self) -> MutexGuard<'_, ConfirmationCutoffs> {
-        self.confirmation_cutoffs.lock().expect("no holder panics")
+        self.confirmation_cutoffs.lock().unpoisoned()
     }
 }
 

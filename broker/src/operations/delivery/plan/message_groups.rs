@@ -3,6 +3,7 @@
 use std::{collections::HashMap, sync::Mutex};
 
 use commitlog::position::LogOffset;
+use proto::internal::Unpoisoned;
 
 /// Maximum cached entries, each 16 bytes plus as much overhead. The cache is cleared when full.
 const CAPACITY: usize = 65_536;
@@ -13,11 +14,11 @@ pub(crate) struct MessageGroupCache(Mutex<HashMap<LogOffset, u64>>);
 
 impl MessageGroupCache {
     pub(crate) fn get(&self, message: LogOffset) -> Option<u64> {
-        self.0.lock().expect("no holder panics").get(&message).copied()
+        self.0.lock().unpoisoned().get(&message).copied()
     }
 
     pub(crate) fn insert(&self, message: LogOffset, block: u64) {
-        let mut cache = self.0.lock().expect("no holder panics");
+        let mut cache = self.0.lock().unpoisoned();
         if cache.len() >= CAPACITY {
             cache.clear();
         }

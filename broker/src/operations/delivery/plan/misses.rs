@@ -2,6 +2,8 @@
 
 use std::sync::{Mutex, MutexGuard};
 
+use proto::internal::Unpoisoned;
+
 use crate::machine::queues::EntryKey;
 
 /// Maximum blocks that one receive call fetches at a time.
@@ -27,11 +29,11 @@ pub(crate) struct Missed {
 
 impl Misses {
     pub(crate) fn lock(&self) -> MutexGuard<'_, Missed> {
-        self.0.lock().expect("no holder panics")
+        self.0.lock().unpoisoned()
     }
 
     pub(crate) fn clear(&mut self) {
-        let missed = self.0.get_mut().expect("no holder panics");
+        let missed = self.0.get_mut().unpoisoned();
         missed.keys.clear();
         missed.failing.clear();
         missed.is_partial = false;

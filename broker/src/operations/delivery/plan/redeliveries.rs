@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use proto::{ConsumerGroup, Timestamp, Topic};
+use proto::{ConsumerGroup, Timestamp, Topic, internal::Unpoisoned};
 
 use crate::machine::{DueDelivery, DuePosition, State};
 use crate::operations::clients::Names;
@@ -70,7 +70,7 @@ struct Sweep {
 
 impl Sweeps {
     fn lock(&self) -> MutexGuard<'_, HashMap<SubscriptionKey, Sweep>> {
-        self.0.lock().expect("no holder panics")
+        self.0.lock().unpoisoned()
     }
 
     pub(crate) fn retain(&self, names: &Names) {

@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use proto::{QueueId, QueueOffset};
+use proto::{QueueId, QueueOffset, internal::Unpoisoned};
 
 use crate::operations::clients::Names;
 use crate::replica::SubscriptionKey;
@@ -62,7 +62,7 @@ pub struct Reservation {
 impl Reservations {
     /// Returns the reservations of a subscription.
     pub fn at(&self, subscription: &SubscriptionKey) -> Arc<ReservationTable> {
-        let mut reservations = self.reservations.lock().expect("no holder panics");
+        let mut reservations = self.reservations.lock().unpoisoned();
         if let Some(table) = reservations.get(subscription) {
             return Arc::clone(table);
         }
@@ -73,21 +73,21 @@ impl Reservations {
 
     /// Drops the tables of other topics and consumer groups, unless a call is using them.
     pub(crate) fn retain(&self, names: &Names) {
-        self.reservations.lock().expect("no holder panics").retain(|subscription, table| {
+        self.reservations.lock().unpoisoned().retain(|subscription, table| {
             Arc::strong_count(table) > 1 || names.has_both(&subscription.group, &subscription.topic)
         });
     }
 
     /// Clears everything on loss of leadership. Live reservations keep their own state.
     pub fn clear(&self) {
-        self.reservations.lock().expect("no holder panics").clear();
+        self.reservations.lock().unpoisoned().clear();
     }
 }
 
 impl ReservationTable {
     /// Locks the reservations. Planning and reserving must happen under the same lock.
     pub fn lock(&self) -> MutexGuard<'_, ReservedOffsets> {
-        self.reserved.lock().expect("no holder panics")
+        self.reserved.lock().unpoisoned()
     }
 
     /// Reserves the offsets that were planned while `reserved`, the guard of `self`, was held.
@@ -191,7 +191,7 @@ mod tests {
         let all = Reservations::default();
         let tables_left = || {
             all.retain(&Names::default());
-            all.reservations.lock().expect("no holder panics").len()
+            all.reservations.lock().unpoisoned().len()
         };
         let in_use = all.at(&subscription);
         assert_eq!(tables_left(), 1);

@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use proto::hop_rpc::Reader;
 use proto::{Queue, QueueId, QueueOffset};
+use proto::{hop_rpc::Reader, internal::Unpoisoned};
 
 use super::Claim;
 use crate::operations::offsets::OffsetOps;
@@ -45,7 +45,7 @@ struct Generations {
 
 impl Lookups {
     fn lock(&self) -> MutexGuard<'_, Generations> {
-        self.0.lock().expect("no holder panics")
+        self.0.lock().unpoisoned()
     }
 
     fn add(&self, lookup: Lookup) {

@@ -15,8 +15,8 @@ mod unrecorded;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Instant;
 
-use proto::hop_rpc::Reader;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
+use proto::{hop_rpc::Reader, internal::Unpoisoned};
 
 use super::OffsetOps;
 use crate::machine::offsets::admissions::Admissions;
@@ -41,7 +41,7 @@ pub(super) struct Fence {
 
 impl Fence {
     fn unrecorded(&self) -> MutexGuard<'_, Admissions> {
-        self.unrecorded.lock().expect("no holder panics")
+        self.unrecorded.lock().unpoisoned()
     }
 }
 

@@ -8,8 +8,11 @@ use std::{
 };
 
 use anyhow::{Result, bail, ensure};
-use proto::admin::{AlterSpecRequest, AlterSpecResponse, GroupSpec, ListSpecsRequest, TopicSpec};
 use proto::internal::trace::is_traced;
+use proto::{
+    admin::{AlterSpecRequest, AlterSpecResponse, GroupSpec, ListSpecsRequest, TopicSpec},
+    internal::Unpoisoned,
+};
 
 use super::{Session, if_served};
 use crate::{failure::Failure, terminal};
@@ -124,15 +127,14 @@ fn forgotten_keys(response: &AlterSpecResponse) -> Option<String> {
 static WARNINGS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 fn warn_once(warning: &str) {
-    if !warning.is_empty() && WARNINGS.lock().expect("no holder panics").insert(warning.to_owned())
-    {
+    if !warning.is_empty() && WARNINGS.lock().unpoisoned().insert(warning.to_owned()) {
         terminal::warn(warning);
     }
 }
 
 /// Whether a change or a dry run of this command has printed a warning.
 pub(crate) fn has_warned() -> bool {
-    !WARNINGS.lock().expect("no holder panics").is_empty()
+    !WARNINGS.lock().unpoisoned().is_empty()
 }
 
 /// Prints the warning of a change without making it.

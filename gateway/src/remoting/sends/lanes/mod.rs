@@ -47,7 +47,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
-use proto::BrokerName;
+use proto::{BrokerName, internal::Unpoisoned};
 
 use self::lane_state::{LaneState, Next};
 use super::{
@@ -164,7 +164,7 @@ impl Lanes {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no holder panics")
+        self.state.lock().unpoisoned()
     }
 
     /// Schedules a lane's retry or its next batch if it may, or removes the lane if it is idle.

@@ -4,7 +4,10 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use proto::v2::{self, Code, MessageType};
+use proto::{
+    internal::Unpoisoned,
+    v2::{self, Code, MessageType},
+};
 use tests::eventually;
 use tests::library::{Ending, Outgoing, Producer, Verdict};
 
@@ -54,7 +57,7 @@ async fn assert_received(env: &TestEnv<'_>, topic: &str, count: usize) {
     let counted = Arc::clone(&intact);
     let identify = Arc::new(move |message: &v2::Message| {
         assert!(message.body.len() == LIMIT && message.body.iter().all(|byte| *byte == b'x'));
-        *counted.lock().expect("not poisoned") += 1;
+        *counted.lock().unpoisoned() += 1;
         None
     });
     let group = env.scoped("large");
@@ -63,7 +66,7 @@ async fn assert_received(env: &TestEnv<'_>, topic: &str, count: usize) {
         let poll = std::time::Duration::from_secs(5);
         let found = consumer.receive(1, INVISIBLE, poll).await.map_err(|e| e.to_string())?;
         consumer.ack(&found).await.map_err(|e| e.to_string())?;
-        let intact = *intact.lock().expect("not poisoned");
+        let intact = *intact.lock().unpoisoned();
         if intact == count { Ok(()) } else { Err(format!("{intact} of {count}")) }
     })
     .await;

@@ -10,7 +10,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use proto::v2::MessageType;
+use proto::{internal::Unpoisoned, v2::MessageType};
 use raftmq_client::{
     ClientConfig, ConsumeResult, Message, MessageView, Producer, ProducerBuilder, PushConsumer,
     PushConsumerBuilder,
@@ -114,14 +114,14 @@ struct Received(Arc<Mutex<Vec<MessageView>>>);
 
 impl Received {
     fn add(&self, message: MessageView) {
-        let mut all = self.0.lock().expect("not poisoned");
+        let mut all = self.0.lock().unpoisoned();
         if all.iter().all(|known| known.message_id() != message.message_id()) {
             all.push(message);
         }
     }
 
     fn messages(&self) -> Vec<MessageView> {
-        self.0.lock().expect("not poisoned").clone()
+        self.0.lock().unpoisoned().clone()
     }
 
     fn texts(&self) -> BTreeSet<String> {
